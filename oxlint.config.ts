@@ -14,7 +14,7 @@ const printing = ['packages/cli/**', 'packages/bench/**', 'packages/examples/**'
 const passItIn = 'time and chance are inputs here: take them as parameters'
 const notThere = 'this package does no I/O: put it behind an input or an effect'
 const printLines = 'a string is printed as one line, with a space for each line end: print an array of lines'
-const printByIo = 'print with io or createOutput: they clean foreign text, which could steer the terminal'
+const printByIo = 'print with io or createCommandOutput: they clean foreign text, which could steer the terminal'
 
 /** The rules without options of typescript-eslint's preset `strictTypeChecked`. Oxlint has the rules, but not the preset. */
 const strict = `

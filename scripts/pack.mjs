@@ -4,7 +4,7 @@
 //
 // `server` is an archive with its own Node instead. It is packed only if it is named.
 
-import { packPackage } from '../packages/cli/dist/project/pack-package.js'
+import { packInstarPackage } from '../packages/cli/dist/project/pack-package.js'
 import { packServer } from './pack-server.mjs'
 
 const packages = ['client', 'simulator-runtime', 'check', 'scheduler', 'node', 'cli']
@@ -19,7 +19,7 @@ if (unknown.length > 0) {
 
 try {
   for (const name of asked.length === 0 ? packages : asked)
-    console.log(name === 'server' ? packServer(destination) : await packPackage(`@instar/${name}`, destination))
+    console.log(name === 'server' ? packServer(destination) : await packInstarPackage(`@instar/${name}`, destination))
 } catch (error) {
   console.error(error.message)
   process.exitCode = 1

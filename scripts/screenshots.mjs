@@ -9,7 +9,7 @@ import { once } from 'node:events'
 import { copyFileSync } from 'node:fs'
 import { dirname, join } from 'node:path'
 import { setTimeout as pause } from 'node:timers/promises'
-import { runCaptured } from '@instar/cli'
+import { runCliCaptured } from '@instar/cli'
 import { serveDashboard } from '@instar/dashboard'
 import { createLocalNetwork } from '@instar/local-network'
 import { chromium } from 'playwright-core'
@@ -75,7 +75,7 @@ async function release(module, title, notes, stable) {
   const env = { INSTAR_DATA: home.dataDirectory, INSTAR_KEYS: network.keysDirectory }
   const options = `--yes --no-wait --probation 1s --stable ${stable}`.split(' ')
   const words = ['release', source(module), '--title', title, '--notes', notes, ...options]
-  const { code, err } = await runCaptured(words, { cwd: network.directory, env })
+  const { code, err } = await runCliCaptured(words, { cwd: network.directory, env })
   if (code !== 0) throw new Error(err)
 }
 

@@ -6,20 +6,20 @@
 import { globSync, readFileSync, writeFileSync } from 'node:fs'
 import { dirname, join } from 'node:path'
 import ts from 'typescript'
-import { createProgram, toDocsPage } from '../packages/cli/dist/index.js'
+import { createCliProgram, generateCliReference } from '../packages/cli/dist/index.js'
 import { isRetryable } from '../packages/core/dist/index.js'
 
 /** The sections of the page on limits. Each lists constants in packages/X/src, which hold a number or an object of numbers. */
 const limitSections = {
   'Calls, sessions and the outbox': [
-    'messageBytesMax',
+    'callPayloadBytesMax',
     'valueDepthMax',
     'valueItemsMax',
     'hopsMax',
-    'defaultLimits',
+    'defaultHostLimits',
     'timerLimits'
   ],
-  'Calls that wait for the host': ['defaultHoldLimits'],
+  'Calls that wait for the host': ['defaultCallQueueLimits'],
   Callers: ['defaultCallerLimits'],
   Subscriptions: ['defaultWatchLimits'],
   'One channel of a caller': ['defaultChannelLimits'],
@@ -30,12 +30,12 @@ const limitSections = {
     'admissionPagesMax',
     'descriptorBytesMax',
     'announcementBytesMax',
-    'invitationLifeMaxMs'
+    'invitationLifetimeMaxMs'
   ],
   Bundles: ['bundleBytesMax', 'bundleFilesMax', 'imageBytesMax', 'imageEntriesMax', 'manifestBytesMax', 'bundleLimits'],
   Assets: ['assetBytesMax', 'assetFilesMax', 'assetRetentionMs', 'assetReleasesMax'],
-  'Known peers': ['admittedMax', 'strangersMax'],
-  Connections: ['connectionLimits', 'pingLimits', 'rollCallLimits'],
+  'Known peers': ['admittedPeersMax', 'unadmittedPeersMax'],
+  Connections: ['connectionLimits', 'yamuxLimits', 'pingLimits', 'rollCallLimits'],
   'Address lookups': ['lookupLimits'],
   Relays: ['relayLimits', 'relayedPerConnectionMax'],
   'Bans of peers': ['banLimits'],
@@ -51,7 +51,7 @@ const sources = globSync('packages/*/src/**/*.ts', { cwd: root })
   .map(path => ({ path, text: readFileSync(join(root, path), 'utf8') }))
 
 const nowhere = { out: () => {}, err: () => {}, env: {}, cwd: '/', now: () => 0 }
-const pages = { cli: toDocsPage(await createProgram(nowhere)), errors: errorsPage(), limits: limitsPage() }
+const pages = { cli: generateCliReference(await createCliProgram(nowhere)), errors: errorsPage(), limits: limitsPage() }
 
 for (const [name, text] of Object.entries(pages)) {
   const page = `docs/reference/${name}.md`

@@ -13,7 +13,7 @@ import { createControlClient } from '@instar/cli'
 import { CallError, instarVersion } from '@instar/core'
 import { readControlAccess } from '@instar/node/control'
 import { encodeHello } from '@instar/rpc'
-import { headsOf, restoreTrust } from '@instar/signer'
+import { summariseTrustHeads, restoreTrust } from '@instar/signer'
 import { encodeValue } from '@instar/simulator-runtime/codec'
 import { privateKeyFromProtobuf } from '@libp2p/crypto/keys'
 import {
@@ -21,25 +21,25 @@ import {
   sealAnnouncement,
   shortenEnvelope
 } from '../packages/network/dist/overlay/announcement-envelope.js'
-import { compress } from '../packages/network/dist/overlay/compression.js'
-import { composeHeadMessage } from '../packages/network/dist/overlay/head-message.js'
-import { encodeContainer } from '../packages/network/dist/overlay/container.js'
-import { encodeMessage } from '../packages/network/dist/sync/messages.js'
-import { digestOf } from '../packages/network/dist/sync/digest.js'
+import { compressZstd } from '../packages/network/dist/overlay/compression.js'
+import { buildHeadMessage } from '../packages/network/dist/overlay/head-message.js'
+import { encodeMessageContainer } from '../packages/network/dist/overlay/container.js'
+import { encodeSyncMessage } from '../packages/network/dist/sync/messages.js'
+import { computeRosterDigest } from '../packages/network/dist/sync/digest.js'
 import { encodeRollCall } from '../packages/network/dist/liveness/roll-call-streams.js'
-import { encodeLabel } from '../packages/gateway/dist/members/label.js'
+import { encodeConnectionLabel } from '../packages/gateway/dist/members/label.js'
 import { encodeCallHeader } from '../packages/rpc/dist/call/call-header.js'
-import { encodeFailure } from '../packages/rpc/dist/call/failure.js'
+import { encodeCallError } from '../packages/rpc/dist/call/failure.js'
 import { writeImage } from '../test/fixtures/images.ts'
-import { clone, Installation, stopPeers } from '../test/releases/installation.ts'
+import { clone, InstarInstallation, stopPeers } from '../test/releases/installation.ts'
 import { contentOf } from '../test/releases/messages.ts'
 import { atOnce, createNotes, notesFolder, writeGrpcRelease } from '../test/releases/notes.ts'
 
 const home = mkdtempSync(join(tmpdir(), 'instar-vectors-'))
 try {
-  const first = await runClass(new Installation(clone, home))
+  const first = await runClass(new InstarInstallation(clone, home))
   mkdirSync(join(home, 'private'))
-  const second = await runPrivateProgram(new Installation(clone, join(home, 'private')))
+  const second = await runPrivateProgram(new InstarInstallation(clone, join(home, 'private')))
   await stopPeers()
   const messages = [...first.messages, ...second.messages]
   write({ writtenAt: new Date().toISOString(), ...first, privateNetwork: second.network, messages })
@@ -86,7 +86,7 @@ async function runPrivateProgram(instar) {
   const { documents, descriptors } = await control.trustDocuments()
   const announcements = await control.announcements()
   const { certificate } = readStoredAnnouncement(announcements[0].envelope)
-  const heads = headsOf(restoreTrust(network, documents))
+  const heads = summariseTrustHeads(restoreTrust(network, documents))
   const empty = { version: 0, chainId: network, peers: [], digest: [], known: [], announcements: [], certificates: [] }
   const output = {
     version: 2,
@@ -98,12 +98,12 @@ async function runPrivateProgram(instar) {
   }
   const messages = await described(network, [
     ['ticket', ticket],
-    ['trust', encodeContainer({}, documents)],
+    ['trust', encodeMessageContainer({}, documents)],
     ...descriptors.map(each => ['descriptor', each]),
     ...announcements.map(each => ['announcement', each.envelope]),
     [
       'sync',
-      encodeMessage({
+      encodeSyncMessage({
         type: 'hello',
         network,
         clockMs: 7,
@@ -113,9 +113,9 @@ async function runPrivateProgram(instar) {
         isWithheld: true
       })
     ],
-    ['sync', encodeMessage({ type: 'askOutput', credential: { certificate } })],
-    ['sync', encodeMessage({ type: 'output', name: 'customer', shared: { reasons: [], output } })],
-    ['tunnelLabel', encodeLabel({ endpoint: 'port', className: 'Notes', contractId: 'ab'.repeat(8) })]
+    ['sync', encodeSyncMessage({ type: 'askOutput', credential: { certificate } })],
+    ['sync', encodeSyncMessage({ type: 'output', name: 'customer', shared: { reasons: [], output } })],
+    ['tunnelLabel', encodeConnectionLabel({ endpoint: 'port', className: 'Notes', contractId: 'ab'.repeat(8) })]
   ])
   return { network, messages: messages.map(each => ({ ...each, network })) }
 }
@@ -134,14 +134,14 @@ async function messagesOf({ network, peer, addresses, running: { version, chainI
   const control = createControlClient(await readControlAccess(join(home, 'one')))
   const documents = Object.values(await control.trustDocuments()).flat()
   const trusted = restoreTrust(network, documents)
-  const heads = headsOf(trusted)
+  const heads = summariseTrustHeads(trusted)
   const [{ envelope }] = await control.announcements()
   const peers = [{ peer, addresses, lastSeenMs: Date.now() }]
   const carried = {
     peers,
     known: [[peer, 1, 1, true]],
     announcements: [envelope],
-    digest: digestOf([[peer, 1, 1, true]], 1),
+    digest: computeRosterDigest([[peer, 1, 1, true]], 1),
     certificates: []
   }
   const call = { version, chainId: chainId.slice(0, 16), className: 'Tally', method: 'add', remainingMs: 5000 }
@@ -149,22 +149,25 @@ async function messagesOf({ network, peer, addresses, running: { version, chainI
     ['announcement', envelope],
     ['announcement', await withOptionalFields(envelope)],
     ['shortAnnouncement', shortenEnvelope(envelope, envelope)],
-    ['compressed', compress(envelope, Infinity)],
-    ['compressed', compress(composeHeadMessage(trusted), Infinity)],
-    ['heads', composeHeadMessage(trusted)],
-    ['sync', encodeMessage({ type: 'hello', network, version, chainId, clockMs: Date.now(), heads, ...carried })],
-    ['sync', encodeMessage({ type: 'compare', bucketCount: 2, buckets: [1], known: carried.known })],
-    ['sync', encodeMessage({ type: 'differences', announcements: [envelope], silences: [7], disputed: carried.known })],
+    ['compressed', compressZstd(envelope, Infinity)],
+    ['compressed', compressZstd(buildHeadMessage(trusted), Infinity)],
+    ['heads', buildHeadMessage(trusted)],
+    ['sync', encodeSyncMessage({ type: 'hello', network, version, chainId, clockMs: Date.now(), heads, ...carried })],
+    ['sync', encodeSyncMessage({ type: 'compare', bucketCount: 2, buckets: [1], known: carried.known })],
+    [
+      'sync',
+      encodeSyncMessage({ type: 'differences', announcements: [envelope], silences: [7], disputed: carried.known })
+    ],
     ['rollCall', encodeRollCall({ asks: true, present: [peer.slice(-6)], ageMs: 7 })],
-    ['sync', encodeMessage({ type: 'pull', heads })],
-    ['sync', encodeMessage({ type: 'documents', documents })],
+    ['sync', encodeSyncMessage({ type: 'pull', heads })],
+    ['sync', encodeSyncMessage({ type: 'documents', documents })],
     [
       'hello',
       encodeHello({ format: { min: 1, max: 1 }, network, role: 'client', versions: [], instar: instarVersion })
     ],
     ['call', encodeCallHeader({ ...call, session: 'ab'.repeat(16), seq: 9, doneBelow: 4 })],
     ['value', encodeValue([42, 'text', { at: new Date(0), bytes: new Uint8Array(3) }])],
-    ['failure', encodeFailure(new CallError('Retired', { message: 'gone', executed: 'no', served: [2, 2] }))]
+    ['failure', encodeCallError(new CallError('Retired', { message: 'gone', executed: 'no', served: [2, 2] }))]
   ]
 }
 

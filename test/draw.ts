@@ -4,7 +4,7 @@
 import { createHash } from 'node:crypto'
 
 /** Whether this run tests only a sample of the cases. vitest.config.ts sets the variable when `.ci/long` runs without `--full`. */
-export const isDrawn = process.env['INSTAR_BUDGET'] === 'drawn'
+export const isSampledRun = process.env['INSTAR_BUDGET'] === 'drawn'
 
 /**
  * The seed for all random choices of a test run. The results show it, and `INSTAR_SEED` sets it, so that you can repeat a run. `.ci/long`
@@ -13,7 +13,7 @@ export const isDrawn = process.env['INSTAR_BUDGET'] === 'drawn'
 export const seed = process.env['INSTAR_SEED'] ?? new Date().toISOString().slice(0, 10)
 
 /** Creates a generator of random numbers from 0 to 1. The numbers depend only on the run's seed and on `name`. */
-export function randomOf(name: string): () => number {
+export function createSeededRandom(name: string): () => number {
   let count = 0
   return () => createHash('sha256').update(`${seed} ${name} ${++count}`).digest().readUInt32BE(0) / 2 ** 32
 }
@@ -21,17 +21,17 @@ export function randomOf(name: string): () => number {
 /** A function that returns a test case's value in one dimension of its matrix, such as which process is killed. */
 type KindOf<T> = (each: T) => unknown
 
-/** Returns the cases of a matrix that this run tests: all of them, or in a sampled run those that {@link drawEachKind} selects. */
-export function draw<T>(name: string, cases: readonly T[], ...dimensions: KindOf<T>[]): readonly T[] {
-  return isDrawn ? drawEachKind(name, cases, ...dimensions) : cases
+/** Returns the cases of a matrix that this run tests: all of them, or in a sampled run those that {@link sampleEachKind} selects. */
+export function sampleCases<T>(name: string, cases: readonly T[], ...dimensions: KindOf<T>[]): readonly T[] {
+  return isSampledRun ? sampleEachKind(name, cases, ...dimensions) : cases
 }
 
 /**
  * Selects random cases until they cover every value of every dimension. Without dimensions, it selects one case. The cases keep their
  * order. The choice depends only on the seed and the arguments, so a test file gets the same cases alone as in the whole CI job.
  */
-export function drawEachKind<T>(name: string, cases: readonly T[], ...dimensions: KindOf<T>[]): T[] {
-  const random = randomOf(`draw ${name}`)
+export function sampleEachKind<T>(name: string, cases: readonly T[], ...dimensions: KindOf<T>[]): T[] {
+  const random = createSeededRandom(`draw ${name}`)
   const drawn: T[] = []
   const newKindsCount = (each: T): number =>
     dimensions.filter(kindOf => !drawn.some(other => kindOf(other) === kindOf(each))).length

@@ -6,7 +6,7 @@ import type { Json } from '@instar/core'
 import { createLocalNetwork, LocalPeer, runInstar, type LocalNetwork } from '@instar/local-network'
 import { afterAll, beforeAll, describe, expect, test } from 'vitest'
 import { fixtureModule } from '../fixtures/modules.js'
-import { hostsOf } from '../fixtures/processes.js'
+import { listHostPids } from '../fixtures/processes.js'
 import { needs } from '../fixtures/needs.js'
 
 let network: LocalNetwork
@@ -34,7 +34,7 @@ describe('a class in the sandbox', needs('bubblewrap'), () => {
   })
 
   test("has no open file descriptor for its peer's store", async () => {
-    const [host] = await hostsOf(peer.pid!)
+    const [host] = await listHostPids(peer.pid!)
     const folder = `/proc/${host}/fd`
     const open = await Promise.all((await readdir(folder)).map(each => readlink(join(folder, each)).catch(() => '')))
     expect(open.some(path => path.startsWith(join(peer.dataDirectory, 'state')))).toBe(true)

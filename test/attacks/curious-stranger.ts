@@ -2,8 +2,8 @@
 // connect to it.
 
 import { parseTicket } from '@instar/core'
-import { greet, Libp2pTransport, rpcProtocol } from '@instar/rpc'
-import { emptyTrust, headsOf } from '@instar/signer'
+import { exchangeHellos, Libp2pTransport, rpcProtocol } from '@instar/rpc'
+import { createEmptyTrustState, summariseTrustHeads } from '@instar/signer'
 import { generateKeyPair } from '@libp2p/crypto/keys'
 import { lpStream } from '@libp2p/utils'
 import { multiaddr } from '@multiformats/multiaddr'
@@ -12,14 +12,19 @@ import { encodeRollCall } from '../../packages/network/src/liveness/roll-call-st
 import { sealAnnouncement } from '../../packages/network/src/overlay/announcement-envelope.js'
 import { createNode } from '../../packages/network/src/overlay/libp2p-node.js'
 import { announcementTopicName, headTopicName } from '../../packages/network/src/overlay/topics.js'
-import { Frames } from '../../packages/network/src/sync/frames.js'
-import { encodeMessage, syncProtocol, type Hello, type SyncMessage } from '../../packages/network/src/sync/messages.js'
-import { contentAt } from '../../packages/network/test/peers.js'
+import { SyncMessageStream } from '../../packages/network/src/sync/frames.js'
+import {
+  encodeSyncMessage,
+  syncProtocol,
+  type SyncHello,
+  type SyncMessage
+} from '../../packages/network/src/sync/messages.js'
+import { createAnnouncementContent } from '../../packages/network/test/peers.js'
 
 const rollCallProtocol = '/instar/roll-call/1'
 
 /** Starts the attacker. It connects to the ticket's first address, and stays connected until the test ends. */
-export async function interrogate(ticket: string) {
+export async function startProbingStranger(ticket: string) {
   const { network, addresses } = parseTicket(ticket)
   const identity = await generateKeyPair('Ed25519')
   const topics = [headTopicName(network), announcementTopicName(network)]
@@ -34,9 +39,12 @@ export async function interrogate(ticket: string) {
   const peer = node.peerId.toString()
   const received: Uint8Array[] = []
   const callers = new Set<string>()
-  const heads = headsOf(emptyTrust(network))
-  const announcement = await sealAnnouncement({ ...contentAt(1), format: 1, network, peer, epoch: 1, seq: 1 }, identity)
-  const hello = (): Hello => ({
+  const heads = summariseTrustHeads(createEmptyTrustState(network))
+  const announcement = await sealAnnouncement(
+    { ...createAnnouncementContent(1), format: 1, network, peer, epoch: 1, seq: 1 },
+    identity
+  )
+  const hello = (): SyncHello => ({
     type: 'hello',
     network,
     version: 0,
@@ -50,7 +58,7 @@ export async function interrogate(ticket: string) {
     certificates: []
   })
   const signal = AbortSignal.timeout(300_000)
-  const record = (message: SyncMessage | undefined) => message && received.push(encodeMessage(message))
+  const record = (message: SyncMessage | undefined) => message && received.push(encodeSyncMessage(message))
 
   node.addEventListener('peer:connect', ({ detail }) => callers.add(detail.toString()))
   node.addEventListener('peer:identify', ({ detail }) => received.push(Buffer.from(detail.listenAddrs.join())))
@@ -59,7 +67,7 @@ export async function interrogate(ticket: string) {
     stream.addEventListener('message', ({ data }) => received.push(data.subarray()))
   )
   await node.handle(syncProtocol, async stream => {
-    const frames = new Frames(stream, 10_000, signal)
+    const frames = new SyncMessageStream(stream, 10_000, signal)
     record(await frames.receive())
     // Claim to have a newer root document. The peer then sends a request for it, which could leak the peer's certificate.
     await frames.send({ ...hello(), heads: { ...heads, root: { version: 9, hash: 'ab'.repeat(32) } } })
@@ -73,7 +81,7 @@ export async function interrogate(ticket: string) {
   const open = (protocol: string) => node.dialProtocol(multiaddr(addresses[0]), protocol)
 
   async function sync(...requests: SyncMessage[]): Promise<void> {
-    const frames = new Frames(await open(syncProtocol), 10_000, signal)
+    const frames = new SyncMessageStream(await open(syncProtocol), 10_000, signal)
     for (const request of requests) {
       await frames.send(request)
       record(await frames.receive())
@@ -87,7 +95,7 @@ export async function interrogate(ticket: string) {
     await sync(hello(), { type: 'pull', heads }, { type: 'compare', bucketCount: 1, buckets: [0], known: [] })
     await sync({ type: 'askOutput', credential: {} })
     const keep = (theirs: object) => received.push(Buffer.from(JSON.stringify(theirs)))
-    const greeted = await greet({
+    const greeted = await exchangeHellos({
       transport: new Libp2pTransport(await open(rpcProtocol)),
       hello: { format: { min: 1, max: 1 }, network, role: 'peer', versions: [], instar: '0.3.0' },
       onUpdate: keep

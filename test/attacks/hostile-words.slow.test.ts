@@ -3,8 +3,8 @@
 import { createLocalNetwork, runInstar, type LocalNetwork, type LocalPeer } from '@instar/local-network'
 import { afterEach, expect, test } from 'vitest'
 import { sealAnnouncement } from '../../packages/network/src/overlay/announcement-envelope.js'
-import { contentAt, startPeer, stopPeers } from '../../packages/network/test/peers.js'
-import { invite } from '../fixtures/invited.js'
+import { createAnnouncementContent, startPeer, stopPeers } from '../../packages/network/test/peers.js'
+import { createCertificateIssuer } from '../fixtures/invited.js'
 import { intSetModule } from '../fixtures/modules.js'
 
 let network: LocalNetwork
@@ -22,10 +22,10 @@ test('a reason that another peer announces is printed on one line by status and 
   const [peer] = (await network.startPeers(['peer'])) as [LocalPeer]
   const { network: id, running, class: name } = await peer.status()
   const liar = await startPeer({ network: id, bootstrap: [peer.addresses[0]!] })
-  const admit = await invite(network, peer)
+  const admit = await createCertificateIssuer(network, peer)
   const certificate = Buffer.from(await admit(liar.id)).toString('base64')
   const versions = [{ ...running, phase: 'failed', reason }] as const
-  const content = contentAt(1, { class: name, running, versions: [...versions] })
+  const content = createAnnouncementContent(1, { class: name, running, versions: [...versions] })
   // An honest peer announces only the kind of a failure, so the liar signs its own announcement.
   const statement = { ...content, format: 1, network: id, peer: liar.id, epoch: 1, seq: 1, certificate } as const
   await peer.control.hear([{ envelope: await sealAnnouncement(statement, liar.directory.identity), ageMs: 0 }])

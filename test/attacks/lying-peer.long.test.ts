@@ -3,20 +3,20 @@
 
 import { readdir, readFile, stat } from 'node:fs/promises'
 import { join } from 'node:path'
-import { bundleId, encodeManifest } from '@instar/core'
+import { computeBundleId, encodeBundleManifest } from '@instar/core'
 import { Channel, Libp2pTransport } from '@instar/rpc'
 import { describe, expect, it, onTestFinished } from 'vitest'
 import {
   bundleFrameBytesMax,
   bundleProtocol,
-  encodeBundleMessage,
-  requestSchema
+  bundleRequestSchema,
+  encodeBundleMessage
 } from '../../packages/network/src/bundles/bundle-messages.js'
-import { compress, decodeBundleMessage, toRuns } from '../../packages/network/src/bundles/piece.js'
+import { compressZstd, decodeBundleMessage, encodeChunkRuns } from '../../packages/network/src/bundles/piece.js'
 import { startAttacker } from '../fixtures/attacker.js'
-import { trustedBy } from '../fixtures/forgeries.js'
+import { loadTrustState } from '../fixtures/forgeries.js'
 import { network } from '../fixtures/network.js'
-import { builtBundle, runs2, startPeers, writeLargeUpgrade } from './lying-peer.js'
+import { readBuiltBundle, startPeers, untilRunsVersion2, writeLargeUpgrade } from './lying-peer.js'
 
 const chunkBytes = 256 * 1024
 
@@ -28,7 +28,7 @@ describe('a bundle', () => {
       stable: '0s',
       probation: '0s'
     })
-    const { id } = await builtBundle(folder)
+    const { id } = await readBuiltBundle(folder)
     const heard = first!.until('has the bundle', ({ versions }) =>
       versions.some(({ version, phase }) => version === 2 && !['known', 'fetching'].includes(phase))
     )
@@ -41,17 +41,17 @@ describe('a bundle', () => {
     await second!.until('introduced it', ({ served, running }) => served?.[1] === 2 || running.version === 2, 120_000)
     for (const peer of [first!, second!]) await stat(join(peer.dataDirectory, 'bundles', id, 'manifest.json'))
     await author!.start()
-    await Promise.all([author!, first!, second!].map(runs2))
+    await Promise.all([author!, first!, second!].map(untilRunsVersion2))
   })
 
   it('is fetched from another peer if one sends wrong bytes, and the log names that peer', async () => {
     const [author, victim] = await startPeers(['author', 'victim'])
     const upgrade = { modules: [await writeLargeUpgrade(8)], stable: '0s' }
     const folder = await network.buildUpgrade(author!, upgrade)
-    const { id, manifest, files } = await builtBundle(folder)
+    const { id, manifest, files } = await readBuiltBundle(folder)
     const [file] = manifest.files
     const code = files.get(file!.path)!
-    const trusted = await trustedBy(victim!, (await victim!.status()).network)
+    const trusted = await loadTrustState(victim!, (await victim!.status()).network)
     let lies = 0
     const liar = await startAttacker({
       network: trusted.network,
@@ -63,21 +63,21 @@ describe('a bundle', () => {
             transport: new Libp2pTransport(stream),
             limits: { frameBytesMax: bundleFrameBytesMax },
             onCall: async (_header, body) => {
-              const request = decodeBundleMessage(requestSchema, body)!
-              if (!('chunks' in request)) return compress(encodeManifest(manifest))
-              const header = encodeBundleMessage({ chunks: toRuns(request.chunks.slice(0, 1)), bytes: 1 })
+              const request = decodeBundleMessage(bundleRequestSchema, body)!
+              if (!('chunks' in request)) return compressZstd(encodeBundleManifest(manifest))
+              const header = encodeBundleMessage({ chunks: encodeChunkRuns(request.chunks.slice(0, 1)), bytes: 1 })
               if (request.ask === 'offer') return header
               const from = request.chunks[0]! * chunkBytes
               const bytes = Uint8Array.from(code.subarray(from, from + chunkBytes))
               bytes[lies++ % bytes.length]! ^= 1
-              return Buffer.concat([header, Buffer.from('\n'), await compress(bytes)])
+              return Buffer.concat([header, Buffer.from('\n'), await compressZstd(bytes)])
             }
           })
         })
     })
     onTestFinished(() => liar.stop())
     await network.publish(author!, folder)
-    await Promise.all([runs2(author!), runs2(victim!)])
+    await Promise.all([untilRunsVersion2(author!), untilRunsVersion2(victim!)])
     expect(lies).toBeGreaterThan(0)
     const log = (await victim!.control.log(10_000)).join('\n')
     expect(log).toMatch(
@@ -91,7 +91,7 @@ describe('a bundle', () => {
   it('continues an interrupted download after the fetching peer was killed', async () => {
     const [author, victim] = await startPeers(['author', 'victim'])
     const folder = await network.buildUpgrade(author!, { modules: [await writeLargeUpgrade(48)], stable: '0s' })
-    const { manifest } = await builtBundle(folder)
+    const { manifest } = await readBuiltBundle(folder)
     const total = manifest.files.reduce((sum, { bytes }) => sum + bytes, 0)
     const middle = new Promise<number>((resolve, fail) => {
       victim!
@@ -109,7 +109,7 @@ describe('a bundle', () => {
     expect(fetched).toBeLessThan(total)
     await published
     const partial = join(victim!.dataDirectory, 'bundles', '.partial')
-    expect(await readdir(partial)).toEqual([bundleId(manifest)])
+    expect(await readdir(partial)).toEqual([computeBundleId(manifest)])
 
     let least = Infinity
     const resumed = victim!.start().then(() =>
@@ -123,7 +123,7 @@ describe('a bundle', () => {
         120_000
       )
     )
-    await Promise.all([resumed, runs2(author!)])
+    await Promise.all([resumed, untilRunsVersion2(author!)])
     // After the restart, the download continues where it was interrupted.
     expect(least).toBeGreaterThanOrEqual(fetched)
   })

@@ -4,7 +4,7 @@ import { randomBytes } from 'node:crypto'
 import { mkdir, readdir, symlink, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { readBundle } from '@instar/bundler'
-import { bundleId, type Manifest } from '@instar/core'
+import { type BundleManifest, computeBundleId } from '@instar/core'
 import type { LocalPeer } from '@instar/local-network'
 import { expect } from 'vitest'
 import { modules } from '../fixtures/faulty/modules.js'
@@ -26,12 +26,12 @@ export async function writeLargeUpgrade(megabytes: number): Promise<string> {
   return path
 }
 
-export async function builtBundle(
+export async function readBuiltBundle(
   folder: string
-): Promise<{ id: string; manifest: Manifest; files: ReadonlyMap<string, Uint8Array> }> {
+): Promise<{ id: string; manifest: BundleManifest; files: ReadonlyMap<string, Uint8Array> }> {
   const [id] = await readdir(join(folder, 'bundles'))
   const { manifest, files } = await readBundle(join(folder, 'bundles', id!))
-  expect(bundleId(manifest)).toBe(id)
+  expect(computeBundleId(manifest)).toBe(id)
   return { id: id!, manifest, files }
 }
 
@@ -44,4 +44,5 @@ export async function startPeers(names: readonly string[]): Promise<readonly Loc
   return peers
 }
 
-export const runs2 = (peer: LocalPeer) => peer.until('runs version 2', ({ running }) => running.version === 2, 120_000)
+export const untilRunsVersion2 = (peer: LocalPeer) =>
+  peer.until('runs version 2', ({ running }) => running.version === 2, 120_000)

@@ -5,8 +5,8 @@ import { connect, type Socket } from 'node:net'
 import { createLocalNetwork, type LocalNetwork, type LocalPeer } from '@instar/local-network'
 import { afterAll, beforeAll, expect, it } from 'vitest'
 import { startAttacker, type Attacker } from '../fixtures/attacker.js'
-import { trustedBy } from '../fixtures/forgeries.js'
-import { metricsOf } from '../fixtures/metrics.js'
+import { loadTrustState } from '../fixtures/forgeries.js'
+import { fetchMetrics } from '../fixtures/metrics.js'
 import { modules } from '../fixtures/faulty/modules.js'
 
 let network: LocalNetwork
@@ -29,7 +29,7 @@ afterAll(async () => {
 })
 
 async function attack(): Promise<Attacker> {
-  const trusted = await trustedBy(victim, (await victim.status()).network)
+  const trusted = await loadTrustState(victim, (await victim.status()).network)
   const attacker = await startAttacker({ network: trusted.network, trusted, address: victim.addresses[0]! })
   attackers.push(attacker)
   return attacker
@@ -48,7 +48,7 @@ it('a flood of invalid gossip is counted, its sender is named and banned, and ca
   expect(status.banned).toMatchObject([
     { peer: attacker.id, reason: expect.stringMatching(/^it sent invalid gossip/) as string }
   ])
-  expect(await metricsOf(victim)).toMatch(/instar_refusals_total\{kind="gossip",reason="\w+"\} [1-9]/)
+  expect(await fetchMetrics(victim)).toMatch(/instar_refusals_total\{kind="gossip",reason="\w+"\} [1-9]/)
   await expectUnharmed()
 })
 

@@ -5,8 +5,8 @@ import { LocalPeer } from '@instar/local-network'
 import { peerIdFromString } from '@libp2p/peer-id'
 import { expect, onTestFinished, test } from 'vitest'
 import { fixtureModule } from '../fixtures/modules.js'
-import { Author, http, quickly } from '../fixtures/releases.js'
-import { interrogate } from './curious-stranger.js'
+import { AuthorWorkspace, fetchJson, quickReleaseOptions } from '../fixtures/releases.js'
+import { startProbingStranger } from './curious-stranger.js'
 
 const marker = 'zebra4711'
 const patiently = { timeout: 60_000 }
@@ -57,7 +57,7 @@ test(
   "in a private network, a member's name and output reach the support member, and neither another member nor a stranger",
   { timeout: 300_000 },
   async () => {
-    const author = await Author.with(files)
+    const author = await AuthorWorkspace.with(files)
     const { network } = author
     await author.succeed(
       'network create --no-passphrase --private --class none --program one -- {node} main.mjs {port} {data}'
@@ -81,10 +81,10 @@ test(
       await peer.until('knows the others', ({ joined, peerCounts }) => joined && peerCounts.admitted === 2)
     await vendor.until('knows the names', ({ peers }) => peers.every(each => each.name !== undefined))
     const publicTicket = await network.ticket()
-    const curious = await interrogate(publicTicket)
+    const curious = await startProbingStranger(publicTicket)
 
     // A release from CI fails at one member.
-    const release = await author.run(`release two ${quickly} --schedule eager --ticket ${publicTicket}`)
+    const release = await author.run(`release two ${quickReleaseOptions} --schedule eager --ticket ${publicTicket}`)
     const cause = `no login for ${marker.toUpperCase()}`
     const lastLines = `  opening the shop\n  ${cause}`
     expect(release.err).toMatch(new RegExp(`failed at peer customer-${marker}: .*${cause}`))
@@ -97,7 +97,7 @@ test(
     expect(await author.succeed(`why ${shop.id} --data other`)).toContain('Only support members may read')
     await author.succeed('status --check --data other')
     await author.fail(1, `status --check --data customer-${marker}`)
-    await author.succeed(`revert --on current ${quickly}`)
+    await author.succeed(`revert --on current ${quickReleaseOptions}`)
     await other.until('runs the revert', ({ floor }) => floor === 3)
     await author.succeed('status --check --data other')
 
@@ -118,7 +118,7 @@ test(
     // A stranger can still be admitted by its id, and a mark can be given and taken.
     await author.succeed(`member admit ${stranger.id}`)
     await stranger.until('serves', ({ served }) => served !== undefined)
-    expect(await http(stranger, '/')).toBe(1)
+    expect(await fetchJson(stranger, '/')).toBe(1)
     const namesAt = async (peer: LocalPeer) => Object.values(await peer.control.names()).join()
     await author.succeed(`member admit ${other.id} --support --yes`)
     await expect.poll(() => namesAt(other), patiently).toContain(marker)
@@ -135,7 +135,7 @@ test(
 )
 
 test('members of a private network call each other only if a release declares it, and a token works at all', async () => {
-  const author = await Author.with({})
+  const author = await AuthorWorkspace.with({})
   const [first, second] = await author.start(`--private --class ${fixtureModule('relay')}`, 2)
   await second!.until('serves', ({ served }) => served !== undefined)
   const call = (peer: LocalPeer, method: string, ...args: string[]) =>
@@ -152,6 +152,6 @@ test('members of a private network call each other only if a release declares it
   await expect(anonymous.call(first.id, { method: 'recall', args: [] })).rejects.toThrow('clients with a token')
   expect(anonymous.peers().map(each => each.peer)).toEqual([first.id])
 
-  await author.succeed(`release ${fixtureModule('relay-with-calls')} ${quickly} --schedule eager`)
+  await author.succeed(`release ${fixtureModule('relay-with-calls')} ${quickReleaseOptions} --schedule eager`)
   expect((await call(first, 'ask', second!.id)).result).toBe('a note')
 }, 180_000)

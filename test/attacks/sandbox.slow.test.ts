@@ -11,9 +11,9 @@ import { fixtureModule } from '../fixtures/modules.js'
 import { needs } from '../fixtures/needs.js'
 import { asOrdinaryUser, startAsOrdinaryUser } from '../fixtures/ordinary-user.js'
 import { killNow } from '../fixtures/processes.js'
-import { Author, http, quickly } from '../fixtures/releases.js'
+import { AuthorWorkspace, fetchJson, quickReleaseOptions } from '../fixtures/releases.js'
 import { sh } from '../programs/shell-image.js'
-import { authorOfStack, options } from '../programs/stacks.js'
+import { createStackWorkspace, options } from '../programs/stacks.js'
 
 const patience = { timeout: 60_000 }
 
@@ -44,7 +44,7 @@ async function start(peer: LocalPeer, words: readonly string[] = []): Promise<vo
 }
 
 /** Tries four attacks, and returns the names of those that have worked. */
-async function attack(author: Author, shell: Shell): Promise<string[]> {
+async function attack(author: AuthorWorkspace, shell: Shell): Promise<string[]> {
   const passphrase = `marker-${randomInt(2 ** 40)}`
   // This process stands for a running `instar release`.
   const release = spawn('env', [...asOrdinaryUser, 'env', `INSTAR_PASSPHRASE=${passphrase}`, 'sh', '-c', 'echo; cat'])
@@ -85,7 +85,7 @@ test(
   'a class reaches no secret and leaves no process, unless its operator gives up the sandbox',
   needs('bubblewrap'),
   async () => {
-    const author = await Author.with(releaseOf('two'))
+    const author = await AuthorWorkspace.with(releaseOf('two'))
     await author.succeed(`network create --no-passphrase --class ${fixtureModule('meddler')}`)
     await writeFile(author.path('keys/marker'), 'a private key', { mode: 0o600 })
     const peer = author.network.addPeer('one')
@@ -114,7 +114,7 @@ test(
   'a program reaches no secret, saves after a crash of its peer, and leaves no process',
   needs('bubblewrap'),
   async () => {
-    const author = await Author.with({
+    const author = await AuthorWorkspace.with({
       ...releaseOf('one'),
       ...releaseOf('two'),
       ...releaseOf('three'),
@@ -126,9 +126,9 @@ test(
     )
     await writeFile(author.path('keys/marker'), 'a private key', { mode: 0o600 })
     const peer = author.network.addPeer('one')
-    const shell: Shell = script => http(peer, '/', script)
+    const shell: Shell = script => fetchJson(peer, '/', script)
     const release = async (name: string): Promise<string> => {
-      await author.succeed(`release ${name} ${quickly} --migrations steps --had none`)
+      await author.succeed(`release ${name} ${quickReleaseOptions} --migrations steps --had none`)
       return readFile(author.path('data/name'), 'utf8')
     }
     await start(peer)
@@ -159,7 +159,9 @@ test('the root of a container reaches no secret, changes no mount, and leaves no
   const rights = `grep -E 'NoNewPrivs|CapBnd|CapEff' /proc/self/status | xargs`
   const volumes = ['./data:/data', './compose.yaml:/published:ro']
   const healthcheck = { test: `${rights} > /new; mv /new /check` }
-  const author = await authorOfStack({ web: { command: ['sh', '-c', script], ports: ['80'], volumes, healthcheck } })
+  const author = await createStackWorkspace({
+    web: { command: ['sh', '-c', script], ports: ['80'], volumes, healthcheck }
+  })
   await author.succeed('network create --no-passphrase --program compose.yaml')
   await mkdir(author.path('two'))
   await writeFile(author.path('keys/marker'), 'a private key', { mode: 0o600 })

@@ -1,7 +1,7 @@
 import { LocalPeer } from '@instar/local-network'
 import { expect, onTestFinished, test } from 'vitest'
-import { Author, http, quickly } from '../fixtures/releases.js'
-import { interrogate } from './curious-stranger.js'
+import { AuthorWorkspace, fetchJson, quickReleaseOptions } from '../fixtures/releases.js'
+import { startProbingStranger } from './curious-stranger.js'
 
 const files = {
   'one/main.mjs': `(await import('node:http')).createServer((_, response) => response.end('1')).listen(process.argv[2], '127.0.0.1')`,
@@ -13,13 +13,14 @@ test(
   'strangers get no command line and no output, and support members get output only where it is shared',
   { timeout: 240_000 },
   async () => {
-    const author = await Author.with(files)
+    const author = await AuthorWorkspace.with(files)
     const [first, other] = await author.start('--program one -- {node} main.mjs {port}', 2)
     const canary = other!
     const stranger = new LocalPeer('stranger', author.path('stranger'), () => author.network.ticket())
     onTestFinished(() => stranger.stop())
     await stranger.start({ words: ['--allow-programs', '--http', '0'] })
-    const release = (folder: string) => author.fail(1, `release ${folder} ${quickly} --schedule canary:${canary.id}`)
+    const release = (folder: string) =>
+      author.fail(1, `release ${folder} ${quickReleaseOptions} --schedule canary:${canary.id}`)
 
     // The author's own peer does not even rehearse the releases, so only the canary fails.
     await author.succeed('halt --local')
@@ -45,12 +46,12 @@ test(
     expect(heard.problems.join()).toContain(`instar member admit ${stranger.id}`)
 
     // This network is not private, so the questions that fail in a private one get answers.
-    const learnt = await (await interrogate(await author.network.ticket())).learnt()
+    const learnt = await (await startProbingStranger(await author.network.ticket())).learnt()
     for (const each of [canary.id, '"name":"peer-2"']) expect(learnt).toContain(each)
     expect(learnt).not.toContain('db-password')
 
     await author.succeed(`member admit ${stranger.id}`)
     await stranger.until('serves', ({ served }) => served !== undefined)
-    expect(await http(stranger, '/')).toBe(1)
+    expect(await fetchJson(stranger, '/')).toBe(1)
   }
 )

@@ -1,14 +1,14 @@
 // Who may call, with real peers: members, clients with a token, and nobody else unless the operator says so.
 import { cp, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
-import { runCaptured } from '@instar/cli'
+import { runCliCaptured } from '@instar/cli'
 import { connect, type ConnectOptions } from '@instar/client'
 import { encodeTicket, parseTicket } from '@instar/core'
 import type { LocalPeer } from '@instar/local-network'
 import { expect, onTestFinished, test } from 'vitest'
 import { fixtureModule } from '../fixtures/modules.js'
 import { createNetwork, network } from '../fixtures/network.js'
-import { countsAt, joinWith } from '../trust/admission.js'
+import { joinWith, untilAdmissionIs } from '../trust/admission.js'
 
 const patiently = { timeout: 60_000 }
 const refused = (words: string) => ({
@@ -25,7 +25,7 @@ async function start(module: string, ...names: string[]): Promise<[LocalPeer, Lo
 }
 
 const run = (line: string, data = 'peer-1') =>
-  runCaptured(line.split(' '), { cwd: network.directory, env: { INSTAR_DATA: data } })
+  runCliCaptured(line.split(' '), { cwd: network.directory, env: { INSTAR_DATA: data } })
 
 async function sign(line: string): Promise<string> {
   const { code, out, err } = await run(`${line} --keys keys --yes`)
@@ -137,7 +137,7 @@ test('a member can call as soon as it has started and until it is revoked, and q
   // A stranger gets no code from members, but may have it from elsewhere.
   await cp(join(one.dataDirectory, 'bundles'), join(network.directory, 'guest/bundles'), { recursive: true })
   const guest = await joinWith('guest', await network.ticket())
-  await countsAt(one, guest, false)
+  await untilAdmissionIs(one, guest, false)
   expect(await callFrom(guest, one, 'sign')).toMatchObject(refused('no certificate'))
   await callFrom(guest, guest, 'signAt', one.id)
   await expect

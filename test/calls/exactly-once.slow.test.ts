@@ -1,7 +1,7 @@
 import { connect } from '@instar/client'
 import { createLocalNetwork, type LocalNetwork, type LocalPeer } from '@instar/local-network'
 import { afterEach, beforeEach, describe, expect, test, vi } from 'vitest'
-import { createBreakableLine } from '../fixtures/breakable-line.js'
+import { createBreakableDialler } from '../fixtures/breakable-line.js'
 import { counter } from '../fixtures/counter.js'
 import { fixtureModule } from '../fixtures/modules.js'
 
@@ -75,7 +75,7 @@ describe('a command whose answer was lost with the connection', () => {
     async (_, before) => {
       const peer = network.addPeer('called')
       await peer.start()
-      const line = await createBreakableLine()
+      const line = await createBreakableDialler()
       const client = await connect({ ticket: await network.clientTicket(), dialler: line })
       try {
         const object = client.object(counter, peer.id, { version: 1, deadlineMs })

@@ -3,15 +3,15 @@
 import { gzipSync } from 'node:zlib'
 import { createClient, type FetchClientOptions } from '@instar/client/fetch'
 import { CallError } from '@instar/core'
-import { fromEnvelope, toEnvelope } from '@instar/host'
+import { fromResultEnvelope, toRequestEnvelope } from '@instar/host'
 import { command, defineContract, get, json, query, type Contract } from '@instar/simulator-runtime'
-import { decodeValue, encodeValue, openSessionMethod } from '@instar/simulator-runtime/codec'
+import { decodeValue, encodeValue, openSessionMethodName } from '@instar/simulator-runtime/codec'
 import { fingerprintContract } from '@instar/simulator-runtime/web'
 import { build } from 'esbuild'
 import { expect, test } from 'vitest'
 import * as z from 'zod'
 import { startListener } from '../../packages/gateway/test/http-listener.js'
-import { createSubscriptions, toRoutes } from '../../packages/gateway/test/watched-class.js'
+import { createFakeSubscriptions, toRoutes } from '../../packages/gateway/test/watched-class.js'
 
 const notes = defineContract('Notes', {
   echo: command(z.tuple([z.unknown()]), z.unknown()),
@@ -25,7 +25,8 @@ const extended = defineContract('Notes', { ...notes.methods, size: query(z.tuple
 const values = [new Date(5), 2n ** 63n, new Uint8Array([0, 255]), undefined, NaN, '$date:5', { a: undefined }, null]
 
 /** The envelope of a response has a status in place of the verb. */
-const toResponse = (status: number, headers: string[], bytes: Uint8Array) => toEnvelope(status as never, headers, bytes)
+const toResponse = (status: number, headers: string[], bytes: Uint8Array) =>
+  toRequestEnvelope(status as never, headers, bytes)
 
 function toFacades(...contracts: Contract[]) {
   return contracts.map((contract, at) => ({
@@ -37,7 +38,7 @@ function toFacades(...contracts: Contract[]) {
 }
 
 async function start(limits: Parameters<typeof startListener>[0] = {}) {
-  const { subscribe, opened } = createSubscriptions()
+  const { subscribe, opened } = createFakeSubscriptions()
   const serving = { running: 1, facades: toFacades(notes), ...toRoutes([1]) }
   const ran: string[] = []
   const { port } = await startListener({
@@ -46,12 +47,12 @@ async function start(limits: Parameters<typeof startListener>[0] = {}) {
     settings: { public: true },
     ...limits,
     async router(_caller, { method, version }, body) {
-      if (method === openSessionMethod) return toResponse(200, [], encodeValue(`${ran.length}`.padStart(32, '0')))
+      if (method === openSessionMethodName) return toResponse(200, [], encodeValue(`${ran.length}`.padStart(32, '0')))
       ran.push(method)
       if (method === 'logIn') return toResponse(303, ['set-cookie', 'a=1', 'location', '/'], encodeValue(undefined))
       if (method === 'refuse')
         throw new CallError('Failed', { message: '', http: { status: 503, headers: [], body: 'no' } })
-      const [argument = version] = decodeValue(fromEnvelope(body)[2]) as unknown[]
+      const [argument = version] = decodeValue(fromResultEnvelope(body)[2]) as unknown[]
       return toResponse(200, [], encodeValue(argument))
     }
   })

@@ -6,13 +6,13 @@ import { createPeer, type PeerOptions } from '@instar/node'
 import { expect, onTestFinished, test, vi } from 'vitest'
 import { fixtureModule } from '../fixtures/modules.js'
 import { relay } from '../fixtures/relay.js'
-import { Author } from '../fixtures/releases.js'
+import { AuthorWorkspace } from '../fixtures/releases.js'
 
 test('in a private network, a class and a token reach a member without its address, and a stranger does not', async () => {
   // As in a large network, neither a sync nor a hello brings the address.
   const knownPeers = vi.spyOn(Overlay.prototype, 'knownPeers').mockReturnValue([])
   onTestFinished(() => knownPeers.mockRestore())
-  const author = await Author.with({})
+  const author = await AuthorWorkspace.with({})
   const start = async (folder: string, options: Partial<PeerOptions>) => {
     const peer = await createPeer({ dataDirectory: author.path(folder), listen: ['/ip4/127.0.0.1/tcp/0'], ...options })
     onTestFinished(() => peer.stop())

@@ -1,5 +1,5 @@
 import { createLocalNetwork, runInstar, type LocalNetwork, type LocalPeer } from '@instar/local-network'
-import type { ShownQueuedCall } from '@instar/node/control'
+import type { QueuedCallSummary } from '@instar/node/control'
 import { afterEach, beforeEach, expect, test } from 'vitest'
 import { branch } from '../fixtures/branch.js'
 import { fixtureModule } from '../fixtures/modules.js'
@@ -20,7 +20,7 @@ afterEach(() => network.stop())
 const at = (peer: LocalPeer) => client.object(branch, peer.id, { version: 1, deadlineMs: 60_000 })
 const run = (...args: string[]) => runInstar(['service', 'outbox', ...args, '--data', sender.dataDirectory])
 const outbox = async (...args: string[]) => (await run(...args)).out
-const listed = async () => (JSON.parse(await outbox('--json')) as { calls: ShownQueuedCall[] }).calls
+const listed = async () => (JSON.parse(await outbox('--json')) as { calls: QueuedCallSummary[] }).calls
 
 test('an operator removes the calls to a receiver that is gone', async () => {
   await receiver.kill()

@@ -2,10 +2,10 @@ import { createClient } from '@instar/client/fetch'
 import { expect, onTestFinished, test } from 'vitest'
 import { counter } from '../fixtures/counter.js'
 import { fixtureModule } from '../fixtures/modules.js'
-import { Author } from '../fixtures/releases.js'
+import { AuthorWorkspace } from '../fixtures/releases.js'
 
 test('a subscriber gets a reset after a rollback to a copy and after a restore, but not after a kill', async () => {
-  const author = await Author.with({})
+  const author = await AuthorWorkspace.with({})
   const [peer] = await author.start(`--class ${fixtureModule('counter')}`, 1)
   const url = new URL(peer.httpUrl)
   const restart = () => peer.start({ words: ['--http', url.port] })

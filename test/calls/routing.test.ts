@@ -1,16 +1,23 @@
 import {
   CallError,
-  contractIdOf,
+  findCalledContractId,
   sha256Hex,
   type CallErrorCode,
   type CallErrorDetail,
-  type Routes,
+  type RoutingTable,
   type VersionLog
 } from '@instar/core'
 import { encodeValue } from '@instar/simulator-runtime/codec'
 import { describe, expect, test } from 'vitest'
-import { asPatch, classUpgrade, gateway, logOf, patchOf2, twinUpgrade } from '../../packages/core/test/descriptors.js'
-import { Outgoing, type CallOut, type OutgoingInit } from '../../packages/gateway/src/rpc/outgoing.js'
+import {
+  asPatch,
+  classUpgrade,
+  createLogOfUpgrades,
+  gatewayUpgrade,
+  patchOfCounter2,
+  twinUpgrade
+} from '../../packages/core/test/descriptors.js'
+import { OutgoingRpc, type OutgoingRpcCall, type OutgoingRpcInit } from '../../packages/gateway/src/rpc/outgoing.js'
 
 interface Receiver extends Partial<CallErrorDetail> {
   /** What the caller has last heard. Default: nothing. */
@@ -28,9 +35,9 @@ const kinds = {
 /** Makes a call with code of the newest version. Returns the versions that it was sent to, followed by its error. */
 async function tried(
   log: VersionLog,
-  call: Partial<CallOut>,
+  call: Partial<OutgoingRpcCall>,
   { announced, refuses = {}, ...detail }: Receiver,
-  entries: Routes['entries'] = []
+  entries: RoutingTable['entries'] = []
 ) {
   const versions = new Set<number | string>()
   const request = ({ version }: { version: number }) => {
@@ -40,9 +47,9 @@ async function tried(
       ? Promise.resolve(encodeValue('0'.repeat(32)))
       : Promise.reject(new CallError(code, { message: 'refused', newest: log.length, ...detail }))
   }
-  const outgoing = new Outgoing({
+  const outgoing = new OutgoingRpc({
     self: 'sender',
-    pool: { get: () => Promise.resolve({ channel: { request } }) } as unknown as OutgoingInit['pool'],
+    pool: { get: () => Promise.resolve({ channel: { request } }) } as unknown as OutgoingRpcInit['pool'],
     subscribe: () => expect.unreachable(),
     router: () => Promise.reject(new Error('the sender does not call itself')),
     routes: () => ({ entries, served: undefined, newest: log.length }),
@@ -59,14 +66,19 @@ async function tried(
 
 function contractAt(log: VersionLog, version: number) {
   const className = `Counter${version}`
-  return { className, contractId: contractIdOf(log, { className, version })! }
+  return { className, contractId: findCalledContractId(log, { className, version })! }
 }
 
-const genesis = [classUpgrade(1), gateway(1, 1)]
-const patched = logOf(genesis, [classUpgrade(2, asPatch)])
-const changed = logOf(genesis, [twinUpgrade(2)], [gateway(3, 1)])
+const genesis = [classUpgrade(1), gatewayUpgrade(1, 1)]
+const patched = createLogOfUpgrades(genesis, [classUpgrade(2, asPatch)])
+const changed = createLogOfUpgrades(genesis, [twinUpgrade(2)], [gatewayUpgrade(3, 1)])
 /** Version 4 reverts the patch in version 3. */
-const reverted = logOf(genesis, [twinUpgrade(2)], [patchOf2(3)], [patchOf2(4), patchOf2(4, { from: 2 })])
+const reverted = createLogOfUpgrades(
+  genesis,
+  [twinUpgrade(2)],
+  [patchOfCounter2(3)],
+  [patchOfCounter2(4), patchOfCounter2(4, { from: 2 })]
+)
 
 describe.each(Object.entries(kinds))('a call (%s)', (_kind, kind) => {
   test.each<[string, VersionLog, number, Receiver, unknown[]]>([
@@ -144,7 +156,7 @@ describe('a queued call', () => {
   )
 
   test('of a rejected version goes to a remaining version with its contract, and to no other', async () => {
-    const kept = logOf(genesis, [twinUpgrade(2, { bundle: sha256Hex('the other side') })])
+    const kept = createLogOfUpgrades(genesis, [twinUpgrade(2, { bundle: sha256Hex('the other side') })])
     expect(await tried(kept, { ...kinds.queued, ...contractAt(patched, 1) }, {})).toEqual([1])
     expect(await tried(kept, { ...kinds.queued, ...contractAt(changed, 2) }, {})).toEqual(['Diverged'])
   })

@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest'
-import { Author, quickly } from '../fixtures/releases.js'
+import { AuthorWorkspace, quickReleaseOptions } from '../fixtures/releases.js'
 
 const jar = `import { command, defineClass, defineContract, defineUpgrade, query } from '@instar/simulator-runtime'
 import * as z from 'zod/mini'
@@ -24,7 +24,7 @@ export const upgrade = transform => defineUpgrade({ from: v1, to: patch(), past:
 const module = (code: string): string => `import * as jar from './lib/jar.ts'\nexport default ${code}`
 
 test('the operator sees file, line and version of an unexpected error, and callers see no stack', async () => {
-  const author = await Author.with({
+  const author = await AuthorWorkspace.with({
     'lib/jar.ts': jar,
     'v1.ts': module('jar.first()'),
     'unloadable.ts': module('jar.first().no.field'),
@@ -41,11 +41,11 @@ test('the operator sees file, line and version of an unexpected error, and calle
     return answer
   }
 
-  expect(await author.fail(1, `release unloadable.ts ${quickly}`)).toContain('at unloadable.ts:2:')
-  await author.fail(1, `release v2.ts ${quickly}`)
+  expect(await author.fail(1, `release unloadable.ts ${quickReleaseOptions}`)).toContain('at unloadable.ts:2:')
+  await author.fail(1, `release v2.ts ${quickReleaseOptions}`)
   await logs(/v2\.ts:2:\d+.*Jar version 2 threw Error: no transform/)
-  await author.succeed(`release v3.ts ${quickly}`)
-  await author.succeed(`release v4.ts ${quickly}`)
+  await author.succeed(`release v3.ts ${quickReleaseOptions}`)
+  await author.succeed(`release v4.ts ${quickReleaseOptions}`)
 
   expect(await call('throw', 4)).toContain('Jar (version 4) threw in open: stuck')
   await logs(/open \(lib\/jar\.ts:7:32\).*Jar version 4 threw RangeError: stuck/)

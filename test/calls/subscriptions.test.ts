@@ -275,7 +275,7 @@ describe('a subscription', () => {
     await watch('get', ['a'], { lastEventId: fast.lastEventId }).next()
     expect(runs.filter(each => each.takeJudged?.('success') ?? true)).toHaveLength(1 + 10)
     expect(runs.at(-1)?.takeJudged?.('error')).toBe(true)
-    expect(record.perVersion()[1]?.calls).toBe(1)
+    expect(record.countPerVersion()[1]?.calls).toBe(1)
   })
 
   it('checks the access before the first run, before each delivery, and while it is idle', async () => {

@@ -3,9 +3,9 @@ import { writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import type { LocalPeer } from '@instar/local-network'
 import { expect, test } from 'vitest'
-import { metricsOf } from '../fixtures/metrics.js'
+import { fetchMetrics } from '../fixtures/metrics.js'
 import { needs } from '../fixtures/needs.js'
-import { Author, http, quickly } from '../fixtures/releases.js'
+import { AuthorWorkspace, fetchJson, quickReleaseOptions } from '../fixtures/releases.js'
 
 const service = (body: string): string => `
 import { command, defineClass, defineContract, query } from '@instar/simulator-runtime'
@@ -18,12 +18,12 @@ test(
   'each alert fires on the metrics of a peer with that trouble, and none on a healthy peer',
   needs('promtool'),
   async () => {
-    const author = await Author.with(files)
+    const author = await AuthorWorkspace.with(files)
     const [peer, other] = (await author.start('--class first.ts', 2)) as [LocalPeer, LocalPeer]
 
     /** Lets Prometheus see the peer's current metrics for two hours, and compares the alerts that fire then. */
     async function expectAlerts(names: readonly string[], { up = 1 } = {}): Promise<void> {
-      const samples = [...`up{job="instar"} ${up}\n${await metricsOf(peer)}`.matchAll(/^(\w.*) (\S+)$/gm)]
+      const samples = [...`up{job="instar"} ${up}\n${await fetchMetrics(peer)}`.matchAll(/^(\w.*) (\S+)$/gm)]
       const input_series = samples.map(([, series, value]) => ({ series, values: `${value}+0x120` }))
       const expr = 'group by (alertname) (ALERTS{alertstate="firing"})'
       const exp_samples = names.map(name => ({ labels: `{alertname="Instar${name}"}`, value: 1 }))
@@ -43,19 +43,19 @@ test(
 
     await author.fail(
       1,
-      `release bad.ts --schedule canary:${other.id} ${quickly} --stable 1h --health probe:read/100ms/30s/3`
+      `release bad.ts --schedule canary:${other.id} ${quickReleaseOptions} --stable 1h --health probe:read/100ms/30s/3`
     )
     await expect.poll(() => peer.control.rollOut(), patiently).toMatchObject({ outcome: 'paused' })
     await expectAlerts(['RollOutPaused', 'NeedsOperator'])
 
-    await author.succeed(`revert ${quickly}`)
+    await author.succeed(`revert ${quickReleaseOptions}`)
     await other.stop()
     await peer.until('is alone', ({ peerCounts }) => peerCounts.connected === 0)
     await expectAlerts(['PeerCutOff', 'NeedsOperator'])
 
     const crash = async () => {
       const { crashLoop } = (await peer.status()).host
-      if (crashLoop === undefined) await http(peer, '/crash', [])
+      if (crashLoop === undefined) await fetchJson(peer, '/crash', [])
       return crashLoop
     }
     await expect.poll(crash, patiently).toBeDefined()

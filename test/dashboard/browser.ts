@@ -1,7 +1,7 @@
 import { execFileSync, spawn } from 'node:child_process'
 import { once } from 'node:events'
 import { createInterface } from 'node:readline'
-import { instarPath, type LocalPeer } from '@instar/local-network'
+import { instarExecutablePath, type LocalPeer } from '@instar/local-network'
 import axe from 'axe-core'
 import { chromium, type Browser, type Page } from 'playwright-core'
 import { expect, onTestFinished } from 'vitest'
@@ -16,8 +16,8 @@ export async function launchChromium(): Promise<Browser> {
 
 /** Runs `instar open` for a peer, and shows its address in Chromium. `errors` collects the errors of the browser's console. */
 export async function openDashboard({ dataDirectory }: LocalPeer) {
-  const words = [instarPath, 'open', '--json', '--data', dataDirectory]
-  const command = spawn(process.execPath, words, { stdio: ['ignore', 'pipe', 'inherit'] })
+  const args = [instarExecutablePath, 'open', '--json', '--data', dataDirectory]
+  const command = spawn(process.execPath, args, { stdio: ['ignore', 'pipe', 'inherit'] })
   onTestFinished(() => void command.kill())
   const [line] = (await once(createInterface(command.stdout), 'line')) as [string]
   const browser = await launchChromium()

@@ -3,15 +3,15 @@ import type { LocalPeer } from '@instar/local-network'
 import type { Page } from 'playwright-core'
 import { expect, test } from 'vitest'
 import { needs } from '../fixtures/needs.js'
-import { Author, http, quickly } from '../fixtures/releases.js'
+import { AuthorWorkspace, fetchJson, quickReleaseOptions } from '../fixtures/releases.js'
 import { expectAccessible, openDashboard } from './browser.js'
-import { files, hostile, press, sees } from './greeter.js'
+import { greeterModules, hostileMessage, pressButtons, waitForText } from './greeter.js'
 
 test('the page follows and steers a good and a bad release', needs('chromium'), async () => {
-  const author = await Author.with(files)
+  const author = await AuthorWorkspace.with(greeterModules)
   const [home, ...others] = await author.start('--class first.ts', 3)
   const { page, errors, command } = await openDashboard(home)
-  await sees(page, 'h1', 'Version 1 is committed at all 3 peers.')
+  await waitForText(page, 'h1', 'Version 1 is committed at all 3 peers.')
   expect(page.url()).not.toContain('secret')
 
   await goodRelease(page, author, home, others)
@@ -25,38 +25,38 @@ test('the page follows and steers a good and a bad release', needs('chromium'), 
   await page.locator('.steps li').first().waitFor({ state: 'attached' })
   const times = await page.locator('.steps time').allTextContents()
   await home.stop()
-  await sees(page, '[role=alert]', 'The peer does not respond')
+  await waitForText(page, '[role=alert]', 'The peer does not respond')
   await home.start()
-  await sees(page, '.connection', 'Live from')
+  await waitForText(page, '.connection', 'Live from')
   await page.reload()
   await expect.poll(() => page.locator('.steps time').allTextContents(), patiently).toEqual(times)
 
   command.kill('SIGINT')
   expect(await once(command, 'exit')).toEqual([0, null])
-  await sees(page, '[role=alert]', 'instar open still runs')
+  await waitForText(page, '[role=alert]', 'instar open still runs')
 })
 
-async function goodRelease(page: Page, author: Author, home: LocalPeer, others: readonly LocalPeer[]) {
+async function goodRelease(page: Page, author: AuthorWorkspace, home: LocalPeer, others: readonly LocalPeer[]) {
   await author.succeed(
-    `release good.ts --title Friendlier --notes <i>kind</i> --schedule manual --no-wait ${quickly} --stable 1s`
+    `release good.ts --title Friendlier --notes <i>kind</i> --schedule manual --no-wait ${quickReleaseOptions} --stable 1s`
   )
-  await press(page, 'Hold')
+  await pressButtons(page, 'Hold')
   await home.until('holds', ({ versions }) => versions.at(-1)!.held)
   for (const peer of others) {
     await peer.until('knows the release', ({ newest }) => newest === 2)
     await peer.control.approve(2)
   }
-  await sees(page, 'h1', 'committed at 2 of 3 peers')
-  await sees(page, '.tile', 'peer-1 waiting for its operator')
+  await waitForText(page, 'h1', 'committed at 2 of 3 peers')
+  await waitForText(page, '.tile', 'peer-1 waiting for its operator')
   await expectAgreement(page, home)
   await expectAccessible(page)
-  await press(page, 'Resume')
-  await sees(page, '.card', /Notes<i>kind<\/i>Pause.*Rollback/)
-  await press(page, 'Approve')
-  await sees(page, 'h1', 'Version 2 is committed at all 3 peers.')
+  await pressButtons(page, 'Resume')
+  await waitForText(page, '.card', /Notes<i>kind<\/i>Pause.*Rollback/)
+  await pressButtons(page, 'Approve')
+  await waitForText(page, 'h1', 'Version 2 is committed at all 3 peers.')
 
   await go(page, 'Timeline and notes')
-  await sees(page, 'main', /<i>kind<\/i>Signed bykey \w{8}Schedulewhen each peer's operator approves/)
+  await waitForText(page, 'main', /<i>kind<\/i>Signed bykey \w{8}Schedulewhen each peer's operator approves/)
   await page.getByRole('img', { name: '0 at version 1, 3 at version 2' }).waitFor()
   await page.getByRole('searchbox').fill('peer-2')
   await page.locator('details:only-of-type summary').press('Enter')
@@ -67,66 +67,66 @@ async function goodRelease(page: Page, author: Author, home: LocalPeer, others: 
 }
 
 async function otherViews(page: Page, home: LocalPeer, other: LocalPeer) {
-  await http(home, '/greet', undefined, 2)
+  await fetchJson(home, '/greet', undefined, 2)
   await other.control.call({ peer: home.id, version: 1, method: 'greet', args: [], timeoutMs: 30_000 })
   await go(page, 'Peers', 'peer-2')
-  await sees(page, '.facts', other.id)
+  await waitForText(page, '.facts', other.id)
   await go(page, 'Peers')
-  await sees(page, 'tbody', 'peer-3Greeterv2committed')
+  await waitForText(page, 'tbody', 'peer-3Greeterv2committed')
   await expectAccessible(page)
   await go(page, 'peer-1')
-  await sees(page, 'pre', '<b>greeted</b>')
-  await sees(page, 'section', /^Calls since the start.*v2100/)
-  await sees(page, 'section', /^Callers of old versions.*peer-2v1/)
+  await waitForText(page, 'pre', '<b>greeted</b>')
+  await waitForText(page, 'section', /^Calls since the start.*v2100/)
+  await waitForText(page, 'section', /^Callers of old versions.*peer-2v1/)
   await expectAccessible(page)
 }
 
-async function rollBackByHand(page: Page, author: Author, home: LocalPeer) {
-  await author.succeed(`release slow.ts --schedule at:1h --no-wait ${quickly} --stable 1h`)
+async function rollBackByHand(page: Page, author: AuthorWorkspace, home: LocalPeer) {
+  await author.succeed(`release slow.ts --schedule at:1h --no-wait ${quickReleaseOptions} --stable 1h`)
   await go(page, 'Overview')
   // The roll-out begins in an hour, and each of its three waves takes another.
-  await sees(page, 'main', 'expected to end in 4 h')
-  await press(page, 'Upgrade now…', 'Upgrade now', 'Roll back…')
-  await sees(page, 'dialog', 'No write is lost')
+  await waitForText(page, 'main', 'expected to end in 4 h')
+  await pressButtons(page, 'Upgrade now…', 'Upgrade now', 'Roll back…')
+  await waitForText(page, 'dialog', 'No write is lost')
   await expectAccessible(page)
-  await press(page, 'Cancel')
+  await pressButtons(page, 'Cancel')
   await page.locator('dialog').waitFor({ state: 'detached' })
   expect((await home.control.rollOut()).states.trial).toBe(1)
-  await press(page, 'Roll back…', 'Roll back')
+  await pressButtons(page, 'Roll back…', 'Roll back')
   await home.until('rolls back', ({ running }) => running.version === 2)
-  await press(page, 'Try again')
+  await pressButtons(page, 'Try again')
   await home.until('tries again', ({ running }) => running.version === 3)
 
-  await author.succeed(`revert ${quickly}`)
+  await author.succeed(`revert ${quickReleaseOptions}`)
   await go(page, 'Trust')
-  await sees(page, 'tr', /the root document.*in \d+ d.*instar network renew/)
-  await sees(page, 'section', /^Halts.*Version 3reverted by its authors/)
+  await waitForText(page, 'tr', /the root document.*in \d+ d.*instar network renew/)
+  await waitForText(page, 'section', /^Halts.*Version 3reverted by its authors/)
   await expectAccessible(page)
 }
 
-async function badRelease(page: Page, author: Author, home: LocalPeer) {
+async function badRelease(page: Page, author: AuthorWorkspace, home: LocalPeer) {
   const canary = author.network.peers[1]!
   const health = '--health probe:greet/100ms/30s/3,replay:off --stable 1h'
-  await author.succeed(`release bad.ts --schedule canary:${canary.id} --no-wait ${quickly} ${health}`)
+  await author.succeed(`release bad.ts --schedule canary:${canary.id} --no-wait ${quickReleaseOptions} ${health}`)
   await go(page, 'Overview')
-  await sees(page, 'h1', 'Version 4 has failed at peer-2, so its roll-out is paused.')
-  await sees(page, '.waves > :first-child', /it missed 3 probes/)
-  await sees(page, '[aria-label=Problems] code', 'instar revert')
+  await waitForText(page, 'h1', 'Version 4 has failed at peer-2, so its roll-out is paused.')
+  await waitForText(page, '.waves > :first-child', /it missed 3 probes/)
+  await waitForText(page, '[aria-label=Problems] code', 'instar revert')
   await expectAgreement(page, home)
   await expectAccessible(page)
-  await press(page, 'Copy instar revert')
-  await sees(page, 'button', 'Copied')
+  await pressButtons(page, 'Copy instar revert')
+  await waitForText(page, 'button', 'Copied')
   expect(await page.evaluate('navigator.clipboard.readText()')).toBe('instar revert')
 
   await go(page, 'Timeline and notes')
   await page.getByRole('combobox').selectOption('failed')
   await page.locator('details:only-of-type summary').click()
-  await sees(page, '.steps', /it missed 3 probes/)
-  await press(page, 'Upgrade anyway…', 'Upgrade anyway')
-  await sees(page, '.legend', '2 failed')
+  await waitForText(page, '.steps', /it missed 3 probes/)
+  await pressButtons(page, 'Upgrade anyway…', 'Upgrade anyway')
+  await waitForText(page, '.legend', '2 failed')
   // Only the failure of the page's own peer comes with the service's words.
   await go(page, 'Overview')
-  await sees(page, '.waves', hostile)
+  await waitForText(page, '.waves', hostileMessage)
   expect(await page.locator('main img, .waves code:has-text("peer reset")').count()).toBe(0)
 }
 
@@ -135,7 +135,7 @@ const patiently = { timeout: 60_000 }
 async function expectAgreement(page: Page, { control }: LocalPeer): Promise<void> {
   const [{ peers }, names] = await Promise.all([control.rollOut(), control.names()])
   for (const { peer, state, wave } of peers)
-    await sees(page, `.waves > :nth-child(${wave + 1})`, `${names[peer]} ${state}`)
+    await waitForText(page, `.waves > :nth-child(${wave + 1})`, `${names[peer]} ${state}`)
   expect(await page.locator('.tile').count()).toBe(peers.length)
 }
 

@@ -2,7 +2,7 @@
 
 import { existsSync, globSync, readdirSync, readFileSync } from 'node:fs'
 import { basename, dirname, join, resolve } from 'node:path'
-import { phases } from '@instar/core'
+import { versionPhases } from '@instar/core'
 import { describe, expect, test } from 'vitest'
 
 const root = join(import.meta.dirname, '../..')
@@ -100,7 +100,7 @@ describe('citations', () => {
 })
 
 test('the table of phases has every phase, in order', () => {
-  expect(read('docs/internals/phases.md').match(/(?<=^\| `)\w+/gm)).toEqual(phases)
+  expect(read('docs/internals/phases.md').match(/(?<=^\| `)\w+/gm)).toEqual(versionPhases)
 })
 
 test('the architecture links to every package', () => {

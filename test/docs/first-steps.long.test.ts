@@ -3,11 +3,11 @@
 import { readFile, writeFile } from 'node:fs/promises'
 import { dirname, join } from 'node:path'
 import { expect, test } from 'vitest'
-import { freePort } from '../fixtures/free-port.js'
+import { reserveFreePort } from '../fixtures/free-port.js'
 import { intSetModule } from '../fixtures/modules.js'
-import { Author, quickly } from '../fixtures/releases.js'
-import { commandsOf, type Terminal } from '../fixtures/terminal.js'
-import { clone, oldNode, openTerminal } from './first-steps.js'
+import { AuthorWorkspace, quickReleaseOptions } from '../fixtures/releases.js'
+import { extractShownCommands, type Terminal } from '../fixtures/terminal.js'
+import { findNode20Command, openTerminal, repositoryRoot } from './first-steps.js'
 
 const timeout = 900_000
 
@@ -16,7 +16,9 @@ test('the packed command installs alone, and the steps that `upgrade new` prints
   await terminal.run('npm --prefix "$CLONE" run pack cli')
   await terminal.run('npm install --global --prefix "$PWD/tools" ./instar-cli-*.tgz')
   await terminal.run('test -s tools/lib/node_modules/@instar/cli/node_modules/@instar/dashboard/dist/bundled/main.js')
-  await expect(terminal.run(`${await oldNode(terminal)} tools/bin/instar`)).rejects.toThrow('needs Node.js 22.22.2')
+  await expect(terminal.run(`${await findNode20Command(terminal)} tools/bin/instar`)).rejects.toThrow(
+    'needs Node.js 22.22.2'
+  )
   await terminal.run(`export PATH="$PWD/tools/bin:${dirname(process.execPath)}:$PATH"`)
 
   const printed = await terminal.run(`instar upgrade new "Ada's service"`)
@@ -42,16 +44,16 @@ test('the example of the packed peer joins a network, upgrades, answers and stop
   const { terminal, folder, requests } = await openTerminal()
   await terminal.run('npm --prefix "$CLONE" run pack node')
   await terminal.run(`echo '{ "type": "module" }' > package.json && npm install ./instar-node-*.tgz`)
-  const author = await Author.with({})
+  const author = await AuthorWorkspace.with({})
   const [first] = await author.start(`--class ${intSetModule(1)}`, 1)
   const { ticket } = JSON.parse(await author.succeed('ticket --keys keys --json')) as { ticket: string }
-  const example = /^```ts\n([^`]*)/m.exec(await readFile(join(clone, 'packages/node/README.md'), 'utf8'))![1]!
+  const example = /^```ts\n([^`]*)/m.exec(await readFile(join(repositoryRoot, 'packages/node/README.md'), 'utf8'))![1]!
   const options = `'${ticket}', listen: ['/ip4/127.0.0.1/tcp/0']`
   await writeFile(join(folder, 'main.ts'), example.replace("'instar1…'", options))
 
   const ended = terminal.run(`${process.execPath} main.ts`)
   await Promise.race([ended, first.until('sees the peer serve', ({ peers }) => peers[0]?.served !== undefined)])
-  expect(await author.succeed(`release ${intSetModule(2)} --schedule eager ${quickly}`)).toContain(
+  expect(await author.succeed(`release ${intSetModule(2)} --schedule eager ${quickReleaseOptions}`)).toContain(
     'at 2 of 2 live peers'
   )
   const data = `--data ${join(folder, 'two')}`
@@ -93,13 +95,13 @@ test(
   async () => {
     const { terminal, folder, requests } = await openTerminal()
     await terminal.run('cd "$CLONE"')
-    await follow(terminal, await readFile(join(clone, 'docs/start/install.md'), 'utf8'))
+    await follow(terminal, await readFile(join(repositoryRoot, 'docs/start/install.md'), 'utf8'))
     await terminal.run(`cd "${folder}"`)
-    const tutorial = await readFile(join(clone, 'docs/start/board.md'), 'utf8')
-    await follow(terminal, tutorial.replaceAll(/:770\d/g, ':…').replaceAll(':8080', `:${await freePort()}`))
+    const tutorial = await readFile(join(repositoryRoot, 'docs/start/board.md'), 'utf8')
+    await follow(terminal, tutorial.replaceAll(/:770\d/g, ':…').replaceAll(':8080', `:${await reserveFreePort()}`))
     await follow(terminal, withClient)
 
-    const node = await oldNode(terminal)
+    const node = await findNode20Command(terminal)
     const tooOld = 'Node.js 22.22.2 or newer; this is 20.'
     const call = (module: string, name: string) =>
       terminal.run(`${node} -e "import('${module}').then(m => m.${name}({}))"`)
@@ -118,7 +120,7 @@ test(
 )
 
 async function follow(terminal: Terminal, page: string): Promise<void> {
-  const commands = commandsOf(page)
+  const commands = extractShownCommands(page)
   expect(commands).not.toEqual([])
   for (const { command, lines } of commands) await terminal.run(command, lines)
 }

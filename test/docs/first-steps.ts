@@ -7,10 +7,10 @@ import { delimiter, join } from 'node:path'
 import { onTestFinished } from 'vitest'
 import { Terminal } from '../fixtures/terminal.js'
 
-export const clone = join(import.meta.dirname, '../..')
+export const repositoryRoot = join(import.meta.dirname, '../..')
 
 /** Returns a command that starts Node 20. If the installed `node` is another release, the command makes it report version 20. */
-export async function oldNode(terminal: Terminal): Promise<string> {
+export async function findNode20Command(terminal: Terminal): Promise<string> {
   if ((await terminal.run('node --version')).startsWith('v20.')) return 'node'
   return `node --import "data:text/javascript,Object.defineProperty(process.versions,'node',{value:'20.0.0'});delete process.features.typescript"`
 }
@@ -31,7 +31,7 @@ export async function openTerminal(): Promise<{ terminal: Terminal; folder: stri
       ?.split(delimiter)
       .filter(each => !each.includes('node_modules'))
       .join(delimiter),
-    CLONE: clone,
+    CLONE: repositoryRoot,
     // `instar dev` is killed when the terminal closes, and cannot delete its temporary folder. So keep that folder inside the test's folder.
     TMPDIR: folder,
     'npm_config_@instar:registry': address,

@@ -1,16 +1,21 @@
 import { spawnSync } from 'node:child_process'
 import { globSync } from 'node:fs'
 import { expect, test } from 'vitest'
-import { root, read, guides } from './guides.js'
+import { guidePaths, readRepositoryFile, repositoryRoot } from './guides.js'
 
 test('the templates and the files that the guides quote run under plain Node', () => {
-  const quoted = guides.flatMap(page => read(page).match(/(?<=^```ts\n\/\/ )(packages|test)\/\S+/gm) ?? [])
+  const quoted = guidePaths.flatMap(
+    page => readRepositoryFile(page).match(/(?<=^```ts\n\/\/ )(packages|test)\/\S+/gm) ?? []
+  )
   // The code of a page needs a browser.
   const files = [
     ...quoted.filter(file => !file.includes('/page/')),
-    ...globSync('packages/cli/src/skeleton/*.ts', { cwd: root })
+    ...globSync('packages/cli/src/skeleton/*.ts', { cwd: repositoryRoot })
   ]
   const script = files.map(file => `await import('./${file}')`).join('\n')
-  const ran = spawnSync(process.execPath, ['--input-type=module', '-e', script], { cwd: root, encoding: 'utf8' })
+  const ran = spawnSync(process.execPath, ['--input-type=module', '-e', script], {
+    cwd: repositoryRoot,
+    encoding: 'utf8'
+  })
   expect(ran).toMatchObject({ status: 0, stderr: '' })
 })

@@ -3,36 +3,40 @@
 import { globSync } from 'node:fs'
 import { defaultTiming } from '@instar/core'
 import { expect, test } from 'vitest'
-import { root, read, guides } from './guides.js'
+import { guidePaths, readRepositoryFile, repositoryRoot } from './guides.js'
 
-const sources = globSync('packages/*/src/**/*.ts', { cwd: root }).map(read).join('\n').toLowerCase()
+const sources = globSync('packages/*/src/**/*.ts', { cwd: repositoryRoot })
+  .map(readRepositoryFile)
+  .join('\n')
+  .toLowerCase()
 
 test('the index links to every page', () => {
-  const index = read('docs/README.md')
-  expect(guides.filter(page => !index.includes(`](${page.slice('docs/'.length)})`))).toEqual([])
+  const index = readRepositoryFile('docs/README.md')
+  expect(guidePaths.filter(page => !index.includes(`](${page.slice('docs/'.length)})`))).toEqual([])
 })
 
 test('the README and the index lead each of three readers to the same tutorial', () => {
-  const tutorialsOf = (page: string) => read(page).match(/(?<=^\| [^|]+ \| \[[^\]]+\]\((?:docs\/)?)start\/[\w-]+/gm)
+  const tutorialsOf = (page: string) =>
+    readRepositoryFile(page).match(/(?<=^\| [^|]+ \| \[[^\]]+\]\((?:docs\/)?)start\/[\w-]+/gm)
   expect(tutorialsOf('README.md')).toEqual(['start/gitea', 'start/board', 'start/first-network'])
   expect(tutorialsOf('docs/README.md')).toEqual(tutorialsOf('README.md'))
 })
 
 test('the code in the guides compiles: each excerpt is in the file that it names', () => {
-  const text = ['README.md', ...guides].map(read).join('\n')
+  const text = ['README.md', ...guidePaths].map(readRepositoryFile).join('\n')
   const excerpts = [...text.matchAll(/^```ts\n\/\/ ((?:packages|test)\/\S+)\n([\s\S]*?)^```/gm)]
   expect(excerpts.length).toBeGreaterThan(20)
   for (const [, path = '', code = ''] of excerpts) {
     // `// …` in an excerpt stands for lines that it leaves out.
     for (const part of withoutDocstrings(code).split(/^\s*\/\/ …\n/m))
-      expect(withoutDocstrings(read(path))).toContain(part.trim())
+      expect(withoutDocstrings(readRepositoryFile(path))).toContain(part.trim())
   }
 })
 
 test('the README shows the commands of the Gitea recipe', () => {
-  const commands = read('README.md').match(/^instar .*\n/gm) ?? []
+  const commands = readRepositoryFile('README.md').match(/^instar .*\n/gm) ?? []
   expect(commands).toHaveLength(3)
-  for (const command of commands) expect(read('docs/start/gitea.md')).toContain(command)
+  for (const command of commands) expect(readRepositoryFile('docs/start/gitea.md')).toContain(command)
 })
 
 test('the reference explains every field of `timing`, and no other', () => {
@@ -59,7 +63,7 @@ function namesIn(cell: string): string[] {
 
 /** Reads the first cell of each row of the table under a heading. Throws if there is no such table. */
 function firstColumn(page: string, heading: string): string[] {
-  const sections = read(page).split(/^## /m)
+  const sections = readRepositoryFile(page).split(/^## /m)
   const section = sections.find(each => each.startsWith(`${heading}\n`))!
   return section.match(/(?<=^\| )[^|]+/gm)!.slice(1)
 }

@@ -1,6 +1,6 @@
 import { globSync, readFileSync } from 'node:fs'
 import { join } from 'node:path'
 
-export const root = join(import.meta.dirname, '../..')
-export const read = (path: string): string => readFileSync(join(root, path), 'utf8')
-export const guides = globSync('docs/{start,concepts,authoring,operating,reference}/*.md', { cwd: root })
+export const repositoryRoot = join(import.meta.dirname, '../..')
+export const readRepositoryFile = (path: string): string => readFileSync(join(repositoryRoot, path), 'utf8')
+export const guidePaths = globSync('docs/{start,concepts,authoring,operating,reference}/*.md', { cwd: repositoryRoot })

@@ -5,10 +5,10 @@ import { join } from 'node:path'
 import { pathToFileURL } from 'node:url'
 import { loadSchedule } from '@instar/cli/testing'
 import { expect, test } from 'vitest'
-import { read, root } from './guides.js'
+import { readRepositoryFile, repositoryRoot } from './guides.js'
 import { createFolder, follow } from './walkthroughs.js'
 
-const sections = read('README.md').split(/^## /m)
+const sections = readRepositoryFile('README.md').split(/^## /m)
 const findSection = (heading: string): string => sections.find(each => each.startsWith(`${heading}\n`))!
 
 test(
@@ -17,14 +17,14 @@ test(
   async () => {
     const steps = findSection('Start, join, publish')
     const selectFirstPeer = '```console\n$ export INSTAR_DATA=/tmp/try/ada\n```'
-    expect(await follow(steps + selectFirstPeer, await createFolder(), root)).toMatchObject({ floor: 2 })
+    expect(await follow(steps + selectFirstPeer, await createFolder(), repositoryRoot)).toMatchObject({ floor: 2 })
   }
 )
 
 test('the scheduling function upgrades Europe first', async () => {
   const folder = await createFolder()
   const file = join(folder, 'europe-first.ts')
-  await symlink(join(root, 'node_modules'), join(folder, 'node_modules'))
+  await symlink(join(repositoryRoot, 'node_modules'), join(folder, 'node_modules'))
   await writeFile(join(folder, 'package.json'), '{ "type": "module" }')
   await writeFile(file, /^```ts\n([^`]*)/m.exec(findSection('A scheduling function'))![1]!)
   const decide = await loadSchedule(pathToFileURL(file))

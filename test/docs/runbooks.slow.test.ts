@@ -4,27 +4,34 @@
 import { mkdir, mkdtemp, readFile, rm, symlink } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
-import { defined, bundleId, encodeDescriptor, sha256Hex, type Descriptor, type Manifest } from '@instar/core'
+import {
+  type BundleManifest,
+  computeBundleId,
+  type Descriptor,
+  encodeDescriptor,
+  omitUndefined,
+  sha256Hex
+} from '@instar/core'
 import { createLocalNetwork, LocalPeer, runInstar } from '@instar/local-network'
 import {
-  admissionOf,
-  authorizedKeys,
+  authorizedKeyIds,
+  createHaltOrder,
   createKeystore,
   createNetwork,
-  decisionsOf,
+  createProposal,
+  effectiveAdmissionRules,
+  effectiveHaltOrders,
   finishProposals,
-  forksOf,
-  freshUntilMs,
-  haltsOf,
-  judgeCertificate,
+  forkDecisionsOf,
+  listTrustedUpgrades,
+  listUnresolvedForks,
   nextVersionFields,
-  orderFor,
-  propose,
   refreshTimestamp,
   restoreTrust,
+  signatureThresholdOf,
   signProposal,
-  thresholdOf,
-  trustedUpgrades,
+  trustFreshUntilMs,
+  verifyCurrentCertificate,
   type Keystore,
   type MetadataRole,
   type Proposal,
@@ -33,15 +40,15 @@ import {
 import { afterEach, beforeEach, describe, expect, it } from 'vitest'
 import { startFakePeer, type FakePeer } from '../../packages/cli/test/fake-peer.js'
 import { signDocument } from '../../packages/signer/src/authoring/bodies.js'
-import { numberLimit } from '../../packages/signer/src/metadata/numbers.js'
-import { trustedBy } from '../fixtures/forgeries.js'
+import { documentNumberLimit } from '../../packages/signer/src/metadata/numbers.js'
+import { loadTrustState } from '../fixtures/forgeries.js'
 import { createMirrorReader, serveFolder, type MirrorReader, type ServedMirror } from '../fixtures/mirror-reader.js'
 import { intSetModule, twinModule } from '../fixtures/modules.js'
-import { chaptersOf, runStep, type Shell, expectedEnd } from '../fixtures/runbook.js'
+import { expectedExit, extractChapters, type RunbookShell, runStep } from '../fixtures/runbook.js'
 import { budget } from '../property-budget.js'
 
 const page = await readFile(new URL('../../docs/operating/runbooks.md', import.meta.url), 'utf8')
-const chapters = chaptersOf(page)
+const chapters = extractChapters(page)
 
 /** A test network with the keys that docs/operating/runbooks.md expects. Its only peer is a fake, but verifies documents with the real code. */
 interface World {
@@ -95,7 +102,7 @@ afterEach(async () => {
 
 const keyOf = ({ keys }: World, person: string, role: MetadataRole) => keys[person]!.keysFor(role)[0]!.key.keyId
 const gone = (state: TrustState, role: MetadataRole, keyId: string) =>
-  expect(authorizedKeys(state, role)).not.toContain(keyId)
+  expect(authorizedKeyIds(state, role)).not.toContain(keyId)
 
 const cases: Record<string, Case> = {
   'From one key to several': {
@@ -104,10 +111,10 @@ const cases: Record<string, Case> = {
       gone(state, 'root', ROOT!)
       gone(state, 'targets', AUTHOR!)
       for (const role of ['root', 'targets'] as const) {
-        expect(authorizedKeys(state, role)).toHaveLength(4)
-        expect(thresholdOf(state, role)).toBe(3)
+        expect(authorizedKeyIds(state, role)).toHaveLength(4)
+        expect(signatureThresholdOf(state, role)).toBe(3)
       }
-      expect(trustedUpgrades(state)).toHaveLength(1)
+      expect(listTrustedUpgrades(state)).toHaveLength(1)
     }
   },
   'A timestamp key is stolen': {
@@ -125,7 +132,7 @@ const cases: Record<string, Case> = {
     },
     after(state, { STOLEN }) {
       gone(state, 'targets', STOLEN!)
-      expect(trustedUpgrades(state)).toHaveLength(2)
+      expect(listTrustedUpgrades(state)).toHaveLength(2)
     }
   },
   'Authors’ keys at the threshold are stolen': {
@@ -137,8 +144,8 @@ const cases: Record<string, Case> = {
     },
     after(state, stolen) {
       for (const keyId of Object.values(stolen)) gone(state, 'targets', keyId)
-      expect(trustedUpgrades(state)).toHaveLength(1)
-      expect([...decisionsOf(state)]).toEqual([[2, 'none']])
+      expect(listTrustedUpgrades(state)).toHaveLength(1)
+      expect([...forkDecisionsOf(state)]).toEqual([[2, 'none']])
     }
   },
   'A halt key is stolen': {
@@ -148,13 +155,13 @@ const cases: Record<string, Case> = {
     },
     after(state, { STOLEN }) {
       gone(state, 'halt', STOLEN!)
-      expect(haltsOf(state).get(1)?.order).toBe('halt')
+      expect(effectiveHaltOrders(state).get(1)?.order).toBe('halt')
     }
   },
   'An admission key is stolen': {
     async before(at) {
       await at.submitProposal(trusted =>
-        propose('admission', { revoke: ['0a'.repeat(16)] }, { trusted, nowMs: Date.now() })
+        createProposal('admission', { revoke: ['0a'.repeat(16)] }, { trusted, nowMs: Date.now() })
       )
       // One of the known peers is admitted by a certificate that the stolen key has signed.
       const certificate = { serial: 'ab'.repeat(16), class: 'Set1', groups: [], notBefore: '2026-01-01T00:00:00Z' }
@@ -167,8 +174,8 @@ const cases: Record<string, Case> = {
     },
     after(state, { STOLEN }, { certificates }) {
       gone(state, 'admission', STOLEN!)
-      expect(admissionOf(state)).toMatchObject({ revoked: new Set(['0a'.repeat(16)]) })
-      expect(certificates.map(each => judgeCertificate(state, each, Date.now()).verdict)).toEqual(['accept'])
+      expect(effectiveAdmissionRules(state)).toMatchObject({ revoked: new Set(['0a'.repeat(16)]) })
+      expect(certificates.map(each => verifyCurrentCertificate(state, each, Date.now()).verdict)).toEqual(['accept'])
     }
   },
   'A root key below the threshold is stolen': {
@@ -183,8 +190,8 @@ const cases: Record<string, Case> = {
       return { LIAR: liar!, LOST: lost! }
     },
     after(state, { LIAR, LOST }) {
-      expect(admissionOf(state).excluded.get(LIAR!)).toEqual({ peer: LIAR })
-      expect(admissionOf(state).excluded.get(LOST!)).toEqual({ peer: LOST, upToEpoch: 4 })
+      expect(effectiveAdmissionRules(state).excluded.get(LIAR!)).toEqual({ peer: LIAR })
+      expect(effectiveAdmissionRules(state).excluded.get(LOST!)).toEqual({ peer: LOST, upToEpoch: 4 })
     },
     leavesJoin: true
   },
@@ -194,7 +201,7 @@ const cases: Record<string, Case> = {
       return {}
     },
     after(state) {
-      expect(haltsOf(state).get(2)).toMatchObject({
+      expect(effectiveHaltOrders(state).get(2)).toMatchObject({
         order: 'resume',
         reason: expect.stringContaining('disk') as string
       })
@@ -208,13 +215,13 @@ const cases: Record<string, Case> = {
       const [one, two] = [upgradeOf(trusted, 'one'), upgradeOf(trusted, 'two')]
       for (const proposal of [one, two])
         await hand(at, await signed(at, proposal, trusted, ['alice', 'bob', 'carol']), trusted)
-      expect(forksOf(await at.state())).toHaveLength(1)
+      expect(listUnresolvedForks(await at.state())).toHaveLength(1)
       at.offered.push(...[one, two].map(each => encodeDescriptor(each.change.descriptor)))
       return { KEEP: sha256Hex(encodeDescriptor(two.change.descriptor)) }
     },
     after(state, { KEEP }) {
-      expect(forksOf(state)).toEqual([])
-      expect([...decisionsOf(state)]).toEqual([[2, KEEP]])
+      expect(listUnresolvedForks(state)).toEqual([])
+      expect([...forkDecisionsOf(state)]).toEqual([[2, KEEP]])
       expect(state.named.run[1]?.hash).toBe(KEEP)
     },
     noMirrorBefore: /version 2 is forked/
@@ -266,7 +273,7 @@ it(`the runbook: ${amongPeers}`, async () => {
     await network.upgrade(own, { modules: [twinModule], title: 'evil', stable: '1h' })
     await taken.until('has the code on trial', ({ running }) => running.version === 2)
 
-    const shell: Shell = {
+    const shell: RunbookShell = {
       folder,
       env: { INSTAR_DATA: own.dataDirectory, TAKEN: taken.id },
       more: step => (step.includes('instar join') ? ['--listen', '/ip4/127.0.0.1/tcp/0'] : []),
@@ -278,9 +285,9 @@ it(`the runbook: ${amongPeers}`, async () => {
     }
 
     await taken.ended()
-    const trusted = await trustedBy(own, (await own.status()).network)
-    expect(haltsOf(trusted).get(2)).toMatchObject({ order: 'halt', unload: true })
-    expect([...admissionOf(trusted).excluded.values()]).toEqual([{ peer: taken.id }])
+    const trusted = await loadTrustState(own, (await own.status()).network)
+    expect(effectiveHaltOrders(trusted).get(2)).toMatchObject({ order: 'halt', unload: true })
+    expect([...effectiveAdmissionRules(trusted).excluded.values()]).toEqual([{ peer: taken.id }])
     await own.until('counts the clean peer, which runs version 1', status =>
       status.peers.some(each => each.peer !== taken.id && each.admitted && each.running === 1)
     )
@@ -301,12 +308,12 @@ async function follow(title: string, steps: readonly string[]): Promise<void> {
   const more = (step: string) => (step.includes('keys create') ? ['--no-passphrase'] : [])
   for (const step of steps) {
     const { code, out, err } = await runStep(step, { folder: world.folder, env, more })
-    expect({ step, code, err }, out).toEqual({ step, ...expectedEnd(out) })
+    expect({ step, code, err }, out).toEqual({ step, ...expectedExit(out) })
   }
   await world.peer.submit({ documents: world.offered })
   const state = await world.state()
   after(state, names, world.peer)
-  expect(freshUntilMs(state) > Date.now()).toBe(leavesJoin !== true)
+  expect(trustFreshUntilMs(state) > Date.now()).toBe(leavesJoin !== true)
   await readMirror(world)
 }
 
@@ -325,7 +332,7 @@ function oneByOne(step: string): readonly string[] {
 /** Exports a mirror, and reads it with an old and a new client. Asserts that both find every version and every halt. */
 async function readMirror(at: World): Promise<void> {
   const trusted = await at.state()
-  if (freshUntilMs(trusted) < Date.now()) {
+  if (trustFreshUntilMs(trusted) < Date.now()) {
     // Renew the timestamp, as a peer with the timestamp key would in a real network.
     const { documents } = await refreshTimestamp(trusted, onlineKeysOf(at), Date.now(), { timestampMs: far.timestamp })
     await at.peer.submit({ documents })
@@ -338,8 +345,8 @@ async function readMirror(at: World): Promise<void> {
   })
   if (code !== 0) throw new Error(err)
   const state = await at.state()
-  const versions = trustedUpgrades(state).map(each => [`upgrades/${each.version}`, each.descriptorBytes] as const)
-  const halts = [...haltsOf(state).values()]
+  const versions = listTrustedUpgrades(state).map(each => [`upgrades/${each.version}`, each.descriptorBytes] as const)
+  const halts = [...effectiveHaltOrders(state).values()]
   const paths = [...versions.map(([path]) => path), ...halts.map(each => `halt/${each.version}`)]
   const newReader = await createMirrorReader(join(at.folder, 'mirror'), at.server.url, at.folder)
   for (const reader of [at.oldReader, newReader]) {
@@ -411,7 +418,7 @@ async function driveUp(at: World, role: Exclude<MetadataRole, 'root'>, stolen: r
   const trusted = await at.state()
   const held = trusted[role]!
   const delegator = role === 'halt' || role === 'admission' ? trusted.targets : trusted.roots.at(-1)
-  const version = numberLimit(role, delegator!.version) - 1
+  const version = documentNumberLimit(role, delegator!.version) - 1
   const signers = stolen.flatMap(person => at.keys[person]!.keysFor(role))
   const lifeMs = role === 'timestamp' ? far.timestamp : far.others
   const expires = new Date(Date.now() + lifeMs).toISOString().replace(/\.\d+Z$/, 'Z')
@@ -438,28 +445,28 @@ async function hand(at: World, proposal: Proposal, trusted: TrustState): Promise
   const { documents, descriptor } = await finishProposals([proposal], trusted, onlineKeysOf(at), Date.now(), {
     timestampMs: far.timestamp
   })
-  await at.peer.submit({ documents, ...defined({ descriptor }) })
+  await at.peer.submit({ documents, ...omitUndefined({ descriptor }) })
 }
 
 async function publishVersion(at: World, who: readonly string[], title = 'colours'): Promise<void> {
   const trusted = await at.state()
   await hand(at, await signed(at, upgradeOf(trusted, title), trusted, who), trusted)
-  expect(trustedUpgrades(await at.state())).toHaveLength(2)
+  expect(listTrustedUpgrades(await at.state())).toHaveLength(2)
 }
 
 function halting(trusted: TrustState, order: 'halt' | 'resume'): Proposal {
   const nowMs = Date.now()
-  const said = orderFor(trusted, { version: 1, order, reason: 'it burns', nowMs })
-  return propose('halt', { orders: [said] }, { trusted, nowMs })
+  const said = createHaltOrder(trusted, { version: 1, order, reason: 'it burns', nowMs })
+  return createProposal('halt', { orders: [said] }, { trusted, nowMs })
 }
 
 function upgradeOf(trusted: TrustState, title: string) {
   const descriptor = descriptorAt(nextVersionFields(trusted), title)
-  return propose('upgrade', { descriptor, manifests: [manifest] }, { trusted, nowMs: Date.now() })
+  return createProposal('upgrade', { descriptor, manifests: [manifest] }, { trusted, nowMs: Date.now() })
 }
 
 const code = 'export default {}'
-const manifest: Manifest = {
+const manifest: BundleManifest = {
   format: 1,
   files: [{ path: 'set.mjs', bytes: code.length, sha256: sha256Hex(code), chunks: [sha256Hex(code)] }]
 }
@@ -479,7 +486,7 @@ function descriptorAt(place: { network: string; version: number; previous: strin
       {
         ...(version === 1 ? {} : { oldClass: `Set${version - 1}` }),
         newClass: `Set${version}`,
-        bundle: bundleId(manifest),
+        bundle: computeBundleId(manifest),
         entry: 'set.mjs',
         compatible: false,
         transform: 'none',

@@ -2,9 +2,9 @@ import { mkdtemp, rm } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { onTestFinished } from 'vitest'
-import { freePort } from '../fixtures/free-port.js'
-import { commandsOf, Terminal } from '../fixtures/terminal.js'
-import { root } from './guides.js'
+import { reserveFreePort } from '../fixtures/free-port.js'
+import { extractShownCommands, Terminal } from '../fixtures/terminal.js'
+import { repositoryRoot } from './guides.js'
 
 /** Creates a temporary folder, which is deleted after the test. */
 export async function createFolder(): Promise<string> {
@@ -17,15 +17,15 @@ export async function createFolder(): Promise<string> {
 export async function follow(page: string, folder: string, cwd: string): Promise<unknown> {
   const terminal = new Terminal(folder, process.env)
   onTestFinished(() => terminal.close())
-  const commands = commandsOf(
+  const commands = extractShownCommands(
     page
       .replaceAll('/tmp/', `${folder}/`)
-      .replaceAll(/\b8080\b/g, String(await freePort()))
-      .replaceAll(/\b8081\b/g, String(await freePort()))
+      .replaceAll(/\b8080\b/g, String(await reserveFreePort()))
+      .replaceAll(/\b8081\b/g, String(await reserveFreePort()))
       .replaceAll(/ --listen \S+/g, '')
       .replaceAll(/instar (peer start|join -)/g, '$& --listen /ip4/127.0.0.1/tcp/0')
   )
-  await terminal.run(`cd "${cwd}" && export PATH="${root}/bin:$PATH"`)
+  await terminal.run(`cd "${cwd}" && export PATH="${repositoryRoot}/bin:$PATH"`)
   for (const { command, lines } of commands) await terminal.run(command, lines)
   return JSON.parse(await terminal.run('instar status --json'))
 }

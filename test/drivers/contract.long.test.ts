@@ -6,11 +6,11 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { switchStages, type SwitchStage } from '@instar/core'
 import { describe, expect, it, onTestFinished } from 'vitest'
-import { subjects } from './subjects.js'
-import { seven, reach, setUp } from './contract.js'
+import { driversUnderTest } from './subjects.js'
+import { resultsAtCountSeven, setUpDriverTest, switchThroughPlans } from './contract.js'
 
-describe.for(subjects)('the driver of $name', subject => {
-  const { plans, start, atSeven } = setUp(subject)
+describe.for(driversUnderTest)('the driver of $name', subject => {
+  const { plans, start, atSeven } = setUpDriverTest(subject)
 
   it.for(['cancelled', 'hit by a kill of its processes'])(
     'has one whole version if it is %s at any stage',
@@ -25,9 +25,9 @@ describe.for(subjects)('the driver of $name', subject => {
         const version = result.meta?.current ?? (result.ok ? 2 : (result.stateVersion ?? 1))
         if (fault === 'cancelled') expect(result.ok || result.restored, at).toBe(true)
         else await driver.stopService('the test restarts the service')
-        if (!driver.serving) await reach(service, version === 1 ? plans.first : plans.upgrade)
-        expect(await service.add(0), at).toEqual(seven[version])
-        if (version === 2) await reach(service, plans.toCopy)
+        if (!driver.serving) await switchThroughPlans(service, version === 1 ? plans.first : plans.upgrade)
+        expect(await service.add(0), at).toEqual(resultsAtCountSeven[version])
+        if (version === 2) await switchThroughPlans(service, plans.toCopy)
       }
     }
   )
@@ -48,8 +48,8 @@ describe.for(subjects)('the driver of $name', subject => {
       expect(readdirSync(crashes)).toEqual(expect.arrayContaining(['holding', 'opened', 'activated']))
       for (const stage of readdirSync(crashes)) {
         const again = start(join(crashes, stage))
-        await reach(again, plans[name])
-        expect(await again.add(0), stage).toEqual(seven[plans[name].object.version])
+        await switchThroughPlans(again, plans[name])
+        expect(await again.add(0), stage).toEqual(resultsAtCountSeven[plans[name].object.version])
         await again.driver.stop()
       }
     }

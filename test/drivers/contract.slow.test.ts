@@ -6,18 +6,18 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { switchStages, type HostPlan, type SwitchStage } from '@instar/core'
 import { TableVerifier } from '@instar/disk/level'
-import { findState } from '@instar/driver'
-import { listSetAside } from '@instar/simulator-runtime/host'
+import { loadStateVersion } from '@instar/driver'
+import { listSetAsideData } from '@instar/simulator-runtime/host'
 import { describe, expect, it } from 'vitest'
 import { dataFolderOf } from '../../packages/program/src/files/binding.js'
-import { temporary } from '../../packages/program/test/files/folders.js'
-import { subjects } from './subjects.js'
-import { seven, reach, setUp } from './contract.js'
+import { createTemporaryFolder } from '../../packages/program/test/files/folders.js'
+import { driversUnderTest } from './subjects.js'
+import { resultsAtCountSeven, setUpDriverTest, switchThroughPlans } from './contract.js'
 
 const { signal } = new AbortController()
 
-describe.for(subjects)('the driver of $name', subject => {
-  const { plans, start, atSeven } = setUp(subject)
+describe.for(driversUnderTest)('the driver of $name', subject => {
+  const { plans, start, atSeven } = setUpDriverTest(subject)
 
   it('upgrades under calls, reports each stage, loses no write, and leaves no process', async () => {
     const service = await atSeven()
@@ -31,19 +31,19 @@ describe.for(subjects)('the driver of $name', subject => {
     expect([[...stages], await held]).toEqual([switchStages, [701, 2]])
     await service.driver.stop()
     expect([service.processes(), service.exits]).toEqual([[], []])
-    expect(await findState(service.paths.state, new TableVerifier())).toMatchObject({ version: 2 })
+    expect(await loadStateVersion(service.paths.state, new TableVerifier())).toMatchObject({ version: 2 })
   })
 
   it('goes on with the old version and its data if the conversion fails', async () => {
     const { driver, add } = await atSeven()
     const failed = { ok: false, restored: true, error: { code: 'TransformFailed', detail: { step: 2 } } }
     expect(await driver.switchTo(plans.broken)).toMatchObject(failed)
-    expect(await add(0)).toEqual(seven[1])
+    expect(await add(0)).toEqual(resultsAtCountSeven[1])
   })
 
   if (subject.name === 'programs')
     it('sets all folders of a failed switch aside, also after a kill (R24)', async () => {
-      const [service, killed] = [await atSeven(), temporary(tmpdir())]
+      const [service, killed] = [await atSeven(), createTemporaryFolder(tmpdir())]
       // The migration copies the peer's files as a kill would leave them.
       const script = `echo 8 | tee {data}/n > {copy}/n; cp -a ${service.paths.state} ${service.paths.volumes} ${killed}; exit 1`
       const steps = plans.broken.steps.map(step => ({
@@ -52,11 +52,11 @@ describe.for(subjects)('the driver of $name', subject => {
       }))
       expect(await service.driver.switchTo({ ...plans.broken, steps })).toMatchObject({ ok: false, restored: true })
       const restarted = start(killed)
-      await reach(restarted, plans.upgrade)
-      expect([await service.add(0), await restarted.add(0)]).toEqual([seven[1], seven[2]])
+      await switchThroughPlans(restarted, plans.upgrade)
+      expect([await service.add(0), await restarted.add(0)]).toEqual([resultsAtCountSeven[1], resultsAtCountSeven[2]])
       const stores = [service, restarted].flatMap(({ paths }) => [paths.state, join(paths.volumes, 'copy')])
       const counts = () =>
-        Promise.all(stores.flatMap(listSetAside).map(({ path }) => readFile(join(path, 'n'), 'utf8')))
+        Promise.all(stores.flatMap(listSetAsideData).map(({ path }) => readFile(join(path, 'n'), 'utf8')))
       await expect.poll(counts, { timeout: 30_000 }).toEqual(Array(4).fill('8\n'))
     })
 
@@ -66,20 +66,22 @@ describe.for(subjects)('the driver of $name', subject => {
       const steps = [...plans.upgrade.steps, { ...plans.broken.steps[0]!, from: 2, to: 3 }]
       await driver.switchTo({ ...plans.broken, object: { ...plans.broken.object, version: 3 }, steps })
       await driver.keepStates('all')
-      const files = [paths.state, join(paths.volumes, 'copy')].flatMap(listSetAside).map(({ path }) => join(path, 'n'))
+      const files = [paths.state, join(paths.volumes, 'copy')]
+        .flatMap(listSetAsideData)
+        .map(({ path }) => join(path, 'n'))
       const counts = await Promise.all(files.map(async file => Number(await readFile(file, 'utf8'))))
-      expect([await add(0), counts]).toEqual([seven[1], [700, 70_000, 700, 70_000]])
+      expect([await add(0), counts]).toEqual([resultsAtCountSeven[1], [700, 70_000, 700, 70_000]])
     })
 
   it('keeps the old state after the commit, until it may go', async () => {
     const service = await atSeven(plans.upgrade)
     const before = service.processes()
-    await reach(service, plans.commit)
+    await switchThroughPlans(service, plans.commit)
     expect(before).toEqual(expect.arrayContaining(service.processes()))
     expect(await service.driver.keepStates('all')).toMatchObject([{ version: 1 }])
     expect(await service.driver.keepStates([])).toEqual([])
     expect(await service.driver.switchTo(plans.toCopy)).toMatchObject({ ok: false, restored: true })
-    expect(await service.add(0)).toEqual(seven[2])
+    expect(await service.add(0)).toEqual(resultsAtCountSeven[2])
   })
 
   it.for([
@@ -88,10 +90,10 @@ describe.for(subjects)('the driver of $name', subject => {
   ] as const)('rolls back with the plan %s, and sets the data of the trial aside', async ([plan, count]) => {
     const service = await atSeven(plans.upgrade)
     await service.add(100)
-    await reach(service, plans[plan])
+    await switchThroughPlans(service, plans[plan])
     expect(await service.add(0)).toEqual([count, 1])
     await service.driver.keepStates('all')
-    await expect.poll(() => listSetAside(service.paths.state)).toMatchObject([{ version: 2, isComplete: true }])
+    await expect.poll(() => listSetAsideData(service.paths.state)).toMatchObject([{ version: 2, isComplete: true }])
   })
 
   it('rehearses without a trace, and answers probes', async () => {
@@ -99,7 +101,7 @@ describe.for(subjects)('the driver of $name', subject => {
     await driver.rehearse([plans.first, plans.upgrade], signal)
     const rehearsed = await driver.rehearseState({ plan: plans.upgrade, signal, onProgress: () => undefined })
     expect(rehearsed).toMatchObject({ ok: true, report: { stateVersion: 1 } })
-    expect([await add(0), readdirSync(paths.scratch)]).toEqual([seven[1], []])
+    expect([await add(0), readdirSync(paths.scratch)]).toEqual([resultsAtCountSeven[1], []])
     const probe = { effect: 'probe', id: 0, version: 1, revision: 1, className: 'Counter', args: '[]' } as const
     expect(await driver.probe({ ...probe, method: subject.probe, timeoutMs: 60_000 }, signal)).toMatchObject({
       ok: true
@@ -108,10 +110,10 @@ describe.for(subjects)('the driver of $name', subject => {
 
   it('closes the state for a backup, and serves again even if the backup fails', async () => {
     const { driver, add, paths } = await atSeven()
-    const { result } = await driver.whileClosed(() => findState(paths.state, new TableVerifier()))
+    const { result } = await driver.whileClosed(() => loadStateVersion(paths.state, new TableVerifier()))
     expect(result).toMatchObject({ version: 1 })
     await expect(driver.whileClosed(() => Promise.reject(new Error('no room')))).rejects.toThrow('no room')
-    expect(await add(0)).toEqual(seven[1])
+    expect(await add(0)).toEqual(resultsAtCountSeven[1])
   })
 
   it('reports an exit and an ordered stop once each, and starts again', async () => {
@@ -122,11 +124,11 @@ describe.for(subjects)('the driver of $name', subject => {
       .poll(() => exits, { timeout: 30_000 })
       .toMatchObject([{ cause: expect.stringContaining('SIGKILL') as string }])
     expect(driver.serving).toBe(false)
-    await reach(service, plans.first)
+    await switchThroughPlans(service, plans.first)
     await driver.stopService('the disk is gone')
     expect([exits.slice(1), service.processes()]).toEqual([[{ plan: plans.first, cause: 'the disk is gone' }], []])
-    await reach(service, plans.first)
-    expect(await service.add(0)).toEqual(seven[1])
+    await switchThroughPlans(service, plans.first)
+    expect(await service.add(0)).toEqual(resultsAtCountSeven[1])
   })
 
   if (subject.name === 'programs')
@@ -141,9 +143,9 @@ describe.for(subjects)('the driver of $name', subject => {
       }
       const upgrade: HostPlan = { ...plans.upgrade, rollback: { by: 'exact', object: replicated(plans.first).object } }
       for (const plan of [plans.first, upgrade, { ...plans.toCopy, rollBack: 'exact' as const }].map(replicated)) {
-        await reach(service, plan)
+        await switchThroughPlans(service, plan)
         await service.driver.stopService('the test restarts the program')
-        await reach(service, plan)
+        await switchThroughPlans(service, plan)
       }
       expect(await readFile(join(dataFolderOf(service.paths.state), 'ran'), 'utf8')).toBe('12')
     })
@@ -160,7 +162,7 @@ describe.for(subjects)('the driver of $name', subject => {
       expect(await service.driver.switchTo(plans.first)).toMatchObject(refusal)
       await rm(data)
       await rename(`${data}-away`, data)
-      await reach(service, plans.first)
-      expect(await service.add(0)).toEqual(seven[1])
+      await switchThroughPlans(service, plans.first)
+      expect(await service.add(0)).toEqual(resultsAtCountSeven[1])
     })
 })

@@ -4,15 +4,15 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import type { HostPlan } from '@instar/core'
 import { dataPaths } from '@instar/disk'
-import { descendantsOf } from '@instar/sandbox'
+import { listDescendantPids } from '@instar/sandbox'
 import { expect, onTestFinished } from 'vitest'
-import { plansOf, type subjects, type Driven } from './subjects.js'
+import { createHostPlans, type DriverHarness, type driversUnderTest } from './subjects.js'
 
 /** The expected `[count, version]` result of each version when the count is 7. Version 2 counts in hundredths. */
-export const seven = { 1: [7, 1], 2: [700, 2] } as Record<number, unknown>
+export const resultsAtCountSeven = { 1: [7, 1], 2: [700, 2] } as Record<number, unknown>
 
 /** Switches the driver to each plan in order, and asserts that each switch succeeds. */
-export async function reach({ driver }: Driven, ...steps: HostPlan[]): Promise<void> {
+export async function switchThroughPlans({ driver }: DriverHarness, ...steps: HostPlan[]): Promise<void> {
   for (const plan of steps)
     expect(await driver.switchTo(plan)).toMatchObject({ meta: { current: plan.object.version }, ok: true })
 }
@@ -21,14 +21,14 @@ export async function reach({ driver }: Driven, ...steps: HostPlan[]): Promise<v
  * Returns the host plans for a driver under test, and two functions that create the driver. After `start`, it runs no version yet. After
  * `atSeven`, it runs the counter with the count 7.
  */
-export function setUp(subject: (typeof subjects)[number]) {
-  const plans = plansOf(subject)
+export function setUpDriverTest(subject: (typeof driversUnderTest)[number]) {
+  const plans = createHostPlans(subject)
 
   function start(copyOf?: string) {
     const folder = mkdtempSync(join(tmpdir(), 'instar-driver-'))
     if (copyOf !== undefined) cpSync(copyOf, folder, { recursive: true })
-    const others = descendantsOf(process.pid)
-    const processes = (): number[] => descendantsOf(process.pid).filter(pid => !others.includes(pid))
+    const others = listDescendantPids(process.pid)
+    const processes = (): number[] => listDescendantPids(process.pid).filter(pid => !others.includes(pid))
     const kill = (): void => {
       for (const pid of processes())
         try {
@@ -44,9 +44,9 @@ export function setUp(subject: (typeof subjects)[number]) {
 
   async function atSeven(...steps: HostPlan[]) {
     const service = start()
-    await reach(service, plans.first)
+    await switchThroughPlans(service, plans.first)
     await service.add(7)
-    await reach(service, ...steps)
+    await switchThroughPlans(service, ...steps)
     return service
   }
 

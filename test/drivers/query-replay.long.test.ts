@@ -10,8 +10,8 @@ import { ClassDriver } from '@instar/host'
 import { encodeValue } from '@instar/simulator-runtime/codec'
 import { pino } from 'pino'
 import { expect, it, onTestFinished } from 'vitest'
-import { temporary } from '../../packages/program/test/files/folders.js'
-import { plansOf, subjects } from './subjects.js'
+import { createTemporaryFolder } from '../../packages/program/test/files/folders.js'
+import { createHostPlans, driversUnderTest } from './subjects.js'
 
 const { signal } = new AbortController()
 const good = `return [{ title: 'first', done: true }]`
@@ -26,7 +26,7 @@ export default ${exported}`
 
 /** Replays one query. `next` and `running` are its bodies, and `past` has the options of a past simulation object. */
 async function replay({ running = good, next = good, past = '', stateBytes = 0 }) {
-  const folder = temporary(tmpdir())
+  const folder = createTemporaryFolder(tmpdir())
   for (const name of ['state', 'scratch', 'code']) mkdirSync(join(folder, name))
   const modulePath = ({ entry }: { entry: string }): string => join(folder, 'code', `${entry}.mjs`)
   writeFileSync(modulePath({ entry: '1' }), source(running))
@@ -46,7 +46,7 @@ async function replay({ running = good, next = good, past = '', stateBytes = 0 }
     outgoing: ({ peer }) => Promise.resolve(encodeValue(reached.push(peer)))
   })
   onTestFinished(() => driver.stop())
-  const { first, commit, upgrade } = plansOf(subjects[0]!)
+  const { first, commit, upgrade } = createHostPlans(driversUnderTest[0]!)
   await driver.switchTo(first)
   const header = { version: 1, revision: 1, className: 'Counter', method: 'list', seq: 0, doneBelow: 0, caller: 'me' }
   await driver.call({ ...header, remainingMs: 60_000 }, encodeValue(['hunter2']), signal)

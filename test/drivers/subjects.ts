@@ -12,20 +12,20 @@ import { decodeValue, encodeValue } from '@instar/simulator-runtime/codec'
 import { pino } from 'pino'
 
 /** A driver that works on a peer's data directory, with the means to call and observe its service. */
-export interface Driven {
+export interface DriverHarness {
   readonly driver: Driver
   readonly exits: readonly ServiceExit[]
   /** Adds to the stored count. Returns the new count, and the version that served the call. */
   readonly add: (amount: number) => Promise<[count: number, version: number]>
 }
 
-export interface Subject {
+export interface DriverUnderTest {
   readonly name: string
   /** Returns the code of a version. With `isBroken`, its conversion changes the data and then fails. */
   codeOf(version: number, isBroken?: boolean): Pick<ObjectPlan, 'bundle' | 'entry' | 'program'>
   /** The name of a health probe that succeeds for this service. */
   readonly probe: string
-  start(folder: string): Driven
+  start(folder: string): DriverHarness
 }
 
 const network = 'ab'.repeat(32)
@@ -58,7 +58,7 @@ function createClassDriver(folder: string, exits: ServiceExit[], modulePath: (re
   return { paths, shared, host: new ClassDriver(init) }
 }
 
-const asClass: Subject = {
+const asClass: DriverUnderTest = {
   name: 'classes',
   probe: 'get',
   codeOf: (version, isBroken) => ({ bundle: 'b'.repeat(64), entry: isBroken === true ? 'broken' : `${version}` }),
@@ -90,7 +90,7 @@ http.createServer((request, response) => {
   response.end(JSON.stringify([n === same ? n + amount : 'the volume has another state', +version]))
 }).listen(process.env.PORT, '127.0.0.1')`
 
-const convert = (formula: string, code = 0): string[] => [
+const migrationCommand = (formula: string, code = 0): string[] => [
   'sh',
   '-c',
   `for each; do n=$(cat "$each/n"); echo $((n ${formula})) > "$each/n"; done; exit ${code}`,
@@ -99,7 +99,7 @@ const convert = (formula: string, code = 0): string[] => [
   '{copy}'
 ]
 
-const asProgram: Subject = {
+const asProgram: DriverUnderTest = {
   name: 'programs',
   probe: '`ready`',
   codeOf: (version, isBroken) => ({
@@ -111,7 +111,10 @@ const asProgram: Subject = {
       config: [],
       volumes: { copy: { kind: 'folder' } },
       run: ['{node}', '-e', counterServer, '{data}', '{copy}', `${version}`],
-      ...(version > 1 && { migrate: convert('* 100', isBroken === true ? 1 : 0), reverse: convert('/ 100') })
+      ...(version > 1 && {
+        migrate: migrationCommand('* 100', isBroken === true ? 1 : 0),
+        reverse: migrationCommand('/ 100')
+      })
     }
   }),
   start(folder) {
@@ -131,19 +134,19 @@ const asProgram: Subject = {
       await runner.gate.opened(signal)
       const lease = runner.gate.enter('any', () => undefined)
       if (typeof lease !== 'object') throw new Error('the program gets no requests')
-      const answer = await fetch(`http://127.0.0.1:${lease.port}/${amount}`, { headers: { connection: 'close' } })
-      return answer.json().finally(() => lease.release()) as Promise<[number, number]>
+      const response = await fetch(`http://127.0.0.1:${lease.port}/${amount}`, { headers: { connection: 'close' } })
+      return response.json().finally(() => lease.release()) as Promise<[number, number]>
     }
     return { driver: new ProgramDriver({ ...shared, runner, host, config: () => ({}) }), exits, add }
   }
 }
 
-export const subjects = [asClass, asProgram]
+export const driversUnderTest = [asClass, asProgram]
 
 let plans = 0
 
 /** Returns the host plans that the core would issue: to run version 1, to put version 2 on trial, to commit it, and to roll it back. */
-export function plansOf(subject: Subject) {
+export function createHostPlans(subject: DriverUnderTest) {
   const chainId = (version: number): string => `${version}`.repeat(16)
   const planOf = (version: number, change: Partial<HostPlan> = {}, isBroken = false): HostPlan => ({
     format: 1,

@@ -1,23 +1,23 @@
 import { describe, expect, test } from 'vitest'
 import { fixtureModule } from '../fixtures/modules.js'
 import {
-  type Side,
   call,
+  type CallTarget,
   count,
-  expectHarmless,
-  expectRefused,
+  expectCallFails,
+  expectFaultsCauseNoRestart,
   network,
   other,
   peer,
-  useBadClass,
+  useFaultyClass,
   v1
 } from './bad-input.js'
 
-useBadClass()
+useFaultyClass()
 
-const future: Side = { version: 2, className: 'Worse', role: 'future' }
-const v2: Side = { version: 2, className: 'Worse', role: 'object' }
-const past: Side = { version: 1, className: 'Bad', role: 'past' }
+const future: CallTarget = { version: 2, className: 'Worse', role: 'future' }
+const v2: CallTarget = { version: 2, className: 'Worse', role: 'object' }
+const past: CallTarget = { version: 1, className: 'Bad', role: 'past' }
 
 describe('faulty code', () => {
   test('in a future simulation object causes an error only for its caller, and does not affect the running version', async () => {
@@ -27,12 +27,12 @@ describe('faulty code', () => {
     await network.upgrade(peer, { modules, schedule: 'manual', stable: '0s', health: 'off' })
     const introduced = () => peer.until('serves version 2', ({ served }) => served?.[1] === 2)
     await introduced()
-    await expectHarmless(future)
+    await expectFaultsCauseNoRestart(future)
     await (
-      await expectRefused(future, 'loop', 'query', 'OutOfContract')
+      await expectCallFails(future, 'loop', 'query', 'OutOfContract')
     )('HostStalled')
     await introduced()
-    await expectRefused(future, 'fillBuffers', 'command', 'OutOfContract')
+    await expectCallFails(future, 'fillBuffers', 'command', 'OutOfContract')
     await peer.until('leaves version 2 out', ({ problems }) =>
       problems.join().includes('not served here until the upgrade')
     )
@@ -46,13 +46,13 @@ describe('faulty code', () => {
       ({ running, versions }) =>
         running.version === 2 && versions.some(({ version, phase }) => version === 2 && phase === 'committed')
     )
-    await expectHarmless(past)
-    await expectHarmless(v2)
+    await expectFaultsCauseNoRestart(past)
+    await expectFaultsCauseNoRestart(v2)
     await (
-      await expectRefused(past, 'loop', 'query', 'OutOfContract')
+      await expectCallFails(past, 'loop', 'query', 'OutOfContract')
     )('HostStalled')
     await (
-      await expectRefused(v2, 'fillBuffers', 'command', 'OutOfContract')
+      await expectCallFails(v2, 'fillBuffers', 'command', 'OutOfContract')
     )('HostStalled|OutOfMemory')
     expect(await count(past)).toBe(2)
   })

@@ -1,20 +1,20 @@
 import { runInstar } from '@instar/local-network'
 import { describe, expect, test } from 'vitest'
-import { metricsOf } from '../fixtures/metrics.js'
+import { fetchMetrics } from '../fixtures/metrics.js'
 import {
   call,
   client,
   count,
   deadlineMs,
-  expectHarmless,
-  expectRefused,
+  expectCallFails,
+  expectFaultsCauseNoRestart,
   other,
   peer,
-  useBadClass,
+  useFaultyClass,
   v1
 } from './bad-input.js'
 
-useBadClass()
+useFaultyClass()
 
 /** Each of these methods crashes the host. On a busy machine, the peer may report the host as unresponsive before its memory runs out. */
 const fatal = [
@@ -27,11 +27,11 @@ const fatal = [
 describe('faulty code', () => {
   test('in the object causes an error only for its caller', async () => {
     await call(v1, 'add', 'command')
-    await expectHarmless(v1)
+    await expectFaultsCauseNoRestart(v1)
     // `loop` comes last, so that its ban has not expired at the check below.
     for (const [method, kind, fault] of fatal.toReversed())
       await (
-        await expectRefused(v1, method, kind, 'OutOfContract')
+        await expectCallFails(v1, method, kind, 'OutOfContract')
       )(fault)
     expect(await call(v1, 'add', 'command')).toBe(2)
     // After a call has crashed the host, the peer refuses that call for a while, to protect the next host.
@@ -40,7 +40,7 @@ describe('faulty code', () => {
       code: 'MethodBanned'
     })
     expect((await peer.status()).host.restarts).toBe(restarts)
-    const counted = (await metricsOf(peer)).split('\n')
+    const counted = (await fetchMetrics(peer)).split('\n')
     expect(counted).toContain('instar_faults_total{class="Bad",version="1",method="loop",kind="HostStalled"} 1')
     expect(counted).toContainEqual(
       expect.stringMatching(/^instar_calls_total\{class="Bad",version="1",kind="query",outcome="OutOfContract"\} [1-9]/)

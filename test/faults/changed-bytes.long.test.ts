@@ -5,7 +5,7 @@ import { cp, readdir, readFile, rm, writeFile } from 'node:fs/promises'
 import { join, relative } from 'node:path'
 import { createLocalNetwork, type LocalNetwork, type LocalPeer } from '@instar/local-network'
 import { afterAll, beforeAll, describe, expect, test } from 'vitest'
-import { randomOf, seed } from '../draw.js'
+import { createSeededRandom, seed } from '../draw.js'
 import { fixtureModule } from '../fixtures/modules.js'
 
 describe('a peer whose file has changed', () => {
@@ -69,7 +69,7 @@ describe('a peer whose file has changed', () => {
       .filter(name => isOne.test(name))
       .sort()
     expect(names).not.toEqual([])
-    const random = randomOf(what)
+    const random = createSeededRandom(what)
     const results: string[] = []
     for (let round = 0; round < 2; round++) {
       const name = names[Math.floor(random() * names.length)]

@@ -4,16 +4,16 @@ import { cp, rm } from 'node:fs/promises'
 import { join } from 'node:path'
 import { createLocalNetwork, type LocalNetwork, type LocalPeer, type PublishInit } from '@instar/local-network'
 import { afterEach, beforeEach, expect } from 'vitest'
-import { createCallers } from '../fixtures/ledger/callers.js'
+import { createClassLedgerCallers } from '../fixtures/ledger/callers.js'
 import { fixtureModule } from '../fixtures/modules.js'
 import { createFakedClock, type FakedClock } from './faked-clock.js'
-import { reaches } from './moments.js'
-import { recover, hasUpgraded, isServing, phaseOf, type Goal } from './recover.js'
+import { waitForPhase } from './moments.js'
+import { hasUpgraded, isServing, phaseOf, recoverAsOperator, type StatusCondition } from './recover.js'
 
-export const days = { forward: 1, back: -1 } as const
-export type Direction = keyof typeof days
+export const jumpDays = { forward: 1, back: -1 } as const
+export type JumpDirection = keyof typeof jumpDays
 
-export const hasCommitted: Goal = status => hasUpgraded(status) && phaseOf(status) === 'committed'
+export const hasCommitted: StatusCondition = status => hasUpgraded(status) && phaseOf(status) === 'committed'
 
 export let network: LocalNetwork
 export let peer: LocalPeer
@@ -25,16 +25,16 @@ export function useFakedClock(): void {
     network = await createLocalNetwork({ classes: [fixtureModule('ledger/v1')] })
     peer = network.addPeer('peer')
     clock = await createFakedClock(join(network.directory, 'clock'))
-    await start()
+    await startWithFakedClock()
     await peer.until('serves', isServing)
   })
   afterEach(() => network.stop())
 }
 
-export const start = (): Promise<void> =>
+export const startWithFakedClock = (): Promise<void> =>
   peer.start({ env: clock.env, timing: { retryMinMs: 200, retryMaxMs: 1000, lookEveryMs: 500 } })
 
-export const build = (over: Partial<PublishInit>): Promise<string> =>
+export const buildProposal = (over: Partial<PublishInit>): Promise<string> =>
   network.buildUpgrade(peer, {
     modules: [fixtureModule('ledger/v2')],
     schedule: 'manual',
@@ -53,12 +53,12 @@ export async function publishAndApprove(proposal: string): Promise<void> {
  * Runs the upgrade once for each phase and direction, and makes the clock jump by a day in that phase. Asserts that the peer needs no
  * operator action, and loses no call.
  */
-export async function jumpDuring(
+export async function testClockJumps(
   module: string,
   moments: readonly string[],
-  ways: readonly Direction[]
+  ways: readonly JumpDirection[]
 ): Promise<void> {
-  const proposal = await build({ modules: [fixtureModule(module)] })
+  const proposal = await buildProposal({ modules: [fixtureModule(module)] })
   await peer.stop()
   const template = join(network.directory, 'template')
   await cp(peer.dataDirectory, template, { recursive: true })
@@ -69,19 +69,19 @@ export async function jumpDuring(
       await rm(peer.dataDirectory, { recursive: true })
       await cp(template, peer.dataDirectory, { recursive: true })
       await clock.setDays(0)
-      await start()
+      await startWithFakedClock()
       await peer.until('serves', isServing)
       const { pid } = peer
       const where = `a day ${direction} at ${moment}, ${module}`
-      const callers = createCallers()
+      const callers = createClassLedgerCallers()
       for (let i = 0; i < 10; i++) await callers.add(peer)
       const load = callers.start(peer, 2)
-      const isDue = reaches(peer, moment)
+      const isDue = waitForPhase(peer, moment)
       const published = publishAndApprove(proposal)
       await isDue
-      await clock.setDays(days[direction])
+      await clock.setDays(jumpDays[direction])
       await published
-      const took = await recover(peer, hasCommitted, where)
+      const recoverySteps = await recoverAsOperator(peer, hasCommitted, where)
       await load.stop()
       await callers.check(peer, where)
       // With the clock set back by a day, the peer's new certificate is not valid yet. The peer correctly reports this as a clock
@@ -89,7 +89,7 @@ export async function jumpDuring(
       await peer.until('reports no other problem', ({ problems }) =>
         problems.every(each => direction === 'back' && each.includes('check the clocks'))
       )
-      expect([took, peer.pid], where).toEqual([[], pid])
+      expect([recoverySteps, peer.pid], where).toEqual([[], pid])
       results.push(`${where}: ${callers.acknowledged} acknowledged`)
     }
   }

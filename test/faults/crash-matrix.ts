@@ -4,8 +4,8 @@
 import { createLocalNetwork, type LocalNetwork, type LocalPeer } from '@instar/local-network'
 import { afterAll, beforeAll, describe, expect, it } from 'vitest'
 import { modules } from '../fixtures/faulty/modules.js'
-import { hostsOf, killNow } from '../fixtures/processes.js'
-import { createWitness, type Witness } from '../fixtures/witness.js'
+import { killNow, listHostPids } from '../fixtures/processes.js'
+import { createWriteChecker, type WriteChecker } from '../fixtures/witness.js'
 import { retryIfFailed } from './recover.js'
 
 /**
@@ -14,7 +14,7 @@ import { retryIfFailed } from './recover.js'
  * - The peer writes `running` and `trial` together.
  * - The first `switchHost` directly follows `introducing`.
  */
-export const walks = {
+export const killPoints = {
   before: [
     'fetchBundle',
     'rehearse@2',
@@ -49,8 +49,8 @@ export const walks = {
 }
 
 /** Declares tests that kill one peer at these steps of its first start, and then at these steps of its upgrade. */
-export function describeWalk(
-  side: keyof typeof walks,
+export function describePeerKills(
+  side: keyof typeof killPoints,
   atItsFirstStart: readonly string[],
   steps: readonly string[]
 ): void {
@@ -58,14 +58,14 @@ export function describeWalk(
     let network: LocalNetwork
     let author: LocalPeer
     let victim: LocalPeer
-    let witness: Witness
+    let witness: WriteChecker
 
     beforeAll(async () => {
       network = await createLocalNetwork({ classes: [modules.intSet] })
       author = network.addPeer('author')
       victim = network.addPeer('victim')
       await author.start()
-      witness = createWitness([1, 2])
+      witness = createWriteChecker([1, 2])
     })
     afterAll(() => network.stop())
 
@@ -121,17 +121,17 @@ export function describeWalk(
  * Declares tests that kill only the newest host process of one peer, in each of these phases. The tests in kills.ts kill all its hosts, or
  * the peer itself.
  */
-export function describeCrashes(stages: readonly string[]): void {
+export function describeHostKills(stages: readonly string[]): void {
   describe('a peer whose host is killed', () => {
     let network: LocalNetwork
     let peer: LocalPeer
-    let witness: Witness
+    let witness: WriteChecker
 
     beforeAll(async () => {
       network = await createLocalNetwork({ classes: [modules.intSet] })
       peer = network.addPeer('peer')
       await peer.start({ timing: { upgradeAttemptsMax: 100, retryMinMs: 1000, retryMaxMs: 1000 } })
-      witness = createWitness([1, 2])
+      witness = createWriteChecker([1, 2])
       await peer.until('serves', status => status.served !== undefined)
       for (let i = 0; i < 20; i++) await witness.write(peer)
     })
@@ -157,7 +157,7 @@ export function describeCrashes(stages: readonly string[]): void {
       const introducing = reached('introducing')
       await network.upgrade(peer, { modules: [modules.slowTransform], stable: '1s' })
       await introducing
-      killNow(await hostsOf(peer.pid!))
+      killNow(await listHostPids(peer.pid!))
       await peer.until('has its host again', ({ host }) => host.pid !== undefined)
       await witness.write(peer)
       await witness.checkAll(peer)
@@ -173,7 +173,7 @@ export function describeCrashes(stages: readonly string[]): void {
         await goOn()
         await seen
       }
-      const hosts = await hostsOf(peer.pid!)
+      const hosts = await listHostPids(peer.pid!)
       killNow(hosts.slice(-1))
       if (stage === 'preparing') await peer.control.hold('all')
       await peer.until('serves', ({ served, host }) => served !== undefined && host.pid !== undefined)

@@ -24,7 +24,7 @@ export async function createFakedClock(file: string): Promise<FakedClock> {
   await setDays(0)
   return {
     env: {
-      LD_PRELOAD: await libfaketime(),
+      LD_PRELOAD: await findLibfaketime(),
       FAKETIME_TIMESTAMP_FILE: file,
       FAKETIME_NO_CACHE: '1',
       FAKETIME_DONT_FAKE_MONOTONIC: '1',
@@ -34,7 +34,7 @@ export async function createFakedClock(file: string): Promise<FakedClock> {
   }
 }
 
-async function libfaketime(): Promise<string> {
+async function findLibfaketime(): Promise<string> {
   // `faketime` fails if an earlier process with the same pid has left these files (findings/faketime-refuses-a-reused-process-id.sh).
   const cleanUp = 'rm -f /dev/shm/sem.faketime_sem_$$ /dev/shm/faketime_shm_$$'
   const { stdout } = await run('sh', ['-c', `${cleanUp}; exec faketime -m -f +0d printenv LD_PRELOAD`])

@@ -4,7 +4,7 @@ import { colorSet, intSet } from '@instar/examples'
 import { runInstar, type LocalPeer } from '@instar/local-network'
 import { describe, expect, it } from 'vitest'
 import { modules } from '../fixtures/faulty/modules.js'
-import { contains, impatient, insert, patienceMs, publish, startNetwork } from './faults.js'
+import { contains, fastRetries, insert, publish, startNetwork, waitTimeoutMs } from './faults.js'
 
 const planted = { NODE_ENV: 'planted' }
 
@@ -12,7 +12,7 @@ async function untilPhase(peer: LocalPeer, phase: string, version = 2) {
   return peer.until(
     `version ${version} is ${phase}`,
     ({ versions }) => versions.some(each => each.version === version && each.phase === phase),
-    patienceMs
+    waitTimeoutMs
   )
 }
 
@@ -97,13 +97,13 @@ describe('a bundle', () => {
     await expectReported(peer, /planted: this module cannot be imported/)
     const { code } = await runInstar(['resume', '--local', '2', '--data', peer.dataDirectory])
     expect(code).toBe(0)
-    await peer.until('runs version 2', ({ running }) => running.version === 2, patienceMs)
+    await peer.until('runs version 2', ({ running }) => running.version === 2, waitTimeoutMs)
     expect((await peer.status()).problems).toEqual([])
     expect(await contains(peer, 1, 2)).toBe(true)
   })
 
   it('whose import never ends is abandoned, while the old version keeps answering', async () => {
-    const { network, peer } = await startNetwork({ env: planted, timing: { ...impatient, loadMs: 5000 } })
+    const { network, peer } = await startNetwork({ env: planted, timing: { ...fastRetries, loadMs: 5000 } })
     await publish(network, peer, modules.importNeverEnds)
     const failed = untilPhase(peer, 'introduceFailed')
     for (let element = 0; element < 50; element++) await insert(peer, element)
@@ -116,7 +116,7 @@ describe('a bundle', () => {
 
 describe('a transform', () => {
   it('that throws is not tried again until the operator resumes it, and leaves the old state unchanged', async () => {
-    const { network, peer } = await startNetwork({ timing: impatient })
+    const { network, peer } = await startNetwork({ timing: fastRetries })
     for (const element of [1, 13]) await insert(peer, element)
     let attempts = 0
     const watching = (async () => {
@@ -138,13 +138,13 @@ describe('a transform', () => {
     await untilPhase(peer, 'failed')
     await peer.control.call({ method: 'delete', args: [13], version: 1, timeoutMs: 20_000 })
     expect(await runInstar(['resume', '--local', '2', '--data', peer.dataDirectory])).toMatchObject({ code: 0 })
-    await peer.until('runs version 2', ({ running }) => running.version === 2, patienceMs)
+    await peer.until('runs version 2', ({ running }) => running.version === 2, waitTimeoutMs)
     expect([await contains(peer, 1, 2), await contains(peer, 13, 2)]).toEqual([true, false])
     expect((await peer.status()).problems).toEqual([])
   })
 
   it('that hangs is stopped at its deadline, and the old version answers the queued calls', async () => {
-    const timing = { ...impatient, transformMs: 1500 }
+    const timing = { ...fastRetries, transformMs: 1500 }
     const { network, peer } = await startNetwork({ timing })
     for (const element of [1, 13]) await insert(peer, element)
     await publish(network, peer, modules.transformHangs)
@@ -164,7 +164,7 @@ describe('a transform', () => {
 
     await peer.control.call({ method: 'delete', args: [13], version: 1, timeoutMs: 20_000 })
     await peer.control.resume(2)
-    await peer.until('runs version 2', ({ running }) => running.version === 2, patienceMs)
+    await peer.until('runs version 2', ({ running }) => running.version === 2, waitTimeoutMs)
     expect(await contains(peer, 1, 2)).toBe(true)
   })
 })

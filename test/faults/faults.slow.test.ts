@@ -6,7 +6,7 @@ import { modules } from '../fixtures/faulty/modules.js'
 import { needs } from '../fixtures/needs.js'
 import { killNow } from '../fixtures/processes.js'
 import { mountSmallDisk } from '../fixtures/small-disk.js'
-import { contains, impatient, insert, patienceMs, publish, startNetwork } from './faults.js'
+import { contains, fastRetries, insert, publish, startNetwork, waitTimeoutMs } from './faults.js'
 
 describe('a problem at the start', () => {
   it('a client does not connect if the addresses of its ticket lead to another network, and the peer there reports no problem', async () => {
@@ -52,7 +52,7 @@ describe('a host', () => {
       await peer.until(
         'started it again',
         ({ host: { pid, restarts } }) => pid !== undefined && restarts === kills,
-        patienceMs
+        waitTimeoutMs
       )
       await set.contains(0)
     }
@@ -76,7 +76,7 @@ describe('a full disk', needs('root'), () => {
     const peer = network.addPeer('small')
     const disk = await mountSmallDisk(peer.dataDirectory, 32)
     onTestFinished(() => disk.unmount())
-    await peer.start({ timing: impatient })
+    await peer.start({ timing: fastRetries })
     await peer.until('serves', status => status.served !== undefined)
     const acknowledged: number[] = []
     for (let element = 0; element < 20; element++) {
@@ -104,11 +104,11 @@ describe('a full disk', needs('root'), () => {
 
     // The peer cannot store a new version on a full disk. It must continue to serve the old one.
     await publish(network, author, modules.colorSet)
-    await author.until('serves both versions', ({ served }) => served?.[1] === 2, patienceMs)
+    await author.until('serves both versions', ({ served }) => served?.[1] === 2, waitTimeoutMs)
     expect(await peer.status()).toMatchObject({ newest: 1, running: { version: 1 }, served: [1, 1] })
     for (const element of acknowledged) expect(await contains(peer, element)).toBe(true)
     await disk.free()
-    await peer.until('runs version 2', ({ running }) => running.version === 2, patienceMs)
+    await peer.until('runs version 2', ({ running }) => running.version === 2, waitTimeoutMs)
     for (const element of acknowledged) expect(await contains(peer, element, 2)).toBe(true)
     expect((await peer.status()).problems).toEqual([])
     expect((await peer.control.log(1000)).join('\n')).toMatch(/"msg":"The disk that holds .* is full/)

@@ -1,13 +1,15 @@
 // Shared set-up and helpers for the tests that inject a single fault.
 
-import type { LocalNetwork, LocalPeer, PublishInit, StartOptions } from '@instar/local-network'
+import type { LocalNetwork, LocalPeer, LocalPeerStartOptions, PublishInit } from '@instar/local-network'
 import { modules } from '../fixtures/faulty/modules.js'
 import { createNetwork } from '../fixtures/network.js'
 
-export const impatient = { retryMinMs: 200, retryMaxMs: 1000 }
-export const patienceMs = 90_000
+export const fastRetries = { retryMinMs: 200, retryMaxMs: 1000 }
+export const waitTimeoutMs = 90_000
 
-export async function startNetwork(options?: StartOptions): Promise<{ network: LocalNetwork; peer: LocalPeer }> {
+export async function startNetwork(
+  options?: LocalPeerStartOptions
+): Promise<{ network: LocalNetwork; peer: LocalPeer }> {
   const network = await createNetwork({ classes: [modules.intSet] })
   const [peer] = await network.startPeers(['peer'], options)
   await peer!.until('serves', status => status.served !== undefined)

@@ -4,27 +4,27 @@
 
 import type { LocalNetwork, LocalPeer } from '@instar/local-network'
 import { afterAll, beforeAll, describe, expect, it } from 'vitest'
-import { draw } from '../draw.js'
+import { sampleCases } from '../draw.js'
 import { needs } from '../fixtures/needs.js'
 import { mountSmallDisk } from '../fixtures/small-disk.js'
-import { reaches } from './moments.js'
-import { propose } from './proposed.js'
-import { approveAgain, recover, hasUpgraded, isServing, phaseOf, type Goal } from './recover.js'
+import { waitForPhase } from './moments.js'
+import { createPeerWithProposal } from './proposed.js'
+import { approveAgain, hasUpgraded, isServing, phaseOf, recoverAsOperator, type StatusCondition } from './recover.js'
 import { serviceOf } from './services.js'
 import { copyExactly } from './template.js'
 
 const diskMebibytes = 64
 
-const saysSo: Goal = ({ problems, versions }) =>
+const reportsFullDisk: StatusCondition = ({ problems, versions }) =>
   [...problems, ...versions.map(each => each.reason ?? '')].some(each =>
     /is full|nearly full|has 0 bytes free|ENOSPC|No space/i.test(each)
   )
-const hasRolledBack: Goal = status => phaseOf(status) === 'rolledBack' && isServing(status)
-const afterSwitch = new Set(['trial', 'rollingBack', 'rolledBack'])
+const hasRolledBack: StatusCondition = status => phaseOf(status) === 'rolledBack' && isServing(status)
+const phasesAfterSwitch = new Set(['trial', 'rollingBack', 'rolledBack'])
 
 /** Declares tests that fill the disk during the upgrade to `module`, one for each sampled phase. With `back`, the peer also rolls back. */
 export function describeFullDisk(module: string, all: readonly string[], back = false): void {
-  const moments = draw(`full disk, ${module}, ${back}`, all)
+  const moments = sampleCases(`full disk, ${module}, ${back}`, all)
   describe(`the disk is full on the way to ${module}, and back: ${back}`, needs('root'), () => {
     const service = serviceOf(module)
     let network: LocalNetwork
@@ -34,7 +34,7 @@ export function describeFullDisk(module: string, all: readonly string[], back = 
     const results: string[] = []
 
     beforeAll(async () => {
-      ;({ network, peer, proposal, template } = await propose(module, { stays: back }))
+      ;({ network, peer, proposal, template } = await createPeerWithProposal(module, { stays: back }))
     })
     afterAll(async () => {
       await network.stop()
@@ -53,22 +53,22 @@ export function describeFullDisk(module: string, all: readonly string[], back = 
         const callers = service.createCallers()
         for (let i = 0; i < 10; i++) await callers.add(peer)
         load = callers.start(peer, 2)
-        const isDue = reaches(peer, moment)
+        const isDue = waitForPhase(peer, moment)
         const published = publishAndApprove().catch(() => undefined)
         await isDue
         await disk.fill()
-        const full = await peer.until('says that its disk is full', saysSo)
+        const full = await peer.until('says that its disk is full', reportsFullDisk)
         await disk.free()
         await published
         const where = `full at ${moment}, ${module}`
         // Repeat the operator's commands, because they may have failed while the disk was full.
         if (back) {
           await publishAndApprove()
-          await recover(peer, hasRolledBack, where)
+          await recoverAsOperator(peer, hasRolledBack, where)
           callers.forgetTrial()
           await peer.control.resume(2)
         } else if ((await peer.status()).running.version < 2) await publishAndApprove()
-        const took = await recover(peer, hasUpgraded, where)
+        const recoverySteps = await recoverAsOperator(peer, hasUpgraded, where)
         await load.stop()
         await callers.check(peer, where)
         await peer.until('reports no problem', ({ problems }) => problems.length === 0)
@@ -79,7 +79,9 @@ export function describeFullDisk(module: string, all: readonly string[], back = 
         await peer.until('serves after a restart', status => hasUpgraded(status) && status.problems.length === 0)
         await callers.check(peer, `${where}, after a restart`)
         const phase = phaseOf(full) ?? 'not heard of'
-        results.push(`${moment}: version 2 was ${phase}, ${callers.acknowledged} acknowledged; ${took.join('; ')}`)
+        results.push(
+          `${moment}: version 2 was ${phase}, ${callers.acknowledged} acknowledged; ${recoverySteps.join('; ')}`
+        )
       } finally {
         // After a failure, the calls of this case must not reach the peer of the next case.
         await load?.stop().catch(() => undefined)
@@ -92,9 +94,12 @@ export function describeFullDisk(module: string, all: readonly string[], back = 
     async function publishAndApprove(): Promise<void> {
       if ((await peer.status()).newest < 2) await network.publish(peer, proposal)
       const known = await peer.until('can be approved', ({ newest }) => newest === 2)
-      if (!afterSwitch.has(phaseOf(known) ?? '')) await approveAgain(peer)
+      if (!phasesAfterSwitch.has(phaseOf(known) ?? '')) await approveAgain(peer)
       if (!back) return
-      const status = await peer.until('is on trial', each => afterSwitch.has(phaseOf(each) ?? '') && isServing(each))
+      const status = await peer.until(
+        'is on trial',
+        each => phasesAfterSwitch.has(phaseOf(each) ?? '') && isServing(each)
+      )
       if (phaseOf(status) === 'trial') await service.rollBack(peer).catch(() => undefined)
     }
   })

@@ -4,18 +4,18 @@ import { cp, open, readdir, rename, rm } from 'node:fs/promises'
 import { join } from 'node:path'
 import { setTimeout as wait } from 'node:timers/promises'
 import { connect } from '@instar/client'
-import { closing } from '@instar/core'
+import { useAndClose } from '@instar/core'
 import { describe, expect, it } from 'vitest'
-import { isDrawn, randomOf, seed } from '../draw.js'
+import { createSeededRandom, isSampledRun, seed } from '../draw.js'
 import { heavyWriter } from '../fixtures/heavy-writer.js'
 import { fixtureModule } from '../fixtures/modules.js'
 import { needs } from '../fixtures/needs.js'
 import { createNetwork } from '../fixtures/network.js'
-import { hostsOf, killNow } from '../fixtures/processes.js'
+import { killNow, listHostPids } from '../fixtures/processes.js'
 import { mountLoopDisk } from './loop-disk.js'
 import { isServing } from './recover.js'
 
-const cutsCount = Number(process.env['INSTAR_POWER_CUTS'] ?? (isDrawn ? 15 : 200))
+const cutsCount = Number(process.env['INSTAR_POWER_CUTS'] ?? (isSampledRun ? 15 : 200))
 
 describe('a peer under heavy writes', needs('root', 'e2fsprogs', 'loop devices'), () => {
   it.for([
@@ -25,7 +25,7 @@ describe('a peer under heavy writes', needs('root', 'e2fsprogs', 'loop devices')
     'starts after each of $cuts power cuts, with all that durability $durability promises',
     { timeout: cutsCount * 60_000 },
     async ({ durability, cuts }) => {
-      const random = randomOf(`heavy writes ${durability}`)
+      const random = createSeededRandom(`heavy writes ${durability}`)
       const network = await createNetwork({ classes: [fixtureModule('heavy-writer')], durability })
       const peer = network.addPeer('peer')
       const [created, state] = [join(network.directory, 'created'), join(peer.dataDirectory, 'state')]
@@ -46,7 +46,7 @@ describe('a peer under heavy writes', needs('root', 'e2fsprogs', 'loop devices')
           expect(stored, `cut ${cut}, seed ${seed}`).toBe(last)
           expect(last, `cut ${cut}, seed ${seed}`).toBeGreaterThanOrEqual(promised)
           let acknowledged = await object.write()
-          const hosts = await hostsOf(peer.pid!)
+          const hosts = await listHostPids(peer.pid!)
           const dropped = (await readdir(state)).filter(name => name.endsWith('.after-gap'))
           for (const name of dropped) await rm(join(state, name))
           gaps += dropped.length
@@ -83,6 +83,6 @@ describe('a peer under heavy writes', needs('root', 'e2fsprogs', 'loop devices')
 /** The kernel may write files in any order. This function provokes the worst one: the new log before the old log. */
 async function syncNewerLog(state: string): Promise<boolean> {
   const [, newer] = (await readdir(state)).filter(name => name.endsWith('.log')).sort()
-  if (newer !== undefined) await closing(await open(join(state, newer)), file => file.datasync())
+  if (newer !== undefined) await useAndClose(await open(join(state, newer)), file => file.datasync())
   return newer !== undefined
 }

@@ -7,37 +7,48 @@
 import type { LocalPeer } from '@instar/local-network'
 import type { PeerStatus } from '@instar/node/control'
 import { afterEach, describe, expect, it } from 'vitest'
-import { draw } from '../draw.js'
-import type { Callers } from '../fixtures/ledger/callers.js'
+import { sampleCases } from '../draw.js'
+import type { LedgerCallers } from '../fixtures/ledger/callers.js'
 import { misbehaviours } from '../fixtures/ledger/misbehaviour.js'
 import { fixtureModule } from '../fixtures/modules.js'
-import { cell, crashTwice, load, patienceMs, reasonOf, setting, startCalling, useStage, type Cell } from './hosts.js'
+import {
+  expectRollbackAfterTwoCrashes,
+  faultCase,
+  faultyHostSetup,
+  load,
+  startCalling,
+  useFaultSuite,
+  version2ReasonOf,
+  waitTimeoutMs,
+  type FaultCase
+} from './hosts.js'
 import { describeBadTransform } from './misbehaving.js'
 import { isServing, phaseOf } from './recover.js'
-import { createStage, type Stage } from './stage.js'
+import { createPeerFixture, type PeerFixture } from './stage.js'
 
 /** Makes a call that triggers the planted fault. It does not matter whether this call succeeds. */
-const poison = (peer: LocalPeer, callers: Callers, timeoutMs = 4000) =>
+const poison = (peer: LocalPeer, callers: LedgerCallers, timeoutMs = 4000) =>
   callers.add(peer, 2, { isPoison: true, timeoutMs })
 
 /** Draws one cell for each outcome. The faulty transforms below have a case for each kind of fault. */
-const drawCells = (...cells: Cell[]) => draw(cells.map(each => each.planted).join(), cells, each => each.ends.source)
+const drawCells = (...cells: FaultCase[]) =>
+  sampleCases(cells.map(each => each.planted).join(), cells, each => each.ends.source)
 
 describe('version 2, at its introduction,', () => {
-  const suite = useStage('version 1', 'introduction', { probation: '4s', stable: '0s' })
+  const suite = useFaultSuite('version 1', 'introduction', { probation: '4s', stable: '0s' })
 
   it.each(
     drawCells(
-      cell('hangs in import', /^introduceFailed$/, /did not load its code within 10000 ms/),
-      cell('hangs in import for real', /^introduceFailed$/, /did not load its code within 10000 ms/),
-      cell('exits in import for real', /^introduceFailed$/, /code 9/),
-      cell('loops in import for real', /^introduceFailed$/, /did not load its code within 10000 ms/),
-      cell('fills the heap in import for real', /^introduceFailed$/, /memory|heap|SIG/),
+      faultCase('hangs in import', /^introduceFailed$/, /did not load its code within 10000 ms/),
+      faultCase('hangs in import for real', /^introduceFailed$/, /did not load its code within 10000 ms/),
+      faultCase('exits in import for real', /^introduceFailed$/, /code 9/),
+      faultCase('loops in import for real', /^introduceFailed$/, /did not load its code within 10000 ms/),
+      faultCase('fills the heap in import for real', /^introduceFailed$/, /memory|heap|SIG/),
       // This code exits shortly after loading. By then, the peer may already serve version 2 (phase `probation`).
-      cell('exits later in import for real', /^introduceFailed$/, /code 9/),
+      faultCase('exits later in import for real', /^introduceFailed$/, /code 9/),
       // This code fails only after the new host has taken over the state from the running host.
-      cell('throws in initialize for real', /^introduceFailed$/, /it stumbles/),
-      cell('takes its time in import for real', /^waiting$/)
+      faultCase('throws in initialize for real', /^introduceFailed$/, /it stumbles/),
+      faultCase('takes its time in import for real', /^waiting$/)
     )
   )('does not affect the running host if its code $planted', async each => {
     const callers = await suite.begin(each)
@@ -50,35 +61,35 @@ describe('version 2, at its introduction,', () => {
 
   it.each(
     drawCells(
-      cell('loops in future', /^introduceFailed$/, /event loop was blocked/),
-      cell('exits in future', /^introduceFailed$/, /code 9/),
-      cell('throws later in future', /^introduceFailed$/, /out of the event loop/),
-      cell('hangs in future', /^waiting$/),
-      cell('computes in future', /^waiting$/)
+      faultCase('loops in future', /^introduceFailed$/, /event loop was blocked/),
+      faultCase('exits in future', /^introduceFailed$/, /code 9/),
+      faultCase('throws later in future', /^introduceFailed$/, /out of the event loop/),
+      faultCase('hangs in future', /^waiting$/),
+      faultCase('computes in future', /^waiting$/)
     )
   )('causes no failed call of version 1 if it $planted afterwards', each => failInFuture(suite, each))
 })
 
 describe('version 2, after its introduction,', () => {
   // On a busy machine, filling the heap takes so long that the peer would kill the host for its blocked event loop.
-  const timing = { ...setting.timing, stallMs: 60_000 }
-  const suite = useStage('version 1', 'a full heap', { probation: '4s', stable: '0s', timing })
+  const timing = { ...faultyHostSetup.timing, stallMs: 60_000 }
+  const suite = useFaultSuite('version 1', 'a full heap', { probation: '4s', stable: '0s', timing })
 
   it('causes no failed call of version 1 if it fills the heap', () =>
-    failInFuture(suite, cell('fills the heap in future', /^introduceFailed$/, /memory|heap/)))
+    failInFuture(suite, faultCase('fills the heap in future', /^introduceFailed$/, /memory|heap/)))
 })
 
 describe('version 2, while it waits,', () => {
-  const suite = useStage('waiting', 'waiting and switch')
+  const suite = useFaultSuite('waiting', 'waiting and switch')
 
   it.each(
     drawCells(
-      cell('hangs in import', /^introduceFailed$/, /did not load its code within 10000 ms/),
-      cell('exits in import', /^introduceFailed$/, /code 9/),
-      cell('exits later in import', /^introduceFailed$/, /code 9/)
+      faultCase('hangs in import', /^introduceFailed$/, /did not load its code within 10000 ms/),
+      faultCase('exits in import', /^introduceFailed$/, /code 9/),
+      faultCase('exits later in import', /^introduceFailed$/, /code 9/)
     )
   )('is abandoned if its peer restarts and its code $planted', async each => {
-    const callers = await suite.begin(cell('nothing', each.ends), false)
+    const callers = await suite.begin(faultCase('nothing', each.ends), false)
     await suite.peer.stop()
     await suite.peer.start({ env: { NODE_ENV: `planted: ${each.planted}` } })
     // Call only version 1. The peer must still blame the crashes on version 2, because version 2 is the newest code in the host.
@@ -90,15 +101,19 @@ describe('version 2, while it waits,', () => {
 
   it.each(
     drawCells(
-      cell('exits at once in end for real', /^failed$/, /code 9/),
+      faultCase('exits at once in end for real', /^failed$/, /code 9/),
       // This delayed exit happens after the upgrade has finished. A single crash does not fail the trial of version 2.
-      cell('exits later in end for real', /^trial$/)
+      faultCase('exits later in end for real', /^trial$/)
     )
   )('ends as expected if its transform $planted', async each => {
     const callers = await suite.begin(each)
     await suite.peer.control.approve(2)
     if (each.ends.test('trial'))
-      await suite.peer.until('has met the fault', ({ host }) => host.restarts > 0 && host.pid !== undefined, patienceMs)
+      await suite.peer.until(
+        'has met the fault',
+        ({ host }) => host.restarts > 0 && host.pid !== undefined,
+        waitTimeoutMs
+      )
     const { running } = await suite.expectEnd(each)
     expect(running.version).toBe(each.ends.test('trial') ? 2 : 1)
     await suite.expectRecovery(callers, each)
@@ -106,17 +121,19 @@ describe('version 2, while it waits,', () => {
 })
 
 describe('version 2, on trial,', () => {
-  const suite = useStage('trial', 'trial and rollback')
+  const suite = useFaultSuite('trial', 'trial and rollback')
 
   const crashes = [
-    cell('loops in object', /^rolledBack$/, /event loop was blocked/),
-    cell('fills the heap in object', /^rolledBack$/, /memory|heap|event loop was blocked/),
-    cell('exits later in object', /^rolledBack$/, /code 9/),
-    cell('throws later in object', /^rolledBack$/, /out of the event loop/)
+    faultCase('loops in object', /^rolledBack$/, /event loop was blocked/),
+    faultCase('fills the heap in object', /^rolledBack$/, /memory|heap|event loop was blocked/),
+    faultCase('exits later in object', /^rolledBack$/, /code 9/),
+    faultCase('throws later in object', /^rolledBack$/, /out of the event loop/)
   ]
-  it.each(drawCells(...crashes))('rolls back by itself if it $planted twice', each => crashTwice(suite, each))
+  it.each(drawCells(...crashes))('rolls back by itself if it $planted twice', each =>
+    expectRollbackAfterTwoCrashes(suite, each)
+  )
 
-  it.each(drawCells(cell('hangs in object', /^trial$/), cell('computes in object', /^trial$/)))(
+  it.each(drawCells(faultCase('hangs in object', /^trial$/), faultCase('computes in object', /^trial$/)))(
     'stays if it $planted for two calls, and rolls back when the operator orders it',
     async each => {
       const callers = await suite.begin(each)
@@ -129,7 +146,7 @@ describe('version 2, on trial,', () => {
     }
   )
 
-  it.each(drawCells(cell('hangs in object', /^rolledBack$/), cell('loops in object', /^rolledBack$/)))(
+  it.each(drawCells(faultCase('hangs in object', /^rolledBack$/), faultCase('loops in object', /^rolledBack$/)))(
     'rolls back while it $planted',
     async each => {
       const callers = await suite.begin(each)
@@ -145,10 +162,10 @@ describe('version 2, on trial,', () => {
 
   it.each(
     drawCells(
-      cell('throws in reverse for real', /^rollingBack$/, /rollback failed: .*it stumbles/),
-      cell('hangs in reverse for real', /^rollingBack$/, /rollback failed: .*3000 ms/),
-      cell('exits in reverse for real', /^rollingBack$/, /rollback failed: .*code 9/),
-      cell('loops in reverse for real', /^rollingBack$/, /rollback failed: .*3000 ms/)
+      faultCase('throws in reverse for real', /^rollingBack$/, /rollback failed: .*it stumbles/),
+      faultCase('hangs in reverse for real', /^rollingBack$/, /rollback failed: .*3000 ms/),
+      faultCase('exits in reverse for real', /^rollingBack$/, /rollback failed: .*code 9/),
+      faultCase('loops in reverse for real', /^rollingBack$/, /rollback failed: .*3000 ms/)
     )
   )('keeps serving if the rollback $planted, reports it, and rolls back when it can', async each => {
     const callers = await suite.begin(each)
@@ -161,10 +178,10 @@ describe('version 2, on trial,', () => {
 })
 
 describe('version 2 with a probe, on trial,', () => {
-  const suite = useStage('waiting', 'probes', { health: 'probe:entries/500ms/1500ms/2' })
+  const suite = useFaultSuite('waiting', 'probes', { health: 'probe:entries/500ms/1500ms/2' })
 
   it('rolls back by itself if it answers its probes too slowly', async () => {
-    const each = cell('takes its time in query for real', /^rolledBack$/, /missed 2 probes/)
+    const each = faultCase('takes its time in query for real', /^rolledBack$/, /missed 2 probes/)
     const callers = await suite.begin(each)
     await suite.peer.control.approve(2)
     await suite.expectEnd(each)
@@ -173,17 +190,21 @@ describe('version 2 with a probe, on trial,', () => {
 })
 
 describe('a rollback that always fails', () => {
-  let stage: Stage
+  let stage: PeerFixture
   afterEach(() => stage.stop())
   afterEach(() => load?.stop())
 
   it('does not stop the upgrade to a version that supersedes the failed one', async () => {
-    stage = await createStage({ ...setting, from: 'trial' })
+    stage = await createPeerFixture({ ...faultyHostSetup, from: 'trial' })
     const { peer, network } = stage
     const callers = await stage.reset({ env: { NODE_ENV: 'planted: throws in reverse for real' } })
     startCalling(peer, callers, {})
     await peer.control.rollBack(2)
-    await peer.until('fails to roll back', status => reasonOf(status).includes('rollback failed'), patienceMs)
+    await peer.until(
+      'fails to roll back',
+      status => version2ReasonOf(status).includes('rollback failed'),
+      waitTimeoutMs
+    )
     const repair = await network.buildUpgrade(peer, {
       modules: [fixtureModule('ledger/v3')],
       supersedes: 2,
@@ -196,7 +217,7 @@ describe('a rollback that always fails', () => {
     await peer.until(
       'runs the repair',
       each => each.running.version === 3 && phaseOf(each, 3) === 'committed' && isServing(each),
-      patienceMs
+      waitTimeoutMs
     )
     await load!.check('a repair')
   })
@@ -211,7 +232,7 @@ const transforms = [
   { module: 'ledger/v2-twin-misbehaves', when: 'beside calls' }
 ]
 const matrix = transforms.flatMap(transform => misbehaviours.map(fault => ({ transform, fault })))
-const drawn = draw(
+const drawn = sampleCases(
   'faulty transforms',
   matrix,
   each => each.transform,
@@ -223,18 +244,18 @@ for (const transform of transforms) {
 }
 
 /** Triggers a fault in the future simulation object, and asserts that callers of version 1 see no error. */
-async function failInFuture(suite: ReturnType<typeof useStage>, each: Cell): Promise<void> {
+async function failInFuture(suite: ReturnType<typeof useFaultSuite>, each: FaultCase): Promise<void> {
   const callers = await suite.begin(each)
   const { peer } = suite
   await suite.stage.publish()
   // A call can trigger the fault only once the peer serves version 2.
-  await peer.until('is introduced', status => status.served?.[1] === 2, patienceMs)
+  await peer.until('is introduced', status => status.served?.[1] === 2, waitTimeoutMs)
   const isGivenUp = (status: PeerStatus): boolean => phaseOf(status) === 'introduceFailed'
   for (let times = 0; times < 4 && !isGivenUp(await peer.status()); times++) {
     const { host } = await peer.status()
     await poison(peer, callers)
     if (each.ends.test('introduceFailed'))
-      await peer.until('has met the fault', now => isGivenUp(now) || now.host.restarts > host.restarts, patienceMs)
+      await peer.until('has met the fault', now => isGivenUp(now) || now.host.restarts > host.restarts, waitTimeoutMs)
   }
   const { running } = await suite.expectEnd(each)
   expect(running.version).toBe(1)

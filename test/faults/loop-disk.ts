@@ -19,8 +19,8 @@ export interface LoopDisk {
 }
 
 // These mount options stop ext4 from flushing data on its own, either periodically or after a rename.
-const options = 'loop,commit=600,noauto_da_alloc'
-const shutDown =
+const ext4MountOptions = 'loop,commit=600,noauto_da_alloc'
+const shutdownPerlScript =
   'open(F, "<", $ARGV[0]) or die $!; my $flag = pack("L", 2); <STDIN> or exit; defined ioctl(F, 0x8004587d, $flag) or die $!;'
 
 const umountTriesMax = 200
@@ -37,12 +37,12 @@ export async function mountLoopDisk(
   await writeFile(image, '')
   await truncate(image, mebibytes * 1024 * 1024)
   await (isXfs ? run('mkfs.xfs', ['-q', image]) : run('mkfs.ext4', ['-q', '-F', '-E', 'lazy_itable_init=0', image]))
-  const mount = (): Promise<unknown> => run('mount', ['-o', isXfs ? 'loop,nouuid' : options, image, folder])
+  const mount = (): Promise<unknown> => run('mount', ['-o', isXfs ? 'loop,nouuid' : ext4MountOptions, image, folder])
   await mount()
   if (!isXfs) await rmdir(join(folder, 'lost+found'))
   await chmod(folder, 0o700)
   const prepareCut = () => {
-    const cutting = run('perl', ['-e', shutDown, folder])
+    const cutting = run('perl', ['-e', shutdownPerlScript, folder])
     return async () => {
       cutting.child.stdin?.end('now\n')
       await cutting

@@ -3,10 +3,10 @@
 
 import { describeKills } from './kills.js'
 import { describePowerCuts } from './power-cut.js'
-import { programWindows, windows } from './windows.js'
+import { classWindows, programWindows } from './windows.js'
 
 const upgrade = 'an upgrade with a transform in the pause'
-describeKills(upgrade, windows[upgrade]!, [{ moment: 'running@2', side: 'before', victim: 'kill-all' }])
+describeKills(upgrade, classWindows[upgrade]!, [{ moment: 'running@2', side: 'before', victim: 'kill-all' }])
 
 const rollback = 'rolling back a program to its snapshots'
 describeKills(rollback, programWindows[rollback]!, [{ moment: 'running@1', side: 'before', victim: 'kill' }])

@@ -1,3 +1,3 @@
-import { testCells } from './machine.js'
+import { declareMachineFaultTests } from './machine.js'
 
-testCells('slow')
+declareMachineFaultTests('slow')

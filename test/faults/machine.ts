@@ -7,21 +7,21 @@ import { once } from 'node:events'
 import { mkdir, mkdtemp, readdir, readFile, rename, rm, writeFile } from 'node:fs/promises'
 import { createServer, type AddressInfo, type Server } from 'node:net'
 import { dirname, join, resolve } from 'node:path'
-import { instarPath, type LocalPeer } from '@instar/local-network'
+import { instarExecutablePath, type LocalPeer } from '@instar/local-network'
 import type { PeerStatus } from '@instar/node/control'
 import { expect, onTestFinished, test } from 'vitest'
-import { draw } from '../draw.js'
-import { Author, http } from '../fixtures/releases.js'
+import { sampleCases } from '../draw.js'
+import { AuthorWorkspace, fetchJson } from '../fixtures/releases.js'
 
 type Moment = 'a start' | 'a release' | 'a switch' | 'a restart on trial'
 
-interface Fault {
+interface MachineFault {
   readonly name: string
   /** The moments at which the fault is injected, each with the test suite that covers it. */
   readonly at: Partial<Record<Moment, 'slow' | 'long'>>
-  readonly setting?: Setting
+  readonly setting?: MachineSetup
   /** Injects the fault, and returns a function that repairs it. */
-  readonly strike: (machine: Machine) => Promise<() => Promise<unknown>>
+  readonly strike: (machine: TestMachine) => Promise<() => Promise<unknown>>
   readonly says: RegExp
   /** What stops working while the fault lasts. */
   readonly stops: 'the peer' | 'the service' | 'the upgrade'
@@ -29,7 +29,7 @@ interface Fault {
   readonly total?: 1
 }
 
-interface Setting {
+interface MachineSetup {
   readonly adopts?: false
   readonly readyMs?: number
   readonly ownInstar?: true
@@ -37,7 +37,7 @@ interface Setting {
   readonly backUp?: string
 }
 
-const faults: readonly Fault[] = [
+const faults: readonly MachineFault[] = [
   {
     name: 'the data disk is not mounted',
     at: { 'a start': 'slow', 'a switch': 'long', 'a restart on trial': 'long' },
@@ -141,25 +141,25 @@ const faults: readonly Fault[] = [
 ]
 
 /** Declares a test for each fault and moment that belong to this test suite. */
-export function testCells(job: 'slow' | 'long'): void {
+export function declareMachineFaultTests(job: 'slow' | 'long'): void {
   for (const fault of faults) {
     const moments = Object.entries(fault.at).filter(([, each]) => each === job)
-    for (const [moment] of draw(fault.name, moments))
+    for (const [moment] of sampleCases(fault.name, moments))
       test(`the peer waits and goes on if ${fault.name} at ${moment}`, { timeout: 300_000 }, () =>
-        runCell(fault, moment as Moment)
+        runFaultCase(fault, moment as Moment)
       )
   }
 }
 
-async function runCell({ setting = {}, strike, says, stops, total }: Fault, moment: Moment): Promise<void> {
-  const machine = await Machine.create(setting)
+async function runFaultCase({ setting = {}, strike, says, stops, total }: MachineFault, moment: Moment): Promise<void> {
+  const machine = await TestMachine.create(setting)
   const { peer } = machine
   const restarts = moment === 'a start' || moment === 'a restart on trial'
   if (moment === 'a switch') await machine.release('manual', each => each.reason?.includes('calls will wait') === true)
   if (moment === 'a restart on trial') await machine.release('eager', each => each.phase === 'trial')
-  await http(peer, '/add', {})
+  await fetchJson(peer, '/add', {})
   if (setting.backUp !== undefined) machine.copy(setting.backUp, 'backup')
-  await http(peer, '/add', {})
+  await fetchJson(peer, '/add', {})
   if (restarts) await peer.stop()
 
   const bringBack = await strike(machine)
@@ -178,7 +178,7 @@ async function runCell({ setting = {}, strike, says, stops, total }: Fault, mome
       await machine.untilRelease(
         each => /Instar was|bundle/.test(each.reason ?? '') || (mayGoOn && each.phase === 'trial')
       )
-      expect(await http(peer, '/')).toMatchObject({ total: 2, ...(!mayGoOn && { version: 1 }) })
+      expect(await fetchJson(peer, '/')).toMatchObject({ total: 2, ...(!mayGoOn && { version: 1 }) })
     }
   }
 
@@ -189,7 +189,7 @@ async function runCell({ setting = {}, strike, says, stops, total }: Fault, mome
 }
 
 /** Returns the source of a counter program that starts only if it can connect to a stand-in database server. */
-const program = (version: number, serverPort: number): string => `
+const programSource = (version: number, serverPort: number): string => `
 import { appendFileSync, existsSync, mkdirSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
 import { createServer } from 'node:http'
 import { connect } from 'node:net'
@@ -210,13 +210,13 @@ else connect(${serverPort}, '127.0.0.1', serve).on('error', () => {
 })`
 
 /** A test fixture with one peer that runs the counter program, the author's files, and the server that the program needs. */
-export class Machine {
+export class TestMachine {
   readonly peer: LocalPeer
   /** The sandbox setting that the peer gets at its next start. */
   sandbox: string
 
   private constructor(
-    readonly author: Author,
+    readonly author: AuthorWorkspace,
     readonly port: number,
     private readonly server: Server,
     readonly installation: string
@@ -225,14 +225,19 @@ export class Machine {
     this.sandbox = `sandbox.write=${author.path('tries')}`
   }
 
-  static async create(setting: Setting): Promise<Machine> {
+  static async create(setting: MachineSetup): Promise<TestMachine> {
     const [server, spare] = [await listen(0), await listen(0)]
-    const author = await Author.with({
+    const author = await AuthorWorkspace.with({
       'data/total': '0',
       tries: '',
-      ...Object.fromEntries([1, 2].map(each => [`v${each}/${each}.mjs`, program(each, portOf(server))]))
+      ...Object.fromEntries([1, 2].map(each => [`v${each}/${each}.mjs`, programSource(each, portOf(server))]))
     })
-    const machine = new Machine(author, portOf(spare), server, setting.ownInstar ? await install() : clone)
+    const machine = new TestMachine(
+      author,
+      portOf(spare),
+      server,
+      setting.ownInstar ? await copyInstallation() : repositoryRoot
+    )
     for (const version of [1, 2]) {
       const run = ['{node}', `${version}.mjs`, '{data}', '{port}', author.path('tries')]
       const endpoints = { port: { kind: 'http', port: machine.port } }
@@ -279,7 +284,7 @@ export class Machine {
       'has no problem',
       ({ host, problems }) => (host.pid ?? host.isIdle) !== undefined && problems.length === 0
     )
-    expect(await http(this.peer, '/')).toEqual({ version, total })
+    expect(await fetchJson(this.peer, '/')).toEqual({ version, total })
   }
 
   copy(from: string, to: string): void {
@@ -311,18 +316,18 @@ export class Machine {
 
 type VersionCondition = (version: PeerStatus['versions'][number]) => boolean
 
-const clone = join(instarPath, '../../../..')
+const repositoryRoot = join(instarExecutablePath, '../../../..')
 
 /** Copies Instar's own packages to a folder inside the repository, where they can still resolve their dependencies. Returns that folder. */
-async function install(): Promise<string> {
-  const parent = await mkdtemp(join(clone, 'node_modules/.installation-'))
+async function copyInstallation(): Promise<string> {
+  const parent = await mkdtemp(join(repositoryRoot, 'node_modules/.installation-'))
   onTestFinished(() => rm(parent, { recursive: true }))
   const folder = join(parent, 'instar')
   await mkdir(folder)
   // After the test moves the copy, this empty package stops Node from resolving `@instar/core` in the repository instead.
   await mkdir(join(parent, 'node_modules/@instar/core'), { recursive: true })
   await writeFile(join(parent, 'node_modules/@instar/core/package.json'), '{ "exports": {} }')
-  execFileSync('cp', ['-a', '--parents', 'packages', 'node_modules/@instar', folder], { cwd: clone })
+  execFileSync('cp', ['-a', '--parents', 'packages', 'node_modules/@instar', folder], { cwd: repositoryRoot })
   return folder
 }
 

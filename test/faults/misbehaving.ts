@@ -5,10 +5,10 @@
 // - Without the fault, the upgrade must continue.
 
 import { afterAll, describe, expect, it } from 'vitest'
-import { createCallers } from '../fixtures/ledger/callers.js'
+import { createClassLedgerCallers } from '../fixtures/ledger/callers.js'
 import { fixtureModule } from '../fixtures/modules.js'
 import { createNetwork, network } from '../fixtures/network.js'
-import { recover, hasUpgraded, isServing, phaseOf } from './recover.js'
+import { hasUpgraded, isServing, phaseOf, recoverAsOperator } from './recover.js'
 
 const timing = {
   retryMinMs: 200,
@@ -19,9 +19,9 @@ const timing = {
   heapMiB: 96,
   memoryMiB: 512
 }
-const patienceMs = 180_000
+const waitTimeoutMs = 180_000
 
-const given = ['failed', 'introduceFailed']
+const failedPhases = ['failed', 'introduceFailed']
 
 /** Declares a test for each of these faults of a module's transform. */
 export function describeBadTransform(module: string, when: string, faults: readonly string[]): void {
@@ -36,13 +36,17 @@ export function describeBadTransform(module: string, when: string, faults: reado
       const peer = network.addPeer('peer')
       await peer.start({ timing, env: { NODE_ENV: `planted: ${what}${when === 'for real' ? ' for real' : ''}` } })
       await peer.until('serves', isServing)
-      const callers = createCallers()
+      const callers = createClassLedgerCallers()
       for (let i = 0; i < 10; i++) await callers.add(peer)
       const load = callers.start(peer, 2)
       let ended: string
       try {
         await network.upgrade(peer, { modules: [fixtureModule(module)], stable: '0s', retireAfter: '1h' })
-        const status = await peer.until('is given up', each => given.includes(phaseOf(each) ?? ''), patienceMs)
+        const status = await peer.until(
+          'is given up',
+          each => failedPhases.includes(phaseOf(each) ?? ''),
+          waitTimeoutMs
+        )
         const { reason = '' } = status.versions.find(each => each.version === 2) ?? {}
         expect(reason, what).toMatch(/stumbles|ms|exit code|exited with code|memory|SIG|heap|event loop/)
         expect(reason.includes('rehearsal on a copy'), reason).toBe(when === 'seen by its rehearsal')
@@ -54,7 +58,7 @@ export function describeBadTransform(module: string, when: string, faults: reado
       await callers.check(peer, what)
       await peer.stop()
       await peer.start()
-      await recover(peer, hasUpgraded, what)
+      await recoverAsOperator(peer, hasUpgraded, what)
       await callers.check(peer, what)
       results.push(`${what}: ${ended}`)
     })

@@ -2,7 +2,7 @@
 
 import { describeFullDisk } from './full-disk.js'
 import { describePowerCuts, randomMoments } from './power-cut.js'
-import { describeFailingCalls } from './system-calls.js'
+import { describeSyscallFaults } from './system-calls.js'
 import { overlapWindows } from './windows.js'
 
 const module = 'ledger/overlap-2'
@@ -16,4 +16,4 @@ const upgradeSteps = ['before:stage-holding@2', 'before:stage-transformed', 'bef
 describePowerCuts('disk', module, [...inUpgrade, ...upgradeSteps, ...randomMoments])
 describePowerCuts('disk', module, [...inRollback, 'rollingBack + 200 ms', 'before:running@1'], true)
 
-for (const [name, window] of Object.entries(overlapWindows)) describeFailingCalls(name, window)
+for (const [name, window] of Object.entries(overlapWindows)) describeSyscallFaults(name, window)

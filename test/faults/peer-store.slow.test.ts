@@ -3,8 +3,8 @@
 import { mkdtemp, rm } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
-import { closing, sha256Hex } from '@instar/core'
-import { Store } from '@instar/network/store'
+import { sha256Hex, useAndClose } from '@instar/core'
+import { PeerDatabase } from '@instar/network/store'
 import { expect, it, onTestFinished } from 'vitest'
 import { needs } from '../fixtures/needs.js'
 import { mountSmallDisk } from '../fixtures/small-disk.js'
@@ -21,17 +21,20 @@ it('the trust documents that are stored after a full disk are there at the next 
   onTestFinished(() => disk.unmount().then(() => rm(folder, { recursive: true })))
   const path = join(folder, 'store')
 
-  await closing(await Store.open(path), async store => {
+  await useAndClose(await PeerDatabase.open(path), async store => {
     await store.writeTrust(trustOf(1))
     await disk.fill()
     await expect(store.writeTrust(trustOf(2))).rejects.toMatchObject({ code: 'DiskFull' })
     await expect(store.writeValue('key', Uint8Array.of(1))).rejects.toMatchObject({ code: 'DiskFull' })
     // The database stays open while the disk is full, so it can be read, and no second peer can take its lock.
     expect(await store.readTrust()).toMatchObject(trustOf(1))
-    await expect(Store.open(path)).rejects.toMatchObject({ cause: { code: 'LEVEL_LOCKED' } })
+    await expect(PeerDatabase.open(path)).rejects.toMatchObject({ cause: { code: 'LEVEL_LOCKED' } })
     await disk.free()
     for (let version = 2; version <= 10; version++) await store.writeTrust(trustOf(version))
   })
 
-  expect(await closing(await Store.open(path), store => store.readTrust())).toEqual({ ...trustOf(10), set: 10 })
+  expect(await useAndClose(await PeerDatabase.open(path), store => store.readTrust())).toEqual({
+    ...trustOf(10),
+    set: 10
+  })
 })

@@ -1,11 +1,11 @@
-import type { LocalPeer, StartOptions } from '@instar/local-network'
+import type { LocalPeer, LocalPeerStartOptions } from '@instar/local-network'
 
 /**
  * The options that start a peer with a fault, and a function that waits for the fault. Always wait: a test proves nothing if its fault
  * never happens.
  */
 export interface PlannedFault {
-  readonly options: StartOptions
+  readonly options: LocalPeerStartOptions
   /**
    * Resolves when the fault has happened. If the fault kills the peer, also waits for the peer to exit. @throws Error if this takes longer
    * than `ms`
@@ -18,13 +18,14 @@ export interface PlannedFault {
  * @param word the fault, in the format of `INSTAR_FAULTS`
  */
 export function planFault(peer: LocalPeer, word: string): PlannedFault {
-  const lives = /^(kill-hosts|hold):/.test(word)
+  const peerSurvives = /^(kill-hosts|hold):/.test(word)
   const struck = Promise.withResolvers<unknown>()
   return {
     options: {
       faults: word,
       onLine(line) {
-        if (line.startsWith(`INSTAR_FAULTS: ${word} takes effect`)) struck.resolve(lives ? undefined : peer.ended())
+        if (line.startsWith(`INSTAR_FAULTS: ${word} takes effect`))
+          struck.resolve(peerSurvives ? undefined : peer.ended())
       }
     },
     async within(ms) {

@@ -7,17 +7,17 @@ import { inspect } from 'node:util'
 import { unlessAborted } from '@instar/core'
 import type { LocalNetwork, LocalPeer } from '@instar/local-network'
 import { afterAll, beforeAll, describe, expect, it } from 'vitest'
-import { draw, randomOf, seed } from '../draw.js'
+import { createSeededRandom, sampleCases, seed } from '../draw.js'
 import { needs } from '../fixtures/needs.js'
-import { hostsOf, killNow } from '../fixtures/processes.js'
+import { killNow, listHostPids } from '../fixtures/processes.js'
 import { mountLoopDisk } from './loop-disk.js'
-import { reaches } from './moments.js'
+import { waitForPhase } from './moments.js'
 import { planFault } from './planned-fault.js'
-import { propose } from './proposed.js'
-import { approveAgain, recover, hasUpgraded, isServing, phaseOf, type Goal } from './recover.js'
+import { createPeerWithProposal } from './proposed.js'
+import { approveAgain, hasUpgraded, isServing, phaseOf, recoverAsOperator, type StatusCondition } from './recover.js'
 import { serviceOf } from './services.js'
 import { copyExactly } from './template.js'
-import { rehearsalMs } from './stage.js'
+import { rehearsalTimeoutMs } from './stage.js'
 
 /**
  * The names of the test cases that cut the power at a random time. The other cases name a phase of version 2, perhaps with a delay as in
@@ -27,7 +27,7 @@ export const randomMoments = Array.from(
   { length: Number(process.env['INSTAR_POWER_CUTS'] ?? '6') },
   (_, i) => `moment ${i + 1}`
 )
-const laterMsMax = 30
+const phaseDelayMsMax = 30
 const momentMsMax = 6000
 
 /** Classifies a moment as a random time, an exact step, a phase with a delay, or a plain phase. */
@@ -41,7 +41,7 @@ export function describePowerCuts(
   back = false
 ): void {
   const name = `${back ? 'rolling back from' : 'the way to'} ${module}, durability ${durability}`
-  const moments = draw(`power cuts on ${name}`, all, kindOf)
+  const moments = sampleCases(`power cuts on ${name}`, all, kindOf)
   describe(`the power is cut on ${name}:`, needs('root', 'e2fsprogs', 'loop devices'), () => {
     const service = serviceOf(module)
     let network: LocalNetwork
@@ -51,7 +51,7 @@ export function describePowerCuts(
     const results: string[] = []
 
     beforeAll(async () => {
-      ;({ network, peer, proposal, template } = await propose(module, { stays: back, durability }))
+      ;({ network, peer, proposal, template } = await createPeerWithProposal(module, { stays: back, durability }))
     })
     afterAll(async () => {
       await network.stop()
@@ -74,7 +74,8 @@ export function describePowerCuts(
         for (let i = 0; i < 10; i++) await callers.add(peer)
         const load = callers.start(peer, 3)
         const cut = disk.prepareCut()
-        const isDue = step?.within(rehearsalMs) ?? momentOf(peer, moment, randomOf(`${name} ${moment}`))
+        const isDue =
+          step?.within(rehearsalTimeoutMs) ?? waitForMoment(peer, moment, createSeededRandom(`${name} ${moment}`))
         // The power cut can interrupt these commands, so ignore their errors.
         const published = publishAndApprove().catch((thrown: unknown) => thrown)
         await isDue.catch(async (cause: unknown) => {
@@ -84,7 +85,7 @@ export function describePowerCuts(
         // Ignore all responses from now on, because the kernel can still report writes as successful after the simulated power cut.
         callers.listens = false
         await cut()
-        if (peer.pid !== undefined) killNow(await hostsOf(peer.pid))
+        if (peer.pid !== undefined) killNow(await listHostPids(peer.pid))
         await peer.kill()
         await Promise.all([load.stop(), published])
         callers.listens = true
@@ -105,11 +106,11 @@ export function describePowerCuts(
         // Repeat the commands, because the peer may have lost them in the power cut.
         await publishAndApprove().catch(() => undefined)
         if (back) {
-          await recover(peer, hasRolledBack, where)
+          await recoverAsOperator(peer, hasRolledBack, where)
           await callers.check(peer, where)
           await peer.control.resume(2)
         }
-        await recover(peer, hasUpgraded, where)
+        await recoverAsOperator(peer, hasUpgraded, where)
         await callers.check(peer, where)
         results.push(`${moment}: ${acknowledged} acknowledged, ${lost} lost, version 2 was ${found}`)
       } finally {
@@ -122,20 +123,26 @@ export function describePowerCuts(
       if ((await peer.status()).newest < 2) await network.publish(peer, proposal)
       const known = await peer.until('can be approved', ({ newest }) => newest === 2)
       // Do not approve a version on trial, because the approval would commit it immediately.
-      if (!afterSwitch.has(phaseOf(known) ?? '')) await approveAgain(peer)
+      if (!phasesAfterSwitch.has(phaseOf(known) ?? '')) await approveAgain(peer)
       if (!back) return
-      const status = await peer.until('is on trial', each => afterSwitch.has(phaseOf(each) ?? '') && isServing(each))
+      const status = await peer.until(
+        'is on trial',
+        each => phasesAfterSwitch.has(phaseOf(each) ?? '') && isServing(each)
+      )
       if (phaseOf(status) === 'trial') await service.rollBack(peer).catch(() => undefined)
     }
   })
 }
 
-const afterSwitch = new Set(['trial', 'rollingBack', 'rolledBack'])
-const hasRolledBack: Goal = status => phaseOf(status) === 'rolledBack' && isServing(status)
+const phasesAfterSwitch = new Set(['trial', 'rollingBack', 'rolledBack'])
+const hasRolledBack: StatusCondition = status => phaseOf(status) === 'rolledBack' && isServing(status)
 
-async function momentOf(peer: LocalPeer, moment: string, random: () => number): Promise<void> {
+async function waitForMoment(peer: LocalPeer, moment: string, random: () => number): Promise<void> {
   const isPhase = !moment.startsWith('moment ')
   const [phase = '', delay = '0'] = moment.split(' + ')
-  if (isPhase) await unlessAborted(reaches(peer, phase), AbortSignal.timeout(rehearsalMs), () => new Error('too late'))
-  await new Promise(resolve => setTimeout(resolve, parseInt(delay) + random() * (isPhase ? laterMsMax : momentMsMax)))
+  if (isPhase)
+    await unlessAborted(waitForPhase(peer, phase), AbortSignal.timeout(rehearsalTimeoutMs), () => new Error('too late'))
+  await new Promise(resolve =>
+    setTimeout(resolve, parseInt(delay) + random() * (isPhase ? phaseDelayMsMax : momentMsMax))
+  )
 }

@@ -5,7 +5,7 @@ import { join } from 'node:path'
 import { runInstar, type LocalPeer } from '@instar/local-network'
 import { describe, expect, it, onTestFinished } from 'vitest'
 import { isServing, phaseOf } from './recover.js'
-import { createStage, linesBefore } from './stage.js'
+import { createPeerFixture, setupLineCount } from './stage.js'
 
 /** Moves the only snapshot of a part out of the peer. Returns a function that puts it back. */
 async function takeAway({ dataDirectory }: LocalPeer, part: string): Promise<() => Promise<void>> {
@@ -16,7 +16,7 @@ async function takeAway({ dataDirectory }: LocalPeer, part: string): Promise<() 
 }
 
 async function begin(from: 'trial' | 'committed') {
-  const stage = await createStage({ module: 'ledger/program-2', stable: from === 'trial' ? '1h' : '0s', from })
+  const stage = await createPeerFixture({ module: 'ledger/program-2', stable: from === 'trial' ? '1h' : '0s', from })
   onTestFinished(() => stage.stop())
   return { ...stage, callers: await stage.reset() }
 }
@@ -41,7 +41,7 @@ describe.each([
     await putBack()
     await peer.control.resume(2)
     await peer.until('has rolled back', status => phaseOf(status) === 'rolledBack' && isServing(status))
-    await callers.checkRolledBack(peer, linesBefore, 'after the rollback')
+    await callers.checkRolledBack(peer, setupLineCount, 'after the rollback')
   })
 
   it('the restore of an old state refuses', async () => {
@@ -57,7 +57,7 @@ describe.each([
     await putBack()
     expect(await restore()).toMatchObject({ code: 0 })
     await peer.start()
-    await callers.checkRolledBack(peer, linesBefore, 'after the restore')
+    await callers.checkRolledBack(peer, setupLineCount, 'after the restore')
   })
 })
 

@@ -1,6 +1,6 @@
 // Makes single system calls fail in every part of a program's upgrade and rollback.
 
-import { describeFailingCalls } from './system-calls.js'
+import { describeSyscallFaults } from './system-calls.js'
 import { programWindows } from './windows.js'
 
-for (const [name, window] of Object.entries(programWindows)) describeFailingCalls(name, window)
+for (const [name, window] of Object.entries(programWindows)) describeSyscallFaults(name, window)

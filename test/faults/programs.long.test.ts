@@ -6,17 +6,17 @@ import { join } from 'node:path'
 import { decodeJournal } from '@instar/core'
 import { runInstar } from '@instar/local-network'
 import { describe, expect, it, onTestFinished } from 'vitest'
-import { draw } from '../draw.js'
+import { sampleCases } from '../draw.js'
 import { needs } from '../fixtures/needs.js'
 import { killNow } from '../fixtures/processes.js'
 import { mountSmallDisk } from '../fixtures/small-disk.js'
 import { NotesCallers } from './notes/callers.js'
-import { adoptNotes } from './notes/stage.js'
+import { startPeerWithAdoptedNotes } from './notes/stage.js'
 import { planFault } from './planned-fault.js'
-import { begin, callers, peer, stage, upgrade, useNotes } from './programs.js'
+import { beginTestCase, callers, notesFixture, peer, upgradeUnderLoad, useNotes } from './programs.js'
 import { isServing, phaseOf } from './recover.js'
 
-const languages = draw('languages of the notes service', ['Node', 'Python'])
+const languages = sampleCases('languages of the notes service', ['Node', 'Python'])
 
 const hang = 'struck; exec sleep 600'
 const misbehaviours = [
@@ -37,8 +37,8 @@ describe.each(languages)('the notes service in %s', needs('python3'), language =
   useNotes(language)
 
   it('upgrades and rolls back without an error', async () => {
-    await begin()
-    await upgrade()
+    await beginTestCase()
+    await upgradeUnderLoad()
     await callers.round(2)
     // A peer that has rolled back no longer serves version 2.
     await callers.during(async () => {
@@ -51,37 +51,37 @@ describe.each(languages)('the notes service in %s', needs('python3'), language =
   })
 
   it('fails the model check if acknowledged notes are lost (negative control)', async () => {
-    await begin()
+    await beginTestCase()
     await peer.stop()
-    await stage.restore()
+    await notesFixture.restore()
     await expect(callers.check(1)).rejects.toThrow('differ from the model')
   })
 
   it.each(misbehaviours)('loses nothing if %s', async (_, command, code) => {
-    await stage.inject(command, code)
-    await begin()
-    await upgrade(stage.struck)
+    await notesFixture.inject(command, code)
+    await beginTestCase()
+    await upgradeUnderLoad(notesFixture.struck)
     // Calls of version 2 may fail, because a peer stops serving a version that has failed.
     expect(callers.errors).not.toContain(1)
   })
 
   it.each(steps)('loses nothing if the peer is killed while %s', async (_, command, code) => {
-    await stage.inject(command, code)
-    await begin()
-    await upgrade(() => stage.struck().then(() => peer.kill()))
+    await notesFixture.inject(command, code)
+    await beginTestCase()
+    await upgradeUnderLoad(() => notesFixture.struck().then(() => peer.kill()))
   })
 
   it.each(['after:draining', 'before:running'])('loses nothing if the peer is killed at %s', async moment => {
     const fault = planFault(peer, `kill:${moment}@2`)
-    await begin(fault.options)
-    await upgrade(() => fault.within(30_000))
+    await beginTestCase(fault.options)
+    await upgradeUnderLoad(() => fault.within(30_000))
   })
 
   it('loses nothing if the program dies on trial', async () => {
-    await begin()
-    await upgrade()
+    await beginTestCase()
+    await upgradeUnderLoad()
     await callers.during(async () => {
-      killNow(await stage.processes())
+      killNow(await notesFixture.processes())
       await peer.until('has restarted the program', status => status.host.restarts > 0 && isServing(status))
     })
   })
@@ -91,22 +91,22 @@ describe.each(languages)('the notes service in %s', needs('python3'), language =
       const disk = await mountSmallDisk(peer.dataDirectory, 64)
       onTestFinished(() => disk.unmount())
       await cp(`${peer.dataDirectory}.template`, peer.dataDirectory, { recursive: true })
-      await stage.inject('migrate2', 'shift $(($# - 2)); cat /dev/zero > "$1.ballast"; exit 1')
-      await begin({}, () => peer.start({ words }))
+      await notesFixture.inject('migrate2', 'shift $(($# - 2)); cat /dev/zero > "$1.ballast"; exit 1')
+      await beginTestCase({}, () => peer.start({ words }))
     }
 
     it('loses nothing, and needs no operator', async () => {
-      await beginOnSmallDisk(['--set', 'sandbox.write=', '--set', `sandbox.read=${stage.faults}`])
-      await upgrade(async () => {
+      await beginOnSmallDisk(['--set', 'sandbox.write=', '--set', `sandbox.read=${notesFixture.faults}`])
+      await upgradeUnderLoad(async () => {
         await peer.until('has failed', ({ host }) => host.lastError?.includes('No space left') === true)
-        await rm(join(stage.faults, 'migrate2'))
+        await rm(join(notesFixture.faults, 'migrate2'))
       })
       expect(await peer.status()).not.toHaveProperty('setAside')
     })
 
     it('leaves its files to the operator if it can write outside its data', async () => {
       await beginOnSmallDisk()
-      await upgrade(async () => {
+      await upgradeUnderLoad(async () => {
         const { setAside } = await peer.until('has set the files aside', status => status.setAside !== undefined)
         await rm(join(setAside![0]!.path, 'notes.db.ballast'))
       })
@@ -118,7 +118,7 @@ it.each(languages)(
   'a peer that is behind upgrades the %s service one version at a time',
   needs('python3'),
   async language => {
-    const { network, peer, source, adopt } = await adoptNotes(language)
+    const { network, peer, source, adopt } = await startPeerWithAdoptedNotes(language)
     onTestFinished(() => network.stop())
     const other = network.addPeer('other')
     await other.start({

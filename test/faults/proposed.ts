@@ -1,4 +1,4 @@
-import { defined } from '@instar/core'
+import { omitUndefined } from '@instar/core'
 import { join } from 'node:path'
 import { createLocalNetwork, type LocalNetwork, type LocalPeer } from '@instar/local-network'
 import { fixtureModule } from '../fixtures/modules.js'
@@ -7,7 +7,7 @@ import { serviceOf } from './services.js'
 import { copyExactly } from './template.js'
 
 /** A stopped peer that runs version 1, and a signed upgrade to version 2 that is not published yet. */
-export interface Proposed {
+export interface PeerWithProposal {
   readonly network: LocalNetwork
   readonly peer: LocalPeer
   readonly proposal: string
@@ -18,14 +18,14 @@ export interface Proposed {
  * Creates a peer and a signed, unpublished upgrade.
  * @param stays whether the trial lasts an hour, which gives the test time to trigger a rollback
  */
-export async function propose(
+export async function createPeerWithProposal(
   module: string,
   { stays, durability }: { readonly stays: boolean; readonly durability?: 'os' | 'disk' }
-): Promise<Proposed> {
+): Promise<PeerWithProposal> {
   const { first, words, addSnapshots } = serviceOf(module)
   const network = await createLocalNetwork({
     classes: [first],
-    ...defined({ durability })
+    ...omitUndefined({ durability })
   })
   const peer = network.addPeer('peer')
   await peer.start({ words, timing: { retryMinMs: 200, retryMaxMs: 1000 } })

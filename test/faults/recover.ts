@@ -2,7 +2,7 @@ import type { LocalPeer } from '@instar/local-network'
 import type { PeerStatus } from '@instar/node/control'
 
 /** A condition that a peer must fulfil after a fault has ended. */
-export type Goal = (status: PeerStatus) => boolean
+export type StatusCondition = (status: PeerStatus) => boolean
 
 export const phaseOf = ({ versions }: PeerStatus, version = 2): string | undefined =>
   versions.find(each => each.version === version)?.phase
@@ -10,10 +10,10 @@ export const phaseOf = ({ versions }: PeerStatus, version = 2): string | undefin
 export const isServing = ({ served, host }: PeerStatus): boolean =>
   served !== undefined && (host.pid ?? host.isIdle) !== undefined
 
-export const hasUpgraded: Goal = status => status.running.version === 2 && isServing(status)
+export const hasUpgraded: StatusCondition = status => status.running.version === 2 && isServing(status)
 
-const givenUp = new Set(['introduceFailed', 'failed', 'halted'])
-const patienceMs = 90_000
+const abandonedPhases = new Set(['introduceFailed', 'failed', 'halted'])
+const waitTimeoutMs = 90_000
 const roundsMax = 8
 
 /**
@@ -23,19 +23,23 @@ const roundsMax = 8
  * @returns the steps that were necessary
  * @throws Error if the peer does not reach the expected condition, or if its state is damaged
  */
-export async function recover(peer: LocalPeer, goal: Goal, where: string): Promise<readonly string[]> {
-  const took: string[] = []
+export async function recoverAsOperator(
+  peer: LocalPeer,
+  goal: StatusCondition,
+  where: string
+): Promise<readonly string[]> {
+  const recoverySteps: string[] = []
   for (let round = 0; round < roundsMax; round++) {
     if (!peer.running) {
-      took.push('a start')
+      recoverySteps.push('a start')
       await peer.start()
     }
     let last: PeerStatus | undefined
     const isDecided = (status: PeerStatus): boolean => {
       last = status
-      return goal(status) || givenUp.has(phaseOf(status) ?? '') || status.problems.some(asksForAStart)
+      return goal(status) || abandonedPhases.has(phaseOf(status) ?? '') || status.problems.some(requiresRestart)
     }
-    const status = await peer.until('continues', isDecided, patienceMs).catch(async (thrown: unknown) => {
+    const status = await peer.until('continues', isDecided, waitTimeoutMs).catch(async (thrown: unknown) => {
       // The peer may have exited during the request, and the test detects an exit only after a short delay.
       if (peer.running) await Promise.race([peer.ended(), new Promise(resolve => setTimeout(resolve, 5000).unref())])
       if (peer.running) throw new Error(`${where}: it is stuck`, { cause: thrown })
@@ -44,18 +48,18 @@ export async function recover(peer: LocalPeer, goal: Goal, where: string): Promi
     if (!peer.running || status === undefined) continue
     const damage = status.problems.find(each => /damaged|do not belong together|another history|is empty/.test(each))
     if (damage !== undefined) throw new Error(`${where}: ${damage}`)
-    if (goal(status)) return took
+    if (goal(status)) return recoverySteps
     const phase = phaseOf(status) ?? ''
-    if (givenUp.has(phase)) {
-      took.push(`resume of ${phase}: ${status.versions.find(each => each.version === 2)?.reason ?? ''}`)
+    if (abandonedPhases.has(phase)) {
+      recoverySteps.push(`resume of ${phase}: ${status.versions.find(each => each.version === 2)?.reason ?? ''}`)
       // If this request gets lost, the next round of the loop repeats it.
       await peer.control.resume(2).catch(() => undefined)
     } else {
-      took.push(`another start: ${status.problems.join(' | ')}`)
+      recoverySteps.push(`another start: ${status.problems.join(' | ')}`)
       await peer.stop()
     }
   }
-  throw new Error(`${where}: it does not continue after these steps: ${took.join('; ')}`)
+  throw new Error(`${where}: it does not continue after these steps: ${recoverySteps.join('; ')}`)
 }
 
 /** Resumes version 2 if it has failed at the peer. */
@@ -76,4 +80,4 @@ export async function approveAgain(peer: LocalPeer): Promise<void> {
 }
 
 /** Tells whether a problem in the status asks the operator to restart the peer. The peer solves all other problems without a restart. */
-export const asksForAStart = (problem: string): boolean => problem.includes('start the peer again')
+export const requiresRestart = (problem: string): boolean => problem.includes('start the peer again')

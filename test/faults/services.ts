@@ -7,11 +7,16 @@ import { join } from 'node:path'
 import { setTimeout as delay } from 'node:timers/promises'
 import type { LocalPeer } from '@instar/local-network'
 import { expect } from 'vitest'
-import { callersOf, createCallers, type Callers, type Ledger } from '../fixtures/ledger/callers.js'
+import {
+  createClassLedgerCallers,
+  createLedgerCallers,
+  type LedgerAdapter,
+  type LedgerCallers
+} from '../fixtures/ledger/callers.js'
 import { unspeakable } from '../fixtures/ledger/v2-twin.js'
 import { fixtureModule } from '../fixtures/modules.js'
 
-export interface Service {
+export interface ServiceUnderTest {
   /** The module of version 1. */
   readonly first: string
   /** The command-line options for the peer's first start. */
@@ -20,59 +25,59 @@ export interface Service {
   readonly hasFiles: boolean
   /** Creates two earlier snapshots, so that the upgrade's snapshot is the third in a chain. */
   readonly addSnapshots?: ((peer: LocalPeer) => void) | undefined
-  createCallers(): Callers
+  createCallers(): LedgerCallers
   /** Makes the peer roll back from its trial. */
   readonly rollBack: (peer: LocalPeer) => Promise<unknown>
 }
 
 /** Makes the peer roll back from its trial by sending a call that breaks version 1's simulation object. */
-export const rollBackFrom = (peer: LocalPeer) =>
+export const triggerRollback = (peer: LocalPeer) =>
   peer.control.call({ method: 'enter', args: [unspeakable], version: 2, timeoutMs: 20_000 })
 
 /** Returns the service whose version 2 is this module of test/fixtures. */
-export function serviceOf(module: string): Service {
-  if (module.startsWith('ledger/program-')) return program
-  if (module.startsWith('ledger/overlap-')) return overlapping
+export function serviceOf(module: string): ServiceUnderTest {
+  if (module.startsWith('ledger/program-')) return programService
+  if (module.startsWith('ledger/overlap-')) return overlappingService
   return {
     first: fixtureModule('ledger/v1'),
     words: [],
     hasFiles: false,
-    createCallers: () => createCallers(module.endsWith('-patch')),
-    rollBack: rollBackFrom
+    createCallers: () => createClassLedgerCallers(module.endsWith('-patch')),
+    rollBack: triggerRollback
   }
 }
 
-const program: Service = {
+const programService: ServiceUnderTest = {
   first: fixtureModule('ledger/program-1'),
   words: ['--http', '0', '--allow-programs'],
   hasFiles: true,
   addSnapshots: peer =>
-    inEachFolder(
+    runInEachDataFolder(
       peer,
       `mkdir data/old aside; echo 1 > data/old/same; echo 1 > data/old/migrated
       cp -a data aside/first; cp -al aside/first aside/second; sync -f .`
     ),
-  createCallers: () => callersOf(overHttp),
+  createCallers: () => createLedgerCallers(httpLedger),
   rollBack: peer => peer.control.rollBack(2)
 }
 
-const overlapping: Service = {
-  ...program,
+const overlappingService: ServiceUnderTest = {
+  ...programService,
   addSnapshots: undefined,
   first: fixtureModule('ledger/overlap-1'),
-  createCallers: () => callersOf(withSharedLines)
+  createCallers: () => createLedgerCallers(sharedStorageLedger)
 }
 
-function inEachFolder({ dataDirectory: cwd }: LocalPeer, script: string): string {
+function runInEachDataFolder({ dataDirectory: cwd }: LocalPeer, script: string): string {
   return execFileSync('sh', ['-ec', `for each in state volumes/book; do (cd $each; ${script}); done`], {
     cwd
   }).toString()
 }
 
-const patienceMs = 60_000
+const waitTimeoutMs = 60_000
 
 /** Accesses the ledger program over HTTP, as its users do. */
-const overHttp: Ledger = {
+const httpLedger: LedgerAdapter = {
   pauseMs: 25,
   async add(peer, entry, { timeoutMs }) {
     const response = await fetch(`${peer.httpUrl}/${entry}`, { method: 'POST', signal: AbortSignal.timeout(timeoutMs) })
@@ -85,24 +90,26 @@ const overHttp: Ledger = {
       const alarms = await readdir(join(peer.dataDirectory, 'volumes/alarms/data'))
       expect(alarms, `${where}: each command found {data} and the volume of its own release`).toEqual(['.begun'])
     })
-    await expect.poll(() => commandsOf(peer), { timeout: patienceMs, message: `${where}: processes` }).toHaveLength(1)
+    await expect
+      .poll(() => listRunningCommands(peer), { timeout: waitTimeoutMs, message: `${where}: processes` })
+      .toHaveLength(1)
     const changed = '[ ! -e aside/first ] || grep -Lx 1 aside/first/old/* || :'
-    expect(inEachFolder(peer, changed), `${where}: shared files that have changed`).toBe('')
+    expect(runInEachDataFolder(peer, changed), `${where}: shared files that have changed`).toBe('')
     return lines
   }
 }
 
 /** Accesses the ledger whose releases overlap. A rollback does not restore its lines from a snapshot, so it must keep every acknowledged line. */
-const withSharedLines: Ledger = {
-  ...overHttp,
-  add: async (...call) => ({ line: (await overHttp.add(...call)).line }),
+const sharedStorageLedger: LedgerAdapter = {
+  ...httpLedger,
+  add: async (...call) => ({ line: (await httpLedger.add(...call)).line }),
   async lines(peer, where) {
     const lines = await readLines(peer)
     const isOnlyRecorded = async (): Promise<boolean> => {
-      const [commands, { running }] = [await commandsOf(peer), await peer.status()]
+      const [commands, { running }] = [await listRunningCommands(peer), await peer.status()]
       return commands.length === 1 && commands[0]?.split('\0')[2] === String(running.version)
     }
-    await expect.poll(isOnlyRecorded, { timeout: patienceMs, message: `${where}: processes` }).toBe(true)
+    await expect.poll(isOnlyRecorded, { timeout: waitTimeoutMs, message: `${where}: processes` }).toBe(true)
     // Allow one warning about a missing overlap. If the fault hits the start of version 1 in a rollback, the peer is right to stop version 2 first.
     const { warnings = [] } = await peer.status()
     const others = warnings.filter(each => !each.includes('version 1 could not start while version 2 was running'))
@@ -114,7 +121,7 @@ const withSharedLines: Ledger = {
 /** Fetches the ledger's lines. Retries until the program responds, because it may still be starting. */
 async function readLines(peer: LocalPeer): Promise<number[]> {
   let last = ''
-  for (const signal = AbortSignal.timeout(patienceMs); !signal.aborted;) {
+  for (const signal = AbortSignal.timeout(waitTimeoutMs); !signal.aborted;) {
     const response = await fetch(`${peer.httpUrl}/lines`, { signal }).catch(() => undefined)
     if (response?.ok === true) return (await response.json()) as number[]
     last = (await response?.text()) ?? last
@@ -124,7 +131,7 @@ async function readLines(peer: LocalPeer): Promise<number[]> {
 }
 
 /** Lists the running commands of a peer's program, without relying on the peer's records. */
-async function commandsOf({ dataDirectory }: LocalPeer): Promise<string[]> {
+async function listRunningCommands({ dataDirectory }: LocalPeer): Promise<string[]> {
   const pids = (await readdir('/proc')).filter(name => /^\d+$/.test(name))
   const read = (pid: string, name: string) => readFile(`/proc/${pid}/${name}`, 'utf8').catch(() => '')
   const lines = await Promise.all(pids.map(async pid => (await read(pid, 'cmdline')) + (await read(pid, 'environ'))))

@@ -6,27 +6,27 @@
 
 import type { PeerStatus } from '@instar/node/control'
 import { afterAll, afterEach, beforeAll, describe, expect, it } from 'vitest'
-import { draw } from '../draw.js'
-import type { Callers } from '../fixtures/ledger/callers.js'
-import { keepAdding, type Steady } from './keep-adding.js'
-import { approveAgain, recover, hasUpgraded, isServing, phaseOf } from './recover.js'
-import { createStage, type Setting, type Stage } from './stage.js'
+import { sampleCases } from '../draw.js'
+import type { LedgerCallers } from '../fixtures/ledger/callers.js'
+import { startSteadyLoad, type SteadyLoad } from './keep-adding.js'
+import { approveAgain, hasUpgraded, isServing, phaseOf, recoverAsOperator } from './recover.js'
+import { createPeerFixture, type FaultSetup, type PeerFixture } from './stage.js'
 
 const timing = { retryMinMs: 200, retryMaxMs: 30_000, stallMs: 3000, heapMiB: 96, memoryMiB: 512 }
 const patienceMs = 120_000
 const reasonOf = ({ versions }: PeerStatus): string => versions.find(each => each.version === 2)?.reason ?? ''
 const sinceOf = ({ versions }: PeerStatus) => versions.find(each => each.version === 2)?.since
 
-let load: Steady | undefined
+let load: SteadyLoad | undefined
 afterEach(() => load?.stop())
 
-function useStage(name: string, setting: Setting) {
+function useStage(name: string, setting: FaultSetup) {
   const results: string[] = []
   let tried = 0
   let passed = 0
-  let stage: Stage
+  let stage: PeerFixture
   beforeAll(async () => {
-    stage = await createStage({ ...setting, timing })
+    stage = await createPeerFixture({ ...setting, timing })
   })
   afterAll(async () => {
     console.log(`shadows, ${name}: ${tried} tried, ${passed} passed\n${results.join('\n')}`)
@@ -40,14 +40,14 @@ function useStage(name: string, setting: Setting) {
     get peer() {
       return stage.peer
     },
-    async begin(planted: string): Promise<Callers> {
+    async begin(planted: string): Promise<LedgerCallers> {
       tried++
       const callers = await stage.reset({ env: { NODE_ENV: `planted: ${planted}` } })
-      load = keepAdding(stage.peer, callers, { alsoNew: setting.from !== 'version 1' })
+      load = startSteadyLoad(stage.peer, callers, { alsoNew: setting.from !== 'version 1' })
       return callers
     },
     /** Makes the shadow of the future simulation object fail twice. The peer loads the object again after the first failure. */
-    async failTwice(callers: Callers, planted: string): Promise<void> {
+    async failTwice(callers: LedgerCallers, planted: string): Promise<void> {
       const { peer } = stage
       const before = await peer.status()
       expect(await callers.add(peer, 1, poison), planted).toBeDefined()
@@ -68,13 +68,13 @@ function useStage(name: string, setting: Setting) {
       await load?.check(planted)
       results.push(`${planted}: ${phaseOf(status) ?? ''}, ${reasonOf(status)}`)
     },
-    async expectRecovery(callers: Callers, planted: string): Promise<void> {
+    async expectRecovery(callers: LedgerCallers, planted: string): Promise<void> {
       const { peer } = stage
       await peer.stop()
       await peer.start()
-      load = keepAdding(peer, callers, { alsoNew: true })
+      load = startSteadyLoad(peer, callers, { alsoNew: true })
       await approveAgain(peer)
-      await recover(peer, hasUpgraded, planted)
+      await recoverAsOperator(peer, hasUpgraded, planted)
       await load.check(`${planted}, gone`)
       passed++
     },
@@ -107,7 +107,7 @@ describe('a twin whose shadow', () => {
 
   // The trial of a twin below has a case for each kind of fault.
   const cases = [...before, { what: 'answers wrongly', reason: /the arguments of the equivalent enter/ }]
-  it.each(draw('shadows on probation', cases))(
+  it.each(sampleCases('shadows on probation', cases))(
     '$what twice on probation is withdrawn, and the calls still succeed',
     async ({ what, reason }) => {
       const planted = `${what} in $add`
@@ -130,7 +130,7 @@ describe('a shadowed simulation object whose shadow', () => {
   })
 
   const cases = [...before, { what: 'hangs', reason: over }]
-  it.each(draw('waiting shadows', cases))(
+  it.each(sampleCases('waiting shadows', cases))(
     '$what twice is withdrawn, and the calls still succeed',
     async ({ what, reason }) => {
       const planted = `${what} in $add`
@@ -147,7 +147,7 @@ describe.each([
   {
     module: 'ledger/v2-shadowed-faulty',
     back: 'transform' as const,
-    cells: draw('shadows on trial', ['throws', 'loops'])
+    cells: sampleCases('shadows on trial', ['throws', 'loops'])
   }
 ])('the past simulation object of $module on trial', ({ cells, ...given }) => {
   const suite = useStage(`trial of ${given.module}`, { ...given, from: 'trial', stable: '1h' })

@@ -5,21 +5,21 @@ import { randomBytes } from 'node:crypto'
 import { mkdtemp, rm } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
-import { encodeManifest } from '@instar/core'
-import { BundleStore, sha256 } from '@instar/network/store'
+import { encodeBundleManifest } from '@instar/core'
+import { BundleStore, hashBundleBytes } from '@instar/network/store'
 import { describe, expect, it, onTestFinished } from 'vitest'
 import { needs } from '../fixtures/needs.js'
 import { mountLoopDisk } from './loop-disk.js'
 
-function releaseOf(contents: readonly Buffer[]): [Uint8Array, Map<string, Buffer>] {
+function createRelease(contents: readonly Buffer[]): [Uint8Array, Map<string, Buffer>] {
   const named = new Map(contents.map((bytes, i) => [`${1000 + (i >> 4)}/${1000 + i}`, bytes]))
   const files = [...named].map(([path, bytes]) => ({
     path,
     bytes: bytes.length,
-    sha256: sha256(bytes),
-    chunks: [sha256(bytes)]
+    sha256: hashBundleBytes(bytes),
+    chunks: [hashBundleBytes(bytes)]
   }))
-  return [encodeManifest({ format: 2, files }), named]
+  return [encodeBundleManifest({ format: 2, files }), named]
 }
 
 /** Declares the power-cut test for releases that share files. */
@@ -37,12 +37,12 @@ export function describeSharedFiles(): void {
         return store
       }
       const contents = Array.from({ length: 300 }, () => randomBytes(60_000))
-      const next = releaseOf(contents.map((bytes, i) => (i % 30 === 0 ? randomBytes(100) : bytes)))
-      const oldId = await (await restart()).put(...releaseOf(contents))
+      const next = createRelease(contents.map((bytes, i) => (i % 30 === 0 ? randomBytes(100) : bytes)))
+      const oldId = await (await restart()).put(...createRelease(contents))
 
       let store = await restart()
       await store.programFolder(oldId, 'readOnly')
-      expect((await store.openPartial(next[0])).missingFiles()).toHaveLength(10)
+      expect((await store.openPartial(next[0])).listMissingFiles()).toHaveLength(10)
       store = await restart()
       expect(store.list()).toEqual([oldId])
       await store.programFolder(oldId, 'readOnly')

@@ -7,39 +7,39 @@
 import { join } from 'node:path'
 import { createLocalNetwork, type LocalNetwork } from '@instar/local-network'
 import { afterEach, describe, expect, it } from 'vitest'
-import { draw } from '../draw.js'
-import { createCallers } from '../fixtures/ledger/callers.js'
+import { sampleCases } from '../draw.js'
+import { createClassLedgerCallers } from '../fixtures/ledger/callers.js'
 import { fixtureModule } from '../fixtures/modules.js'
 import { isServing, phaseOf } from './recover.js'
 import {
-  type Phase,
-  haltIn,
-  holdIn,
+  type HaltablePhase,
   instar,
   load,
   network,
-  patienceMs,
+  pauseUpgradeInPhase,
   peer,
-  phases,
+  phasesAfterHalt,
   startCalling,
+  testHaltInPhase,
   useRepairedLedger,
-  version3
+  version3,
+  waitTimeoutMs
 } from './stops.js'
 
-const all = Object.keys(phases) as Phase[]
+const all = Object.keys(phasesAfterHalt) as HaltablePhase[]
 
 describe('version 2,', () => {
   useRepairedLedger()
 
-  it.each(draw('halts', all))('halted while it is %s', haltIn)
+  it.each(sampleCases('halts', all))('halted while it is %s', testHaltInPhase)
 
-  it.each(draw('repairs', all))('superseded while it is %s', async phase => {
-    await holdIn(phase)
+  it.each(sampleCases('repairs', all))('superseded while it is %s', async phase => {
+    await pauseUpgradeInPhase(phase)
     await network.publish(peer, version3)
     const status = await peer.until(
       'runs the repair',
       each => each.running.version === 3 && phaseOf(each, 3) === 'committed' && isServing(each),
-      patienceMs
+      waitTimeoutMs
     )
     expect(phaseOf(status) ?? 'superseded').toMatch(/^(superseded|committed|rolledBack)$/)
     await load.check(phase)
@@ -58,7 +58,7 @@ describe('a transform that does not end', () => {
       const peer = network.addPeer('peer')
       await peer.start({ env: { NODE_ENV: 'planted: hangs' } })
       await peer.until('serves', isServing)
-      const callers = createCallers()
+      const callers = createClassLedgerCallers()
       // Write only five ledger lines, so that the rehearsal succeeds: the faulty transform hangs at the seventh line.
       for (let i = 0; i < 5; i++) await callers.add(peer)
       const upgrade = { modules: [fixtureModule('ledger/v2-misbehaves')], schedule: 'manual', stable: '0s' }
@@ -82,7 +82,7 @@ describe('a transform that does not end', () => {
           ...['halt', '2', '--reason', 'it hangs', '--yes', '--keys', network.keysDirectory],
           ...['--data', peer.dataDirectory, '-o', join(network.directory, 'halt.json'), '--wait', '0s']
         ])
-        const status = await peer.until('waits', each => phaseOf(each) === 'waiting' && isServing(each), patienceMs)
+        const status = await peer.until('waits', each => phaseOf(each) === 'waiting' && isServing(each), waitTimeoutMs)
         expect(status.running.version).toBe(1)
         await load.check(how)
         startCalling(peer, callers)
@@ -91,7 +91,7 @@ describe('a transform that does not end', () => {
       await peer.until(
         'runs the repair',
         each => each.running.version === 3 && phaseOf(each, 3) === 'committed' && isServing(each),
-        patienceMs
+        waitTimeoutMs
       )
       await load.check(how)
     }

@@ -4,14 +4,14 @@ import { cp, rm } from 'node:fs/promises'
 import { join } from 'node:path'
 import { createLocalNetwork, runInstar, type LocalNetwork, type LocalPeer } from '@instar/local-network'
 import { afterAll, afterEach, beforeAll, expect } from 'vitest'
-import { createCallers, type Callers } from '../fixtures/ledger/callers.js'
+import { createClassLedgerCallers, type LedgerCallers } from '../fixtures/ledger/callers.js'
 import { fixtureModule } from '../fixtures/modules.js'
-import { keepAdding, type Steady } from './keep-adding.js'
+import { startSteadyLoad, type SteadyLoad } from './keep-adding.js'
 import { planFault } from './planned-fault.js'
 import { hasUpgraded, isServing, phaseOf } from './recover.js'
-import { keepTemplate } from './template.js'
+import { saveDataTemplate } from './template.js'
 
-export const patienceMs = 120_000
+export const waitTimeoutMs = 120_000
 
 const repair = {
   modules: [fixtureModule('ledger/v3')],
@@ -22,7 +22,7 @@ const repair = {
 } as const
 
 /** Maps the phase in which version 2 is halted to the phase that it must have afterwards. */
-export const phases = {
+export const phasesAfterHalt = {
   rehearsing: /^halted$/,
   introducing: /^halted$/,
   probation: /^halted$/,
@@ -38,24 +38,24 @@ export const phases = {
   rollingBack: /^rolledBack$/,
   committed: /^committed$/
 } as const
-export type Phase = keyof typeof phases
+export type HaltablePhase = keyof typeof phasesAfterHalt
 
-export async function instar(words: readonly string[]): Promise<void> {
-  const { code, out, err } = await runInstar(words)
-  expect(code, `${words.join(' ')}: ${err}${out}`).toBe(0)
+export async function instar(args: readonly string[]): Promise<void> {
+  const { code, out, err } = await runInstar(args)
+  expect(code, `${args.join(' ')}: ${err}${out}`).toBe(0)
 }
 
 /** The background callers from the most recent call of `startCalling`. */
-export let load: Steady
+export let load: SteadyLoad
 
-export function startCalling(at: LocalPeer, callers: Callers): void {
-  load = keepAdding(at, callers)
+export function startCalling(at: LocalPeer, callers: LedgerCallers): void {
+  load = startSteadyLoad(at, callers)
 }
 
 export let network: LocalNetwork
 export let peer: LocalPeer
-let startAgain: Awaited<ReturnType<typeof keepTemplate>>
-let known: Callers
+let startAgain: Awaited<ReturnType<typeof saveDataTemplate>>
+let known: LedgerCallers
 /** A copy of the signer's folder. The test restores it together with the peer, because the signer records its halts there. */
 let keys: string
 let version2: string
@@ -68,9 +68,9 @@ export function useRepairedLedger(): void {
     peer = network.addPeer('peer')
     await peer.start({ timing: { retryMinMs: 200, retryMaxMs: 1000 } })
     await peer.until('serves', isServing)
-    known = createCallers()
+    known = createClassLedgerCallers()
     for (let i = 0; i < 10; i++) await known.add(peer)
-    startAgain = await keepTemplate(peer)
+    startAgain = await saveDataTemplate(peer)
     await startAgain()
     await peer.until('serves', isServing)
     version2 = await network.buildUpgrade(peer, {
@@ -93,14 +93,14 @@ export function useRepairedLedger(): void {
   afterAll(() => network.stop())
 }
 
-const order = (word: 'halt' | 'resume'): Promise<void> =>
+const publishOrder = (word: 'halt' | 'resume'): Promise<void> =>
   instar([
     ...[word, '2', '--reason', 'it loses lines', '--yes', '--keys', network.keysDirectory],
     ...['--data', peer.dataDirectory, '-o', join(network.directory, `${word}.json`), '--wait', '0s']
   ])
 
 /** Publishes version 2, and pauses its upgrade in this phase until the peer receives another document. Calls continue meanwhile. */
-export async function holdIn(phase: Phase): Promise<Callers> {
+export async function pauseUpgradeInPhase(phase: HaltablePhase): Promise<LedgerCallers> {
   const held = planFault(peer, `hold:${phase}@2`)
   // Any new trust document ends the injected pause. Version 2's own documents arrive before the pause begins, so they do not end it.
   await startAgain(held.options)
@@ -114,26 +114,26 @@ export async function holdIn(phase: Phase): Promise<Callers> {
     await peer.until('is on trial', status => phaseOf(status) === 'trial')
     await peer.control.rollBack(2)
   }
-  await held.within(patienceMs)
+  await held.within(waitTimeoutMs)
   expect(phaseOf(await peer.status())).toBe(phase)
   return callers
 }
 
 /** Halts version 2 in this phase. Asserts that the version ends up in the expected phase, and that the upgrade continues after a resume. */
-export async function haltIn(phase: Phase): Promise<void> {
-  const callers = await holdIn(phase)
-  await order('halt')
+export async function testHaltInPhase(phase: HaltablePhase): Promise<void> {
+  const callers = await pauseUpgradeInPhase(phase)
+  await publishOrder('halt')
   const status = await peer.until(
     'stands',
-    each => phases[phase].test(phaseOf(each) ?? '') && isServing(each),
-    patienceMs
+    each => phasesAfterHalt[phase].test(phaseOf(each) ?? '') && isServing(each),
+    waitTimeoutMs
   )
   expect(status.running.version).toBe(phase === 'committed' ? 2 : 1)
   await load.check(phase)
   startCalling(peer, callers)
-  await order('resume')
+  await publishOrder('resume')
   // A rollback by the operator also puts a local hold on the version. The signed resume order does not lift that hold, so resume locally too.
   if (phase === 'rollingBack') await peer.control.resume(2)
-  await peer.until('goes to version 2', hasUpgraded, patienceMs)
+  await peer.until('goes to version 2', hasUpgraded, waitTimeoutMs)
   await load.check(phase)
 }

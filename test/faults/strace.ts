@@ -6,7 +6,7 @@ import { signalAll } from '../fixtures/processes.js'
  * Selects the system call that strace makes fail: a thread's `nth` call after tracing starts. If `path` is set, only calls on that path are
  * counted.
  */
-export interface Injection {
+export interface SyscallFault {
   readonly call: string
   readonly error: string
   readonly nth: number
@@ -20,12 +20,12 @@ export interface TracedCall {
   readonly path: string | undefined
 }
 
-const patienceMs = 5000
-const isAttached = /^strace: Process \d+ attached( with \d+ threads)?$/
-const isGone = /^strace: attach: ptrace\(.*\): No such process$/
+const detachTimeoutMs = 5000
+const attachedPattern = /^strace: Process \d+ attached( with \d+ threads)?$/
+const noSuchProcessPattern = /^strace: attach: ptrace\(.*\): No such process$/
 
 /** Traces these processes and their children until `end` is called. Resolves when strace has attached to all of them. */
-async function follow(pids: readonly number[], args: readonly string[], onLine: (line: string) => void) {
+async function attachStrace(pids: readonly number[], args: readonly string[], onLine: (line: string) => void) {
   const tracer = spawn('strace', ['-f', '-y', ...args, ...pids.flatMap(pid => ['-p', String(pid)])], {
     stdio: ['ignore', 'ignore', 'pipe']
   })
@@ -42,7 +42,7 @@ async function follow(pids: readonly number[], args: readonly string[], onLine: 
     for (const line of lines) {
       last = line
       // For each process, strace reports either that it has attached or that the process is gone. Count both cases.
-      if (isAttached.test(line) || isGone.test(line)) {
+      if (attachedPattern.test(line) || noSuchProcessPattern.test(line)) {
         if (++count === pids.length) attached.resolve(undefined)
       } else onLine(line)
     }
@@ -54,7 +54,7 @@ async function follow(pids: readonly number[], args: readonly string[], onLine: 
       const timer = setTimeout(() => {
         hung = true
         tracer.kill('SIGKILL')
-      }, patienceMs)
+      }, detachTimeoutMs)
       await ended
       clearTimeout(timer)
       // Send SIGCHLD again, because strace sometimes drops the signals of a traced process. Node needs that signal to detect that a child has exited.
@@ -67,12 +67,12 @@ async function follow(pids: readonly number[], args: readonly string[], onLine: 
   }
 }
 
-export async function inject(pids: readonly number[], { call, error, nth, path }: Injection) {
+export async function injectSyscallFault(pids: readonly number[], { call, error, nth, path }: SyscallFault) {
   let struck: string | undefined
   let ended: Promise<void> | undefined
   const args = ['-e', `trace=${call}`, '-e', `inject=${call}:error=${error}:when=${nth}`]
   const end = (): Promise<void> => (ended ??= tracer.end())
-  const tracer = await follow(pids, path === undefined ? args : [...args, '-P', path], line => {
+  const tracer = await attachStrace(pids, path === undefined ? args : [...args, '-P', path], line => {
     if (!line.includes('(INJECTED)')) return
     struck ??= line
     void end()
@@ -89,9 +89,9 @@ export async function inject(pids: readonly number[], { call, error, nth, path }
   }
 }
 
-export async function trace(pids: readonly number[], calls: readonly string[]) {
+export async function traceSyscalls(pids: readonly number[], calls: readonly string[]) {
   const traced: TracedCall[] = []
-  const tracer = await follow(pids, ['-e', `trace=${calls.join(',')}`], line => {
+  const tracer = await attachStrace(pids, ['-e', `trace=${calls.join(',')}`], line => {
     const match = /^(?:\[pid +(\d+)\] )?(\w+)\((.*)/.exec(line)
     if (match === null) return
     const [, pid, call = '', rest = ''] = match

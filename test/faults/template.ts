@@ -1,19 +1,19 @@
 import { execFileSync } from 'node:child_process'
 import { rm } from 'node:fs/promises'
-import type { LocalPeer, StartOptions } from '@instar/local-network'
-import { hostsOf, killNow } from '../fixtures/processes.js'
+import type { LocalPeer, LocalPeerStartOptions } from '@instar/local-network'
+import { killNow, listHostPids } from '../fixtures/processes.js'
 
 /**
  * Stops a peer and copies its data directory. Returns a function that restores this copy and starts the peer. It can be called any number
  * of times.
  */
-export async function keepTemplate(peer: LocalPeer): Promise<(options?: StartOptions) => Promise<void>> {
+export async function saveDataTemplate(peer: LocalPeer): Promise<(options?: LocalPeerStartOptions) => Promise<void>> {
   const template = `${peer.dataDirectory}.template`
   await peer.stop()
   await rm(template, { recursive: true, force: true })
   copyExactly(peer.dataDirectory, template)
   return async options => {
-    await clear(peer)
+    await killPeerAndHosts(peer)
     await rm(peer.dataDirectory, { recursive: true, force: true })
     copyExactly(template, peer.dataDirectory)
     await peer.start(options)
@@ -26,9 +26,9 @@ export function copyExactly(from: string, to: string): void {
 }
 
 /** Kills all processes of the last test case, so that they cannot write into the new data directory. */
-async function clear(peer: LocalPeer): Promise<void> {
+async function killPeerAndHosts(peer: LocalPeer): Promise<void> {
   if (peer.pid === undefined) return
-  const hosts = await hostsOf(peer.pid)
+  const hosts = await listHostPids(peer.pid)
   await peer.kill()
   killNow(hosts)
 }

@@ -1,6 +1,6 @@
 // Kills the processes of a peer at every step of a twin's introduction, upgrade and rollback.
 
 import { describeAllKills } from './kills.js'
-import { windows } from './windows.js'
+import { classWindows } from './windows.js'
 
-for (const [name, window] of Object.entries(windows)) if (name.includes('twin')) describeAllKills(name, window)
+for (const [name, window] of Object.entries(classWindows)) if (name.includes('twin')) describeAllKills(name, window)

@@ -8,11 +8,11 @@ import { decodeJournal } from '@instar/core'
 import { createLocalNetwork, runInstar, type LocalNetwork, type LocalPeer } from '@instar/local-network'
 import { afterAll, beforeAll, describe, expect, it } from 'vitest'
 import { fixtureModule } from '../fixtures/modules.js'
-import { drawKills, killsAt, victims } from './kills.js'
+import { listKillsAt, sampleKills, victims } from './kills.js'
 import { planFault } from './planned-fault.js'
-import { recover, isServing, phaseOf, type Goal } from './recover.js'
-import { rehearsalMs } from './stage.js'
-import { keepTemplate } from './template.js'
+import { isServing, phaseOf, recoverAsOperator, type StatusCondition } from './recover.js'
+import { rehearsalTimeoutMs } from './stage.js'
+import { saveDataTemplate } from './template.js'
 
 /**
  * The upgrade steps at which the test kills processes. Version 2 has no steps of its own, because the peer goes straight to version 3.
@@ -35,12 +35,12 @@ const momentsAlone = ['rehearse@3', 'preparing@3', 'switchHost@3', 'transforming
 const strikeMs = 60_000
 
 const cellsOf = (names: readonly string[]) =>
-  drawKills(names.join(), killsAt(names)).map(({ victim, side, moment }) => ({
+  sampleKills(names.join(), listKillsAt(names)).map(({ victim, side, moment }) => ({
     word: `${victim}:${side}:${moment}`,
     who: victims[victim]
   }))
 
-const hasArrived: Goal = status =>
+const hasArrived: StatusCondition = status =>
   status.running.version === 3 && phaseOf(status, 3) === 'committed' && isServing(status) && status.served?.[0] === 1
 
 const ask = async (peer: LocalPeer, version: number, method: string, ...args: readonly number[]): Promise<unknown> =>
@@ -73,7 +73,7 @@ describe('a peer that is two versions behind', () => {
   let network: LocalNetwork
   let inTime: LocalPeer
   let late: LocalPeer
-  let startLate: Awaited<ReturnType<typeof keepTemplate>>
+  let startLate: Awaited<ReturnType<typeof saveDataTemplate>>
   let answers: unknown
   const walked: number[] = []
   let tried = 0
@@ -88,13 +88,13 @@ describe('a peer that is two versions behind', () => {
       await peer.control.changePolicy({ set: { approve: true } })
       for (let i = 1; i <= 10; i++) await ask(peer, 1, 'add', i)
     }
-    startLate = await keepTemplate(late)
+    startLate = await saveDataTemplate(late)
     for (const version of [2, 3]) {
       await network.upgrade(inTime, { modules: [fixtureModule(`ledger/v${version}`)], stable: '0s', retireAfter: '1h' })
       await inTime.until(
         'has upgraded',
         ({ floor, running }) => running.version === version && floor === version,
-        rehearsalMs
+        rehearsalTimeoutMs
       )
     }
     answers = await answersOf(inTime)
@@ -108,9 +108,9 @@ describe('a peer that is two versions behind', () => {
 
   /** Asserts that the late peer reaches version 3 despite the kill, and then gives the same answers as the peer that was never away. */
   async function seeThrough(where: string, strike: () => Promise<void>): Promise<void> {
-    await recover(late, hasArrived, where)
+    await recoverAsOperator(late, hasArrived, where)
     await strike()
-    await recover(late, hasArrived, where)
+    await recoverAsOperator(late, hasArrived, where)
     expect(await answersOf(late), where).toEqual(answers)
     const run = await versionsRun(late)
     expect([1, 2], `${where}: ${run.join(', ')}`).toContain(run.length)
@@ -147,7 +147,7 @@ describe('a peer that is two versions behind', () => {
       await startLate()
       await late.stop()
       await instar('network', 'import', file, '--data', late.dataDirectory)
-      startLate = await keepTemplate(late)
+      startLate = await saveDataTemplate(late)
     })
 
     it('upgrades to both in one switch, because the bundle shows that the others have committed them', async () => {

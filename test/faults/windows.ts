@@ -1,13 +1,13 @@
 import type { LocalPeer } from '@instar/local-network'
 import type { PeerStatus } from '@instar/node/control'
-import { asksForAStart, recover, hasUpgraded, isServing, phaseOf, type Goal } from './recover.js'
-import { rollBackFrom } from './services.js'
-import { situations, type Setting, type Stage } from './stage.js'
+import { hasUpgraded, isServing, phaseOf, recoverAsOperator, requiresRestart, type StatusCondition } from './recover.js'
+import { triggerRollback } from './services.js'
+import { startConditions, type FaultSetup, type PeerFixture } from './stage.js'
 
 /** A part of the upgrade to version 2 in which tests inject faults. `open` starts this part, and `closed` tells whether it has ended. */
-export interface Window extends Setting {
+export interface FaultWindow extends FaultSetup {
   readonly open: (peer: LocalPeer, publish: () => Promise<void>) => Promise<unknown>
-  readonly closed: Goal
+  readonly closed: StatusCondition
   /**
    * The steps in this part of the upgrade, named as in `INSTAR_FAULTS`. The peer writes `trial` or `rolledBack` together with `running`,
    * so a kill at `running` covers them.
@@ -17,10 +17,11 @@ export interface Window extends Setting {
   readonly alone?: readonly string[]
 }
 
-const hasCommitted: Goal = status => hasUpgraded(status) && phaseOf(status) === 'committed'
-const rolledBack: Goal = status => phaseOf(status) === 'rolledBack' && status.running.version === 1 && isServing(status)
+const hasCommitted: StatusCondition = status => hasUpgraded(status) && phaseOf(status) === 'committed'
+const hasRolledBack: StatusCondition = status =>
+  phaseOf(status) === 'rolledBack' && status.running.version === 1 && isServing(status)
 
-export const windows: Readonly<Record<string, Window>> = {
+export const classWindows: Readonly<Record<string, FaultWindow>> = {
   'an upgrade with a transform in the pause': {
     module: 'ledger/v2',
     stable: '0s',
@@ -67,35 +68,35 @@ export const windows: Readonly<Record<string, Window>> = {
     module: 'ledger/v2-twin',
     stable: '1h',
     from: 'trial',
-    open: rollBackFrom,
-    closed: rolledBack,
+    open: triggerRollback,
+    closed: hasRolledBack,
     moments: ['rollingBack@2', 'running@1']
   }
 }
 
-const switchBack = ['rollingBack@2', 'switchHost@2', 'stage-transforming', 'stage-transformed', 'running@1']
+const rollbackSteps = ['rollingBack@2', 'switchHost@2', 'stage-transforming', 'stage-transformed', 'running@1']
 
 /**
  * The rollback modes that start a new host process (§8). `copy` loses the ledger lines written during the trial. The other modes keep all
  * lines.
  */
-export const rollbackModes: Readonly<Record<string, Window>> = {
+export const rollbackWindows: Readonly<Record<string, FaultWindow>> = {
   'rolling back by a reverse transform': {
     module: 'ledger/v2-back',
     back: 'transform',
     stable: '1h',
     from: 'trial',
     open: peer => peer.control.rollBack(2),
-    closed: rolledBack,
-    moments: switchBack
+    closed: hasRolledBack,
+    moments: rollbackSteps
   },
   'rolling back from a patch': {
     module: 'ledger/v1-patch',
     stable: '1h',
     from: 'trial',
     open: peer => peer.control.rollBack(2),
-    closed: rolledBack,
-    moments: switchBack.filter(each => !each.startsWith('stage-transform'))
+    closed: hasRolledBack,
+    moments: rollbackSteps.filter(each => !each.startsWith('stage-transform'))
   },
   'rolling back by a copy': {
     module: 'ledger/v2',
@@ -103,32 +104,32 @@ export const rollbackModes: Readonly<Record<string, Window>> = {
     stable: '1h',
     from: 'trial',
     open: peer => peer.control.rollBack(2),
-    closed: rolledBack,
-    moments: switchBack.filter(each => !each.startsWith('stage-transform'))
+    closed: hasRolledBack,
+    moments: rollbackSteps.filter(each => !each.startsWith('stage-transform'))
   }
 }
 
 const program = 'ledger/program-2'
 
 /** The fault windows for a program with a migration and a folder volume: its rehearsal, its upgrade and its rollbacks. */
-export const programWindows: Readonly<Record<string, Window>> = {
+export const programWindows: Readonly<Record<string, FaultWindow>> = {
   'the rehearsal of a program': {
     module: program,
     stable: '0s',
     from: 'version 1',
     open: (_, publish) => publish(),
-    closed: situations.waiting,
+    closed: startConditions.waiting,
     moments: ['fetchBundle', 'rehearse@2', 'introduced@2', 'rehearseState', 'rehearsed@2']
   },
   'the upgrade of a program': {
-    ...windows['an upgrade with a transform in the pause']!,
+    ...classWindows['an upgrade with a transform in the pause']!,
     module: program,
-    moments: [...windows['an upgrade with a transform in the pause']!.moments, 'stage-transformed'],
+    moments: [...classWindows['an upgrade with a transform in the pause']!.moments, 'stage-transformed'],
     alone: ['draining@2', 'transforming@2']
   },
-  'rolling back a program to its snapshots': { ...rollbackModes['rolling back by a copy']!, module: program },
+  'rolling back a program to its snapshots': { ...rollbackWindows['rolling back by a copy']!, module: program },
   'rolling back a program by a reverse migration': {
-    ...rollbackModes['rolling back by a reverse transform']!,
+    ...rollbackWindows['rolling back by a reverse transform']!,
     module: `${program}-back`,
     alone: ['stage-transforming']
   }
@@ -136,14 +137,14 @@ export const programWindows: Readonly<Record<string, Window>> = {
 
 const overlap = 'ledger/overlap-2'
 /** The steps of an overlapping switch during which the old and the new release both run. */
-const whileBothRun = ['stage-holding@2', 'stage-opened@2', 'stage-activated@2']
+const overlapSteps = ['stage-holding@2', 'stage-opened@2', 'stage-activated@2']
 
 /** The upgrade and the rollback of a program whose releases overlap. */
-export const overlapWindows: Readonly<Record<string, Window>> = {
+export const overlapWindows: Readonly<Record<string, FaultWindow>> = {
   'an upgrade that overlaps': {
     ...programWindows['the upgrade of a program']!,
     module: overlap,
-    moments: ['switchHost@2', ...whileBothRun, 'transforming@2', 'stage-transformed', 'running@2', 'committed@2'],
+    moments: ['switchHost@2', ...overlapSteps, 'transforming@2', 'stage-transformed', 'running@2', 'committed@2'],
     alone: []
   },
   'a rollback that overlaps': {
@@ -151,14 +152,14 @@ export const overlapWindows: Readonly<Record<string, Window>> = {
     stable: '1h',
     from: 'trial',
     open: peer => peer.control.rollBack(2),
-    closed: rolledBack,
-    moments: ['rollingBack@2', 'switchHost@2', ...whileBothRun, 'running@1']
+    closed: hasRolledBack,
+    moments: ['rollingBack@2', 'switchHost@2', ...overlapSteps, 'running@1']
   }
 }
 
-/** Whether the peer is still in its initial state, meaning that the request sent by `Window.open` had no effect. */
-function isAsBefore({ from }: Window, status: PeerStatus): boolean {
-  return situations[from](status) && (from !== 'version 1' || phaseOf(status) === undefined)
+/** Whether the peer is still in its initial state, meaning that the request sent by `FaultWindow.open` had no effect. */
+function isInInitialState({ from }: FaultWindow, status: PeerStatus): boolean {
+  return startConditions[from](status) && (from !== 'version 1' || phaseOf(status) === undefined)
 }
 
 /**
@@ -167,10 +168,14 @@ function isAsBefore({ from }: Window, status: PeerStatus): boolean {
  *
  * @returns the recovery steps that were necessary
  */
-export async function openAndRecover(stage: Stage, window: Window, where: string): Promise<readonly string[]> {
+export async function runWindowAndRecover(
+  stage: PeerFixture,
+  window: FaultWindow,
+  where: string
+): Promise<readonly string[]> {
   const { peer } = stage
-  const took: string[] = []
-  for (let words = 1; words <= wordsMax; words++) {
+  const recoverySteps: string[] = []
+  for (let attempt = 1; attempt <= attemptsMax; attempt++) {
     const heardBy = peer.pid
     // Ignore an error here. If the peer has exited, only its status after the restart shows whether the request took effect.
     const isRefused = await window.open(peer, stage.publish).then(
@@ -178,16 +183,19 @@ export async function openAndRecover(stage: Stage, window: Window, where: string
       () => true
     )
     let last: PeerStatus | undefined
-    const isOverOrLost: Goal = status => {
+    const isOverOrLost: StatusCondition = status => {
       last = status
       const mayBeLost = isRefused || peer.pid !== heardBy
-      return window.closed(status) || (mayBeLost && isAsBefore(window, status) && !status.problems.some(asksForAStart))
+      return (
+        window.closed(status) ||
+        (mayBeLost && isInInitialState(window, status) && !status.problems.some(requiresRestart))
+      )
     }
-    took.push(...(await recover(peer, isOverOrLost, where)))
-    if (last !== undefined && window.closed(last)) return took
-    took.push('another request')
+    recoverySteps.push(...(await recoverAsOperator(peer, isOverOrLost, where)))
+    if (last !== undefined && window.closed(last)) return recoverySteps
+    recoverySteps.push('another request')
   }
-  throw new Error(`${where}: the window does not close: ${took.join('; ')}`)
+  throw new Error(`${where}: the window does not close: ${recoverySteps.join('; ')}`)
 }
 
-const wordsMax = 4
+const attemptsMax = 4

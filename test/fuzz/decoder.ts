@@ -29,7 +29,7 @@ export interface Decoder {
 }
 
 /** Converts a string, bytes or a JSON value to a seed input for the fuzzer. */
-export function seed(value: string | Uint8Array | object): Uint8Array {
+export function toSeed(value: string | Uint8Array | object): Uint8Array {
   if (value instanceof Uint8Array) return value
   return Buffer.from(typeof value === 'string' ? value : JSON.stringify(value))
 }

@@ -4,17 +4,17 @@ import { fileURLToPath } from 'node:url'
 import { describe, expect, it } from 'vitest'
 import { propertyRuns } from '../property-budget.js'
 import type { Decoder } from './decoder.js'
-import { driven } from './driven-elsewhere.js'
-import { fuzz, isValid } from './fuzz.js'
-import { decoders } from './registry.js'
+import { fuzzExemptions } from './driven-elsewhere.js'
+import { acceptsSeed, fuzz } from './fuzz.js'
+import { createAllDecoders } from './registry.js'
 
-const all = await decoders()
+const all = await createAllDecoders()
 /** The main CI job always uses the same inputs. `npm run fuzz` uses new inputs each time. */
 const init = { seed: 'main job', from: 0 }
 
 describe.each(all.map(decoder => [decoder.name, decoder] as const))('the decoder of a %s', (_, decoder) => {
   it('reads its seeds', async () => {
-    const read = await Promise.all(decoder.seeds.map(seed => isValid(decoder, seed)))
+    const read = await Promise.all(decoder.seeds.map(seed => acceptsSeed(decoder, seed)))
     expect(read).toEqual(read.map(() => true))
   })
 
@@ -53,11 +53,11 @@ describe('the registry', () => {
 
   it('calls every function that reads foreign bytes; add new ones to test/fuzz/decoders, or give a reason in driven-elsewhere.ts', () => {
     expect(exported.length).toBeGreaterThan(50)
-    expect(exported.filter(each => !covered.includes(each) && !Object.hasOwn(driven, each))).toEqual([])
+    expect(exported.filter(each => !covered.includes(each) && !Object.hasOwn(fuzzExemptions, each))).toEqual([])
   })
 
   it('lists no function that does not exist', () => {
-    expect([...covered, ...Object.keys(driven)].filter(each => !exported.includes(each))).toEqual([])
+    expect([...covered, ...Object.keys(fuzzExemptions)].filter(each => !exported.includes(each))).toEqual([])
   })
 
   it('has each name only once', () => {

@@ -42,10 +42,10 @@ export async function fuzz(decoder: Decoder, { seed, from, to, onInput }: FuzzIn
   let slowestMs = 0
   for (let iteration = from; iteration < to; iteration++) {
     onInput?.(iteration)
-    const input = await mutantOf(decoder, seed, iteration)
+    const input = await createMutant(decoder, seed, iteration)
     if (input === undefined) continue
     inputs++
-    const { flaw, ms } = await judge(decoder, input)
+    const { flaw, ms } = await checkInput(decoder, input)
     slowestMs = Math.max(slowestMs, ms)
     if (flaw !== undefined) findings.push({ decoder: decoder.name, seed, iteration, flaw, input })
   }
@@ -53,20 +53,23 @@ export async function fuzz(decoder: Decoder, { seed, from, to, onInput }: FuzzIn
 }
 
 /** Whether the decoder accepts an unmutated seed input. Mutations of a rejected seed would test very little. */
-export async function isValid({ decode, seal, isRead = isTaken }: Decoder, seed: Uint8Array): Promise<boolean> {
+export async function acceptsSeed(
+  { decode, seal, isRead = isAcceptedResult }: Decoder,
+  seed: Uint8Array
+): Promise<boolean> {
   const sealed = seal === undefined ? seed : await seal(seed)
   return sealed !== undefined && isRead(await decode(sealed))
 }
 
-function isTaken(result: unknown): boolean {
-  if (Array.isArray(result)) return result.some(isTaken)
+function isAcceptedResult(result: unknown): boolean {
+  if (Array.isArray(result)) return result.some(isAcceptedResult)
   if (typeof result !== 'object' || result === null) return result === 'accept' || typeof result === 'number'
   const { verdict } = result as { verdict?: unknown }
   return verdict === undefined || verdict === 'accept'
 }
 
 /** Returns the input for an iteration number. The first iterations use the seed inputs without mutation. */
-async function mutantOf(
+async function createMutant(
   { name, seeds, seal }: Decoder,
   seed: string,
   iteration: number
@@ -88,7 +91,7 @@ async function mutantOf(
   return sealed && Buffer.concat([Buffer.from([0xff]), sealed, Buffer.from([0xff])]).subarray(1, -1)
 }
 
-async function judge(decoder: Decoder, input: Uint8Array): Promise<{ flaw?: string; ms: number }> {
+async function checkInput(decoder: Decoder, input: Uint8Array): Promise<{ flaw?: string; ms: number }> {
   const before = Buffer.from(input)
   let ms = Infinity
   try {
@@ -98,7 +101,7 @@ async function judge(decoder: Decoder, input: Uint8Array): Promise<{ flaw?: stri
       const { user, system } = process.cpuUsage(started)
       ms = Math.min(ms, (user + system) / 1000)
       const most = weightFree + input.length * (decoder.weightPerByte ?? weightPerByte)
-      if (weighs(result, most)) return { flaw: `it made more than ${most} out of ${input.length} bytes`, ms }
+      if (exceedsWeight(result, most)) return { flaw: `it made more than ${most} out of ${input.length} bytes`, ms }
     }
   } catch (thrown) {
     if (decoder.mayThrow?.(thrown) !== true) {
@@ -112,7 +115,7 @@ async function judge(decoder: Decoder, input: Uint8Array): Promise<{ flaw?: stri
 }
 
 /** Whether a value's size exceeds `most`. Each item has size 1, and a string or byte array has its length as its size. */
-function weighs(value: unknown, most: number): boolean {
+function exceedsWeight(value: unknown, most: number): boolean {
   const open: unknown[] = [value]
   const seen = new Set<object>()
   let weight = 0

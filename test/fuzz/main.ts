@@ -6,7 +6,7 @@
 import { parseArgs } from 'node:util'
 import { Worker } from 'node:worker_threads'
 import { fuzz, type Finding } from './fuzz.js'
-import { decoders } from './registry.js'
+import { createAllDecoders } from './registry.js'
 
 const { values } = parseArgs({
   options: {
@@ -22,7 +22,7 @@ const hangMs = 20_000
 const batch = 200
 const findingsMax = 20
 
-const chosen = (await decoders()).filter(each => each.name.includes(values.decoder))
+const chosen = (await createAllDecoders()).filter(each => each.name.includes(values.decoder))
 if (chosen.length === 0) throw new Error(`no decoder has "${values.decoder}" in its name`)
 const watch = startWatch()
 

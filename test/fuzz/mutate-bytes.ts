@@ -1,6 +1,8 @@
 import type { Random } from './random.js'
 
-const lies = [0, 1, 0x7f, 0x80, 0xff, 0x100, 0x7fff, 0xffff, 0x10000, 0xffffff, 0x7fffffff, 0x80000000, 0xffffffff]
+const boundaryLengths = [
+  0, 1, 0x7f, 0x80, 0xff, 0x100, 0x7fff, 0xffff, 0x10000, 0xffffff, 0x7fffffff, 0x80000000, 0xffffffff
+]
 /** Bytes with a special meaning in one of the formats, such as brackets in JSON. */
 const specialBytes = [
   0x00, 0x01, 0x22, 0x2c, 0x5b, 0x5c, 0x7b, 0x7f, 0x80, 0x91, 0xc1, 0xc0, 0xc7, 0xd4, 0xdd, 0xdf, 0xed, 0xf8, 0xff
@@ -22,7 +24,7 @@ const mutations: readonly Mutation[] = [
   function lieAboutLength(bytes, random) {
     const width = random.pick([1, 2, 4])
     if (bytes.length < width) return bytes
-    const lie = random.once(3) ? bytes.length + random.below(3) - 1 : random.pick(lies)
+    const lie = random.once(3) ? bytes.length + random.below(3) - 1 : random.pick(boundaryLengths)
     // Favour offsets near the beginning, where most formats keep their length fields.
     const at = random.below(random.once(2) ? Math.min(12, bytes.length - width + 1) : bytes.length - width + 1)
     bytes.writeUIntBE(Math.max(0, lie) % 2 ** (8 * width), at, width)

@@ -1,9 +1,9 @@
 import type { Random } from './random.js'
 
 /** A JSON value that can also hold invalid text and duplicate keys, which `JSON.stringify` never writes. */
-type Node = { readonly raw: string } | Node[] | Map<string, Node>
+type JsonNode = { readonly raw: string } | JsonNode[] | Map<string, JsonNode>
 
-const values = [
+const edgeCaseValues = [
   'null',
   'true',
   '0',
@@ -32,7 +32,7 @@ const values = [
   '{"__proto__":{"polluted":true}}',
   '{"toJSON":1,"length":4294967295}'
 ]
-const keys = [
+const edgeCaseKeys = [
   '__proto__',
   'constructor',
   'toString',
@@ -47,7 +47,7 @@ const keys = [
   '\ud800'
 ]
 const depthMax = 20_000
-const manyMax = 3000
+const addedItemsMax = 3000
 /** Values that are nested deeper than this are not changed. */
 const nodeDepthMax = 100
 
@@ -55,20 +55,20 @@ const nodeDepthMax = 100
 export function mutateJson(text: string, random: Random): string | undefined {
   const root = parse(text)
   if (root === undefined) return undefined
-  const places = placesOf(root)
+  const places = listPositions(root)
   const place = random.pick(places)
   const mutation = random.below(10)
-  if (mutation === 0) place.set({ raw: nested(random) })
+  if (mutation === 0) place.set({ raw: buildDeepNesting(random) })
   else if (mutation === 1) place.set({ raw: `"${'x'.repeat(random.pick([65, 300, 5000, 70_000]))}"` })
   else if (mutation === 2) place.set(copyOf(random.pick(places).get()))
   else if (mutation <= 4) changeContainer(place.get(), random)
   else if (mutation === 5) place.set({ raw: numberNear(place.get(), random) })
-  else place.set({ raw: random.pick(values) })
+  else place.set({ raw: random.pick(edgeCaseValues) })
   return write(root)
 }
 
-function changeContainer(node: Node, random: Random): void {
-  const many = 1 + random.below(random.once(4) ? manyMax : 4)
+function changeContainer(node: JsonNode, random: Random): void {
+  const many = 1 + random.below(random.once(4) ? addedItemsMax : 4)
   if (Array.isArray(node)) {
     if (random.once(2)) node.splice(random.below(node.length + 1), 1)
     else for (let i = 0; i < many; i++) node.push(node[0] === undefined ? { raw: String(i) } : copyOf(node[0]))
@@ -76,20 +76,20 @@ function changeContainer(node: Node, random: Random): void {
     if (node.size === 0) node.set('', { raw: '1' })
     const [key, value] = random.pick([...node])
     if (random.once(3)) node.delete(key)
-    else if (random.once(2)) node.set(random.pick(keys), copyOf(value))
+    else if (random.once(2)) node.set(random.pick(edgeCaseKeys), copyOf(value))
     // Write the same key twice, because JSON parsers differ in which of the two values they use. `\u200b` keeps the two keys apart in this
     // map, and is removed when the text is written.
-    else if (random.once(2)) node.set(`${key}\u200b`, { raw: random.pick(values) })
+    else if (random.once(2)) node.set(`${key}\u200b`, { raw: random.pick(edgeCaseValues) })
     else for (let i = 0; i < many; i++) node.set(`${key}${i}`, copyOf(value))
   }
 }
 
-function numberNear(node: Node, random: Random): string {
+function numberNear(node: JsonNode, random: Random): string {
   const number = node instanceof Map || Array.isArray(node) ? 0 : Number(node.raw)
   return Number.isSafeInteger(number) ? String(number + random.pick([-1, 1, 2, 1000, 2 ** 31])) : '0'
 }
 
-function nested(random: Random): string {
+function buildDeepNesting(random: Random): string {
   const depth = 1 + random.below(random.once(3) ? depthMax : 80)
   const [open, close] = random.pick([
     ['[', ']'],
@@ -99,14 +99,14 @@ function nested(random: Random): string {
   return `${open.repeat(depth)}1${random.once(4) ? '' : close.repeat(depth)}`
 }
 
-interface Place {
-  get(): Node
-  set(node: Node): void
+interface NodePosition {
+  get(): JsonNode
+  set(node: JsonNode): void
 }
 
-function placesOf(root: { value: Node }): readonly Place[] {
-  const places: Place[] = [{ get: () => root.value, set: node => (root.value = node) }]
-  const walk = (node: Node, depth = 0): void => {
+function listPositions(root: { value: JsonNode }): readonly NodePosition[] {
+  const places: NodePosition[] = [{ get: () => root.value, set: node => (root.value = node) }]
+  const walk = (node: JsonNode, depth = 0): void => {
     if (places.length > 5000 || depth > nodeDepthMax) return
     if (Array.isArray(node)) {
       node.forEach((child, i) => {
@@ -124,7 +124,7 @@ function placesOf(root: { value: Node }): readonly Place[] {
   return places
 }
 
-function parse(text: string): { value: Node } | undefined {
+function parse(text: string): { value: JsonNode } | undefined {
   try {
     return { value: toNode(JSON.parse(text)) }
   } catch {
@@ -132,23 +132,23 @@ function parse(text: string): { value: Node } | undefined {
   }
 }
 
-function toNode(value: unknown, depth = 0): Node {
+function toNode(value: unknown, depth = 0): JsonNode {
   if (depth > nodeDepthMax) return { raw: JSON.stringify(value) }
   if (Array.isArray(value)) return value.map(each => toNode(each, depth + 1))
   if (typeof value !== 'object' || value === null) return { raw: JSON.stringify(value) }
   return new Map(Object.entries(value).map(([key, child]) => [key, toNode(child, depth + 1)]))
 }
 
-function copyOf(node: Node): Node {
+function copyOf(node: JsonNode): JsonNode {
   if (Array.isArray(node)) return node.map(copyOf)
   return node instanceof Map ? new Map([...node].map(([key, child]) => [key, copyOf(child)])) : node
 }
 
-function write({ value }: { value: Node }): string {
+function write({ value }: { value: JsonNode }): string {
   return writeNode(value)
 }
 
-function writeNode(node: Node): string {
+function writeNode(node: JsonNode): string {
   if (Array.isArray(node)) return `[${node.map(writeNode).join(',')}]`
   if (!(node instanceof Map)) return node.raw
   return `{${[...node].map(([key, child]) => `${JSON.stringify(key.replaceAll('\u200b', ''))}:${writeNode(child)}`).join(',')}}`

@@ -1,37 +1,37 @@
-import { bundleId, descriptorHash, sha256Hex, type Descriptor, type Manifest } from '@instar/core'
+import { computeBundleId, descriptorHash, sha256Hex, type BundleManifest, type Descriptor } from '@instar/core'
 import {
   acceptInvitation,
+  createEmptyTrustState,
+  createHaltOrder,
   createInvitation,
   createNetwork,
-  emptyTrust,
+  createProposal,
   encodeProposal,
   finishProposals,
   issueCertificate,
-  nextVersionFields,
-  orderFor,
-  propose,
-  metadataRoles,
-  signProposal,
-  trust,
   type Keystore,
   type MetadataRole,
+  metadataRoles,
+  nextVersionFields,
   type Proposal,
   type Signer,
-  type TrustState
+  signProposal,
+  type TrustState,
+  verifyTrustDocument
 } from '@instar/signer'
 import { signDocument } from '../../packages/signer/dist/authoring/bodies.js'
 import type { JsonObject } from '../../packages/signer/dist/metadata/canonical.js'
-import { bytesOf, keyPairOf } from './keys.js'
+import { deriveBytes, deriveKeyPair } from './keys.js'
 
 export const nowMs = Date.parse('2030-01-01T00:00:00Z')
 
 const file = 'export default {}'
-export const manifest: Manifest = {
+export const manifest: BundleManifest = {
   format: 1,
   files: [{ path: 'set.js', bytes: file.length, sha256: sha256Hex(file), chunks: [sha256Hex(file)] }]
 }
 
-export function descriptorAt(place: { network: string; version: number; previous: string }): Descriptor {
+export function createSampleDescriptor(place: { network: string; version: number; previous: string }): Descriptor {
   const { version } = place
   return {
     format: 1,
@@ -45,7 +45,7 @@ export function descriptorAt(place: { network: string; version: number; previous
       {
         ...(version === 1 ? {} : { oldClass: 'Set', past: 'direct' as const, future: 'direct' as const }),
         newClass: 'Set',
-        bundle: bundleId(manifest),
+        bundle: computeBundleId(manifest),
         entry: 'set.js',
         compatible: false,
         transform: 'none',
@@ -86,18 +86,19 @@ export interface FuzzedNetwork {
   sign(body: Uint8Array): Promise<Uint8Array | undefined>
 }
 
-export async function makeNetwork(): Promise<FuzzedNetwork> {
+export async function createFuzzedNetwork(): Promise<FuzzedNetwork> {
   const keystore = memoryKeystore()
   const created = await createNetwork({
     keystore,
     nowMs,
-    descriptor: network => descriptorAt({ network, version: 1, previous: network })
+    descriptor: network => createSampleDescriptor({ network, version: 1, previous: network })
   })
   const first = [...Object.values(created.documents), created.descriptor]
-  const fed = (trusted: TrustState, document: Uint8Array): TrustState => trust(trusted, document, nowMs).state
-  const state = first.reduce(fed, emptyTrust(created.network))
-  const proposals = await proposalsOn(state, keystore)
-  const online = { snapshot: one(keystore, 'snapshot'), timestamp: one(keystore, 'timestamp') }
+  const fed = (trusted: TrustState, document: Uint8Array): TrustState =>
+    verifyTrustDocument(trusted, document, nowMs).state
+  const state = first.reduce(fed, createEmptyTrustState(created.network))
+  const proposals = await createSignedProposals(state, keystore)
+  const online = { snapshot: firstSigner(keystore, 'snapshot'), timestamp: firstSigner(keystore, 'timestamp') }
   const finished = await finishProposals(proposals, state, online, nowMs)
   const descriptors = finished.descriptor === undefined ? [] : [finished.descriptor]
   return {
@@ -108,15 +109,15 @@ export async function makeNetwork(): Promise<FuzzedNetwork> {
     descriptors: [created.descriptor, ...descriptors],
     nextBodies: finished.documents.map(bodyOf),
     proposals: proposals.map(each => encodeProposal(each)),
-    ...(await admissionsOf(created.network, keystore)),
-    admit: body => admittedBy(one(keystore, 'admission'), body),
-    sign: body => signAs(keystore, body)
+    ...(await createAdmissionSamples(created.network, keystore)),
+    admit: body => signCertificateBody(firstSigner(keystore, 'admission'), body),
+    sign: body => signDocumentBody(keystore, body)
   }
 }
 
 const somePeer = '12D3KooWEyoppNCUx8Yx66oV9fJnriXwCcXwDDUA2kj6vnc6iDEp'
 
-async function admissionsOf(
+async function createAdmissionSamples(
   network: string,
   keystore: Keystore
 ): Promise<Pick<FuzzedNetwork, 'certificates' | 'invitation'>> {
@@ -132,7 +133,7 @@ async function admissionsOf(
   }
 }
 
-async function admittedBy(signer: Signer, body: Uint8Array): Promise<Uint8Array | undefined> {
+async function signCertificateBody(signer: Signer, body: Uint8Array): Promise<Uint8Array | undefined> {
   try {
     const signed = JSON.parse(Buffer.from(body).toString()) as JsonObject
     return await signDocument(signed, [signer])
@@ -141,22 +142,22 @@ async function admittedBy(signer: Signer, body: Uint8Array): Promise<Uint8Array 
   }
 }
 
-async function proposalsOn(trusted: TrustState, keystore: Keystore): Promise<readonly Proposal[]> {
+async function createSignedProposals(trusted: TrustState, keystore: Keystore): Promise<readonly Proposal[]> {
   const init = { trusted, nowMs }
-  const order = orderFor(trusted, { version: 1, order: 'halt', reason: 'it loses writes', nowMs })
-  const descriptor = descriptorAt(nextVersionFields(trusted))
+  const order = createHaltOrder(trusted, { version: 1, order: 'halt', reason: 'it loses writes', nowMs })
+  const descriptor = createSampleDescriptor(nextVersionFields(trusted))
   const token = { name: 'shop', key: 'ab'.repeat(32), expires: '2030-01-01T00:00:00.000Z', methods: ['add'] }
-  const revoke = [bytesOf('a serial number').toString('hex', 0, 16)]
+  const revoke = [deriveBytes('a serial number').toString('hex', 0, 16)]
   const proposals: readonly Proposal[] = [
-    propose('root', { roles: {}, decisions: [{ version: 2, keep: descriptorHash(descriptor) }] }, init),
-    propose('upgrade', { descriptor, manifests: [manifest] }, init),
-    propose('halt', { orders: [order] }, init),
-    propose('admission', { revoke, tokens: [token], revokeTokens: ['old'] }, init)
+    createProposal('root', { roles: {}, decisions: [{ version: 2, keep: descriptorHash(descriptor) }] }, init),
+    createProposal('upgrade', { descriptor, manifests: [manifest] }, init),
+    createProposal('halt', { orders: [order] }, init),
+    createProposal('admission', { revoke, tokens: [token], revokeTokens: ['old'] }, init)
   ]
   const ledger = { record: async () => {} }
   const signed = async (proposal: Proposal): Promise<Proposal> => {
     const role = proposal.kind === 'upgrade' ? 'targets' : proposal.kind
-    return signProposal(proposal, { trusted, signer: one(keystore, role), ledger, nowMs })
+    return signProposal(proposal, { trusted, signer: firstSigner(keystore, role), ledger, nowMs })
   }
   return Promise.all(proposals.map(signed))
 }
@@ -166,7 +167,7 @@ function bodyOf(document: Uint8Array): Uint8Array {
   return Buffer.from(JSON.stringify(signed))
 }
 
-async function signAs(keystore: Keystore, body: Uint8Array): Promise<Uint8Array | undefined> {
+async function signDocumentBody(keystore: Keystore, body: Uint8Array): Promise<Uint8Array | undefined> {
   try {
     const signed = JSON.parse(Buffer.from(body).toString()) as JsonObject | null
     const { _type: type, instar } = (signed ?? {}) as { _type?: unknown; instar?: { role?: unknown } | null }
@@ -178,13 +179,13 @@ async function signAs(keystore: Keystore, body: Uint8Array): Promise<Uint8Array 
   }
 }
 
-function one(keystore: Keystore, role: MetadataRole): Signer {
+function firstSigner(keystore: Keystore, role: MetadataRole): Signer {
   return keystore.keysFor(role)[0] as Signer
 }
 
 function memoryKeystore(): Keystore {
   const keys = metadataRoles.map(role => {
-    const signer = keyPairOf(role)
+    const signer = deriveKeyPair(role)
     return { role, key: signer.key, signer, protection: 'none' as const, file: 'memory' }
   })
   return {

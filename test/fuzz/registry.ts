@@ -8,10 +8,10 @@ import { nodeDecoders } from './decoders/node.js'
 import { rpcDecoders } from './decoders/rpc.js'
 import { runtimeDecoders } from './decoders/runtime.js'
 import { signerDecoders } from './decoders/signer.js'
-import { makeNetwork } from './network.js'
+import { createFuzzedNetwork } from './network.js'
 
-export async function decoders(): Promise<readonly Decoder[]> {
-  const network = await makeNetwork()
+export async function createAllDecoders(): Promise<readonly Decoder[]> {
+  const network = await createFuzzedNetwork()
   return [
     ...coreDecoders(network),
     ...signerDecoders(network),

@@ -5,7 +5,7 @@ import { join } from 'node:path'
 import { pathToFileURL } from 'node:url'
 import { Application, Logger, TSConfigReader } from 'typedoc'
 import { describe, expect, test } from 'vitest'
-import { folderWith, repository, runScript } from './run-script.js'
+import { createFolderWithFiles, repository, runScript } from './run-script.js'
 
 describe('lint', () => {
   type Sample = readonly [line: string, rule: string]
@@ -13,7 +13,7 @@ describe('lint', () => {
   /** Writes the samples into each of the files, one per line. @returns for each file, the samples that break their rule */
   async function refused(samples: readonly Sample[], ...paths: string[]): Promise<Sample[][]> {
     const code = samples.map(([line]) => `${line}\n`).join('')
-    const folder = folderWith({
+    const folder = createFolderWithFiles({
       'package.json': '{ "type": "module" }',
       'tsconfig.json': '{ "compilerOptions": { "strict": true, "lib": ["ES2023"] } }',
       'oxlint.config.ts': readFileSync(join(repository, 'oxlint.config.ts'), 'utf8'),
@@ -75,7 +75,7 @@ describe('lint', () => {
 describe('documentation of public exports', () => {
   async function undocumented(source: string): Promise<number> {
     const config = (await import(pathToFileURL(join(repository, 'typedoc.config.mjs')).href)) as { default: object }
-    const folder = folderWith({
+    const folder = createFolderWithFiles({
       'package.json': '{ "name": "@instar/core", "type": "module" }',
       'tsconfig.json': '{ "compilerOptions": { "noLib": true }, "files": ["index.ts"] }',
       'index.ts': source
@@ -105,7 +105,7 @@ describe('imports between packages', () => {
   const depcruise = join(repository, 'node_modules', 'dependency-cruiser', 'bin/dependency-cruiser.mjs')
 
   async function cruise(files: Readonly<Record<string, string>>): Promise<{ code: number; output: string }> {
-    const folder = folderWith({ 'tsconfig.json': '{}', 'package.json': '{ "type": "module" }', ...files })
+    const folder = createFolderWithFiles({ 'tsconfig.json': '{}', 'package.json': '{ "type": "module" }', ...files })
     return runScript([depcruise, '--config', join(repository, '.dependency-cruiser.js'), 'packages'], folder)
   }
 
@@ -153,7 +153,7 @@ describe('test files', () => {
   const script = join(repository, 'scripts', 'check-test-files.mjs')
 
   test('pass if their places and names say which job runs them', async () => {
-    const folder = folderWith({
+    const folder = createFolderWithFiles({
       'packages/a/test/b/c.test.ts': '',
       'packages/a/test/d.slow.test.ts': '',
       'test/e/f.long.test.ts': ''
@@ -165,7 +165,7 @@ describe('test files', () => {
     const misplaced = ['packages/a/tests/b.test.ts', 'packages/a/src/b.test.ts', 'test/b.test.ts']
     const misnamed = ['packages/a/test/b.spec.ts', 'scripts/b.test.mjs', 'test/a/b.lnog.test.ts']
     const switches = ['runIf', 'skipIf', 'skip', 'only']
-    const folder = folderWith({
+    const folder = createFolderWithFiles({
       ...Object.fromEntries([...misplaced, ...misnamed].map(file => [file, ''])),
       ...Object.fromEntries(switches.map(name => [`test/a/${name}.test.ts`, `test.${name}()`]))
     })
@@ -182,7 +182,7 @@ describe('pinned dependencies', () => {
   const table = '| `a` | 1.0.0 |\n| `b` | 1.0.0 |\n'
 
   async function pins(dependencies: unknown, packages: unknown = {}): Promise<{ code: number; output: string }> {
-    const folder = folderWith({
+    const folder = createFolderWithFiles({
       'package.json': JSON.stringify({ dependencies: { a: '1.0.0' } }),
       'packages/p/package.json': JSON.stringify({ dependencies }),
       'package-lock.json': JSON.stringify({ packages }),

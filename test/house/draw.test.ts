@@ -1,10 +1,10 @@
 import { expect, test } from 'vitest'
-import { draw, drawEachKind } from '../draw.js'
+import { sampleCases, sampleEachKind } from '../draw.js'
 
 const matrix = ['a', 'b', 'c'].flatMap(fault => ['1', '2'].flatMap(side => ['x', 'y'].map(at => fault + side + at)))
 const faultOf = (each: string) => each[0]
 const sideOf = (each: string) => each[1]
-const drawMany = () => Array.from({ length: 200 }, (_, i) => drawEachKind(`${i}`, matrix, faultOf, sideOf))
+const drawMany = () => Array.from({ length: 200 }, (_, i) => sampleEachKind(`${i}`, matrix, faultOf, sideOf))
 
 test('a draw has each kind of each dimension, in the order of the matrix, and no further case', () => {
   for (const drawn of drawMany()) {
@@ -22,9 +22,9 @@ test('many draws reach every case', () => {
 })
 
 test('a draw without a dimension has one case, unless the matrix is empty', () => {
-  expect([drawEachKind('one', matrix).length, drawEachKind('none', []).length]).toEqual([1, 0])
+  expect([sampleEachKind('one', matrix).length, sampleEachKind('none', []).length]).toEqual([1, 0])
 })
 
 test('the main job keeps all its cases', () => {
-  expect(draw('all', matrix, faultOf)).toEqual(matrix)
+  expect(sampleCases('all', matrix, faultOf)).toEqual(matrix)
 })

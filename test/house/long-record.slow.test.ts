@@ -2,7 +2,7 @@ import { execFileSync } from 'node:child_process'
 import { appendFileSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { expect, test } from 'vitest'
-import { folderWith, repository, runScript } from './run-script.js'
+import { createFolderWithFiles, repository, runScript } from './run-script.js'
 
 const script = join(repository, 'scripts/long-record.mjs')
 const vitest = [join(repository, 'node_modules/vitest/vitest.mjs'), 'run', '--globals', '--no-isolate']
@@ -11,7 +11,7 @@ const vitest = [join(repository, 'node_modules/vitest/vitest.mjs'), 'run', '--gl
 async function createClone(bodies: Readonly<Record<string, string>> = {}) {
   const head = `import fs from 'node:fs'\nconst isMended = fs.existsSync('mended')\n`
   const tests = Object.entries(bodies).map(([file, body]) => [file, `${head}test('it', () => { ${body} })`] as const)
-  const folder = folderWith({
+  const folder = createFolderWithFiles({
     '.gitignore': '.cache\nnode_modules\nmended',
     source: 'one',
     ...Object.fromEntries(tests)

@@ -8,7 +8,7 @@ import { onTestFinished } from 'vitest'
 export const repository = fileURLToPath(new URL('../..', import.meta.url))
 
 /** Creates a folder with these files. It is removed after the test. */
-export function folderWith(files: Readonly<Record<string, string>>): string {
+export function createFolderWithFiles(files: Readonly<Record<string, string>>): string {
   const folder = mkdtempSync(join(tmpdir(), 'instar-house-'))
   onTestFinished(() => rmSync(folder, { recursive: true, force: true }))
   for (const [path, text] of Object.entries(files)) {

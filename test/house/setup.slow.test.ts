@@ -3,7 +3,7 @@ import { once } from 'node:events'
 import { copyFileSync, existsSync, mkdirSync, rmSync, symlinkSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { onTestFinished, test, expect } from 'vitest'
-import { folderWith, repository, runScript } from './run-script.js'
+import { createFolderWithFiles, repository, runScript } from './run-script.js'
 
 /** Creates a small copy of the repository. It has one package without dependencies, and its dependencies are installed. */
 function smallClone(): string {
@@ -16,7 +16,7 @@ function smallClone(): string {
     types: [],
     skipLibCheck: true
   }
-  const clone = folderWith({
+  const clone = createFolderWithFiles({
     'package-lock.json': lock,
     'scripts/bundle.mjs': '',
     'tsconfig.base.json': '{}',

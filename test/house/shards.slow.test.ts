@@ -1,11 +1,11 @@
 import { join } from 'node:path'
 import { expect, test } from 'vitest'
-import { folderWith, repository, runScript } from './run-script.js'
+import { createFolderWithFiles, repository, runScript } from './run-script.js'
 
 const script = join(repository, 'scripts/shards.mjs')
 
 test('the check of the shards finds a file without a shard, and paths that are unused or listed twice', async () => {
-  const folder = folderWith({
+  const folder = createFolderWithFiles({
     '.ci/shards.json': JSON.stringify({
       one: { paths: ['test/a/', 'test/gone/'] },
       two: { paths: ['test/a/b.', 'test/a/'] }
@@ -27,7 +27,7 @@ test('the report divides the time among the files that ran together', async () =
   const [kills, storm] = ['test/faults/kills.long.test.ts', 'test/storm/storm.slow.test.ts']
   const line = (event: string, file: string, atMs: number) =>
     `${JSON.stringify({ event, file: join(repository, file), atMs })}\n`
-  const folder = folderWith({
+  const folder = createFolderWithFiles({
     times: line('start', kills, 0) + line('start', storm, 0) + line('end', kills, 20_000) + line('end', storm, 50_000)
   })
   const { output } = await runScript([script, 'times', 'times'], folder)

@@ -4,13 +4,13 @@ import { fixtureModule } from '../fixtures/modules.js'
 import { network } from '../fixtures/network.js'
 import {
   call,
-  instarAt,
   onPort4001,
-  startHome,
-  startOn,
-  startServer,
+  runInstarAtPeer,
+  startPeerBehindRouter,
+  startPeerOnMachine,
+  startPublicServer,
+  untilCommitted,
   untilRelays,
-  untilRunning,
   writeLargePatch
 } from './homes.js'
 
@@ -18,9 +18,9 @@ test(
   '20 MB arrive at 256 kbit/s on one connection, while calls and a halt get through',
   { ...needsLab(), timeout: 1_500_000 },
   async () => {
-    const { lab, machine, server } = await startServer()
+    const { lab, machine, server } = await startPublicServer()
     // Anna downloads from the server, and through the relay from Ben.
-    const [anna, ben] = [await startHome(lab, 'random'), await startHome(lab, 'keeping')]
+    const [anna, ben] = [await startPeerBehindRouter(lab, 'random'), await startPeerBehindRouter(lab, 'keeping')]
     const sockets = () => machine.sh(`ss -Htn state established dst ${anna.home.router.ip}`).match(/\S+:\d+/g)
     const before = sockets()
     anna.home.line.limit(256)
@@ -41,9 +41,27 @@ test(
     }
     const signed = ['--yes', '--keys', network.keysDirectory, '--wait', '0s']
     await callUntil(() => anna.home.line.receivedBytes() > 3e6)
-    await instarAt(server, 'halt', '2', '--reason', 'a test', ...signed, '--out', `${network.directory}/halt.json`)
+    await runInstarAtPeer(
+      server,
+      'halt',
+      '2',
+      '--reason',
+      'a test',
+      ...signed,
+      '--out',
+      `${network.directory}/halt.json`
+    )
     await expect.poll(phase, { timeout: 15_000 }).toBe('halted')
-    await instarAt(server, 'resume', '2', '--reason', 'a test', ...signed, '--out', `${network.directory}/resume.json`)
+    await runInstarAtPeer(
+      server,
+      'resume',
+      '2',
+      '--reason',
+      'a test',
+      ...signed,
+      '--out',
+      `${network.directory}/resume.json`
+    )
     await callUntil(async () => (await phase()) === 'waiting')
     expect(sockets()).toEqual(before)
     const seconds = Math.round((performance.now() - startedMs) / 1000)
@@ -57,11 +75,11 @@ test(
   'an upgrade loses no relayed call on lines with 150 ms of delay and 2 % loss',
   { ...needsLab('python3', 'TAP devices'), timeout: 600_000 },
   async () => {
-    const { lab } = await startServer(onPort4001, 'ledger/v1')
+    const { lab } = await startPublicServer(onPort4001, 'ledger/v1')
     const startFarAway = async (kind: 'keeping' | 'random') => {
       const home = await lab.addHome(kind)
       await home.line.impair({ delayMs: 150, loss: 0.02 })
-      const peer = await startOn(await home.addMachine())
+      const peer = await startPeerOnMachine(await home.addMachine())
       await untilRelays(peer, 1)
       return peer
     }
@@ -69,7 +87,7 @@ test(
     const over = new AbortController()
     const upgrade = async () => {
       await network.upgrade(anna, { modules: [fixtureModule('ledger/v2')], stable: '10s' })
-      for (const peer of network.peers) await untilRunning(peer, 2, 300_000)
+      for (const peer of network.peers) await untilCommitted(peer, 2, 300_000)
     }
     const keepCalling = async (from: typeof anna, to: typeof anna) => {
       const lines: number[] = []

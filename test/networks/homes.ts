@@ -11,7 +11,7 @@ import { createNetwork, network } from '../fixtures/network.js'
 export const onPort4001 = ['--listen', '/ip4/0.0.0.0/tcp/4001']
 
 /** Creates a lab, and a network whose first peer runs on a public server. */
-export async function startServer(words = onPort4001, module = 'branch') {
+export async function startPublicServer(words = onPort4001, module = 'branch') {
   const lab = await createLab()
   const machine = await lab.addServer('server.example.org')
   await createNetwork({ classes: [fixtureModule(module)] })
@@ -22,11 +22,11 @@ export async function startServer(words = onPort4001, module = 'branch') {
       'the last lines of crashed peers'
     ).toBe('')
   })
-  return { lab, machine, server: await startOn(machine, ...words) }
+  return { lab, machine, server: await startPeerOnMachine(machine, ...words) }
 }
 
 /** Starts a new peer of the network on this machine, and waits until it serves. */
-export async function startOn(machine: Machine, ...words: string[]): Promise<LocalPeer> {
+export async function startPeerOnMachine(machine: Machine, ...words: string[]): Promise<LocalPeer> {
   const peer = network.addPeer(`peer-${network.peers.length + 1}`)
   await peer.start(machine.peerOptions(...words))
   await untilServing(peer)
@@ -34,20 +34,20 @@ export async function startOn(machine: Machine, ...words: string[]): Promise<Loc
 }
 
 /** Starts a peer behind its own home router, and waits until it has `relays` relays. */
-export async function startHome(lab: Lab, kind: RouterKind, relays = 1) {
+export async function startPeerBehindRouter(lab: Lab, kind: RouterKind, relays = 1) {
   const home = await lab.addHome(kind)
-  const peer = await startOn(await home.addMachine())
+  const peer = await startPeerOnMachine(await home.addMachine())
   await untilRelays(peer, relays)
   return Object.assign(peer, { home })
 }
 
 /** Creates an invitation with which peers can join. If `addresses` is given, it replaces the addresses in the invitation. */
-export async function invite(at: LocalPeer, addresses?: readonly string[]): Promise<string> {
-  const ticket = parseTicket(await instarAt(at, 'invite', '--keys', network.keysDirectory))
+export async function createInvitationText(at: LocalPeer, addresses?: readonly string[]): Promise<string> {
+  const ticket = parseTicket(await runInstarAtPeer(at, 'invite', '--keys', network.keysDirectory))
   return encodeTicket({ ...ticket, addresses: addresses ?? ticket.addresses })
 }
 
-export async function joinWith(ticket: string, machine: Machine, ...words: string[]): Promise<LocalPeer> {
+export async function joinWithInvitation(ticket: string, machine: Machine, ...words: string[]): Promise<LocalPeer> {
   const name = `peer-${network.peers.length + 1}`
   const peer = new LocalPeer(name, join(network.directory, name), async () => ticket)
   network.peers.push(peer)
@@ -56,7 +56,7 @@ export async function joinWith(ticket: string, machine: Machine, ...words: strin
 }
 
 /** Runs an `instar` command with the peer's data directory, expects it to succeed, and returns its output. */
-export async function instarAt(peer: LocalPeer, ...words: string[]): Promise<string> {
+export async function runInstarAtPeer(peer: LocalPeer, ...words: string[]): Promise<string> {
   const { code, out, err } = await runInstar([...words, '--data', peer.dataDirectory])
   expect(code, err).toBe(0)
   return out
@@ -105,5 +105,5 @@ export const untilServing = (peer: LocalPeer) => peer.until('serves', ({ served 
 export const untilRelays = (peer: LocalPeer, count: number) =>
   peer.until(`has ${count} relays`, ({ reach }) => reach?.relays.length === count)
 
-export const untilRunning = (peer: LocalPeer, version: number, timeoutMs = 180_000) =>
+export const untilCommitted = (peer: LocalPeer, version: number, timeoutMs = 180_000) =>
   peer.until(`has committed version ${version}`, ({ floor }) => floor === version, timeoutMs)

@@ -6,13 +6,13 @@ import { network } from '../fixtures/network.js'
 import {
   call,
   depositFrom,
-  instarAt,
   onPort4001,
-  startHome,
-  startOn,
-  startServer,
-  untilRelays,
-  untilRunning
+  runInstarAtPeer,
+  startPeerBehindRouter,
+  startPeerOnMachine,
+  startPublicServer,
+  untilCommitted,
+  untilRelays
 } from './homes.js'
 
 /** Returns the seconds until a call arrives. The times in this file come from timers, not from the speed of the machine. */
@@ -37,8 +37,8 @@ test.for(routerKinds)(
   'peers behind %s routers report an outage, and reconnect soon',
   { ...needsLab(), timeout: 600_000 },
   async kind => {
-    const { lab, machine, server } = await startServer()
-    const [anna, ben] = [await startHome(lab, kind), await startHome(lab, kind)]
+    const { lab, machine, server } = await startPublicServer()
+    const [anna, ben] = [await startPeerBehindRouter(lab, kind), await startPeerBehindRouter(lab, kind)]
     await server.kill()
     await expectAlone(anna, 'refused')
     await server.start(machine.peerOptions())
@@ -54,7 +54,7 @@ test.for(routerKinds)(
 
     const client = depositFrom(await lab.addServer(), [anna], 2)
     await expect.poll(() => call(ben, anna, 'balance'), { timeout: 60_000 }).toBe(1)
-    await startOn(await lab.addServer(), ...onPort4001)
+    await startPeerOnMachine(await lab.addServer(), ...onPort4001)
     await Promise.all([untilRelays(anna, 2), untilRelays(ben, 2)])
     await call(ben, anna, 'balance')
     machine.line.cut()
@@ -69,24 +69,24 @@ test(
   'a peer that reaches no member upgrades only with an approval, or after its link returns',
   needsLab(),
   async () => {
-    const { lab, server } = await startServer()
-    const homes = [await startHome(lab, 'keeping'), await startHome(lab, 'random')] as const
-    for (const peer of homes) await instarAt(peer, 'peer', 'policy', 'hold', 'on')
+    const { lab, server } = await startPublicServer()
+    const homes = [await startPeerBehindRouter(lab, 'keeping'), await startPeerBehindRouter(lab, 'random')] as const
+    for (const peer of homes) await runInstarAtPeer(peer, 'peer', 'policy', 'hold', 'on')
     await network.upgrade(server, { modules: [fixtureModule('branch-v2')] })
-    await untilRunning(server, 2)
+    await untilCommitted(server, 2)
     await Promise.all(
       homes.map(async peer => {
         await peer.until('waits', ({ versions }) => versions.at(-1)?.phase === 'waiting')
         peer.home.line.cut()
         await peer.until('is cut off', ({ peerCounts }) => peerCounts.connected === 0)
-        await instarAt(peer, 'resume', '--local')
+        await runInstarAtPeer(peer, 'resume', '--local')
         await expectAlone(peer, 'timed out')
-        expect(await instarAt(peer, 'why')).toContain('reaches no other member')
+        expect(await runInstarAtPeer(peer, 'why')).toContain('reaches no other member')
         expect((await peer.status()).running.version).toBe(1)
       })
     )
-    await instarAt(homes[0], 'peer', 'approve', '2')
+    await runInstarAtPeer(homes[0], 'peer', 'approve', '2')
     homes[1].home.line.restore()
-    for (const peer of homes) await untilRunning(peer, 2)
+    for (const peer of homes) await untilCommitted(peer, 2)
   }
 )

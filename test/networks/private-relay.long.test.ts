@@ -1,6 +1,6 @@
 import { expect, test } from 'vitest'
 import { createLab, needsLab } from '../fixtures/lab/lab.js'
-import { Author, quickly } from '../fixtures/releases.js'
+import { AuthorWorkspace, quickReleaseOptions } from '../fixtures/releases.js'
 import { onPort4001, untilRelays, untilServing } from './homes.js'
 
 const files = {
@@ -11,7 +11,7 @@ const files = {
 test('a support member gets names and output through a relay, and says if the peer is absent', needsLab(), async () => {
   const lab = await createLab()
   const machine = await lab.addServer('server.example.org')
-  const author = await Author.with(files)
+  const author = await AuthorWorkspace.with(files)
   await author.succeed('network create --no-passphrase --private --class none --program one -- {node} main.mjs {port}')
   const [server, support, shop] = ['server', 'support', 'shop'].map(name => author.network.addPeer(name))
   await server!.start(machine.peerOptions(...onPort4001, '--set', 'metrics=0.0.0.0:9464'))
@@ -23,7 +23,7 @@ test('a support member gets names and output through a relay, and says if the pe
   await Promise.all([untilServing(shop!), untilRelays(shop!, 1), untilRelays(support!, 1)])
   await author.succeed(`member admit ${support!.id} --support --yes`)
 
-  await author.fail(1, `release two ${quickly}`)
+  await author.fail(1, `release two ${quickReleaseOptions}`)
   await support!.until('hears of the failure', ({ peers }) =>
     peers.some(each => each.name === 'shop' && each.versions.some(({ phase }) => phase === 'failed'))
   )

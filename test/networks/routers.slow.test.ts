@@ -4,12 +4,12 @@ import { needsLab } from '../fixtures/lab/lab.js'
 import { network } from '../fixtures/network.js'
 import {
   call,
+  createInvitationText,
   depositFrom,
-  instarAt,
-  invite,
-  joinWith,
-  startHome,
-  startServer,
+  joinWithInvitation,
+  runInstarAtPeer,
+  startPeerBehindRouter,
+  startPublicServer,
   untilServing,
   writeLargePatch
 } from './homes.js'
@@ -18,12 +18,15 @@ test(
   'calls, queued calls, bundles and a new peer pass through a relay, behind both kinds of router',
   needsLab(),
   async () => {
-    const { lab, machine, server } = await startServer()
-    const anna = await startHome(lab, 'keeping')
+    const { lab, machine, server } = await startPublicServer()
+    const anna = await startPeerBehindRouter(lab, 'keeping')
     const relayed = (await anna.status()).addresses.filter(each => each.includes('/p2p-circuit'))
-    const ben = await joinWith(await invite(anna, relayed), await (await lab.addHome('random')).addMachine())
+    const ben = await joinWithInvitation(
+      await createInvitationText(anna, relayed),
+      await (await lab.addHome('random')).addMachine()
+    )
     await untilServing(ben)
-    expect(await instarAt(anna, 'status')).toMatch(/reached +through the relay /)
+    expect(await runInstarAtPeer(anna, 'status')).toMatch(/reached +through the relay /)
 
     expect(await call(anna, anna, 'transfer', ben.id, 10)).toBe(10)
     await call(ben, ben, 'pay', anna.id, 3)

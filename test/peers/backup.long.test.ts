@@ -4,17 +4,17 @@ import { watch } from 'node:fs'
 import { mkdtemp, readdir, rm, writeFile } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
-import { instarPath, type LocalPeer } from '@instar/local-network'
+import { instarExecutablePath, type LocalPeer } from '@instar/local-network'
 import { expect, onTestFinished, test } from 'vitest'
 import { branch } from '../fixtures/branch.js'
 import { fixtureModule } from '../fixtures/modules.js'
 import { createNetwork, network } from '../fixtures/network.js'
-import { settledAt } from '../upgrades/late-peers.js'
+import { untilCommitted } from '../upgrades/late-peers.js'
 import { add, backUp, backupFile, read, restore, start, startDiary } from './backup.js'
 
 /** Runs a command, and kills it when an entry with this name appears in a folder. */
 async function killAt(folder: string, name: RegExp, peer: LocalPeer, ...words: string[]): Promise<void> {
-  const child = spawn(process.execPath, [instarPath, 'peer', ...words, '--data', peer.dataDirectory], {
+  const child = spawn(process.execPath, [instarExecutablePath, 'peer', ...words, '--data', peer.dataDirectory], {
     stdio: ['ignore', 'ignore', 'inherit']
   })
   const watcher = watch(folder, (_, changed) => name.test(changed ?? '') && child.kill('SIGKILL'))
@@ -88,7 +88,7 @@ test('a restored peer repeats no payment, catches up, and is heard by its neighb
   await expect(restore(payer)).rejects.toThrow('1 queued call')
   await restore(payer, '--queued-calls', 'drop')
   await payer.start({ words: ['--set', `bootstrap=${payee.addresses[0]!}`] })
-  await settledAt(payer, 2)
+  await untilCommitted(payer, 2)
   await payee.until('hears the payer', ({ peers }) => peers[0]?.floor === 2)
   await (await at(payer)).pay(payee.id, 1)
   const account = await at(payee)

@@ -1,7 +1,7 @@
 // The steps that the tests of backups share.
 
 import { join } from 'node:path'
-import { runCaptured } from '@instar/cli'
+import { runCliCaptured } from '@instar/cli'
 import type { LocalPeer } from '@instar/local-network'
 import { expect } from 'vitest'
 import { fixtureModule } from '../fixtures/modules.js'
@@ -26,11 +26,12 @@ export async function startDiary(kind: string, place: { adopt?: string } = {}): 
   return peer
 }
 
-async function instar(peer: LocalPeer, ...words: string[]): Promise<string> {
-  const { code, out, err } = await runCaptured(['peer', ...words, '--data', peer.dataDirectory])
+async function runPeerCommand(peer: LocalPeer, ...words: string[]): Promise<string> {
+  const { code, out, err } = await runCliCaptured(['peer', ...words, '--data', peer.dataDirectory])
   if (code !== 0) throw new Error(err)
   return out
 }
 
-export const backUp = (peer: LocalPeer) => instar(peer, 'backup', backupFile())
-export const restore = (peer: LocalPeer, ...words: string[]) => instar(peer, 'restore', backupFile(), '--yes', ...words)
+export const backUp = (peer: LocalPeer) => runPeerCommand(peer, 'backup', backupFile())
+export const restore = (peer: LocalPeer, ...words: string[]) =>
+  runPeerCommand(peer, 'restore', backupFile(), '--yes', ...words)

@@ -4,7 +4,7 @@ import { existsSync } from 'node:fs'
 import { mkdtemp, readFile, writeFile } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
-import { createProgram, runCaptured } from '@instar/cli'
+import { createCliProgram, runCliCaptured } from '@instar/cli'
 import { LocalNetwork } from '@instar/local-network'
 import { afterAll, expect, test } from 'vitest'
 
@@ -19,7 +19,7 @@ const values: Record<string, string> = {}
 /** Runs a command whose user answers no to every question, and presses Ctrl-C if the command offers it. */
 function run(line: string, keys = 'keys') {
   let interrupt = (): void => undefined
-  return runCaptured(
+  return runCliCaptured(
     line.split(' ').map(word => values[word] ?? word),
     {
       cwd: folder,
@@ -219,7 +219,7 @@ const rows: readonly Row[] = [
   { line: 'peer reset', kind: 'asks', effect: prints(/Moved/), refuses: [timeout] }
 ]
 
-const program = await createProgram({} as never)
+const program = await createCliProgram({} as never)
 type Node = (typeof program.commands)[number]
 const leavesOf = (parent: Node, path = ''): Array<{ path: string; options: Node['options'] }> =>
   parent.commands.length === 0

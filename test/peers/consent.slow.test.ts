@@ -6,7 +6,7 @@ import { join } from 'node:path'
 import { json } from 'node:stream/consumers'
 import { expect, onTestFinished, test } from 'vitest'
 import { needs } from '../fixtures/needs.js'
-import { Author, http, quickly } from '../fixtures/releases.js'
+import { AuthorWorkspace, fetchJson, quickReleaseOptions } from '../fixtures/releases.js'
 
 /** Each start prints a line, which the peer copies to its log. */
 const server = (release: string): string => `
@@ -37,7 +37,7 @@ test(
   'a peer that asks runs nothing until it is answered, and sends its events',
   { ...needs('curl'), timeout: 240_000 },
   async () => {
-    const author = await Author.with({
+    const author = await AuthorWorkspace.with({
       'one/main.mjs': server('one'),
       'two/main.mjs': server('two'),
       'bad/main.mjs': 'process.exit(1)'
@@ -49,7 +49,7 @@ test(
     await customer.start({ words: ['--http', '0', '--allow-programs', ...settings] })
     await vendor.until('sees the customer serve', ({ peers }) => peers[0]?.served !== undefined)
     const there = `--data ${customer.dataDirectory}`
-    const eagerly = `${quickly} --schedule eager`
+    const eagerly = `${quickReleaseOptions} --schedule eager`
     const hasStartedTwo = () => readFileSync(join(customer.dataDirectory, 'log'), 'utf8').includes('two has started')
     const releaseEvents = () => events.filter(each => !each.startsWith('problem'))
 
@@ -65,16 +65,20 @@ test(
     expect(shown).toMatch(
       /title +\| Two\n +notes +\| Faster\.\n +\| \[1mBold\n +pause +not measured yet.*\n +rollback +to the state before/
     )
-    expect([await http(vendor, '/'), await http(customer, '/'), hasStartedTwo()]).toEqual(['two', 'one', false])
+    expect([await fetchJson(vendor, '/'), await fetchJson(customer, '/'), hasStartedTwo()]).toEqual([
+      'two',
+      'one',
+      false
+    ])
 
     await expect(customer.control.approve(2, { chainId: 'another' })).rejects.toThrow('no longer waits')
     expect((await author.run(`peer approve 2 ${there}`, 'n')).code).not.toBe(0)
     expect(await author.succeed(`peer approve 2 ${there}`, 'y')).toContain('rollback')
     await vendor.until('sees the commit', ({ peers }) => peers[0]?.floor === 2)
-    expect([await http(customer, '/'), hasStartedTwo()]).toEqual(['two', true])
+    expect([await fetchJson(customer, '/'), hasStartedTwo()]).toEqual(['two', true])
 
     expect(await author.succeed(`revert --on current ${eagerly}`)).toContain('waits for approval')
-    expect([await http(vendor, '/'), await http(customer, '/')]).toEqual(['one', 'two'])
+    expect([await fetchJson(vendor, '/'), await fetchJson(customer, '/')]).toEqual(['one', 'two'])
     await expect
       .poll(() => events, { timeout: 30_000 })
       .toContainEqual(expect.stringMatching(/^problemBegan Version 2 is halted/))

@@ -1,19 +1,19 @@
 import { join } from 'node:path'
-import { runCaptured } from '@instar/cli'
+import { runCliCaptured } from '@instar/cli'
 import { defineContract } from '@instar/client'
 import { createPeer } from '@instar/node'
 import { expect, onTestFinished, test } from 'vitest'
 import { counter } from '../fixtures/counter.js'
-import { Author, quickly } from '../fixtures/releases.js'
+import { AuthorWorkspace, quickReleaseOptions } from '../fixtures/releases.js'
 
 const fixture = (name: string): string => join(import.meta.dirname, '../fixtures', name)
 const patiently = { timeout: 60_000 }
 
 /** Runs `instar call value --watch` until the returned `interrupt`, which resolves with the exit code. */
-function startWatching({ network }: Author, ...words: string[]) {
+function startWatching({ network }: AuthorWorkspace, ...words: string[]) {
   const values: number[] = []
   let pressCtrlC: () => void
-  const ended = runCaptured(['call', 'value', '--watch', '--json', ...words], {
+  const ended = runCliCaptured(['call', 'value', '--watch', '--json', ...words], {
     cwd: network.directory,
     readLine: () => network.clientTicket(),
     out: line => void values.push((JSON.parse(line) as { result: number }).result),
@@ -30,7 +30,7 @@ function startWatching({ network }: Author, ...words: string[]) {
 }
 
 test('an embedded peer calls, watches and reports through an upgrade and a revert, and commands watch through a kill', async () => {
-  const author = await Author.with({})
+  const author = await AuthorWorkspace.with({})
   const [first] = await author.start(`--class ${fixture('counter.ts')}`, 1)
   const ticket = /instar1\S+/.exec(await author.succeed('ticket --keys keys'))![0]
   const peer = await createPeer({ dataDirectory: author.path('own'), ticket, listen: ['/ip4/127.0.0.1/tcp/0'] })
@@ -74,7 +74,7 @@ test('an embedded peer calls, watches and reports through an upgrade and a rever
     }
     await Promise.all([author.succeed(command), increment()])
   }
-  const eagerly = `${quickly} --schedule eager --no-wait`
+  const eagerly = `${quickReleaseOptions} --schedule eager --no-wait`
   await incrementThrough(`release ${fixture('counter-extended.ts')} ${eagerly}`, 'commit 2')
   await incrementThrough(`revert ${eagerly}`, 'commit 3')
   expect(events).toEqual(['switch 1', 'switch 2', 'commit 2', 'rollback 2', 'switch 3', 'commit 3'])

@@ -12,15 +12,15 @@ import { acceptInvitation } from '@instar/signer'
 import { generateKeyPair } from '@libp2p/crypto/keys'
 import { peerIdFromPrivateKey } from '@libp2p/peer-id'
 import { expect, onTestFinished, test } from 'vitest'
-import { Author, http } from '../fixtures/releases.js'
+import { AuthorWorkspace, fetchJson } from '../fixtures/releases.js'
 
 const membersCount = 250
 
 /** Creates a stopped peer that has run this class, and stores the announcements of many members in the form of Instar 0.4.0. */
 async function createStoppedPeer(fixture: string) {
-  const author = await Author.with({})
+  const author = await AuthorWorkspace.with({})
   const [first] = await author.start(`--class ${join(import.meta.dirname, '../fixtures', fixture)}`, 1)
-  await http(first, 'value')
+  await fetchJson(first, 'value')
   const { network, invitation } = parseTicket(/instar1\S+/.exec(await author.succeed('ticket --keys keys'))![0])
   const bearer = { ...invitation!, document: Buffer.from(invitation!.document, 'base64') }
   await first.stop()

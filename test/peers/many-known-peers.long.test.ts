@@ -6,12 +6,12 @@ import { readControlAccess } from '@instar/node/control'
 import { generateKeyPair } from '@libp2p/crypto/keys'
 import { afterAll, beforeAll, expect, test } from 'vitest'
 import { sealAnnouncement } from '../../packages/network/src/overlay/announcement-envelope.js'
-import { contentAt, startPeer, stopPeers, until } from '../../packages/network/test/peers.js'
+import { createAnnouncementContent, startPeer, stopPeers, until } from '../../packages/network/test/peers.js'
 import { expectAccessible, openDashboard } from '../dashboard/browser.js'
-import { invite } from '../fixtures/invited.js'
+import { createCertificateIssuer } from '../fixtures/invited.js'
 import { intSetModule } from '../fixtures/modules.js'
 import { needs } from '../fixtures/needs.js'
-import { cpuMsOf } from '../fixtures/processes.js'
+import { measureCpuMs } from '../fixtures/processes.js'
 
 const count = 5000
 const batch = 500
@@ -20,14 +20,14 @@ const cpuPercentMax = 2
 
 let network: LocalNetwork
 let peer: LocalPeer
-let admit: Awaited<ReturnType<typeof invite>>
+let admit: Awaited<ReturnType<typeof createCertificateIssuer>>
 const others: Array<{ key: Parameters<typeof sealAnnouncement>[1]; statement: Announcement }> = []
 
 beforeAll(async () => {
   network = await createLocalNetwork({ classes: [intSetModule(1)] })
   // A roll call would find the invented members absent.
   peer = (await network.startPeers(['one'], { timing: { lostAfterMs: 7_200_000 } }))[0]!
-  admit = await invite(network, peer)
+  admit = await createCertificateIssuer(network, peer)
   for (let known = 0; known < count; known += batch) await hearOfOthers(peer, batch)
 }, 300_000)
 afterAll(() => Promise.all([stopPeers(), network.stop()]))
@@ -66,9 +66,9 @@ async function hearOfOthers(peer: LocalPeer, length: number): Promise<void> {
 async function restingCpuPercent(pid: number): Promise<number> {
   let least = Infinity
   for (let span = 0; span < 12 && least >= cpuPercentMax; span++) {
-    const [cpuMs, wallMs] = [await cpuMsOf(pid), performance.now()]
+    const [cpuMs, wallMs] = [await measureCpuMs(pid), performance.now()]
     await pause(5000)
-    least = Math.min(least, (100 * ((await cpuMsOf(pid)) - cpuMs)) / (performance.now() - wallMs))
+    least = Math.min(least, (100 * ((await measureCpuMs(pid)) - cpuMs)) / (performance.now() - wallMs))
   }
   return least
 }
@@ -138,10 +138,14 @@ test('its dashboard counts all peers with few elements, and finds each peer', ne
 test(`it also uses less than ${cpuPercentMax} % while six neighbours compare their rosters with it`, async () => {
   const init = { network: (await peer.status()).network, bootstrap: peer.addresses, sameMachine: true }
   const neighbours = await Promise.all(Array.from({ length: 6 }, () => startPeer(init)))
-  await until(() => neighbours.every(each => each.announcements.followers().includes(peer.id)), 'gossip flows', 60_000)
+  await until(
+    () => neighbours.every(each => each.announcements.listSubscribers().includes(peer.id)),
+    'gossip flows',
+    60_000
+  )
   for (const each of neighbours) {
-    await each.admission.offer(await admit(each.id))
-    each.announcements.announce(contentAt(1))
+    await each.admission.receiveCertificate(await admit(each.id))
+    each.announcements.announce(createAnnouncementContent(1))
   }
   await peer.until('admits its neighbours', ({ peerCounts }) => peerCounts.admitted === count + 6)
   expect(await restingCpuPercent(peer.pid!)).toBeLessThan(cpuPercentMax)

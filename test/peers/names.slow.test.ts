@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest'
-import { Author, quickly } from '../fixtures/releases.js'
+import { AuthorWorkspace, quickReleaseOptions } from '../fixtures/releases.js'
 
 const service = (answer: string) => `
 import { defineClass, defineContract, query } from '@instar/simulator-runtime'
@@ -7,7 +7,7 @@ import * as z from 'zod'
 export default defineClass(defineContract('Word', { read: query(z.tuple([]), z.string()) }), class { async read() { return ${answer} } })`
 
 test('commands show and accept the names of peers, until two peers have the same name', async () => {
-  const author = await Author.with({ 'first.ts': service("'word'") })
+  const author = await AuthorWorkspace.with({ 'first.ts': service("'word'") })
   const [first, second] = await author.start('--class first.ts --name ada', 2)
   await first.until('knows the other peer', ({ peers }) => peers[0]?.served !== undefined)
   expect(await author.succeed('status newest')).toMatch(/\nada +Word +v1 +committed\npeer-2 +Word/)
@@ -24,9 +24,9 @@ test('commands show and accept the names of peers, until two peers have the same
 })
 
 test('`why` names the version of a patch whose method has failed', async () => {
-  const author = await Author.with({ 'first.ts': service("'word'"), 'wrong.ts': service('7') })
+  const author = await AuthorWorkspace.with({ 'first.ts': service("'word'"), 'wrong.ts': service('7') })
   await author.start('--class first.ts', 1)
-  await author.succeed(`release wrong.ts ${quickly}`)
+  await author.succeed(`release wrong.ts ${quickReleaseOptions}`)
   await author.fail(1, 'call read')
   expect(await author.succeed('why')).toContain('Word v2, read: OutOfContract')
 })

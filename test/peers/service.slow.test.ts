@@ -13,7 +13,7 @@ import { afterAll, beforeAll, describe, expect, test } from 'vitest'
 import { startForwarder, type Forwarder } from '../fixtures/forwarder.js'
 import { fixtureModule } from '../fixtures/modules.js'
 import { needs } from '../fixtures/needs.js'
-import { hostsOf } from '../fixtures/processes.js'
+import { listHostPids } from '../fixtures/processes.js'
 
 const clone = join(import.meta.dirname, '../..')
 const command = join(clone, 'bin/instar')
@@ -132,7 +132,7 @@ test(
     const env = { INSTAR_DATA: data, PATH: `${join(clone, 'bin')}:${plainPath}` }
 
     const joined = await startService(asFirstProcess, env)
-    const [first] = await hostsOf(joined.child.pid!)
+    const [first] = await listHostPids(joined.child.pid!)
     expect(await readFile(`/proc/${first}/status`, 'utf8')).toMatch(/^NSpid:\t\d+\t1$/m)
     // Each check of a program leaves such an orphan, which stays a zombie until process 1 collects it.
     const inside = ['--target', `${first}`, '--pid', '--mount']
@@ -152,7 +152,7 @@ test('the commands of the systemd unit start a peer and stop it cleanly', async 
   const unit = (await run(command, ['peer', 'start', '--install', '--dry-run', '--data', service.dataDirectory])).stdout
   const wordsOf = (name: string) => new RegExp(`^${name}=-?(.*)$`, 'm').exec(unit)![1]!.split(' ')
   const { child, ended } = await startService(wordsOf('ExecStart'), {})
-  const processes = [child.pid, ...(await hostsOf(child.pid!))]
+  const processes = [child.pid, ...(await listHostPids(child.pid!))]
   const [program = '', ...args] = wordsOf('ExecStop')
   await run(program, args, { cwd: '/', env: { PATH: plainPath } })
   // systemd now signals all processes that are left.

@@ -4,7 +4,7 @@ import type { Json } from '@instar/core'
 import { createLocalNetwork, runInstar, type LocalNetwork, type LocalPeer } from '@instar/local-network'
 import { afterAll, beforeAll, describe, expect, test } from 'vitest'
 import { fixtureModule } from '../fixtures/modules.js'
-import { stateOf } from '../fixtures/processes.js'
+import { checkProcessState } from '../fixtures/processes.js'
 
 describe('the host of a peer without a sandbox', () => {
   let network: LocalNetwork
@@ -22,11 +22,11 @@ describe('the host of a peer without a sandbox', () => {
 
   test.each(['host', 'peer'])('takes its helper processes along if the %s is killed', async victim => {
     const helper = Number(await call('startHelper'))
-    expect(await stateOf(helper)).toBe('running')
+    expect(await checkProcessState(helper)).toBe('running')
     const { host } = await peer.until('has a host', status => status.host.pid !== undefined)
     if (victim === 'host') process.kill(host.pid!, 'SIGKILL')
     else await peer.kill()
-    await expect.poll(() => stateOf(helper), { timeout: 10_000 }).toBe('ended')
+    await expect.poll(() => checkProcessState(helper), { timeout: 10_000 }).toBe('ended')
     if (victim === 'peer') await peer.start()
   })
 
@@ -40,7 +40,7 @@ describe('the host of a peer without a sandbox', () => {
 
     await peer.start()
     expect(await call('add')).toBe(2)
-    expect([await stateOf(host.pid!), await stateOf(helper)]).toEqual(['ended', 'ended'])
+    expect([await checkProcessState(host.pid!), await checkProcessState(helper)]).toEqual(['ended', 'ended'])
     expect(await readFile(join(peer.dataDirectory, 'log'), 'utf8')).toContain(
       'a host process that is left over from an earlier start'
     )

@@ -2,16 +2,16 @@ import { execSync } from 'node:child_process'
 import { readdirSync, rmSync } from 'node:fs'
 import { join } from 'node:path'
 import { expect, test } from 'vitest'
-import { metricsOf } from '../fixtures/metrics.js'
-import { Author, http, quickly } from '../fixtures/releases.js'
-import { hostsOf } from '../fixtures/processes.js'
+import { fetchMetrics } from '../fixtures/metrics.js'
+import { AuthorWorkspace, fetchJson, quickReleaseOptions } from '../fixtures/releases.js'
+import { listHostPids } from '../fixtures/processes.js'
 
 const server = (release: string): string => `
 import { createServer } from 'node:http'
 createServer((_, response) => response.end('"${release}"')).listen(Number(process.argv[2]), '127.0.0.1')`
 
 test('an author releases, reverts and backs up through a member without a service', { timeout: 180_000 }, async () => {
-  const author = await Author.with({ 'one/main.mjs': server('one'), 'two/main.mjs': server('two') })
+  const author = await AuthorWorkspace.with({ 'one/main.mjs': server('one'), 'two/main.mjs': server('two') })
   await author.succeed('network create --no-passphrase --class none --program one -- {node} main.mjs {port}')
   const vendor = author.network.addPeer('vendor')
   // Only the vendor's peer can then sign the timestamp that each release needs.
@@ -23,30 +23,30 @@ test('an author releases, reverts and backs up through a member without a servic
   const customer = author.network.addPeer('customer')
   await customer.start({ words: ['--http', '0', '--allow-programs', '--set', 'shareOutput=true'] })
   await vendor.until('sees the customer serve', ({ peers }) => peers[0]?.served !== undefined)
-  expect(await http(customer, '/')).toBe('one')
+  expect(await fetchJson(customer, '/')).toBe('one')
   const mirror = author.network.addPeer('mirror')
   await mirror.start({ className: 'none' })
   await mirror.until('has joined', ({ joined }) => joined)
   expect(await author.fail(2, `member group north --add ${vendor.id} --yes`)).toContain('has no service')
 
-  const released = await author.succeed(`release two ${quickly}`)
+  const released = await author.succeed(`release two ${quickReleaseOptions}`)
   expect(released).toContain('changed main.mjs')
   expect(released).toContain('committed at 1 of 1 live peers')
   expect(released).toMatch(
     /peer-2 (compared 1 of 1 recent read|skipped the rehearsal, because this peer has no sandbox)/
   )
-  expect(await http(customer, '/')).toBe('two')
+  expect(await fetchJson(customer, '/')).toBe('two')
   const bundlesAt = ({ dataDirectory }: typeof vendor) =>
     readdirSync(join(dataDirectory, 'bundles')).filter(each => /^[0-9a-f]{64}$/.test(each))
   await expect.poll(() => bundlesAt(mirror), { timeout: 30_000 }).toEqual(bundlesAt(vendor))
   await mirror.stop()
 
-  expect(await author.succeed(`revert --on current ${quickly}`)).not.toContain('silent peer')
-  expect(await http(customer, '/')).toBe('one')
+  expect(await author.succeed(`revert --on current ${quickReleaseOptions}`)).not.toContain('silent peer')
+  expect(await fetchJson(customer, '/')).toBe('one')
   expect((await vendor.control.rollOut(3)).peers.map(each => each.peer)).toEqual([customer.id])
   expect((await customer.status()).needed.flatMap(each => each.peers)).toEqual([])
-  expect(await hostsOf(vendor.pid!)).toEqual([])
-  expect(await metricsOf(vendor)).toContain('instar_version{is="running"} 3\ninstar_version{is="newest"} 3\n')
+  expect(await listHostPids(vendor.pid!)).toEqual([])
+  expect(await fetchMetrics(vendor)).toContain('instar_version{is="running"} 3\ninstar_version{is="newest"} 3\n')
 
   await author.succeed('peer backup vendor.tar')
   await vendor.stop()

@@ -5,13 +5,13 @@ import { once } from 'node:events'
 import { cp, readFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { expect, onTestFinished, test } from 'vitest'
-import { freePort } from '../fixtures/free-port.js'
+import { reserveFreePort } from '../fixtures/free-port.js'
 import { needs } from '../fixtures/needs.js'
-import { Author } from '../fixtures/releases.js'
-import { statusOf } from '../fixtures/software/server.js'
+import { AuthorWorkspace } from '../fixtures/releases.js'
+import { fetchPeerStatus } from '../fixtures/software/server.js'
 import { withAlertTemplates } from '../fixtures/software/software.js'
 import { expectReplayed, visitAlertmanager } from '../fixtures/software/visits.js'
-import { commandsOf, Terminal } from '../fixtures/terminal.js'
+import { extractShownCommands, Terminal } from '../fixtures/terminal.js'
 
 const clone = join(import.meta.dirname, '../..')
 const patiently = { timeout: 120_000, interval: 500 }
@@ -20,8 +20,8 @@ test(
   'Prometheus loses no delivery while Alertmanager drops the API that it uses',
   { ...needs('root', 'promtool', 'the files of .ci/fetch-software'), timeout: 600_000 },
   async () => {
-    const [port, ownPort] = [await freePort(), await freePort()]
-    const author = await Author.with({
+    const [port, ownPort] = [await reserveFreePort(), await reserveFreePort()]
+    const author = await AuthorWorkspace.with({
       'data/alertmanager.yml': 'route: { receiver: none }\nreceivers: [{ name: none }]',
       'rules.yml': 'groups: [{ name: all, rules: [{ alert: Always, expr: vector(1) }] }]',
       'prometheus.yml': `global: { evaluation_interval: 500ms }
@@ -38,7 +38,7 @@ alerting: { alertmanagers: [{ api_version: v1, timeout: 30s, static_configs: [{ 
     const page = (await readFile(join(clone, 'docs/start/alertmanager.md'), 'utf8'))
       .replace('/var/lib/alertmanager', 'data --no-passphrase')
       .replace('9093', `${port} --listen /ip4/127.0.0.1/tcp/0`)
-    const [create, start, release] = commandsOf(page)
+    const [create, start, release] = extractShownCommands(page)
     for (const { command, lines } of [create!, start!]) await terminal.run(command, lines)
 
     const words = ['--config.file=prometheus.yml', '--storage.tsdb.path=tsdb', '--rules.alert.resend-delay=0s']
@@ -58,7 +58,7 @@ alerting: { alertmanagers: [{ api_version: v1, timeout: 30s, static_configs: [{ 
     const dropped = await count('dropped')
     await visitAlertmanager(command => terminal.run(command), `http://127.0.0.1:${port}`)
     await terminal.run(`${release!.command} --probation 1s --stable 5s`)
-    await expectReplayed(() => statusOf({ folder: author.path('.') }), 2, 9)
+    await expectReplayed(() => fetchPeerStatus({ folder: author.path('.') }), 2, 9)
     const sent = await count('sent')
     await expect.poll(() => count('sent'), patiently).toBeGreaterThan(sent + 10)
     expect([await count('errors'), await count('dropped')]).toEqual([0, dropped])

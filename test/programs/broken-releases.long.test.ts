@@ -6,8 +6,15 @@ import { join } from 'node:path'
 import { expect, onTestFinished, test } from 'vitest'
 import { needs } from '../fixtures/needs.js'
 import { createMachines, type Machine } from '../fixtures/software/machines.js'
-import { patiently, Server, statusOf } from '../fixtures/software/server.js'
-import { cache, gitea, nodeRed, recipeOf, withAlertTemplates, type Software } from '../fixtures/software/software.js'
+import { fetchPeerStatus, longPollOptions, RecipeServer } from '../fixtures/software/server.js'
+import {
+  gitea,
+  loadRecipe,
+  nodeRed,
+  softwareCacheFolder,
+  withAlertTemplates,
+  type Software
+} from '../fixtures/software/software.js'
 import { visitAlertmanager } from '../fixtures/software/visits.js'
 
 interface Break {
@@ -92,24 +99,24 @@ function rehearserOf(machine: Machine, release: string, main: string) {
   const folder = join(machine.folder, 'broken')
   let version = 1
   return async ({ damage = 'true', script, options = '' }: Break) => {
-    await machine.run(`rm -rf broken && cp -a ${cache}/${release} broken && (cd broken && ${damage})`)
+    await machine.run(`rm -rf broken && cp -a ${softwareCacheFolder}/${release} broken && (cd broken && ${damage})`)
     if (script !== undefined) {
       await rename(join(folder, main), join(folder, 'real'))
       await writeFile(join(folder, main), `#!/bin/sh\n${script}\n`, { mode: 0o755 })
     }
     const repair = version > 1 ? `--supersedes ${version}` : ''
     await machine.run(`instar release ./broken --schedule manual --no-wait ${repair} ${options}`)
-    await expect.poll(async () => (await statusOf(machine)).replay?.version, patiently).toBe(++version)
-    const { reads, differences } = (await statusOf(machine)).replay!
+    await expect.poll(async () => (await fetchPeerStatus(machine)).replay?.version, longPollOptions).toBe(++version)
+    const { reads, differences } = (await fetchPeerStatus(machine)).replay!
     const found = differences.map(each => `${each.isCaught ? 'caught' : 'named'}: ${each.route} ${each.kind}`)
     expect(reads).toBeGreaterThan(5)
     return found
   }
 }
 
-async function startUsed(software: Software): Promise<Server> {
+async function startUsed(software: Software): Promise<RecipeServer> {
   const { client, servers } = await createMachines()
-  const server = new Server(servers[0], software)
+  const server = new RecipeServer(servers[0], software)
   await server.useByHand()
   await server.machine.run(server.command('network create'))
   await server.start(server.command('peer start'))
@@ -125,7 +132,7 @@ function settingsOf(receiver: string): string {
 async function startAlertmanager(): Promise<Machine> {
   const [machine] = (await createMachines()).servers
   const { folder, run } = machine
-  const { commands, install } = recipeOf('alertmanager')
+  const { commands, install } = loadRecipe('alertmanager')
   await install('0.25.0', join(folder, 'alertmanager-0.25.0'))
   await mkdir(join(folder, 'data'))
   await writeFile(join(folder, 'data/alertmanager.yml'), settingsOf('on-call'))
@@ -135,7 +142,7 @@ async function startAlertmanager(): Promise<Machine> {
   })
   const startAndVisit = async () => {
     await run(`'${withAlertTemplates.join("' '")}' ${commands[1]}`, ['Press Ctrl-C…'])
-    await expect.poll(() => statusOf(machine), patiently).toMatchObject({ served: [1, 1] })
+    await expect.poll(() => fetchPeerStatus(machine), longPollOptions).toMatchObject({ served: [1, 1] })
     await visitAlertmanager(run, 'http://127.0.0.1:9093')
   }
   await startAndVisit()

@@ -4,9 +4,9 @@ import { readFileSync, writeFileSync } from 'node:fs'
 import type { LocalPeer } from '@instar/local-network'
 import { expect, test } from 'vitest'
 import { needs } from '../fixtures/needs.js'
-import { findBelow, stateOf } from '../fixtures/processes.js'
-import { Author, quickly } from '../fixtures/releases.js'
-import { runs, serve, sh, writeShellImage } from './shell-image.js'
+import { checkProcessState, findDescendantPid } from '../fixtures/processes.js'
+import { AuthorWorkspace, quickReleaseOptions } from '../fixtures/releases.js'
+import { sh, startServingPeer, untilRunsVersion, writeShellImage } from './shell-image.js'
 
 const options = { ...needs('bubblewrap', 'busybox', 'crun', 'pasta', 'docker-compose'), timeout: 600_000 }
 const patience = { timeout: 120_000 }
@@ -56,13 +56,13 @@ const look = async (peer: LocalPeer) => {
   return sh(peer, `echo "v$(cat /name), web $(${read}), db $(${inDatabase(read)})"`)
 }
 
-async function startStack(): Promise<[Author, LocalPeer]> {
-  const author = await Author.with({ 'compose.yaml': compose(1, ['./uploads:/data']) })
+async function startStack(): Promise<[AuthorWorkspace, LocalPeer]> {
+  const author = await AuthorWorkspace.with({ 'compose.yaml': compose(1, ['./uploads:/data']) })
   for (const name of ['1', '2'])
     await writeShellImage(author, name, steps, { Healthcheck: null, StopSignal: 'SIGTERM' })
   await author.succeed('network create --no-passphrase --program compose.yaml')
   const peer = author.network.addPeer('first')
-  await serve(peer)
+  await startServingPeer(peer)
   await write(peer, 'old')
   return [author, peer]
 }
@@ -75,16 +75,16 @@ test(
     writeFileSync(author.path('compose.yaml'), compose(2, ['./uploads:/data'], databaseCheck + migration))
     await author.succeed('release compose.yaml --migrations /steps --had none --yes --stable 1h --no-wait')
     await expect.poll(() => readFileSync(author.path('peer-1/log'), 'utf8'), patience).toContain('migrate: migrating')
-    const database = (await findBelow(peer.pid!, 'httpd -f -p 5432'))!
+    const database = (await findDescendantPid(peer.pid!, 'httpd -f -p 5432'))!
     await peer.kill()
-    await serve(peer)
-    await runs(peer, 2)
-    expect(await stateOf(database)).toBe('ended')
+    await startServingPeer(peer)
+    await untilRunsVersion(peer, 2)
+    expect(await checkProcessState(database)).toBe('ended')
     expect(await look(peer)).toBe('v2, web old -, db old step migrated old')
 
     await write(peer, 'trial')
     await peer.control.rollBack(2)
-    await runs(peer, 1)
+    await untilRunsVersion(peer, 1)
     expect(await look(peer)).toBe('v1, web old old, db old old')
   }
 )
@@ -93,43 +93,43 @@ test('a failed migration names the process without a check that it may have need
   const [author] = await startStack()
   const queue = "  queue: { image: ./1.tar, command: [sleep, '600'] }"
   writeFileSync(author.path('compose.yaml'), compose(1, ['./uploads:/data'], queue).replace('[db]', '[db, queue]'))
-  expect(await author.fail(1, `release compose.yaml --on-upgrade false ${quickly}`)).toContain(
+  expect(await author.fail(1, `release compose.yaml --on-upgrade false ${quickReleaseOptions}`)).toContain(
     'The process queue may not have been ready'
   )
 })
 
 test('a renamed volume keeps its data, and a backup restores the volumes and roots of a stack', options, async () => {
   const [author, peer] = await startStack()
-  const release = (volumes: string[], words = quickly) => {
+  const release = (volumes: string[], words = quickReleaseOptions) => {
     writeFileSync(author.path('compose.yaml'), compose(2, volumes))
     return author.succeed(`release compose.yaml ${words}`)
   }
   await author.succeedAsOrdinaryUser('peer backup backup.tar.gz')
   const plan = await release(
     ['./files:/data', './cache:/cache'],
-    `${quickly} --volume cache:kept --had files=none --had cache=none`
+    `${quickReleaseOptions} --volume cache:kept --had files=none --had cache=none`
   )
   expect(plan).toMatch(/no\s+longer\s+sees[^.]*uploads/)
   expect(await look(peer)).toBe('v2, web - -, db old old')
   await write(peer, 'new')
   await release(['./uploads:/data', './cache:/cache'], '--yes --stable 1h --no-wait')
-  await runs(peer, 3)
+  await untilRunsVersion(peer, 3)
   await sh(peer, 'echo kept > /cache/note')
   expect(await look(peer)).toBe('v2, web old new, db new new')
   await peer.control.rollBack(3)
-  await runs(peer, 2)
+  await untilRunsVersion(peer, 2)
   expect(await look(peer)).toBe('v2, web new new, db new new')
   expect(await sh(peer, 'cat /cache/note')).toBe('kept')
 
   await peer.stop()
   await author.succeedAsOrdinaryUser('peer restore backup.tar.gz --yes')
-  await serve(peer)
+  await startServingPeer(peer)
   expect(await look(peer)).toBe('v1, web old old, db old old')
 })
 
 test('a service behind a proxy may migrate for longer than callers can wait', options, async () => {
   const [author, peer] = await startStack()
   writeFileSync(author.path('compose.yaml'), compose(2, ['./uploads:/data']).replace('sleep 1', 'sleep 31'))
-  await author.succeed(`release compose.yaml ${quickly}`)
+  await author.succeed(`release compose.yaml ${quickReleaseOptions}`)
   expect(await look(peer)).toMatch(/^v2, web old -, db old/)
 })

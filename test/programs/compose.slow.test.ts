@@ -2,10 +2,10 @@
 
 import { writeFileSync } from 'node:fs'
 import { expect, test } from 'vitest'
-import { busybox, writeImage } from '../fixtures/images.js'
+import { createBusyboxLayer, writeImage } from '../fixtures/images.js'
 import { needs } from '../fixtures/needs.js'
 import { startAsOrdinaryUser } from '../fixtures/ordinary-user.js'
-import { Author } from '../fixtures/releases.js'
+import { AuthorWorkspace } from '../fixtures/releases.js'
 
 const options = { ...needs('bubblewrap', 'busybox', 'crun', 'pasta', 'docker-compose'), timeout: 180_000 }
 const patience = { timeout: 60_000 }
@@ -30,9 +30,11 @@ services:
 ${more}`
 
 test("a compose file runs with the operator's values, its defaults and its published files", options, async () => {
-  const author = await Author.with({})
+  const author = await AuthorWorkspace.with({})
   const shell = '#!/bin/sh\nprintf "content-type: text/plain\\r\\n\\r\\n"; head -c "$CONTENT_LENGTH" | sh 2>&1'
-  const digest = await writeImage(author.path('app.tar'), { layers: [busybox(), { 'www/cgi-bin/sh': shell }] })
+  const digest = await writeImage(author.path('app.tar'), {
+    layers: [createBusyboxLayer(), { 'www/cgi-bin/sh': shell }]
+  })
   const write = (name: string, text: string) => writeFileSync(author.path(name), text, { mode: 0o644 })
   write('.env', 'WORD=author\nNAME=author\nPASSED=author')
   for (const name of ['motd', 'app.ini']) write(name, 'one\n')

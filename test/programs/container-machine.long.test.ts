@@ -2,11 +2,11 @@
 
 import { existsSync, mkdirSync, writeFileSync } from 'node:fs'
 import { expect, test } from 'vitest'
-import { node } from '../fixtures/images.js'
+import { createNodeLayer } from '../fixtures/images.js'
 import { createLab, needsLab } from '../fixtures/lab/lab.js'
 import { startAsOrdinaryUser } from '../fixtures/ordinary-user.js'
-import { runs, sh } from './shell-image.js'
-import { after, authorOfStack, options, patience } from './stacks.js'
+import { sh, untilRunsVersion } from './shell-image.js'
+import { createStackWorkspace, options, pollOptions, serveAfterScript } from './stacks.js'
 
 const answer = (word: string, host = '0.0.0.0') =>
   `s = require("dgram").createSocket("udp4"); s.on("message", (_, to) => s.send("${word}", to.port, to.address)).bind(53, "${host}", console.log)`
@@ -18,11 +18,11 @@ test(
   { ...needsLab(), ...options },
   async () => {
     const web = {
-      ...after(`node -e '${answer('container')}' &`),
+      ...serveAfterScript(`node -e '${answer('container')}' &`),
       ports: ['80', '53/udp'],
       extra_hosts: ['outer:host-gateway']
     }
-    const author = await authorOfStack({ web }, node())
+    const author = await createStackWorkspace({ web }, createNodeLayer())
     const lab = await createLab()
     const [machine, stranger] = [await lab.addServer(), await lab.addServer()]
     const slow =
@@ -51,7 +51,7 @@ test(
       const request = `fetch('${new URL('/cgi-bin/sh', peer.httpUrl).href}', ${JSON.stringify({ method: 'POST', body })})`
       return (await machine.node('-e', `${request}.then(each => each.text()).then(console.log)`)).trim()
     }
-    await expect.poll(() => machine.node('-e', ask('127.0.0.1', 5300)), patience).toBe('container')
+    await expect.poll(() => machine.node('-e', ask('127.0.0.1', 5300)), pollOptions).toBe('container')
     expect(await stranger.node('-e', ask(machine.ip, 5300))).toBe('container')
     expect(await inside(`node -e '${ask('" + dns.getServers()[0] + "', 53)}'`)).toBe('resolver')
     expect(await inside('wget -qO- outer:81/1')).toBe('late')
@@ -62,8 +62,8 @@ test(
 )
 
 test('a container gets a mount point without the snapshots, and can close it', options, async () => {
-  const author = await authorOfStack({
-    web: { ...after('chown -R 5 /db && chmod 700 /db || exit 1'), ports: ['80'], volumes: ['./db:/db'] }
+  const author = await createStackWorkspace({
+    web: { ...serveAfterScript('chown -R 5 /db && chmod 700 /db || exit 1'), ports: ['80'], volumes: ['./db:/db'] }
   })
   mkdirSync(author.path('disk'))
   await author.succeed('network create --no-passphrase --program compose.yaml --adopt db=disk')
@@ -80,9 +80,9 @@ test('a container gets a mount point without the snapshots, and can close it', o
   await peer.until('serves', ({ served }) => served !== undefined)
   await sh(peer, 'touch /db/old')
   await author.succeed('release compose.yaml --yes --stable 1h --no-wait')
-  await runs(peer, 2)
+  await untilRunsVersion(peer, 2)
   expect(await sh(peer, 'touch /db/new; ls -A /db')).toBe('new\nold')
   await peer.control.rollBack(2)
-  await runs(peer, 1)
+  await untilRunsVersion(peer, 1)
   expect([await sh(peer, 'ls -A /db'), existsSync(author.path('disk/old'))]).toEqual(['old', false])
 })

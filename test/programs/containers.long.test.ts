@@ -1,13 +1,13 @@
 import { execFileSync } from 'node:child_process'
-import { shiftOwners } from '@instar/program'
+import { shiftOwnerIds } from '@instar/program'
 import { expect, test } from 'vitest'
-import { findBelow } from '../fixtures/processes.js'
-import { runs, serve, sh } from './shell-image.js'
-import { after, authorOfStack, options, patience, writeStack } from './stacks.js'
+import { findDescendantPid } from '../fixtures/processes.js'
+import { sh, startServingPeer, untilRunsVersion } from './shell-image.js'
+import { createStackWorkspace, options, pollOptions, serveAfterScript, writeStack } from './stacks.js'
 
 test("Docker's volumes keep their owners through adoption, a rollback, a backup and the way out", options, async () => {
   const stack = { web: { ports: ['80'], volumes: ['./db:/db', './data:/data', './inner:/inner'] } }
-  const author = await authorOfStack(stack)
+  const author = await createStackWorkspace(stack)
   const outside = (script: string) =>
     execFileSync('sh', ['-ec', script], { cwd: author.path('.'), encoding: 'utf8' }).trim()
   const fill =
@@ -19,7 +19,7 @@ test("Docker's volumes keep their owners through adoption, a rollback, a backup 
   const shift = async (way: 'in' | 'out') => {
     outside('ln db/closed data/shared')
     for (const names of [['db', 'data'], ['db']])
-      await shiftOwners(
+      await shiftOwnerIds(
         names.map(name => author.path(name)),
         way,
         [ids, ids]
@@ -32,22 +32,24 @@ test("Docker's volumes keep their owners through adoption, a rollback, a backup 
   await shift('in')
   await author.succeedAsOrdinaryUser(create)
   const peer = author.network.addPeer('first')
-  await serve(peer)
+  await startServingPeer(peer)
   const inside = () => sh(peer, look('/db', '/data', '/inner', '/root'))
   const spoil = () => sh(peer, 'for each in /db /data /inner /root; do touch $each/new; chown -R 5 $each; done')
   await sh(peer, `mkdir /root; for each in /inner /root; do cd $each; ${fill}; done`)
   expect(await inside()).toBe(owners)
 
   // The peer starts its helper again. The new release needs the owners in its rehearsal too.
-  process.kill((await findBelow(peer.pid!, `${process.execPath} /`))!, 'SIGKILL')
-  writeStack(author, { web: { ...stack.web, ...after('[ "$(stat -c %u /db /data /inner | uniq)" = 999 ] || exit 1') } })
+  process.kill((await findDescendantPid(peer.pid!, `${process.execPath} /`))!, 'SIGKILL')
+  writeStack(author, {
+    web: { ...stack.web, ...serveAfterScript('[ "$(stat -c %u /db /data /inner | uniq)" = 999 ] || exit 1') }
+  })
   await author.succeed('release compose.yaml --yes --stable 1h --no-wait')
-  await runs(peer, 2)
+  await untilRunsVersion(peer, 2)
   await spoil()
   await peer.control.rollBack(2)
-  await runs(peer, 1)
+  await untilRunsVersion(peer, 1)
   expect(await inside()).toBe(owners)
-  await expect.poll(() => author.succeed('peer gc'), patience).not.toContain('EACCES')
+  await expect.poll(() => author.succeed('peer gc'), pollOptions).not.toContain('EACCES')
 
   // This name is not valid UTF-8.
   await sh(peer, `cd /db; touch .$(printf '\\344'); chown 33 .$(printf '\\344')`)
@@ -56,7 +58,7 @@ test("Docker's volumes keep their owners through adoption, a rollback, a backup 
   await spoil()
   await peer.stop()
   await author.succeedAsOrdinaryUser('peer restore backup.tar.gz --yes')
-  await serve(peer)
+  await startServingPeer(peer)
   expect(await inside()).toBe(owners)
   expect(await sh(peer, `stat -c %u /db/.$(printf '\\344')`)).toBe('33')
   await peer.stop()

@@ -3,9 +3,17 @@
 import { readlinkSync, writeFileSync } from 'node:fs'
 import { expect, test } from 'vitest'
 import { startAsOrdinaryUser } from '../fixtures/ordinary-user.js'
-import { quickly } from '../fixtures/releases.js'
-import { runs, serve, sh } from './shell-image.js'
-import { at, authorOfStack, checked, options, patience, startStack, writeStack } from './stacks.js'
+import { quickReleaseOptions } from '../fixtures/releases.js'
+import { sh, startServingPeer, untilRunsVersion } from './shell-image.js'
+import {
+  createStackWorkspace,
+  options,
+  pollOptions,
+  scriptAtService,
+  startStack,
+  withHealthCheck,
+  writeStack
+} from './stacks.js'
 
 test('each service has real users, process 1, a network, and the settings of its file', options, async () => {
   const web = {
@@ -25,7 +33,7 @@ test('each service has real users, process 1, a network, and the settings of its
     healthcheck: { test: '[ $$(id -u) = 1000 ] && [ $$HOME = /home/app ]' }
   }
   const files = { 'own/': { uid: 1000, mode: 0o750 }, 'own/seed': { uid: 5, gid: 6 }, 'etc/group': 'mail:x:8:app\n' }
-  const author = await authorOfStack({ web, worker }, files, {
+  const author = await createStackWorkspace({ web, worker }, files, {
     volumes: { named: {}, shown: {} },
     secrets: { key: { file: 'key' } }
   })
@@ -45,15 +53,18 @@ test('each service has real users, process 1, a network, and the settings of its
   )
   expect(
     await line(
-      at('worker', 'ls /srv; id -G; stat -c %u /own/seed; echo $REMOTE_ADDR; touch /www/x; cat /run/secrets/key')
+      scriptAtService(
+        'worker',
+        'ls /srv; id -G; stat -c %u /own/seed; echo $REMOTE_ADDR; touch /www/x; cat /run/secrets/key'
+      )
     )
   ).toMatch(/^sample 1000 8 5 \S*172\.29\.254\.13\d\S* .*Permission denied.*No such file/)
 
-  expect(await line(`${at('worker', 'echo film > /in/a')}; cat /media/new/in/a`)).toBe('film')
+  expect(await line(`${scriptAtService('worker', 'echo film > /in/a')}; cat /media/new/in/a`)).toBe('film')
   // The link leads to a volume that the worker does not mount.
   await sh(peer, 'mkdir /own/in; mv /media/new /media/old; ln -s ../../named/data /media/new')
   const restart = author.run('restart worker')
-  await expect.poll(() => author.succeed('log worker'), patience).toContain('new is a link or a file')
+  await expect.poll(() => author.succeed('log worker'), pollOptions).toContain('new is a link or a file')
   await restart
 })
 
@@ -74,25 +85,27 @@ test(
       working_dir: '/new'
     }
     const db = { ports: ['5432:80'], networks: { back: { aliases: ['store'] } }, cap_drop: ['ALL'] }
-    const author = await authorOfStack(
+    const author = await createStackWorkspace(
       { web, db, proxy: { expose: [80] } },
       {},
       { networks: { back: { internal: true } } }
     )
     await author.succeed('network create --no-passphrase --program compose.yaml')
     const peer = author.network.addPeer('first')
-    await serve(peer)
+    await startServingPeer(peer)
     expect(await sh(peer, 'touch /data/x /x; grep CapEff /proc/1/status')).toMatch(
       /^touch: \/x: Read-only file system\nCapEff:\t0+20$/
     )
-    expect(await sh(peer, at('store', 'touch /x /srv/x && echo >> /srv/sample && echo written'))).toBe('written')
+    expect(await sh(peer, scriptAtService('store', 'touch /x /srv/x && echo >> /srv/sample && echo written'))).toBe(
+      'written'
+    )
     const routes = 'ip route | grep -c default; grep -c 172.29 /etc/resolv.conf'
-    expect(await sh(peer, `echo $(${routes}; ${at('store', routes)})`)).toBe('1 1 0 0')
+    expect(await sh(peer, `echo $(${routes}; ${scriptAtService('store', routes)})`)).toBe('1 1 0 0')
     const address = await sh(peer, `awk '$2 == "db" { print $1 }' /etc/hosts`)
     const probe = `grep -cw db /etc/hosts; nc -w 1 ${address} 80 -e echo 2> /dev/null; echo $?`
-    expect(await sh(peer, `echo $(${probe}; ${at('proxy', probe)})`)).toBe('1 0 0 1')
+    expect(await sh(peer, `echo $(${probe}; ${scriptAtService('proxy', probe)})`)).toBe('1 0 0 1')
     await expect
-      .poll(async () => (await peer.status()).warnings?.join(), patience)
+      .poll(async () => (await peer.status()).warnings?.join(), pollOptions)
       .toMatch(/NOT enforced, because .*: mem_limit \(web\)\./)
   }
 )
@@ -101,7 +114,7 @@ test(
   'a release waits for each grant, which lasts, and its rehearsal gets neither network nor device',
   options,
   async () => {
-    const web = { ...checked, ports: ['80'], volumes: ['./data:/data'] }
+    const web = { ...withHealthCheck, ports: ['80'], volumes: ['./data:/data'] }
     const { author, peer } = await startStack({ web })
     const probe = {
       network_mode: 'host',
@@ -113,19 +126,19 @@ test(
     const addLink = 'ip link add lan type bridge && echo added'
     expect(await sh(peer, addLink)).toContain('not permitted')
     writeStack(author, { web: { ...web, cap_add: ['NET_ADMIN', 'CHOWN'] }, probe })
-    await author.succeed(`release compose.yaml ${quickly} --no-wait`)
+    await author.succeed(`release compose.yaml ${quickReleaseOptions} --no-wait`)
     expect(await author.fail(2, 'service config --set grant.probe.network=no')).toContain('can only be yes')
     expect(await author.succeed('service grant list')).toMatch(/probe +\/dev\/zero +no +v2/)
     for (const grant of ['web NET_ADMIN', 'probe network', 'probe /dev/zero']) {
       await expect
-        .poll(async () => (await peer.status()).problems.join(), patience)
+        .poll(async () => (await peer.status()).problems.join(), pollOptions)
         .toContain(`instar service grant add ${grant}`)
       await author.succeed(`service grant add ${grant}`)
     }
-    await runs(peer, 2)
+    await untilRunsVersion(peer, 2)
     expect(await author.fail(2, 'service grant remove probe network')).toContain('first run `instar peer stop`')
     expect(await sh(peer, `${addLink}; cat /data/net`)).toBe(`added\n${readlinkSync('/proc/self/ns/net')}`)
-    expect(await author.succeed(`release compose.yaml ${quickly}`)).toMatch(
+    expect(await author.succeed(`release compose.yaml ${quickReleaseOptions}`)).toMatch(
       /The rehearsal was skipped[^]*Not tested: \S+ skipped the rehearsal, because /
     )
     expect(await author.succeed('status')).toContain('because the rehearsal was skipped: ')

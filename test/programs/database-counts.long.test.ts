@@ -5,13 +5,13 @@ import { readFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { expect, test } from 'vitest'
-import { temporary } from '../../packages/program/test/files/folders.js'
+import { createTemporaryFolder } from '../../packages/program/test/files/folders.js'
 import { writeImage } from '../fixtures/images.js'
 import { needs } from '../fixtures/needs.js'
 import { startAsOrdinaryUser } from '../fixtures/ordinary-user.js'
-import { http } from '../fixtures/releases.js'
+import { fetchJson } from '../fixtures/releases.js'
 import { startNotes } from './notes-in-postgresql.js'
-import { authorOfStack, checked, options, writeStack } from './stacks.js'
+import { createStackWorkspace, options, withHealthCheck, writeStack } from './stacks.js'
 
 const password = 'horse-battery'
 
@@ -34,7 +34,7 @@ const scripts = {
 
 /** Leaves out large files that the servers do not need, because each release reads both images. */
 function loadLayer(name: string): Buffer {
-  const cwd = temporary(tmpdir())
+  const cwd = createTemporaryFolder(tmpdir())
   const unused = [
     'libLLVM*',
     'libz3*',
@@ -61,7 +61,7 @@ function toServices(postgresql: string, mariadb: string, PGDATA = '/db/first') {
     healthcheck: { test: 'case $$(cat /proc/net/tcp) in *" 0A "*) ;; *) exit 1; esac' }
   })
   return {
-    app: { ...checked, ports: ['80'], environment: { POSTGRES_USER: 'app' } },
+    app: { ...withHealthCheck, ports: ['80'], environment: { POSTGRES_USER: 'app' } },
     postgresql: server('postgresql', 5433, { SQL: postgresql, PGDATA }),
     mariadb: server('mariadb', 3307, { SQL: mariadb, MARIADB_USER: 'app', MARIADB_PASSWORD: password })
   }
@@ -76,7 +76,7 @@ test(
       'create table if not exists notes as select i, md5(i::text) as text from generate_series(1, 300) i',
       'create table if not exists orders as select seq, md5(seq) as address from seq_1_to_100'
     )
-    const author = await authorOfStack(first, { 'www/index.html': 'home', 'bin/psql': '#!/bin/sh\nexit 2' }, top)
+    const author = await createStackWorkspace(first, { 'www/index.html': 'home', 'bin/psql': '#!/bin/sh\nexit 2' }, top)
     for (const [name, script] of Object.entries(scripts))
       await writeImage(author.path(name), {
         layers: [
@@ -120,6 +120,6 @@ test(
     await release('delete from notes')
     await peer.until('has counted', ({ count }) => count !== undefined)
     expect((await peer.status()).count?.losses).toEqual([{ kind: 'rows', name: 'notes', before: 1, after: 0 }])
-    expect(await http(peer, '/')).toBe('one||old')
+    expect(await fetchJson(peer, '/')).toBe('one||old')
   }
 )

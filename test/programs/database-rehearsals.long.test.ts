@@ -4,10 +4,10 @@ import { readFile, writeFile } from 'node:fs/promises'
 import { expect, onTestFinished, test } from 'vitest'
 import { needs } from '../fixtures/needs.js'
 import { passwordPart, startPostgresql } from '../fixtures/postgresql-server.js'
-import { Author, http, quickly } from '../fixtures/releases.js'
+import { AuthorWorkspace, fetchJson, quickReleaseOptions } from '../fixtures/releases.js'
 import { mountSmallDisk } from '../fixtures/small-disk.js'
-import { program, rehearsalOf, startNotes, timescaleRoot } from './notes-in-postgresql.js'
-import { runs, serve, writeShellImage } from './shell-image.js'
+import { loadLastRehearsal, notesProgramSource, startNotes, timescaleRoot } from './notes-in-postgresql.js'
+import { startServingPeer, untilRunsVersion, writeShellImage } from './shell-image.js'
 
 const options = { ...needs('PostgreSQL', 'bubblewrap', 'the files of .ci/fetch-software'), timeout: 300_000 }
 
@@ -17,7 +17,7 @@ test('a rehearsal stops a migration that fails on the rows, and leaves the real 
   // The old release does not start after the first statement, so it needs fresh rows to show that the new one is at fault.
   await release('alter table notes rename text to n; alter table notes alter n type int using n::int')
   await reports(/Version 2 does not work here.*invalid input syntax for type integer: "old"/)
-  expect([await http(peer, '/'), sql(`select 'notes'::regclass::oid`)]).toEqual(['one||old', tableId])
+  expect([await fetchJson(peer, '/'), sql(`select 'notes'::regclass::oid`)]).toEqual(['one||old', tableId])
 })
 
 test('the test of an exact rollback gets fresh rows, which pass from one release to the next', options, async () => {
@@ -26,19 +26,19 @@ test('the test of an exact rollback gets fresh rows, which pass from one release
 import { defineProgram } from '@instar/simulator-runtime'
 export default defineProgram(defineContract('Notes', { look: get('/', json<string>()) }),
   { files: '${name}', run: ['{node}', 'main.mjs', '{data}'], volumes: { db: { kind: 'postgresql' } } })`
-  const author = await Author.with({
+  const author = await AuthorWorkspace.with({
     'one.ts': moduleOf('one'),
     'two.ts': moduleOf('two'),
     url: `own:${server.create('notes')}`,
-    'one/main.mjs': program('one'),
-    'two/main.mjs': program('two', `update notes set text = text || '+'`)
+    'one/main.mjs': notesProgramSource('one'),
+    'two/main.mjs': notesProgramSource('two', `update notes set text = text || '+'`)
   })
   server.sql('notes', `create table notes as select 'old' as text; create table refused ()`)
   const [peer] = await author.start('--class one.ts', 1, '--allow-programs')
   await author.succeed('service config --set database.db --file url')
   await peer.until('serves', ({ served }) => served !== undefined)
-  await author.succeed(`release two.ts --back exact ${quickly}`)
-  expect((await rehearsalOf(peer)).roundTrip!.failures[0]!.match(/old\+*"/g)!.sort()).toEqual(['old"', 'old+"'])
+  await author.succeed(`release two.ts --back exact ${quickReleaseOptions}`)
+  expect((await loadLastRehearsal(peer)).roundTrip!.failures[0]!.match(/old\+*"/g)!.sort()).toEqual(['old"', 'old+"'])
 })
 
 test(
@@ -58,12 +58,12 @@ test(
     raise log 'a live credential';
   end $$; select pg_sleep(3); update refused set name = 'none'; update notes set text = text || '+'`)
     await reaches('trial')
-    const rehearsed = await rehearsalOf(peer)
+    const rehearsed = await loadLastRehearsal(peer)
     const { lastPauseMs } = (await peer.status()).versions.find(each => each.version === 2)!
     expect(rehearsed.skipped).toBeUndefined()
     expect(rehearsed.pauseMs).toBeGreaterThan(3000)
     expect(rehearsed.pauseMs).toBeLessThan(lastPauseMs! * 2)
-    expect(await http(peer, '/')).toBe('two|migrated|old+')
+    expect(await fetchJson(peer, '/')).toBe('two|migrated|old+')
     expect(await readFile(author.path('peer-1/log'), 'utf8')).not.toContain('a live credential')
   }
 )
@@ -107,7 +107,7 @@ test(
     await release()
     await reaches('trial')
     await reports(/temporary server: it needs .* of disk space/)
-    expect(await http(peer, '/')).toBe('two|migrated|new')
+    expect(await fetchJson(peer, '/')).toBe('two|migrated|new')
   }
 )
 
@@ -115,7 +115,7 @@ test.for(['the ordinary user', 'the user of the tests'])(
   'an image reaches only the copies of its two databases, under %s',
   { ...options, ...needs('PostgreSQL', 'bubblewrap', 'busybox', 'crun', 'pasta') },
   async user => {
-    const [author, server] = [await Author.with({}), await startPostgresql()]
+    const [author, server] = [await AuthorWorkspace.with({}), await startPostgresql()]
     // The image has no client, so it speaks the protocol itself. The real server would ask for a password.
     const migrate = String.raw`#!/bin/sh -e
       [ "$INSTAR_REHEARSAL" ] || exit 0
@@ -134,10 +134,10 @@ test.for(['the ordinary user', 'the user of the tests'])(
       await author.succeed(`service config --set database.${name} --file url`)
     }
     const peer = author.network.addPeer('first')
-    await (user === 'the ordinary user' ? serve(peer) : peer.start())
+    await (user === 'the ordinary user' ? startServingPeer(peer) : peer.start())
     await peer.until('serves', ({ served }) => served !== undefined)
-    await author.succeed(`release two.tar --migrations /steps --had none ${quickly} --stable 1h --no-wait`)
-    await runs(peer, 2)
-    expect((await rehearsalOf(peer)).skipped).toBeUndefined()
+    await author.succeed(`release two.tar --migrations /steps --had none ${quickReleaseOptions} --stable 1h --no-wait`)
+    await untilRunsVersion(peer, 2)
+    expect((await loadLastRehearsal(peer)).skipped).toBeUndefined()
   }
 )

@@ -6,8 +6,8 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { expect, onTestFinished, test } from 'vitest'
 import { needs } from '../fixtures/needs.js'
-import { http, quickly } from '../fixtures/releases.js'
-import { rehearsalOf, startNotes, timescaleRoot, unrestorable } from './notes-in-postgresql.js'
+import { fetchJson, quickReleaseOptions } from '../fixtures/releases.js'
+import { loadLastRehearsal, startNotes, timescaleRoot, unrestorableSql } from './notes-in-postgresql.js'
 
 const options = { ...needs('PostgreSQL', 'bubblewrap', 'the files of .ci/fetch-software'), timeout: 400_000 }
 const patiently = { timeout: 120_000 }
@@ -36,11 +36,11 @@ test('TimescaleDB with a foreign key is rehearsed and rolled back, and keeps its
     sql(`select count(*) from pg_stat_activity where datname = 'notes' and backend_type ~ 'Scheduler'`)
   await release(`insert into readings values ('2021-01-01', 1)`)
   await reaches('trial')
-  expect((await rehearsalOf(peer)).skipped).toBeUndefined()
+  expect((await loadLastRehearsal(peer)).skipped).toBeUndefined()
   await expect.poll(schedulers, patiently).toBe('1')
   await peer.control.rollBack(2)
   await reaches('rolledBack')
-  expect([await http(peer, '/'), sql('table readings'), sql('show timescaledb.restoring')]).toEqual([
+  expect([await fetchJson(peer, '/'), sql('table readings'), sql('show timescaledb.restoring')]).toEqual([
     'one||old',
     '2020-01-01|1',
     'off'
@@ -58,7 +58,7 @@ test('pg_cron needs a superuser, and its jobs run again after a rollback', optio
   await reports(/bind a superuser.*bind the database as shared/)
   sql('alter user app superuser', 'postgres')
   await reaches('trial')
-  expect((await rehearsalOf(peer)).skipped).toBeUndefined()
+  expect((await loadLastRehearsal(peer)).skipped).toBeUndefined()
   await peer.control.rollBack(2)
   await reaches('rolledBack')
   sql('delete from ticks')
@@ -76,7 +76,7 @@ test('5,000 tables are upgraded and rolled back with the setting that the status
   await reaches('trial')
   await peer.control.rollBack(2)
   await reaches('rolledBack')
-  expect(await http(peer, '/')).toBe('one||old')
+  expect(await fetchJson(peer, '/')).toBe('one||old')
 })
 
 test('a restore that is killed or breaks off changes nothing, and a resume completes it', options, async () => {
@@ -89,7 +89,7 @@ test('a restore that is killed or breaks off changes nothing, and a resume compl
   )
   sql(`select lo_from_bytea(0, 'large')`)
   const old = server.contents('notes')
-  await release(`update notes set text = 'new'; ${unrestorable}`)
+  await release(`update notes set text = 'new'; ${unrestorableSql}`)
   await reaches('trial')
   const onTrial = server.contents('notes')
   // This tool passes on all but the last COMMIT. Its first run then waits for the kill.
@@ -105,51 +105,51 @@ test('a restore that is killed or breaks off changes nothing, and a resume compl
   await peer.kill()
   await start(shared)
   await reports(/restored: broken off.*The peer has given up/)
-  expect([await http(peer, '/'), server.contents('notes')]).toEqual(['two|migrated|new', onTrial])
+  expect([await fetchJson(peer, '/'), server.contents('notes')]).toEqual(['two|migrated|new', onTrial])
   await rm(join(shared, 'pg_restore'))
   await author.succeed('resume --local 2')
   await peer.until('has rolled back', ({ running }) => running.version === 1)
-  expect([await http(peer, '/'), server.contents('notes')]).toEqual(['one||old', old])
+  expect([await fetchJson(peer, '/'), server.contents('notes')]).toEqual(['one||old', old])
 })
 
 test('a revert to a snapshot that cannot be restored keeps the committed version', options, async () => {
   const { sql, author, peer, release, reports } = await startNotes()
-  sql(unrestorable)
+  sql(unrestorableSql)
   await release(undefined, '0s')
   await peer.until('has committed', ({ floor }) => floor === 2)
-  await author.succeed(`revert --on snapshot ${quickly} --no-wait`)
+  await author.succeed(`revert --on snapshot ${quickReleaseOptions} --no-wait`)
   await reports(/instar peer approve 3/)
   await author.succeed('peer approve 3')
   await reports(givenUp)
-  expect(await http(peer, '/')).toBe('two|migrated|new')
+  expect(await fetchJson(peer, '/')).toBe('two|migrated|new')
 })
 
 test('a failed migration that has changed no row needs no restore', options, async () => {
   const { sql, peer, release, reaches } = await startNotes()
-  sql(unrestorable)
+  sql(unrestorableSql)
   await release('select 1 / 0')
   await reaches('failed')
-  expect(await http(peer, '/')).toBe('one||old')
+  expect(await fetchJson(peer, '/')).toBe('one||old')
 })
 
 test('a failed migration that cannot be undone keeps its rows, and waits for a person', options, async () => {
   const { sql, peer, bind, release, reports } = await startNotes()
-  sql(unrestorable)
+  sql(unrestorableSql)
   await release(`update notes set text = 'half'; select 1 / 0`)
   await reports(/could not be restored.*by hand, and bind that as shared/)
   expect(sql('table notes')).toBe('half')
   await bind('shared')
-  await expect.poll(() => http(peer, '/'), patiently).toBe('one||half')
+  await expect.poll(() => fetchJson(peer, '/'), patiently).toBe('one||half')
 })
 
 test('a rollback goes on if the old release fails at first, and the new rows cannot return', options, async () => {
   const { sql, peer, release, reaches } = await startNotes()
   sql(`insert into refused values ('one')`)
-  await release(unrestorable)
+  await release(unrestorableSql)
   await reaches('trial')
   await peer.control.rollBack(2)
   await peer.until('cannot return', ({ host }) => host.lastError?.includes('could not be restored') === true)
   sql('delete from refused', 'postgres')
   await reaches('rolledBack')
-  expect(await http(peer, '/')).toBe('one||old')
+  expect(await fetchJson(peer, '/')).toBe('one||old')
 })

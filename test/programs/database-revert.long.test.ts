@@ -4,7 +4,7 @@ import { join } from 'node:path'
 import { expect, test } from 'vitest'
 import { needs } from '../fixtures/needs.js'
 import { startPostgresql } from '../fixtures/postgresql-server.js'
-import { Author, http, quickly } from '../fixtures/releases.js'
+import { AuthorWorkspace, fetchJson, quickReleaseOptions } from '../fixtures/releases.js'
 
 /** Appends the path of each request to a file in each folder, and answers with its release and those files. Release one refuses migrated data. */
 const server = (release: string): string => `
@@ -21,7 +21,7 @@ test(
   { ...needs('PostgreSQL'), timeout: 300_000 },
   async () => {
     const database = await startPostgresql()
-    const author = await Author.with({
+    const author = await AuthorWorkspace.with({
       binding: `own:${database.create('notes')}`,
       'one/main.mjs': server('one'),
       'one/old': '',
@@ -36,29 +36,31 @@ test(
     )
     await author.succeed('service config --set database.db --file binding')
     await peer.until('serves', ({ served }) => served !== undefined)
-    await http(peer, '/a')
+    await fetchJson(peer, '/a')
 
-    expect(await author.succeed(`release two.tar.gz ${quickly}`)).toContain(
+    expect(await author.succeed(`release two.tar.gz ${quickReleaseOptions}`)).toContain(
       '  added   steps/migrate\n  changed main.mjs\n  removed old\n'
     )
-    await http(peer, '/b')
+    await fetchJson(peer, '/b')
     database.sql('notes', "create table notes as select 'old'")
-    expect(await author.fail(1, `revert ${quickly}`)).toMatch(/revert --on current.*revert --on snapshot/)
-    await author.succeed(`revert --on current ${quickly}`)
-    expect(await http(peer, '/')).toBe('one ab ab')
+    expect(await author.fail(1, `revert ${quickReleaseOptions}`)).toMatch(/revert --on current.*revert --on snapshot/)
+    await author.succeed(`revert --on current ${quickReleaseOptions}`)
+    expect(await fetchJson(peer, '/')).toBe('one ab ab')
 
-    await author.succeed(`release two.tar.gz --migrations steps ${quickly}`)
-    expect(await http(peer, '/c')).toBe('two abMc abc')
+    await author.succeed(`release two.tar.gz --migrations steps ${quickReleaseOptions}`)
+    expect(await fetchJson(peer, '/c')).toBe('two abMc abc')
     database.sql('notes', "insert into notes values ('newer')")
-    expect(await author.fail(1, `revert --on current ${quickly}`)).toContain('try instar revert --on snapshot')
-    const reverting = author.succeed(`revert --on snapshot ${quickly}`)
+    expect(await author.fail(1, `revert --on current ${quickReleaseOptions}`)).toContain(
+      'try instar revert --on snapshot'
+    )
+    const reverting = author.succeed(`revert --on snapshot ${quickReleaseOptions}`)
     await peer.until('asks its operator', ({ problems }) =>
       problems.some(each => each.includes('instar peer approve 6'))
     )
-    expect(await http(peer, '/d')).toBe('two abMcd abcd')
+    expect(await fetchJson(peer, '/d')).toBe('two abMcd abcd')
     await author.succeed('peer approve 6')
     expect(await reverting).toContain('returns to its SNAPSHOT')
-    expect(await http(peer, '/')).toBe('one ab ab')
+    expect(await fetchJson(peer, '/')).toBe('one ab ab')
     expect(database.sql('notes', 'table notes')).toBe('old')
     const textOf = (path: string) =>
       path.endsWith('.dump') ? database.textOfDump(path) : readFileSync(join(path, 'text'), 'utf8')

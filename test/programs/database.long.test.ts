@@ -1,8 +1,8 @@
 import { expect, test } from 'vitest'
 import { needs } from '../fixtures/needs.js'
-import { http } from '../fixtures/releases.js'
+import { fetchJson } from '../fixtures/releases.js'
 import { upgradeAndRestore } from './database.js'
-import { startNotes, unrestorable } from './notes-in-postgresql.js'
+import { startNotes, unrestorableSql } from './notes-in-postgresql.js'
 
 const kills = [
   'before pg_dump',
@@ -22,11 +22,11 @@ const withPeer = { ...needs('PostgreSQL', 'bubblewrap'), timeout: 300_000 }
 
 test('rows, files and version stay if PostgreSQL cannot restore its dump', withPeer, async () => {
   const { sql, peer, release, reaches, reports } = await startNotes()
-  sql(unrestorable)
+  sql(unrestorableSql)
   await release()
   await reaches('trial')
   await reports(/skipped the program.*relation "notes" does not exist.*a rollback may fail/)
   await peer.control.rollBack(2)
   await reports(/could not be restored: relation "notes" does not exist.*The peer has given up, and keeps running it/)
-  expect([await http(peer, '/'), (await peer.status()).setAside ?? []]).toEqual(['two|migrated|new', []])
+  expect([await fetchJson(peer, '/'), (await peer.status()).setAside ?? []]).toEqual(['two|migrated|new', []])
 })

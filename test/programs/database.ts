@@ -3,12 +3,12 @@ import { readFile, rename, writeFile } from 'node:fs/promises'
 import { expect } from 'vitest'
 import { startAsOrdinaryUser } from '../fixtures/ordinary-user.js'
 import { passwordPart, startPostgresql } from '../fixtures/postgresql-server.js'
-import { Author, http, quickly } from '../fixtures/releases.js'
+import { AuthorWorkspace, fetchJson, quickReleaseOptions } from '../fixtures/releases.js'
 
-const patiently = { timeout: 120_000 }
+const pollOptions = { timeout: 120_000 }
 
 /** Returns the source of a program that prints its secrets and runs the SQL `setUp` at its start. It responds with the notes. */
-const program = (setUp: string): string => `
+const programSource = (setUp: string): string => `
 import { execFileSync } from 'node:child_process'
 import { createServer } from 'node:http'
 const sql = text => execFileSync('/usr/bin/psql', ['-XAtq', '-d', process.argv[2], '-c', text], { encoding: 'utf8' }).trim()
@@ -17,11 +17,12 @@ sql(${JSON.stringify(setUp)})
 createServer((_, response) => response.end(JSON.stringify(sql('select text from notes order by id')))).listen(process.env.PORT, '127.0.0.1')`
 
 const files = {
-  'one/main.mjs': program('select old from notes'),
+  'one/main.mjs': programSource('select old from notes'),
   // On its first run outside a rehearsal, this script hangs, so that the test can kill the peer.
   'one/restored.sh':
     'cd "$1"; [ -e begun ] || [ "$INSTAR_REHEARSAL" ] || { touch begun; exec sleep 600; }; echo >> finished',
-  'two/main.mjs': program(`alter table notes drop old; create schema extra; create view extra.recent as table notes;
+  'two/main.mjs':
+    programSource(`alter table notes drop old; create schema extra; create view extra.recent as table notes;
     select lo_from_bytea(0, 'new'); insert into notes (text) values ('on trial')`),
   'two/restored.sh': '',
   'tools/kill': ''
@@ -31,7 +32,7 @@ const files = {
  * Returns a script that wraps a real PostgreSQL tool and logs its command line. If that line matches the pattern in the file `kill`, the
  * script hangs, so that the test can kill the peer.
  */
-const tool = (bin: string): string => `#!/bin/bash
+const toolWrapperScript = (bin: string): string => `#!/bin/bash
 [ -w "\${0%/*}" ] || exec ${bin}/\${0##*/} "$@" # in a rehearsal
 cd "\${0%/*}"; echo "$0 $*" >> lines; read -r when pattern < kill
 [[ -n $when && "$0 $*" =~ $pattern ]] || exec ${bin}/\${0##*/} "$@"
@@ -61,9 +62,9 @@ async function setUp() {
     `create extension citext; create table notes (id serial, text citext, old int);
     insert into notes (text) values ('first'); select lo_from_bytea(0, 'old'); grant select on notes to public`
   )
-  const author = await Author.with(files)
+  const author = await AuthorWorkspace.with(files)
   for (const name of ['psql', 'pg_dump', 'pg_restore'])
-    await writeFile(author.path(`tools/${name}`), tool(server.bin), { mode: 0o755 })
+    await writeFile(author.path(`tools/${name}`), toolWrapperScript(server.bin), { mode: 0o755 })
   const bind = async (value: string) => {
     await writeFile(author.path('value'), value)
     return author.run('service config --set database.db --file value')
@@ -91,17 +92,17 @@ async function upgrade({ server, author, peer }: World): Promise<void> {
     peer.until(text, ({ versions }) => versions.some(each => each.reason?.includes(text)))
   const asAdministrator = (text: string) => server.sql('notes', text, 'postgres')
   asAdministrator('create table locked (); create function locked() returns int return 1')
-  expect(await author.succeed(`release two ${quickly} --stable 1h --no-wait`)).toContain(
+  expect(await author.succeed(`release two ${quickReleaseOptions} --stable 1h --no-wait`)).toContain(
     'a PostgreSQL database that is bound as own'
   )
   await waitsFor('the user app does not own the table locked')
   // The ownership check finds only the table. The peer notices the function `locked` only when it tests a restore.
   asAdministrator('drop table locked')
   await peer.until('does not switch', ({ host }) => host.lastError?.includes('would fail to restore') === true)
-  expect(await http(peer, '/')).toBe('first')
+  expect(await fetchJson(peer, '/')).toBe('first')
   asAdministrator('drop function locked')
   await peer.until('tries version 2', ({ running }) => running.version === 2)
-  expect(await http(peer, '/')).toBe('first\non trial')
+  expect(await fetchJson(peer, '/')).toBe('first\non trial')
   expect((await peer.status()).count).toMatchObject({ counted: { tables: 1, rows: 1 }, gaps: [], losses: [] })
   expect(await readFile(author.path('peer-1/log'), 'utf8')).toMatch(/"rehearsal".*([0-9a-f]{24})@127\S+ \1/)
 }
@@ -110,15 +111,15 @@ async function rollBack({ server, author, peer, start, before }: World, kills: r
   for (const kill of kills) {
     await writeFile(author.path('tools/kill'), kill)
     await (peer.running ? author.succeed('revert --yes --no-wait') : start())
-    await expect.poll(() => readFile(author.path('tools/kill'), 'utf8'), patiently).toBe('')
+    await expect.poll(() => readFile(author.path('tools/kill'), 'utf8'), pollOptions).toBe('')
     await peer.kill()
   }
   await start()
-  await expect.poll(() => existsSync(author.path('peer-1/state/data/begun')), patiently).toBe(true)
+  await expect.poll(() => existsSync(author.path('peer-1/state/data/begun')), pollOptions).toBe(true)
   await peer.kill()
   await start()
   await peer.until('has rolled back', ({ running, served }) => running.version === 1 && served !== undefined)
-  expect(await http(peer, '/')).toBe('first')
+  expect(await fetchJson(peer, '/')).toBe('first')
   expect(server.contents('notes')).toBe(before)
   expect(await readFile(author.path('peer-1/state/data/finished'), 'utf8')).toBe('\n')
   const dumps = (await peer.status()).setAside!.filter(each => each.path.endsWith('.dump'))
@@ -138,7 +139,7 @@ async function restoreBackup({ server, author, peer, start, bind, before }: Worl
   await peer.until('refuses', ({ host }) => host.lastError?.includes('it contains public.notes') === true)
   await bind(`own:${server.create('empty')}`)
   await peer.until('serves', ({ host }) => host.lastError === undefined)
-  expect(await http(peer, '/')).toBe('first')
+  expect(await fetchJson(peer, '/')).toBe('first')
   expect(server.contents('empty')).toBe(before)
   expect(server.contents('notes')).toContain('later')
   expect(await readFile(author.path('peer-1/state/data/finished'), 'utf8')).toBe('\n\n')

@@ -3,8 +3,8 @@ import { once } from 'node:events'
 import { connect } from 'node:net'
 import { text } from 'node:stream/consumers'
 import { expect, test } from 'vitest'
-import { freePort } from '../fixtures/free-port.js'
-import { Author, http } from '../fixtures/releases.js'
+import { reserveFreePort } from '../fixtures/free-port.js'
+import { AuthorWorkspace, fetchJson } from '../fixtures/releases.js'
 
 const timeout = 240_000
 
@@ -30,7 +30,7 @@ async function askUdp(port: number): Promise<string> {
 }
 
 test('endpoints keep their addresses, hold callers at a switch, and count in the trial', { timeout }, async () => {
-  const author = await Author.with({ 'one/main.mjs': server('one'), 'two/main.mjs': server('two') })
+  const author = await AuthorWorkspace.with({ 'one/main.mjs': server('one'), 'two/main.mjs': server('two') })
   const declared = ['port:http', 'admin:http:/health', 'raw:tcp', 'ping:udp']
     .map(each => `--endpoint ${each}`)
     .join(' ')
@@ -41,7 +41,7 @@ test('endpoints keep their addresses, hold callers at a switch, and count in the
   await peer.until('serves', ({ served }) => served !== undefined)
   expect(await author.succeed('status')).toMatch(/endpoint admin: port \d+, no listener yet/)
 
-  const at = { admin: await freePort(), raw: await freePort(), ping: await freePort() }
+  const at = { admin: await reserveFreePort(), raw: await reserveFreePort(), ping: await reserveFreePort() }
   const bind = 'service endpoint bind'
   expect(await author.fail(2, `${bind} raw 0.0.0.0:${at.raw}`)).toContain(`${at.raw} --public`)
   expect(await author.fail(2, `${bind} raw ${new URL(peer.httpUrl).port}`)).toContain('EADDRINUSE')
@@ -52,7 +52,7 @@ test('endpoints keep their addresses, hold callers at a switch, and count in the
   const admin = (headers = {}) => fetch(`http://127.0.0.1:${at.admin}`, { headers })
   const answers = async () =>
     [
-      await http(peer, '/'),
+      await fetchJson(peer, '/'),
       await (await admin()).text(),
       await text(connect(at.raw, '127.0.0.1')),
       await askUdp(at.ping)
@@ -72,7 +72,7 @@ test('endpoints keep their addresses, hold callers at a switch, and count in the
   expect(await answers()).toBe('main two,admin two,raw two,ping two')
 
   await peer.until('is on trial', ({ running }) => running.version === 2)
-  await http(peer, '/break')
+  await fetchJson(peer, '/break')
   await peer.until('has rolled back', ({ running }) => running.version === 1)
   expect(await author.succeed('why')).toContain('(admin) gave the status 403')
   await peer.stop()

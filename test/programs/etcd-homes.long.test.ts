@@ -3,11 +3,11 @@ import { writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { promisify } from 'node:util'
 import { expect, onTestFinished, test } from 'vitest'
-import { instarAt, needsClusters, signing, untilAllUp } from '../fixtures/clusters/cluster.js'
+import { needsClusters, runInstarAtPeer, signingOptions, untilAllMembersUp } from '../fixtures/clusters/cluster.js'
 import { createLab } from '../fixtures/lab/lab.js'
 import { fixtureModule } from '../fixtures/modules.js'
 import { createNetwork, network } from '../fixtures/network.js'
-import { onPort4001, untilRelays, untilRunning } from '../networks/homes.js'
+import { onPort4001, untilCommitted, untilRelays } from '../networks/homes.js'
 
 const etcdctl = join(import.meta.dirname, '../../.cache/etcd/3.4/etcdctl')
 const patiently = { timeout: 240_000 }
@@ -66,9 +66,11 @@ test(
     const token = join(network.directory, 'token')
     await writeFile(token, 'homes')
     await Promise.all(
-      peers.map(peer => instarAt(peer, 'service', 'config', '--set', 'ETCD_INITIAL_CLUSTER_TOKEN', '--file', token))
+      peers.map(peer =>
+        runInstarAtPeer(peer, 'service', 'config', '--set', 'ETCD_INITIAL_CLUSTER_TOKEN', '--file', token)
+      )
     )
-    for (const peer of peers) await untilAllUp(peer)
+    for (const peer of peers) await untilAllMembersUp(peer)
     const versions = () =>
       Promise.all(
         addresses.map(async each => /"version":"(3\.\d)/.exec(await ask(each, 'endpoint', 'status', '-w', 'json'))?.[1])
@@ -88,8 +90,15 @@ test(
     const untilMoreWrites = () =>
       expect.poll(() => load.acknowledged.length, patiently).toBeGreaterThan(load.acknowledged.length + 20)
     await untilMoreWrites()
-    await instarAt(peers[0]!, 'release', fixtureModule('clusters/etcd-3.5'), '--stable', '2s', ...signing())
-    for (const peer of peers) await untilRunning(peer, 2, 400_000)
+    await runInstarAtPeer(
+      peers[0]!,
+      'release',
+      fixtureModule('clusters/etcd-3.5'),
+      '--stable',
+      '2s',
+      ...signingOptions()
+    )
+    for (const peer of peers) await untilCommitted(peer, 2, 400_000)
     await untilMoreWrites()
     load.isOver = true
     await writing

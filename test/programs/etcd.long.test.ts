@@ -2,30 +2,30 @@ import { execFile } from 'node:child_process'
 import { promisify } from 'node:util'
 import { readdir } from 'node:fs/promises'
 import { join } from 'node:path'
-import { shortPeer } from '@instar/core'
+import { shortenPeerId } from '@instar/core'
 import type { LocalPeer } from '@instar/local-network'
 import { describe, expect, it } from 'vitest'
-import { ask, BusyClient, missingAt } from '../fixtures/clusters/etcd-client.js'
+import { callEtcd, EtcdLoadClient, findMissingKeys } from '../fixtures/clusters/etcd-client.js'
 import {
-  instarAt,
   needsClusters,
-  release,
-  signing,
+  releaseExample,
+  runInstarAtPeer,
+  signingOptions,
   startCluster,
-  untilAllUp,
+  untilAllMembersUp,
   watchMembers,
-  type Member
+  type ClusterMember
 } from '../fixtures/clusters/cluster.js'
 import { exampleModule } from '../fixtures/modules.js'
 import { network } from '../fixtures/network.js'
-import { archiveOf, laterRelease, optedIn, untilAt } from '../releases/updates.js'
+import { buildUpdateArchive, laterRelease, selfUpdateOptions, untilReleaseAndPhase } from '../releases/updates.js'
 
 const patch = { modules: [exampleModule('etcd/v2')], health: 'probe:health' } as const
 const patiently = { timeout: 240_000 }
 
 async function untilRuns(peer: LocalPeer, server: string, cluster: string): Promise<void> {
   const etcdserver: unknown = expect.stringMatching(`^${server}`)
-  await expect.poll(() => ask(peer, '/version'), patiently).toEqual({ etcdserver, etcdcluster: `${cluster}.0` })
+  await expect.poll(() => callEtcd(peer, '/version'), patiently).toEqual({ etcdserver, etcdcluster: `${cluster}.0` })
 }
 
 const etcdctl = join(import.meta.dirname, '../../.cache/etcd/3.4/etcdctl')
@@ -42,7 +42,7 @@ function values(ip: string, all: readonly string[]) {
 
 async function startUnderWrites(...options: string[]) {
   const peers = await startCluster({ example: 'etcd', values, options })
-  const client = new BusyClient(peers)
+  const client = new EtcdLoadClient(peers)
   const watch = watchMembers(peers, 2380)
   await client.untilMoreWrites()
   const finish = async (): Promise<void> => {
@@ -55,12 +55,12 @@ async function startUnderWrites(...options: string[]) {
 }
 
 /** Waits until the other members report that the lost one stops them, which takes half a minute. They must still run etcd 3.4. */
-async function expectStoppedBy(lost: Member, peers: readonly Member[]): Promise<void> {
+async function expectStoppedBy(lost: ClusterMember, peers: readonly ClusterMember[]): Promise<void> {
   for (const peer of peers.filter(each => each !== lost)) {
     await peer.until('waits for a slot', ({ versions }) =>
       versions.some(({ reason }) => reason?.includes('at most 1 of the 3'))
     )
-    const advice = `\`instar member gone ${shortPeer(lost.id)} --keys <dir>\` lets the other members continue`
+    const advice = `\`instar member gone ${shortenPeerId(lost.id)} --keys <dir>\` lets the other members continue`
     await peer.until('reports the stop', ({ problems }) => problems.join().includes(advice), patiently.timeout)
     await untilRuns(peer, '3.4', '3.4')
   }
@@ -70,9 +70,9 @@ async function expectStoppedBy(lost: Member, peers: readonly Member[]): Promise<
 const overdue = ['--schedule', 'eager', '--deadline', '1s', '--deadline-spread', '0s']
 
 /** Lets the release reach all members before a fault begins. */
-async function releaseOnHold(peers: readonly Member[]): Promise<void> {
-  for (const peer of peers) await instarAt(peer, 'peer', 'policy', 'hold', 'on')
-  await release(peers[0]!, 'etcd/v2', ...overdue)
+async function releaseOnHold(peers: readonly ClusterMember[]): Promise<void> {
+  for (const peer of peers) await runInstarAtPeer(peer, 'peer', 'policy', 'hold', 'on')
+  await releaseExample(peers[0]!, 'etcd/v2', ...overdue)
   for (const peer of peers)
     await peer.until('is ready', ({ versions }) => versions.some(({ phase }) => phase === 'waiting'), patiently.timeout)
 }
@@ -92,27 +92,27 @@ describe('three members of etcd, with a client that reads and writes', needsClus
     const { peers, finish } = await startUnderWrites()
     const directories = await Promise.all(peers.map(directoriesOf))
     await expect(network.upgrade(peers[0], { ...patch, back: 'copy' })).rejects.toThrow('never return to older files')
-    await release(peers[0], 'etcd/v2')
+    await releaseExample(peers[0], 'etcd/v2')
     await finish()
     expect(await Promise.all(peers.map(directoriesOf))).toEqual(directories)
   })
 
   it('keep their quorum while Instar updates itself', { timeout: 1_800_000 }, async () => {
-    const archive = await archiveOf(laterRelease(1))
-    const { peers, client, watch } = await startUnderWrites(...optedIn)
-    await instarAt(
+    const archive = await buildUpdateArchive(laterRelease(1))
+    const { peers, client, watch } = await startUnderWrites(...selfUpdateOptions)
+    await runInstarAtPeer(
       peers[0],
       'release',
       '--instar',
       archive,
       '--stable',
       '2s',
-      ...signing(),
+      ...signingOptions(),
       '--timeout',
       '3m',
       ...overdue
     )
-    for (const peer of peers) await untilAt(peer, laterRelease(1), 2, 'committed')
+    for (const peer of peers) await untilReleaseAndPhase(peer, laterRelease(1), 2, 'committed')
     await client.untilMoreWrites()
     await client.verify()
     expect(watch.upMin).toBe(2)
@@ -121,7 +121,7 @@ describe('three members of etcd, with a client that reads and writes', needsClus
   it('wait for a member that is already down', async () => {
     const { peers, client, finish } = await startUnderWrites()
     await peers[2].stop()
-    await release(peers[0], 'etcd/v2', ...overdue)
+    await releaseExample(peers[0], 'etcd/v2', ...overdue)
     await expectStoppedBy(peers[2], peers)
     await client.untilMoreWrites()
     await peers[2].boot()
@@ -134,7 +134,7 @@ describe('three members of etcd, with a client that reads and writes', needsClus
     await releaseOnHold(peers)
     cutOff.machine.line.cut()
     watch.disturbed.add(cutOff)
-    for (const peer of peers) await instarAt(peer, 'resume', '--local')
+    for (const peer of peers) await runInstarAtPeer(peer, 'resume', '--local')
     await expectStoppedBy(cutOff, peers)
     await client.untilMoreWrites()
     await untilRuns(cutOff, '3.4', '3.4')
@@ -146,8 +146,8 @@ describe('three members of etcd, with a client that reads and writes', needsClus
   it('wait for the holder of the slot after it was killed', async () => {
     const { peers, client, watch, finish } = await startUnderWrites()
     await releaseOnHold(peers)
-    await Promise.all(peers.map(peer => instarAt(peer, 'resume', '--local')))
-    const upgraded = (peer: Member) =>
+    await Promise.all(peers.map(peer => runInstarAtPeer(peer, 'resume', '--local')))
+    const upgraded = (peer: ClusterMember) =>
       peer.until('runs version 2', ({ running }) => running.version === 2).then(() => peer)
     const holder = await Promise.any(peers.map(upgraded))
     await holder.kill()
@@ -161,15 +161,15 @@ describe('three members of etcd, with a client that reads and writes', needsClus
 
   it('stop before the last member, so that a revert still works', async () => {
     const { peers, client, watch } = await startUnderWrites()
-    await release(peers[0], 'etcd/v2', '--before-last', 'approval')
+    await releaseExample(peers[0], 'etcd/v2', '--before-last', 'approval')
     const floors = async () =>
       (await Promise.all(peers.map(peer => peer.control.status())))
         .map(({ floor }) => floor)
         .sort()
         .join()
     await expect.poll(floors, patiently).toBe('1,2,2')
-    await untilAllUp(peers[0])
-    await instarAt(peers[0], 'revert', '--stable', '2s', ...signing())
+    await untilAllMembersUp(peers[0])
+    await runInstarAtPeer(peers[0], 'revert', '--stable', '2s', ...signingOptions())
     await expect.poll(floors, patiently).toBe('3,3,3')
     for (const peer of peers) await untilRuns(peer, '3.4', '3.4')
     await client.verify()
@@ -182,7 +182,7 @@ describe('three members of etcd, with a client that reads and writes', needsClus
     const directories = await directoriesOf(first)
     const snapshot = join(network.directory, 'before.db')
     const saved = [...client.acknowledged]
-    const { members } = await ask<{ members: Array<{ name: string; clientURLs: [string] }> }>(
+    const { members } = await callEtcd<{ members: Array<{ name: string; clientURLs: [string] }> }>(
       first,
       '/v3/cluster/member/list',
       {}
@@ -195,18 +195,18 @@ describe('three members of etcd, with a client that reads and writes', needsClus
     await untilRuns(first, '3.5', '3.4')
     await client.untilMoreWrites()
     expect(await directoriesOf(first)).toEqual(directories)
-    await instarAt(first, 'halt', '--local', '2')
+    await runInstarAtPeer(first, 'halt', '--local', '2')
     await untilRuns(first, '3.4', '3.4')
     await client.untilMoreWrites()
 
-    await instarAt(first, 'resume', '--local', '2')
+    await runInstarAtPeer(first, 'resume', '--local', '2')
     // The first peer needs no new approval, because its earlier one is still valid.
     await untilRuns(first, '3.5', '3.4')
     for (const peer of peers.slice(1)) await approve(peer, 2)
     for (const peer of peers) await untilRuns(peer, '3.5', '3.5')
     // The rollback fails, although this peer has not committed the version yet. etcd 3.4 refuses the files once all cluster members have
     // upgraded, as etcd's manual documents.
-    await instarAt(last, 'halt', '--local', '2')
+    await runInstarAtPeer(last, 'halt', '--local', '2')
     await last.until(
       'reports the refusal',
       ({ problems }) => /cannot be downgraded.*has given up/.test(problems.join()),
@@ -215,7 +215,7 @@ describe('three members of etcd, with a client that reads and writes', needsClus
     await untilRuns(last, '3.5', '3.5')
     await network.upgrade(first, { ...patch, supersedes: 2, schedule: 'manual' })
     await approve(last, 3)
-    await untilAllUp(last)
+    await untilAllMembersUp(last)
     await client.verify()
     expect(watch.upMin).toBe(2)
 
@@ -229,7 +229,7 @@ describe('three members of etcd, with a client that reads and writes', needsClus
       ])
     for (const peer of await startCluster({ example: 'etcd', values, restore })) {
       await untilRuns(peer, '3.4', '3.4')
-      expect(await missingAt(peer, [...saved, ...tooLate])).toEqual(tooLate)
+      expect(await findMissingKeys(peer, [...saved, ...tooLate])).toEqual(tooLate)
     }
   })
 })

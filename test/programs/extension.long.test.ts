@@ -1,11 +1,11 @@
 import { expect, test } from 'vitest'
 import { fixtureModule } from '../fixtures/modules.js'
-import { Author, http } from '../fixtures/releases.js'
+import { AuthorWorkspace, fetchJson } from '../fixtures/releases.js'
 
 test.for(['copy', 'exact'])('a program with one more route serves both versions, and rolls back by %s', async back => {
-  const author = await Author.with({})
+  const author = await AuthorWorkspace.with({})
   const [peer] = await author.start(`--class ${fixtureModule('http/validated')}`, 1, '--allow-programs')
-  const ask = async (path: string, version: number) => JSON.stringify(await http(peer, path, undefined, version))
+  const ask = async (path: string, version: number) => JSON.stringify(await fetchJson(peer, path, undefined, version))
   const reach = (phase: string) =>
     peer.until(`has the phase ${phase}`, ({ versions }) =>
       versions.some(each => each.version === 2 && each.phase === phase)

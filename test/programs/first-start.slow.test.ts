@@ -2,14 +2,14 @@
 // packages/program/test/supervisor and packages/core/test/first-start.test.ts.
 
 import { expect, test } from 'vitest'
-import { quickly } from '../fixtures/releases.js'
-import { runs, serve, sh } from './shell-image.js'
-import { checked, options, patience, startStack, writeStack } from './stacks.js'
+import { quickReleaseOptions } from '../fixtures/releases.js'
+import { sh, startServingPeer, untilRunsVersion } from './shell-image.js'
+import { options, pollOptions, startStack, withHealthCheck, writeStack } from './stacks.js'
 
 const volumes = ['./data:/data']
 const stack = (script: string) => ({
   backend: { volumes, command: ['sh', '-c', `httpd -h /www; cd /data; ${script}`] },
-  web: { ...checked, volumes, ports: ['80'], depends_on: ['backend'] }
+  web: { ...withHealthCheck, volumes, ports: ['80'], depends_on: ['backend'] }
 })
 /** It exits after its work, so that the test need not wait for the period. */
 const migration = '[ -e notes ] || { echo half > notes; until [ -e go ]; do sleep 0.1; done; echo whole > notes; }'
@@ -20,13 +20,13 @@ test(
   async () => {
     const { author, peer } = await startStack(stack('exec sleep 600'))
     writeStack(author, stack(migration))
-    await author.succeed(`release compose.yaml --on-upgrade true --no-wait ${quickly}`)
-    await runs(peer, 2)
+    await author.succeed(`release compose.yaml --on-upgrade true --no-wait ${quickReleaseOptions}`)
+    await untilRunsVersion(peer, 2)
     await sh(peer, 'touch /data/first-attempt')
     await peer.kill()
-    await serve(peer)
+    await startServingPeer(peer)
     await peer.until('tries again', ({ host, setAside }) => host.isInFirstStart === true && setAside !== undefined)
-    await expect.poll(() => sh(peer, 'ls /data'), patience).toBe('notes')
+    await expect.poll(() => sh(peer, 'ls /data'), pollOptions).toBe('notes')
 
     expect((await peer.control.restart('backend')).pending).toContain('It restarts later')
     const backup = peer.control.copyForBackup()

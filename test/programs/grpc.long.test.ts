@@ -5,8 +5,8 @@ import type { LocalPeer } from '@instar/local-network'
 import { expect, onTestFinished, test } from 'vitest'
 import { exampleModule } from '../fixtures/modules.js'
 import { needs } from '../fixtures/needs.js'
-import { Author } from '../fixtures/releases.js'
-import { program, callerAt } from './grpc.js'
+import { AuthorWorkspace } from '../fixtures/releases.js'
+import { createGrpcCaller, program } from './grpc.js'
 
 const timeout = 300_000
 const patiently = { timeout: 60_000 }
@@ -15,10 +15,10 @@ test(
   'Python nodes keep their prices right over gRPC, and a release that answers INTERNAL stops at one peer',
   { ...needs("Python's gRPC"), timeout },
   async () => {
-    const author = await Author.with({})
+    const author = await AuthorWorkspace.with({})
     const peers = await author.start(`--class ${exampleModule('quotes/v1')}`, 3, '--allow-programs')
     const [first] = peers
-    const callers = peers.map(peer => callerAt(peer.httpUrl))
+    const callers = peers.map(peer => createGrpcCaller(peer.httpUrl))
     const right = JSON.stringify({ dollars: [7, 7], failures: [] })
     for (const { ask } of callers)
       await expect.poll(async () => JSON.stringify(await ask(1, 'Node/Compare')), patiently).toBe(right)

@@ -8,7 +8,7 @@ export const program = join(dirname(exampleModule('quotes/v1')), 'program')
 const protos = [1, 2].map(version => loadSync(join(program, `v${version}.proto`), { longs: Number, defaults: true }))
 
 /** Creates an external client with grpc-js. Its automatic retries are disabled. */
-export function callerAt(url: string) {
+export function createGrpcCaller(url: string) {
   const client = new grpc.Client(new URL(url).host, grpc.credentials.createInsecure(), {
     'grpc.enable_retries': 0
   })

@@ -14,17 +14,17 @@ import { join } from 'node:path'
 import {
   imageBytesMax,
   imageEntriesMax,
-  imageEntriesOf,
   imageTreePath,
+  iterateImageEntries,
   parseImageTree,
-  type Manifest
+  type BundleManifest
 } from '@instar/core'
 import { BundleStore } from '@instar/network/store'
 import { describe, expect, it } from 'vitest'
-import { createFolder, put as putNode } from '../../packages/images/src/file-tree.js'
-import { bundleTree } from '../../packages/images/src/image-bundle.js'
+import { createTreeFolder, setTreeNode as putNode } from '../../packages/images/src/file-tree.js'
+import { writeImageBundle } from '../../packages/images/src/image-bundle.js'
 import { readImage } from '../../packages/images/src/read-image.js'
-import { createWorkplace } from '../../packages/images/test/workplace.js'
+import { createImageBuildContext } from '../../packages/images/test/workplace.js'
 import { writeImage, type Layer } from '../fixtures/images.js'
 
 const long = `${'d'.repeat(200)}/${'e'.repeat(200)}/${'f'.repeat(200)}`
@@ -47,11 +47,11 @@ const layer = {
 
 /** Stores the image's bundle. `rootOf` gives its root, as after a start of the peer. */
 async function stored(filesMax?: number) {
-  const workplace = createWorkplace()
+  const workplace = createImageBuildContext()
   const [layout, directory] = [workplace.newPath(), workplace.newPath()]
   await writeImage(layout, { layers: [layer] })
   const { root } = (await readImage(layout, workplace)).variants[0]
-  const { bundle, manifest, manifestBytes, source } = await bundleTree(root, workplace.newPath(), filesMax)
+  const { bundle, manifest, manifestBytes, source } = await writeImageBundle(root, workplace.newPath(), filesMax)
   const open = async (): Promise<BundleStore> => {
     const store = new BundleStore({ directory })
     await store.start()
@@ -144,13 +144,13 @@ describe('the root of an image at a peer', () => {
 })
 
 it('shares only those files between two images that have the same mode and time in both', async () => {
-  const workplace = createWorkplace()
+  const workplace = createImageBuildContext()
   const store = new BundleStore({ directory: workplace.newPath() })
   await store.start()
   const install = async (files: Layer): Promise<string> => {
     const layout = workplace.newPath()
     await writeImage(layout, { layers: [files] })
-    const { manifest, manifestBytes, source } = await bundleTree(
+    const { manifest, manifestBytes, source } = await writeImageBundle(
       (await readImage(layout, workplace)).variants[0].root,
       workplace.newPath()
     )
@@ -169,13 +169,13 @@ it('shares only those files between two images that have the same mode and time 
 })
 
 it('refuses an image of more than 6 GiB before it writes a file', async () => {
-  const root = createFolder()
+  const root = createTreeFolder()
   putNode(root, ['a'], { kind: 'file', layer: 0, content: { file: 'missing', bytes: imageBytesMax + 1, mode: 0 } })
-  await expect(bundleTree(root, createWorkplace().newPath())).rejects.toThrow('the limit is 6')
+  await expect(writeImageBundle(root, createImageBuildContext().newPath())).rejects.toThrow('the limit is 6')
 })
 
 describe('the tree of an image', () => {
-  const manifest: Manifest = { format: 2, files: [{ path: 'a', bytes: 1, sha256: '', chunks: [] }] }
+  const manifest: BundleManifest = { format: 2, files: [{ path: 'a', bytes: 1, sha256: '', chunks: [] }] }
   const link = { kind: 'symlink', path: 'link', target: 'a' }
   const file = { kind: 'file', path: 'a', mode: 0o644 }
 
@@ -187,7 +187,7 @@ describe('the tree of an image', () => {
     const entries = links(2000, '},\n{')
     for (const text of [inLines(entries), JSON.stringify(entries), JSON.stringify(entries, null, '\n')]) {
       expect(verdictOf(text)).toBe('accept')
-      expect([...imageEntriesOf(Buffer.from(text))]).toEqual(entries)
+      expect([...iterateImageEntries(Buffer.from(text))]).toEqual(entries)
     }
   })
 

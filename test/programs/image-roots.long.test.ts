@@ -1,20 +1,20 @@
 // Images on unusual machines, and after faults.
 
 import { mkdirSync, readFileSync, symlinkSync, readdirSync } from 'node:fs'
-import { descendantsOf, readProc } from '@instar/sandbox'
+import { listDescendantPids, readProc } from '@instar/sandbox'
 import type { LocalPeer } from '@instar/local-network'
 import { expect, test } from 'vitest'
 import { needs } from '../fixtures/needs.js'
 import { asOrdinaryUser, giveToOrdinaryUser, startAsOrdinaryUser } from '../fixtures/ordinary-user.js'
-import { Author, quickly } from '../fixtures/releases.js'
+import { AuthorWorkspace, quickReleaseOptions } from '../fixtures/releases.js'
 import type { Layer } from '../fixtures/images.js'
-import { look, options, runs, serve, sh, writeShellImage } from './shell-image.js'
+import { inspectionScript, options, sh, startServingPeer, untilRunsVersion, writeShellImage } from './shell-image.js'
 
 const patience = { timeout: 60_000 }
 const asRoot = { ...options, ...needs('root', 'bubblewrap', 'busybox', 'crun', 'pasta') }
 
-async function authorOfImage(): Promise<[Author, LocalPeer]> {
-  const author = await Author.with({})
+async function authorOfImage(): Promise<[AuthorWorkspace, LocalPeer]> {
+  const author = await AuthorWorkspace.with({})
   await writeShellImage(author, 'one')
   await author.succeed('network create --no-passphrase --program one.tar')
   return [author, author.network.addPeer('one')]
@@ -26,8 +26,8 @@ test('a peer runs and upgrades an image as root', asRoot, async () => {
   await peer.start({ words: ['--http', '0'] })
   await peer.until('serves', ({ served }) => served !== undefined)
   await sh(peer, 'rm /srv/sample; echo volume > /data/note; chown app /data/note')
-  await author.succeed(`release two.tar ${quickly}`)
-  expect(await sh(peer, `${look}; stat -c %U /data/note`)).toBe('two\nsample\nvolume\napp')
+  await author.succeed(`release two.tar ${quickReleaseOptions}`)
+  expect(await sh(peer, `${inspectionScript}; stat -c %U /data/note`)).toBe('two\nsample\nvolume\napp')
 })
 
 test.each([
@@ -45,7 +45,7 @@ test.each([
 })
 
 test('without pasta, a peer keeps its program running, and takes the image once pasta is there', asRoot, async () => {
-  const author = await Author.with({ 'plain/readme': '' })
+  const author = await AuthorWorkspace.with({ 'plain/readme': '' })
   await writeShellImage(author, 'one')
   mkdirSync(author.path('path'))
   const install = (tool: string): void => symlinkSync(`/usr/bin/${tool}`, author.path(`path/${tool}`))
@@ -56,38 +56,38 @@ test('without pasta, a peer keeps its program running, and takes the image once 
   const peer = author.network.addPeer('one')
   await peer.start({ env: { PATH: author.path('path') }, words: ['--http', '0'] })
   await peer.until('serves', ({ served }) => served !== undefined)
-  const before = descendantsOf(peer.pid!).filter(pid => commandOf(pid).includes('setInterval'))
-  await author.succeed(`release one.tar ${quickly} --endpoint port:http:80 --no-wait`)
+  const before = listDescendantPids(peer.pid!).filter(pid => commandOf(pid).includes('setInterval'))
+  await author.succeed(`release one.tar ${quickReleaseOptions} --endpoint port:http:80 --no-wait`)
   await expect.poll(async () => (await peer.status()).problems.join(), patience).toContain('install the package passt')
   expect(readFileSync(author.path('peer-1/log'), 'utf8')).not.toContain('"phase":"preparing"')
-  expect(descendantsOf(peer.pid!)).toEqual(expect.arrayContaining(before))
+  expect(listDescendantPids(peer.pid!)).toEqual(expect.arrayContaining(before))
   install('pasta')
-  await runs(peer, 2)
+  await untilRunsVersion(peer, 2)
 })
 
 test('a failed migration and a kill leave the root as it was, and lost helpers come back', options, async () => {
   const [author, peer] = await authorOfImage()
   const change = 'echo changed > /srv/note; rm /srv/sample; [ -z "$INSTAR_REHEARSAL" ] || exit 0'
-  await serve(peer)
+  await startServingPeer(peer)
   const migration = `${change}; echo migrating; sleep 3; exit 1`
   await sh(peer, `echo old > /srv/note; echo '${migration}' > /data/migrate`)
   await author.succeed('release one.tar --yes --no-wait --on-upgrade sh\t/data/migrate')
   await expect.poll(() => readFileSync(author.path('peer-1/log'), 'utf8'), patience).toContain('"msg":"migrating"')
   await peer.kill()
-  await serve(peer)
+  await startServingPeer(peer)
   await peer.until(
     'has given up',
     ({ versions }) => versions[0]?.phase === 'rolledBack' || versions[0]?.phase === 'failed'
   )
   const expected = 'one\nnote\nsample\nold'
-  expect(await sh(peer, look)).toBe(expected)
+  expect(await sh(peer, inspectionScript)).toBe(expected)
 
   for (const helper of [/^[^\0]*\0--foreground.*--config-net/, /^[^\0]*node\0-e\0.*overlay/s]) {
-    const find = () => descendantsOf(peer.pid!).find(pid => helper.test(commandOf(pid)))
+    const find = () => listDescendantPids(peer.pid!).find(pid => helper.test(commandOf(pid)))
     const killed = find()!
     process.kill(killed, 'SIGKILL')
     await expect.poll(() => find() ?? killed, patience).not.toBe(killed)
-    await expect.poll(() => sh(peer, look), patience).toBe(expected)
+    await expect.poll(() => sh(peer, inspectionScript), patience).toBe(expected)
   }
 })
 
@@ -96,7 +96,7 @@ function commandOf(pid: number): string {
 }
 
 test('the writes to an unchanged image follow its state through a rollback, a kill and a backup', options, async () => {
-  const author = await Author.with({})
+  const author = await AuthorWorkspace.with({})
   await writeShellImage(
     author,
     'one',
@@ -105,27 +105,27 @@ test('the writes to an unchanged image follow its state through a rollback, a ki
   )
   await author.succeed('network create --no-passphrase --program one.tar')
   const peer = author.network.addPeer('first')
-  await serve(peer)
+  await startServingPeer(peer)
   expect(await sh(peer, 'rm /srv/sample; echo old > /srv/note; id -un')).toBe('app')
   await author.succeedAsOrdinaryUser('peer backup backup.tar.gz')
 
   await author.succeed('release one.tar --yes --stable 1h --no-wait --migrations /steps --had none')
-  await runs(peer, 2)
-  expect(await sh(peer, `${look}; echo trial > /srv/note`)).toBe('one\nnote\nold\nold')
+  await untilRunsVersion(peer, 2)
+  expect(await sh(peer, `${inspectionScript}; echo trial > /srv/note`)).toBe('one\nnote\nold\nold')
   await peer.kill()
-  await serve(peer)
+  await startServingPeer(peer)
   await peer.control.rollBack(2)
-  await runs(peer, 1)
-  expect(await sh(peer, `${look}; echo later > /srv/sample`)).toBe('one\nnote\nold')
+  await untilRunsVersion(peer, 1)
+  expect(await sh(peer, `${inspectionScript}; echo later > /srv/sample`)).toBe('one\nnote\nold')
 
   await peer.stop()
   await author.succeedAsOrdinaryUser('peer restore backup.tar.gz --yes')
-  await serve(peer)
-  expect(await sh(peer, look)).toBe('one\nnote\nold')
+  await startServingPeer(peer)
+  expect(await sh(peer, inspectionScript)).toBe('one\nnote\nold')
 })
 
 test('a script that leaves root runs as its user, and links in an image lead nowhere outside', options, async () => {
-  const author = await Author.with({})
+  const author = await AuthorWorkspace.with({})
   const outside = author.path('outside')
   mkdirSync(outside)
   const files: Layer = {
@@ -142,7 +142,7 @@ test('a script that leaves root runs as its user, and links in an image lead now
     .toMatch(/runs\s+an\s+image,\s+but\s+this\s+peer\s+has\s+no\s+sandbox/)
   await peer.stop()
 
-  await serve(peer, '--set', 'sandbox=')
+  await startServingPeer(peer, '--set', 'sandbox=')
   expect(await sh(peer, 'id -un; grep -c main /etc/hosts')).toBe('app\n1')
   expect(readdirSync(outside)).toEqual([])
 })

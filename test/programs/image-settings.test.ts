@@ -2,18 +2,18 @@ import { existsSync } from 'node:fs'
 import type { Program } from '@instar/core'
 import { describe, expect, it } from 'vitest'
 import { writeImage } from '../fixtures/images.js'
-import { createWorkplace } from '../../packages/images/test/workplace.js'
-import { programOf } from '../../packages/cli/src/authoring/program-folder.js'
-import { buildImages, withWorkplace } from '../../packages/cli/src/authoring/program-images.js'
+import { createImageBuildContext } from '../../packages/images/test/workplace.js'
+import { resolveProgramSettings } from '../../packages/cli/src/authoring/program-folder.js'
+import { buildProgramFromImages, withImageWorkspace } from '../../packages/cli/src/authoring/program-images.js'
 import type { Io } from '../../packages/cli/src/io.js'
-import type { ProgramSettings } from '../../packages/cli/src/options/program.js'
+import type { ProgramCommandSettings } from '../../packages/cli/src/options/program.js'
 
-async function release(config: object, given: ProgramSettings = {}, earlier?: Program) {
-  const workplace = createWorkplace()
+async function release(config: object, given: ProgramCommandSettings = {}, earlier?: Program) {
+  const workplace = createImageBuildContext()
   const path = workplace.newPath()
   const layer = { 'etc/passwd': 'app:x:7:8::/home/app:/bin/sh', 'etc/group': 'staff:x:50:' }
   const digest = await writeImage(path, { layers: [layer], config, architecture: 'amd64' })
-  const { program, hints } = await buildImages(
+  const { program, hints } = await buildProgramFromImages(
     { kind: 'image', path },
     { given, earlier, workplace, privateFolders: [] }
   )
@@ -75,7 +75,7 @@ describe('the release of an image', () => {
   })
 
   it('inherits what the author has chosen, but no transform', async () => {
-    const chosen: ProgramSettings = {
+    const chosen: ProgramCommandSettings = {
       ready: '/up',
       config: ['TOKEN'],
       endpoints: { port: { kind: 'http', port: 1 } },
@@ -99,15 +99,20 @@ describe('the release of an image', () => {
 
   it('passes only its volumes and values on to a folder', async () => {
     const { program } = await release(first, { config: ['TOKEN'] })
-    expect(() => programOf('app', {}, program)).toThrow('add -- and the command of this folder')
-    expect(Object.keys(programOf('app', { run: ['./a'] }, program)).sort()).toEqual(['config', 'files', 'ready', 'run'])
+    expect(() => resolveProgramSettings('app', {}, program)).toThrow('add -- and the command of this folder')
+    expect(Object.keys(resolveProgramSettings('app', { run: ['./a'] }, program)).sort()).toEqual([
+      'config',
+      'files',
+      'ready',
+      'run'
+    ])
   })
 })
 
 it('the unpacked files of an image are removed when the command fails', async () => {
   let path = ''
   const io = { env: {}, onInterrupt: () => () => undefined } as unknown as Io
-  const failing = withWorkplace(io, async ({ newPath }) => {
+  const failing = withImageWorkspace(io, async ({ newPath }) => {
     await writeImage((path = newPath()), { layers: [] })
     throw new Error('failed')
   })

@@ -5,26 +5,26 @@ import { readFileSync } from 'node:fs'
 import { rm, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { expect, test } from 'vitest'
-import { freePort } from '../fixtures/free-port.js'
+import { reserveFreePort } from '../fixtures/free-port.js'
 import { needs } from '../fixtures/needs.js'
 import { startAsOrdinaryUser } from '../fixtures/ordinary-user.js'
 import { startPostgresql } from '../fixtures/postgresql-server.js'
-import { Author, quickly } from '../fixtures/releases.js'
+import { AuthorWorkspace, quickReleaseOptions } from '../fixtures/releases.js'
 import { expectReplayed, visitJupyterHub } from '../fixtures/software/visits.js'
-import { commandsOf, Terminal } from '../fixtures/terminal.js'
+import { extractShownCommands, Terminal } from '../fixtures/terminal.js'
 
 const root = join(import.meta.dirname, '../..')
 const page = readFileSync(join(root, 'docs/start/jupyterhub.md'), 'utf8')
 const script = /^#!\/bin\/sh[^`]+/m.exec(page)![0]
-/** `Author` splits a line at spaces, so tabs replace the spaces inside quotes. */
+/** `AuthorWorkspace` splits a line at spaces, so tabs replace the spaces inside quotes. */
 const command = (words: string): string =>
-  commandsOf(page)
+  extractShownCommands(page)
     .find(each => each.command.includes(words))!
     .command.replace('instar ', '')
     .replace('/var/lib/', '')
     .replace(/'(.*)'/, (_, quoted: string) => quoted.replaceAll(' ', '\t'))
 /** Python starts twice in the pause, which takes long on a busy machine. */
-const release = `${command('release')} --needs pause=5m ${quickly}`
+const release = `${command('release')} --needs pause=5m ${quickReleaseOptions}`
 const token = 'the-token-of-the-test'
 
 test(
@@ -81,12 +81,12 @@ test(
   }
 )
 
-async function prepare(): Promise<Author> {
-  const author = await Author.with({
+async function prepare(): Promise<AuthorWorkspace> {
+  const author = await AuthorWorkspace.with({
     'jupyterhub/jupyterhub_config.py': `
 c.JupyterHub.authenticator_class = 'dummy'
-c.JupyterHub.hub_port = ${await freePort()}
-c.ConfigurableHTTPProxy.api_url = 'http://127.0.0.1:${await freePort()}'
+c.JupyterHub.hub_port = ${await reserveFreePort()}
+c.ConfigurableHTTPProxy.api_url = 'http://127.0.0.1:${await reserveFreePort()}'
 c.JupyterHub.services = [{'name': 'test', 'api_token': '${token}'}]
 scopes = ['admin:users', 'admin:groups', 'list:services', 'read:services', 'read:hub', 'read:tokens', 'proxy']
 c.JupyterHub.load_roles = [{'name': 'test', 'services': ['test'], 'scopes': scopes}]`

@@ -6,15 +6,15 @@ import { expect, onTestFinished, test } from 'vitest'
 import { mountLoopDisk } from '../faults/loop-disk.js'
 import { needs } from '../fixtures/needs.js'
 import { startAsOrdinaryUser } from '../fixtures/ordinary-user.js'
-import { Author, quickly } from '../fixtures/releases.js'
-import { runs, serve, sh } from './shell-image.js'
-import { after, options, patience, startStack, writeStack } from './stacks.js'
+import { AuthorWorkspace, quickReleaseOptions } from '../fixtures/releases.js'
+import { sh, startServingPeer, untilRunsVersion } from './shell-image.js'
+import { options, pollOptions, serveAfterScript, startStack, writeStack } from './stacks.js'
 
 const fill = 'mkdir photos; for n in 1 2 3 4 5 6 7; do yes $n | head -c 10000000 > photos/$n; done'
 
 test('a container rehearses on an overlay, and its rollback moves only what has changed', options, async () => {
   const stack = (script: string) => ({
-    web: { ...after(script), ports: ['80'], volumes: ['./big:/big', './media:/media'] }
+    web: { ...serveAfterScript(script), ports: ['80'], volumes: ['./big:/big', './media:/media'] }
   })
   const { author, peer } = await startStack(stack(':'))
   await author.succeed('service volume keep media --yes')
@@ -22,29 +22,29 @@ test('a container rehearses on an overlay, and its rollback moves only what has 
   const look = () => sh(peer, 'cd /big; stat -c "%n %U %a %h %s" . photos/*')
   const writes = 'grep -q " /big overlay" /proc/mounts || [ -z "$INSTAR_REHEARSAL" ] || exit 1'
   writeStack(author, stack(`${writes}; rm /media/log || exit 1`))
-  await author.succeed(`release compose.yaml ${quickly}`)
+  await author.succeed(`release compose.yaml ${quickReleaseOptions}`)
   const [before, inode] = [await look(), await sh(peer, 'stat -c %i /big/photos/2; touch /media/log')]
   await peer.stop()
   expect(existsSync(author.path('peer-1/volumes/big/fingerprints'))).toBe(true)
-  await serve(peer)
+  await startServingPeer(peer)
   writeStack(
     author,
     stack(`${writes}; su app -c 'echo >> /big/photos/1; rm /big/photos/3' || exit 1; touch /media/log`)
   )
   await author.succeed('release compose.yaml --yes --stable 1h --no-wait --drops big/photos')
-  await runs(peer, 3)
+  await untilRunsVersion(peer, 3)
   expect(await sh(peer, 'stat -c %s /big/photos/1')).toBe('10000001')
   await peer.control.rollBack(3)
-  await runs(peer, 2)
+  await untilRunsVersion(peer, 2)
   expect([await look(), await sh(peer, 'stat -c %i /big/photos/2')]).toEqual([before, inode])
   const aside = async () => (await peer.status()).setAside?.find(each => each.path.includes('/big/'))?.path
-  await expect.poll(aside, patience).toBeDefined()
+  await expect.poll(aside, pollOptions).toBeDefined()
   const names = async (n: number) => statSync(`${await aside()}/photos/${n}`).nlink
   expect([await names(1), await names(2)]).toEqual([1, 2])
 })
 
 test('a failure on an overlay counts only on a plain copy', { ...options, ...needs('loop devices') }, async () => {
-  const author = await Author.with({ 'app/step.cjs': '' })
+  const author = await AuthorWorkspace.with({ 'app/step.cjs': '' })
   const disk = await mountLoopDisk(author.path('image'), author.path('disk'), 400)
   onTestFinished(() => disk.unmount())
   const onDisk = (script: string) => execFileSync('sh', ['-ec', script], { cwd: author.path('disk'), encoding: 'utf8' })
@@ -54,7 +54,7 @@ test('a failure on an overlay counts only on a plain copy', { ...options, ...nee
   await startAsOrdinaryUser(peer)
   const release = async (code: string, more = '') => {
     writeFileSync(author.path('app/step.cjs'), `const fs = require('fs'); process.chdir(process.argv[2]); ${code}`)
-    await author.succeed(`release app ${quickly} --on-upgrade {node}\tstep.cjs\t{data} ${more}`.trim())
+    await author.succeed(`release app ${quickReleaseOptions} --on-upgrade {node}\tstep.cjs\t{data} ${more}`.trim())
   }
   const says = (words: string) =>
     peer.until(`says "${words}"`, ({ versions }) => versions.at(-1)?.reason?.includes(words) === true)

@@ -1,5 +1,5 @@
 import { join } from 'node:path'
-import { shortPeer } from '@instar/core'
+import { shortenPeerId } from '@instar/core'
 import { runInstar, type LocalPeer } from '@instar/local-network'
 import { expect, it } from 'vitest'
 import { fixtureModule } from '../fixtures/modules.js'
@@ -49,7 +49,7 @@ it('a group waits for a member that has not caught up, and goes on without it af
   }
   const holder = await firstToCommit(peers)
   const others = peers.filter(peer => peer !== holder)
-  for (const peer of others) await untilWaits(peer, `catching up: ${shortPeer(holder.id)}`)
+  for (const peer of others) await untilWaits(peer, `catching up: ${shortenPeerId(holder.id)}`)
   const at = others[0]!
   expect(await instarAt(at, 'why')).toContain('at most 1 of the 3 members of group g may be down')
 

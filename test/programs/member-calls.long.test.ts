@@ -3,11 +3,11 @@ import { join } from 'node:path'
 import { setTimeout as pause } from 'node:timers/promises'
 import type { LocalPeer } from '@instar/local-network'
 import { expect, onTestFinished, test } from 'vitest'
-import { freePort } from '../fixtures/free-port.js'
-import { busybox, writeImage } from '../fixtures/images.js'
+import { reserveFreePort } from '../fixtures/free-port.js'
+import { createBusyboxLayer, writeImage } from '../fixtures/images.js'
 import { needs } from '../fixtures/needs.js'
-import { Author, http, quickly } from '../fixtures/releases.js'
-import { membersAt, addressOf, server } from './member-calls.js'
+import { AuthorWorkspace, fetchJson, quickReleaseOptions } from '../fixtures/releases.js'
+import { findMemberAddress, loadProgramMembers, memberServerSource } from './member-calls.js'
 
 const timeout = 300_000
 const patiently = { timeout: 60_000 }
@@ -21,7 +21,9 @@ function keepSurveying(peers: readonly LocalPeer[]) {
     while (!stopping.signal.aborted) {
       // The pause leaves processor time for the upgrade.
       await pause(50)
-      for (const answer of Object.values((await http(peer, '/survey').catch((thrown: unknown) => [thrown])) as object))
+      for (const answer of Object.values(
+        (await fetchJson(peer, '/survey').catch((thrown: unknown) => [thrown])) as object
+      ))
         answers.set(String(answer), (answers.get(String(answer)) ?? 0) + 1)
     }
   })
@@ -41,14 +43,15 @@ test(
   'three nodes always see 7 dollars while the unit changes, and a release with invalid requests stops at the first',
   { ...needs('python3'), timeout },
   async () => {
-    const author = await Author.with({})
+    const author = await AuthorWorkspace.with({})
     const peers = await author.start(`--class ${prices}/v1.ts`, 3, '--allow-programs')
     const [first, second, third] = peers as readonly [LocalPeer, LocalPeer, LocalPeer]
     const at = (peer: LocalPeer, line: string) => author.succeed(`${line} --data ${peer.dataDirectory}`)
-    const survey = async (peer: LocalPeer) => Object.values((await http(peer, '/survey')) as Record<string, string>)
+    const survey = async (peer: LocalPeer) =>
+      Object.values((await fetchJson(peer, '/survey')) as Record<string, string>)
     const good = ['7 dollars', '7 dollars', '7 dollars']
     for (const peer of peers) await expect.poll(() => survey(peer), patiently).toEqual(good)
-    const listed = await Promise.all(peers.map(membersAt))
+    const listed = await Promise.all(peers.map(loadProgramMembers))
     expect(listed.map(list => list.filter(each => each.isSelf).map(each => each.id))).toEqual(
       peers.map(each => [each.id])
     )
@@ -56,7 +59,7 @@ test(
     // Each trial lasts until its operator approves it.
     let load = keepSurveying(peers)
     const terms = '--schedule manual --health min-calls:100000,idle-commit:1h --retire-after 1s --no-wait'
-    await author.succeed(`release ${prices}/v2.ts ${quickly} ${terms}`)
+    await author.succeed(`release ${prices}/v2.ts ${quickReleaseOptions} ${terms}`)
     for (const peer of peers) await peer.until('serves both', ({ served }) => served?.[1] === 2)
     const runs = async (peer: LocalPeer, version: number) => {
       await peer.until(`runs ${version}`, ({ running }) => running.version === version)
@@ -94,30 +97,30 @@ test(
 
     // An absent member is refused at once, and no address changes with a restart.
     await third.kill()
-    const url = `http://${await addressOf(first, third)}/price`
+    const url = `http://${await findMemberAddress(first, third)}/price`
     await expect.poll(async () => (await fetch(url)).status, { timeout: 5000 }).toBe(503)
     expect(await (await fetch(url)).json()).toMatchObject({ code: 'Unreachable', executed: 'no' })
     await third.start()
     for (const peer of peers) await expect.poll(() => survey(peer), patiently).toEqual(good)
-    expect(await Promise.all(peers.map(membersAt))).toEqual(listed)
+    expect(await Promise.all(peers.map(loadProgramMembers))).toEqual(listed)
   }
 )
 
 test('a folder gets addresses by naming them, and is the only member in its rehearsal', { timeout }, async () => {
-  const author = await Author.with({ 'app/main.mjs': server })
+  const author = await AuthorWorkspace.with({ 'app/main.mjs': memberServerSource })
   const command = '-- {node} main.mjs {port} {raw}'
   const [first, second] = await author.start(`--program app --endpoint port:http --endpoint raw:tcp ${command}`, 2)
-  expect(await author.fail(2, `release app ${quickly} ${command} {members.other}`)).toContain(
+  expect(await author.fail(2, `release app ${quickReleaseOptions} ${command} {members.other}`)).toContain(
     'no endpoint other is open'
   )
   // Only the first peer upgrades. Its program starts only if it can read itself from the file, also in the rehearsal.
   const check = `if (!JSON.parse((await import('node:fs')).readFileSync(process.argv[4])).some(each => each.isSelf)) process.exit(1)`
-  await writeFile(author.path('app/main.mjs'), `${check}\n${server}`)
-  await author.succeed(`release app ${quickly} --schedule manual --no-wait ${command} {members}`)
+  await writeFile(author.path('app/main.mjs'), `${check}\n${memberServerSource}`)
+  await author.succeed(`release app ${quickReleaseOptions} --schedule manual --no-wait ${command} {members}`)
   await second!.until('serves version 2', ({ served }) => served?.[1] === 2)
   await author.succeed('peer approve 2')
   await first.until('runs version 2', ({ running }) => running.version === 2)
-  expect(await (await fetch(`http://${await addressOf(first, second!)}/`)).json()).toEqual({
+  expect(await (await fetch(`http://${await findMemberAddress(first, second!)}/`)).json()).toEqual({
     words: [],
     caller: first.id
   })
@@ -134,12 +137,14 @@ http.createServer(async (request, response) => {
 }).listen(port, '127.0.0.1')`
 
 test('a request that calls its own member finishes while the program is being replaced', { timeout }, async () => {
-  const author = await Author.with({ 'app/main.mjs': nested })
+  const author = await AuthorWorkspace.with({ 'app/main.mjs': nested })
   const [peer] = await author.start('--program app -- {node} main.mjs {port} {members.self.port}', 1)
-  const answers = [await http(peer, '/', {})]
+  const answers = [await fetchJson(peer, '/', {})]
   const released = new AbortController()
-  const releasing = author.succeed(`release app ${quickly} --stop-timeout 5s`).finally(() => released.abort())
-  while (!released.signal.aborted) answers.push(await http(peer, '/', {}))
+  const releasing = author
+    .succeed(`release app ${quickReleaseOptions} --stop-timeout 5s`)
+    .finally(() => released.abort())
+  while (!released.signal.aborted) answers.push(await fetchJson(peer, '/', {}))
   await releasing
   expect(new Set(answers)).toEqual(new Set(['inner']))
 })
@@ -148,7 +153,7 @@ test(
   'an image reads the file, and calls a member from its private network',
   { ...needs('busybox', 'bubblewrap', 'pasta'), timeout },
   async () => {
-    const author = await Author.with({})
+    const author = await AuthorWorkspace.with({})
     const script =
       '#!/bin/sh\nprintf "Content-Type: application/json\\r\\n\\r\\n"\necho "[$(cat $FILE), $(wget -qO- $OWN/inner)]"'
     const layer = {
@@ -156,19 +161,22 @@ test(
       'www/cgi-bin/outer': script,
       start: '#!/bin/sh\nFILE=$1 OWN=$2 exec httpd -f -h /www'
     }
-    await writeImage(author.path('app.tar'), { layers: [busybox(), layer], config: { ExposedPorts: { '80/tcp': {} } } })
+    await writeImage(author.path('app.tar'), {
+      layers: [createBusyboxLayer(), layer],
+      config: { ExposedPorts: { '80/tcp': {} } }
+    })
     const [peer] = await author.start('--program app.tar -- /start {members} {members.self.port}', 1)
-    expect(await http(peer, '/cgi-bin/outer')).toMatchObject([[{ id: peer.id, isSelf: true }], 'inner'])
+    expect(await fetchJson(peer, '/cgi-bin/outer')).toMatchObject([[{ id: peer.id, isSelf: true }], 'inner'])
   }
 )
 
 test('a second listener gives callers without a header another version', { ...needs('python3'), timeout }, async () => {
-  const author = await Author.with({})
+  const author = await AuthorWorkspace.with({})
   await author.succeed(`network create --no-passphrase --class ${prices}/v1.ts`)
-  const [peer, port] = [author.network.addPeer('one'), await freePort()]
+  const [peer, port] = [author.network.addPeer('one'), await reserveFreePort()]
   await peer.start({ words: ['--allow-programs', '--http', '0', '--set', `http.versions.2=${port}`] })
   const second = () => fetch(`http://127.0.0.1:${port}/price`)
-  expect([await http(peer, '/price'), (await second()).status]).toEqual([7, 503])
-  await author.succeed(`release ${prices}/v2.ts ${quickly}`)
-  expect([await http(peer, '/price'), await (await second()).json()]).toEqual([7, 700])
+  expect([await fetchJson(peer, '/price'), (await second()).status]).toEqual([7, 503])
+  await author.succeed(`release ${prices}/v2.ts ${quickReleaseOptions}`)
+  expect([await fetchJson(peer, '/price'), await (await second()).json()]).toEqual([7, 700])
 })

@@ -4,15 +4,15 @@ import { once } from 'node:events'
 import { connect } from 'node:net'
 import type { LocalPeer } from '@instar/local-network'
 import { expect, test } from 'vitest'
-import { Author, http } from '../fixtures/releases.js'
-import { membersAt, addressOf, server } from './member-calls.js'
+import { AuthorWorkspace, fetchJson } from '../fixtures/releases.js'
+import { findMemberAddress, loadProgramMembers, memberServerSource } from './member-calls.js'
 
 const timeout = 300_000
 const patiently = { timeout: 60_000 }
 
 const modules = {
   'package.json': '{ "type": "module" }',
-  'app/main.mjs': server,
+  'app/main.mjs': memberServerSource,
   'api.ts': `
 import { defineContract, get, json } from '@instar/simulator-runtime'
 export const store = defineContract('Store', { about: get('/', json<object>()) })
@@ -33,7 +33,7 @@ export default defineProgram(door, { files: 'app', calls: [store], run: ['{node}
 
 test('a program reaches only the endpoints that are open to its class, over HTTP and TCP', { timeout }, async () => {
   const closed = modules['store.ts'].replace(", openTo: ['Door']", '')
-  const author = await Author.with({ ...modules, 'closed.ts': closed })
+  const author = await AuthorWorkspace.with({ ...modules, 'closed.ts': closed })
   const create = 'network create --no-passphrase --class door.ts --class'
   expect(await author.fail(2, `${create} closed.ts`)).toContain('Door calls Store, which opens no endpoint to it')
   await author.succeed(`${create} store.ts`)
@@ -47,25 +47,25 @@ test('a program reaches only the endpoints that are open to its class, over HTTP
   await Promise.all([two.start({ words, className: 'Store' }), door.start({ words, className: 'Door' })])
   const stores = [one.id, two.id].sort()
   const shown = async (peer: LocalPeer) =>
-    (await membersAt(peer)).map(each => [each.id, each.class, ...Object.keys(each.endpoints)])
+    (await loadProgramMembers(peer)).map(each => [each.id, each.class, ...Object.keys(each.endpoints)])
   await expect.poll(() => shown(door), patiently).toEqual(stores.map(id => [id, 'Store', 'port']))
   // All peers of this machine must have chosen their addresses before the first one stops. Otherwise another would take its addresses.
   for (const peer of [one, two])
     await expect.poll(() => shown(peer), patiently).toEqual(stores.map(id => [id, 'Store', 'raw']))
 
   // A member that joins changes the file, and restarts no program. The next start has the whole list.
-  const wordsOf = async (peer: LocalPeer) => ((await http(peer, '/')) as { words: string[] }).words
-  const own = await addressOf(one, one, 'raw')
+  const wordsOf = async (peer: LocalPeer) => ((await fetchJson(peer, '/')) as { words: string[] }).words
+  const own = await findMemberAddress(one, one, 'raw')
   expect(await wordsOf(one)).toEqual(['quorum', own, `${one.id}=tcp://${own}`])
   await one.stop()
   await one.start()
-  const list = (await membersAt(one)).map(each => `${each.id}=tcp://${each.endpoints['raw']}`)
+  const list = (await loadProgramMembers(one)).map(each => `${each.id}=tcp://${each.endpoints['raw']}`)
   expect([list.length, await wordsOf(one)]).toEqual([2, ['quorum', own, list.join()]])
 
-  const url = `http://${await addressOf(door, two)}/`
+  const url = `http://${await findMemberAddress(door, two)}/`
   await expect.poll(async () => (await fetch(url)).json(), patiently).toMatchObject({ caller: door.id })
   expect((await fetch(url, { headers: { origin: 'https://example.org' } })).status).toBe(403)
-  const [host, port] = (await addressOf(one, two, 'raw')).split(':')
+  const [host, port] = (await findMemberAddress(one, two, 'raw')).split(':')
   const echo = async () => {
     const socket = connect(Number(port), host)
     socket.write('hello')

@@ -3,20 +3,20 @@ import { join } from 'node:path'
 import type { LocalPeer } from '@instar/local-network'
 import type { ProgramMember } from '@instar/program'
 
-export async function membersAt(peer: LocalPeer): Promise<ProgramMember[]> {
+export async function loadProgramMembers(peer: LocalPeer): Promise<ProgramMember[]> {
   return JSON.parse(await readFile(join(peer.dataDirectory, 'members/members.json'), 'utf8')) as ProgramMember[]
 }
 
 /** Returns the address at which the program of peer `from` reaches an endpoint of peer `to`. */
-export async function addressOf(from: LocalPeer, to: LocalPeer, endpoint = 'port'): Promise<string> {
-  return (await membersAt(from)).find(each => each.id === to.id)!.endpoints[endpoint]!
+export async function findMemberAddress(from: LocalPeer, to: LocalPeer, endpoint = 'port'): Promise<string> {
+  return (await loadProgramMembers(from)).find(each => each.id === to.id)!.endpoints[endpoint]!
 }
 
 /**
  * The source of a server that responds with its arguments and its caller. Its endpoint `raw` echoes all bytes. With the argument `quorum`,
  * the server is ready only after it has reached its own `raw` endpoint.
  */
-export const server = `
+export const memberServerSource = `
 import http from 'node:http'
 import net from 'node:net'
 const [port, raw, ...words] = process.argv.slice(2)

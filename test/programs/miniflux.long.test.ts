@@ -8,16 +8,16 @@ import { expect, onTestFinished, test } from 'vitest'
 import { writeImage } from '../fixtures/images.js'
 import { needs } from '../fixtures/needs.js'
 import { giveToOrdinaryUser } from '../fixtures/ordinary-user.js'
-import { findBelow, stateOf } from '../fixtures/processes.js'
+import { checkProcessState, findDescendantPid } from '../fixtures/processes.js'
 import { createMachines, type Machine } from '../fixtures/software/machines.js'
-import { patiently, statusOf } from '../fixtures/software/server.js'
+import { fetchPeerStatus, longPollOptions } from '../fixtures/software/server.js'
 import { expectReplayed, visitMiniflux } from '../fixtures/software/visits.js'
-import { commandsOf } from '../fixtures/terminal.js'
+import { extractShownCommands } from '../fixtures/terminal.js'
 
 const root = join(import.meta.dirname, '../..')
 const page = readFileSync(join(root, 'docs/start/miniflux.md'), 'utf8')
 const commands = (words: string): string =>
-  commandsOf(page)
+  extractShownCommands(page)
     .flatMap(({ command }) => (command.startsWith(`instar ${words}`) ? command : []))
     .join(' && ')
 const password = 'a-test-password'
@@ -42,14 +42,14 @@ test(
     // The rehearsal passes, and the first peer migrates its real database. Its Miniflux then freezes.
     await useImage(one, 'forky')
     const outcome = one.run(`${commands('release')} --stable 1h`).catch(String)
-    const running = () => Promise.all(servers.map(async each => (await statusOf(each)).running.version))
-    await expect.poll(running, { ...patiently, timeout: 900_000 }).toContain(2)
+    const running = () => Promise.all(servers.map(async each => (await fetchPeerStatus(each)).running.version))
+    await expect.poll(running, { ...longPollOptions, timeout: 900_000 }).toContain(2)
     const first = (await running()).indexOf(2)
     await readers[first]!.api('PUT', 'feeds/1/mark-all-as-read')
     expect(await readers[first]!.state()).toMatch(/^2\.[3-9].*, 0 unread articles/)
     process.kill(await find(servers[first]!, '/usr/bin/miniflux'), 'SIGSTOP')
     expect(await outcome).toMatch(/ended with code.*missed \d+ probes.*process miniflux/s)
-    await expect.poll(running, patiently).toEqual([1, 1])
+    await expect.poll(running, longPollOptions).toEqual([1, 1])
     expect(await servers[first]!.run('instar log --limit 200')).toMatch(
       /migration \| .*Running database migrations.*current_version=1\d\d/
     )
@@ -64,8 +64,8 @@ test(
       const stored = JSON.parse(await readers[i]!.api('GET', 'categories')) as Array<{ title: string }>
       expect(new Set(stored.map(each => each.title))).toEqual(new Set(['All', ...titles]))
     }
-    for (const server of servers) await expectReplayed(() => statusOf(server), 3, 20)
-    const { count } = await statusOf(one)
+    for (const server of servers) await expectReplayed(() => fetchPeerStatus(server), 3, 20)
+    const { count } = await fetchPeerStatus(one)
     expect(count).toMatchObject({ version: 3, gaps: [], losses: [] })
     expect(count?.counted.tables).toBeGreaterThan(5)
     for (const state of await states()) expect(state).toMatch(/^2\.[3-9].*, 2 unread articles/)
@@ -74,9 +74,9 @@ test(
     const database = await find(one, 'postgres -c')
     const frozen = await find(one, '/usr/bin/miniflux')
     process.kill(frozen, 'SIGSTOP')
-    await expect.poll(() => stateOf(frozen), patiently).toBe('ended')
+    await expect.poll(() => checkProcessState(frozen), longPollOptions).toBe('ended')
     expect(await readers[0]!.state()).toContain('2 unread articles')
-    expect(await stateOf(database)).toBe('running')
+    expect(await checkProcessState(database)).toBe('running')
 
     // Both numbers count all that has reached the machine, so the stack counts with its compressed size.
     const upgradeBytes = (await receivedBytes(two)) - stackBytes
@@ -143,12 +143,12 @@ async function start(one: Machine, two: Machine): Promise<void> {
   await two.run(configure)
   for (const server of [one, two])
     await expect
-      .poll(() => statusOf(server), { ...patiently, timeout: 900_000 })
+      .poll(() => fetchPeerStatus(server), { ...longPollOptions, timeout: 900_000 })
       .toMatchObject({ host: { isIdle: true } })
 }
 
 async function find({ run }: Machine, words: string): Promise<number> {
-  return (await findBelow(Number(await run('cat pid')), words))!
+  return (await findDescendantPid(Number(await run('cat pid')), words))!
 }
 
 async function receivedBytes({ run }: Machine): Promise<number> {

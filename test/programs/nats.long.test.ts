@@ -4,7 +4,13 @@ import { createInterface } from 'node:readline'
 import { randomUUID } from 'node:crypto'
 import { setTimeout as delay } from 'node:timers/promises'
 import { expect, it, onTestFinished } from 'vitest'
-import { needsClusters, release, startCluster, untilAllUp, watchMembers } from '../fixtures/clusters/cluster.js'
+import {
+  needsClusters,
+  releaseExample,
+  startCluster,
+  untilAllMembersUp,
+  watchMembers
+} from '../fixtures/clusters/cluster.js'
 
 interface Reply {
   readonly error?: object
@@ -64,9 +70,9 @@ it('three members of NATS upgrade one at a time with `caughtUp`, and lose no mes
   const watch = watchMembers(members, 6222)
 
   await expect.poll(() => acknowledged.length, patiently).toBeGreaterThan(100)
-  await release(members[0], 'nats/v2')
+  await releaseExample(members[0], 'nats/v2')
   for (const member of members) await member.until('has committed', ({ floor }) => floor === 2, 300_000)
-  await untilAllUp(members[0])
+  await untilAllMembersUp(members[0])
   await expect.poll(() => acknowledged.length, patiently).toBeGreaterThan(acknowledged.length + 20)
   stop.abort()
   await writing

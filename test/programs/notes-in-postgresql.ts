@@ -2,16 +2,16 @@
 
 import { readFile, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
-import type { RehearsedState } from '@instar/core'
+import type { StateRehearsalSummary } from '@instar/core'
 import type { LocalPeer } from '@instar/local-network'
 import { startPostgresql } from '../fixtures/postgresql-server.js'
-import { Author, quickly } from '../fixtures/releases.js'
+import { AuthorWorkspace, quickReleaseOptions } from '../fixtures/releases.js'
 
 /**
  * Returns the source of a program that responds with its release name, the content of its data file, and its notes. It exits at its start
  * while the table `refused` contains its name.
  */
-export const program = (name: string, atStart = ''): string => `
+export const notesProgramSource = (name: string, atStart = ''): string => `
 import { execFileSync } from 'node:child_process'
 import { readFileSync } from 'node:fs'
 import { createServer } from 'node:http'
@@ -22,16 +22,17 @@ if (look() && sql('table refused') === '${name}') process.exit(1)
 createServer((_, response) => response.end(JSON.stringify(look().join('|')))).listen(process.env.PORT, '127.0.0.1')`
 
 /** SQL statements after which PostgreSQL cannot restore its own dump. */
-export const unrestorable = `create function is_known(text) returns boolean language sql as 'select exists (table notes)';
+export const unrestorableSql = `create function is_known(text) returns boolean language sql as 'select exists (table notes)';
   create table tags (text text check (is_known(text))); insert into tags values ('a')`
 
 /** The folder of an installation of PostgreSQL 18 with TimescaleDB and pg_cron. */
 export const timescaleRoot = join(import.meta.dirname, '../../.cache/software/timescaledb')
 
 /** Returns the result of a peer's last rehearsal from its log, because the status shows the result only until the switch. */
-export async function rehearsalOf(peer: LocalPeer): Promise<RehearsedState> {
+export async function loadLastRehearsal(peer: LocalPeer): Promise<StateRehearsalSummary> {
   const lines = (await readFile(join(peer.dataDirectory, 'log'), 'utf8')).split('\n')
-  return (JSON.parse(lines.findLast(line => line.includes('"type":"rehearsed"'))!) as { entry: RehearsedState }).entry
+  return (JSON.parse(lines.findLast(line => line.includes('"type":"rehearsed"'))!) as { entry: StateRehearsalSummary })
+    .entry
 }
 
 /** Starts the server and the peer, and waits until release one serves. @param words further options of the peer */
@@ -40,9 +41,9 @@ export async function startNotes(options?: Parameters<typeof startPostgresql>[0]
   const url = server.create('notes')
   const sql = (text: string, user?: string): string => server.sql('notes', text, user)
   sql(`create table notes as select 'old' as text; create table refused (name text)`)
-  const author = await Author.with({
-    'one/main.mjs': program('one'),
-    'two/main.mjs': program('two'),
+  const author = await AuthorWorkspace.with({
+    'one/main.mjs': notesProgramSource('one'),
+    'two/main.mjs': notesProgramSource('two'),
     'two/steps/migrate':
       '#!/bin/sh\nprintf migrated >> "$INSTAR_DATA/file"; psql -Xq -v ON_ERROR_STOP=1 -d "$INSTAR_DB" -f migration.sql'
   })
@@ -71,7 +72,7 @@ export async function startNotes(options?: Parameters<typeof startPostgresql>[0]
     /** Publishes release two with this migration. */
     release: async (migration = `update notes set text = 'new'`, stable = '1h'): Promise<void> => {
       await writeFile(author.path('two/migration.sql'), migration)
-      await author.succeed(`release two --migrations steps ${quickly} --stable ${stable} --no-wait`)
+      await author.succeed(`release two --migrations steps ${quickReleaseOptions} --stable ${stable} --no-wait`)
     },
     reaches: (phase: string) =>
       peer.until(phase, ({ versions }) => versions.some(each => each.version === 2 && each.phase === phase), 300_000),

@@ -5,10 +5,10 @@ import { randomBytes } from 'node:crypto'
 import { mkdirSync, readFileSync, symlinkSync, writeFileSync } from 'node:fs'
 import { expect, onTestFinished, test } from 'vitest'
 import { startAsOrdinaryUser } from '../fixtures/ordinary-user.js'
-import { quickly } from '../fixtures/releases.js'
-import { runs, serve, sh } from './shell-image.js'
-import { after, checked, options, patience, startStack, writeStack } from './stacks.js'
-import { begin, run, atTerminal } from './ordinary-day.js'
+import { quickReleaseOptions } from '../fixtures/releases.js'
+import { sh, startServingPeer, untilRunsVersion } from './shell-image.js'
+import { options, pollOptions, serveAfterScript, startStack, withHealthCheck, writeStack } from './stacks.js'
+import { atTerminal, run, startShellCommand } from './ordinary-day.js'
 
 test('a command has the user, variables, input, terminal and exit code of its process', options, async () => {
   const { author } = await startStack({ web: { ports: ['80'] }, db: { user: 'app', environment: { WHO: 'db' } } })
@@ -21,25 +21,28 @@ test('a command has the user, variables, input, terminal and exit code of its pr
   expect(await run(author, 'instar exec dv -- true')).toMatch(/no process dv: choose from web, db.*\[2]/)
   expect(await run(author, `echo in | instar exec db -- sh -c 'cat /dev/stdin > /dev/stderr'`)).toBe('in [0]')
   const resizes = `instar exec -- sh -c 'echo begun; until stty size | grep 55; do sleep 0.1; done'`
-  const resized = begin(author, atTerminal(`tty > terminal; ${resizes}`))
+  const resized = startShellCommand(author, atTerminal(`tty > terminal; ${resizes}`))
   await resized.prints('begun')
   await run(author, 'stty -F $(cat terminal) cols 55')
   expect(await resized.ended).toContain('31 55')
 
-  const left = begin(author, `exec instar exec -- sh -c 'trap "touch /left" TERM; sleep 601 & echo begun; wait' < dump`)
+  const left = startShellCommand(
+    author,
+    `exec instar exec -- sh -c 'trap "touch /left" TERM; sleep 601 & echo begun; wait' < dump`
+  )
   await left.prints('begun')
   left.child.kill()
-  await expect.poll(() => run(author, `instar exec -- sh -c 'ls /left; pidof sleep'`), patience).toBe('/left [1]')
+  await expect.poll(() => run(author, `instar exec -- sh -c 'ls /left; pidof sleep'`), pollOptions).toBe('/left [1]')
 })
 
 test('a restart or a value restarts only its processes, and the log shows their lines', options, async () => {
   const service = (name: string, environment: object) => ({
-    ...after(`echo ${name} has $MODE $KEY $TZ $MORE | tee -a /data/starts`),
+    ...serveAfterScript(`echo ${name} has $MODE $KEY $TZ $MORE | tee -a /data/starts`),
     environment,
     volumes: ['./data:/data']
   })
   const stack = (MODE: string) => ({
-    web: { ...service('web', { MODE }), ...checked, ports: ['80'] },
+    web: { ...service('web', { MODE }), ...withHealthCheck, ports: ['80'] },
     db: service('db', { KEY: '${KEY:-none}' })
   })
   const { author, peer } = await startStack(stack('a'))
@@ -49,10 +52,10 @@ test('a restart or a value restarts only its processes, and the log shows their 
     await starts()
   ]
   await starts()
-  const following = begin(author, 'exec instar log db --follow')
+  const following = startShellCommand(author, 'exec instar log db --follow')
   await following.prints(' db | db has none\n')
   await peer.control.restart('web')
-  await expect.poll(starts, patience).toBe('web has a')
+  await expect.poll(starts, pollOptions).toBe('web has a')
   expect([await author.succeed('restart db'), await starts()]).toEqual([
     expect.stringContaining('Restarted db'),
     'db has none'
@@ -66,7 +69,7 @@ test('a restart or a value restarts only its processes, and the log shows their 
   expect((await peer.status()).problems).toEqual([])
 
   writeStack(author, stack('b'))
-  await author.succeed(`release compose.yaml ${quickly}`)
+  await author.succeed(`release compose.yaml ${quickReleaseOptions}`)
   expect((await peer.status()).warnings?.join()).toContain('Version 2 changes MODE of web, but your own value stays')
   await peer.stop()
   await startAsOrdinaryUser(peer, { words: ['--http', '0'], env: { TZ: 'Asia/Tokyo' } })
@@ -104,14 +107,14 @@ test(
     await author.succeed('peer policy approve off')
 
     await author.succeed('release compose.yaml --yes --stable 1h --no-wait')
-    await runs(peer, 2)
+    await untilRunsVersion(peer, 2)
     await author.fail(4, 'service volume keep media', 'no')
     expect(await author.succeed('service volume keep media', 'yes')).toContain('OMIT')
     const look = () =>
       sh(peer, 'echo $WORD $(cat /media/a /db/a /out/ca.pem 2> /dev/null); echo new | tee /media/a > /db/a')
     await look()
     await peer.control.rollBack(2)
-    await runs(peer, 1)
+    await untilRunsVersion(peer, 1)
     expect(await look()).toBe('old new old ca')
     expect(await author.succeedAsOrdinaryUser('peer backup later.tar')).toContain('NOT the kept folder media')
 
@@ -134,7 +137,7 @@ test(
       /now: policy.approve, kept.media, mount.web.out\.\n.*data: WORD, folder.db\./
     )
     await author.succeedAsOrdinaryUser('service volume unkeep media')
-    await serve(peer)
+    await startServingPeer(peer)
     expect(await look()).toBe('old new old')
   }
 )

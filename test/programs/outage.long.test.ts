@@ -4,7 +4,7 @@ import { setTimeout as delay } from 'node:timers/promises'
 import { expect, test } from 'vitest'
 import { needs } from '../fixtures/needs.js'
 import { startPostgresql } from '../fixtures/postgresql-server.js'
-import { Author, http } from '../fixtures/releases.js'
+import { AuthorWorkspace, fetchJson } from '../fixtures/releases.js'
 
 /** Adds the path of a request as a note, and answers with all notes. Without its database, it answers with an error, or it exits. */
 const program = (release: number, onError: string): string => `
@@ -30,7 +30,7 @@ test.for([
     const server = await startPostgresql()
     const value = `${use}:${server.create('notes')}`
     server.sql('notes', 'create table notes (text text)')
-    const author = await Author.with({
+    const author = await AuthorWorkspace.with({
       'one/main.mjs': program(1, onError),
       'two/main.mjs': program(2, onError),
       value
@@ -44,7 +44,7 @@ test.for([
     const two = async () => (await peer.status()).versions.find(each => each.version === 2)
     const phase = async () => (await two())?.phase
     await expect.poll(phase, { timeout: 120_000 }).toBe('trial')
-    await http(peer, '/on-trial')
+    await fetchJson(peer, '/on-trial')
     const callUntil = async (isOver: () => Promise<boolean>): Promise<void> => {
       for (const signal = AbortSignal.timeout(90_000); !(await isOver());) {
         signal.throwIfAborted()
@@ -58,7 +58,7 @@ test.for([
     expect(await phase()).toBe('trial')
     await server.start()
     await peer.until('has no problem', ({ problems, served }) => problems.length === 0 && served !== undefined)
-    expect([await phase(), await http(peer, '/')]).toEqual(['trial', '/on-trial'])
+    expect([await phase(), await fetchJson(peer, '/')]).toEqual(['trial', '/on-trial'])
 
     // The old release does not start without the database either. So the peer may call off its rollback, and only report the failure.
     await server.stop()

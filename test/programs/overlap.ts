@@ -7,15 +7,15 @@ import { text } from 'node:stream/consumers'
 import { setTimeout as delay } from 'node:timers/promises'
 import type { LocalPeer } from '@instar/local-network'
 import { expect, onTestFinished } from 'vitest'
-import { http } from '../fixtures/releases.js'
-import { processesOf } from './programs.js'
+import { fetchJson } from '../fixtures/releases.js'
+import { findChildPids } from './programs.js'
 
 /**
  * Returns the source of a server that responds to each request and each WebSocket message with its release name. `/run` returns an id of
  * the process, and `/exit` makes the process exit.
  * @param first code that runs before the server listens, except in a rehearsal
  */
-export const server = (release: string, first = ''): string => `
+export const overlapServerSource = (release: string, first = ''): string => `
 import { createServer } from 'node:http'
 const run = Math.random()
 if (!process.env.INSTAR_REHEARSAL) { process.title = 'is ${release}'; ${first} }
@@ -27,11 +27,11 @@ createServer((request, response) => {
   socket.on('error', () => {}).on('data', message => '' + message === 'exit' ? process.exit(1) : socket.write('${release}'))
 }).listen(Number(process.env.PORT), '127.0.0.1')`
 
-export const patience = { timeout: 60_000 }
+export const pollOptions = { timeout: 60_000 }
 
 /** Whether a process of this release runs. */
 export const isRunning = async (peer: LocalPeer, release: string) =>
-  (await processesOf(peer, `is ${release}`)).length > 0
+  (await findChildPids(peer, `is ${release}`)).length > 0
 
 /**
  * Keeps making a call, such as a POST on a kept-alive connection, which the peer must not retry. `stop` returns the responses, without
@@ -57,7 +57,7 @@ export function keepCalling(call: () => Promise<unknown>) {
   return { stop }
 }
 
-export const post = (peer: LocalPeer) => () => http(peer, '/', 'x')
+export const createPostCall = (peer: LocalPeer) => () => fetchJson(peer, '/', 'x')
 
 /** Begins an upload. The returned function finishes the upload, and returns the response. */
 export function beginUpload(peer: LocalPeer): () => Promise<unknown> {
@@ -80,11 +80,11 @@ export async function openWebSocket(peer: LocalPeer): Promise<Socket> {
 }
 
 /** Sends a WebSocket message, and returns the response. */
-export async function ask(socket: Socket): Promise<string> {
+export async function sendWebSocketMessage(socket: Socket): Promise<string> {
   socket.write('?')
-  return String(await once(socket, 'data', { signal: AbortSignal.timeout(patience.timeout) }))
+  return String(await once(socket, 'data', { signal: AbortSignal.timeout(pollOptions.timeout) }))
 }
 
 /** Waits until no process of this release is left. */
-export const hasEnded = (peer: LocalPeer, release: string) =>
-  expect.poll(() => isRunning(peer, release), patience).toBe(false)
+export const untilReleaseExited = (peer: LocalPeer, release: string) =>
+  expect.poll(() => isRunning(peer, release), pollOptions).toBe(false)

@@ -4,9 +4,9 @@ import { join } from 'node:path'
 import { expect, test } from 'vitest'
 import { writeImage, type Layer } from '../fixtures/images.js'
 import { needs } from '../fixtures/needs.js'
-import { Author } from '../fixtures/releases.js'
-import { runs, serve } from './shell-image.js'
-import { options, patience } from './stacks.js'
+import { AuthorWorkspace } from '../fixtures/releases.js'
+import { startServingPeer, untilRunsVersion } from './shell-image.js'
+import { options, pollOptions } from './stacks.js'
 
 test(
   'a compose file takes PostgreSQL from 16 to 17 as docs/start/postgresql.md says',
@@ -15,7 +15,7 @@ test(
     const root = join(import.meta.dirname, '../..')
     const [compose = '', script = ''] =
       readFileSync(join(root, 'docs/start/postgresql.md'), 'utf8').match(/(?<=^```\w+\n)[^`]+/gm) ?? []
-    const author = await Author.with({ 'convert.sh': script })
+    const author = await AuthorWorkspace.with({ 'convert.sh': script })
     const words = [
       '-cC',
       join(root, '.cache/software/postgresql-16.14'),
@@ -57,21 +57,21 @@ test(
     write(plain, 16)
     await author.succeed('network create --no-passphrase --program compose.yaml')
     const peer = author.network.addPeer('first')
-    await serve(peer)
-    await expect.poll(() => query(`CREATE TABLE notes AS SELECT 'kept'; ${look}`), patience).toMatch(/^kept\n16/)
+    await startServingPeer(peer)
+    await expect.poll(() => query(`CREATE TABLE notes AS SELECT 'kept'; ${look}`), pollOptions).toMatch(/^kept\n16/)
     write(plain, 17)
     expect(await author.fail(1, 'release compose.yaml --yes')).toContain('docs/start/postgresql.md')
     write(compose, 17)
     await author.succeed('release compose.yaml --yes --stable 1h --no-wait')
-    await runs(peer, 3)
+    await untilRunsVersion(peer, 3)
     expect((await peer.status()).count).toMatchObject({
       counted: { tables: 1, rows: 1 },
       gaps: [expect.stringContaining('no health check')]
     })
     await author.succeed('restart')
-    await expect.poll(() => query(look), patience).toMatch(/^kept\n17/)
+    await expect.poll(() => query(look), pollOptions).toMatch(/^kept\n17/)
     await peer.control.rollBack(3)
-    await runs(peer, 1)
-    await expect.poll(() => query(look), patience).toMatch(/^kept\n16/)
+    await untilRunsVersion(peer, 1)
+    await expect.poll(() => query(look), pollOptions).toMatch(/^kept\n16/)
   }
 )

@@ -4,7 +4,7 @@ import { writeFileSync } from 'node:fs'
 import { expect, test } from 'vitest'
 import { createLab, needsLab } from '../fixtures/lab/lab.js'
 import { startAsOrdinaryUser } from '../fixtures/ordinary-user.js'
-import { Author, quickly } from '../fixtures/releases.js'
+import { AuthorWorkspace, quickReleaseOptions } from '../fixtures/releases.js'
 
 const patience = { timeout: 60_000 }
 
@@ -29,7 +29,7 @@ test(
   'only endpoints lead into a private network, which starts offline and reaches only databases and DNS on loopback',
   { ...needsLab('bubblewrap', 'pasta'), timeout: 240_000 },
   async () => {
-    const author = await Author.with({
+    const author = await AuthorWorkspace.with({
       'files/main.cjs': server,
       'resolv.conf': '',
       'private.ts': moduleWith(`privateNetwork: true, volumes: { db: { kind: 'postgresql' } },
@@ -87,7 +87,7 @@ test(
     await peer.kill()
     await expect.poll(() => on(stranger, `tcp('${machine.ip}', 8081)`), patience).toBe('closed')
     await startAsOrdinaryUser(peer, options)
-    await author.succeed(`release open.ts ${quickly} --back none --irreversible`)
+    await author.succeed(`release open.ts ${quickReleaseOptions} --back none --irreversible`)
     await expect
       .poll(async () => (await peer.status()).warnings?.join(), patience)
       .toContain(`port ${port} at all addresses`)

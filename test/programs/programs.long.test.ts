@@ -3,7 +3,7 @@ import { expect, test } from 'vitest'
 import { exampleModule } from '../fixtures/modules.js'
 import { network } from '../fixtures/network.js'
 import { killNow } from '../fixtures/processes.js'
-import { adoptNotes, processesOf } from './programs.js'
+import { adoptNotes, findChildPids } from './programs.js'
 
 test('a joining peer adopts data, restarts its program, and rolls back to a copy if the new one keeps dying', async () => {
   const original = await adoptNotes()
@@ -16,7 +16,7 @@ test('a joining peer adopts data, restarts its program, and rolls back to a copy
   const list = async () => (await runInstar(['call', 'list', '--at-version', '1', '--data', peer.dataDirectory])).out
   const isServing = () => expect.poll(list, { timeout: 60_000 }).toContain('adopted')
   await isServing()
-  const programs = await processesOf(peer, 'notes.mjs')
+  const programs = await findChildPids(peer, 'notes.mjs')
   expect(programs).toHaveLength(1)
   killNow(programs)
   await isServing()
@@ -32,7 +32,7 @@ test('a joining peer adopts data, restarts its program, and rolls back to a copy
   await peer.until('runs version 2', status => status.running.version === 2)
   const afterKill = async () => {
     await isServing()
-    const running = await processesOf(peer, 'notes.mjs')
+    const running = await findChildPids(peer, 'notes.mjs')
     const { versions, problems } = await peer.status()
     if (versions.at(-1)?.phase === 'trial') killNow(running)
     return problems.join()

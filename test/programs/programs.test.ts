@@ -4,7 +4,7 @@ import { runInstar } from '@instar/local-network'
 import { expect, test } from 'vitest'
 import { exampleModule } from '../fixtures/modules.js'
 import { network } from '../fixtures/network.js'
-import { adoptNotes, processesOf } from './programs.js'
+import { adoptNotes, findChildPids } from './programs.js'
 
 test('a program is adopted, upgraded and rolled back while both versions are called, and loses no note', async () => {
   const original = await adoptNotes('latest')
@@ -15,12 +15,12 @@ test('a program is adopted, upgraded and rolled back while both versions are cal
   const next = client.object(notesApiV2, peer.id, { version: 2, deadlineMs: 60_000 })
   const notes = [{ id: 1, text: 'adopted', done: true }]
   expect(await old.list({})).toEqual(notes)
-  const [program] = await processesOf(peer, 'notes.mjs')
+  const [program] = await findChildPids(peer, 'notes.mjs')
 
   await network.upgrade(peer, { modules: [exampleModule('notes/v2')], schedule: 'manual', stable: '1h' })
   await peer.until('serves version 2', status => status.served?.[1] === 2)
   // Starting to serve version 2 replaces the host process, but not the program.
-  expect(await processesOf(peer, 'notes.mjs')).toContain(program)
+  expect(await findChildPids(peer, 'notes.mjs')).toContain(program)
   await expect(next.move({ id: 1, body: 'doing' })).rejects.toMatchObject({ code: 'Disallowed' })
   await expect(next.move({ id: 0, body: 'done' })).rejects.toThrow('HTTP status 404')
 

@@ -7,7 +7,7 @@ import { DatabaseSync } from 'node:sqlite'
 import type { LocalPeer } from '@instar/local-network'
 import { exampleModule } from '../fixtures/modules.js'
 import { createNetwork } from '../fixtures/network.js'
-import { hostsOf } from '../fixtures/processes.js'
+import { listHostPids } from '../fixtures/processes.js'
 
 /** Creates a network that adopts a database with one note, and returns the folder of that database. */
 export async function adoptNotes(link?: string): Promise<string> {
@@ -24,8 +24,8 @@ export async function adoptNotes(link?: string): Promise<string> {
 }
 
 /** Finds the child processes of a peer whose command line contains a text. */
-export async function processesOf(peer: LocalPeer, text: string): Promise<number[]> {
-  const children = await hostsOf(peer.pid!)
+export async function findChildPids(peer: LocalPeer, text: string): Promise<number[]> {
+  const children = await listHostPids(peer.pid!)
   const lines = await Promise.all(children.map(pid => readFile(`/proc/${pid}/cmdline`, 'utf8').catch(() => '')))
   return children.filter((_, i) => lines[i]!.includes(text))
 }

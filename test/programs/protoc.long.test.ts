@@ -3,7 +3,7 @@
 import { execFileSync, spawnSync } from 'node:child_process'
 import { join } from 'node:path'
 import { describe, expect, it } from 'vitest'
-import { loadPair, pairs } from '../../packages/bundler/test/proto-pairs.js'
+import { loadProtoPair, protoPairs } from '../../packages/bundler/test/proto-pairs.js'
 import { needs } from '../fixtures/needs.js'
 
 const software = join(import.meta.dirname, '../../.cache/software')
@@ -32,8 +32,8 @@ function fieldsByProtoc(cwd: string): (message: string) => string[] {
 }
 
 describe('a pair of files', needs('the files of .ci/fetch-software'), () => {
-  it.for(pairs)('in syntax %s: %s', pair => {
-    const [[old, next], [, , words, unlikeBuf]] = [loadPair(pair), pair]
+  it.for(protoPairs)('in syntax %s: %s', pair => {
+    const [[old, next], [, , words, unlikeBuf]] = [loadProtoPair(pair), pair]
     for (const { folder, types } of [old, next]) {
       const expected = fieldsByProtoc(folder)
       for (const [name, { fields }] of Object.entries(types()).filter(([, each]) => each.kind === 'message'))

@@ -3,13 +3,13 @@
 import { writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { expect, test, type TestOptions } from 'vitest'
-import { metricsOf } from '../fixtures/metrics.js'
+import { fetchMetrics } from '../fixtures/metrics.js'
 import { createMachines } from '../fixtures/software/machines.js'
-import { patiently, Server } from '../fixtures/software/server.js'
-import { gitea, standIn, valkey, type Software } from '../fixtures/software/software.js'
+import { longPollOptions, RecipeServer } from '../fixtures/software/server.js'
+import { gitea, standInSoftware, valkey, type Software } from '../fixtures/software/software.js'
 import { expectReplayed } from '../fixtures/software/visits.js'
 
-type Servers = readonly [Server, Server]
+type Servers = readonly [RecipeServer, RecipeServer]
 
 /** Declares a test of the recipe for each of these programs. */
 export function testRecipes(programs: readonly Software[], options: TestOptions): void {
@@ -28,7 +28,7 @@ export function testRecipes(programs: readonly Software[], options: TestOptions)
 
 async function adopt(software: Software): Promise<Servers> {
   const { client, servers: machines } = await createMachines()
-  const [one, two] = [new Server(machines[0], software), new Server(machines[1], software)]
+  const [one, two] = [new RecipeServer(machines[0], software), new RecipeServer(machines[1], software)]
   await Promise.all([one.useByHand(), two.useByHand()])
   await one.machine.run(`${one.command('network create')} && ${one.command('service config --set')}`)
   await one.start(one.command('peer start'))
@@ -78,27 +78,29 @@ async function failTrial(servers: Servers, software: Software): Promise<void> {
   await writeFile(join(nextFolder(servers, software), 'NEWS'), 'This release will hang.')
   const outcome = release(servers, '1h').catch(String)
   const running = () => Promise.all(servers.map(async server => (await server.status()).running.version))
-  await expect.poll(running, patiently).toContain(4)
+  await expect.poll(running, longPollOptions).toContain(4)
   const first = servers[(await running()).indexOf(4)]!
   await first.user.write('written-on-trial')
   await first.freeze()
   expect(await outcome).toMatch(/ended with code.*it missed \d+ probes/s)
-  await expect.poll(running, patiently).toEqual([2, 2])
+  await expect.poll(running, longPollOptions).toEqual([2, 2])
   await expect
-    .poll(async () => (await first.status()).setAside, patiently)
+    .poll(async () => (await first.status()).setAside, longPollOptions)
     .toContainEqual(expect.objectContaining({ version: 4, isComplete: true }))
 }
 
 async function freeze(servers: Servers, software: Software): Promise<void> {
   const freezing = servers.map(async server => {
     // Shorten the timeout for the stand-in. Only the real software is tested with the default of one minute.
-    if (software === standIn) await server.restart({ programSilenceMs: 15_000 })
+    if (software === standInSoftware) await server.restart({ programSilenceMs: 15_000 })
     await server.write()
     await server.freeze()
     const problems = async () => (await server.status()).problems.join()
-    await expect.poll(problems, patiently).toContain('The program of version 2 is not ready')
-    expect(await metricsOf({ dataDirectory: join(server.machine.folder, '.instar') })).toMatch(/^instar_service_up 0$/m)
-    await expect.poll(problems, patiently).not.toContain('The program of version 2 is not ready')
+    await expect.poll(problems, longPollOptions).toContain('The program of version 2 is not ready')
+    expect(await fetchMetrics({ dataDirectory: join(server.machine.folder, '.instar') })).toMatch(
+      /^instar_service_up 0$/m
+    )
+    await expect.poll(problems, longPollOptions).not.toContain('The program of version 2 is not ready')
   })
   await Promise.all(freezing)
 }

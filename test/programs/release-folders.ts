@@ -2,7 +2,7 @@
  * Returns the source of a server that responds with its release name, its data and its third argument. After a request to `/break`, the
  * release exits at each start.
  */
-export const server = (release: string): string => `
+export const releaseServerSource = (release: string): string => `
 import { existsSync, readFileSync, writeFileSync } from 'node:fs'
 import { createServer } from 'node:http'
 const [data, port, word = ''] = process.argv.slice(2)
@@ -18,6 +18,6 @@ export const files = {
   word: 'hello',
   'data/text': 'adopted',
   'broken/main.mjs': 'process.exit(1)',
-  ...Object.fromEntries(['one', 'two', 'three'].map(name => [`${name}/main.mjs`, server(name)]))
+  ...Object.fromEntries(['one', 'two', 'three'].map(name => [`${name}/main.mjs`, releaseServerSource(name)]))
 }
 export const command = '-- {node} main.mjs {data} {port}'

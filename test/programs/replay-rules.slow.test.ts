@@ -4,14 +4,14 @@ import { once } from 'node:events'
 import { createServer, type IncomingHttpHeaders } from 'node:http'
 import { connect, type AddressInfo } from 'node:net'
 import { inspect } from 'node:util'
-import type { LeftOutCause } from '@instar/core'
-import { toPattern, type SampledRead } from '@instar/driver'
+import type { RouteOmissionCause } from '@instar/core'
+import { toRoutePattern, type SampledRead } from '@instar/driver'
 import { describe, expect, it, onTestFinished } from 'vitest'
 import {
-  excuseExpiredTokens,
-  learnBaseline,
-  replayReads,
-  withLeftOut
+  addLeftOutRoutes,
+  reclassifyExpiredTokens,
+  recordReplayBaselines,
+  replayReads
 } from '../../packages/driver/src/replay/replay.js'
 import type { AdmittedRequest } from '../../packages/gateway/src/http/admitted-request.js'
 import { parseRequestHead } from '../../packages/gateway/src/http/request-head.js'
@@ -55,8 +55,8 @@ function add(sample: ReadSample, url: string, given: Record<string, string> = { 
     Object.entries(headers)
       .filter(([name]) => !dropped.has(name))
       .flat()
-  const request = { head, caller: 'local', headersWithout } as AdmittedRequest
-  sample.add(request, { route: toPattern(head.path), revision: 1, endpoint: undefined })
+  const request = { head, caller: 'local', buildForwardedHeaders: headersWithout } as AdmittedRequest
+  sample.add(request, { route: toRoutePattern(head.path), revision: 1, endpoint: undefined })
 }
 
 interface Variant {
@@ -74,9 +74,9 @@ async function differences(
 ): Promise<string[]> {
   const sample = new ReadSample(() => 0)
   for (const url of Object.keys(old)) add(sample, url, headers)
-  const baselines = await learnBaseline(sample.reads(), async work => work(await serve(old)), pace)
+  const baselines = await recordReplayBaselines(sample.reads(), async work => work(await serve(old)), pace)
   const replay = await replayReads(baselines, await serve({ ...old, ...changes }), { ...pace, passMs }, false)
-  const confirmed = await excuseExpiredTokens(
+  const confirmed = await reclassifyExpiredTokens(
     replay,
     baselines,
     async work => work(await serve({ ...old, ...later })),
@@ -253,15 +253,15 @@ it('says which routes it has left out, and why', async () => {
   const site = { '/a': 'text', '/b': 401, '/c': 500, '/d': firstThen('text', 404), '/e': 'text' }
   const sample = new ReadSample(() => 0)
   for (const url of Object.keys(site)) add(sample, url)
-  const causes = new Map<SampledRead, LeftOutCause>()
-  const baselines = await learnBaseline(
+  const causes = new Map<SampledRead, RouteOmissionCause>()
+  const baselines = await recordReplayBaselines(
     sample.reads(),
     async work => work(await serve(site)),
     pace,
     (read, cause) => causes.set(read, cause)
   )
   const replay = await replayReads(baselines.slice(0, 1), await serve(site), pace, false)
-  expect(withLeftOut(replay, sample.reads(), causes).leftOut).toEqual([
+  expect(addLeftOutRoutes(replay, sample.reads(), causes).leftOut).toEqual([
     { cause: 'refused', count: 1, routes: ['/b'] },
     { cause: 'fails', count: 2, routes: ['/c', '/d'] },
     { cause: 'late', count: 1, routes: ['/e'] }

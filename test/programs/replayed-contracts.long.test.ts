@@ -1,15 +1,15 @@
 import { cp, readFile, writeFile } from 'node:fs/promises'
 import { connect } from 'node:net'
 import { dirname } from 'node:path'
-import { callUnary, startGrpcSession } from '@instar/simulator-runtime/host'
+import { callGrpcUnary, startGrpcSession } from '@instar/simulator-runtime/host'
 import { expect, test } from 'vitest'
 import { exampleModule } from '../fixtures/modules.js'
 import { needs } from '../fixtures/needs.js'
-import { Author, http, quickly } from '../fixtures/releases.js'
+import { AuthorWorkspace, fetchJson, quickReleaseOptions } from '../fixtures/releases.js'
 
 /** Gives an author a copy of an example in the folder `app`. `edit` writes a changed copy of one of its files. */
 async function copyExample(name: string) {
-  const author = await Author.with({})
+  const author = await AuthorWorkspace.with({})
   await cp(dirname(exampleModule(`${name}/v1`)), author.path('app'), { recursive: true })
   const edit = async (file: string, from: string, to: string, copy = file): Promise<void> => {
     const text = await readFile(author.path(`app/${file}`), 'utf8')
@@ -25,20 +25,20 @@ test('old reads pass through the past translator, whose mistakes are caught', ne
   const blurts = 'map(each => { console.error(each.text); throw new Error(each.text) })'
   await edit('v2.ts', 'map(toOld)', blurts, 'throws.ts')
   const [peer] = await author.start('--class app/v1.ts', 1, '--allow-programs')
-  await http(peer, '/notes', { text: 'a private note' })
-  await http(peer, '/notes')
+  await fetchJson(peer, '/notes', { text: 'a private note' })
+  await fetchJson(peer, '/notes')
 
-  const retyped = await author.fail(1, `release app/retyped.ts ${quickly}`)
+  const retyped = await author.fail(1, `release app/retyped.ts ${quickReleaseOptions}`)
   expect(retyped).toContain('list has changed the type of the field [].done from boolean to string')
-  expect(await author.fail(1, `release app/throws.ts ${quickly}`)).toMatch(/list answers with status 5\d\d/)
+  expect(await author.fail(1, `release app/throws.ts ${quickReleaseOptions}`)).toMatch(/list answers with status 5\d\d/)
   expect((await author.succeed('why')) + (await author.succeed('log'))).not.toContain('a private note')
-  await author.succeed(`release app/v2.ts ${quickly}`)
+  await author.succeed(`release app/v2.ts ${quickReleaseOptions}`)
   expect((await peer.status()).replay).toEqual({ version: 4, reads: 1, sampled: 1, differences: [] })
 
   // From now on, the read needs the translator at both releases.
   await cp(author.path('app/v2'), author.path('patch'), { recursive: true })
   await writeFile(author.path('patch/changed'), '')
-  await author.succeed(`release patch ${quickly}`)
+  await author.succeed(`release patch ${quickReleaseOptions}`)
   expect((await peer.status()).replay).toEqual({ version: 5, reads: 1, sampled: 1, differences: [] })
 })
 
@@ -53,7 +53,7 @@ test('gRPC queries are replayed, directly and through a translator', needs('bubb
   await edit('broken/server.py', 'NOT_FOUND', 'INTERNAL')
   const [peer] = await author.start('--class app/v1.ts', 1, '--allow-programs')
   const session = startGrpcSession(connect(Number(new URL(peer.httpUrl).port), '127.0.0.1'))
-  const asking = callUnary(
+  const asking = callGrpcUnary(
     session,
     { ':path': '/shop.Prices/Get' },
     Buffer.from('\n\x03tea'),
@@ -61,8 +61,12 @@ test('gRPC queries are replayed, directly and through a translator', needs('bubb
   )
   expect(await asking.finally(() => session.destroy())).toMatchObject({ status: 'OK' })
 
-  expect(await author.fail(1, `release app/broken ${quickly}`)).toContain('Prices_Get answers with status 500')
-  expect(await author.fail(1, `release app/loses.ts ${quickly}`)).toContain('Prices_Get has lost the field f1')
-  await author.succeed(`release app/v2.ts ${quickly}`)
+  expect(await author.fail(1, `release app/broken ${quickReleaseOptions}`)).toContain(
+    'Prices_Get answers with status 500'
+  )
+  expect(await author.fail(1, `release app/loses.ts ${quickReleaseOptions}`)).toContain(
+    'Prices_Get has lost the field f1'
+  )
+  await author.succeed(`release app/v2.ts ${quickReleaseOptions}`)
   expect((await peer.status()).replay).toEqual({ version: 4, reads: 1, sampled: 1, differences: [] })
 })

@@ -6,10 +6,10 @@ import { chmod, cp, readFile, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { promisify } from 'node:util'
 import { expect, test } from 'vitest'
-import { freePort } from '../fixtures/free-port.js'
+import { reserveFreePort } from '../fixtures/free-port.js'
 import { needs } from '../fixtures/needs.js'
 import { startAsOrdinaryUser } from '../fixtures/ordinary-user.js'
-import { Author, quickly } from '../fixtures/releases.js'
+import { AuthorWorkspace, quickReleaseOptions } from '../fixtures/releases.js'
 import { expectReplayed } from '../fixtures/software/visits.js'
 
 const clone = join(import.meta.dirname, '../..')
@@ -18,7 +18,7 @@ const identity = (secretKey: string) =>
   JSON.stringify({ identities: [{ name: 'ann', credentials: [{ accessKey: 'ann', secretKey }], actions: ['Admin'] }] })
 
 async function setUp() {
-  const author = await Author.with({
+  const author = await AuthorWorkspace.with({
     'data/s3.json': identity('a-test-password'),
     'sent/first': 'first',
     // This release passes all checks, but its S3 endpoint refuses every user.
@@ -30,7 +30,7 @@ async function setUp() {
   const page = await readFile(join(clone, 'docs/authoring/endpoints.md'), 'utf8')
   const [, options] = /--program \.\/seaweedfs-4.09 --adopt \S+ (.*)/.exec(page.replaceAll(/\\\n +/g, ''))!
   await author.succeed(`network create --no-passphrase --program ${cache}/seaweedfs-4.09 --adopt data ${options}`)
-  const port = await freePort()
+  const port = await reserveFreePort()
   await author.succeed(`service config --set endpoint.s3=public:${port}`)
   const login = `--s3-provider SeaweedFS --s3-endpoint http://127.0.0.1:${port} --s3-access-key-id ann --s3-secret-access-key a-test-password`
   const rclone = (line: string) =>
@@ -72,7 +72,7 @@ test(
     await peer.until('runs version 1', ({ running }) => running.version === 1, patiently.timeout)
     await writeAndCheck()
 
-    await author.succeed(`release ${cache}/seaweedfs-4.18 ${quickly} --supersedes 2 --no-wait`)
+    await author.succeed(`release ${cache}/seaweedfs-4.18 ${quickReleaseOptions} --supersedes 2 --no-wait`)
     while ((await peer.status()).floor !== 3) await writeAndCheck()
     await expectReplayed(() => peer.status(), 3, 3)
     await peer.stop()

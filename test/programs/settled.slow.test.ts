@@ -2,7 +2,7 @@ import { once } from 'node:events'
 import { readFile, rm } from 'node:fs/promises'
 import { request, type IncomingMessage } from 'node:http'
 import { expect, onTestFinished, test } from 'vitest'
-import { Author, http, quickly } from '../fixtures/releases.js'
+import { AuthorWorkspace, fetchJson, quickReleaseOptions } from '../fixtures/releases.js'
 
 /**
  * The file `job` stands for work in progress. An upload begins a job, and release `two` begins its background migration when it starts.
@@ -25,7 +25,7 @@ createServer((request, response) => {
 
 test('an upload, the job that it begins, and a background migration all finish', { timeout: 240_000 }, async () => {
   const releases = Object.fromEntries(['one', 'two', 'three'].map(name => [`${name}/main.mjs`, server(name)]))
-  const author = await Author.with({ ...releases, 'data/text': '' })
+  const author = await AuthorWorkspace.with({ ...releases, 'data/text': '' })
   await author.succeed(
     'network create --no-passphrase --program one --adopt data --settled /idle -- {node} main.mjs {data} {port}'
   )
@@ -36,24 +36,26 @@ test('an upload, the job that it begins, and a background migration all finish',
       versions.some(each => each.version === version && each.reason?.includes(words))
     )
   const job = author.path('data/job')
-  expect(await http(peer, '/')).toBe('one')
+  expect(await fetchJson(peer, '/')).toBe('one')
 
   const upload = request(new URL('/', peer.httpUrl), { method: 'POST' })
   const sending = setInterval(() => upload.writableEnded || upload.write('x'), 50)
   onTestFinished(() => clearInterval(sending))
-  await author.succeed(`release two ${quickly} --no-wait`)
+  await author.succeed(`release two ${quickReleaseOptions} --no-wait`)
   await waitsFor(2, 'uploads')
   const [answer] = (await once(upload.end(), 'response')) as [IncomingMessage]
   expect(answer.resume().statusCode).toBe(200)
 
   await waitsFor(2, 'does not pass its `settled` check')
   expect(await author.succeed('why')).toContain('gave the status 503')
-  expect(await author.succeed(`release three ${quickly} --no-wait --settled none`)).toContain('uses the old check')
-  expect([await http(peer, '/'), await readFile(job, 'utf8')]).toEqual(['one', 'print'])
+  expect(await author.succeed(`release three ${quickReleaseOptions} --no-wait --settled none`)).toContain(
+    'uses the old check'
+  )
+  expect([await fetchJson(peer, '/'), await readFile(job, 'utf8')]).toEqual(['one', 'print'])
   await rm(job)
 
   await waitsFor(3, 'does not pass its `settled` check')
-  expect([await http(peer, '/'), await readFile(job, 'utf8')]).toEqual(['two', 'migration'])
+  expect([await fetchJson(peer, '/'), await readFile(job, 'utf8')]).toEqual(['two', 'migration'])
   await rm(job)
   await peer.until('has committed', ({ floor }) => floor === 3)
 })

@@ -5,7 +5,7 @@ import { existsSync } from 'node:fs'
 import { cp, mkdir, mkdtemp, readdir, readFile, rm, writeFile } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
-import { instarPath, runInstar, type LocalPeer } from '@instar/local-network'
+import { instarExecutablePath, runInstar, type LocalPeer } from '@instar/local-network'
 import { expect, onTestFinished, test } from 'vitest'
 import { createNetwork, network } from '../fixtures/network.js'
 
@@ -79,7 +79,7 @@ test('after a cancelled job has taken the only copy of its code, the next releas
   })) as [LocalPeer]
   const visit = ['--ticket', await network.ticket(), '--no-wait']
   await write('here/large', randomBytes(8_000_000))
-  const job = spawn(process.execPath, [instarPath, ...releaseWords, ...visit], { stdio: 'ignore' })
+  const job = spawn(process.execPath, [instarExecutablePath, ...releaseWords, ...visit], { stdio: 'ignore' })
   onTestFinished(() => void job.kill('SIGKILL'))
   await only.until('downloads', ({ versions }) => (versions.at(-1)?.progress?.done ?? 0) > 400_000, 90_000)
   job.kill()

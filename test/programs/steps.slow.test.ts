@@ -1,10 +1,10 @@
 import { expect, test } from 'vitest'
-import { fast, startPeers, writeRelease, options, words } from './steps.js'
+import { eagerReleaseOptions, options, restartOptions, startPeers, writeRelease } from './steps.js'
 
 test('--on-upgrade runs on new data and after the steps, but not at a restart or a revert', options, async () => {
   const { author, peers, read } = await startPeers(['stable'], '--ready / --on-upgrade ./tool\t{data}')
   await peers[0].stop()
-  await peers[0].start({ words })
+  await peers[0].start({ words: restartOptions })
   const inNode = `#!/usr/bin/env node
 const { appendFileSync, readFileSync } = require('node:fs')
 appendFileSync(process.env.INSTAR_DATA + '/text', ' after-' + readFileSync(process.env.INSTAR_PREVIOUS + '/name'))`
@@ -19,10 +19,10 @@ appendFileSync(process.env.INSTAR_DATA + '/text', ' after-' + readFileSync(proce
     'plain --migrations migrations': /README.md is not an executable file/
   }
   for (const [line, message] of Object.entries(refusals))
-    expect(await author.fail(2, `release ${line} ${fast}`)).toMatch(message)
+    expect(await author.fail(2, `release ${line} ${eagerReleaseOptions}`)).toMatch(message)
 
-  await author.succeed(`release two --migrations migrations ${fast}`)
-  await author.succeed(`revert --on current ${fast}`)
-  await author.succeed(`release one --on-upgrade none ${fast}`)
+  await author.succeed(`release two --migrations migrations ${eagerReleaseOptions}`)
+  await author.succeed(`revert --on current ${eagerReleaseOptions}`)
+  await author.succeed(`release one --on-upgrade none ${eagerReleaseOptions}`)
   expect(await read()).toEqual(['one: tool/one after-one tool/two'])
 })

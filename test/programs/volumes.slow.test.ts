@@ -1,14 +1,14 @@
 import { readdirSync, readFileSync, symlinkSync } from 'node:fs'
 import { join } from 'node:path'
 import { expect, test } from 'vitest'
-import { Author, http } from '../fixtures/releases.js'
+import { AuthorWorkspace, fetchJson } from '../fixtures/releases.js'
 import { releases } from './volumes.js'
 
 const timeout = 240_000
 const patience = { timeout: 60_000 }
 
 test('a folder is rolled back and restored with the data, and a kept folder is not', { timeout }, async () => {
-  const author = await Author.with({ ...releases, 'uploads/text': '', 'data/text': '', 'disk/text': '' })
+  const author = await AuthorWorkspace.with({ ...releases, 'uploads/text': '', 'data/text': '', 'disk/text': '' })
   // The program reaches the kept folder through a link in its adopted data.
   symlinkSync(author.path('disk'), author.path('data/media'))
   const volumes = '--volume uploads:folder --volume media:kept --adopt data --adopt media=disk'
@@ -21,7 +21,7 @@ test('a folder is rolled back and restored with the data, and a kept folder is n
   await expect(bind('peer-1/store')).rejects.toThrow('overlaps with')
   expect(await bind('uploads')).not.toHaveProperty('unread')
   await expect.poll(() => peer.control.config(), patience).not.toHaveProperty('pending')
-  expect(await http(peer, '/a')).toBe('one a a a')
+  expect(await fetchJson(peer, '/a')).toBe('one a a a')
   expect(await author.succeed(`peer start --install --dry-run --data ${peer.dataDirectory}`)).toContain(
     `ReadWritePaths=${[peer.dataDirectory, ...['data', 'disk', 'uploads'].map(name => author.path(name))].join(' ')}\n`
   )
@@ -32,10 +32,10 @@ test('a folder is rolled back and restored with the data, and a kept folder is n
   await assertCoverage('peer backup backup.tar.gz')
   await assertCoverage('release two --yes --stable 1h --no-wait')
   await peer.until('tries version 2', ({ running }) => running.version === 2)
-  expect(await http(peer, '/b')).toBe('two ab ab ab')
+  expect(await fetchJson(peer, '/b')).toBe('two ab ab ab')
   await assertCoverage('halt 2 --local --yes')
   await peer.until('has rolled back', ({ running }) => running.version === 1)
-  expect(await http(peer, '/c')).toBe('one ac ac abc')
+  expect(await fetchJson(peer, '/c')).toBe('one ac ac abc')
   const setAside = async () =>
     (await peer.status()).setAside?.map(({ path }) => readFileSync(join(path, 'text'), 'utf8'))
   await expect.poll(setAside, patience).toEqual(['ab', 'ab'])
@@ -44,6 +44,6 @@ test('a folder is rolled back and restored with the data, and a kept folder is n
   await assertCoverage('peer restore backup.tar.gz --yes')
   await peer.start({ words: ['--http', '0'] })
   await peer.until('serves', ({ served }) => served !== undefined)
-  expect(await http(peer, '/')).toMatch(/ a a abc$/)
+  expect(await fetchJson(peer, '/')).toMatch(/ a a abc$/)
   expect(readdirSync(author.path('uploads'))).toEqual(['text'])
 })

@@ -6,12 +6,12 @@ import { expect, onTestFinished, test } from 'vitest'
 import { writeImage } from '../fixtures/images.js'
 import { needs } from '../fixtures/needs.js'
 import { createMachines } from '../fixtures/software/machines.js'
-import { patiently, statusOf } from '../fixtures/software/server.js'
-import { commandsOf } from '../fixtures/terminal.js'
+import { fetchPeerStatus, longPollOptions } from '../fixtures/software/server.js'
+import { extractShownCommands } from '../fixtures/terminal.js'
 
 const root = join(import.meta.dirname, '../..')
 const page = readFileSync(join(root, 'docs/start/wordpress.md'), 'utf8')
-const [create, configure, start, release, ...daily] = commandsOf(page).map(each => each.command)
+const [create, configure, start, release, ...daily] = extractShownCommands(page).map(each => each.command)
 const tools = needs('root', 'network namespaces', 'crun', 'pasta', 'docker-compose', 'the files of .ci/fetch-software')
 
 test(
@@ -31,7 +31,9 @@ test(
       )
     const get = (path: string, words = '') => run(`curl -sS --fail-with-body 'localhost:8080/${path}' ${words}`)
     const runs = (version: number) =>
-      expect.poll(() => statusOf(server), patiently).toMatchObject({ running: { version }, host: { isIdle: true } })
+      expect
+        .poll(() => fetchPeerStatus(server), longPollOptions)
+        .toMatchObject({ running: { version }, host: { isIdle: true } })
     await writeImages(folder)
     useImage('bookworm')
     await run(`echo a-test-password > db.txt && ${create} && ${configure}`)
@@ -45,7 +47,7 @@ test(
     useImage('trixie')
     await run(`${release} --yes --stable 1h --no-wait`)
     await runs(2)
-    expect((await statusOf(server)).count).toMatchObject({
+    expect((await fetchPeerStatus(server)).count).toMatchObject({
       counted: { tables: 12 },
       gaps: [expect.stringContaining('no health check')],
       losses: []

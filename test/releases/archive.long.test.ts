@@ -6,7 +6,14 @@ import { fixtureModule } from '../fixtures/modules.js'
 import { createNetwork } from '../fixtures/network.js'
 import { createHome, run } from './home.js'
 import { clone, Installation } from './installation.js'
-import { archiveOf, instarAt, laterRelease, optedIn, signAt, untilAt } from './updates.js'
+import {
+  buildUpdateArchive,
+  laterRelease,
+  runInstarAtPeer,
+  runSigningCommand,
+  selfUpdateOptions,
+  untilReleaseAndPhase
+} from './updates.js'
 
 /** Turns an installation into a later release, whose descriptors have a new field. */
 async function makeNewer(folder: string): Promise<void> {
@@ -69,12 +76,12 @@ test('the archive runs without Node or npm, and its update is blamed on no peer 
 
 // The other tests of updates use lean archives.
 test('a peer updates itself to the whole archive, and runs on its Node', async () => {
-  const archive = await archiveOf(laterRelease(1), true)
+  const archive = await buildUpdateArchive(laterRelease(1), true)
   const peer = (await createNetwork({ classes: [fixtureModule('counter')] })).addPeer('a')
-  await peer.start({ words: optedIn })
-  await signAt(peer, 'release', '--instar', archive, '--stable', '1s')
-  await untilAt(peer, laterRelease(1), 2, 'committed')
-  expect(await instarAt(peer, 'call', 'increment')).toContain('1')
+  await peer.start({ words: selfUpdateOptions })
+  await runSigningCommand(peer, 'release', '--instar', archive, '--stable', '1s')
+  await untilReleaseAndPhase(peer, laterRelease(1), 2, 'committed')
+  expect(await runInstarAtPeer(peer, 'call', 'increment')).toContain('1')
   const pid = Number(await readFile(join(peer.dataDirectory, 'pid'), 'utf8'))
   expect(await readlink(`/proc/${pid}/exe`)).toContain(join(peer.dataDirectory, 'bundles'))
   expect(await readlink(`/proc/${peer.pid}/exe`)).not.toContain('node')

@@ -1,37 +1,37 @@
 import { instarVersion } from '@instar/core'
 import { expect, test } from 'vitest'
 import {
-  instarAt,
+  fetchStatusByCli,
   laterRelease,
-  patiently,
+  listReleaseStarts,
   releaseUpdate,
+  runInstarAtPeer,
   setFault,
-  startsAt,
-  startUnderCalls,
-  statusAt,
-  untilAt
+  startPeersUnderLoad,
+  untilReleaseAndPhase,
+  updatePollOptions
 } from './updates.js'
 
 // One archive plays all candidates, because its delivery is the most expensive part.
 test('one peer tries a bad update of Instar and returns by itself, and all peers take a good one', async () => {
   const next = laterRelease(1)
-  const { peers, finish } = await startUnderCalls('--set', 'timing.updateSilenceMs=20000')
+  const { peers, finish } = await startPeersUnderLoad('--set', 'timing.updateSilenceMs=20000')
   const [first, ...others] = peers
   // The label makes the publishing peer go first, so `instar release` must outlast its restarts.
   await first.stop()
   await first.start({ words: ['--label', 'goes=first'] })
 
   async function expectReturn(cause: string): Promise<void> {
-    await untilAt(first, instarVersion, 2, `rolledBack: ${cause}`)
+    await untilReleaseAndPhase(first, instarVersion, 2, `rolledBack: ${cause}`)
     for (const peer of others) {
-      await expect.poll(() => instarAt(peer, 'status', '2'), patiently).toContain(cause)
-      await untilAt(peer, instarVersion, 2, 'the roll-out is paused')
-      expect(await startsAt(peer)).toEqual([])
+      await expect.poll(() => runInstarAtPeer(peer, 'status', '2'), updatePollOptions).toContain(cause)
+      await untilReleaseAndPhase(peer, instarVersion, 2, 'the roll-out is paused')
+      expect(await listReleaseStarts(peer)).toEqual([])
     }
   }
   async function retryWith(fault: string): Promise<void> {
     await setFault(fault)
-    await instarAt(first, 'resume', '--local', '2')
+    await runInstarAtPeer(first, 'resume', '--local', '2')
   }
 
   await setFault('candidate crashes')
@@ -39,20 +39,22 @@ test('one peer tries a bad update of Instar and returns by itself, and all peers
     /OUTSIDE the sandbox[^]*Version 2 failed at peer .* crashed twice/
   )
   await expectReturn('it did not start, or crashed twice')
-  expect(await startsAt(first)).toEqual([`rehearsal ${next}`, `candidate ${next}`, `candidate ${next}`])
+  expect(await listReleaseStarts(first)).toEqual([`rehearsal ${next}`, `candidate ${next}`, `candidate ${next}`])
   await retryWith('candidate hangs')
   await expectReturn('it hung')
   await retryWith('candidate is cut off')
   await expectReturn('it could not sync with another member')
 
   await retryWith('')
-  for (const peer of peers) await untilAt(peer, next, 2, 'committed')
+  for (const peer of peers) await untilReleaseAndPhase(peer, next, 2, 'committed')
   for (const peer of peers) {
     await peer.stop()
     expect(peer.lastEnd?.code).toBe(0)
     await peer.start()
-    expect(await statusAt(peer)).toMatchObject({ instar: next })
+    expect(await fetchStatusByCli(peer)).toMatchObject({ instar: next })
   }
   await finish()
-  await expect.poll(() => instarAt(first, 'status', '2'), patiently).toContain('is committed at all 3 peers')
+  await expect
+    .poll(() => runInstarAtPeer(first, 'status', '2'), updatePollOptions)
+    .toContain('is committed at all 3 peers')
 }, 900_000)

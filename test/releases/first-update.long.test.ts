@@ -4,13 +4,13 @@ import { expect, test } from 'vitest'
 import { fixtureModule } from '../fixtures/modules.js'
 import { createNetwork, network } from '../fixtures/network.js'
 import { clone } from './installation.js'
-import { laterRelease, optedIn, ownNode, signAt } from './updates.js'
+import { bundledNodePath, laterRelease, runSigningCommand, selfUpdateOptions } from './updates.js'
 
 test('a peer fetches only those files of its first update that its installation lacks', async () => {
   await createNetwork({ classes: [fixtureModule('counter')] })
   const [publisher, receiver] = [network.addPeer('publisher'), network.addPeer('receiver')]
   await publisher.start()
-  await receiver.start({ words: optedIn })
+  await receiver.start({ words: selfUpdateOptions })
   await receiver.until('serves', ({ served }) => served !== undefined)
   await receiver.stop()
 
@@ -18,13 +18,13 @@ test('a peer fetches only those files of its first update that its installation 
   const archive = join(network.directory, 'instar')
   const unchanged = ['bin/instar', 'node_modules/classic-level', 'packages/cli/dist/bundled/peer.cjs']
   for (const path of unchanged) await cp(join(clone, path), join(archive, path), { recursive: true })
-  await mkdir(join(archive, ownNode, '..'), { recursive: true })
-  await writeFile(join(archive, ownNode), 'another Node')
-  await writeFile(join(archive, ownNode, '../../package.json'), JSON.stringify({ version: '99.0.0' }))
+  await mkdir(join(archive, bundledNodePath, '..'), { recursive: true })
+  await writeFile(join(archive, bundledNodePath), 'another Node')
+  await writeFile(join(archive, bundledNodePath, '../../package.json'), JSON.stringify({ version: '99.0.0' }))
   await writeFile(join(archive, 'packages/cli/package.json'), JSON.stringify({ version: laterRelease(1) }))
   const bundles = join(publisher.dataDirectory, 'bundles')
   const before = await readdir(bundles)
-  await signAt(publisher, 'release', '--instar', archive, '--schedule', 'manual', '--no-wait')
+  await runSigningCommand(publisher, 'release', '--instar', archive, '--schedule', 'manual', '--no-wait')
 
   // The publisher can now send only the changed files.
   const [update = ''] = (await readdir(bundles)).filter(name => !before.includes(name) && !name.startsWith('.'))

@@ -3,14 +3,14 @@
 
 import { readFileSync } from 'node:fs'
 import { join } from 'node:path'
-import { instarVersion, isLaterRelease, seriesOf, withRuntime, type Descriptor } from '@instar/core'
+import { instarVersion, isLaterRelease, toReleaseSeries, withRequiredRuntime, type Descriptor } from '@instar/core'
 import { expect, test } from 'vitest'
 import * as z from 'zod'
-import { manifestSchema } from '../../packages/core/src/bundle/manifest.js'
+import { bundleManifestSchema } from '../../packages/core/src/bundle/manifest.js'
 import { descriptorSchema } from '../../packages/core/src/descriptor/descriptor.js'
-import { features, type Feature } from '../../packages/core/src/descriptor/features.js'
+import { descriptorFeatures, type FormatFeature } from '../../packages/core/src/descriptor/features.js'
 import { classUpgrade, descriptor } from '../../packages/core/test/descriptors.js'
-import { addedSettings, configSchema } from '../../packages/node/src/operator/settings/stored-config.js'
+import { addedSettings, storedConfigSchema } from '../../packages/node/src/operator/settings/stored-config.js'
 import { certificateSchema, confirmationSchema } from '../../packages/signer/src/admission/certificate.js'
 import { invitationSchema } from '../../packages/signer/src/admission/invitation.js'
 import { admissionSchemas } from '../../packages/signer/src/metadata/admission.js'
@@ -49,24 +49,24 @@ const ofOldest = readFields('fields-of-0.3.0.json')
 const additions = { '0.4.0': readFields('fields-new-in-0.4.0.json') }
 
 /** Returns the fields and values that 0.3.0 does not know, and that no feature covers. A released feature covers only what it had then. */
-function undecided(schema: z.ZodType, known: readonly Feature[], form = 'descriptor'): string[] {
+function undecided(schema: z.ZodType, known: readonly FormatFeature[], form = 'descriptor'): string[] {
   return fieldsOf(schema).filter(line => {
     if (ofOldest[form]!.includes(line)) return false
-    const [first = seriesOf(instarVersion)] =
+    const [first = toReleaseSeries(instarVersion)] =
       Object.entries(additions).find(([, added]) => added[form]!.includes(line)) ?? []
     return !known.some(each => each.since === first && covers(each, line))
   })
 }
 
-function covers({ field, value }: Feature, line: string): boolean {
+function covers({ field, value }: FormatFeature, line: string): boolean {
   if (value !== undefined && line.startsWith(`${field} =`)) return value.test(line.slice(field.length + 2))
   // A new value of a field does not cover the fields below it.
   return line.startsWith(`${field} `) || (value === undefined && line.startsWith(`${field}.`))
 }
 
 test('each field and value that descriptors have gained names the first release that reads it', () => {
-  expect(undecided(descriptorSchema, features), 'Add a line to `features` in features.ts.').toEqual([])
-  for (const feature of features) {
+  expect(undecided(descriptorSchema, descriptorFeatures), 'Add a line to `features` in features.ts.').toEqual([])
+  for (const feature of descriptorFeatures) {
     expect(
       fieldsOf(descriptorSchema).some(line => covers(feature, line)),
       feature.field
@@ -76,7 +76,7 @@ test('each field and value that descriptors have gained names the first release 
 })
 
 test('each setting that config.json has gained names the first release that reads it', () => {
-  expect(undecided(configSchema, addedSettings, 'config'), 'Add a line to `addedSettings`.').toEqual([])
+  expect(undecided(storedConfigSchema, addedSettings, 'config'), 'Add a line to `addedSettings`.').toEqual([])
 })
 
 test('a new field and a new value are noticed until a feature covers them', () => {
@@ -84,17 +84,17 @@ test('a new field and a new value are noticed until a feature covers them', () =
     channel: z.string().optional(),
     reverts: z.literal([true, 'all']).optional()
   })
-  const since = seriesOf(instarVersion)
+  const since = toReleaseSeries(instarVersion)
   const channel = { field: 'channel', since }
   const reverts = (value: RegExp) => ({ field: 'reverts', value, since })
-  expect(undecided(grown, features)).toEqual(['channel {type:string}', 'reverts =all'])
-  expect(undecided(grown, [...features, channel, reverts(/^other$/)])).toEqual(['reverts =all'])
-  expect(undecided(grown, [...features, channel, reverts(/^all$/)])).toEqual([])
+  expect(undecided(grown, descriptorFeatures)).toEqual(['channel {type:string}', 'reverts =all'])
+  expect(undecided(grown, [...descriptorFeatures, channel, reverts(/^other$/)])).toEqual(['reverts =all'])
+  expect(undecided(grown, [...descriptorFeatures, channel, reverts(/^all$/)])).toEqual([])
 })
 
 test('a released feature does not cover a new field below it', () => {
   const grown = z.object({ steps: z.object({ novelty: z.string() }) })
-  expect(undecided(grown, features)).toContain('steps.novelty {type:string}')
+  expect(undecided(grown, descriptorFeatures)).toContain('steps.novelty {type:string}')
 })
 
 test('a descriptor needs the newest release among the features that it uses', () => {
@@ -104,7 +104,8 @@ test('a descriptor needs the newest release among the features that it uses', ()
   ]
   const runtimeWith = (more: object): Descriptor['runtime'] => {
     const program = { files: {}, run: ['x'], config: [], ...more }
-    return withRuntime(descriptor([], { classes: [classUpgrade(1), classUpgrade(1, { program })] }), known).runtime
+    return withRequiredRuntime(descriptor([], { classes: [classUpgrade(1), classUpgrade(1, { program })] }), known)
+      .runtime
   }
   expect(runtimeWith({ endpoints: { web: { kind: 'tcp' } } })).toBe('>=0.0.0')
   expect(runtimeWith({ migrate: ['x'] })).toBe('>=0.3.0')
@@ -117,7 +118,7 @@ const frozen = {
   certificate: certificateSchema,
   confirmation: confirmationSchema,
   invitation: invitationSchema,
-  manifest: manifestSchema
+  manifest: bundleManifestSchema
 }
 
 test.each(Object.entries(frozen))('the form "%s" is the one that 0.3.0 reads', (name, schema) => {

@@ -13,7 +13,7 @@ import type { PeerStatus } from '@instar/node/control'
 export const clone = join(import.meta.dirname, '../..')
 
 const stops = new Map<string, () => Promise<unknown>>()
-const patienceMs = 240_000
+const waitTimeoutMs = 240_000
 /** The main module of a release can import these. */
 const classFiles = ['tally.ts', 'courier.ts', 'courier-twin.ts']
 
@@ -115,7 +115,7 @@ export class Installation {
 
   /** Waits until the status of a peer meets a condition. The peer may restart meanwhile. */
   async until(peer: string, what: string, holds: (status: PeerStatus) => boolean): Promise<PeerStatus> {
-    const endMs = performance.now() + patienceMs
+    const endMs = performance.now() + waitTimeoutMs
     // Back off, because each poll starts a process, which is too expensive to do three times a second during a long wait.
     for (let pauseMs = 300; ; pauseMs = Math.min(1.2 * pauseMs, 2000)) {
       const text = await this.run(peer, 'status', '--json').catch(String)

@@ -6,22 +6,22 @@ import { join } from 'node:path'
 import { instarVersion, isLaterRelease } from '@instar/core'
 import type { PeerStatus } from '@instar/node/control'
 import { describe, expect, test } from 'vitest'
-import { freePort } from '../fixtures/free-port.js'
+import { reserveFreePort } from '../fixtures/free-port.js'
 import { releases } from './home.js'
 import type { Installation } from './installation.js'
 import {
+  archiveWithUnknownFields,
   createInstallations,
   currentArchive,
   install,
   lastRelease,
-  novelArchive,
   releasedArchive
 } from './last-release.js'
 import { createNewerAuthor } from './newer-author.js'
 import { atOnce, createNotes, notesExample, notesFolder } from './notes.js'
-import { novelty } from './novelty.js'
+import { unknownFieldOptions } from './novelty.js'
 import { keepWriting, notesImage, notesProgram, notesWithStep, tallyClass } from './services.js'
-import { optedIn } from './updates.js'
+import { selfUpdateOptions } from './updates.js'
 
 const timeout = 2_400_000
 const [a, b, c] = ['peer-1', 'peer-2', 'peer-3'] as const
@@ -57,24 +57,24 @@ describe('the last release delivers this build', { timeout }, () => {
     ['a program', notesProgram]
   ] as const)('three peers of %s lose no write through a halted and a committed update', async ([, service]) => {
     const { home, last, current } = await createInstallations()
-    const novel = await install(await novelArchive(), home)
-    const ports = [await freePort(), await freePort(), await freePort()]
+    const novel = await install(await archiveWithUnknownFields(), home)
+    const ports = [await reserveFreePort(), await reserveFreePort(), await reserveFreePort()]
     const listening = ports.map(port => ['--http', `${port}`, ...runsPrograms])
-    await service.create(last, a, [...listening[0]!, ...optedIn])
-    await last.start(b, await last.ticket(a), [...listening[1]!, ...optedIn])
+    await service.create(last, a, [...listening[0]!, ...selfUpdateOptions])
+    await last.start(b, await last.ticket(a), [...listening[1]!, ...selfUpdateOptions])
     await last.start(c, await last.ticket(a), listening[2])
     await last.until(a, 'knows both members', ({ peerCounts }) => peerCounts.admitted === 2)
     const checkWrites = keepWriting(service, ports)
     await checkWrites()
-    const update = ['release', '--instar', await novelArchive()]
+    const update = ['release', '--instar', await archiveWithUnknownFields()]
 
     // This build takes writes in its trial. It refuses a version and a setting with which the last release would not start again.
     await last.sign(a, ...update, '--schedule', 'eager', '--stable', '1h', '--no-wait')
     for (const peer of [a, b]) await last.reaches(peer, 2, 'trial', instarVersion)
     await checkWrites()
-    await expect(service.patch(novel, b, 3, ...novelty.version)).rejects.toThrow('still on trial')
+    await expect(service.patch(novel, b, 3, ...unknownFieldOptions.version)).rejects.toThrow('still on trial')
     await last.run(b, 'peer', 'stop')
-    await expect(last.start(b, undefined, novelty.setting)).rejects.toThrow('may still return')
+    await expect(last.start(b, undefined, unknownFieldOptions.setting)).rejects.toThrow('may still return')
     await last.start(b)
     await last.reaches(b, 2, 'trial', instarVersion)
 
@@ -107,8 +107,11 @@ describe('the last release delivers this build', { timeout }, () => {
     ['an image', notesImage]
   ] as const)('all peers of %s take the update, also one that was away', async ([, service]) => {
     const { home, last, current } = await createInstallations()
-    const [away, ports] = ['peer-4', [await freePort(), await freePort(), await freePort(), await freePort()]]
-    const options = ports.map(port => ['--http', `${port}`, ...runsPrograms, ...optedIn])
+    const [away, ports] = [
+      'peer-4',
+      [await reserveFreePort(), await reserveFreePort(), await reserveFreePort(), await reserveFreePort()]
+    ]
+    const options = ports.map(port => ['--http', `${port}`, ...runsPrograms, ...selfUpdateOptions])
     await service.create(last, a, options[0])
     for (const [i, peer] of [b, c, away].entries()) await last.start(peer, await last.ticket(a), options[i + 1])
     const [checkWrites, checkAway] = [keepWriting(service, ports.slice(0, 3)), keepWriting(service, ports.slice(3))]
@@ -157,7 +160,7 @@ describe('the last release delivers this build', { timeout }, () => {
       return folder
     }
     await createNotes(old, a, '--volume', 'media:folder')
-    await old.start(a, undefined, optedIn)
+    await old.start(a, undefined, selfUpdateOptions)
     await old.sign(a, 'release', await folderWith(2, '1-old'), '--migrate', './steps/1-old {media}', ...atOnce)
 
     // An update cannot skip a series. The launcher and the command of 0.3.0 stay installed.
@@ -183,18 +186,26 @@ describe('the last release delivers this build', { timeout }, () => {
 describe('a member of the last release beside a version that it cannot read', { timeout }, () => {
   test('the plan names it, it bans no peer, obeys halts, and takes an update behind that version', async () => {
     const { home, last } = await createInstallations()
-    const current = await install(await novelArchive(), home)
+    const current = await install(await archiveWithUnknownFields(), home)
     const [author, late, staying] = [a, b, c]
     await notesProgram.create(current, author)
-    const port = await freePort()
-    await last.start(late, await current.ticket(author), [...runsPrograms, ...optedIn])
+    const port = await reserveFreePort()
+    await last.start(late, await current.ticket(author), [...runsPrograms, ...selfUpdateOptions])
     await last.start(staying, await current.ticket(author), [...runsPrograms, '--http', `${port}`])
     await current.until(author, 'knows both members', ({ peerCounts }) => peerCounts.admitted === 2)
     const checkWrites = keepWriting(notesProgram, [port])
 
     // The command ends although no member can fetch the code or follow.
     const output = await current
-      .sign(author, 'release', await notesFolder(current, 2), ...atOnce, ...novelty.version, '--timeout', '15s')
+      .sign(
+        author,
+        'release',
+        await notesFolder(current, 2),
+        ...atOnce,
+        ...unknownFieldOptions.version,
+        '--timeout',
+        '15s'
+      )
       .catch((error: unknown) => `${(error as { stdout: string }).stdout}${String(error)}`)
     expect(output).toMatch(RegExp(`update first at ${late}: .*instar release --instar`))
     expect(output).toMatch(RegExp(`update first at ${staying}: .*by hand`))
@@ -207,7 +218,7 @@ describe('a member of the last release beside a version that it cannot read', { 
 
     // The trial of version 3 lasts until it is halted, and that of version 4 is short.
     await last.run(late, 'peer', 'stop')
-    const update = ['release', '--instar', await novelArchive(), '--schedule', 'eager', '--no-wait']
+    const update = ['release', '--instar', await archiveWithUnknownFields(), '--schedule', 'eager', '--no-wait']
     for (const stable of ['1h', '1s']) await current.sign(author, ...update, '--stable', stable)
 
     // The returning member finds a halt for each version, in a document with data that it does not know.
@@ -349,7 +360,7 @@ describe('the last release and this build, installed by hand', { timeout }, () =
 
   test("take over each other's program, even during a trial", async () => {
     const { home, last, current } = await createInstallations()
-    const port = await freePort()
+    const port = await reserveFreePort()
     async function notes(version?: number, text?: string): Promise<unknown> {
       const headers = { 'content-type': 'application/json', ...(version && { 'instar-version': `${version}` }) }
       const posted = text === undefined ? {} : { method: 'POST', body: JSON.stringify({ text }) }

@@ -3,14 +3,14 @@
 import { mkdir, mkdtemp, rm } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
-import { instarVersion, isLaterRelease, messageOf, seriesOf } from '@instar/core'
+import { instarVersion, isLaterRelease, messageOf, toReleaseSeries } from '@instar/core'
 import { afterFile } from '../after-file.js'
 import { createHome, releases, run, vectors } from './home.js'
 import { clone, Installation } from './installation.js'
-import { addNovelty } from './novelty.js'
+import { addUnknownFields } from './novelty.js'
 
 /** The predecessor of this build: the newest release of an earlier series. Test vectors of this build's own series do not count as such a release. */
-export const lastRelease = releases.findLast(each => isLaterRelease(seriesOf(instarVersion), each))!
+export const lastRelease = releases.findLast(each => isLaterRelease(toReleaseSeries(instarVersion), each))!
 
 const fastCompression = '--use-compress-program=gzip -1'
 const made = new Map<string, Promise<string>>()
@@ -23,18 +23,18 @@ export async function createInstallations() {
 
 /** Unpacks a server archive, and returns it as an installation for the test whose folder is `home`. */
 export async function install(archive: string, home: string): Promise<Installation> {
-  return new Installation(await makeOnce(archive, work => unpack(archive, work)), home)
+  return new Installation(await buildOncePerFile(archive, work => unpack(archive, work)), home)
 }
 
 /** Returns the path of this build's server archive. */
 export function currentArchive(): Promise<string> {
-  return makeOnce('current', work => pack(clone, work))
+  return buildOncePerFile('current', work => pack(clone, work))
 }
 
 /** Like `currentArchive`, but the build has an extra descriptor field and an extra setting that no real release knows. */
-export function novelArchive(): Promise<string> {
-  return makeOnce('novel', async work => {
-    await addNovelty(await unpack(await currentArchive(), work))
+export function archiveWithUnknownFields(): Promise<string> {
+  return buildOncePerFile('novel', async work => {
+    await addUnknownFields(await unpack(await currentArchive(), work))
     await run('tar', [fastCompression, '-cf', 'novel.tgz', 'instar'], { cwd: work })
     return join(work, 'novel.tgz')
   })
@@ -42,11 +42,11 @@ export function novelArchive(): Promise<string> {
 
 /** Returns the path of a release's server archive. A variable such as `INSTAR_RELEASE_0_4_0` can name a built clone of the release. */
 export function releasedArchive(release: string): Promise<string> {
-  return makeOnce(release, async work => pack(await findOrBuild(release, work), work))
+  return buildOncePerFile(release, async work => pack(await findOrBuild(release, work), work))
 }
 
 /** Runs `make` once for each test file, in a temporary folder that lasts as long as that file runs. */
-function makeOnce(key: string, make: (work: string) => Promise<string>): Promise<string> {
+function buildOncePerFile(key: string, make: (work: string) => Promise<string>): Promise<string> {
   if (!made.has(key)) {
     const work = mkdtemp(join(tmpdir(), 'instar-release-'))
     made.set(key, work.then(make))

@@ -2,17 +2,17 @@
 
 import { invariant, parseDescriptor, parseTicket, type Verdict } from '@instar/core'
 import { openAnnouncement } from '@instar/network'
-import { admissionOf, isPrivateNetwork, restoreTrust } from '@instar/signer'
+import { effectiveAdmissionRules, isPrivateNetwork, restoreTrust } from '@instar/signer'
 import { decodeValue } from '@instar/simulator-runtime/codec'
 import { claimedSignerOf } from '../../packages/network/dist/overlay/announcement-envelope.js'
 import { decompress } from '../../packages/network/dist/overlay/compression.js'
-import { decodeContainer } from '../../packages/network/dist/overlay/container.js'
+import { decodeMessageContainer } from '../../packages/network/dist/overlay/container.js'
 import { readHeadMessage } from '../../packages/network/dist/overlay/head-message.js'
-import { decodeMessage } from '../../packages/network/dist/sync/messages.js'
+import { decodeSyncMessage } from '../../packages/network/dist/sync/messages.js'
 import { decodeRollCall } from '../../packages/network/dist/liveness/roll-call-streams.js'
-import { parseLabel } from '../../packages/gateway/dist/members/label.js'
+import { parseConnectionLabel } from '../../packages/gateway/dist/members/label.js'
 import { decodeCallHeader } from '../../packages/rpc/dist/call/call-header.js'
-import { decodeFailure } from '../../packages/rpc/dist/call/failure.js'
+import { decodeCallError } from '../../packages/rpc/dist/call/failure.js'
 import { parseHello } from '../../packages/rpc/dist/hello/hello.js'
 
 const readers = {
@@ -20,19 +20,19 @@ const readers = {
   announcement: (bytes, network) => accepted(openAnnouncement(bytes, network)),
   shortAnnouncement: bytes => ({ signer: claimedSignerOf(bytes) }),
   compressed: bytes => ({ plain: Buffer.from(decompress(bytes, Infinity)).toString('base64') }),
-  heads: bytes => accepted(readHeadMessage(accepted(decodeContainer(bytes)))),
-  sync: bytes => accepted(decodeMessage(bytes)),
+  heads: bytes => accepted(readHeadMessage(accepted(decodeMessageContainer(bytes)))),
+  sync: bytes => accepted(decodeSyncMessage(bytes)),
   descriptor: bytes => accepted(parseDescriptor(bytes)),
   trust(bytes, network) {
-    const trusted = restoreTrust(network, accepted(decodeContainer(bytes)).parts)
-    return { isPrivate: isPrivateNetwork(trusted), marked: [...admissionOf(trusted).support] }
+    const trusted = restoreTrust(network, accepted(decodeMessageContainer(bytes)).parts)
+    return { isPrivate: isPrivateNetwork(trusted), marked: [...effectiveAdmissionRules(trusted).support] }
   },
-  tunnelLabel: bytes => parseLabel(bytes),
+  tunnelLabel: bytes => parseConnectionLabel(bytes),
   rollCall: bytes => accepted(decodeRollCall(bytes)),
   hello: bytes => accepted(parseHello(bytes)),
   call: bytes => decodeCallHeader(bytes, true),
   value: bytes => decodeValue(bytes),
-  failure: bytes => ({ code: decodeFailure(bytes).code, ...decodeFailure(bytes).detail })
+  failure: bytes => ({ code: decodeCallError(bytes).code, ...decodeCallError(bytes).detail })
 } satisfies Record<string, (bytes: Buffer, network: string) => unknown>
 
 export interface Message {

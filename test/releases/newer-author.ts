@@ -5,7 +5,7 @@ import { type Descriptor, type Json, sha256Hex, toCanonicalJson } from '@instar/
 import { readControlAccess } from '@instar/node/control'
 import { loadKeystore, nextVersionFields, type TrustState } from '@instar/signer'
 import { createControlClient } from '../../packages/cli/src/control/control-client.js'
-import { readTrust } from '../../packages/cli/src/trust/read-trust.js'
+import { fetchVerifiedTrust } from '../../packages/cli/src/trust/read-trust.js'
 
 /**
  * Creates an author that signs with the keys in `home`, and publishes through a peer in that folder. The caller must renew the timestamp
@@ -42,7 +42,7 @@ export async function createNewerAuthor(home: string, peer: string) {
   return {
     /** Publishes the next version. `change` gets the descriptors so far, and returns the fields of the new descriptor. */
     async publish(change: (earlier: readonly Descriptor[]) => object): Promise<void> {
-      const { trusted, upgrades } = await readTrust(client, Date.now())
+      const { trusted, upgrades } = await fetchVerifiedTrust(client, Date.now())
       const place = nextVersionFields(trusted.state)
       const descriptor = toCanonicalJson({ ...change(upgrades.map(each => each.descriptor)), ...place })
       const entry = { length: descriptor.length, hashes: { sha256: sha256Hex(descriptor) } }
@@ -51,7 +51,7 @@ export async function createNewerAuthor(home: string, peer: string) {
     },
     /** Signs the current halt or admission document again, with an additional unknown field. */
     async extend(role: 'halt' | 'admission'): Promise<void> {
-      const { trusted } = await readTrust(client, Date.now())
+      const { trusted } = await fetchVerifiedTrust(client, Date.now())
       await submit({ documents: [await signNext(trusted.state, role)] })
     }
   }
@@ -61,7 +61,7 @@ export async function createNewerAuthor(home: string, peer: string) {
  * Returns a function that builds the descriptor of a patch to version 1. The patch requires the Instar release `release`, and has fields
  * that no real release knows.
  */
-export function novelPatch(release: string): (earlier: readonly Descriptor[]) => object {
+export function patchWithUnknownFields(release: string): (earlier: readonly Descriptor[]) => object {
   return ([first]) => ({
     ...first,
     runtime: `>=${release}`,

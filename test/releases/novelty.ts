@@ -7,7 +7,7 @@ import { join } from 'node:path'
 import { instarVersion } from '@instar/core'
 
 /** The command-line options that use the added descriptor field and the added setting. */
-export const novelty = { version: ['--notes', 'novelty'], setting: ['--set', 'novelty=true'] }
+export const unknownFieldOptions = { version: ['--notes', 'novelty'], setting: ['--set', 'novelty=true'] }
 
 const feature = `{field:"novelty",since:"${instarVersion}"}`
 
@@ -21,7 +21,7 @@ const edits = {
 } as const
 
 /** Adds the field and the setting to an unpacked archive of this build. */
-export async function addNovelty(folder: string): Promise<void> {
+export async function addUnknownFields(folder: string): Promise<void> {
   for await (const file of glob(join(folder, 'packages/cli/dist/bundled/*js'))) {
     let text = await readFile(file, 'utf8')
     for (const [name, [place, replacement]] of Object.entries(edits)) {

@@ -5,13 +5,13 @@ import { mkdir, readFile, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { instarVersion } from '@instar/core'
 import { describe, expect, test } from 'vitest'
-import { freePort } from '../fixtures/free-port.js'
+import { reserveFreePort } from '../fixtures/free-port.js'
 import { needs } from '../fixtures/needs.js'
 import type { Installation } from './installation.js'
 import { createInstallations, currentArchive, lastRelease } from './last-release.js'
 import { atOnce, notesFolder } from './notes.js'
 import { keepWriting, linesStack, notesProgram } from './services.js'
-import { optedIn } from './updates.js'
+import { selfUpdateOptions } from './updates.js'
 
 const peers = ['peer-1', 'peer-2', 'peer-3'] as const
 const [first] = peers
@@ -144,8 +144,8 @@ async function startNetwork(service: Pick<typeof notesProgram, 'create'>) {
   const update = ['release', '--instar', await currentArchive(), '--schedule', 'eager', '--no-wait']
   const ports: number[] = []
   for (const peer of peers) {
-    const port = await freePort()
-    const options = ['--http', `${port}`, '--allow-programs', ...optedIn, ...(await listenOption())]
+    const port = await reserveFreePort()
+    const options = ['--http', `${port}`, '--allow-programs', ...selfUpdateOptions, ...(await listenOption())]
     if (peer === first) await service.create(last, peer, options)
     else await last.start(peer, await last.ticket(first), options)
     ports.push(port)
@@ -185,7 +185,7 @@ async function startNetwork(service: Pick<typeof notesProgram, 'create'>) {
 
 /** With a fixed port, the members find a peer again after each restart. */
 async function listenOption(): Promise<string[]> {
-  return ['--listen', `/ip4/127.0.0.1/tcp/${await freePort()}`]
+  return ['--listen', `/ip4/127.0.0.1/tcp/${await reserveFreePort()}`]
 }
 
 /** Releases the notes program with these steps. Each step appends its name to the file `ran` in the data. */

@@ -3,7 +3,7 @@ import { join } from 'node:path'
 import { expect, test } from 'vitest'
 import { fixtureModule } from '../fixtures/modules.js'
 import { createNetwork, network } from '../fixtures/network.js'
-import { laterRelease, signAt } from './updates.js'
+import { laterRelease, runSigningCommand } from './updates.js'
 
 test("a revert takes back the service's release, although an update of Instar has followed it", async () => {
   await createNetwork({ classes: [fixtureModule('counter')] })
@@ -16,9 +16,9 @@ test("a revert takes back the service's release, although an update of Instar ha
     await writeFile(join(update, path), JSON.stringify({ version: laterRelease(1) }))
   }
   const quickly = ['--schedule', 'eager', '--stable', '0s', '--probation', '0s', '--health', 'off']
-  await signAt(peer, 'release', fixtureModule('counter'), ...quickly)
-  await signAt(peer, 'release', '--instar', update, '--no-wait')
+  await runSigningCommand(peer, 'release', fixtureModule('counter'), ...quickly)
+  await runSigningCommand(peer, 'release', '--instar', update, '--no-wait')
   await peer.until('has passed the update', ({ floor }) => floor === 3)
-  await expect(signAt(peer, 'revert', '--on', 'snapshot')).rejects.toThrow('across an update of Instar')
-  expect(await signAt(peer, 'revert', ...quickly)).toMatch(/Revert to version 1[^]*Version 4 is committed/)
+  await expect(runSigningCommand(peer, 'revert', '--on', 'snapshot')).rejects.toThrow('across an update of Instar')
+  expect(await runSigningCommand(peer, 'revert', ...quickly)).toMatch(/Revert to version 1[^]*Version 4 is committed/)
 }, 300_000)

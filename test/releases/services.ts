@@ -6,7 +6,7 @@ import { mkdir, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { setTimeout as pause } from 'node:timers/promises'
 import { expect, onTestFinished, vi } from 'vitest'
-import { busybox, node, writeImage } from '../fixtures/images.js'
+import { createBusyboxLayer, createNodeLayer, writeImage } from '../fixtures/images.js'
 import type { Installation } from './installation.js'
 import { atOnce, createNotes, notesFolder } from './notes.js'
 
@@ -67,7 +67,7 @@ async function writeNotesImage(by: Installation, version: number): Promise<strin
   const code = readFileSync(join(folder, 'notes.mjs'), 'utf8').replace('127.0.0.1', '0.0.0.0')
   const Cmd = ['/bin/node', '/notes.mjs', '/data/notes.db', '8080']
   await writeImage(`${folder}.tar`, {
-    layers: [busybox(), node(), { 'notes.mjs': code }],
+    layers: [createBusyboxLayer(), createNodeLayer(), { 'notes.mjs': code }],
     config: { Cmd, ExposedPorts: { '8080/tcp': {} }, Volumes: { '/data': {} } }
   })
   return `${folder}.tar`
@@ -96,7 +96,7 @@ async function writeLinesStack({ home }: Installation, version: number): Promise
   const folder = join(home, `stack-${version}`)
   await mkdir(folder)
   const config = { Cmd: ['httpd', '-f', '-h', '/www'] }
-  await writeImage(join(folder, 'lines.tar'), { layers: [busybox(), files], config })
+  await writeImage(join(folder, 'lines.tar'), { layers: [createBusyboxLayer(), files], config })
   const shared = { image: './lines.tar', healthcheck: { test: ['CMD', 'wget', '-qO-', '127.0.0.1/version'] } }
   const services = {
     store: { ...shared, volumes: ['lines:/lines'] },

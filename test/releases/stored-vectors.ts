@@ -11,7 +11,7 @@ import { createHome, run } from './home.js'
 import { clone, Installation } from './installation.js'
 import { contentOf, type Message } from './messages.js'
 
-interface Facts {
+interface VectorMetadata {
   readonly writtenAt: string
   readonly network: string
   readonly ticket: string
@@ -21,13 +21,13 @@ interface Facts {
 }
 
 /** Reads a JSON file. */
-export const jsonOf = (...path: string[]): unknown => JSON.parse(readFileSync(join(...path), 'utf8'))
+export const readJsonFile = (...path: string[]): unknown => JSON.parse(readFileSync(join(...path), 'utf8'))
 
 /** Reads the metadata and the messages that scripts/write-vectors.mjs has recorded. */
-const factsOf = (folder: string) => jsonOf(folder, 'messages.json') as Facts
+const readVectorMetadata = (folder: string) => readJsonFile(folder, 'messages.json') as VectorMetadata
 
 /** Unpacks the data directories and keys into a new folder, which is removed after the test. */
-export async function unpack(folder: string): Promise<string> {
+export async function unpackVectorHome(folder: string): Promise<string> {
   const home = await createHome()
   await run('tar', ['-xzf', join(folder, 'home.tar.gz')], { cwd: home })
   return home
@@ -36,7 +36,7 @@ export async function unpack(folder: string): Promise<string> {
 /** Declares the tests that read the messages, and start peers from the data directories. */
 export function testVectors(folder: string): void {
   test('each message keeps its meaning', async () => {
-    const { network, messages } = factsOf(folder)
+    const { network, messages } = readVectorMetadata(folder)
     for (const message of messages)
       expect(await contentOf(message, network), message.kind).toMatchObject(message.content)
   })
@@ -46,14 +46,16 @@ export function testVectors(folder: string): void {
    * because documents and invitations expire.
    */
   async function daysLater(days: number, subfolder = ''): Promise<Installation> {
-    const home = await unpack(folder)
+    const home = await unpackVectorHome(folder)
     const clock = await createFakedClock(join(home, 'clock'))
-    await clock.setDays(Number((days + (Date.parse(factsOf(folder).writtenAt) - Date.now()) / 86_400_000).toFixed(4)))
+    await clock.setDays(
+      Number((days + (Date.parse(readVectorMetadata(folder).writtenAt) - Date.now()) / 86_400_000).toFixed(4))
+    )
     return new Installation(clone, join(home, subfolder), clock.env)
   }
 
   test('the ticket admits a peer, and the keys sign a release that keeps the state', needs('faketime'), async () => {
-    const { network, ticket } = factsOf(folder)
+    const { network, ticket } = readVectorMetadata(folder)
     const instar = await daysLater(0.01)
     await instar.start('one')
     const { addresses } = await instar.committed('one', 2)
@@ -76,7 +78,7 @@ export function testVectors(folder: string): void {
   // Instar 0.2.0 has no private networks.
   if (basename(folder) === '0.2.0') return
   test('a private network keeps its marks, its channels and the data of its program', needs('faketime'), async () => {
-    const network = factsOf(folder).privateNetwork!
+    const network = readVectorMetadata(folder).privateNetwork!
     const instar = await daysLater(0.01, 'private')
     await instar.start('vendor')
     const { addresses } = await instar.until('vendor', 'runs', () => true)

@@ -4,10 +4,10 @@ import { mkdir, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { instarVersion } from '@instar/core'
 import { expect, test } from 'vitest'
-import { freePort } from '../fixtures/free-port.js'
+import { reserveFreePort } from '../fixtures/free-port.js'
 import { createHome } from './home.js'
 import { clone, Installation } from './installation.js'
-import { archiveOf, laterRelease, optedIn } from './updates.js'
+import { buildUpdateArchive, laterRelease, selfUpdateOptions } from './updates.js'
 
 const peer = 'peer-1'
 const next = laterRelease(1)
@@ -22,7 +22,7 @@ async function expectCaught(
   for (const [i, [fault, cause]] of Object.entries(causes).entries()) {
     await writeFile(join(instar.home, 'fault'), `candidate ${fault}`)
     if (i > 0) await instar.run(peer, 'resume', '--local', '2')
-    else await instar.sign(peer, 'release', '--instar', await archiveOf(next), '--stable', '3s', '--no-wait')
+    else await instar.sign(peer, 'release', '--instar', await buildUpdateArchive(next), '--stable', '3s', '--no-wait')
     await instar.until(peer, `says "${cause}"`, ({ versions }) => versions.some(each => each.reason?.includes(cause)))
     await instar.reaches(peer, 2, 'rolledBack', instarVersion)
   }
@@ -37,7 +37,7 @@ test(
   { timeout },
   async () => {
     const instar = new Installation(clone, await createHome())
-    await instar.create(peer, undefined, [...optedIn, '--http', '0', '--public'], ['--private'])
+    await instar.create(peer, undefined, [...selfUpdateOptions, '--http', '0', '--public'], ['--private'])
     await expectCaught(instar, {
       'is not public': 'status 401 (a public caller behind a proxy)',
       'refuses clients': 'client library refused a caller with a token',
@@ -55,13 +55,18 @@ test(
   { timeout },
   async () => {
     const instar = new Installation(clone, await createHome())
-    const [admin, versioned] = [await freePort(), await freePort()]
+    const [admin, versioned] = [await reserveFreePort(), await reserveFreePort()]
     await mkdir(join(instar.home, 'shop'))
     await writeFile(join(instar.home, 'shop/main.mjs'), withLogin)
     const program = '--program shop --endpoint port:http --endpoint admin:http -- {node} main.mjs {port} {admin}'
     await instar.run(peer, ...`network create --keys keys --no-passphrase ${program}`.split(' '))
     const settings = ['http.requireToken=true', 'http.origins=https://app.example.org', `http.versions.1=${versioned}`]
-    await instar.start(peer, undefined, [...optedIn, '--http', '0', ...settings.flatMap(each => ['--set', each])])
+    await instar.start(peer, undefined, [
+      ...selfUpdateOptions,
+      '--http',
+      '0',
+      ...settings.flatMap(each => ['--set', each])
+    ])
     await instar.run(peer, 'service', 'config', '--set', `endpoint.admin=public:${admin}`)
 
     // A trial compares its answers with those before the update.

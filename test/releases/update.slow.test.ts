@@ -5,15 +5,15 @@ import { expect, test } from 'vitest'
 import { fixtureModule } from '../fixtures/modules.js'
 import { createNetwork, network } from '../fixtures/network.js'
 import {
-  instarAt,
+  fetchStatusByCli,
   laterRelease,
-  optedIn,
+  listReleaseStarts,
   releaseUpdate,
+  runInstarAtPeer,
+  runSigningCommand,
+  selfUpdateOptions,
   setFault,
-  signAt,
-  startsAt,
-  statusAt,
-  untilAt
+  untilReleaseAndPhase
 } from './updates.js'
 
 test('a peer leaves an update that refuses local callers without a token, and a committed one that no longer starts, and takes the repair', async () => {
@@ -23,19 +23,24 @@ test('a peer leaves an update that refuses local callers without a token, and a 
   const { port } = blocker.address() as { port: number }
   await once(blocker.close(), 'close')
   await createNetwork({ classes: [fixtureModule('counter')] })
-  const words = [...optedIn, '--http', `${port}`]
+  const words = [...selfUpdateOptions, '--http', `${port}`]
   const peer = (await network.startPeers(['a'], { words }))[0]!
 
   await setFault('candidate demands a token')
   await expect(releaseUpdate(peer, next)).rejects.toThrow('status 401 (a local caller without a token)')
-  await untilAt(peer, instarVersion, 2, `rolledBack: its listener http://127.0.0.1:${port} failed the check`)
-  expect(await instarAt(peer, 'status')).toMatch(/^runs +v1 /m)
-  expect(await instarAt(peer, 'why')).toContain('It runs version 1;')
-  expect(JSON.parse(await instarAt(peer, 'status', '2', '--json'))).toMatchObject({ peers: [{ running: 1 }] })
+  await untilReleaseAndPhase(
+    peer,
+    instarVersion,
+    2,
+    `rolledBack: its listener http://127.0.0.1:${port} failed the check`
+  )
+  expect(await runInstarAtPeer(peer, 'status')).toMatch(/^runs +v1 /m)
+  expect(await runInstarAtPeer(peer, 'why')).toContain('It runs version 1;')
+  expect(JSON.parse(await runInstarAtPeer(peer, 'status', '2', '--json'))).toMatchObject({ peers: [{ running: 1 }] })
   await setFault('')
-  await instarAt(peer, 'resume', '--local', '2')
-  await untilAt(peer, next, 2, 'committed')
-  expect(await instarAt(peer, 'status')).toMatch(/^runs +v2 /m)
+  await runInstarAtPeer(peer, 'resume', '--local', '2')
+  await untilReleaseAndPhase(peer, next, 2, 'committed')
+  expect(await runInstarAtPeer(peer, 'status')).toMatch(/^runs +v2 /m)
 
   // A port that is taken says nothing about the release.
   await peer.stop()
@@ -43,15 +48,15 @@ test('a peer leaves an update that refuses local callers without a token, and a 
   await expect(peer.start().finally(() => blocker.close())).rejects.toThrow(`${port}`)
   await setFault('current crashes')
   await peer.start()
-  expect((await startsAt(peer)).filter(each => each.startsWith('current'))).toHaveLength(3)
-  expect(await statusAt(peer)).toMatchObject({
+  expect((await listReleaseStarts(peer)).filter(each => each.startsWith('current'))).toHaveLength(3)
+  expect(await fetchStatusByCli(peer)).toMatchObject({
     instar: instarVersion,
     problems: [expect.stringContaining('it was committed, but then failed to start twice')]
   })
 
   // The repair follows a halted version of the service, which the peer does not pass.
-  await signAt(peer, 'release', fixtureModule('counter'), '--schedule', 'manual', '--no-wait')
-  await signAt(peer, 'halt', '3')
+  await runSigningCommand(peer, 'release', fixtureModule('counter'), '--schedule', 'manual', '--no-wait')
+  await runSigningCommand(peer, 'halt', '3')
   await releaseUpdate(peer, repair)
-  await untilAt(peer, repair, 4, 'committed')
+  await untilReleaseAndPhase(peer, repair, 4, 'committed')
 }, 900_000)

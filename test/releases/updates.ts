@@ -5,7 +5,7 @@ import { appendFile, copyFile, mkdir, mkdtemp, readFile, rm, writeFile } from 'n
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { setTimeout as pause } from 'node:timers/promises'
-import { runCaptured } from '@instar/cli'
+import { runCliCaptured } from '@instar/cli'
 import { instarVersion } from '@instar/core'
 import type { LocalPeer } from '@instar/local-network'
 import type { PeerStatus } from '@instar/node/control'
@@ -17,8 +17,8 @@ import { createNetwork, network } from '../fixtures/network.js'
 import { run } from './home.js'
 import { clone } from './installation.js'
 
-export const patiently = { timeout: 400_000, interval: 500 }
-export const optedIn = ['--set', 'selfUpdate=true']
+export const updatePollOptions = { timeout: 400_000, interval: 500 }
+export const selfUpdateOptions = ['--set', 'selfUpdate=true']
 
 /** Returns the version number of a release that is `series` minor versions ahead of this build. */
 export function laterRelease(series: number, patch = 0): string {
@@ -61,29 +61,29 @@ if (has('is cut off')) {
  * Bugs that a test can plant in the access control for callers, by fault name. Each pattern ends where an `if` condition in the peer's
  * bundle begins.
  */
-const mistakes = {
+const accessControlBugs = {
   'demands a token': [/if\((?=\s*\w+\.\s*requireToken===\s*true\|\|)/, true],
   'is not public': [/if\((?=\s*\w+\.\s*public===\s*true&&\s*!isOwnPath)/, false],
   'refuses clients': [/if\((?=\s*!isTokenProven\()/, true],
   'refuses public clients': [/if\((?=\s*this\.\s*#init\.\s*isPublic\)\s*return)/, false]
 } as const
 
-/** Edits the peer's bundle, so that each condition in `mistakes` has a fixed value while its fault is set. */
-function plantMistakes(bundle: string): string {
-  return Object.entries(mistakes).reduce((text, [fault, [place, value]]) => {
+/** Edits the peer's bundle, so that each condition in `accessControlBugs` has a fixed value while its fault is set. */
+function plantAccessControlBugs(bundle: string): string {
+  return Object.entries(accessControlBugs).reduce((text, [fault, [place, value]]) => {
     if (!place.test(text)) throw new Error(`The peer has no place for the fault "${fault}": update its pattern.`)
     return text.replace(place, `$&hasFault("${fault}")?${value}:`)
   }, bundle)
 }
 
 /** The path of Node in an archive. */
-export const ownNode = `node_modules/node-${process.platform}-${process.arch}/bin/node`
+export const bundledNodePath = `node_modules/node-${process.platform}-${process.arch}/bin/node`
 
 /**
  * The files that a lean archive omits. A peer never loads them, because its programs are bundled. In such an archive, Node is a script that
  * starts the test's own Node.
  */
-const leftOut = [
+const leanArchiveExcludes = [
   '*.ts',
   '*.md',
   'docs',
@@ -91,7 +91,7 @@ const leftOut = [
   'packages/*/dist/[!b]*/*',
   'chunk-*',
   'prebuilds/[!l]*',
-  ownNode,
+  bundledNodePath,
   ...readdirSync(join(clone, 'node_modules'))
     .filter(name => !/^(\.bin|@instar|@napi-rs|(classic-)?level|node-.*|@?msgpackr-extract|detect-libc)$/.test(name))
     .map(name => `node_modules/${name}`)
@@ -106,14 +106,14 @@ async function pack(isWhole: boolean, node: string): Promise<string> {
     packed = undefined
     return rm(folder, { recursive: true, force: true })
   })
-  const options = ['--blocking-factor=1', ...(isWhole ? [] : leftOut.map(each => `--exclude=${each}`))]
+  const options = ['--blocking-factor=1', ...(isWhole ? [] : leanArchiveExcludes.map(each => `--exclude=${each}`))]
   const script = `import { packServer } from ${JSON.stringify(join(clone, 'scripts/pack-server.mjs'))}
     const whole = fs.readFileSync(packServer(process.cwd(), ${JSON.stringify(options)}))
     fs.writeFileSync('open.tgz', zlib.gzipSync(whole.subarray(0, -1024), { level: 0 }))`
   await run(process.execPath, ['--input-type=module', '--eval', script], { cwd: folder })
   if (isWhole) return folder
-  await mkdir(join(folder, 'instar', ownNode, '..'), { recursive: true })
-  await writeFile(join(folder, 'instar', ownNode), `#!/bin/sh\nexec '${node}' "$@"\n`, { mode: 0o755 })
+  await mkdir(join(folder, 'instar', bundledNodePath, '..'), { recursive: true })
+  await writeFile(join(folder, 'instar', bundledNodePath), `#!/bin/sh\nexec '${node}' "$@"\n`, { mode: 0o755 })
   return folder
 }
 
@@ -121,13 +121,13 @@ async function pack(isWhole: boolean, node: string): Promise<string> {
  * Builds an archive of this repository under the later version number `release`, and returns its path. Only the first call in a test file
  * can set `isWhole` (include all files) and `node` (which Node to start).
  */
-export async function archiveOf(release: string, isWhole = false, node = process.execPath): Promise<string> {
+export async function buildUpdateArchive(release: string, isWhole = false, node = process.execPath): Promise<string> {
   const folder = await (packed ??= pack(isWhole, node))
   const edits: Record<string, (text: string) => string> = {
     'package.json': text => text.replace(`"version": "${instarVersion}"`, `"version": "${release}"`),
     'bin/instar.js': text => text.replace('\n', () => `\n{${prelude.replace('RELEASE', `'${release}'`)}}\n`),
     'dist/bundled/peer.cjs': text =>
-      plantMistakes(text.replaceAll('\\\n', '')).replace(/(instarVersion=\s*)"[\d.]+"/, `$1"${release}"`)
+      plantAccessControlBugs(text.replaceAll('\\\n', '')).replace(/(instarVersion=\s*)"[\d.]+"/, `$1"${release}"`)
   }
   const changed = join(folder, 'instar/packages/cli')
   for (const [path, edit] of Object.entries(edits)) {
@@ -146,7 +146,7 @@ export function setFault(fault: string): Promise<void> {
 }
 
 /** Lists each process start of an update's code at a peer, as "<role> <release>". */
-export async function startsAt({ dataDirectory }: LocalPeer): Promise<string[]> {
+export async function listReleaseStarts({ dataDirectory }: LocalPeer): Promise<string[]> {
   const lines = (await readFile(join(network.directory, 'starts'), 'utf8').catch(() => '')).split('\n')
   return lines
     .map(line => line.split(' '))
@@ -154,44 +154,49 @@ export async function startsAt({ dataDirectory }: LocalPeer): Promise<string[]> 
 }
 
 /** Runs a command of the installed release. Rejects with its output if it fails. */
-export async function instarAt(peer: LocalPeer, ...words: string[]): Promise<string> {
-  const { code, out, err } = await runCaptured([...words, '--data', peer.dataDirectory], { cwd: network.directory })
+export async function runInstarAtPeer(peer: LocalPeer, ...words: string[]): Promise<string> {
+  const { code, out, err } = await runCliCaptured([...words, '--data', peer.dataDirectory], { cwd: network.directory })
   if (code !== 0) throw new Error(out + err)
   return out
 }
 
-/** Like `instarAt`, for a command that signs. */
-export function signAt(peer: LocalPeer, ...words: string[]): Promise<string> {
-  return instarAt(peer, ...words, '--keys', network.keysDirectory, '--yes', '--timeout', '3m')
+/** Like `runInstarAtPeer`, for a command that signs. */
+export function runSigningCommand(peer: LocalPeer, ...words: string[]): Promise<string> {
+  return runInstarAtPeer(peer, ...words, '--keys', network.keysDirectory, '--yes', '--timeout', '3m')
 }
 
 export async function releaseUpdate(peer: LocalPeer, release: string, ...words: string[]): Promise<string> {
-  return signAt(peer, 'release', '--instar', await archiveOf(release), '--stable', '1s', ...words)
+  return runSigningCommand(peer, 'release', '--instar', await buildUpdateArchive(release), '--stable', '1s', ...words)
 }
 
-export async function statusAt(peer: LocalPeer): Promise<PeerStatus> {
-  return JSON.parse(await instarAt(peer, 'status', '--json')) as PeerStatus
+export async function fetchStatusByCli(peer: LocalPeer): Promise<PeerStatus> {
+  return JSON.parse(await runInstarAtPeer(peer, 'status', '--json')) as PeerStatus
 }
 
 /**
  * Waits until the peer runs the Instar release `release`, and the text "<phase>: <reason>" of the version contains `words`. The peer may
  * restart meanwhile.
  */
-export async function untilAt(peer: LocalPeer, release: string, version: number, words: string): Promise<void> {
+export async function untilReleaseAndPhase(
+  peer: LocalPeer,
+  release: string,
+  version: number,
+  words: string
+): Promise<void> {
   const look = async () => {
-    const { instar, versions, newest } = await statusAt(peer)
+    const { instar, versions, newest } = await fetchStatusByCli(peer)
     // The status omits an old update once the peer runs its release, so treat such a version as committed.
     const { phase = newest < version ? 'unknown' : 'committed', reason } =
       versions.find(each => each.version === version) ?? {}
     return [instar, `${phase}: ${reason}`]
   }
-  await expect.poll(look, patiently).toEqual([release, expect.stringContaining(words)])
+  await expect.poll(look, updatePollOptions).toEqual([release, expect.stringContaining(words)])
 }
 
 /** Starts three peers of a counter, and keeps calling each. `finish` checks that no acknowledged call was lost or ran twice. */
-export async function startUnderCalls(...words: string[]) {
+export async function startPeersUnderLoad(...words: string[]) {
   await createNetwork({ classes: [fixtureModule('counter')] })
-  const peers = (await network.startPeers(['a', 'b', 'c'], { words: [...optedIn, ...words] })) as [
+  const peers = (await network.startPeers(['a', 'b', 'c'], { words: [...selfUpdateOptions, ...words] })) as [
     LocalPeer,
     LocalPeer,
     LocalPeer

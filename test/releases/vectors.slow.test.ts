@@ -5,38 +5,40 @@ import { instarVersion } from '@instar/core'
 import { describe, expect, test } from 'vitest'
 import { refusedReleases, releases, run, vectors } from './home.js'
 import { clone, Installation } from './installation.js'
-import { jsonOf, testVectors, unpack } from './stored-vectors.js'
+import { readJsonFile, testVectors, unpackVectorHome } from './stored-vectors.js'
 
 test('every package has the number of this release', () => {
   for (const file of globSync(['package.json', 'packages/*/package.json'], { cwd: clone }))
-    expect(jsonOf(clone, file)).toMatchObject({ version: instarVersion })
+    expect(readJsonFile(clone, file)).toMatchObject({ version: instarVersion })
 })
 
 const newest = releases.at(-1)!
 
 test.each(refusedReleases)('a data directory of Instar %s is refused, and stays unchanged', async release => {
-  const home = await unpack(join(vectors, release))
+  const home = await unpackVectorHome(join(vectors, release))
   const instar = new Installation(clone, home)
   const refusal = `cannot read: use the Instar that wrote it (${release})`
   await expect(instar.start('one')).rejects.toThrow(refusal)
   await expect(instar.run('two', 'peer', 'reset', '--yes')).rejects.toThrow(refusal)
-  await expect(run('diff', ['-r', home, await unpack(join(vectors, release))])).resolves.toMatchObject({ stdout: '' })
+  await expect(run('diff', ['-r', home, await unpackVectorHome(join(vectors, release))])).resolves.toMatchObject({
+    stdout: ''
+  })
 })
 
 // vectors.long.test.ts reads those of the earlier releases.
 describe(`the vectors of ${newest}`, () => testVectors(join(vectors, newest)))
 
 test('a directory of a newer release starts if it is readable, and otherwise asks for an update', async () => {
-  const home = await unpack(join(vectors, newest))
+  const home = await unpackVectorHome(join(vectors, newest))
   const instar = new Installation(clone, home)
   const write = (name: string, value: object) => writeFile(join(home, 'one', name), JSON.stringify(value))
-  const mark = jsonOf(home, 'one/release.json') as object
+  const mark = readJsonFile(home, 'one/release.json') as object
   const update = /Instar 99\.0\.0 has used .* update Instar\..*OtherRelease|OtherRelease.*update Instar/
   await write('release.json', { format: 99, instar: '99.0.0' })
   await expect(instar.start('one')).rejects.toThrow(update)
   await write('release.json', { ...mark, instar: '99.0.0' })
   await instar.start('one')
   await instar.run('one', 'peer', 'stop')
-  await write('config.json', { ...(jsonOf(home, 'one/config.json') as object), newOption: true })
+  await write('config.json', { ...(readJsonFile(home, 'one/config.json') as object), newOption: true })
   await expect(instar.start('one')).rejects.toThrow(update)
 })

@@ -1,24 +1,24 @@
 // These tests run the real core and the default schedule on ten peers, in simulated time. They check the rules of docs/concepts/health.md.
 // `bad-releases.ts` repeats the most important cases with real peers.
 import {
-  judgedVersionOf,
-  reportsFailure,
-  timeIn,
   type ClassUpgrade,
+  createFailureReason,
+  findMonitoredVersion,
   type PeerState,
   type Phase,
-  toReason
+  reportsFailure,
+  toLocalTime
 } from '@instar/core'
 import { evaluate } from '@instar/scheduler'
 import { describe, expect, it } from 'vitest'
-import { placeOf } from '../../packages/core/src/roster/roll-out-position.js'
-import { certificate, claim, hear } from '../../packages/core/test/claims.js'
-import { classUpgrade, descriptor, repair, versions } from '../../packages/core/test/descriptors.js'
+import { computeRollOutPosition } from '../../packages/core/src/roster/roll-out-position.js'
+import { certifiedAdmission, createAnnouncement, receiveAnnouncement } from '../../packages/core/test/claims.js'
+import { classUpgrade, createVersionLog, descriptor, repairDescriptor } from '../../packages/core/test/descriptors.js'
 import { phaseOf } from '../../packages/core/test/one-peer.js'
 import { Simulation, type SimulatedPeer, type SimulationOptions } from '../../packages/core/test/simulation.js'
-import { heldBackProblems } from '../../packages/node/src/operator/status/held-back.js'
-import { whyOf } from '../../packages/node/src/operator/status/why.js'
-import { ask, other, self } from '../../packages/scheduler/test/facts.js'
+import { listRollOutProblems } from '../../packages/node/src/operator/status/held-back.js'
+import { buildWhyReport } from '../../packages/node/src/operator/status/why.js'
+import { localPeer, otherPeer, runSchedule } from '../../packages/scheduler/test/facts.js'
 import { inWaves } from '../../packages/scheduler/src/strategies/waves.js'
 
 const seed = 1
@@ -46,11 +46,11 @@ class RollOut {
       peers: 10,
       seed,
       timing: { lookEveryMs: 5 * minute },
-      evaluate: ({ schedule, inputs }) => evaluate(schedule.strategy, inputs, timeIn),
+      evaluate: ({ schedule, inputs }) => evaluate(schedule.strategy, inputs, toLocalTime),
       ...options
     })
     const { peers } = simulation
-    const [first, second] = versions(2, version => ({
+    const [first, second] = createVersionLog(2, version => ({
       classes: [classUpgrade(version, version === 1 ? {} : { ...patch, ...over })]
     }))
     for (const peer of peers) peer.boot()
@@ -61,7 +61,9 @@ class RollOut {
     for (const peer of peers) peer.learn(second!.descriptor, 0)
     simulation.run(() => peers.every(peer => peer.state.log.length === 2))
     this.simulation = simulation
-    const line = peers.toSorted((a, b) => placeOf(a.id, second!.chainId) - placeOf(b.id, second!.chainId))
+    const line = peers.toSorted(
+      (a, b) => computeRollOutPosition(a.id, second!.chainId) - computeRollOutPosition(b.id, second!.chainId)
+    )
     this.line = line as unknown as RollOut['line']
   }
 
@@ -107,7 +109,7 @@ class RollOut {
 
   /** Supersedes version 2. */
   repair(over: Partial<ClassUpgrade> = {}): void {
-    this.simulation.publish(repair(this.line[0].state.log, 1, () => ({ ...patch, ...over })))
+    this.simulation.publish(repairDescriptor(this.line[0].state.log, 1, () => ({ ...patch, ...over })))
   }
 }
 
@@ -116,7 +118,7 @@ function crash(peer: SimulatedPeer): void {
   peer.input({
     fact: 'hostExited',
     plan,
-    cause: toReason('hostEnded', 'it exited'),
+    cause: createFailureReason('hostEnded', 'it exited'),
     crash: true,
     suspect: object.revision,
     by: call
@@ -126,7 +128,7 @@ function crash(peer: SimulatedPeer): void {
 /** The core's sources and its build declare the same type twice. */
 const stateOf = (peer: SimulatedPeer) => peer.state as unknown as PeerState
 const problemsAt = (peer: SimulatedPeer) =>
-  heldBackProblems(stateOf(peer), peer.now)
+  listRollOutProblems(stateOf(peer), peer.now)
     .map(each => each.text)
     .join(' ')
 
@@ -162,7 +164,11 @@ describe(`a good version (seed ${seed})`, () => {
     [
       'its host is killed',
       peer =>
-        peer.input({ fact: 'hostExited', plan: peer.state.host.plan!.plan, cause: toReason('hostEnded', 'SIGKILL') })
+        peer.input({
+          fact: 'hostExited',
+          plan: peer.state.host.plan!.plan,
+          cause: createFailureReason('hostEnded', 'SIGKILL')
+        })
     ],
     ['the disk is full', peer => peer.input({ fact: 'machineFault' })]
   ])('neither fails nor commits while %s again and again', (_, fault) => {
@@ -208,7 +214,7 @@ describe('a bad version runs at one peer only, even after its deadline,', () => 
       { health: { probe: { method: 'size', everyMs: minute } } },
       {
         probe: (_, { version }) =>
-          version === 2 ? { of: 'probe', ok: false, code, cause: toReason('probe', code) } : undefined
+          version === 2 ? { of: 'probe', ok: false, code, cause: createFailureReason('probe', code) } : undefined
       }
     )
     rollOut.traffic = () => undefined
@@ -272,7 +278,10 @@ describe('a pause', () => {
 
   it('is explained with the peer and the kind of its failure, but without its caller', () => {
     const [first, , third] = paused().line
-    const { versions } = whyOf(stateOf(third), third.now, [], certificate, { peer: undefined, limit: 3 })
+    const { versions } = buildWhyReport(stateOf(third), third.now, [], certifiedAdmission, {
+      peer: undefined,
+      limit: 3
+    })
     expect(versions.at(-1)?.gates.at(-1)?.chain).toMatchObject([
       { peer: first.id, reason: expect.stringMatching(/^[\d.]+ % of its calls failed$/) as string }
     ])
@@ -350,7 +359,8 @@ describe.each<Phase>(['committed', 'trial', 'rolledBack'])('the false claim `%s`
     const rollOut = new RollOut()
     const liar = rollOut.line[place]!
     liar.kill()
-    for (const peer of rollOut.line) hear(peer, { ...claim(peer, '', 2, phase, 1000), peer: liar.id }, certificate)
+    for (const peer of rollOut.line)
+      receiveAnnouncement(peer, { ...createAnnouncement(peer, '', 2, phase, 1000), peer: liar.id }, certifiedAdmission)
     rollOut.pass(50_000)
     expect(rollOut.ran).toEqual([0])
     rollOut.pass(10 * minute)
@@ -359,9 +369,10 @@ describe.each<Phase>(['committed', 'trial', 'rolledBack'])('the false claim `%s`
 
   it('of 1,000 peers that are not admitted has no effect', () => {
     const rollOut = new RollOut()
-    const lies = Array.from({ length: 1000 }, (_, i) => claim(rollOut.line[0], `liar ${i}`, 2, phase))
+    const lies = Array.from({ length: 1000 }, (_, i) => createAnnouncement(rollOut.line[0], `liar ${i}`, 2, phase))
     for (const peer of rollOut.line)
-      for (const lie of lies) hear(peer, lie, { by: 'nothing', code: 'NoCertificate', reason: 'no certificate' })
+      for (const lie of lies)
+        receiveAnnouncement(peer, lie, { by: 'nothing', code: 'NoCertificate', reason: 'no certificate' })
     rollOut.pass(50_000)
     expect(rollOut.ran).toEqual([0])
     rollOut.pass(6 * minute)
@@ -373,10 +384,10 @@ describe('among 1,000 peers', () => {
   it('the failure of that one peer is a problem at the others', () => {
     const rollOut = new RollOut()
     const [first] = rollOut.line
-    const placeAt = (peer: string) => placeOf(peer, first.state.log[1]!.chainId)
-    const others = Array.from({ length: 2000 }, (_, i) => claim(first, `other ${i}`, 2, 'waiting'))
+    const placeAt = (peer: string) => computeRollOutPosition(peer, first.state.log[1]!.chainId)
+    const others = Array.from({ length: 2000 }, (_, i) => createAnnouncement(first, `other ${i}`, 2, 'waiting'))
     for (const each of others.filter(({ peer }) => placeAt(peer) > placeAt(first.id)).slice(0, 990))
-      for (const peer of rollOut.line) hear(peer, each, certificate)
+      for (const peer of rollOut.line) receiveAnnouncement(peer, each, certifiedAdmission)
     rollOut.traffic = peer => rollOut.answer(peer, 30)
     expect(first.state.roster.size).toBe(999)
     expectStoppedAtFirstPeer(rollOut, /% of its calls failed/)
@@ -385,7 +396,7 @@ describe('among 1,000 peers', () => {
 
 /** Reports 100 calls, if the peer wants figures. The previous version has accepted 100 of 100, unless `wasBad` is set. */
 function report(peer: SimulatedPeer, kind: 'accepts' | 'refuses' | 'throws', wasBad = false): void {
-  const judged = judgedVersionOf(stateOf(peer))
+  const judged = findMonitoredVersion(stateOf(peer))
   if (judged === undefined) return
   const errors = kind === 'throws' ? 100 : 0
   const answers = (isAccepted: boolean) => ({ count: 100, accepted: isAccepted ? 100 : 0, timed: 100, medianMs: 5 })
@@ -454,14 +465,14 @@ describe(`an inconclusive trial (seed ${seed})`, () => {
   })
 
   it('cannot be claimed by a peer of a later wave to stop the earlier waves', () => {
-    const passed = Array.from({ length: 6 }, (_, i) => other(`peer ${i}`, 'committed', { place: i / 10 }))
+    const passed = Array.from({ length: 6 }, (_, i) => otherPeer(`peer ${i}`, 'committed', { place: i / 10 }))
     const members = [
       ...passed,
-      other('peer 7', 'waiting', { place: 0.85 }),
-      other('peer 8', 'trial', { place: 0.9, isInconclusive: true })
+      otherPeer('peer 7', 'waiting', { place: 0.85 }),
+      otherPeer('peer 8', 'trial', { place: 0.9, isInconclusive: true })
     ]
     const decide = (place: number) =>
-      ask(inWaves([{ type: 'rolling', maxUnavailable: 2 }]), self('m', { place }), members)
+      runSchedule(inWaves([{ type: 'rolling', maxUnavailable: 2 }]), localPeer('m', { place }), members)
     expect(decide(0.8)).toMatchObject({ decision: 'upgrade' })
     expect(decide(0.95)).toMatchObject({ decision: 'wait', kind: 'failures', waitsFor: ['peer 8'] })
   })
@@ -494,7 +505,7 @@ describe.each([false, true])('a version that an idle peer has committed (compact
     expect([verdict(), peer.announced?.versions, problemsAt(peer)]).toEqual([{ untested: 2 }, [], ''])
     report(peer, 'accepts')
     restart()
-    expect([verdict(), judgedVersionOf(stateOf(peer))]).toEqual([{ tested: 2 }, undefined])
+    expect([verdict(), findMonitoredVersion(stateOf(peer))]).toEqual([{ tested: 2 }, undefined])
   })
 
   it.each(['throws', 'refuses'] as const)('is a problem while it %s, also after a restart, and keeps running', kind => {
@@ -521,7 +532,7 @@ describe.each([false, true])('a version that an idle peer has committed (compact
 
   it('is not judged with --health off', () => {
     const { peer, verdict } = idle({ health: { off: true } })
-    expect([verdict(), judgedVersionOf(stateOf(peer))]).toEqual([{}, undefined])
+    expect([verdict(), findMonitoredVersion(stateOf(peer))]).toEqual([{}, undefined])
   })
 
   it('is still judged under a later version that does not change the class', () => {

@@ -6,13 +6,13 @@ import { cp, mkdtemp, rm, symlink, writeFile } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { setTimeout } from 'node:timers/promises'
-import { runCaptured } from '@instar/cli'
+import { runCliCaptured } from '@instar/cli'
 import { createLocalNetwork, type LocalNetwork, type LocalPeer } from '@instar/local-network'
 import type { PeerStatus } from '@instar/node/control'
 import { afterAll, beforeAll, describe, expect, onTestFinished, test } from 'vitest'
 import { isServing, phaseOf } from '../faults/recover.js'
 
-const patience = { timeout: 200_000, interval: 250 }
+const pollOptions = { timeout: 200_000, interval: 250 }
 
 let network: LocalNetwork
 let peers: readonly LocalPeer[]
@@ -29,11 +29,11 @@ export function describeBadClass(job: Job, size: number, stable: string): void {
     useNetwork('asClass', size)
 
     test('that throws on three calls in ten is rolled back, and `why` names the peer, the method and the caller', async () => {
-      const stopFrontEnds = startFrontEnds()
+      const stopFrontEnds = startCallers()
       await release('throws', '--stable', stable)
       const canary = await expectStopped('rolledBack', /% of its calls failed/)
       expect(await stopFrontEnds(canary)).toBeGreaterThanOrEqual(5)
-      for (const peer of besides(canary)) {
+      for (const peer of peersExcept(canary)) {
         const { out } = await instar(peer, 'why')
         expect(out).toContain(`peer-${network.peers.indexOf(canary) + 1}`)
       }
@@ -43,7 +43,7 @@ export function describeBadClass(job: Job, size: number, stable: string): void {
     if (job === 'slow') return
 
     test('that crashes on one call in ten is rolled back at the second crash, and no other call fails', async () => {
-      const stopFrontEnds = startFrontEnds()
+      const stopFrontEnds = startCallers()
       await release('crashes', '--stable', stable)
       const canary = await expectStopped(
         'rolledBack',
@@ -59,7 +59,7 @@ export function describeBadClass(job: Job, size: number, stable: string): void {
     })
 
     test('that cannot load fails no call', async () => {
-      const stopFrontEnds = startFrontEnds()
+      const stopFrontEnds = startCallers()
       await release('cannot load', '--stable', stable)
       await expectStopped('failed', /a library is missing/, /its code could not be loaded/)
       await stopFrontEnds()
@@ -72,8 +72,8 @@ export function describeBadClass(job: Job, size: number, stable: string): void {
       ['crashes', 'timer']
     ])('that %s in a %s is rolled back, and then the old version runs that call once', async (name, kind) => {
       await release(name, '--stable', '1h')
-      const canary = await firstIn('trial')
-      const sender = kind === 'timer' ? canary : besides(canary)[0]!
+      const canary = await untilAnyPeerInPhase('trial')
+      const sender = kind === 'timer' ? canary : peersExcept(canary)[0]!
       const parcel = `parcel ${version}`
       await (kind === 'timer' ? call(sender, 'shipLater', parcel) : call(sender, 'shipAt', canary.id, parcel))
       if (name === 'throws') {
@@ -87,7 +87,7 @@ export function describeBadClass(job: Job, size: number, stable: string): void {
         name === 'throws' ? /% of its calls failed/ : /it crashed 2 times/
       )
       const shipped = async () => ((await call(canary, 'shipped')) as string[]).filter(each => each.startsWith(parcel))
-      await expect.poll(shipped, patience).not.toEqual([])
+      await expect.poll(shipped, pollOptions).not.toEqual([])
       await sender.until('has nothing left to send', ({ host }) => !host.timers && !host.outbox?.waiting)
       expect(await shipped()).toEqual([`${parcel} by first`])
     })
@@ -99,10 +99,10 @@ export function describeBadClass(job: Job, size: number, stable: string): void {
         for (let calls = 0; calls < 20; calls++) expect(await order(peer, 1)).toBe('crashes')
         await peer.until('has committed', status => phaseOf(status, version) === 'committed')
       }
-      const first = await firstIn('trial')
+      const first = await untilAnyPeerInPhase('trial')
       await commit(first)
-      const second = await firstIn('trial')
-      for (const peer of peers) await expect.poll(() => check(peer), patience).toMatchObject({ code: 0 })
+      const second = await untilAnyPeerInPhase('trial')
+      for (const peer of peers) await expect.poll(() => check(peer), pollOptions).toMatchObject({ code: 0 })
 
       for (let crashes = 0; crashes < 3; crashes++) {
         expect(await order(first, 0)).toBeUndefined()
@@ -110,7 +110,7 @@ export function describeBadClass(job: Job, size: number, stable: string): void {
       }
       await expectProblem(/crash.*instar revert/)
       await commit(second)
-      for (const peer of besides(first, second)) {
+      for (const peer of peersExcept(first, second)) {
         await peer.until('has heard of both commits', status => {
           const heard = status.peers.find(each => each.peer === second.id)
           return heard?.versions.some(each => each.version === version && each.phase === 'trial') === false
@@ -127,7 +127,7 @@ export function describeBadProgram(job: Job, size: number, stable: string): void
     useNetwork('asProgram', size)
 
     test('that answers with status 500 is rolled back', async () => {
-      const stopFrontEnds = startFrontEnds()
+      const stopFrontEnds = startCallers()
       await release('answers 500', '--stable', stable)
       const canary = await expectStopped('rolledBack', /100 % of its calls failed/)
       expect(await stopFrontEnds(canary)).toBeGreaterThanOrEqual(20)
@@ -145,7 +145,7 @@ export function describeBadProgram(job: Job, size: number, stable: string): void
         return counts.reduce((sum, count) => sum + Number(count), 0)
       }
       const before = await countStarts()
-      const stopFrontEnds = startFrontEnds()
+      const stopFrontEnds = startCallers()
       await release(name, '--stable', stable)
       await expectProblem(new RegExp(`Version ${version} .*ended before it was ready`))
       expect(JSON.stringify(await Promise.all(peers.map(async peer => progressOf(await peer.status()))))).toContain(
@@ -182,9 +182,9 @@ function useNetwork(form: 'asClass' | 'asProgram', size: number): void {
   })
 }
 
-const instar = (peer: LocalPeer, ...words: string[]) => runCaptured([...words, '--data', peer.dataDirectory])
+const instar = (peer: LocalPeer, ...words: string[]) => runCliCaptured([...words, '--data', peer.dataDirectory])
 const check = (peer: LocalPeer) => instar(peer, 'status', '--check')
-const besides = (...some: unknown[]) => peers.filter(each => !some.includes(each))
+const peersExcept = (...some: unknown[]) => peers.filter(each => !some.includes(each))
 const progressOf = ({ versions }: PeerStatus) => versions.find(each => each.version === version)
 const call = async (peer: LocalPeer, method: string, ...args: string[]) =>
   (await peer.control.call({ method, args, timeoutMs: 60_000 })).result
@@ -208,7 +208,7 @@ async function order(peer: LocalPeer, number: number): Promise<unknown> {
  * Calls each peer five times a second. The returned function stops the calls, and returns how many have failed. It asserts that the first
  * release has handled all calls, except those to the canary.
  */
-function startFrontEnds(): (canary?: LocalPeer) => Promise<number> {
+function startCallers(): (canary?: LocalPeer) => Promise<number> {
   const over = new AbortController()
   const calling = peers.map(async peer => {
     const answers: unknown[] = []
@@ -236,19 +236,19 @@ function startFrontEnds(): (canary?: LocalPeer) => Promise<number> {
 }
 
 /** Waits until the newest version has this phase at some peer, and returns that peer. */
-async function firstIn(phase: string): Promise<LocalPeer> {
+async function untilAnyPeerInPhase(phase: string): Promise<LocalPeer> {
   let seen: Array<ReturnType<typeof progressOf>> = []
   const look = async () => (seen = await Promise.all(peers.map(async peer => progressOf(await peer.status()))))
-  await expect.poll(look, patience).toContainEqual(expect.objectContaining({ phase }))
+  await expect.poll(look, pollOptions).toContainEqual(expect.objectContaining({ phase }))
   return peers[seen.findIndex(each => each?.phase === phase)]!
 }
 
 /** Asserts that the newest version fails at one peer, that the others pause, and that the first release still serves. Returns that peer. */
 async function expectStopped(phase: string, cause: RegExp, kind = cause): Promise<LocalPeer> {
-  const canary = await firstIn(phase)
+  const canary = await untilAnyPeerInPhase(phase)
   expect(progressOf(await canary.status())?.reason).toMatch(cause)
   expect(await order(canary, 0)).toBe('first')
-  for (const peer of besides(canary)) await expectPaused(peer)
+  for (const peer of peersExcept(canary)) await expectPaused(peer)
   // The other peers learn only the kind of the failure.
   await expectProblem(new RegExp(`${cause.source}|${kind.source}`))
   return canary
@@ -256,14 +256,14 @@ async function expectStopped(phase: string, cause: RegExp, kind = cause): Promis
 
 async function expectPaused(peer: LocalPeer): Promise<void> {
   await expect
-    .poll(async () => progressOf(await peer.status()), patience)
+    .poll(async () => progressOf(await peer.status()), pollOptions)
     .toMatchObject({ phase: 'waiting', reason: expect.stringContaining('the roll-out is paused') as string })
   expect(await order(peer, 0)).toBe('first')
 }
 
 async function expectProblem(cause: RegExp): Promise<void> {
   for (const peer of peers) {
-    await expect.poll(async () => (await peer.status()).problems.join('\n'), patience).toMatch(cause)
+    await expect.poll(async () => (await peer.status()).problems.join('\n'), pollOptions).toMatch(cause)
     expect(await check(peer)).toMatchObject({ code: 1 })
   }
 }

@@ -4,9 +4,9 @@ import { readFileSync } from 'node:fs'
 import { DatabaseSync } from 'node:sqlite'
 import { expect, test } from 'vitest'
 import { needs } from '../fixtures/needs.js'
-import { Author, http, quickly } from '../fixtures/releases.js'
-import { options as imageOptions, serve, sh, writeShellImage } from '../programs/shell-image.js'
-import { cascade, openForum, sql } from './forum.js'
+import { AuthorWorkspace, fetchJson, quickReleaseOptions } from '../fixtures/releases.js'
+import { options as imageOptions, sh, startServingPeer, writeShellImage } from '../programs/shell-image.js'
+import { cascadingDeleteScript, sqlScript, startForum } from './forum.js'
 
 const options = { ...needs('bubblewrap'), timeout: 400_000 }
 const noComments = 'comments: 1,204 rows before, 0 after'
@@ -14,27 +14,27 @@ const noUploads = 'data/uploads: 20 files before, 0 after'
 const deleteUploads = "fs.rmSync('uploads', { recursive: true })"
 
 test('each kind of loss stops its release before the switch', options, async () => {
-  const { author, peer, toRelease } = await openForum()
-  const later = `isSettled = false; setTimeout(() => { ${cascade}; isSettled = true }, 3000)`
+  const { author, peer, toRelease } = await startForum()
+  const later = `isSettled = false; setTimeout(() => { ${cascadingDeleteScript}; isSettled = true }, 3000)`
   for (const [script, loss, words = ''] of [
     ["db.close(); fs.rmSync('forum.db'); open('forum.db')", noComments],
     ["db.close(); fs.rmSync('forum.db')", noComments],
     ["open('forum.sqlite')", noComments],
-    [cascade, noComments, ' --health replay:off'],
-    [sql('UPDATE posts SET email = NULL'), 'posts.email: 100 filled cells before, 0 after'],
-    [sql("UPDATE posts SET title = 'untitled'"), 'posts.title: 100 filled cells varied before'],
-    [sql('DELETE FROM comments WHERE rowid <= 361'), 'comments: 1,204 rows before, 843 after'],
+    [cascadingDeleteScript, noComments, ' --health replay:off'],
+    [sqlScript('UPDATE posts SET email = NULL'), 'posts.email: 100 filled cells before, 0 after'],
+    [sqlScript("UPDATE posts SET title = 'untitled'"), 'posts.title: 100 filled cells varied before'],
+    [sqlScript('DELETE FROM comments WHERE rowid <= 361'), 'comments: 1,204 rows before, 843 after'],
     [deleteUploads, noUploads],
     [later, noComments, ' --settled /settled']
   ] as const)
     expect(await author.fail(1, toRelease(script) + words), script).toContain(loss)
-  expect(await http(peer, '/comments')).toBe(1204)
+  expect(await fetchJson(peer, '/comments')).toBe(1204)
 })
 
 test('a release may rename and split tables, move files, and purge what each start purges', options, async () => {
-  const purge = sql('CREATE TABLE IF NOT EXISTS online (id); DELETE FROM online')
-  const { author, toRelease } = await openForum(sql('INSERT INTO online SELECT i FROM n'), purge)
-  const script = `${purge}; fs.renameSync('uploads', 'pictures'); ${sql(`DELETE FROM sessions;
+  const purge = sqlScript('CREATE TABLE IF NOT EXISTS online (id); DELETE FROM online')
+  const { author, toRelease } = await startForum(sqlScript('INSERT INTO online SELECT i FROM n'), purge)
+  const script = `${purge}; fs.renameSync('uploads', 'pictures'); ${sqlScript(`DELETE FROM sessions;
     ALTER TABLE comments RENAME TO replies;
     CREATE TABLE addresses AS SELECT id, email FROM posts; ALTER TABLE posts DROP COLUMN email`)}`
   await author.succeed(toRelease(script))
@@ -42,11 +42,13 @@ test('a release may rename and split tables, move files, and purge what each sta
 })
 
 test('large data is counted through its overlay, also after a replay', options, async () => {
-  const { author, peer, toRelease } = await openForum(
+  const { author, peer, toRelease } = await startForum(
     "new DatabaseSync('films.db').exec('CREATE TABLE films AS SELECT randomblob(70e6) AS film')"
   )
-  await http(peer, '/')
-  expect(await author.fail(1, toRelease(`${cascade}; ${deleteUploads}`))).toContain(`(${noComments}; ${noUploads})`)
+  await fetchJson(peer, '/')
+  expect(await author.fail(1, toRelease(`${cascadingDeleteScript}; ${deleteUploads}`))).toContain(
+    `(${noComments}; ${noUploads})`
+  )
   await author.succeed(`${toRelease('')} --schedule manual --no-wait`)
   const { versions } = await peer.until('has rehearsed', it => it.versions.some(v => v.version === 3 && v.rehearsed))
   expect(versions.at(-1)?.rehearsed?.diskBytes).toBeLessThan(10e6)
@@ -59,14 +61,14 @@ test('large data is counted through its overlay, also after a replay', options, 
 
 /** Starts an image as the ordinary user. It contains the database /srv/sample.db, which has two notes. */
 async function startImage(script: string) {
-  const author = await Author.with({})
+  const author = await AuthorWorkspace.with({})
   const sample = new DatabaseSync(author.path('sample.db'))
   sample.exec('CREATE TABLE notes (id); INSERT INTO notes VALUES (1), (2)')
   sample.close()
   await writeShellImage(author, 'one', { 'srv/sample.db': { content: readFileSync(author.path('sample.db')) } })
   await author.succeed('network create --no-passphrase --program one.tar')
   const peer = author.network.addPeer('first')
-  await serve(peer)
+  await startServingPeer(peer)
   expect(await sh(peer, `cd /srv; ${script}`)).toBe('')
   return { author, peer }
 }
@@ -75,10 +77,14 @@ test('an image cannot leave its database behind, until that file has moved into 
   const { author, peer } = await startImage(`mkdir -m 700 own; cp sample.db own/notes; chown -R app own sample.db
     echo map > /etc/aliases.db; printf '#!/bin/sh\\nmv /srv/own/notes /data/' > move; printf '#!/bin/sh\\nrm /srv/own/notes' > wipe; chmod +x move wipe`)
   for (const name of ['two', 'three']) await writeShellImage(author, name)
-  expect(await author.fail(1, `release two.tar ${quickly}`)).toMatch(/\(\w+:\/srv\/own\/notes: a database of [^;]*\)/)
-  expect(await author.fail(1, `release one.tar ${quickly} --on-upgrade /srv/wipe`)).toContain('notes: 2 rows before')
-  await author.succeed(`release one.tar ${quickly} --on-upgrade /srv/move`)
-  await author.succeed(`release three.tar ${quickly} --on-upgrade none`)
+  expect(await author.fail(1, `release two.tar ${quickReleaseOptions}`)).toMatch(
+    /\(\w+:\/srv\/own\/notes: a database of [^;]*\)/
+  )
+  expect(await author.fail(1, `release one.tar ${quickReleaseOptions} --on-upgrade /srv/wipe`)).toContain(
+    'notes: 2 rows before'
+  )
+  await author.succeed(`release one.tar ${quickReleaseOptions} --on-upgrade /srv/move`)
+  await author.succeed(`release three.tar ${quickReleaseOptions} --on-upgrade none`)
   expect(await sh(peer, 'cat /name; head -c 6 /data/notes')).toBe('threeSQLite')
 })
 
@@ -86,10 +92,10 @@ test("a container's private data counts, and half of a first start is no loss", 
   const { author } = await startImage(`mkdir -m 700 /data/own; cp sample.db /data/own; chmod 600 /data/own/*
     head -c 70000000 /dev/urandom > /data/film; chown -R app /data; chmod 700 /data`)
   await writeShellImage(author, 'two', {}, { Cmd: ['sh', '-c', 'rm -r /data/own; exec /start'] })
-  expect(await author.fail(1, `release two.tar ${quickly}`)).toContain('(notes: 2 rows before, 0 after)')
+  expect(await author.fail(1, `release two.tar ${quickReleaseOptions}`)).toContain('(notes: 2 rows before, 0 after)')
 
   // Without a health check, the first count comes in the middle of this migration.
   const start = '#!/bin/sh\nmv /data/own /tmp; httpd -p 80 -h /www; sleep 6; mv /tmp/own /data; exec sleep 600'
   await writeShellImage(author, 'three', { start }, { Healthcheck: undefined })
-  await author.succeed(`release three.tar ${quickly} --start-timeout 10s`)
+  await author.succeed(`release three.tar ${quickReleaseOptions} --start-timeout 10s`)
 })

@@ -9,17 +9,18 @@ import { fixtureModule } from '../fixtures/modules.js'
 
 export let network: LocalNetwork
 export let peer: LocalPeer
-export const patience = { timeout: 60_000 }
+export const pollOptions = { timeout: 60_000 }
 
 async function start(kind: string, place: { directory?: string; adopt?: string } = {}): Promise<void> {
   network = await createLocalNetwork({ ...place, classes: [fixtureModule(`diary/${kind}-first`)] })
   peer = network.addPeer('one')
   await peer.start({ words: ['--allow-programs', '--http', '0'] })
-  await serves()
+  await untilServing()
 }
 
-export const serves = () => peer.until('serves', ({ served }) => served !== undefined)
-export const reaches = (phase: string) => peer.until(`is ${phase}`, ({ versions }) => versions.at(-1)?.phase === phase)
+export const untilServing = () => peer.until('serves', ({ served }) => served !== undefined)
+export const untilPhase = (phase: string) =>
+  peer.until(`is ${phase}`, ({ versions }) => versions.at(-1)?.phase === phase)
 export const read = async () => (await fetch(`${peer.httpUrl}/text`)).json()
 
 /** Appends text to the diary. */
@@ -52,10 +53,11 @@ export function release(name: string, options: Partial<Parameters<LocalNetwork['
   return network.upgrade(peer, { modules, schedule: 'manual', stable: '1h', ...options })
 }
 
-export const rehearsed = () => peer.until('has rehearsed', ({ versions }) => versions.at(-1)?.rehearsed !== undefined)
-export const plan = () => instar('proposal', 'show', join(network.directory, 'upgrade-1/proposal.json'))
+export const untilRehearsed = () =>
+  peer.until('has rehearsed', ({ versions }) => versions.at(-1)?.rehearsed !== undefined)
+export const showProposal = () => instar('proposal', 'show', join(network.directory, 'upgrade-1/proposal.json'))
 
-async function pathsAside(): Promise<string[]> {
+async function listSetAsidePaths(): Promise<string[]> {
   return (await instar('status')).match(/(?<=data of version 2 is kept in )[^;]+/g) ?? []
 }
 
@@ -67,22 +69,22 @@ export async function expectKeptAside(kind: 'managed' | 'program'): Promise<void
   await network.upgrade(peer, { modules, back: 'copy', stable: '1h', health: 'probe:check/1s' })
   for (const attempt of [1, 2]) {
     if (attempt === 2) await instar('resume', '--local', '2')
-    await reaches('trial')
+    await untilPhase('trial')
     await add(`poison ${attempt}`)
-    await reaches('rolledBack')
+    await untilPhase('rolledBack')
     expect(await read()).toBe('old ')
   }
   await peer.kill()
   await peer.start()
-  await serves()
+  await untilServing()
   await instar('peer', 'policy', 'old-states', '0s', '1GiB')
-  await expect.poll(pathsAside, patience).toHaveLength(2)
+  await expect.poll(listSetAsidePaths, pollOptions).toHaveLength(2)
   expect(await instar('peer', 'gc')).toContain('writes of version 2 that were set aside')
 
-  const paths = await pathsAside()
+  const paths = await listSetAsidePaths()
   const texts = await Promise.all(paths.map(path => readFile(kind === 'managed' ? path : join(path, 'text'), 'utf8')))
   expect(texts.sort()).toEqual([expect.stringContaining('old poison 1'), expect.stringContaining('old poison 2')])
   for (const path of paths) await rm(path, { recursive: true })
-  expect(await pathsAside()).toEqual([])
+  expect(await listSetAsidePaths()).toEqual([])
   expect(await read()).toBe('old ')
 }

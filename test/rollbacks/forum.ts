@@ -1,9 +1,9 @@
 // A small application with SQLite and uploads. Each release runs its own script at its start.
 
 import { mkdirSync, writeFileSync } from 'node:fs'
-import { Author, quickly } from '../fixtures/releases.js'
+import { AuthorWorkspace, quickReleaseOptions } from '../fixtures/releases.js'
 
-const toServer = (script: string) => `
+const forumServerSource = (script: string) => `
 const fs = require('node:fs')
 const { DatabaseSync } = require('node:sqlite')
 process.chdir(process.argv[2])
@@ -19,7 +19,7 @@ require('node:http').createServer((request, response) => {
   response.end(request.url === '/comments' ? String(db.prepare('SELECT count(*) AS n FROM comments').get().n) : '')
 }).listen(process.argv[3], '127.0.0.1')`
 
-const fill = `
+const initialDataScript = `
 db.exec(\`CREATE TEMP TABLE n AS WITH RECURSIVE r(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM r LIMIT 1204) SELECT i FROM r;
   INSERT INTO posts SELECT i, 'title ' || i, i || '@example.org' FROM n LIMIT 100;
   INSERT INTO comments SELECT 1 + i % 100, 'text ' || i FROM n;
@@ -28,10 +28,10 @@ fs.mkdirSync('uploads')
 for (let i = 0; i < 20; i++) fs.writeFileSync('uploads/' + i + '.png', 'picture')`
 
 /** Returns a script that runs these statements. */
-export const sql = (statements: string): string => `db.exec(${JSON.stringify(statements)})`
+export const sqlScript = (statements: string): string => `db.exec(${JSON.stringify(statements)})`
 
 /** A script that rebuilds the table `posts` while foreign keys are on. The cascading delete then empties the table `comments`. */
-export const cascade = sql(`CREATE TABLE next (id INTEGER PRIMARY KEY, title, email);
+export const cascadingDeleteScript = sqlScript(`CREATE TABLE next (id INTEGER PRIMARY KEY, title, email);
   INSERT INTO next SELECT * FROM posts; DROP TABLE posts; ALTER TABLE next RENAME TO posts`)
 
 /**
@@ -40,9 +40,9 @@ export const cascade = sql(`CREATE TABLE next (id INTEGER PRIMARY KEY, title, em
  * @param more a script that adds data at the first start
  * @param always a script for each start of the first release
  */
-export async function openForum(more = '', always = '') {
-  const author = await Author.with({
-    'forum-1/main.cjs': toServer(`${always}\nif (!fs.existsSync('uploads')) {${fill}\n${more}}`)
+export async function startForum(more = '', always = '') {
+  const author = await AuthorWorkspace.with({
+    'forum-1/main.cjs': forumServerSource(`${always}\nif (!fs.existsSync('uploads')) {${initialDataScript}\n${more}}`)
   })
   const [peer] = await author.start('--program forum-1 -- {node} main.cjs {data} {port}', 1)
   await peer.until('serves', ({ served }) => served !== undefined)
@@ -50,8 +50,8 @@ export async function openForum(more = '', always = '') {
   const toRelease = (script: string): string => {
     const folder = `forum-${++count}`
     mkdirSync(author.path(folder))
-    writeFileSync(author.path(`${folder}/main.cjs`), toServer(`${script} // ${folder}`))
-    return `release ${folder} ${quickly}`
+    writeFileSync(author.path(`${folder}/main.cjs`), forumServerSource(`${script} // ${folder}`))
+    return `release ${folder} ${quickReleaseOptions}`
   }
   return { author, peer, toRelease }
 }

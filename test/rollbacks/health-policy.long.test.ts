@@ -6,19 +6,28 @@ import { branch } from '../fixtures/branch.js'
 import { fixtureModule } from '../fixtures/modules.js'
 import { createNetwork, network } from '../fixtures/network.js'
 import { describeBadClass, describeBadProgram } from './bad-releases.js'
-import { askAll, callerOf, elements, isPhase, publish, start, takeUp, untilPhase } from './health-policy.js'
+import {
+  approveAndStartTrial,
+  createSetCaller,
+  elements,
+  isPhase,
+  publish,
+  queryAllColors,
+  start,
+  untilPhase
+} from './health-policy.js'
 
 describe('a version that fails three of ten calls', () => {
   it('rolls back by itself, reports why, and no acknowledged call of either version is lost', async () => {
     const [peer] = await start('peer')
-    const caller = await callerOf(peer!)
+    const caller = await createSetCaller(peer!)
     const { o, so } = caller
     await Promise.all(elements.map(element => o.insert(element)))
     await publish(peer!, 'min-calls:20')
-    await takeUp(peer!)
+    await approveAndStartTrial(peer!)
     await Promise.all([o.insert(101), so.insertColor(102, 'red'), o.delete(19), so.delete(18)])
     const went = untilPhase(peer!, 'rolledBack')
-    await askAll(caller)
+    await queryAllColors(caller)
     const { running, versions, problems } = await went
     expect(running.version).toBe(1)
     const sentence = /\d+(\.\d)? % of its calls failed \(\d+ of \d+; before: 0 %\)/
@@ -35,8 +44,8 @@ describe('a version that fails three of ten calls', () => {
     await publish(first, 'min-calls:20')
     await untilPhase(third, 'waiting')
     for (const peer of [first, second]) {
-      await takeUp(peer)
-      await askAll(await callerOf(peer))
+      await approveAndStartTrial(peer)
+      await queryAllColors(await createSetCaller(peer))
       await untilPhase(peer, 'rolledBack')
     }
     await third.until('has heard of both', ({ peers: others }) =>
@@ -62,8 +71,8 @@ describe('a version that fails three of ten calls', () => {
   it('is put on hold during its trial if its policy says so, until the operator decides', async () => {
     const [peer] = await start('peer')
     await publish(peer!, 'idle-commit:1h,on-failure:hold', '5s')
-    await takeUp(peer!)
-    await askAll(await callerOf(peer!))
+    await approveAndStartTrial(peer!)
+    await queryAllColors(await createSetCaller(peer!))
     const { problems } = await peer!.until('is held', status => isPhase('trial')(status) && status.problems.length > 0)
     expect(problems).toEqual([expect.stringMatching(/is on trial here and failed: .* `instar halt --local 2`/)])
     await peer!.control.approve(2)
@@ -84,7 +93,7 @@ describe('a version that fails its probe, and is held on trial', () => {
       health: 'probe:value/1s,on-failure:hold'
     })
     await untilPhase(third, 'waiting')
-    for (const peer of [first, second]) await takeUp(peer)
+    for (const peer of [first, second]) await approveAndStartTrial(peer)
     await third.until('has heard of both', status =>
       status.peers.every(({ versions }) => versions.some(({ hasFailed }) => hasFailed))
     )
@@ -112,8 +121,8 @@ describe('a caller', () => {
   ])('cannot make a trial fail %s', async (_, health, argument) => {
     const [peer] = await start('peer')
     await publish(peer!, health, '10s')
-    const { client } = await callerOf(peer!)
-    await takeUp(peer!)
+    const { client } = await createSetCaller(peer!)
+    await approveAndStartTrial(peer!)
     const call = { className: 'ColorSet', version: 2, method: 'getColor', args: [argument], retry: false }
     for (let calls = 0; calls < 40; calls++)
       await expect(client.call(peer!.id, call)).rejects.toMatchObject({ name: 'CallError' })
@@ -125,7 +134,7 @@ describe('a peer without calls', () => {
   it('commits after its idle time, and not before', async () => {
     const [peer] = await start('peer')
     await publish(peer!, 'idle-commit:4s', '0s')
-    await takeUp(peer!)
+    await approveAndStartTrial(peer!)
     const { versions } = await peer!.status()
     const trial = versions.find(each => each.version === 2)
     expect(trial?.reason).toMatch(/fewer than 20 calls have succeeded; it can be committed anyway 4 s after the switch/)

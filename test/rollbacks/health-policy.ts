@@ -25,13 +25,13 @@ export const untilPhase = (peer: LocalPeer, phase: string) => peer.until(`is ${p
 export const publish = (via: LocalPeer, health: string, stable = '10m') =>
   network.upgrade(via, { modules: [failsOften], schedule: 'manual', stable, health, retireAfter: '1h' })
 
-export async function takeUp(peer: LocalPeer): Promise<void> {
+export async function approveAndStartTrial(peer: LocalPeer): Promise<void> {
   await peer.until('serves version 2', ({ served }) => served?.[1] === 2)
   await peer.control.approve(2)
   await untilPhase(peer, 'trial')
 }
 
-export async function callerOf(peer: LocalPeer) {
+export async function createSetCaller(peer: LocalPeer) {
   const client = await network.client()
   return {
     client,
@@ -40,5 +40,5 @@ export async function callerOf(peer: LocalPeer) {
   }
 }
 
-export const askAll = (caller: Awaited<ReturnType<typeof callerOf>>) =>
+export const queryAllColors = (caller: Awaited<ReturnType<typeof createSetCaller>>) =>
   Promise.allSettled(elements.map(element => caller.so.getColor(element)))

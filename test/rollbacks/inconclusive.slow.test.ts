@@ -1,7 +1,7 @@
 import { writeFile } from 'node:fs/promises'
 import { expect, test } from 'vitest'
 import { needs } from '../fixtures/needs.js'
-import { Author } from '../fixtures/releases.js'
+import { AuthorWorkspace } from '../fixtures/releases.js'
 
 /** A program that reads its settings at its start, and whose health check always passes. */
 const server = (answer: string): string => `
@@ -26,7 +26,7 @@ test(
   'a typo in the settings, refusals and slow answers each make the peer ask, and unknown methods fail nothing',
   { ...needs('bubblewrap'), timeout: 240_000 },
   async () => {
-    const author = await Author.with(files)
+    const author = await AuthorWorkspace.with(files)
     const [peer] = await author.start('--program first --adopt data --ready /ready -- {node} main.mjs {data} {port}', 1)
     const send = (count: number, init: RequestInit = {}, path = '/') =>
       Promise.all(

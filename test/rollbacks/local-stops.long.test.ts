@@ -1,4 +1,4 @@
-import { runCaptured } from '@instar/cli'
+import { runCliCaptured } from '@instar/cli'
 import { expect, test } from 'vitest'
 import { fixtureModule } from '../fixtures/modules.js'
 import { network } from '../fixtures/network.js'
@@ -6,7 +6,7 @@ import { backUp, restore, start, startDiary } from '../peers/backup.js'
 
 test("an operator's no refuses approvals, and outlasts a signed resume and the restore of an older backup", async () => {
   const peer = await startDiary('managed')
-  const instar = (line: string) => runCaptured([...line.split(' '), '--data', peer.dataDirectory])
+  const instar = (line: string) => runCliCaptured([...line.split(' '), '--data', peer.dataDirectory])
   const reaches = (phase: string) => peer.until(`is ${phase}`, ({ versions }) => versions.at(-1)?.phase === phase)
   async function expectHeld(): Promise<void> {
     await peer.until('waits for its operator', ({ versions }) => /on hold/.test(versions.at(-1)?.reason ?? ''))

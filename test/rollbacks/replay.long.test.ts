@@ -1,14 +1,14 @@
 import { spawnSync } from 'node:child_process'
 import { describe, expect, test } from 'vitest'
 import { needs } from '../fixtures/needs.js'
-import { quickly } from '../fixtures/releases.js'
-import { browse, keepShopping, openShop, visit } from './web-shop.js'
+import { quickReleaseOptions } from '../fixtures/releases.js'
+import { browse, keepShopping, startShop, visit } from './web-shop.js'
 
 const options = { ...needs('bubblewrap'), timeout: 300_000 }
 const trial = '--yes --stable 20s --timeout 10s'
 
 async function usedShop(...words: string[]) {
-  const { author, peers } = await openShop(1, ...words)
+  const { author, peers } = await startShop(1, ...words)
   await browse(peers[0])
   return { author, peer: peers[0] }
 }
@@ -33,12 +33,12 @@ describe('a bad release that passes its health check', options, () => {
 
   test('is caught when the callers have gone, and an approval installs it', async () => {
     const { author, peer } = await usedShop()
-    expect(await author.fail(1, `release all-500 ${quickly}`)).toContain('status 500')
+    expect(await author.fail(1, `release all-500 ${quickReleaseOptions}`)).toContain('status 500')
     await author.succeed('peer approve 2')
     await peer.until('has committed', ({ floor }) => floor === 2)
     expect(await author.succeed('status')).toContain('GET / answers with status 500 (caught, and accepted)')
     // The bad release answers nothing well, so nothing can hold up its repair.
-    await author.succeed(`release new-look ${quickly}`)
+    await author.succeed(`release new-look ${quickReleaseOptions}`)
     expect(await author.succeed('status')).toContain('nothing was replayed, because the running release answers no')
   })
 
@@ -46,7 +46,7 @@ describe('a bad release that passes its health check', options, () => {
     const { author, peer } = await usedShop()
     const authorization = `Bearer ${Date.now() + 3_600_000}`
     expect((await fetch(new URL('/stock', peer.httpUrl), { headers: { authorization } })).status).toBe(200)
-    expect(await author.fail(1, `release lock-out ${quickly}`)).toContain('are locked out (status 401)')
+    expect(await author.fail(1, `release lock-out ${quickReleaseOptions}`)).toContain('are locked out (status 401)')
     const search = [
       '-rlE',
       '--exclude-dir=bundles',
@@ -80,7 +80,7 @@ describe('a bad release that passes its health check', options, () => {
     const { author, peer } = await usedShop()
     await visit(peer, `GET /${path}`)
     await browse(peer)
-    expect(await author.fail(1, `release no-orders ${quickly}`)).toContain('empty list')
+    expect(await author.fail(1, `release no-orders ${quickReleaseOptions}`)).toContain('empty list')
     expect(/left out: .*end a session \(.*GET \/bye/.test(await author.succeed('status'))).toBe(path === 'bye')
   })
 })
@@ -100,7 +100,7 @@ describe('the replay', options, () => {
     ['this peer has the setting replay=false', ['--set', 'replay=false'], '']
   ] as const)('is skipped if %s', async ([reason, settings, option]) => {
     const { author } = await usedShop(...settings)
-    await author.succeed(`release all-500 ${quickly}${option}`)
+    await author.succeed(`release all-500 ${quickReleaseOptions}${option}`)
     expect(await author.succeed('status')).toContain(`v2: nothing was replayed, because ${reason}`)
   })
 
@@ -109,18 +109,18 @@ describe('the replay', options, () => {
     ['no-orders', ['GET /orders answers differently after the rollback']]
   ] as const)('gives its reads to the test of an exact rollback: %s', async ([flaw, failures]) => {
     const { author, peer } = await usedShop()
-    await author.succeed(`release ${flaw} ${quickly} --back exact --schedule manual --no-wait`)
+    await author.succeed(`release ${flaw} ${quickReleaseOptions} --back exact --schedule manual --no-wait`)
     const { versions } = await peer.until('has rehearsed', status => status.versions.at(-1)?.rehearsed !== undefined)
     const { calls, failures: found } = versions.at(-1)!.rehearsed!.roundTrip!
     expect([calls, found.slice(0, 1)]).toEqual([3, failures])
   })
 
   test('shows other peers only the kind, and one resume accepts it also at a peer that rehearses later', async () => {
-    const { author, peers } = await openShop(3)
+    const { author, peers } = await startShop(3)
     const [first, second, late] = [peers[0], peers[1]!, peers[2]!]
     for (const peer of peers) await browse(peer)
     await author.succeed(`halt --local --data ${late.dataDirectory}`)
-    await author.fail(1, `release invoices-500 ${quickly}`)
+    await author.fail(1, `release invoices-500 ${quickReleaseOptions}`)
     const seen = await late.until('sees both', status => status.peers.every(each => each.versions[0]?.isCaught))
     expect(seen.peers[0]!.versions[0]!.doubt).toBe('in a replay of recent requests, a route fails')
     expect(JSON.stringify(seen)).not.toContain('/invoices')

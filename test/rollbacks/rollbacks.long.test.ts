@@ -8,7 +8,7 @@ import { namedCounter } from '../fixtures/counter-by-name.js'
 import { counter } from '../fixtures/counter.js'
 import { fixtureModule } from '../fixtures/modules.js'
 import { createNetwork, network } from '../fixtures/network.js'
-import { patchUnderLoad, phaseOf, reasonOf } from './rollbacks.js'
+import { isVersionInPhase, patchUnderLoad, reasonOf } from './rollbacks.js'
 
 async function instar(words: readonly string[]): Promise<string> {
   const { code, out, err } = await runInstar(words)
@@ -37,7 +37,7 @@ test('a faulty patch keeps running until the operator decides, if the old code c
     'it does not roll back by itself: version 2 has written the entry "note", which version 1 cannot read: note is no number'
   )
   await peer.control.rollBack(2)
-  await peer.until('has rolled back', phaseOf(2, 'rolledBack'))
+  await peer.until('has rolled back', isVersionInPhase(2, 'rolledBack'))
   await known.check(peer, 'after rolling back')
 })
 
@@ -56,10 +56,10 @@ describe('a failed trial', () => {
   test('rolls back by a copy, and loses exactly the calls that it acknowledged, as the plan says', async () => {
     const { peer, at1, at2 } = await published('copy', '1h')
     expect(await signedWords()).toContain('calls acknowledged during the trial are UNDONE')
-    await peer.until('is on trial', phaseOf(2, 'trial'))
+    await peer.until('is on trial', isVersionInPhase(2, 'trial'))
     for (let i = 4; i <= 6; i++) expect(await at2.increment()).toBe(i)
     await halt(peer)
-    await peer.until('has rolled back', phaseOf(2, 'rolledBack'))
+    await peer.until('has rolled back', isVersionInPhase(2, 'rolledBack'))
     expect(await at1.value()).toBe(3)
     expect(await at1.increment()).toBe(4)
   })
@@ -67,11 +67,11 @@ describe('a failed trial', () => {
   test('rolls back by its reverse transform, and loses only what its author has declared', async () => {
     const { peer, at1, at2 } = await published('transform', '1h')
     expect(await signedWords()).toContain('the service LOSES: the name')
-    await peer.until('is on trial', phaseOf(2, 'trial'))
+    await peer.until('is on trial', isVersionInPhase(2, 'trial'))
     expect(await at2.increment()).toBe(4)
     await at2.rename('lost')
     await halt(peer)
-    await peer.until('has rolled back', phaseOf(2, 'rolledBack'))
+    await peer.until('has rolled back', isVersionInPhase(2, 'rolledBack'))
     expect(await at1.value()).toBe(4)
     expect(await at1.increment()).toBe(5)
     const aside = async () => readFile((await peer.status()).setAside?.[0]?.path ?? '', 'utf8')
@@ -86,7 +86,7 @@ describe('a failed trial', () => {
     const at1 = client.object(counter, peer.id, { version: 1, deadlineMs: 60_000 })
     await at1.increment()
     await network.upgrade(peer, { modules: [fixtureModule('counter-without-return')], back: 'transform', stable: '1h' })
-    const { versions, running } = await peer.until('has failed', phaseOf(2, 'failed'))
+    const { versions, running } = await peer.until('has failed', isVersionInPhase(2, 'failed'))
     expect(running.version).toBe(1)
     expect(versions.find(each => each.version === 2)?.reason).toMatch(
       /could not roll back to version 1: .*what is a value/
@@ -98,7 +98,7 @@ describe('a failed trial', () => {
 test('a peer that rolls back from a faulty patch keeps every acknowledged write of the trial (R22)', async () => {
   const { peer, known, stop } = await patchUnderLoad('ledger/v1', 'ledger/v1-patch')
   const before = known.acknowledged
-  const status = await peer.until('has rolled back', phaseOf(2, 'rolledBack')).finally(stop)
+  const status = await peer.until('has rolled back', isVersionInPhase(2, 'rolledBack')).finally(stop)
   expect(status.running.version).toBe(1)
   expect(reasonOf(status)).toMatch(/% of its calls failed/)
   expect(known.acknowledged).toBeGreaterThan(before)

@@ -13,13 +13,13 @@ import {
   instar,
   network,
   peer,
-  plan,
-  reaches,
+  pollOptions,
   read,
-  rehearsed,
   release,
-  serves,
-  patience
+  showProposal,
+  untilPhase,
+  untilRehearsed,
+  untilServing
 } from './diary.js'
 
 afterEach(() => network.stop())
@@ -40,9 +40,9 @@ test(
     await peer.until('is inconclusive', ({ versions }) => versions.at(-1)?.doubt !== undefined)
     expect(requests).toBe(1)
     await peer.control.approve(2)
-    await reaches('committed')
+    await untilPhase('committed')
     await release('first', { schedule: 'eager' })
-    expect((await reaches('trial')).warnings?.join()).toContain('nor the running version starts in isolation')
+    expect((await untilPhase('trial')).warnings?.join()).toContain('nor the running version starts in isolation')
   }
 )
 
@@ -52,15 +52,15 @@ test(
   async () => {
     const folder = await adoptDiary()
     await release('fragile', { back: 'exact' })
-    await rehearsed()
+    await untilRehearsed()
     await peer.control.approve(2)
-    await reaches('trial')
+    await untilPhase('trial')
     await add('new')
     await peer.control.rollBack(2)
-    await reaches('rolledBack')
+    await untilPhase('rolledBack')
     expect(await read()).toBe('old new')
     await instar('peer', 'policy', 'highest-version', '1')
-    expect(await plan()).toContain('including the new fragile.index')
+    expect(await showProposal()).toContain('including the new fragile.index')
     expect(await runInstar(['resume', '--local', '2', '--data', peer.dataDirectory])).toMatchObject({
       code: 1,
       out: expect.stringContaining('including the new fragile.index') as string,
@@ -69,7 +69,7 @@ test(
     await peer.stop()
     await instar('peer', 'restore', '1', '--yes')
     await peer.start()
-    expect((await serves()).warnings?.join() ?? '').not.toContain('exact rollback')
+    expect((await untilServing()).warnings?.join() ?? '').not.toContain('exact rollback')
     expect(await read()).toBe('old ')
     expect(await readdir(folder)).not.toContain('fragile.index')
   }
@@ -81,19 +81,19 @@ test(
   async () => {
     const folder = await adoptDiary()
     await release('fragile', { stable: '0s' })
-    expect((await rehearsed()).warnings).toBeUndefined()
+    expect((await untilRehearsed()).warnings).toBeUndefined()
     expect(await readdir(folder)).not.toContain('fragile.index')
     await peer.control.approve(2)
-    await reaches('committed')
+    await untilPhase('committed')
     await add('new')
     await release('broken')
-    await reaches('failed')
+    await untilPhase('failed')
     expect(await readdir(folder)).not.toContain('broken.index')
     await instar('peer', 'policy', 'old-states', '0s', '1GiB')
     expect(await instar('peer', 'gc')).toMatch(/Deleted.*\n +state of version 1/)
     await peer.kill()
     await peer.start()
-    await serves()
+    await untilServing()
     expect([await read(), await readFile(join(folder, 'text'), 'utf8')]).toEqual(['old new', 'old new'])
   }
 )
@@ -103,11 +103,11 @@ test('without bubblewrap, a broken release first starts in the real upgrade, whi
   const folder = await adoptDiary().finally(() => vi.unstubAllEnvs())
   expect(await instar('status')).toMatch(/no sandbox.*install the package bubblewrap.*programs are not rehearsed/)
   await release('broken')
-  await rehearsed()
-  expect(await plan()).toContain('(`bwrap`) is not installed')
+  await untilRehearsed()
+  expect(await showProposal()).toContain('(`bwrap`) is not installed')
   await peer.control.approve(2)
   await peer.until('has tried', ({ problems }) => problems.join().includes('ended before it was ready'))
   await peer.control.hold(2)
   expect(await read()).toBe('old ')
-  await expect.poll(() => readdir(folder), patience).toEqual(['.instar-peer', 'first.index', 'home', 'text'])
+  await expect.poll(() => readdir(folder), pollOptions).toEqual(['.instar-peer', 'first.index', 'home', 'text'])
 })

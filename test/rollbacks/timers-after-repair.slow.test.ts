@@ -1,19 +1,19 @@
-import { routesOf } from '../../packages/core/src/index.js'
+import { buildRoutingTable } from '../../packages/core/src/index.js'
 import { expect, it } from 'vitest'
-import { repair } from '../../packages/core/test/descriptors.js'
-import { onePeer, phaseOf } from '../../packages/core/test/one-peer.js'
-import { routeOf } from '../../packages/gateway/src/timer-runner.js'
+import { repairDescriptor } from '../../packages/core/test/descriptors.js'
+import { phaseOf, simulateOnePeer } from '../../packages/core/test/one-peer.js'
+import { findTimerRoute } from '../../packages/gateway/src/timer-runner.js'
 
 it.each([
   [true, 3],
   [false, undefined]
 ])('the timers of an undone version run at its repair only if that keeps the contract (%s)', (keeps, version) => {
-  const [simulation, peer] = onePeer(2, () => ({ back: 'copy', stableMs: 3_600_000 }))
+  const [simulation, peer] = simulateOnePeer(2, () => ({ back: 'copy', stableMs: 3_600_000 }))
   simulation.run(() => phaseOf(peer, 2) === 'trial')
   peer.input({ fact: 'operator', word: 'rollBack', version: 2 })
   simulation.run(() => phaseOf(peer, 2) === 'rolledBack')
   const patch = { compatible: true, future: undefined, past: undefined, transform: 'none' } as const
-  simulation.publish(repair(peer.state.log, 1, from => (keeps && from === 2 ? patch : {})))
+  simulation.publish(repairDescriptor(peer.state.log, 1, from => (keeps && from === 2 ? patch : {})))
   simulation.run(() => peer.isCommittedAt(3))
-  expect(routeOf({ state: peer.state, routes: () => routesOf(peer.state) }, 2)?.version).toBe(version)
+  expect(findTimerRoute({ state: peer.state, routes: () => buildRoutingTable(peer.state) }, 2)?.version).toBe(version)
 })

@@ -1,12 +1,12 @@
 import { expect, test } from 'vitest'
-import { quickly } from '../fixtures/releases.js'
+import { quickReleaseOptions } from '../fixtures/releases.js'
 import { send, start } from './untested.js'
 
 test('a canary that refuses all calls holds the other peer past the deadline', { timeout: 120_000 }, async () => {
   const { author, peers } = await start(2)
   for (const peer of peers) await send(peer, 20, 200)
   const terms = '--health idle-commit:1h --deadline 20s --deadline-spread 0s --timeout 1s'
-  const release = author.fail(1, `release refuses ${quickly} ${terms}`)
+  const release = author.fail(1, `release refuses ${quickReleaseOptions} ${terms}`)
   const runs = () => Promise.all(peers.map(async peer => (await peer.status()).running.version))
   await expect.poll(runs, { timeout: 60_000 }).toContain(2)
   const first = (await runs()).indexOf(2)

@@ -1,11 +1,11 @@
 import { expect, test } from 'vitest'
-import { quickly } from '../fixtures/releases.js'
+import { quickReleaseOptions } from '../fixtures/releases.js'
 import { send, start } from './untested.js'
 
 test('an idle peer commits, says so, and reports the errors of later calls', { timeout: 120_000 }, async () => {
   const { author, peers } = await start(1)
   const [peer] = peers
-  const released = await author.succeed(`release fails ${quickly}`)
+  const released = await author.succeed(`release fails ${quickReleaseOptions}`)
   expect(released).toContain('1 of 1 live peers. No call has tested it yet')
   expect(released).toMatch(/Not tested: \S+ replayed nothing, because no recent read was sampled since the last start/)
   expect(await author.succeed('status --check')).toContain('untested v2: no call has tested it yet')
@@ -21,7 +21,7 @@ test('an idle peer commits, says so, and reports the errors of later calls', { t
     expect.stringMatching(/Version 2 is committed here.*100 % of its calls failed/)
   ])
 
-  const result = await author.succeed(`release fixed ${quickly} --json`)
+  const result = await author.succeed(`release fixed ${quickReleaseOptions} --json`)
   expect(JSON.parse(result.trim().split('\n').at(-1)!)).toMatchObject({ version: 3, done: true, untested: 1 })
   expect(result).toContain('{"kind":"noSample","result":"untested","peers":1,')
   expect((await peer.control.rollOut(2)).outcome).toBe('complete')

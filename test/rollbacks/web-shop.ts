@@ -2,10 +2,10 @@ import { readFileSync } from 'node:fs'
 import { join } from 'node:path'
 import type { LocalPeer } from '@instar/local-network'
 import { onTestFinished } from 'vitest'
-import { Author } from '../fixtures/releases.js'
+import { AuthorWorkspace } from '../fixtures/releases.js'
 
 const code = readFileSync(join(import.meta.dirname, '../fixtures/web-shop.mjs'), 'utf8')
-const flaws = [
+const releaseVariants = [
   'sound',
   'new-look',
   'all-500',
@@ -25,9 +25,9 @@ const flaws = [
 export const session = 'c2VjcmV0IHNlc3Npb24'
 
 /** Starts peers that run the shop. The author's folder has one release for each variant, most of which contain a bug. */
-export async function openShop(count = 1, ...words: string[]) {
-  const files = flaws.flatMap(flaw => [[`${flaw}/main.mjs`, code] as const, [`${flaw}/flaw`, flaw] as const])
-  const author = await Author.with(Object.fromEntries(files))
+export async function startShop(count = 1, ...words: string[]) {
+  const files = releaseVariants.flatMap(flaw => [[`${flaw}/main.mjs`, code] as const, [`${flaw}/flaw`, flaw] as const])
+  const author = await AuthorWorkspace.with(Object.fromEntries(files))
   const peers = await author.start('--program sound --ready /health -- {node} main.mjs {data} {port}', count, ...words)
   return { author, peers }
 }

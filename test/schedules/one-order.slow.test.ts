@@ -1,21 +1,21 @@
 import type { Strategy } from '@instar/core'
 import { describe, expect, it } from 'vitest'
-import { claim, hear } from '../../packages/core/test/claims.js'
+import { createAnnouncement, receiveAnnouncement } from '../../packages/core/test/claims.js'
 import { asPatch } from '../../packages/core/test/descriptors.js'
 import { phaseOf } from '../../packages/core/test/one-peer.js'
 import type { SimulatedPeer } from '../../packages/core/test/simulation.js'
 import { propertyRuns } from '../property-budget.js'
-import { labelled, minute, RollOut, testOneOrder, waves } from './one-order.js'
+import { labelledCanaryStrategy, minute, SimulatedRollOut, testRollOutOrder, waves } from './one-order.js'
 
-describe.each([5, 20])('among %i peers', testOneOrder)
+describe.each([5, 20])('among %i peers', testRollOutOrder)
 
 it('a good twin at three peers takes three probations and three trials', () => {
-  const rollOut = new RollOut(3, waves)
+  const rollOut = new SimulatedRollOut(3, waves)
   rollOut.until(() => rollOut.count('committed') === 3, 6 * minute + 15_000)
 })
 
 it('the only peer of a network starts a patch without a further input', () => {
-  const rollOut = new RollOut(1, waves, asPatch)
+  const rollOut = new SimulatedRollOut(1, waves, asPatch)
   rollOut.until(() => rollOut.count('trial') === 1, 2000)
 })
 
@@ -23,7 +23,7 @@ it.each([
   ['probation', 'rehearsing'],
   ['trial', 'waiting']
 ] as const)('a peer that goes silent during its %s keeps its place', (phase, before) => {
-  const rollOut = new RollOut(3, waves)
+  const rollOut = new SimulatedRollOut(3, waves)
   rollOut.until(() => rollOut.count(phase) === 1)
   rollOut.pass(5000)
   rollOut.line[0]!.kill()
@@ -32,14 +32,14 @@ it.each([
 })
 
 it('a peer that dies before it has announced its probation keeps its place, but not forever', () => {
-  const rollOut = new RollOut(3, waves)
+  const rollOut = new SimulatedRollOut(3, waves)
   const [first, ...others] = rollOut.line
   rollOut.until(() => rollOut.count('probation') === 1)
   first!.kill()
   for (const peer of others) {
     const { announcement, admission } = peer.state.roster.get(first!.id)!
-    const { versions } = claim(peer, 'first', 2, 'rehearsing')
-    hear(peer, { ...announcement, seq: announcement.seq + 100, served: [1, 1], versions }, admission)
+    const { versions } = createAnnouncement(peer, 'first', 2, 'rehearsing')
+    receiveAnnouncement(peer, { ...announcement, seq: announcement.seq + 100, served: [1, 1], versions }, admission)
   }
   rollOut.pass(8 * minute)
   expect(others.map(peer => phaseOf(peer, 2))).toEqual(['rehearsing', 'rehearsing'])
@@ -48,7 +48,7 @@ it('a peer that dies before it has announced its probation keeps its place, but 
 
 describe('peers that were passed over', () => {
   it('go one after the other when a long first trial has passed', () => {
-    const rollOut = new RollOut(5, waves, { ...asPatch, stableMs: 15 * minute })
+    const rollOut = new SimulatedRollOut(5, waves, { ...asPatch, stableMs: 15 * minute })
     rollOut.tellFour('hold')
     rollOut.pass(minute)
     rollOut.tellFour('resume')
@@ -64,7 +64,12 @@ describe('peers that were passed over', () => {
 
   it.each(['a slow download', 'a restart'])('wait for the first trial after %s', cause => {
     const slow = new Set<SimulatedPeer>()
-    const rollOut = new RollOut(5, waves, { ...asPatch, stableMs: 10 * minute }, { lostBundle: peer => slow.has(peer) })
+    const rollOut = new SimulatedRollOut(
+      5,
+      waves,
+      { ...asPatch, stableMs: 10 * minute },
+      { lostBundle: peer => slow.has(peer) }
+    )
     const first = rollOut.line[0]!
     if (cause === 'a restart') first.kill()
     else slow.add(first)
@@ -76,7 +81,9 @@ describe('peers that were passed over', () => {
 
   it('do not try a version that could not start at the peer that took their place', () => {
     const fault = { cause: 'it exited', stage: 'opened' } as const
-    const rollOut = new RollOut(5, waves, asPatch, { switch: plan => (plan.object.version === 2 ? fault : undefined) })
+    const rollOut = new SimulatedRollOut(5, waves, asPatch, {
+      switch: plan => (plan.object.version === 2 ? fault : undefined)
+    })
     rollOut.tellFour('hold')
     rollOut.pass(minute)
     rollOut.tellFour('resume')
@@ -90,13 +97,13 @@ it('a failed rehearsal at the last peer does not stop the others', () => {
   const rehearse = () => (++rehearsals === 5 ? 'a library is missing' : undefined)
   const lostBundle = (peer: SimulatedPeer): boolean =>
     peer.state.running > 0 && 'ring' in peer.state.config.labels && rehearsals < 4 && peer.state.log.length > 1
-  const rollOut = new RollOut(5, waves, {}, { rehearse, lostBundle })
+  const rollOut = new SimulatedRollOut(5, waves, {}, { rehearse, lostBundle })
   rollOut.until(() => rollOut.count('committed') === 4)
   expect(rollOut.reached('introduceFailed')).toEqual([4])
 })
 
 it('a busy peer under whenIdle gives its place to the next', () => {
-  const rollOut = new RollOut(5, { type: 'whenIdle', callsPerSecond: 1 }, asPatch)
+  const rollOut = new SimulatedRollOut(5, { type: 'whenIdle', callsPerSecond: 1 }, asPatch)
   rollOut.line[0]!.input({ fact: 'load', callsPerSecond: 100 })
   rollOut.pass(minute)
   expect(rollOut.reached('trial')).toEqual([1])
@@ -107,14 +114,14 @@ it('a bad patch under a condition and the limit of one group reaches one peer', 
     { type: 'at', time: '2026-01-01T00:02:00.000Z' },
     { type: 'rolling', maxUnavailable: 1, group: 'north' }
   ] as const
-  const rollOut = new RollOut(5, { type: 'all', of: [...of] }, asPatch)
+  const rollOut = new SimulatedRollOut(5, { type: 'all', of: [...of] }, asPatch)
   rollOut.crashIn('trial')
   expect(rollOut.reached('trial')).toEqual([0])
 })
 
 describe('the introduction', () => {
   it('pauses when the canary fails its probation, until a person lets a peer go on', () => {
-    const rollOut = new RollOut(5, labelled)
+    const rollOut = new SimulatedRollOut(5, labelledCanaryStrategy)
     rollOut.crashIn('probation')
     rollOut.pass(150 * minute)
     expect([phaseOf(rollOut.last, 2), rollOut.count('rehearsing')]).toEqual(['introduceFailed', 4])
@@ -126,7 +133,7 @@ describe('the introduction', () => {
   })
 
   it('waits for a canary that is down, but only until the deadline', () => {
-    const rollOut = new RollOut(5, labelled)
+    const rollOut = new SimulatedRollOut(5, labelledCanaryStrategy)
     rollOut.last.kill()
     rollOut.pass(119 * minute)
     expect(rollOut.count('rehearsing')).toBe(4)
@@ -147,7 +154,7 @@ it.each([[[10]], [[10, 50]]])(
           { type: 'rolling', maxUnavailable: 1 }
         ]
       }
-      const rollOut = new RollOut(8, strategy, { ...asPatch, stableMs })
+      const rollOut = new SimulatedRollOut(8, strategy, { ...asPatch, stableMs })
       rollOut.until(() => rollOut.count('trial') > 1 || rollOut.count('committed') === 8, 9 * minute)
       expect(rollOut.count('committed')).toBe(8)
     }
@@ -157,7 +164,7 @@ it.each([[[10]], [[10, 50]]])(
 it('a peer whose rehearsal is inconclusive gives its place to the next, and stays behind after the deadline', () => {
   const doubt = { doubt: 'bothFail', skipped: 'a typo' } as const
   const untested = (peer: SimulatedPeer) => (peer === rollOut.line[0] ? doubt : undefined)
-  const rollOut: RollOut = new RollOut(3, waves, { transform: 'whole', back: 'copy' }, { untested })
+  const rollOut: SimulatedRollOut = new SimulatedRollOut(3, waves, { transform: 'whole', back: 'copy' }, { untested })
   rollOut.until(() => rollOut.count('committed') === 2)
   expect(rollOut.simulation.nowMs).toBeLessThan(8 * minute)
   rollOut.simulation.run(() => rollOut.simulation.nowMs > 180 * minute, 200 * minute)

@@ -1,21 +1,21 @@
 // These tests run the real core and the real scheduler in simulated time. They check that peers introduce a version and upgrade to it in
 // the same order.
-import { timeIn, type ClassUpgrade, type Phase, type Strategy, toReason } from '@instar/core'
+import { type ClassUpgrade, createFailureReason, type Phase, type Strategy, toLocalTime } from '@instar/core'
 import { evaluate } from '@instar/scheduler'
 import { expect, it } from 'vitest'
-import { placeOf } from '../../packages/core/src/roster/roll-out-position.js'
-import { certificate, claim, hear } from '../../packages/core/test/claims.js'
-import { asPatch, classUpgrade, twinUpgrade, versions } from '../../packages/core/test/descriptors.js'
+import { computeRollOutPosition } from '../../packages/core/src/roster/roll-out-position.js'
+import { certifiedAdmission, createAnnouncement, receiveAnnouncement } from '../../packages/core/test/claims.js'
+import { asPatch, classUpgrade, createVersionLog, twinUpgrade } from '../../packages/core/test/descriptors.js'
 import { phaseOf } from '../../packages/core/test/one-peer.js'
 import { Simulation, type SimulatedPeer, type SimulationOptions } from '../../packages/core/test/simulation.js'
 
 export const minute = 60_000
 const day = 24 * 60 * minute
 export const waves = { type: 'waves' } as const
-export const labelled: Strategy = { type: 'canary', stages: [{ labels: { ring: 'early' } }] }
+export const labelledCanaryStrategy: Strategy = { type: 'canary', stages: [{ labels: { ring: 'early' } }] }
 
 /** Simulated peers that are about to receive version 2, by default a twin upgrade. The last peer in the roll-out order has the label `ring=early`. */
-export class RollOut {
+export class SimulatedRollOut {
   readonly simulation: Simulation
   /** The peers, in roll-out order. */
   readonly line: readonly SimulatedPeer[]
@@ -28,7 +28,7 @@ export class RollOut {
     faults: SimulationOptions['faults'] = {}
   ) {
     const schedule = { strategy, deadline: '2026-01-01T02:00:00.000Z', deadlineSpreadMs: 0 }
-    const [first, second] = versions(2, version => ({
+    const [first, second] = createVersionLog(2, version => ({
       classes:
         version === 1
           ? [classUpgrade(1), classUpgrade(1, { newClass: 'Server' })]
@@ -41,10 +41,10 @@ export class RollOut {
       announceEveryMs: 1000,
       config: peer => ({ labels: peer === this.last ? { ring: 'early' } : {} }),
       timing: { lookEveryMs: 5 * minute },
-      evaluate: ({ schedule, inputs }) => evaluate(schedule.strategy, inputs, timeIn)
+      evaluate: ({ schedule, inputs }) => evaluate(schedule.strategy, inputs, toLocalTime)
     })
     this.line = this.simulation.peers.toSorted(
-      (a, b) => placeOf(a.id, second!.chainId) - placeOf(b.id, second!.chainId)
+      (a, b) => computeRollOutPosition(a.id, second!.chainId) - computeRollOutPosition(b.id, second!.chainId)
     )
     this.last = this.line.at(-1)!
     for (const peer of this.line) peer.boot()
@@ -91,7 +91,7 @@ export class RollOut {
         peer.input({
           fact: 'hostExited',
           plan,
-          cause: toReason('hostEnded', 'it exited'),
+          cause: createFailureReason('hostEnded', 'it exited'),
           crash: true,
           suspect: phase === 'trial' ? object.revision : 2
         })
@@ -106,9 +106,9 @@ export class RollOut {
 }
 
 /** Declares the tests that run in small and in large networks. */
-export function testOneOrder(size: number): void {
+export function testRollOutOrder(size: number): void {
   it('the labelled canary loads and upgrades first', () => {
-    const rollOut = new RollOut(size, labelled)
+    const rollOut = new SimulatedRollOut(size, labelledCanaryStrategy)
     rollOut.pass(minute)
     expect([phaseOf(rollOut.last, 2), rollOut.count('rehearsing')]).toEqual(['probation', size - 1])
     rollOut.until(() => rollOut.count('trial') > 0)
@@ -118,7 +118,7 @@ export function testOneOrder(size: number): void {
   })
 
   it('four held peers that are resumed during the trial of the fifth wait for it, and pause when it fails', () => {
-    const rollOut = new RollOut(size, waves, asPatch)
+    const rollOut = new SimulatedRollOut(size, waves, asPatch)
     rollOut.tellFour('hold')
     rollOut.until(() => rollOut.count('trial') > 0)
     rollOut.tellFour('resume')
@@ -131,18 +131,22 @@ export function testOneOrder(size: number): void {
     { type: 'window', days: ['thu'], from: '00:03', to: '01:00', zone: 'UTC' },
     { type: 'afterClass', class: 'Server' }
   ])('a bad patch under $type reaches one peer', strategy => {
-    const rollOut = new RollOut(size, strategy, asPatch)
+    const rollOut = new SimulatedRollOut(size, strategy, asPatch)
     rollOut.pass(2 * minute)
     expect(rollOut.count('waiting')).toBe(size)
     const server = { class: 'Server' }
     for (const peer of rollOut.line)
-      hear(peer, { ...claim(peer, 'server', 2, 'committed'), ...server }, { ...certificate, ...server })
+      receiveAnnouncement(
+        peer,
+        { ...createAnnouncement(peer, 'server', 2, 'committed'), ...server },
+        { ...certifiedAdmission, ...server }
+      )
     rollOut.crashIn('trial')
     expect([rollOut.reached('trial'), rollOut.count('rolledBack')]).toEqual([[0], 1])
   })
 
   it('a twin under manual is introduced everywhere, and upgrades nowhere', () => {
-    const rollOut = new RollOut(size, { type: 'manual' })
+    const rollOut = new SimulatedRollOut(size, { type: 'manual' })
     rollOut.pass(minute)
     expect(rollOut.count('rehearsing')).toBe(size - 1)
     rollOut.pass(12 * minute)

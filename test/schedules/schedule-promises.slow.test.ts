@@ -1,15 +1,20 @@
 // These tests run the real core and the real scheduler in simulated time. They check that delays, deadlines and strangers never make
 // a peer upgrade earlier than its schedule allows (docs/internals/protocol/claims.md).
-import { defined, timeIn, type ClassUpgrade, type PeerState, type Strategy, wholeWords } from '@instar/core'
+import { type ClassUpgrade, fullTextOf, omitUndefined, type PeerState, type Strategy, toLocalTime } from '@instar/core'
 import { evaluate } from '@instar/scheduler'
 import { describe, expect, it } from 'vitest'
-import { placeOf } from '../../packages/core/src/roster/roll-out-position.js'
-import { certificate, claim, hear, stranger } from '../../packages/core/test/claims.js'
-import { classUpgrade, descriptor, repair, versions } from '../../packages/core/test/descriptors.js'
+import { computeRollOutPosition } from '../../packages/core/src/roster/roll-out-position.js'
+import {
+  certifiedAdmission,
+  createAnnouncement,
+  receiveAnnouncement,
+  strangerAdmission
+} from '../../packages/core/test/claims.js'
+import { classUpgrade, createVersionLog, descriptor, repairDescriptor } from '../../packages/core/test/descriptors.js'
 import { phaseOf } from '../../packages/core/test/one-peer.js'
 import { Simulation, type SimulatedPeer } from '../../packages/core/test/simulation.js'
-import { heldBackProblems } from '../../packages/node/src/operator/status/held-back.js'
-import { whyOf } from '../../packages/node/src/operator/status/why.js'
+import { listRollOutProblems } from '../../packages/node/src/operator/status/held-back.js'
+import { buildWhyReport } from '../../packages/node/src/operator/status/why.js'
 import { budget } from '../property-budget.js'
 
 const minute = 60_000
@@ -32,10 +37,10 @@ function network(peers: number, strategy: Strategy, over: Partial<ClassUpgrade> 
     peers,
     seed: 1,
     timing: { introduceGraceMs: hour, lookEveryMs: 10 * minute },
-    evaluate: ({ schedule, inputs }) => evaluate(schedule.strategy, inputs, timeIn)
+    evaluate: ({ schedule, inputs }) => evaluate(schedule.strategy, inputs, toLocalTime)
   })
   const schedule = { strategy, deadline: '2026-01-01T06:00:00.000Z', deadlineSpreadMs: 0 }
-  const [first, second] = versions(2, version => ({
+  const [first, second] = createVersionLog(2, version => ({
     classes: [classUpgrade(version, { schedule, stableMs: minute, probationMs: 0, ...over })]
   }))
   for (const peer of simulation.peers) peer.boot()
@@ -69,7 +74,11 @@ function mostAtOnce(
 
 /** Makes another peer announce that it does not serve version 2 yet. The upgrade waits until that peer has been silent for an hour. */
 function delay(peer: SimulatedPeer): void {
-  hear(peer, { ...claim(peer, 'late', 2, 'fetching'), served: [1, 1], hasStopped: true }, certificate)
+  receiveAnnouncement(
+    peer,
+    { ...createAnnouncement(peer, 'late', 2, 'fetching'), served: [1, 1], hasStopped: true },
+    certifiedAdmission
+  )
 }
 
 it('a release that is published after its deadline keeps its schedule, and its time until the retirement', () => {
@@ -86,9 +95,9 @@ it('a release that is published after its deadline keeps its schedule, and its t
 it('rolling waits for a peer that holds a failed trial, even if the failure is local', () => {
   const simulation = network(3, rolling)
   for (const peer of simulation.peers) {
-    const held = claim(peer, 'held', 2, 'trial')
+    const held = createAnnouncement(peer, 'held', 2, 'trial')
     const versions = held.versions.map(each => ({ ...each, isLocal: true, hasFailed: true }) as const)
-    hear(peer, { ...held, versions }, certificate)
+    receiveAnnouncement(peer, { ...held, versions }, certifiedAdmission)
   }
   wait(simulation, 2 * hour)
   expect(simulation.peers.filter(peer => peer.state.running === 2)).toEqual([])
@@ -101,12 +110,12 @@ it.each([
   const simulation = network(1, { type: 'canary', stages: [{ percent: 100 }] })
   for (const peer of simulation.peers)
     for (const name of ['first', 'second']) {
-      const held = claim(peer, name, 2, 'trial')
+      const held = createAnnouncement(peer, name, 2, 'trial')
       const versions = held.versions.map(each => ({
         ...each,
         ...(hasFailed && ({ isLocal: true, hasFailed } as const))
       }))
-      hear(peer, { ...held, versions }, certificate)
+      receiveAnnouncement(peer, { ...held, versions }, certifiedAdmission)
     }
   wait(simulation, 2 * hour)
   expect(simulation.peers.filter(peer => peer.state.running === 2)).toHaveLength(upgraded)
@@ -117,7 +126,8 @@ describe('rolling upgrades one peer at a time', () => {
     const simulation = network(4, rolling)
     simulation.peers.forEach(delay)
     wait(simulation, 50 * minute)
-    for (const peer of simulation.peers) hear(peer, claim(peer, 'late', 2, 'committed', 2), certificate)
+    for (const peer of simulation.peers)
+      receiveAnnouncement(peer, createAnnouncement(peer, 'late', 2, 'committed', 2), certifiedAdmission)
     expect(mostAtOnce(simulation, 'trial')).toBe(1)
   })
 
@@ -128,7 +138,7 @@ describe('rolling upgrades one peer at a time', () => {
 
   it.each([false, true])('after a halt (unload: %s)', unload => {
     const simulation = network(4, rolling)
-    const place = ({ id, state }: SimulatedPeer) => placeOf(id, state.log[1]!.chainId)
+    const place = ({ id, state }: SimulatedPeer) => computeRollOutPosition(id, state.log[1]!.chainId)
     const [first] = simulation.peers.toSorted((a, b) => place(a) - place(b))
     first!.input({ fact: 'operator', word: 'hold' })
     wait(simulation, minute)
@@ -185,7 +195,8 @@ describe('peers do not all start together after a long delay', () => {
 
   it('of an introduction, caused by expired trust', () => {
     const simulation = network(6, eager, slowProbation, minute)
-    for (const peer of simulation.peers) hear(peer, claim(peer, 'member', 2, 'probation'), certificate)
+    for (const peer of simulation.peers)
+      receiveAnnouncement(peer, createAnnouncement(peer, 'member', 2, 'probation'), certifiedAdmission)
     wait(simulation, minute)
     staleForTwoHours(simulation)
     expect(triedBeforeFirstSuccess(simulation)).toBe(1)
@@ -235,10 +246,11 @@ describe('peers without a certificate', () => {
       strategy => {
         const simulation = network(1, strategy)
         const peer = simulation.peers[0]!
-        for (let i = 1; i < n; i++) hear(peer, claim(peer, `member ${i}`, 2, 'trial'), certificate)
+        for (let i = 1; i < n; i++)
+          receiveAnnouncement(peer, createAnnouncement(peer, `member ${i}`, 2, 'trial'), certifiedAdmission)
         wait(simulation, minute)
         for (let k = 1; k <= n / 3; k++) {
-          hear(peer, claim(peer, `stranger ${k}`, 2, 'committed'), stranger)
+          receiveAnnouncement(peer, createAnnouncement(peer, `stranger ${k}`, 2, 'committed'), strangerAdmission)
           wait(simulation, 2000)
           expect(phaseOf(peer, 2), `${k} strangers`).toBe('waiting')
         }
@@ -251,16 +263,17 @@ describe('the status of a waiting peer', () => {
   // The cast is needed because the simulation imports `core` from source, while `node` imports its compiled output. TypeScript treats the
   // two as different types.
   const problemsOf = ({ state, now }: SimulatedPeer): string =>
-    heldBackProblems(state as unknown as PeerState, now)
+    listRollOutProblems(state as unknown as PeerState, now)
       .map(each => each.text)
       .join('\n')
 
   it("names the one peer in 40 that pauses the roll-out by claiming a stage's label, and says how to end the pause", () => {
     const simulation = network(1, { type: 'canary', stages: [{ labels: { ring: 'early' } }] })
     const peer = simulation.peers[0]!
-    for (let i = 0; i < 39; i++) hear(peer, claim(peer, `member ${i}`, 2, 'waiting'), certificate)
-    const lie = { ...claim(peer, 'liar', 2, 'failed'), labels: { ring: 'early' } }
-    hear(peer, lie, certificate)
+    for (let i = 0; i < 39; i++)
+      receiveAnnouncement(peer, createAnnouncement(peer, `member ${i}`, 2, 'waiting'), certifiedAdmission)
+    const lie = { ...createAnnouncement(peer, 'liar', 2, 'failed'), labels: { ring: 'early' } }
+    receiveAnnouncement(peer, lie, certifiedAdmission)
     wait(simulation, hour)
     expect(problemsOf(peer)).toContain(lie.peer.slice(-8))
     expect(problemsOf(peer)).toMatch(/has failed at.*instar resume 2.*instar member revoke/)
@@ -268,7 +281,8 @@ describe('the status of a waiting peer', () => {
 
   it('suggests one command that excludes the peers if they are too many to list', () => {
     const peer = network(1, eager).peers[0]!
-    for (let i = 0; i < 21; i++) hear(peer, claim(peer, `liar ${i}`, 2, 'failed'), certificate)
+    for (let i = 0; i < 21; i++)
+      receiveAnnouncement(peer, createAnnouncement(peer, `liar ${i}`, 2, 'failed'), certifiedAdmission)
     expect(problemsOf(peer)).toContain('`instar member revoke --failed 2 --keys <dir>` excludes all of them')
   })
 
@@ -287,7 +301,10 @@ describe('the status of a waiting peer', () => {
 /** Returns the peers that `instar why` names, sorted by id. */
 function waitedForBy({ simulation, state }: SimulatedPeer): string[] {
   const now = { wallMs: simulation.wallMs(), monoMs: simulation.nowMs }
-  const why = whyOf(state as unknown as PeerState, now, [], certificate, { peer: undefined, limit: 1000 })
+  const why = buildWhyReport(state as unknown as PeerState, now, [], certifiedAdmission, {
+    peer: undefined,
+    limit: 1000
+  })
   return why.versions.flatMap(({ gates }) => gates.flatMap(gate => gate.waitsFor)).sort()
 }
 
@@ -296,8 +313,8 @@ function withLiars(strategy: Strategy) {
   const simulation = network(1, strategy)
   const peer = simulation.peers[0]!
   const announce = (name: string, phase: 'known' | 'committed', seq = 1): string => {
-    const announcement = claim(peer, name, 2, phase, seq)
-    hear(peer, { ...announcement, labels: { ring: 'a' }, served: [1, 2] }, certificate)
+    const announcement = createAnnouncement(peer, name, 2, phase, seq)
+    receiveAnnouncement(peer, { ...announcement, labels: { ring: 'a' }, served: [1, 2] }, certifiedAdmission)
     return announcement.peer
   }
   const liars = Array.from({ length: 100 }, (_, i) => announce(`liar ${i}`, 'known'))
@@ -320,7 +337,7 @@ it('`why` does not name honest peers whose state the liars have claimed since th
   const before = waitedForBy(peer)
   const sample = new Set(peer.state.versions.get(2)?.schedule?.waitsFor)
   for (let i = 0; i < 100; i++)
-    if (sample.has(claim(peer, `liar ${i}`, 2, 'known').peer)) announce(`liar ${i}`, 'committed', 2)
+    if (sample.has(createAnnouncement(peer, `liar ${i}`, 2, 'known').peer)) announce(`liar ${i}`, 'committed', 2)
   expect(waitedForBy(peer)).toEqual(before)
 })
 
@@ -330,18 +347,18 @@ it.each(['trial', 'committed'] as const)(
     const simulation = network(1, { type: 'canary', stages: [{ labels: { ring: 'a' } }] })
     const peer = simulation.peers[0]!
     const labels = { ring: 'a' }
-    hear(peer, { ...claim(peer, 'canary', 2, 'rolledBack'), labels }, certificate)
+    receiveAnnouncement(peer, { ...createAnnouncement(peer, 'canary', 2, 'rolledBack'), labels }, certifiedAdmission)
     wait(simulation, 5 * minute)
     // Version 3 has replaced version 2, but this peer has not received it.
-    hear(
+    receiveAnnouncement(
       peer,
       {
-        ...claim(peer, 'canary', 3, phase, 2),
+        ...createAnnouncement(peer, 'canary', 3, phase, 2),
         running: { version: 3, chainId: 'a'.repeat(16) },
         class: 'Counter2',
         labels
       },
-      certificate
+      certifiedAdmission
     )
     wait(simulation, hour)
     expect(phaseOf(peer, 2)).toBe('waiting')
@@ -349,17 +366,21 @@ it.each(['trial', 'committed'] as const)(
 )
 
 it.each([
-  ['runs a repair', (peer: SimulatedPeer) => ({ ...claim(peer, 'a', 3, 'committed', 2), class: 'Counter2' })],
-  ['knows a repair', (peer: SimulatedPeer) => claim(peer, 'a', 2, 'superseded', 2)]
+  [
+    'runs a repair',
+    (peer: SimulatedPeer) => ({ ...createAnnouncement(peer, 'a', 3, 'committed', 2), class: 'Counter2' })
+  ],
+  ['knows a repair', (peer: SimulatedPeer) => createAnnouncement(peer, 'a', 2, 'superseded', 2)]
 ])('a peer waits for newer documents if one of two failed peers %s', (_, later) => {
   const simulation = network(1, eager)
   const peer = simulation.peers[0]!
-  for (const name of ['a', 'b']) hear(peer, claim(peer, name, 2, 'rolledBack'), certificate)
+  for (const name of ['a', 'b'])
+    receiveAnnouncement(peer, createAnnouncement(peer, name, 2, 'rolledBack'), certifiedAdmission)
   wait(simulation, 5 * minute)
-  hear(peer, later(peer), certificate)
+  receiveAnnouncement(peer, later(peer), certifiedAdmission)
   wait(simulation, hour)
   expect(peer.state.running).toBe(1)
-  expect(wholeWords(peer.state.versions.get(2)?.reason)).toContain('2 peers have given up version 2')
+  expect(fullTextOf(peer.state.versions.get(2)?.reason)).toContain('2 peers have given up version 2')
   peer.input({ fact: 'operator', word: 'resume', version: 2 })
   simulation.run(() => peer.state.running === 2)
 })
@@ -368,23 +389,24 @@ it('`why` names the peers that block a peer which catches up over several versio
   const simulation = new Simulation({
     peers: 1,
     seed: 1,
-    evaluate: ({ schedule, inputs }) => evaluate(schedule.strategy, inputs, timeIn)
+    evaluate: ({ schedule, inputs }) => evaluate(schedule.strategy, inputs, toLocalTime)
   })
   const peer = simulation.peers[0]!
   const schedule = { strategy: rolling, deadline: '2026-01-01T06:00:00.000Z', deadlineSpreadMs: 0 }
-  const [first, ...later] = versions(3, version => ({ classes: [classUpgrade(version, { schedule })] }))
+  const [first, ...later] = createVersionLog(3, version => ({ classes: [classUpgrade(version, { schedule })] }))
   peer.boot()
   simulation.publish(first!.descriptor)
   simulation.run(() => peer.isSettledAt(1))
   peer.input({ fact: 'operator', word: 'hold' })
   for (const { descriptor } of later) peer.learn(descriptor, 0)
   simulation.run(() => peer.state.log.length === 3)
-  const liar = claim(peer, 'liar', 3, 'trial')
-  hear(peer, liar, certificate)
+  const liar = createAnnouncement(peer, 'liar', 3, 'trial')
+  receiveAnnouncement(peer, liar, certifiedAdmission)
   // This honest peer catches up too, so it does not serve the versions yet.
-  const late = { ...claim(peer, 'late', 2, 'known'), served: [1, 1] as [number, number] }
-  hear(peer, late, certificate)
-  for (const name of ['a', 'b', 'c']) hear(peer, claim(peer, name, 3, 'committed'), certificate)
+  const late = { ...createAnnouncement(peer, 'late', 2, 'known'), served: [1, 1] as [number, number] }
+  receiveAnnouncement(peer, late, certifiedAdmission)
+  for (const name of ['a', 'b', 'c'])
+    receiveAnnouncement(peer, createAnnouncement(peer, name, 3, 'committed'), certifiedAdmission)
   peer.input({ fact: 'operator', word: 'resume' })
   wait(simulation, minute)
   expect(peer.state.walk?.to).toBe(3)
@@ -395,16 +417,16 @@ it('`why` names the peers that block a peer which catches up over several versio
 it('`why` names the peers that keep a version from being loaded', () => {
   const simulation = network(1, eager)
   const peer = simulation.peers[0]!
-  const liars = ['a', 'b'].map(name => claim(peer, name, 2, 'superseded'))
-  for (const liar of liars) hear(peer, liar, certificate)
+  const liars = ['a', 'b'].map(name => createAnnouncement(peer, name, 2, 'superseded'))
+  for (const liar of liars) receiveAnnouncement(peer, liar, certifiedAdmission)
   wait(simulation, minute)
   expect([phaseOf(peer, 2), waitedForBy(peer)]).toEqual(['rehearsing', liars.map(each => each.peer).sort()])
 })
 
 /** The announcement of a peer at which version 2 had failed, and which now knows a repair. */
 const afterRepair = (peer: SimulatedPeer, name: string, afterResume?: string) => ({
-  ...claim(peer, name, 2, 'superseded', 2),
-  pastFailures: [{ version: 2, phase: 'rolledBack' as const, ...defined({ afterResume }) }]
+  ...createAnnouncement(peer, name, 2, 'superseded', 2),
+  pastFailures: [{ version: 2, phase: 'rolledBack' as const, ...omitUndefined({ afterResume }) }]
 })
 
 describe('failures at peers that already know a repair', () => {
@@ -412,7 +434,7 @@ describe('failures at peers that already know a repair', () => {
     const simulation = network(1, eager)
     const peer = simulation.peers[0]!
     simulation.run(() => phaseOf(peer, 2) === 'trial')
-    for (const name of ['a', 'b']) hear(peer, afterRepair(peer, name), certificate)
+    for (const name of ['a', 'b']) receiveAnnouncement(peer, afterRepair(peer, name), certifiedAdmission)
     wait(simulation, hour)
     expect(phaseOf(peer, 2)).toBe('trial')
     peer.trust({ fact: 'resume', version: 2, order: '2026-01-01T01:00:00.000Z' })
@@ -425,30 +447,35 @@ describe('failures at peers that already know a repair', () => {
     simulation.run(() => phaseOf(peer, 2) === 'trial')
     if (isKnown) {
       peer.input({ fact: 'operator', word: 'hold' })
-      peer.learn(repair(peer.state.log, 1), 0)
+      peer.learn(repairDescriptor(peer.state.log, 1), 0)
       simulation.run(() => peer.state.log.length === 3)
     }
-    for (const name of ['a', 'b']) hear(peer, afterRepair(peer, name), certificate)
-    for (let i = 0; i < 20; i++) hear(peer, { ...claim(peer, `p${i}`, 3, 'committed'), class: 'Counter2' }, certificate)
+    for (const name of ['a', 'b']) receiveAnnouncement(peer, afterRepair(peer, name), certifiedAdmission)
+    for (let i = 0; i < 20; i++)
+      receiveAnnouncement(
+        peer,
+        { ...createAnnouncement(peer, `p${i}`, 3, 'committed'), class: 'Counter2' },
+        certifiedAdmission
+      )
     wait(simulation, hour)
-    expect(wholeWords(peer.state.versions.get(2)?.reason)).toContain('failed at 2 of 2 peers')
+    expect(fullTextOf(peer.state.versions.get(2)?.reason)).toContain('failed at 2 of 2 peers')
   })
 
   it('count although the version was resumed before them', () => {
     const simulation = network(1, eager)
     const peer = simulation.peers[0]!
     const order = '2026-01-01T00:00:00.000Z'
-    for (const name of ['a', 'b']) hear(peer, afterRepair(peer, name, order), certificate)
+    for (const name of ['a', 'b']) receiveAnnouncement(peer, afterRepair(peer, name, order), certifiedAdmission)
     peer.trust({ fact: 'resume', version: 2, order })
     wait(simulation, hour)
-    expect(wholeWords(peer.state.versions.get(2)?.reason)).toContain('version 2 failed at 2 of 2 peers')
+    expect(fullTextOf(peer.state.versions.get(2)?.reason)).toContain('version 2 failed at 2 of 2 peers')
   })
 
   it('pause a staged roll-out', () => {
     const simulation = network(1, { type: 'canary', stages: [{ labels: { ring: 'a' } }] })
     const peer = simulation.peers[0]!
     const labels = { ring: 'a' }
-    hear(peer, { ...afterRepair(peer, 'a'), labels }, certificate)
+    receiveAnnouncement(peer, { ...afterRepair(peer, 'a'), labels }, certifiedAdmission)
     wait(simulation, 5 * minute)
     expect(peer.state.versions.get(2)?.wait?.kind).toBe('failures')
   })
@@ -458,19 +485,28 @@ it('peers that only claim to know a repair do not delay a commit', () => {
   const simulation = network(1, eager)
   const peer = simulation.peers[0]!
   simulation.run(() => phaseOf(peer, 2) === 'trial')
-  for (const name of ['a', 'b']) hear(peer, claim(peer, name, 2, 'superseded'), certificate)
+  for (const name of ['a', 'b'])
+    receiveAnnouncement(peer, createAnnouncement(peer, name, 2, 'superseded'), certifiedAdmission)
   simulation.run(() => phaseOf(peer, 2) === 'committed')
 })
 
 it('a canary that has committed the other side of a forked later version does not start the next stage', () => {
   const simulation = network(1, { type: 'canary', stages: [{ labels: { ring: 'a' } }] })
   const peer = simulation.peers[0]!
-  hear(peer, { ...claim(peer, 'canary', 2, 'trial'), labels: { ring: 'a' } }, certificate)
+  receiveAnnouncement(
+    peer,
+    { ...createAnnouncement(peer, 'canary', 2, 'trial'), labels: { ring: 'a' } },
+    certifiedAdmission
+  )
   peer.learn(descriptor(peer.state.log), 0)
   simulation.run(() => peer.state.log.length === 3)
   peer.trust({ fact: 'forked', version: 3 })
   const running = { version: 3, chainId: 'b'.repeat(16) }
-  hear(peer, { ...claim(peer, 'canary', 3, 'committed', 2), running, versions: [], labels: { ring: 'a' } }, certificate)
+  receiveAnnouncement(
+    peer,
+    { ...createAnnouncement(peer, 'canary', 3, 'committed', 2), running, versions: [], labels: { ring: 'a' } },
+    certifiedAdmission
+  )
   wait(simulation, hour)
   expect(phaseOf(peer, 2)).toBe('waiting')
 })
@@ -478,9 +514,9 @@ it('a canary that has committed the other side of a forked later version does no
 it('a canary that has rolled back from an unknown repair does not start the next stage', () => {
   const simulation = network(1, { type: 'canary', stages: [{ labels: { ring: 'a' } }] })
   const peer = simulation.peers[0]!
-  const announcement = claim(peer, 'canary', 3, 'rolledBack')
+  const announcement = createAnnouncement(peer, 'canary', 3, 'rolledBack')
   const progress = [{ ...announcement.running, phase: 'superseded' as const }, ...announcement.versions]
-  hear(peer, { ...announcement, versions: progress, labels: { ring: 'a' } }, certificate)
+  receiveAnnouncement(peer, { ...announcement, versions: progress, labels: { ring: 'a' } }, certifiedAdmission)
   wait(simulation, hour)
   expect(phaseOf(peer, 2)).toBe('waiting')
 })

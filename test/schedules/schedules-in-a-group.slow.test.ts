@@ -1,13 +1,13 @@
 // These tests run the real core and the real scheduler in simulated time. A schedule and a limit must not wait for each other.
-import { timeIn, type Strategy } from '@instar/core'
+import { toLocalTime, type Strategy } from '@instar/core'
 import { evaluate } from '@instar/scheduler'
 import { describe, expect, it } from 'vitest'
-import { Cluster, replicated } from '../../packages/core/test/cluster.js'
-import { classUpgrade, repair } from '../../packages/core/test/descriptors.js'
+import { Cluster, replicatedProgramFields } from '../../packages/core/test/cluster.js'
+import { classUpgrade, repairDescriptor } from '../../packages/core/test/descriptors.js'
 import type { SimulationOptions } from '../../packages/core/test/simulation.js'
 
 const real: Partial<SimulationOptions> = {
-  evaluate: ({ schedule, inputs }) => evaluate(schedule.strategy, inputs, timeIn)
+  evaluate: ({ schedule, inputs }) => evaluate(schedule.strategy, inputs, toLocalTime)
 }
 /** Schedules skip a peer after ten minutes, which must not be needed here. */
 const soonMs = 180_000
@@ -36,7 +36,7 @@ describe.for<Strategy>([
     cluster.pass(5000)
     cluster.peers[index]!.input({ fact: 'operator', word: 'approve', version: 2 })
     cluster.run(() => cluster.running().includes(2))
-    cluster.publish(repair(cluster.log, 1, () => ({ ...replicated(3), schedule })))
+    cluster.publish(repairDescriptor(cluster.log, 1, () => ({ ...replicatedProgramFields(3), schedule })))
     cluster.finish()
     expect(cluster.downMax).toBe(1)
     expect(cluster.nowMs).toBeLessThan(soonMs)

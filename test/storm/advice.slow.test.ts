@@ -1,16 +1,16 @@
 // Each test shows a wait on which the gates, the orders, the status and `instar release` must agree.
-import { obstacleToOrder } from '@instar/core'
-import { obstacleOf } from '@instar/planner'
+import { findOperatorCommandBlocker } from '@instar/core'
+import { findRollOutBlocker } from '@instar/planner'
 import { expect, it } from 'vitest'
 import { startControl } from './control.js'
-import type { Step } from './steps.js'
+import type { StormStep } from './steps.js'
 import { Storm } from './storm.js'
 import { minuteMs, stateOf } from './world.js'
-import { rollOutOf, type Knowledge } from '../../packages/node/src/operator/roll-out/roll-out.js'
+import { buildRollOutReport, type PeerStateSnapshot } from '../../packages/node/src/operator/roll-out/roll-out.js'
 
 const thenMs = 5 * minuteMs
 
-async function after(...steps: Step[]) {
+async function after(...steps: StormStep[]) {
   const storm = new Storm({ seed: 3, peersCount: 2, isProgram: true, steps: [] })
   for (const step of steps) await storm.take({ thenMs, ...step })
   const { world } = storm
@@ -23,18 +23,18 @@ async function after(...steps: Step[]) {
         signersOf: () => [],
         failureAt: () => undefined,
         movedMs: () => 0
-      } as unknown as Knowledge['history']
+      } as unknown as PeerStateSnapshot['history']
       const peer = world.peers[0]!
-      return rollOutOf({ state: stateOf(peer), now: peer.now, status: status(0), history }, version)
+      return buildRollOutReport({ state: stateOf(peer), now: peer.now, status: status(0), history }, version)
     },
     state: (at: number) => stateOf(world.peers[at]!),
-    ending: () => obstacleOf(world.log, status(0))
+    ending: () => findRollOutBlocker(world.log, status(0))
   }
 }
 
 it.for(['fullDisk', 'noRehearsal'] as const)('refuses to upgrade now at a peer with the trouble %s', async trouble => {
   const { state } = await after({ does: 'trouble', trouble }, { does: 'release', change: {} })
-  expect(obstacleToOrder(state(0), 'goNow', 2)).toMatch(/cannot be approved here: .*(disk|space)/)
+  expect(findOperatorCommandBlocker(state(0), 'goNow', 2)).toMatch(/cannot be approved here: .*(disk|space)/)
 })
 
 it.for([0, 1])('passes over peer %i, whose rehearsal cannot run, and reports it', async at => {

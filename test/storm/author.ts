@@ -1,63 +1,63 @@
 // The simulated author in the storm. It generates code, passes it to the real planner of `release`, `promote` and `revert`, and answers the
 // planner's questions truthfully.
 import {
-  belongsTo,
-  classesAt,
+  classesAtVersion,
+  findInstarUpdate,
   InstarError,
-  newestOf,
-  revertMark,
+  isVersionInChannel,
+  newestVersionInChannel,
+  revertHaltReasonPrefix,
   sha256Hex,
-  updateAt,
   type ClassUpgrade,
   type Descriptor,
   type Strategy
 } from '@instar/core'
 import {
-  channelsToRevert,
-  choosePlace,
-  contractHash,
+  allOtherStepsKey,
+  chooseReleasePosition,
+  describeVersionHalt,
   draftPromotion,
   draftRelease,
   draftRevert,
-  haltOf,
-  OpenQuestions,
-  otherSteps,
-  parentsOfPlace,
-  revertTargetOf,
-  withoutUpgrade,
+  findRevertTarget,
+  hashContract,
+  listChannelsToRevert,
+  listReleaseParents,
+  OpenQuestionsError,
+  stripUpgradeCode,
   type BuiltClass,
-  type Draft,
-  type Knowledge,
-  type ReleaseTerms,
-  type RepairOptions,
-  type RevertData,
-  type Source
+  type PlannerContext,
+  type ReleaseDraft,
+  type ReleaseSettings,
+  type ReleaseSource,
+  type RevertDataChoice,
+  type SourceVersionOptions
 } from '@instar/planner'
 import { classUpgrade, descriptor } from '../../packages/core/test/descriptors.js'
 import type { SimulatedPeer } from '../../packages/core/test/simulation.js'
-import { Breach } from './promises.js'
+import { PromiseBreach } from './promises.js'
 import {
+  applyStepEdit,
+  buildContract,
   className,
-  classOf,
-  contains,
-  contractOf,
-  edited,
-  merged,
-  programOf,
-  type ContractName,
-  type edits,
-  type Sources
+  hasAllMethods,
+  mergeBranches,
+  toBuiltClass,
+  toBuiltProgram,
+  type AuthorSources,
+  type ContractIdentity,
+  type stepEdits
 } from './sources.js'
-import { minuteMs, type Code, type World } from './world.js'
+import { minuteMs, type ReleaseCode, type World } from './world.js'
 
 /** What the author changes in a release, and the options of the command. */
-export interface Change extends Pick<Code, 'flaw' | 'flawAt'> {
+export interface ReleaseChange extends Pick<ReleaseCode, 'flaw' | 'flawAt'> {
   /**
    * Whether the release adds a migration step to a program, or a transform to a class. In a network without channels, the contract of the
    * class changes too.
    */
   readonly migrates?: boolean
-  readonly edit?: (typeof edits)[number] | undefined
+  readonly edit?: (typeof stepEdits)[number] | undefined
   /**
    * In a network without channels, adds a command-line flag to a program, or makes a class upgrade a twin. In a network with channels,
    * gives a migrating class a new contract.
@@ -72,20 +72,20 @@ export interface Change extends Pick<Code, 'flaw' | 'flawAt'> {
 }
 
 /** The options that the author adds to a release when an error or a status suggests them. */
-export interface Advice extends RepairOptions {
+export interface ExtraReleaseOptions extends SourceVersionOptions {
   /** Whether the author restores the step files that it has deleted. */
   readonly hasAllFiles?: boolean
 }
 
 /** The sources of a release, with a function that drafts the release from them. */
-interface Written {
-  readonly sources: Sources
-  readonly draft: (options: RepairOptions) => Promise<Draft>
+interface PreparedRelease {
+  readonly sources: AuthorSources
+  readonly draft: (options: SourceVersionOptions) => Promise<ReleaseDraft>
 }
 
 const dayMs = 1440 * minuteMs
 
-export class Author {
+export class SimulatedAuthor {
   readonly #world: World
   readonly #isProgram: boolean
   readonly #hasChannels: boolean
@@ -101,7 +101,7 @@ export class Author {
    */
   onRelease: ((published: Descriptor, run: readonly string[], isChosen: boolean) => void) | undefined
   /** Alters the planner's view of the network. Only a test that plants a bug uses this to change anything. */
-  distort: (knowledge: Knowledge) => Knowledge = knowledge => knowledge
+  distort: (knowledge: PlannerContext) => PlannerContext = knowledge => knowledge
 
   constructor(world: World, isProgram: boolean, hasChannels: boolean) {
     this.#world = world
@@ -118,7 +118,7 @@ export class Author {
     this.#world.sources.set(1, { format: 0, run, folder: [], needs: [], reads: [] })
     this.#world.sign(
       peer,
-      descriptor([], { classes: [classUpgrade(1, { ...code, contract: contractHash(contractOf(0)) })] })
+      descriptor([], { classes: [classUpgrade(1, { ...code, contract: hashContract(buildContract(0)) })] })
     )
   }
 
@@ -131,7 +131,7 @@ export class Author {
   }
 
   /** Runs `instar release`. Returns the last error if the author has to give up. */
-  release(peer: SimulatedPeer, change: Change, advice: Advice = {}): Promise<string | undefined> {
+  release(peer: SimulatedPeer, change: ReleaseChange, advice: ExtraReleaseOptions = {}): Promise<string | undefined> {
     const id = ++this.#lastId
     const channel = [change.channel ?? 'stable']
     return this.#publish(peer, { channel, ...advice }, options =>
@@ -141,7 +141,7 @@ export class Author {
 
   /** Runs `instar promote` for the newest version of another channel. */
   promote(peer: SimulatedPeer, from: string, to: string): Promise<string | undefined> {
-    const version = newestOf(this.#world.log, from) ?? 1
+    const version = newestVersionInChannel(this.#world.log, from) ?? 1
     return this.#publish(peer, { channel: [to] }, options => {
       const knowledge = this.knowledge(peer)
       return {
@@ -152,28 +152,28 @@ export class Author {
   }
 
   /** Runs `instar revert`. Returns its error message if it fails. */
-  async revert(peer: SimulatedPeer, on: RevertData | undefined): Promise<string | undefined> {
-    for (const channel of channelsToRevert(this.#world.log)) {
+  async revert(peer: SimulatedPeer, on: RevertDataChoice | undefined): Promise<string | undefined> {
+    for (const channel of listChannelsToRevert(this.#world.log)) {
       const error = await this.#revertIn(channel, peer, on)
       if (error !== undefined) return error
     }
     return undefined
   }
 
-  async #revertIn(channel: string, peer: SimulatedPeer, on: RevertData | undefined): Promise<string | undefined> {
+  async #revertIn(channel: string, peer: SimulatedPeer, on: RevertDataChoice | undefined): Promise<string | undefined> {
     const world = this.#world
     try {
-      const target = revertTargetOf(this.knowledge(peer), on, channel)
+      const target = findRevertTarget(this.knowledge(peer), on, channel)
       const {
         version,
         place: { mainBase, supersedes }
       } = target
       const halt = (): void => {
         const unload = world.log[version - 1]!.descriptor.classes.some(each => each.future !== undefined)
-        world.sign(peer, { fact: 'halt', version, unload, reason: revertMark })
+        world.sign(peer, { fact: 'halt', version, unload, reason: revertHaltReasonPrefix })
         this.reverted.add(version)
       }
-      if (haltOf(world.status(peer), version) === undefined) halt()
+      if (describeVersionHalt(world.status(peer), version) === undefined) halt()
       world.pass(5000)
       if (!this.canWorkAt(peer)) return 'The peer has stopped.'
       const result = await draftRevert(target, { ...this.terms({}), on }, this.knowledge(peer))
@@ -187,7 +187,7 @@ export class Author {
       world.sign(peer, result.draft.descriptor)
       return undefined
     } catch (thrown) {
-      return toRefusal(thrown).message
+      return expectInstarError(thrown).message
     }
   }
 
@@ -208,7 +208,7 @@ export class Author {
     )
   }
 
-  terms({ back, schedule, retireAfter = dayMs }: Change): ReleaseTerms {
+  terms({ back, schedule, retireAfter = dayMs }: ReleaseChange): ReleaseSettings {
     const strategies = {
       rolling: { type: 'rolling', maxUnavailable: 1 },
       eager: { type: 'eager' },
@@ -229,23 +229,24 @@ export class Author {
     }
   }
 
-  knowledge(peer: SimulatedPeer): Knowledge {
+  knowledge(peer: SimulatedPeer): PlannerContext {
     const { log } = this.#world
-    const at = (name: string, version: number) => Promise.resolve(this.#published(classesAt(log, version).get(name)!))
+    const at = (name: string, version: number) =>
+      Promise.resolve(this.#published(classesAtVersion(log, version).get(name)!))
     return this.distort({ log, status: this.#world.status(peer), published: { at } })
   }
 
   /** Drafts and signs a release. After each rejection, retries with the options that the error suggests. */
   async #publish(
     peer: SimulatedPeer,
-    advice: Advice,
-    write: (options: Advice) => Written
+    advice: ExtraReleaseOptions,
+    write: (options: ExtraReleaseOptions) => PreparedRelease
   ): Promise<string | undefined> {
     const tried = new Set<string>()
     this.refusals = []
     for (let options = advice; !tried.has(JSON.stringify(options));) {
       tried.add(JSON.stringify(options))
-      let written: Written | undefined
+      let written: PreparedRelease | undefined
       try {
         options = this.#truthful(options, write(options).sources)
         written = write(options)
@@ -257,11 +258,11 @@ export class Author {
         this.#world.sign(peer, descriptor)
         return undefined
       } catch (thrown) {
-        const refusal = toRefusal(thrown)
+        const refusal = expectInstarError(thrown)
         this.refusals.push(refusal)
-        const answers = refusal instanceof OpenQuestions ? refusal.questions.map(each => each.answer) : undefined
-        if (answers !== undefined) await assertYesIsEnough(written!, options, answers)
-        options = (answers ?? [adviceIn(refusal.message)]).reduce(withOptions, options)
+        const answers = refusal instanceof OpenQuestionsError ? refusal.questions.map(each => each.answer) : undefined
+        if (answers !== undefined) await assertSuggestedOptionsWork(written!, options, answers)
+        options = (answers ?? [extractSuggestedOptions(refusal.message)]).reduce(mergeReleaseOptions, options)
       }
     }
     return this.refusals.at(-1)!.message
@@ -271,23 +272,23 @@ export class Author {
    * Corrects the suggested options where they would be false for these sources. The author can make a program read any data. For a class,
    * it replaces a false `--reads` with an upgrade module (`--from`).
    */
-  #truthful(options: Advice, sources: Sources): Advice {
+  #truthful(options: ExtraReleaseOptions, sources: AuthorSources): ExtraReleaseOptions {
     if (this.#isProgram)
       return options.had === undefined
         ? options
-        : { ...options, had: { ...this.#earlierNames(sources), [otherSteps]: 'none' } }
+        : { ...options, had: { ...this.#earlierNames(sources), [allOtherStepsKey]: 'none' } }
     const { reads = [] } = options
     const unread = reads.filter(
-      each => this.#lackedAt(each, sources).length > 0 || !contains(sources, this.#world.sourcesAt(each))
+      each => this.#lackedAt(each, sources).length > 0 || !hasAllMethods(sources, this.#world.sourcesAt(each))
     )
-    return withOptions(
+    return mergeReleaseOptions(
       { ...options, reads: reads.filter(each => !unread.includes(each)) },
       { from: unread.map(version => ({ version, entry: '<module>' })) }
     )
   }
 
   /** Returns the value of `--had`. It maps each renamed step to its original name, or to the version that ran it as `--migrate`. */
-  #earlierNames({ folder }: Sources): Record<string, string> {
+  #earlierNames({ folder }: AuthorSources): Record<string, string> {
     const names = folder.flatMap(({ id, name }) => {
       const [version, first] = [...this.#world.sources].find(([, each]) => each.needs.includes(id)) ?? []
       const isCommand = this.#world.log[(version ?? 1) - 1]!.descriptor.classes.some(each => each.program?.migrate)
@@ -298,28 +299,30 @@ export class Author {
   }
 
   /** Merges the newest sources of the release's channels, and makes the change. */
-  #write(id: number, change: Change, options: Advice, knowledge: Knowledge): Written {
+  #write(id: number, change: ReleaseChange, options: ExtraReleaseOptions, knowledge: PlannerContext): PreparedRelease {
     const { log, status } = knowledge
     const at = (version: number) => this.#world.sourcesAt(version)
-    const place = choosePlace(log, status, options)
-    const parents = parentsOfPlace(place)
+    const place = chooseReleasePosition(log, status, options)
+    const parents = listReleaseParents(place)
     const isKept = (version: number, channel: string) =>
-      belongsTo(log, version, channel) && !updateAt(log, version) && !this.reverted.has(version)
+      isVersionInChannel(log, version, channel) && !findInstarUpdate(log, version) && !this.reverted.has(version)
     const lines = Object.entries(place.channels ?? { stable: place.mainBase }).map(
       ([channel, base]) => log.findLast(({ version }) => isKept(version, channel))?.version ?? base
     )
     const isAgain = change.edit === 'again' && this.#isProgram
-    const base = merged([...(isAgain ? this.reverted : []), ...place.includes, ...lines.toReversed()].map(at))
+    const base = mergeBranches([...(isAgain ? this.reverted : []), ...place.includes, ...lines.toReversed()].map(at))
     const settled = parents.flatMap(each => at(each).needs)
-    const files = merged([...this.#world.sources.values(), base]).folder.filter(each => base.needs.includes(each.id))
+    const files = mergeBranches([...this.#world.sources.values(), base]).folder.filter(each =>
+      base.needs.includes(each.id)
+    )
     // The code already includes the changes of all its channels. So if the planner asks for `--reads` of a parent version, the author
     // restores the step files.
     const hasAllFiles = options.hasAllFiles ?? options.reads?.some(each => parents.includes(each))
     const edit = hasAllFiles && change.edit === 'delete' ? undefined : change.edit
-    const old = edited(hasAllFiles || isAgain ? { ...base, folder: files } : base, edit, id, settled)
+    const old = applyStepEdit(hasAllFiles || isAgain ? { ...base, folder: files } : base, edit, id, settled)
     const named = (options.from ?? []).filter(each => each.entry !== undefined).map(each => each.version)
     const hasExtra = change.hasExtra === true && !this.#hasChannels
-    const sources: Sources = {
+    const sources: AuthorSources = {
       format: !this.#isProgram && change.migrates && (!this.#hasChannels || change.hasExtra) ? id : base.format,
       added: !this.#isProgram && change.extends && !change.migrates ? [...(base.added ?? []), id] : base.added,
       run: hasExtra && this.#isProgram ? [...base.run, `--flag-${id}`] : base.run,
@@ -350,8 +353,8 @@ export class Author {
     return [...new Set(all.flatMap(each => [...each.needs, ...each.reads]))]
   }
 
-  /** Returns the changes that a transform must make to the state of version `start`, in the format of `Code.converts`. */
-  #lackedAt(start: number, { needs }: Sources): number[] {
+  /** Returns the changes that a transform must make to the state of version `start`, in the format of `ReleaseCode.converts`. */
+  #lackedAt(start: number, { needs }: AuthorSources): number[] {
     const had = this.#world.sourcesAt(start).needs
     return [
       ...had.filter(each => !needs.includes(each)).map(each => -each),
@@ -361,37 +364,41 @@ export class Author {
 
   #published({ bundle, program }: ClassUpgrade): BuiltClass {
     const code = this.#world.codes.get(bundle)
-    if (program === undefined) return classOf(bundle, code!.format, code!.added)
-    const { facts, ...module } = classOf(bundle, 0)
-    return withoutUpgrade({ ...module, facts: { ...facts, state: 'directory' }, builtProgram: programOf(program, []) })
+    if (program === undefined) return toBuiltClass(bundle, code!.format, code!.added)
+    const { facts, ...module } = toBuiltClass(bundle, 0)
+    return stripUpgradeCode({
+      ...module,
+      facts: { ...facts, state: 'directory' },
+      builtProgram: toBuiltProgram(program, [])
+    })
   }
 
-  #program(code: Code, run: readonly string[] | undefined): Source {
+  #program(code: ReleaseCode, run: readonly string[] | undefined): ReleaseSource {
     const changed = { files: { any: this.#bundle(code) }, ...(run && { run: [...run] }) }
     return {
       entry: `release-${code.id}`,
-      readProgram: earlier => Promise.resolve(programOf({ ...earlier!, ...changed }, code.folder!))
+      readProgram: earlier => Promise.resolve(toBuiltProgram({ ...earlier!, ...changed }, code.folder!))
     }
   }
 
-  #class(code: Code, old: ContractName, isTwin: boolean): Source {
-    const module = classOf(this.#bundle(code, old), code.format, code.added)
+  #class(code: ReleaseCode, old: ContractIdentity, isTwin: boolean): ReleaseSource {
+    const module = toBuiltClass(this.#bundle(code, old), code.format, code.added)
     const upgrade = {
       kind: 'upgrade',
       oldClass: className,
-      oldContract: contractOf(old.format, old.added),
+      oldContract: buildContract(old.format, old.added),
       transform: 'whole'
     } as const
     const ways = isTwin
       ? ({ future: 'twin', past: 'twin', transform: 'mapping' } as const)
       : ({ future: 'direct', past: 'direct' } as const)
-    const compatible = contains(code, old) && contains(old, code)
-    const isPlain = contains(code, old) && code.converts!.length === 0
+    const compatible = hasAllMethods(code, old) && hasAllMethods(old, code)
+    const isPlain = hasAllMethods(code, old) && code.converts!.length === 0
     const facts = isPlain ? module.facts : { ...module.facts, ...upgrade, ...(compatible ? { compatible } : ways) }
     return { entry: `release-${code.id}`, readModule: () => Promise.resolve({ ...module, facts }) }
   }
 
-  #bundle(code: Code, { format, added = [] }: ContractName = code): string {
+  #bundle(code: ReleaseCode, { format, added = [] }: ContractIdentity = code): string {
     const bundle = sha256Hex(JSON.stringify([code, format, ...added]))
     this.#world.codes.set(bundle, code)
     return bundle
@@ -402,10 +409,17 @@ export class Author {
  * Checks promise B: a rejection lists all its questions at once. So its suggested command line must work, unless it has a placeholder that
  * the author must fill in.
  */
-async function assertYesIsEnough({ draft }: Written, options: Advice, answers: readonly Advice[]): Promise<void> {
+async function assertSuggestedOptionsWork(
+  { draft }: PreparedRelease,
+  options: ExtraReleaseOptions,
+  answers: readonly ExtraReleaseOptions[]
+): Promise<void> {
   if (answers.some(each => Object.keys(each).length === 0 || JSON.stringify(each).includes('<'))) return
-  await draft(answers.reduce(withOptions, options)).catch((thrown: unknown) => {
-    throw new Breach('B', `the answers ${JSON.stringify(answers)} meet another refusal: ${toRefusal(thrown).message}`)
+  await draft(answers.reduce(mergeReleaseOptions, options)).catch((thrown: unknown) => {
+    throw new PromiseBreach(
+      'B',
+      `the answers ${JSON.stringify(answers)} meet another refusal: ${expectInstarError(thrown).message}`
+    )
   })
 }
 
@@ -413,7 +427,7 @@ async function assertYesIsEnough({ draft }: Written, options: Advice, answers: r
  * Extracts the first `--supersedes`, `--reads` and `--from` options that an error message suggests. It is used for errors without
  * structured questions.
  */
-function adviceIn(message: string): Advice {
+function extractSuggestedOptions(message: string): ExtraReleaseOptions {
   const [supersedes, reads] = [/--supersedes (\d+)/, /--reads (\d+)/].map(each => each.exec(message)?.[1])
   const [, from, hasModule] = /--from (\d+)(=?)/.exec(message) ?? []
   return {
@@ -424,7 +438,7 @@ function adviceIn(message: string): Advice {
 }
 
 /** Merges further options into a command line. A `--from` with a module, or a `--reads`, replaces an earlier option for the same version. */
-export function withOptions(given: Advice, more: Advice): Advice {
+export function mergeReleaseOptions(given: ExtraReleaseOptions, more: ExtraReleaseOptions): ExtraReleaseOptions {
   const kept = (given.from ?? []).filter(each => each.entry !== undefined || !more.reads?.includes(each.version))
   const from = [...new Map([...kept, ...(more.from ?? [])].map(each => [JSON.stringify(each), each])).values()]
   const reads = [...new Set([...(given.reads ?? []), ...(more.reads ?? [])])]
@@ -438,7 +452,7 @@ export function withOptions(given: Advice, more: Advice): Advice {
 }
 
 /** Returns an `InstarError`, with which a command may reject the author's request. Rethrows any other exception, because it is a bug in Instar. */
-function toRefusal(thrown: unknown): InstarError {
+function expectInstarError(thrown: unknown): InstarError {
   if (thrown instanceof InstarError) return thrown
   throw thrown
 }

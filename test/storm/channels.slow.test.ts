@@ -1,22 +1,28 @@
 // Cases of channels that the storm's search does not judge. They run its simulated peers and the real drafting of the commands.
 import {
-  bundlesOfVersion,
+  buildRoutingTable,
   encodeDescriptor,
+  listVersionBundles,
   parseDescriptor,
   previewCleanUp,
-  routesOf,
   type Descriptor
 } from '@instar/core'
-import { allMembersOf, draftPromotion, obstacleOf, pendingPeersOf, planPaths } from '@instar/planner'
+import {
+  draftPromotion,
+  findRollOutBlocker,
+  listAllMembers,
+  listPendingPeers,
+  planChannelUpgradePaths
+} from '@instar/planner'
 import { expect, it } from 'vitest'
 import { createController, startControl } from './control.js'
-import type { Scenario, Step } from './steps.js'
-import { after, folder, promote, release, thenMs } from './stories.js'
+import type { StormScenario, StormStep } from './steps.js'
+import { promote, release, runStormSteps, thenMs, unchangedFolderSource } from './stories.js'
 import { Storm } from './storm.js'
 import { minuteMs, stateOf } from './world.js'
 
 it('lets a version for all channels go on in one, although it has failed in the other', async () => {
-  const { world, running, first } = await after(
+  const { world, running, first } = await runStormSteps(
     ['stable', 'stable', 'beta'],
     [release({ channel: 'all', flaw: 'start', flawAt: 2 })]
   )
@@ -25,7 +31,7 @@ it('lets a version for all channels go on in one, although it has failed in the 
 })
 
 it('neither supersedes nor reports a failed or halted beta in the stable channel', async () => {
-  const { world, running, first } = await after(
+  const { world, running, first } = await runStormSteps(
     ['stable', 'beta'],
     [release({ channel: 'beta', flaw: 'start' }), { does: 'halt' }, release({})]
   )
@@ -33,18 +39,18 @@ it('neither supersedes nor reports a failed or halted beta in the stable channel
   expect(running()).toEqual([3, 1])
   const status = world.status(first)
   expect([status.problems, status.versions.map(each => each.version).includes(2)]).toEqual([[], false])
-  expect([pendingPeersOf(world.log, status, 3), obstacleOf(world.log, status)]).toEqual([[], undefined])
+  expect([listPendingPeers(world.log, status, 3), findRollOutBlocker(world.log, status)]).toEqual([[], undefined])
 })
 
 it('refuses to take the upgrade path from an absent member, and names the options', async () => {
-  const { draft } = await after(
+  const { draft } = await runStormSteps(
     ['stable', 'beta'],
     [release({ channel: 'beta', migrates: true }), { does: 'leave', at: 1, thenMs: 3 * minuteMs }]
   )
   const options = { channel: ['beta'], supersedes: 2 }
   await expect(draft(options)).rejects.toThrow(/no upgrade path from version 2.*--from 2=<module>.*--from 2=none/)
   const { log } = await draft({ ...options, from: [{ version: 2, entry: 'none' }] })
-  expect(planPaths(log, [{ channel: 'beta', running: 2 }])).toContainEqual({
+  expect(planChannelUpgradePaths(log, [{ channel: 'beta', running: 2 }])).toContainEqual({
     channel: 'beta',
     running: 2,
     peersCount: 1,
@@ -54,7 +60,7 @@ it('refuses to take the upgrade path from an absent member, and names the option
 })
 
 it('lets a peer that has left the beta wait without blocking a fix, and takes it in with the promotion', async () => {
-  const { storm, world, running } = await after(
+  const { storm, world, running } = await runStormSteps(
     ['stable', 'beta'],
     [
       release({ channel: 'beta', migrates: true }),
@@ -72,7 +78,7 @@ it('lets a peer that has left the beta wait without blocking a fix, and takes it
 const betaAndFix = [release({ channel: 'beta', migrates: true }), release({})]
 
 it('lets neither the operator nor the author put a stable fix on the data of a beta', async () => {
-  const { world, author, first, running } = await after(['stable', 'beta'], betaAndFix)
+  const { world, author, first, running } = await runStormSteps(['stable', 'beta'], betaAndFix)
   const choices = { ...author.terms({}), channel: ['beta'] }
   await expect(draftPromotion(3, choices, author.knowledge(first))).rejects.toThrow('was not built on version 2')
   const instar = await startControl(world, 1)
@@ -84,11 +90,11 @@ it('lets neither the operator nor the author put a stable fix on the data of a b
 })
 
 it('plans the upgrade path and the missing steps of each channel for a final release', async () => {
-  const { world, author, first, take, had } = await after(['stable', 'beta', 'stable'], betaAndFix)
+  const { world, author, first, take, had } = await runStormSteps(['stable', 'beta', 'stable'], betaAndFix)
   expect([had(), world.status(first).problems]).toEqual([[[], [1], []], []])
-  const members = allMembersOf(world.status(first))
+  const members = listAllMembers(world.status(first))
   await take(release({ channel: 'all', migrates: true }))
-  expect(planPaths(world.log, members)).toMatchObject([
+  expect(planChannelUpgradePaths(world.log, members)).toMatchObject([
     { channel: 'stable', peersCount: 2, running: 3, versions: [4] },
     { channel: 'beta', peersCount: 1, running: 2, versions: [4] }
   ])
@@ -102,7 +108,7 @@ it('plans the upgrade path and the missing steps of each channel for a final rel
 })
 
 it('asks for the base of a fix for an old line, which then moves and alerts no other peer', async () => {
-  const { world, author, first, draft, take, running, had } = await after(
+  const { world, author, first, draft, take, running, had } = await runStormSteps(
     ['stable', 'stable'],
     [
       release({ migrates: true }),
@@ -127,23 +133,23 @@ it('asks for the base of a fix for an old line, which then moves and alerts no o
 
 it('keeps the code of an old line, but not all releases since then', async () => {
   const stable = Array.from({ length: 4 }, () => release({}, 4 * minuteMs))
-  const { storm, world, first } = await after(['stable', 'v1'], [release({ channel: 'v1' }), ...stable])
+  const { storm, world, first } = await runStormSteps(['stable', 'v1'], [release({ channel: 'v1' }), ...stable])
   for (let weeks = 0; weeks < 2; weeks++) await storm.take({ does: 'a week passes', thenMs: minuteMs })
   first.state.lowest = first.state.running
   world.pass(minuteMs)
   const { bundles } = previewCleanUp(stateOf(first), first.now).bundles
   const isKept = ({ descriptor }: { descriptor: Descriptor }) =>
-    bundles === 'all' || bundlesOfVersion(descriptor).every(each => bundles.has(each))
+    bundles === 'all' || listVersionBundles(descriptor).every(each => bundles.has(each))
   expect(world.log.filter(isKept).map(each => each.version)).toEqual([2, 5, 6])
 })
 
 it('answers a call at the number of another channel only if the contract is the same', async () => {
-  const { world } = await after(
+  const { world } = await runStormSteps(
     ['stable', 'beta'],
     [release({ channel: 'beta' }), release({ migrates: true, hasExtra: true })],
     false
   )
-  const statesAt = (index: number) => routesOf(stateOf(world.peers[index]!)).entries.map(each => each.state)
+  const statesAt = (index: number) => buildRoutingTable(stateOf(world.peers[index]!)).entries.map(each => each.state)
   expect([statesAt(0), statesAt(1)]).toEqual([
     ['served', 'superseded', 'served'],
     ['served', 'served', 'superseded']
@@ -151,7 +157,7 @@ it('answers a call at the number of another channel only if the contract is the 
 })
 
 it('refuses a new contract outside the stable channel, and needs Instar 0.3.0 for a channel', async () => {
-  const { world } = await after(
+  const { world } = await runStormSteps(
     ['stable', 'beta'],
     [release({ channel: 'all', migrates: true, hasExtra: true }, 0)],
     false
@@ -164,7 +170,7 @@ it('refuses a new contract outside the stable channel, and needs Instar 0.3.0 fo
 })
 
 it('advises neither a revert nor a retry after a revert, and builds the first beta on the version before it', async () => {
-  const { world, draft } = await after(
+  const { world, draft } = await runStormSteps(
     ['stable', 'stable', 'stable'],
     [release({}), release({ flaw: 'start' }), { does: 'revert', thenMs: minuteMs }]
   )
@@ -177,7 +183,7 @@ it('advises neither a revert nor a retry after a revert, and builds the first be
 })
 
 it('shows an operator who is asked which steps a promotion runs', async () => {
-  const { world } = await after(
+  const { world } = await runStormSteps(
     ['stable', 'stable', 'beta'],
     [
       { does: 'ask', at: 1, thenMs: 0 },
@@ -189,7 +195,7 @@ it('shows an operator who is asked which steps a promotion runs', async () => {
 })
 
 it('repeats a promotion without its step, if a revert has kept the data', async () => {
-  const { running } = await after(
+  const { running } = await runStormSteps(
     ['stable', 'beta'],
     [
       release({ channel: 'beta', migrates: true }),
@@ -202,17 +208,17 @@ it('repeats a promotion without its step, if a revert has kept the data', async 
 })
 
 it('does not give the folder for one base to a superseded version because the other base has its own', async () => {
-  const { draft } = await after(
+  const { draft } = await runStormSteps(
     ['stable', 'v1'],
     [release({ channel: 'v1' }), release({ channel: 'all' }), { does: 'halt' }]
   )
-  const sources = [folder, { ...folder, entry: 'other', from: 1 }]
+  const sources = [unchangedFolderSource, { ...unchangedFolderSource, entry: 'other', from: 1 }]
   await expect(draft({ channel: ['all'], from: [{ version: 1, entry: 'other' }] }, sources)).rejects.toThrow(
     'This release has no upgrade path from version 3'
   )
 })
 
-const story = (channels: readonly string[], isProgram: boolean, ...steps: Step[]): Scenario => ({
+const story = (channels: readonly string[], isProgram: boolean, ...steps: StormStep[]): StormScenario => ({
   seed: 3,
   peersCount: channels.length,
   isProgram,
@@ -282,7 +288,7 @@ const stories = {
       { ...release({ channel: 'all', back: 'none' }, 15 * minuteMs), at: 2 }
     ]
   }
-} satisfies Record<string, Scenario>
+} satisfies Record<string, StormScenario>
 
 it.for(Object.entries(stories))('keeps all promises if %s', async ([, scenario]) => {
   await expect(new Storm(scenario).run()).resolves.toBeUndefined()

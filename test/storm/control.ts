@@ -2,15 +2,15 @@
 import { mkdtemp, rm } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
-import { runCaptured } from '@instar/cli'
-import { instarVersion, routesOf, type Fact } from '@instar/core'
-import { CallRecord } from '@instar/gateway'
-import type { HostStats } from '@instar/host'
+import { runCliCaptured } from '@instar/cli'
+import { buildRoutingTable, instarVersion, type CoreEvent } from '@instar/core'
+import { CallStatistics } from '@instar/gateway'
+import type { HostProcessStats } from '@instar/host'
 import { ControlServer } from '@instar/node'
 import { createRetryCounters } from '@instar/rpc'
 import { pino } from 'pino'
 import { onTestFinished } from 'vitest'
-import { certificate } from '../../packages/core/test/claims.js'
+import { certifiedAdmission } from '../../packages/core/test/claims.js'
 import { PeerController, type PeerControllerInit } from '../../packages/node/src/operator/control/peer-control.js'
 import { PeerMetrics } from '../../packages/node/src/operator/metrics/peer-metrics.js'
 import { stateOf, type World } from './world.js'
@@ -31,7 +31,7 @@ export function createController(world: World, at: number, isOwnOnly = false): P
       get state() {
         return stateOf(peer)
       },
-      input: (fact: Fact) => peer.input(fact),
+      input: (fact: CoreEvent) => peer.input(fact),
       kept: async () => world.pass(10_000)
     },
     reporter: {
@@ -40,16 +40,16 @@ export function createController(world: World, at: number, isOwnOnly = false): P
     },
     history: { signersOf: () => [], failureAt: () => undefined, movedMs: () => 0 },
     credentials: { mindsOnlyItself: () => isOwnOnly },
-    admission: { ownAdmission: () => certificate },
+    admission: { ownAdmission: () => certifiedAdmission },
     exchange: { progress: () => new Map() },
     faultRecord: { list: () => [] },
     exceptions: { list: () => [] },
     failed: {},
     metrics: new PeerMetrics({
       state: () => stateOf(peer),
-      routes: () => routesOf(stateOf(peer)),
-      hostStats: async () => idleHost as unknown as HostStats,
-      calls: new CallRecord({ newest: () => world.log.length, monoMs: () => 0, wallMs: () => 0 }),
+      routes: () => buildRoutingTable(stateOf(peer)),
+      hostStats: async () => idleHost as unknown as HostProcessStats,
+      calls: new CallStatistics({ newest: () => world.log.length, monoMs: () => 0, wallMs: () => 0 }),
       refusals: () => [],
       subscriptions: () => ({ open: 0, runs: 0 }),
       outgoing: createRetryCounters
@@ -77,7 +77,7 @@ export async function startControl(world: World, at: number) {
     await rm(dataDirectory, { recursive: true })
   })
   return (line: string, answer?: string) =>
-    runCaptured([...line.split(' '), '--data', dataDirectory], {
+    runCliCaptured([...line.split(' '), '--data', dataDirectory], {
       cwd: dataDirectory,
       ...(answer !== undefined && { canAsk: true, ask: async () => answer })
     })

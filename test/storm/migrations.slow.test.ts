@@ -1,25 +1,25 @@
 // Stories of steps and transforms. The storm's checker watches each of them, so no step runs twice, is skipped, or meets the wrong code.
 import {
-  canRun,
-  namePeers,
+  formatShortPeerIds,
   previewCleanUp,
+  satisfiesRuntime,
   sha256Hex,
-  withRuntime,
+  withRequiredRuntime,
   type ClassUpgrade,
   type Descriptor,
   type Program
 } from '@instar/core'
-import { stepPlansOf, type RepairOptions, type Source } from '@instar/planner'
+import { planStepsPerMember, type ReleaseSource, type SourceVersionOptions } from '@instar/planner'
 import { describe, expect, it } from 'vitest'
-import { migrationsOf } from '../../packages/program/src/processes/migrations.js'
+import { listMigrationCommands } from '../../packages/program/src/processes/migrations.js'
 import type { ProgramJob } from '../../packages/program/src/launch/environment.js'
-import { programOf, type StepFile } from './sources.js'
-import { after, folder, promote, release, thenMs } from './stories.js'
+import { type StepFile, toBuiltProgram } from './sources.js'
+import { promote, release, runStormSteps, thenMs, unchangedFolderSource } from './stories.js'
 import { stateOf } from './world.js'
 
 /** Starts a story whose test writes the folders and gives the answers itself. */
 async function withFolders(channels: readonly string[]) {
-  const story = await after(channels, [])
+  const story = await runStormSteps(channels, [])
   const { world, first, draft } = story
   // For each peer, the commands that its upgrades start, each with the version whose files it sees.
   const commands = world.peers.map(peer => {
@@ -27,18 +27,24 @@ async function withFolders(channels: readonly string[]) {
     const act = peer.act.bind(peer)
     peer.act = effect => {
       if (effect.effect === 'switchHost')
-        for (const { words, job } of effect.plan.steps.flatMap(step => migrationsOf(step, each => each as ProgramJob)))
+        for (const { words, job } of effect.plan.steps.flatMap(step =>
+          listMigrationCommands(step, each => each as ProgramJob)
+        ))
           started.push(`${words.join(' ').replace('./steps/', '')} of ${job.version}`)
       act(effect)
     }
     return started
   })
-  async function publish(steps: readonly StepFile[], options: RepairOptions = {}, settings: Partial<Program> = {}) {
+  async function publish(
+    steps: readonly StepFile[],
+    options: SourceVersionOptions = {},
+    settings: Partial<Program> = {}
+  ) {
     const id = world.log.length
     const files = { any: sha256Hex(`folder ${id}`) }
-    const source: Source = {
+    const source: ReleaseSource = {
       entry: 'folder',
-      readProgram: async earlier => programOf({ ...earlier!, ...settings, files }, steps)
+      readProgram: async earlier => toBuiltProgram({ ...earlier!, ...settings, files }, steps)
     }
     const { descriptor, hints } = await draft(options, [source])
     const reads = (options.reads ?? []).flatMap(each => world.sourcesAt(each).needs)
@@ -66,7 +72,7 @@ const [beta, all] = [{ channel: ['beta'] }, { channel: ['all'] }]
 describe('a step', () => {
   it('runs once if the author releases it again after a revert on the current data', async () => {
     // A peer that is left alone does not upgrade, so the story needs a third one.
-    const { had, asked, author, running } = await after(3, [
+    const { had, asked, author, running } = await runStormSteps(3, [
       { does: 'leave', at: 1, thenMs },
       release({ migrates: true }),
       { does: 'revert', on: 'current', thenMs },
@@ -86,9 +92,9 @@ describe('a step', () => {
     expect(world.status(away).peers[0]?.extraSteps).toEqual(['1-a'])
     const plan = await publish([{ ...a, text: 'mended' }])
     expect(plan).toContain(
-      `At ${namePeers([0, 2].map(at => world.peers[at]!.id))}, the step 1-a has already run on the data`
+      `At ${formatShortPeerIds([0, 2].map(at => world.peers[at]!.id))}, the step 1-a has already run on the data`
     )
-    expect(plan).toContain(`At ${namePeers([away.id])}, this release runs the step 1-a`)
+    expect(plan).toContain(`At ${formatShortPeerIds([away.id])}, this release runs the step 1-a`)
     expect(commands).toEqual([['1-a of 2'], ['1-a of 4'], ['1-a of 2']])
   })
 
@@ -126,7 +132,7 @@ describe('a step', () => {
   })
 
   it('is mended under its name after it has failed in a promotion, and runs only where it is missing', async () => {
-    const { had, asked, author, running } = await after(
+    const { had, asked, author, running } = await runStormSteps(
       ['stable', 'beta'],
       [
         release({ channel: 'beta', migrates: true, flaw: 'step', flawAt: 0 }),
@@ -139,7 +145,7 @@ describe('a step', () => {
   })
 
   it('runs once on a backup that is restored after a repair, and not on the data of a newcomer', async () => {
-    const { had, running } = await after(
+    const { had, running } = await runStormSteps(
       ['stable'],
       [
         release({ migrates: true }),
@@ -156,7 +162,7 @@ describe('a step', () => {
   })
 
   it('is no obstacle to a later release while a revert to the snapshot waits for its approval', async () => {
-    const { world, author, first, take, had, running } = await after(
+    const { world, author, first, take, had, running } = await runStormSteps(
       ['stable'],
       [release({ migrates: true }), { does: 'revert', on: 'snapshot' }, release({})]
     )
@@ -166,19 +172,24 @@ describe('a step', () => {
   })
 
   it('does not run again under a new name', async () => {
-    const { running, asked } = await after(['stable'], [release({ migrates: true }), release({ edit: 'rename' })])
+    const { running, asked } = await runStormSteps(
+      ['stable'],
+      [release({ migrates: true }), release({ edit: 'rename' })]
+    )
     expect([running(), asked()]).toEqual([[3], ['--had 1-renamed-2=1-step']])
   })
 
   it('keeps a peer from code that does not read it, and the plan names that peer', async () => {
-    const { world, first, draft, take, running } = await after(
+    const { world, first, draft, take, running } = await runStormSteps(
       ['stable'],
       [release({ migrates: true }), { does: 'halt' }, release({ edit: 'drop' })]
     )
-    const { descriptor } = await draft({}, [{ ...folder, from: 3 }])
+    const { descriptor } = await draft({}, [{ ...unchangedFolderSource, from: 3 }])
     // The drafting would inherit the accepted step.
     world.sign(first, { ...descriptor, steps: descriptor.steps!.map(each => ({ ...each, accepted: [] })) })
-    expect(stepPlansOf(world.log, world.status(first))[0]?.plan.obstacle).toContain('does not read the step 1-step')
+    expect(planStepsPerMember(world.log, world.status(first))[0]?.plan.obstacle).toContain(
+      'does not read the step 1-step'
+    )
     await take({ does: 'return', thenMs })
     expect(world.status(first).problems.join()).toContain('does not read the step 1-step')
     expect(running()).toEqual([3])
@@ -203,7 +214,7 @@ describe('a step whose file is gone', () => {
   )
 
   it('comes from the last release that has it, whose files the clean-up keeps', async () => {
-    const { world, author, first, take, had } = await after(['stable', 'beta'], betas)
+    const { world, author, first, take, had } = await runStormSteps(['stable', 'beta'], betas)
     const { bundles } = previewCleanUp(stateOf(first), first.now).bundles
     const kept = world.log.filter(
       each => bundles === 'all' || bundles.has(each.descriptor.classes[0]!.program!.files['any']!)
@@ -215,7 +226,7 @@ describe('a step whose file is gone', () => {
   })
 
   it('lets the peer wait while each release that has it is halted', async () => {
-    const { world, author, first, take, running } = await after(
+    const { world, author, first, take, running } = await runStormSteps(
       ['stable', 'beta'],
       [...betas, { does: 'halt', back: 1 }, { does: 'halt', back: 2 }, promote]
     )
@@ -227,7 +238,7 @@ describe('a step whose file is gone', () => {
   })
 
   it('is still needed by a repair that supersedes each release that has it', async () => {
-    const { author, first, take, running } = await after(
+    const { author, first, take, running } = await runStormSteps(
       ['stable', 'stable'],
       [{ does: 'leave', at: 1, thenMs }, release({ migrates: true }), release({ edit: 'delete' })]
     )
@@ -246,7 +257,7 @@ describe('a migration of Instar 0.3.0', () => {
 
   /** Publishes version 2 with `--migrate`. `publish` adds a further version with its files. */
   async function migrated(channel: string) {
-    const story = await after(['stable', channel], [])
+    const story = await runStormSteps(['stable', channel], [])
     const { world, first, draft } = story
     const { descriptor: plain } = await draft({})
     const files = { any: sha256Hex('files of 0.3.0') }
@@ -256,13 +267,13 @@ describe('a migration of Instar 0.3.0', () => {
       const [version, previous] = [world.log.length + 1, world.log.at(-1)!.chainId]
       const classes = upgrades.map(each => ({ ...plain.classes[0]!, program, transform: 'whole' as const, ...each }))
       world.sources.set(version, { ...world.sourcesAt(1), needs: [id] })
-      world.sign(first, withRuntime({ ...plain, version, previous, classes, ...fields }))
+      world.sign(first, withRequiredRuntime({ ...plain, version, previous, classes, ...fields }))
       world.pass(thenMs)
     }
     publish(channel === 'stable' ? {} : { channels: { [channel]: 1 } }, {
       program: { ...program, migrate: ['./migrate'] }
     })
-    const isFor030 = () => canRun(world.log.at(-1)!.descriptor.runtime, '0.3.0')
+    const isFor030 = () => satisfiesRuntime(world.log.at(-1)!.descriptor.runtime, '0.3.0')
     return { ...story, publish, isFor030, records: () => world.peers.map(each => world.status(each).steps) }
   }
 
@@ -317,29 +328,37 @@ describe('a transform', () => {
   const oldLine = [release({ channel: 'v1' }), release({ migrates: true })]
 
   it('is refused in a beta', async () => {
-    const { asked } = await after(['beta'], [release({ channel: 'beta', migrates: true }, 0)], false)
+    const { asked } = await runStormSteps(['beta'], [release({ channel: 'beta', migrates: true }, 0)], false)
     expect(asked().at(-1)).toContain('add stable to --channel')
   })
 
   it('lets a repair ask for the state that lacks it', async () => {
-    const { asked, had } = await after(['stable'], [release({ migrates: true, flaw: 'start' }), release({})], false)
+    const { asked, had } = await runStormSteps(
+      ['stable'],
+      [release({ migrates: true, flaw: 'start' }), release({})],
+      false
+    )
     expect([asked(), had()]).toEqual([['--from 1=<module>'], [[1]]])
   })
 
   it('lets a release for all channels ask for the line that lacks it', async () => {
-    const { asked, had } = await after(['stable', 'v1'], [...oldLine, release({ channel: 'all' })], false)
+    const { asked, had } = await runStormSteps(['stable', 'v1'], [...oldLine, release({ channel: 'all' })], false)
     expect([asked(), had()]).toEqual([['--from 2=<module>'], [[2], [2]]])
   })
 
   it('lets a promotion ask before it leaves the transform out', async () => {
-    const { author } = await after(['stable', 'v1'], [...oldLine, { does: 'promote', from: 'stable', to: 'v1' }], false)
+    const { author } = await runStormSteps(
+      ['stable', 'v1'],
+      [...oldLine, { does: 'promote', from: 'stable', to: 'v1' }],
+      false
+    )
     expect(author.refusals[0]?.message).toContain('would leave that out at peers with version 2')
   })
 })
 
 it('ends an inconclusive trial with a later release, if the peer skips the repair between them', async () => {
   const bad = { flawAt: 1, migrates: true, schedule: 'eager' } as const
-  const { world, author, first, take, running } = await after(
+  const { world, author, first, take, running } = await runStormSteps(
     ['stable', 'stable', 'stable', 'stable', 'stable'],
     [{ does: 'return', thenMs: 60_000 }, release({ ...bad, flaw: 'refusals' })]
   )

@@ -1,20 +1,20 @@
 // Cases in which a private network meets channels, consent and deadlines. They run the storm's simulated peers.
 import type { PeerState } from '@instar/core'
-import type { Hello } from '@instar/rpc'
+import type { RpcHello } from '@instar/rpc'
 import { expect, it } from 'vitest'
-import { refuseUndeclared } from '../../packages/gateway/src/access/declared-calls.js'
-import { heldBackProblems } from '../../packages/node/src/operator/status/held-back.js'
-import { stopProblems } from '../../packages/node/src/operator/status/stops-shown.js'
+import { rejectUndeclaredCall } from '../../packages/gateway/src/access/declared-calls.js'
+import { listRollOutProblems } from '../../packages/node/src/operator/status/held-back.js'
+import { listHaltAndForkProblems } from '../../packages/node/src/operator/status/stops-shown.js'
 import { createController } from './control.js'
 import { className } from './sources.js'
-import type { Step } from './steps.js'
+import type { StormStep } from './steps.js'
 import { Storm } from './storm.js'
 import { minuteMs, stateOf } from './world.js'
 
 const thenMs = 8 * minuteMs
 
 /** Starts one peer for each of these channels, and takes the steps. */
-async function after(channels: readonly string[], steps: readonly Step[]) {
+async function after(channels: readonly string[], steps: readonly StormStep[]) {
   const storm = new Storm({ seed: 3, peersCount: channels.length, isProgram: false, channels, steps: [] })
   for (const step of [{ does: 'return', thenMs: 10_000 } as const, ...steps]) await storm.take(step)
   return storm
@@ -29,7 +29,7 @@ function answersOf({ world }: Storm): string[] {
       return { ...entry, descriptor: { ...descriptor, classes } }
     })
     const state: PeerState = { ...stateOf(peer), log }
-    return refuseUndeclared(state, className, { versions: [] } as unknown as Hello)?.code ?? 'open'
+    return rejectUndeclaredCall(state, className, { versions: [] } as unknown as RpcHello)?.code ?? 'open'
   })
 }
 
@@ -55,7 +55,7 @@ it("gives an ordinary member no problem near the deadline, while another member'
   const { world } = await after(['stable', 'stable'], [{ does: 'release', change: { flaw: 'errors' }, thenMs }])
   const paused = world.peers.find(each => each.state.versions.get(2)?.phase === 'waiting')!
   const problemsAfter = (hours: number, isOwnOnly: boolean) =>
-    heldBackProblems(
+    listRollOutProblems(
       stateOf(paused),
       { ...paused.now, wallMs: paused.now.wallMs + hours * 60 * minuteMs },
       { isOwnOnly }
@@ -74,10 +74,9 @@ it('gives an ordinary member a problem for a halt only if it runs that version',
       { does: 'halt', thenMs: minuteMs }
     ]
   )
-  expect(world.peers.map(each => stopProblems(stateOf(each), world.status(each).trust, { isOwnOnly: true }))).toEqual([
-    [expect.objectContaining({ code: 'halted', version: 2 })],
-    []
-  ])
+  expect(
+    world.peers.map(each => listHaltAndForkProblems(stateOf(each), world.status(each).trust, { isOwnOnly: true }))
+  ).toEqual([[expect.objectContaining({ code: 'halted', version: 2 })], []])
 })
 
 it('raises the alert for a paused roll-out only at a support member', async () => {

@@ -1,36 +1,36 @@
 // Checks the seven promises (A to G) of docs/internals/rules.md. The checks use the simulation's own record of events, and not the code
 // that they test.
 import {
-  canRun,
-  reportsFailure,
-  supersederOf,
-  updateAt,
-  upgradeAt,
-  type Descriptor,
-  type Effect,
-  type Fact,
-  type HostPlan,
   channelOf,
   channelsOf,
-  upgradePathOf,
-  obstacleToOrder,
-  hasService
+  type CoreEvent,
+  type Descriptor,
+  type Effect,
+  findClassUpgrade,
+  findInstarUpdate,
+  findOperatorCommandBlocker,
+  findSupersedingVersion,
+  hasService,
+  type HostPlan,
+  listChannelUpgradePath,
+  reportsFailure,
+  satisfiesRuntime
 } from '@instar/core'
 import type { PeerStatus, RollOut } from '@instar/node/control'
-import { serviceTally } from '../../packages/cli/src/trust/follow-roll-out.js'
+import { tallyServiceRollOut } from '../../packages/cli/src/trust/follow-roll-out.js'
 import type { SimulatedPeer } from '../../packages/core/test/simulation.js'
-import { dataAfter } from './data.js'
+import { dataAfterSwitch } from './data.js'
 import { stateOf, type Observer, type World } from './world.js'
 
 /** The error that reports a violation of one of the seven promises in docs/internals/rules.md. */
-export class Breach extends Error {
+export class PromiseBreach extends Error {
   constructor(promise: 'A' | 'B' | 'C' | 'D' | 'E' | 'F' | 'G', words: string) {
     super(`Promise ${promise} is broken: ${words}.`)
   }
 }
 
 /** The holds, approvals and policy that the operator of one peer has set. */
-export class Operator {
+export class OperatorChoices {
   readonly held = new Set<number>()
   holdsAll = false
   highest = Infinity
@@ -48,17 +48,17 @@ export class Operator {
 }
 
 /** A bug that a test plants in Instar's behaviour, to prove that the storm detects it. */
-export interface Mistake {
-  readonly fact?: (fact: Fact, peer: SimulatedPeer) => Fact | undefined
+export interface PlantedBug {
+  readonly fact?: (fact: CoreEvent, peer: SimulatedPeer) => CoreEvent | undefined
   /** Changes what a switch does to the data. */
   readonly plan?: (plan: HostPlan) => HostPlan
   readonly status?: (status: PeerStatus) => PeerStatus
 }
 
-export class Promises implements Observer {
-  readonly operators: Operator[]
+export class PromiseChecker implements Observer {
+  readonly operators: OperatorChoices[]
   readonly #world: World
-  readonly #mistake: Mistake
+  readonly #mistake: PlantedBug
   /** For each peer, the plan of its last switch. */
   readonly #plans = new Map<SimulatedPeer, HostPlan>()
   /** The versions that have failed or were inconclusive since their last resume. */
@@ -71,13 +71,13 @@ export class Promises implements Observer {
   readonly #caught = new Map<SimulatedPeer, string>()
   readonly #resumed = new Set<number>()
 
-  constructor(world: World, mistake: Mistake) {
+  constructor(world: World, mistake: PlantedBug) {
     this.#world = world
     this.#mistake = mistake
-    this.operators = world.peers.map(() => new Operator())
+    this.operators = world.peers.map(() => new OperatorChoices())
   }
 
-  input(peer: SimulatedPeer, fact: Fact): Fact | undefined {
+  input(peer: SimulatedPeer, fact: CoreEvent): CoreEvent | undefined {
     if (peer.disk.meta?.current !== this.#world.machineOf(peer).data?.version) this.#checkData(peer)
     if (fact.fact === 'health' && fact.figures.errors > 0 && peer.state.versions.get(fact.version)?.phase === 'trial')
       this.#sawErrors.set(peer, fact.version)
@@ -93,7 +93,7 @@ export class Promises implements Observer {
       each => each !== peer.state.running && this.operators[peer.index]!.isUnanswered(each)
     )
     if (loaded !== undefined)
-      throw new Breach('D', `peer ${peer.index} runs code of version ${loaded} before its operator has answered`)
+      throw new PromiseBreach('D', `peer ${peer.index} runs code of version ${loaded} before its operator has answered`)
     if (effect.effect === 'announce')
       for (const each of [...effect.content.versions, ...(effect.content.pastFailures ?? [])])
         if ((reportsFailure(each) || 'doubt' in each) && each.isExcused !== true) this.#troubled.add(each.version)
@@ -103,7 +103,7 @@ export class Promises implements Observer {
     for (const entry of effect.entries) {
       if (entry.type === 'rehearsed' && entry.replay !== undefined)
         this.#caught.set(peer, `${entry.version} on ${entry.stateVersion}`)
-      if (entry.type !== 'phase' || updateAt(peer.state.log, entry.version) !== undefined) continue
+      if (entry.type !== 'phase' || findInstarUpdate(peer.state.log, entry.version) !== undefined) continue
       if (entry.phase === 'preparing') this.#checkUpgrade(peer, entry.version)
       const [, revert] = /^version (\d+) reverts it$/.exec(entry.cause ?? '') ?? []
       if (entry.phase === 'rollingBack' && revert !== undefined) this.#checkNo(peer, Number(revert))
@@ -128,7 +128,7 @@ export class Promises implements Observer {
   checkRelease({ classes, supersedes, version }: Descriptor, run: readonly string[], isChosen: boolean): void {
     for (const { program } of classes)
       if (program !== undefined && program.run.join() !== run.join())
-        throw new Breach(
+        throw new PromiseBreach(
           'A',
           `version ${version} runs "${program.run.join(' ')}", but its author saw "${run.join(' ')}"`
         )
@@ -137,7 +137,10 @@ export class Promises implements Observer {
       .filter(each => each.fact === 'halt' || each.fact === 'resume')
     const isHalted = (bad: number) => orders.findLast(each => each.version === bad)?.fact === 'halt'
     if (!isChosen && supersedes.length > 0 && !supersedes.some(bad => this.#troubled.has(bad) || isHalted(bad)))
-      throw new Breach('A', `version ${version} supersedes ${supersedes.join(' and ')}, which the authors have resumed`)
+      throw new PromiseBreach(
+        'A',
+        `version ${version} supersedes ${supersedes.join(' and ')}, which the authors have resumed`
+      )
   }
 
   status(peer: SimulatedPeer): PeerStatus {
@@ -163,9 +166,9 @@ export class Promises implements Observer {
         const isTrial = versions.some(each => each.version === Number(number) && each.phase === 'trial')
         const yes = command === 'resume --local' ? 'resume' : now ? 'goNow' : 'approve'
         const order = command === 'halt --local' ? (isTrial ? 'rollBack' : 'hold') : yes
-        const refusal = obstacleToOrder(stateOf(peer), order, Number(number))
+        const refusal = findOperatorCommandBlocker(stateOf(peer), order, Number(number))
         if (refusal !== undefined)
-          throw new Breach('C', `peer ${peer.index} offers ${offer} in "${text}", and answers "${refusal}"`)
+          throw new PromiseBreach('C', `peer ${peer.index} offers ${offer} in "${text}", and answers "${refusal}"`)
       }
   }
 
@@ -176,13 +179,18 @@ export class Promises implements Observer {
     const status = this.status(peer)
     const { running, versions, problems } = status
     this.#checkOffers(peer, status)
-    const code = log.findLast(({ version }) => version <= running.version && updateAt(log, version) === undefined)
+    const code = log.findLast(
+      ({ version }) => version <= running.version && findInstarUpdate(log, version) === undefined
+    )
     if (code?.version !== host.plan!.object.version)
-      throw new Breach('F', `peer ${peer.index} runs version ${host.plan!.object.version}, but says ${running.version}`)
+      throw new PromiseBreach(
+        'F',
+        `peer ${peer.index} runs version ${host.plan!.object.version}, but says ${running.version}`
+      )
     for (const { version, phase, instar } of versions) {
-      const isOver = canRun(`>=${instar ?? ''}`, peer.disk.launch?.trial?.previous ?? config.instar)
+      const isOver = satisfiesRuntime(`>=${instar ?? ''}`, peer.disk.launch?.trial?.previous ?? config.instar)
       if (instar !== undefined && isOver !== (phase === 'committed') && phase !== 'superseded')
-        throw new Breach(
+        throw new PromiseBreach(
           'F',
           `peer ${peer.index} runs Instar ${config.instar}, but version ${version} is ${phase} there`
         )
@@ -195,7 +203,7 @@ export class Promises implements Observer {
       problems.length === 0 &&
       !this.#wasApproved(peer)
     )
-      throw new Breach('E', `all calls fail at peer ${peer.index}, and its status has no problem`)
+      throw new PromiseBreach('E', `all calls fail at peer ${peer.index}, and its status has no problem`)
   }
 
   /** F: `release` counts each live member of the release's channels, and counts none as committed that runs an older version. */
@@ -209,9 +217,9 @@ export class Promises implements Observer {
       ...status.peers.filter(each => each.admitted && each.reachable)
     ].filter(hasService)
     const behind = members.filter(each => each.running < version && channelsOf(descriptor).includes(channelOf(each)))
-    const { peers, committed } = serviceTally(log, { version, peers: [] } as unknown as RollOut, status, [])
+    const { peers, committed } = tallyServiceRollOut(log, { version, peers: [] } as unknown as RollOut, status, [])
     if (peers - committed < behind.length)
-      throw new Breach(
+      throw new PromiseBreach(
         'F',
         `release at peer ${peer.index} counts ${committed} of ${peers} peers, but version ${version} is missing at ${behind.length}`
       )
@@ -224,10 +232,10 @@ export class Promises implements Observer {
   /** Checks promise A: no step or transform runs twice or is skipped, and no code runs on data that it cannot read. */
   #checkData(peer: SimulatedPeer): void {
     const fail = (words: string): never => {
-      throw new Breach('A', `peer ${peer.index} ${words}`)
+      throw new PromiseBreach('A', `peer ${peer.index} ${words}`)
     }
     const machine = this.#world.machineOf(peer)
-    const { version, had } = (machine.data = dataAfter(machine.data, this.#plans.get(peer)!, this.#world, fail))
+    const { version, had } = (machine.data = dataAfterSwitch(machine.data, this.#plans.get(peer)!, this.#world, fail))
     const { needs, reads } = this.#world.sourcesAt(version)
     const facts = `version ${version} needs [${needs.join()}], and the data has had [${had.join()}]`
     if (new Set(had).size < had.length) fail(`has run a step twice: ${facts}`)
@@ -243,12 +251,15 @@ export class Promises implements Observer {
       .filter(each => channelsOf(each.descriptor).includes(channel))
       .map(each => each.version)
     if (!offered.includes(version) && !(version < (offered[0] ?? 0)))
-      throw new Breach('D', `peer ${peer.index} installs version ${version}, which is not for its channel ${channel}`)
+      throw new PromiseBreach(
+        'D',
+        `peer ${peer.index} installs version ${version}, which is not for its channel ${channel}`
+      )
   }
 
   #checkNo(peer: SimulatedPeer, version: number): void {
     if (this.operators[peer.index]!.refuses(version))
-      throw new Breach('D', `peer ${peer.index} installs version ${version}, although its operator has said no`)
+      throw new PromiseBreach('D', `peer ${peer.index} installs version ${version}, although its operator has said no`)
   }
 
   #checkUpgrade(peer: SimulatedPeer, version: number): void {
@@ -258,18 +269,19 @@ export class Promises implements Observer {
     // The approval of a later version lets the peer skip one that its operator has not allowed.
     const isSkipped = (passed: number) =>
       peer.state.versions.get(passed)?.phase === 'superseded' && Math.max(...approved) > passed
-    for (const passed of upgradePathOf(log, channel, running))
-      if (passed <= version && updateAt(log, passed) === undefined && !isSkipped(passed)) this.#checkNo(peer, passed)
+    for (const passed of listChannelUpgradePath(log, channel, running))
+      if (passed <= version && findInstarUpdate(log, passed) === undefined && !isSkipped(passed))
+        this.#checkNo(peer, passed)
     if (
-      supersederOf(log, version, channel) !== undefined ||
+      findSupersedingVersion(log, version, channel) !== undefined ||
       halted.has(version) ||
       [...forked].some(each => each <= version)
     )
-      throw new Breach('E', `peer ${peer.index} installs version ${version}, which is stopped`)
+      throw new PromiseBreach('E', `peer ${peer.index} installs version ${version}, which is stopped`)
     const isAccepted = this.#resumed.has(version) || this.operators[peer.index]!.approved.has(version)
     if (this.#caught.get(peer) === `${version} on ${peer.state.host.stateVersion}` && !isAccepted)
-      throw new Breach('E', `peer ${peer.index} installs version ${version}, which its replay has caught`)
-    const hasWaves = ['waves', 'rolling'].includes(upgradeAt(log, lineage!, version)!.schedule.strategy.type)
+      throw new PromiseBreach('E', `peer ${peer.index} installs version ${version}, which its replay has caught`)
+    const hasWaves = ['waves', 'rolling'].includes(findClassUpgrade(log, lineage!, version)!.schedule.strategy.type)
     if (!hasWaves || this.#released.has(version) || this.#wasApproved(peer)) return
     // Check only networks with fewer than eight peers, because there each wave has exactly one peer.
     for (const { announcement, silentMonoMs } of roster.size < 7 ? roster.values() : [])
@@ -278,7 +290,7 @@ export class Promises implements Observer {
         channelOf(announcement) === channel &&
         announcement.versions.some(each => each.version === version && each.phase === 'trial' && each.doubt)
       )
-        throw new Breach(
+        throw new PromiseBreach(
           'E',
           `peer ${peer.index} installs version ${version}, whose trial is inconclusive at a live peer`
         )
@@ -288,7 +300,7 @@ export class Promises implements Observer {
     if (version !== peer.state.running) return
     if (!this.#world.machineOf(peer).isIdle) this.#released.add(version)
     if (this.#sawErrors.get(peer) === version && !this.#wasApproved(peer))
-      throw new Breach(
+      throw new PromiseBreach(
         'G',
         `peer ${peer.index} commits version ${version}, although all calls of its trial have failed`
       )

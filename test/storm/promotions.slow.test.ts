@@ -1,9 +1,9 @@
 // What `instar promote` asks, shows and refuses, and what a halt of the promoted version concerns.
-import { pendingCopiesOf, type Source } from '@instar/planner'
+import { findVersionsRelatedToHalt, type ReleaseSource } from '@instar/planner'
 import { expect, it } from 'vitest'
-import { programOf } from './sources.js'
-import type { Step } from './steps.js'
-import { after, promote, release, thenMs } from './stories.js'
+import { toBuiltProgram } from './sources.js'
+import type { StormStep } from './steps.js'
+import { promote, release, runStormSteps, thenMs } from './stories.js'
 
 const channels = ['stable', 'beta']
 const beta = release({ channel: 'beta' }, thenMs)
@@ -12,17 +12,17 @@ it.for([
   ['is a patch', false],
   ['has --back exact', true]
 ] as const)('asks before it takes away a hotfix that %s', async ([, isProgram]) => {
-  const { draftPromotion } = await after(channels, [beta, release({ back: 'exact' })], isProgram)
+  const { draftPromotion } = await runStormSteps(channels, [beta, release({ back: 'exact' })], isProgram)
   await expect(draftPromotion(2)).rejects.toThrow('Version 2 was not built on version 3')
 })
 
 it('does not take an earlier promotion for a hotfix', async () => {
-  const { asked, running } = await after(channels, [beta, promote, beta, promote])
+  const { asked, running } = await runStormSteps(channels, [beta, promote, beta, promote])
   expect([asked(), running()]).toEqual([[], [5, 4]])
 })
 
 it('asks one question after a failed beta, a fix and a repair, and then runs the mended step everywhere', async () => {
-  const { author, asked, running, had } = await after(
+  const { author, asked, running, had } = await runStormSteps(
     ['stable', 'stable', 'beta'],
     [
       release({ channel: 'beta', migrates: true, flaw: 'step' }),
@@ -40,10 +40,10 @@ it('asks one question after a failed beta, a fix and a repair, and then runs the
 })
 
 it('shows the changed settings, and warns that no peer has run the version', async () => {
-  const { world, first, draft, draftPromotion } = await after(['stable'], [])
-  const source: Source = {
+  const { world, first, draft, draftPromotion } = await runStormSteps(['stable'], [])
+  const source: ReleaseSource = {
     entry: 'folder',
-    readProgram: earlier => Promise.resolve(programOf({ ...earlier!, ready: '/up' }, []))
+    readProgram: earlier => Promise.resolve(toBuiltProgram({ ...earlier!, ready: '/up' }, []))
   }
   world.sign(first, (await draft({ channel: ['beta'] }, [source])).descriptor)
   const { hints } = await draftPromotion(2)
@@ -51,27 +51,27 @@ it('shows the changed settings, and warns that no peer has run the version', asy
   expect(hints.join()).toContain('`ready` changes from "/" to "/up"')
 })
 
-it.for<[what: string, steps: Step[]]>([
+it.for<[what: string, steps: StormStep[]]>([
   [
     'whose calls fail after the commit',
     [{ does: 'idle', at: 1 }, release({ channel: 'beta', flaw: 'errors' }), { does: 'idle', at: 1, thenMs }]
   ],
   ['that is inconclusive', [release({ channel: 'beta', flaw: 'refusals' })]]
 ])('refuses a beta %s, until the authors resume it', async ([, steps]) => {
-  const { take, draftPromotion } = await after(channels, steps)
+  const { take, draftPromotion } = await runStormSteps(channels, steps)
   await expect(draftPromotion(2)).rejects.toThrow('first run instar resume 2')
   await take({ does: 'resume', thenMs })
   await expect(draftPromotion(2)).resolves.toBeDefined()
 })
 
 it('lets a halt find the waiting promotion of a beta, and the other pending releases with its step', async () => {
-  const { author, first, take } = await after(channels, [
+  const { author, first, take } = await runStormSteps(channels, [
     { does: 'ask' },
     release({ channel: 'beta', migrates: true }),
     promote,
     release({ channel: 'beta', schedule: 'manual' }, 0)
   ])
-  const copies = () => pendingCopiesOf(2, author.knowledge(first))
+  const copies = () => findVersionsRelatedToHalt(2, author.knowledge(first))
   expect(copies()).toEqual({ promotions: [3], others: [{ version: 4, steps: ['1-step'] }] })
   await take({ does: 'peer approve', back: 1, thenMs })
   expect(copies().promotions).toEqual([])

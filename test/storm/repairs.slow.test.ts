@@ -1,10 +1,10 @@
 // Stories of bad releases. A repair is what its author saw, and it arrives (promises A and B). A peer may skip a bad release (R4).
-import { routesOf } from '@instar/core'
-import { obstacleOf, type Source } from '@instar/planner'
+import { buildRoutingTable } from '@instar/core'
+import { findRollOutBlocker, type ReleaseSource } from '@instar/planner'
 import { expect, it } from 'vitest'
 import { startControl } from './control.js'
-import { className, classOf, contractOf } from './sources.js'
-import { after, release, thenMs } from './stories.js'
+import { buildContract, className, toBuiltClass } from './sources.js'
+import { release, runStormSteps, thenMs } from './stories.js'
 import { stateOf } from './world.js'
 
 const failsAtSecond = { flaw: 'start', flawAt: 1, schedule: 'eager' } as const
@@ -12,14 +12,14 @@ const failsAtSecond = { flaw: 'start', flawAt: 1, schedule: 'eager' } as const
 const trialMs = 40_000
 
 it('keeps the command and the step of a resumed version, and repairs the peer that waits behind it', async () => {
-  const { world, author, first, take, running, had, asked } = await after(2, [
+  const { world, author, first, take, running, had, asked } = await runStormSteps(2, [
     release({ ...failsAtSecond, migrates: true, hasExtra: true }),
     { does: 'resume', thenMs }
   ])
   // Only version 2 has the step, so the second peer cannot skip that version.
   await take(release({ edit: 'delete' }))
   expect(author.hints.join()).toContain('this release waits behind it there')
-  expect(obstacleOf(world.log, world.status(first))?.next).toContain('release again with --supersedes 2')
+  expect(findRollOutBlocker(world.log, world.status(first))?.next).toContain('release again with --supersedes 2')
   expect([running(), had()]).toEqual([
     [3, 1],
     [[1], []]
@@ -37,15 +37,15 @@ it('keeps the command and the step of a resumed version, and repairs the peer th
 })
 
 it('lets a plain release repair a peer at which the last release keeps the old one from starting', async () => {
-  const { world, author, first, take } = await after(1, [release({ flaw: 'poison' })])
-  expect(obstacleOf(world.log, world.status(first))?.error).toContain('the old version does not start either')
+  const { world, author, first, take } = await runStormSteps(1, [release({ flaw: 'poison' })])
+  expect(findRollOutBlocker(world.log, world.status(first))?.error).toContain('the old version does not start either')
   await take(release({}))
   expect(author.hints.join()).toContain('This release supersedes it')
   expect([first.isCommittedAt(3), world.status(first).problems]).toEqual([true, []])
 })
 
 it('lets a release inherit from a halted version, but not from a reverted one', async () => {
-  const { take, draft } = await after(1, [release({ hasExtra: true, schedule: 'manual' }), { does: 'halt' }])
+  const { take, draft } = await runStormSteps(1, [release({ hasExtra: true, schedule: 'manual' }), { does: 'halt' }])
   const nextCommand = async () => (await draft({})).descriptor.classes[0]?.program?.run
   expect(await nextCommand()).toEqual(['./serve', '{data}', '--flag-1'])
   await take({ does: 'revert' })
@@ -53,9 +53,16 @@ it('lets a release inherit from a halted version, but not from a reverted one', 
 })
 
 it('runs no old code on a newer layout with the same contract, unless a module converts the state', async () => {
-  const { world, author, first, draft, running, had } = await after(['stable'], [release({ migrates: true })], false)
-  const source = (module: ReturnType<typeof classOf>): Source => ({ entry: 'module', readModule: async () => module })
-  const [old, fixed] = [classOf(world.log[0]!.descriptor.classes[0]!.bundle, 0), classOf('f'.repeat(64), 0)]
+  const { world, author, first, draft, running, had } = await runStormSteps(
+    ['stable'],
+    [release({ migrates: true })],
+    false
+  )
+  const source = (module: ReturnType<typeof toBuiltClass>): ReleaseSource => ({
+    entry: 'module',
+    readModule: async () => module
+  })
+  const [old, fixed] = [toBuiltClass(world.log[0]!.descriptor.classes[0]!.bundle, 0), toBuiltClass('f'.repeat(64), 0)]
   await expect(draft({}, [source(old)])).rejects.toThrow('is the code of version 1')
   await expect(draft({ supersedes: 2 }, [source(fixed)])).rejects.toThrow(/read the data of version 2\?.*--from 2=/)
   expect(await author.revert(first, undefined)).toMatch(/Version 2 stays.*Write an upgrade.*--from 2=/)
@@ -63,7 +70,7 @@ it('runs no old code on a newer layout with the same contract, unless a module c
   const upgrade = {
     kind: 'upgrade',
     oldClass: className,
-    oldContract: contractOf(0),
+    oldContract: buildContract(0),
     transform: 'whole',
     compatible: true
   } as const
@@ -77,7 +84,7 @@ it('runs no old code on a newer layout with the same contract, unless a module c
 })
 
 it('asks before a rollback by hand loses writes, and then blocks the versions behind it', async () => {
-  const { world, running } = await after(
+  const { world, running } = await runStormSteps(
     ['stable'],
     [release({ migrates: true, schedule: 'eager' }, trialMs), release({}, 0)],
     false
@@ -90,15 +97,19 @@ it('asks before a rollback by hand loses writes, and then blocks the versions be
 })
 
 it('lets a peer skip a release that has failed there, and serve the callers of that release', async () => {
-  const { world, author, running } = await after(2, [release(failsAtSecond), { does: 'resume', thenMs }, release({})])
+  const { world, author, running } = await runStormSteps(2, [
+    release(failsAtSecond),
+    { does: 'resume', thenMs },
+    release({})
+  ])
   expect(author.hints.join()).not.toContain('--supersedes')
-  expect([running(), routesOf(stateOf(world.peers[1]!)).entries[1]?.state]).toEqual([[3, 3], 'served'])
+  expect([running(), buildRoutingTable(stateOf(world.peers[1]!)).entries[1]?.state]).toEqual([[3, 3], 'served'])
   const instar = await startControl(world, 1)
   expect((await instar('why')).out).toContain('skips it for version 3, because it has failed here')
 })
 
 it('names the version that an approval skips, and then rolls back to the snapshot despite --back exact', async () => {
-  const { world, first, take, running } = await after(1, [
+  const { world, first, take, running } = await runStormSteps(1, [
     { does: 'ask' },
     release({}),
     release({ back: 'exact', schedule: 'eager' })

@@ -1,15 +1,15 @@
 // Each story compares what `instar release` reports, in its plan and at its end, with what the peers really do.
-import { shortPeer, type Descriptor, type Group } from '@instar/core'
-import { obstacleOf } from '@instar/planner'
+import { shortenPeerId, type Descriptor, type LimitedGroup } from '@instar/core'
+import { findRollOutBlocker } from '@instar/planner'
 import type { TrustState } from '@instar/signer'
 import { describe, expect, it } from 'vitest'
 import { planUpgrade } from '../../packages/cli/src/authoring/plan-upgrade.js'
-import { serviceTally } from '../../packages/cli/src/trust/follow-roll-out.js'
-import { certificate } from '../../packages/core/test/claims.js'
-import { whyOf } from '../../packages/node/src/operator/status/why.js'
+import { tallyServiceRollOut } from '../../packages/cli/src/trust/follow-roll-out.js'
+import { certifiedAdmission } from '../../packages/core/test/claims.js'
+import { buildWhyReport } from '../../packages/node/src/operator/status/why.js'
 import { createController } from './control.js'
-import type { Step } from './steps.js'
-import { after, release, thenMs } from './stories.js'
+import type { StormStep } from './steps.js'
+import { release, runStormSteps, thenMs } from './stories.js'
 import { Storm } from './storm.js'
 import { minuteMs, stateOf, type World } from './world.js'
 
@@ -17,7 +17,7 @@ import { minuteMs, stateOf, type World } from './world.js'
 function planLastVersion(
   world: World,
   status = world.status(world.peers[0]!),
-  groups: readonly Group[] = [],
+  groups: readonly LimitedGroup[] = [],
   change = (last: Descriptor) => last
 ) {
   const known = world.log.map(each => each.descriptor)
@@ -30,8 +30,8 @@ function planLastVersion(
 }
 
 describe('damaged code that no other peer has', () => {
-  const damage: Step = { does: 'trouble', trouble: 'damagedCode', at: 1 }
-  const restart: Step = { does: 'crash', at: 1, thenMs: minuteMs }
+  const damage: StormStep = { does: 'trouble', trouble: 'damagedCode', at: 1 }
+  const restart: StormStep = { does: 'crash', at: 1, thenMs: minuteMs }
   const variants = [
     ['a program that still runs', true, [damage]],
     ['a program after a restart', true, [damage, restart]],
@@ -40,9 +40,9 @@ describe('damaged code that no other peer has', () => {
   ] as const
 
   it.for(variants)('of %s ends the next release with the remedy', async ([, isProgram, steps]) => {
-    const { world, first, take, running } = await after(2, [...steps, release({})], isProgram)
+    const { world, first, take, running } = await runStormSteps(2, [...steps, release({})], isProgram)
     for (const peer of [first, world.peers[1]!])
-      expect(obstacleOf(world.log, world.status(peer))).toMatchObject({
+      expect(findRollOutBlocker(world.log, world.status(peer))).toMatchObject({
         peer: world.peers[1]!.id,
         error: expect.stringContaining('the code of version 1 is damaged or missing') as unknown,
         next: expect.stringContaining('instar peer add-bundle <path>') as unknown,
@@ -61,13 +61,15 @@ describe('damaged code that no other peer has', () => {
   })
 
   it('is named while a late peer catches up on several versions', async () => {
-    const away: Step[] = [damage, { does: 'leave', at: 1 }, release({}), release({}), release({})]
-    const { world, first } = await after(3, [...away, { does: 'return', at: 1, thenMs }], false)
-    expect(obstacleOf(world.log, world.status(first))?.error).toContain('the code of version 1 is damaged or missing')
+    const away: StormStep[] = [damage, { does: 'leave', at: 1 }, release({}), release({}), release({})]
+    const { world, first } = await runStormSteps(3, [...away, { does: 'return', at: 1, thenMs }], false)
+    expect(findRollOutBlocker(world.log, world.status(first))?.error).toContain(
+      'the code of version 1 is damaged or missing'
+    )
   })
 
   it('is named although another peer stays in the trial of a halted version', async () => {
-    const steps: Step[] = [
+    const steps: StormStep[] = [
       { does: 'return', thenMs },
       { ...damage, at: 2 },
       { ...release({ back: 'none' }, 3000), at: 1 },
@@ -79,16 +81,18 @@ describe('damaged code that no other peer has', () => {
   })
 
   it('of the new release is named as such, and not as a lack of the machine', async () => {
-    const { world, first, take } = await after(1, [release({ schedule: 'manual' })], false)
+    const { world, first, take } = await runStormSteps(1, [release({ schedule: 'manual' })], false)
     world.damage(first, world.log[1]!.descriptor.classes[0]!.bundle)
     await take({ does: 'peer approve', thenMs })
-    expect(obstacleOf(world.log, world.status(first))?.next).toContain('add-bundle <path> with the code of version 2')
+    expect(findRollOutBlocker(world.log, world.status(first))?.next).toContain(
+      'add-bundle <path> with the code of version 2'
+    )
   })
 })
 
 describe('damaged code that another peer has', () => {
   it('is fetched again while the release still runs', async () => {
-    const { world, first, take } = await after(2, [])
+    const { world, first, take } = await runStormSteps(2, [])
     const { bundle } = first.state.host.plan!.object.program!
     world.damage(first, bundle)
     await take({ does: 'trouble', trouble: undefined, thenMs: minuteMs })
@@ -96,7 +100,7 @@ describe('damaged code that another peer has', () => {
   })
 
   it('is fetched again if the rehearsal of a new release finds the damage', async () => {
-    const { world, first, author, take, running } = await after(1, [], false)
+    const { world, first, author, take, running } = await runStormSteps(1, [], false)
     await author.release(first, {})
     world.simulation.run(() => first.state.versions.get(2)?.phase === 'rehearsing')
     world.damage(first, world.log[1]!.descriptor.classes[0]!.bundle)
@@ -106,8 +110,8 @@ describe('damaged code that another peer has', () => {
 })
 
 describe('a group with a limit of 1, and a member in each of two channels', () => {
-  async function planAndRelease(channel: string, steps: readonly Step[] = [], beforeLast?: 'approval') {
-    const { world, first, author, take, running } = await after(['stable', 'beta'], [])
+  async function planAndRelease(channel: string, steps: readonly StormStep[] = [], beforeLast?: 'approval') {
+    const { world, first, author, take, running } = await runStormSteps(['stable', 'beta'], [])
     const groups = [{ group: 'g', members: world.peers.map(each => each.id).sort(), limit: 1 }]
     for (const peer of world.peers) peer.input({ fact: 'groups', groups })
     await take({ does: 'return', thenMs: minuteMs }, ...steps)
@@ -140,50 +144,55 @@ describe('a group with a limit of 1, and a member in each of two channels', () =
 })
 
 it('counts the silent stable replica of a cluster as down in the plan of a beta', async () => {
-  const { world, first, take } = await after(['beta', 'stable'], [{ does: 'leave', at: 1, thenMs }])
+  const { world, first, take } = await runStormSteps(['beta', 'stable'], [{ does: 'leave', at: 1, thenMs }])
   const status = world.status(first)
   await take(release({ channel: 'beta' }, 0))
   const { rollOut } = await planLastVersion(world, status, [], last => ({
     ...last,
     classes: last.classes.map(each => ({ ...each, program: { ...each.program!, replicated: true } }))
   }))
-  expect(rollOut.warnings).toEqual([expect.stringContaining(`down now: ${shortPeer(world.peers[1]!.id)}`)])
+  expect(rollOut.warnings).toEqual([expect.stringContaining(`down now: ${shortenPeerId(world.peers[1]!.id)}`)])
 })
 
 describe('a peer that has run a beta, and has returned to stable', () => {
-  const steps: Step[] = [
+  const steps: StormStep[] = [
     release({ channel: 'beta', migrates: true }),
     { does: 'peer policy channel', channel: 'stable', at: 1, thenMs: 10_000 },
     release({})
   ]
   const readEnding = (world: World, at = 0) =>
-    serviceTally(world.log, createController(world, at).rollOut(world.log.length), world.status(world.peers[at]!), [])
+    tallyServiceRollOut(
+      world.log,
+      createController(world, at).rollOut(world.log.length),
+      world.status(world.peers[at]!),
+      []
+    )
 
   it.for([0, 1])('is counted and named at the end of a stable fix from peer %i', async at => {
-    const { world } = await after(['stable', 'beta'], steps)
+    const { world } = await runStormSteps(['stable', 'beta'], steps)
     const { id } = world.peers[1]!
     const { end, shown } = readEnding(world, at)
     expect(end).toMatchObject({
       words: expect.stringContaining('committed at 1 of 2 live peers in stable') as unknown,
       leftBehind: [id],
-      notes: [expect.stringMatching(`does not reach ${shortPeer(id)}.*--channel stable --reads 2`)]
+      notes: [expect.stringMatching(`does not reach ${shortenPeerId(id)}.*--channel stable --reads 2`)]
     })
     expect(shown.peers.map(each => each.peer)).not.toContain(id)
   })
 
   it('is named while it is silent, and is not promised the fix', async () => {
-    const { world } = await after(['stable', 'beta'], [...steps, { does: 'leave', at: 1, thenMs }])
+    const { world } = await runStormSteps(['stable', 'beta'], [...steps, { does: 'leave', at: 1, thenMs }])
     const { end } = readEnding(world)
     expect(end).toMatchObject({ silent: 0, leftBehind: [world.peers[1]!.id] })
     expect(end?.words).toContain('1 of 1 live peers')
   })
 
   it('is listed in the plan, the roll-out, the overview and the explanation', async () => {
-    const { world } = await after(['stable', 'beta'], steps)
+    const { world } = await runStormSteps(['stable', 'beta'], steps)
     const { id } = world.peers[1]!
     expect((await planLastVersion(world)).peers).toContainEqual(expect.objectContaining({ peer: id, will: 'stay' }))
     const control = createController(world, 0)
-    const summary = `Version 3 (stable) is committed at 1 of 2 peers, and does not reach ${shortPeer(id)}.`
+    const summary = `Version 3 (stable) is committed at 1 of 2 peers, and does not reach ${shortenPeerId(id)}.`
     expect(control.rollOut(3)).toMatchObject({
       outcome: 'complete',
       summary,
@@ -191,13 +200,13 @@ describe('a peer that has run a beta, and has returned to stable', () => {
     })
     expect(control.overview().summary).toBe(summary)
     const first = world.peers[0]!
-    expect(whyOf(stateOf(first), first.now, [], certificate, { peer: id, limit: 1 }).summary).toContain(
+    expect(buildWhyReport(stateOf(first), first.now, [], certifiedAdmission, { peer: id, limit: 1 }).summary).toContain(
       'no upgrade path to version 3'
     )
   })
 
   it('gets the release that the ending advises, and is then no longer named', async () => {
-    const { world, author, first, take, running } = await after(['stable', 'beta'], steps)
+    const { world, author, first, take, running } = await runStormSteps(['stable', 'beta'], steps)
     await author.release(first, {}, { reads: [2] })
     await take({ does: 'return', thenMs: 2 * thenMs })
     expect(running()).toEqual([4, 4])

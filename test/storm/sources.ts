@@ -2,7 +2,7 @@
 import { sha256Hex, type Program } from '@instar/core'
 import type { BuiltClass, BuiltProgram } from '@instar/planner'
 import { defineContract, query } from '@instar/simulator-runtime'
-import { describeContract } from '@instar/simulator-runtime/derive'
+import { serialiseContractTypes } from '@instar/simulator-runtime/derive'
 import * as z from 'zod'
 
 /** A file in a program's folder of steps. Its name starts with its id. */
@@ -13,7 +13,7 @@ export interface StepFile {
 }
 
 /** The author's files and run command, with the steps or transforms that this code expects and tolerates. */
-export interface Sources {
+export interface AuthorSources {
   /** Identifies the contract of a class. */
   readonly format: number
   /** The ids of the releases that have added a method to that contract. */
@@ -30,12 +30,12 @@ export interface Sources {
  * How the author can edit earlier steps. `delete` removes old files whose steps the code still needs. `drop` abandons the steps of a bad
  * release. `again` continues from the sources of reverted releases.
  */
-export const edits = ['mend', 'rename', 'delete', 'drop', 'again'] as const
+export const stepEdits = ['mend', 'rename', 'delete', 'drop', 'again'] as const
 
 export const className = 'Counter1'
 
 /** Merges the sources of several branches. In a conflict, the last branch wins. */
-export function merged(branches: readonly Sources[]): Sources {
+export function mergeBranches(branches: readonly AuthorSources[]): AuthorSources {
   const folder = new Map(branches.flatMap(each => each.folder).map(file => [file.id, file]))
   return {
     ...branches.at(-1)!,
@@ -45,12 +45,12 @@ export function merged(branches: readonly Sources[]): Sources {
 }
 
 /** Edits the steps for the release `id`. @param settled the steps of the releases that this release does not supersede */
-export function edited(
-  sources: Sources,
-  edit: (typeof edits)[number] | undefined,
+export function applyStepEdit(
+  sources: AuthorSources,
+  edit: (typeof stepEdits)[number] | undefined,
   id: number,
   settled: readonly number[]
-): Sources {
+): AuthorSources {
   const { folder, needs } = sources
   const last = folder.at(-1)
   if (last === undefined) return sources
@@ -63,22 +63,27 @@ export function edited(
   return { ...sources, needs: kept, folder: folder.filter(each => kept.includes(each.id)) }
 }
 
-export function programOf(program: Program, folder: readonly StepFile[]): BuiltProgram {
+export function toBuiltProgram(program: Program, folder: readonly StepFile[]): BuiltProgram {
   const steps = Object.fromEntries(folder.map(({ name, text }) => [name, sha256Hex(text).slice(0, 8)]))
   return { program: { ...(folder.length > 0 && { migrations: 'steps' }), ...program }, steps, bundles: [], hints: [] }
 }
 
 const method = query(z.tuple([]), z.int())
 
-export function contractOf(format: number, added: readonly number[] = []): BuiltClass['facts']['contract'] {
+export function buildContract(format: number, added: readonly number[] = []): BuiltClass['facts']['contract'] {
   const names = [`get${format}`, ...added.map(id => `has${id}`)]
   const methods = Object.fromEntries(names.map(name => [name, method]))
-  const types = describeContract(defineContract(className, methods))
+  const types = serialiseContractTypes(defineContract(className, methods))
   return { name: className, methods: names.map(name => ({ name, kind: 'query' })), types }
 }
 
-export function classOf(bundle: string, format: number, added?: readonly number[]): BuiltClass {
-  const facts = { kind: 'class', newClass: className, contract: contractOf(format, added), state: 'managed' } as const
+export function toBuiltClass(bundle: string, format: number, added?: readonly number[]): BuiltClass {
+  const facts = {
+    kind: 'class',
+    newClass: className,
+    contract: buildContract(format, added),
+    state: 'managed'
+  } as const
   return {
     built: { bundle, entry: `${bundle.slice(0, 8)}.js` } as BuiltClass['built'],
     facts: { ...facts, transform: 'none', compatible: false },
@@ -88,9 +93,9 @@ export function classOf(bundle: string, format: number, added?: readonly number[
 }
 
 /** The parts of the sources that make up the contract of a class. */
-export type ContractName = Pick<Sources, 'format' | 'added'>
+export type ContractIdentity = Pick<AuthorSources, 'format' | 'added'>
 
 /** Whether a contract has all methods of another one. */
-export function contains({ format, added = [] }: ContractName, other: ContractName): boolean {
+export function hasAllMethods({ format, added = [] }: ContractIdentity, other: ContractIdentity): boolean {
   return format === other.format && (other.added ?? []).every(id => added.includes(id))
 }

@@ -4,15 +4,19 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { writeProgramFiles } from '@instar/bundler'
 import { bundleFolderOf } from '@instar/node/control'
-import type { Knowledge } from '@instar/planner'
+import type { PlannerContext } from '@instar/planner'
 import { afterAll, beforeAll, expect, it } from 'vitest'
 import { buildProgramFolder } from '../../packages/cli/src/authoring/build-program.js'
-import { buildNext, type BuildOptions, type NetworkView } from '../../packages/cli/src/authoring/build-upgrade.js'
-import { programOf } from '../../packages/cli/src/authoring/program-folder.js'
+import {
+  type AuthoringContext,
+  buildNextVersion,
+  type BuildUpgradeOptions
+} from '../../packages/cli/src/authoring/build-upgrade.js'
+import { resolveProgramSettings } from '../../packages/cli/src/authoring/program-folder.js'
 import type { Io } from '../../packages/cli/src/io.js'
-import type { ProgramSettings } from '../../packages/cli/src/options/program.js'
-import type { Author } from './author.js'
-import { after, release, thenMs } from './stories.js'
+import type { ProgramCommandSettings } from '../../packages/cli/src/options/program.js'
+import type { SimulatedAuthor } from './author.js'
+import { release, runStormSteps, thenMs } from './stories.js'
 
 let cwd: string
 
@@ -24,16 +28,21 @@ beforeAll(async () => {
 })
 afterAll(() => rm(cwd, { recursive: true }))
 
-const build = (settings: ProgramSettings) =>
-  buildProgramFolder(programOf('app', { run: ['./serve', '{data}'], ...settings }), join(cwd, 'app'))
+const build = (settings: ProgramCommandSettings) =>
+  buildProgramFolder(resolveProgramSettings('app', { run: ['./serve', '{data}'], ...settings }), join(cwd, 'app'))
 
 /** Builds the folder as the next release. Only a refusal can be tested, because the storm has no trust documents for a proposal. */
-function tryRelease(author: Author, knowledge: Knowledge, program: ProgramSettings) {
+function tryRelease(author: SimulatedAuthor, knowledge: PlannerContext, program: ProgramCommandSettings) {
   const view = { ...knowledge, published: { ...knowledge.published, readProgramsAhead: () => undefined } }
   const { nowMs, schedule, ...terms } = author.terms({})
   const options = { ...terms, schedule: schedule.strategy, data: 'peer', program }
   const io = { cwd, env: {}, now: () => nowMs }
-  return buildNext(['app'], view as unknown as NetworkView, options as unknown as BuildOptions, io as Io)
+  return buildNextVersion(
+    ['app'],
+    view as unknown as AuthoringContext,
+    options as unknown as BuildUpgradeOptions,
+    io as Io
+  )
 }
 
 it.for(['steps', 'steps/', './steps/'])('finds the steps of --migrations %s in numeric order', async migrations => {
@@ -41,7 +50,7 @@ it.for(['steps', 'steps/', './steps/'])('finds the steps of --migrations %s in n
 })
 
 it('refuses a folder with steps if a revert has taken --migrations back', async () => {
-  const { author, first } = await after(
+  const { author, first } = await runStormSteps(
     ['stable'],
     [release({ migrates: true }), { does: 'revert', on: 'current', thenMs }]
   )
@@ -51,7 +60,7 @@ it('refuses a folder with steps if a revert has taken --migrations back', async 
 })
 
 it('asks whether all data has had the steps whose files the last release had without --migrations', async () => {
-  const { world, author, first, draft } = await after(['stable'], [])
+  const { world, author, first, draft } = await runStormSteps(['stable'], [])
   const built = await build({})
   const files = built.bundles[0]!
   await writeProgramFiles(bundleFolderOf(join(cwd, 'peer'), files.bundle), files)

@@ -1,16 +1,16 @@
 // Searches for breaches of the promises in docs/internals/rules.md. A failure shrinks to a short transcript, and prints its seed.
-import { toReason, type UpgradeStep } from '@instar/core'
-import { obstacleOf } from '@instar/planner'
+import { createFailureReason, type UpgradeStep } from '@instar/core'
+import { findRollOutBlocker } from '@instar/planner'
 import fc from 'fast-check'
 import { describe, expect, it } from 'vitest'
 import { budget, propertyRuns } from '../property-budget.js'
-import type { Mistake } from './promises.js'
+import type { PlantedBug } from './promises.js'
 import { Storm } from './storm.js'
-import { scenarios, scenariosWithChannels, type Scenario, type Step } from './steps.js'
+import { scenarios, scenariosWithChannels, type StormScenario, type StormStep } from './steps.js'
 import { minuteMs } from './world.js'
 
 /** Fails with the shortest scenario that it finds within three minutes of the first breach. */
-function search(among: fc.Arbitrary<Scenario>, numRuns: number): Promise<void> {
+function search(among: fc.Arbitrary<StormScenario>, numRuns: number): Promise<void> {
   let shrinksUntilMs = Infinity
   const keepsPromises = fc.asyncProperty(fc.noBias(among), async scenario => {
     if (performance.now() > shrinksUntilMs) return
@@ -35,13 +35,13 @@ it('keeps all promises with channels, promotions and changes of channel', { time
 )
 
 const settles = { thenMs: 15 * minuteMs }
-const release = (change: Extract<Step, { does: 'release' }>['change'], rest = settles): Step => ({
+const release = (change: Extract<StormStep, { does: 'release' }>['change'], rest = settles): StormStep => ({
   does: 'release',
   change,
   ...rest
 })
-const ofProgram = (...steps: Step[]): Scenario => ({ seed: 3, peersCount: 3, isProgram: true, steps })
-const everywhere = (does: 'idle' | 'crash'): Step[] => [0, 1, 2].map(at => ({ does, at }))
+const ofProgram = (...steps: StormStep[]): StormScenario => ({ seed: 3, peersCount: 3, isProgram: true, steps })
+const everywhere = (does: 'idle' | 'crash'): StormStep[] => [0, 1, 2].map(at => ({ does, at }))
 
 /** Orders of events in which rules have once failed together. */
 const stories = {
@@ -155,11 +155,11 @@ const stories = {
     release({})
   ),
   'good releases meet a crash': ofProgram(release({ migrates: true }, { thenMs: 3000 }), { does: 'crash' })
-} satisfies Record<string, Scenario>
+} satisfies Record<string, StormScenario>
 
 it.for(Object.entries(stories))('keeps all promises when %s', ([, scenario]) => new Storm(scenario).run())
 
-it.for<[what: string, steps: Step[], next: string]>([
+it.for<[what: string, steps: StormStep[], next: string]>([
   [
     'a wait that needs a person',
     [{ does: 'trouble', trouble: 'noDownload', at: 1 }, { does: 'update' }],
@@ -173,7 +173,7 @@ it.for<[what: string, steps: Step[], next: string]>([
   for (const step of steps) await storm.take(step)
   const { world } = storm
   world.pass(30 * minuteMs)
-  expect(obstacleOf(world.log, world.status(world.peers[0]!))?.next).toContain(next)
+  expect(findRollOutBlocker(world.log, world.status(world.peers[0]!))?.next).toContain(next)
 })
 
 it.for([0, 1, 2])('lets the other peers and release go on while peer %i asks', async at => {
@@ -187,7 +187,7 @@ it.for([0, 1, 2])('lets the other peers and release go on while peer %i asks', a
     [true, []]
   ])
   expect(world.status(world.peers[at]!)).toMatchObject({ floor: 1, problems: [] })
-  expect(obstacleOf(world.log, world.status(others[0]!))).toBeUndefined()
+  expect(findRollOutBlocker(world.log, world.status(others[0]!))).toBeUndefined()
 })
 
 it('holds the waves behind a peer that has caught a release, past the deadline and until a resume', async () => {
@@ -203,7 +203,7 @@ it('holds the waves behind a peer that has caught a release, past the deadline a
     for (const code of world.codes.values()) Object.assign(code, { flawAt: at })
     world.pass(settles.thenMs)
     await storm.take({ does: 'a week passes', ...settles })
-    expect(obstacleOf(world.log, world.status(world.peers[0]!))?.next).toContain('instar resume 2')
+    expect(findRollOutBlocker(world.log, world.status(world.peers[0]!))?.next).toContain('instar resume 2')
     waitingCounts.push(world.peers.filter(each => each.state.running === 1).length)
     await storm.take({ does: 'resume', ...settles })
     expect(world.peers.map(each => each.isCommittedAt(2))).toEqual([true, true, true])
@@ -231,9 +231,9 @@ it('lets that command wait for a peer that restarts, but not for ever', async ()
   const author = world.peers.find(each => each !== lost)!
   world.move([lost], 1)
   world.pass(5 * minuteMs)
-  expect(obstacleOf(world.log, world.status(author))).toBeUndefined()
+  expect(findRollOutBlocker(world.log, world.status(author))).toBeUndefined()
   world.pass(30 * minuteMs)
-  expect(obstacleOf(world.log, world.status(author))?.error).toContain('has not come back')
+  expect(findRollOutBlocker(world.log, world.status(author))?.error).toContain('has not come back')
 })
 
 it('takes a peer for silent if the network splits while it restarts', async () => {
@@ -250,16 +250,16 @@ it('lets release wait for a repair at a peer whose old code has long kept crashi
   const { world } = storm
   await storm.take(release({ flaw: 'crash', flawAt: 1, migrates: true, back: 'none', schedule: 'eager' }))
   await storm.take(release({ migrates: true, schedule: 'eager' }, { thenMs: 0 }))
-  world.pass(20 * minuteMs, () => obstacleOf(world.log, world.status(world.peers[0]!)) !== undefined)
+  world.pass(20 * minuteMs, () => findRollOutBlocker(world.log, world.status(world.peers[0]!)) !== undefined)
   expect(world.peers[1]!.isCommittedAt(3)).toBe(true)
 })
 
 describe('a planted mistake', () => {
-  const withMissing = (change: (missing: NonNullable<UpgradeStep['missing']>) => typeof missing): Mistake => ({
+  const withMissing = (change: (missing: NonNullable<UpgradeStep['missing']>) => typeof missing): PlantedBug => ({
     plan: plan => ({ ...plan, steps: plan.steps.map(each => ({ ...each, missing: change(each.missing ?? []) })) })
   })
 
-  it.for<[breach: string, words: string, mistake: Mistake]>([
+  it.for<[breach: string, words: string, mistake: PlantedBug]>([
     [
       'offers instar peer approve 1',
       'the status names a command that the peer refuses',
@@ -298,11 +298,11 @@ describe('a planted mistake', () => {
 
   it('shows as "changes nothing": a peer ignores the remedy that it has offered', async () => {
     const scenario = ofProgram(release({ flaw: 'start' }), { does: 'follow advice' })
-    const mistake: Mistake = { fact: fact => (fact.fact === 'operator' ? undefined : fact) }
+    const mistake: PlantedBug = { fact: fact => (fact.fact === 'operator' ? undefined : fact) }
     await expect(new Storm(scenario, mistake).run()).rejects.toThrow('resume --local 2 changes nothing')
   })
 
-  it.for<[promise: string, words: string, story: keyof typeof stories, mistake: Mistake]>([
+  it.for<[promise: string, words: string, story: keyof typeof stories, mistake: PlantedBug]>([
     [
       'A',
       'release takes every failed version for a reverted one',
@@ -321,7 +321,7 @@ describe('a planted mistake', () => {
       {
         fact(fact, { index }) {
           if (index > 0 || fact.fact !== 'done' || fact.outcome.of !== 'rehearseState') return fact
-          const cause = toReason('rehearsal', 'planted')
+          const cause = createFailureReason('rehearsal', 'planted')
           return { ...fact, outcome: { of: 'rehearseState', ok: false, transient: false, cause } }
         }
       }

@@ -1,25 +1,31 @@
 // The storm is a simulation that runs releases, commands and faults in random order. Afterwards the faults end, and the author and the
 // operators do only what Instar advises.
 import {
-  canRun,
-  obstacleToOrder,
-  phaseWords,
-  supersederOf,
-  updateAt,
-  type OperatorOrder,
-  getsVersion,
-  hasNoPath,
-  isOffPath,
-  newestOf,
-  type Remedy
+  describePhase,
+  findInstarUpdate,
+  findOperatorCommandBlocker,
+  findSupersedingVersion,
+  isOffUpgradePath,
+  lacksUpgradePathInChannel,
+  newestVersionInChannel,
+  type OperatorCommandKind,
+  type Remedy,
+  satisfiesRuntime,
+  takesPartInRollOut
 } from '@instar/core'
-import { allMembersOf, awaitsConsent, obstacleOf, OpenQuestions, type Obstacle } from '@instar/planner'
+import {
+  findRollOutBlocker,
+  isAwaitingOperatorApproval,
+  listAllMembers,
+  OpenQuestionsError,
+  type RollOutBlocker
+} from '@instar/planner'
 import type { SimulatedPeer } from '../../packages/core/test/simulation.js'
-import { Author, withOptions, type Advice } from './author.js'
-import { Breach, Operator, Promises, type Mistake } from './promises.js'
+import { mergeReleaseOptions, SimulatedAuthor, type ExtraReleaseOptions } from './author.js'
+import { OperatorChoices, PromiseBreach, PromiseChecker, type PlantedBug } from './promises.js'
 import { minuteMs, stateOf, World } from './world.js'
 import { backUp, restoreOldState } from './restores.js'
-import { isHarmless, isOrder, type Scenario, type Step } from './steps.js'
+import { isHarmless, isVersionCommand, type StormScenario, type StormStep } from './steps.js'
 
 /**
  * If no peer changes its phase for this long, the network is at a standstill. By then, every timeout that is shorter than the schedule's
@@ -27,7 +33,7 @@ import { isHarmless, isOrder, type Scenario, type Step } from './steps.js'
  */
 const standstillMs = 62 * minuteMs
 
-const commands = {
+const commandByOrder = {
   approve: 'peer approve',
   goNow: 'peer approve --now',
   resume: 'resume --local',
@@ -37,27 +43,27 @@ const commands = {
 
 export class Storm {
   readonly world: World
-  readonly author: Author
-  readonly promises: Promises
+  readonly author: SimulatedAuthor
+  readonly promises: PromiseChecker
   /** The log of the commands that the author and the operators have run, and of their results. */
   readonly transcript: string[] = []
-  readonly #scenario: Scenario
+  readonly #scenario: StormScenario
   /** The peers that are switched off. Other peers restart by themselves. */
   readonly #absent = new Set<SimulatedPeer>()
   /** For each peer, the function that restores its last backup. */
   readonly #backups = new Map<SimulatedPeer, () => void>()
 
-  constructor(scenario: Scenario, mistake: Mistake = {}) {
+  constructor(scenario: StormScenario, mistake: PlantedBug = {}) {
     const world = (this.world = new World(scenario.seed, scenario.peersCount))
     this.#scenario = scenario
-    this.promises = world.observer = new Promises(world, mistake)
-    this.author = new Author(world, scenario.isProgram, scenario.channels !== undefined)
+    this.promises = world.observer = new PromiseChecker(world, mistake)
+    this.author = new SimulatedAuthor(world, scenario.isProgram, scenario.channels !== undefined)
     this.author.distort = ({ status, ...rest }) => ({ ...rest, status: mistake.status?.(status) ?? status })
     this.author.onRelease = (published, run, isChosen) => {
       const { version, supersedes } = published
       const starts = published.classes.map(({ from = version - 1 }) => from)
       for (const each of this.author.refusals)
-        this.#say(`  refused: ${each instanceof OpenQuestions ? each.options.join(' ') : each.message}`)
+        this.#say(`  refused: ${each instanceof OpenQuestionsError ? each.options.join(' ') : each.message}`)
       const ways =
         published.channels === undefined
           ? ''
@@ -95,7 +101,7 @@ export class Storm {
   }
 
   /** Takes one step, lets its time pass, and checks the status of all peers. */
-  async take(given: Step): Promise<void> {
+  async take(given: StormStep): Promise<void> {
     const { world } = this
     const { at = 0, thenMs = 0, does, ...details } = given
     const peer = world.peers[at % world.peers.length]!
@@ -106,7 +112,7 @@ export class Storm {
   }
 
   /** Returns the error of a command, or why the step is skipped. */
-  async #do(peer: SimulatedPeer, given: Step): Promise<string | undefined> {
+  async #do(peer: SimulatedPeer, given: StormStep): Promise<string | undefined> {
     const { world, author } = this
     const newest = world.log.length
     const needsKeys = ['release', 'promote', 'revert', 'update', 'fork'].includes(given.does)
@@ -119,7 +125,7 @@ export class Storm {
     if (given.does === 'follow advice') return this.#takeAnyRemedy()
     if (given.does === 'hold all') return this.#order(peer, 'halt --local', undefined)
     if (given.does === 'ask') return this.#order(peer, 'peer policy ask on', undefined)
-    if (isOrder(given))
+    if (isVersionCommand(given))
       return newest === 1 ? 'skipped' : this.#order(peer, given.does, Math.max(2, newest - (given.back ?? 0)))
     this.#happen(peer, given)
     return undefined
@@ -148,9 +154,9 @@ export class Storm {
     }
     const before = look()
     this.#say(`peer ${peer.index}: ${command}`)
-    const refusal = this.#order(peer, commands[order!], version)
+    const refusal = this.#order(peer, commandByOrder[order!], version)
     if (refusal !== undefined || look() === before)
-      throw new Breach('C', `${command} changes nothing at peer ${peer.index}: ${refusal ?? before}`)
+      throw new PromiseBreach('C', `${command} changes nothing at peer ${peer.index}: ${refusal ?? before}`)
   }
 
   #choose(peer: SimulatedPeer, channel: string): string | undefined {
@@ -161,7 +167,7 @@ export class Storm {
     return undefined
   }
 
-  #manageData(peer: SimulatedPeer, given: Step): string | undefined {
+  #manageData(peer: SimulatedPeer, given: StormStep): string | undefined {
     const [machine, operator] = [this.world.machineOf(peer), this.promises.operators[peer.index]!]
     if (!peer.isUp || machine.data === undefined || peer.state.host.switching !== undefined) return 'skipped'
     peer.killAt = undefined
@@ -175,13 +181,13 @@ export class Storm {
   #join(beside: SimulatedPeer): void {
     const { operators } = this.promises
     const { channel } = operators[beside.index]!
-    operators.push(Object.assign(new Operator(), { channel }))
+    operators.push(Object.assign(new OperatorChoices(), { channel }))
     const peer = this.world.addPeer()
     peer.disk.journal.push({ type: 'policy', set: { channel } })
     peer.boot()
   }
 
-  #happen(peer: SimulatedPeer, given: Step): void {
+  #happen(peer: SimulatedPeer, given: StormStep): void {
     const { world } = this
     const machine = world.machineOf(peer)
     const { does } = given
@@ -211,8 +217,8 @@ export class Storm {
       return 'skipped'
     // Cancel a scheduled crash, because the real command returns only after the journal has recorded it.
     peer.killAt = undefined
-    const give = (word: OperatorOrder): string | undefined => {
-      const obstacle = obstacleToOrder(stateOf(peer), word, version)
+    const give = (word: OperatorCommandKind): string | undefined => {
+      const obstacle = findOperatorCommandBlocker(stateOf(peer), word, version)
       if (obstacle === undefined) peer.input({ fact: 'operator', word, ...(version !== undefined && { version }) })
       return obstacle
     }
@@ -251,7 +257,10 @@ export class Storm {
       const obstacle = give(command.endsWith('--now') ? 'goNow' : 'approve')
       if (obstacle !== undefined && !wasApproved) operator.approved.delete(version)
       if (obstacle === undefined && isAhead && operator.refuses(version))
-        throw new Breach('D', `peer ${peer.index} accepts an approval of version ${version}, which can have no effect`)
+        throw new PromiseBreach(
+          'D',
+          `peer ${peer.index} accepts an approval of version ${version}, which can have no effect`
+        )
       return obstacle
     } else if (command === 'resume') {
       this.author.reverted.delete(version)
@@ -310,14 +319,16 @@ export class Storm {
   #hasArrived(peer: SimulatedPeer): boolean {
     const { log, badUpdates } = this.world
     const { config, halted } = peer.state
-    const update = log.findLast(({ version, descriptor }) => descriptor.instar && !supersederOf(log, version))
+    const update = log.findLast(({ version, descriptor }) => descriptor.instar && !findSupersedingVersion(log, version))
     const release = update?.descriptor.instar?.release ?? '0.5.0'
     const isWanted = config.updates !== undefined && !badUpdates.has(release) && !halted.has(update?.version ?? 0)
-    const isUpdated = !isWanted || (canRun(`>=${release}`, config.instar) && peer.disk.launch?.trial === undefined)
+    const isUpdated =
+      !isWanted || (satisfiesRuntime(`>=${release}`, config.instar) && peer.disk.launch?.trial === undefined)
     const { channel } = this.promises.operators[peer.index]!
-    const newest = newestOf(log, channel) ?? 1
+    const newest = newestVersionInChannel(log, channel) ?? 1
     const waits =
-      hasNoPath(log, { channel, running: peer.state.running }) && peer.announced?.floor === peer.state.running
+      lacksUpgradePathInChannel(log, { channel, running: peer.state.running }) &&
+      peer.announced?.floor === peer.state.running
     const hasJoinedThere = peer.state.joinedAt === newest && peer.state.host.status === 'up'
     return isUpdated && (newest === 1 || waits || hasJoinedThere || peer.isCommittedAt(newest))
   }
@@ -329,7 +340,7 @@ export class Storm {
       // Ignore `passedBy`: a peer that has changed its channel may have to wait for a release of that channel.
       const problem = this.promises.problems(peer).find(each => each.code !== 'passedBy')?.text
       if (!this.#hasArrived(peer) || problem !== undefined)
-        throw new Breach('G', `peer ${peer.index} needs a person: ${problem}`)
+        throw new PromiseBreach('G', `peer ${peer.index} needs a person: ${problem}`)
     }
   }
 
@@ -346,9 +357,10 @@ export class Storm {
       if (lineage === undefined && log.length === 0) return false
       const { channel } = promises.operators[peer.index]!
       const floor = peer.announced?.floor ?? Infinity
-      if (!peer.isUp || !hasNoPath(log, { channel, running })) return peer.isUp && floor < (newestOf(log, channel) ?? 0)
+      if (!peer.isUp || !lacksUpgradePathInChannel(log, { channel, running }))
+        return peer.isUp && floor < (newestVersionInChannel(log, channel) ?? 0)
       if (promises.status(peer).channelWait === undefined)
-        throw new Breach('C', `peer ${peer.index} does not say that it waits for its channel`)
+        throw new PromiseBreach('C', `peer ${peer.index} does not say that it waits for its channel`)
       return false
     })
     const troubled = waiting.filter(peer => !this.#waitsByChoice(peer) && !this.#waitsForPeers(peer))
@@ -357,29 +369,31 @@ export class Storm {
       const { version, phase, reason } =
         versions.find(each => each.version > floor && each.phase !== 'superseded') ?? versions.at(-1)!
       if (!problems.some(each => each.version !== undefined || ['hostDown', 'alone', 'diverged'].includes(each.code)))
-        throw new Breach(
+        throw new PromiseBreach(
           'C',
-          `version ${version} is ${phaseWords(phase)} at peer ${peer.index} without a problem: ${reason}`
+          `version ${version} is ${describePhase(phase)} at peer ${peer.index} without a problem: ${reason}`
         )
       if (peer.state.forked.size > 0 && !problems.some(each => each.code === 'forked'))
-        throw new Breach('F', `peer ${peer.index} does not name the fork`)
+        throw new PromiseBreach('F', `peer ${peer.index} does not name the fork`)
       const isFollowed =
         this.author.canWorkAt(peer) &&
-        updateAt(world.log, world.log.length) === undefined &&
-        getsVersion(world.log, { ...peer.state.lineage, running: peer.state.running }, world.log.length)
+        findInstarUpdate(world.log, world.log.length) === undefined &&
+        takesPartInRollOut(world.log, { ...peer.state.lineage, running: peer.state.running }, world.log.length)
       const status = promises.status(peer)
       // `instar release` does not wait for a peer whose operator has been asked for consent.
-      const isAsked = allMembersOf(status).some(
-        at => at.peer === peer.id && awaitsConsent(world.log, at, world.log.length)
+      const isAsked = listAllMembers(status).some(
+        at => at.peer === peer.id && isAwaitingOperatorApproval(world.log, at, world.log.length)
       )
-      if (isFollowed && !isAsked && obstacleOf(world.log, status) === undefined)
-        throw new Breach('C', `release waits for ever for peer ${peer.index}: ${reason}`)
+      if (isFollowed && !isAsked && findRollOutBlocker(world.log, status) === undefined)
+        throw new PromiseBreach('C', `release waits for ever for peer ${peer.index}: ${reason}`)
     }
   }
 
   #nextOf(peer: SimulatedPeer) {
     const { announced } = peer
-    return announced?.versions.find(({ version }) => version > announced.floor && !isOffPath(stateOf(peer), version))
+    return announced?.versions.find(
+      ({ version }) => version > announced.floor && !isOffUpgradePath(stateOf(peer), version)
+    )
   }
 
   #waitsByChoice(peer: SimulatedPeer): boolean {
@@ -425,7 +439,7 @@ export class Storm {
     const { world, author, promises } = this
     const peer = world.peers[this.#scenario.seed % world.peers.length]!
     const tried = new Set<string>()
-    let advice: Advice | undefined = {}
+    let advice: ExtraReleaseOptions | undefined = {}
     for (let round = 0; round < 8; round++) {
       this.#pass(10 * minuteMs, () => author.canWorkAt(peer))
       for (const version of peer.state.forked) this.#order(peer, 'network resolve', version)
@@ -433,10 +447,10 @@ export class Storm {
         this.#say(`peer ${peer.index}: release of good code ${JSON.stringify(advice).replaceAll('"', '')}`)
         const error = await author.release(peer, { channel: 'all' }, advice)
         if (error !== undefined)
-          throw new Breach('B', `release refuses good code, and names no option that helps: ${error}`)
+          throw new PromiseBreach('B', `release refuses good code, and names no option that helps: ${error}`)
       }
       const { log } = world
-      const ending = () => (peer.isUp ? obstacleOf(log, promises.status(peer)) : undefined)
+      const ending = () => (peer.isUp ? findRollOutBlocker(log, promises.status(peer)) : undefined)
       this.#settle(() => ending() !== undefined)
       const behind = world.peers.filter(each => !each.isCommittedAt(log.length))
       if (behind.length === 0) return
@@ -446,14 +460,18 @@ export class Storm {
       this.#say(`  ${words || 'release still waits'}`)
       advice = this.#follow(obstacle, behind, tried)
     }
-    throw new Breach('B', 'the advice does not bring all peers to a good release')
+    throw new PromiseBreach('B', 'the advice does not bring all peers to a good release')
   }
 
   /**
    * Runs the commands that the final error of `release` or the status of these peers suggests. If all of them were already tried, returns
    * the options for a further release.
    */
-  #follow(ending: Obstacle | undefined, behind: readonly SimulatedPeer[], tried: Set<string>): Advice | undefined {
+  #follow(
+    ending: RollOutBlocker | undefined,
+    behind: readonly SimulatedPeer[],
+    tried: Set<string>
+  ): ExtraReleaseOptions | undefined {
     const { size } = tried
     const live = behind.filter(each => each.isUp)
     for (const peer of live) {
@@ -481,9 +499,9 @@ export class Storm {
     const hasAllFiles = problems.some(
       ({ code, text }) => code === 'steps' || code === 'refused' || text.includes('a step fails')
     )
-    if (ending !== undefined) return { ...optionsOf(ending), hasAllFiles }
+    if (ending !== undefined) return { ...optionsFromRemedies(ending), hasAllFiles }
     const missed = problems.filter(each => each.code === 'passedBy')
-    if (missed.length > 0) return missed.map(optionsOf).reduce(withOptions)
+    if (missed.length > 0) return missed.map(optionsFromRemedies).reduce(mergeReleaseOptions)
     this.#say('A week passes.')
     this.world.simulation.wallJumpMs += 8 * 1440 * minuteMs
     return undefined
@@ -495,7 +513,11 @@ export class Storm {
 }
 
 /** Returns the release options, such as `--supersedes`, from the first remedy that suggests a further release. */
-function optionsOf({ remedies = [] }: { readonly remedies?: readonly Remedy[] | undefined }): Advice {
+function optionsFromRemedies({
+  remedies = []
+}: {
+  readonly remedies?: readonly Remedy[] | undefined
+}): ExtraReleaseOptions {
   const { supersedes, reads, from } = remedies.find(each => each.supersedes ?? each.from) ?? {}
   return {
     ...(supersedes && { supersedes }),

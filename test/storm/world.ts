@@ -2,14 +2,14 @@
 // run the real core and the real scheduler, and report the real status.
 import {
   appendVersion,
-  judgedVersionOf,
-  timeIn,
-  toReason,
-  updateAt,
-  versionBefore,
+  createFailureReason,
+  findInstarUpdate,
+  findMonitoredVersion,
+  previousVersionOnPath,
+  toLocalTime,
+  type CoreEvent,
   type Descriptor,
   type Effect,
-  type Fact,
   type HostPlan,
   type ObjectPlan,
   type PeerState,
@@ -17,11 +17,11 @@ import {
 } from '@instar/core'
 import type { PeerStatus } from '@instar/node/control'
 import { evaluate } from '@instar/scheduler'
-import { bundlesOf } from '../../packages/core/src/hosting/goal.js'
-import { certificate } from '../../packages/core/test/claims.js'
+import { listPlanBundles } from '../../packages/core/src/hosting/goal.js'
+import { certifiedAdmission } from '../../packages/core/test/claims.js'
 import { Simulation, SimulatedPeer, type SimulationOptions } from '../../packages/core/test/simulation.js'
-import { statusOf, type StatusSources } from '../../packages/node/src/operator/status/status.js'
-import type { Sources, StepFile } from './sources.js'
+import { buildPeerStatus, type StatusSources } from '../../packages/node/src/operator/status/status.js'
+import type { AuthorSources, StepFile } from './sources.js'
 
 export const minuteMs = 60_000
 
@@ -29,42 +29,42 @@ export const minuteMs = 60_000
  * The defects that a release can have. `poison` converts a database that the release has not declared, so that earlier releases no longer
  * start. With `route`, one rare read fails, which a replay or a trial finds. With `step`, the step that the release adds fails.
  */
-export const flaws = ['load', 'start', 'crash', 'errors', 'refusals', 'poison', 'route', 'step'] as const
+export const codeDefects = ['load', 'start', 'crash', 'errors', 'refusals', 'poison', 'route', 'step'] as const
 
 const rareRead = { kind: 'error', route: 'GET /private', words: 'answers with status 500', isCaught: true } as const
 
 /** The simulated code of a release: its contract, its steps and its defect. */
-export interface Code {
+export interface ReleaseCode {
   readonly id: number
-  readonly format: Sources['format']
-  readonly added?: Sources['added']
+  readonly format: AuthorSources['format']
+  readonly added?: AuthorSources['added']
   readonly folder?: readonly StepFile[]
   /** The ids of the changes that its transform makes. A negative id undoes that change. */
   readonly converts?: readonly number[]
-  readonly flaw?: (typeof flaws)[number] | undefined
+  readonly flaw?: (typeof codeDefects)[number] | undefined
   /** The index of the only peer at which the defect appears. By default, it appears at all peers. */
   readonly flawAt?: number | undefined
 }
 
 /** What can be wrong with a machine. With `damagedCode`, a file of the running release is damaged, and no other peer sends it. */
-export const troubles = ['fullDisk', 'noDownload', 'noRehearsal', 'slowMigration', 'damagedCode'] as const
+export const machineFaults = ['fullDisk', 'noDownload', 'noRehearsal', 'slowMigration', 'damagedCode'] as const
 
 /** A signed document. All peers get the documents in the same order. */
-type Document = Descriptor | Parameters<SimulatedPeer['trust']>[0]
+type SignedDocument = Descriptor | Parameters<SimulatedPeer['trust']>[0]
 
 /** The ids of the steps or transforms that have run on the current state and on each old state. An id appears once for each run. */
-export interface Data {
+export interface DataHistory {
   readonly version: number
   readonly had: readonly number[]
   readonly old: Readonly<Record<number, readonly number[]>>
 }
 
 /** The true state of a peer's simulated machine, such as its data, its faults and its side of a partition. */
-export class Machine {
-  data: Data | undefined
+export class SimulatedMachine {
+  data: DataHistory | undefined
   side = 0
   isIdle = false
-  trouble: (typeof troubles)[number] | undefined
+  trouble: (typeof machineFaults)[number] | undefined
   /** The bundle that no other peer sends while the trouble is `damagedCode`. */
   damagedBundle: string | undefined
   documentsCount = 0
@@ -81,7 +81,7 @@ export class Machine {
 /** Observes each input and each effect of each peer. */
 export interface Observer {
   /** Returns the input that the peer gets. Only a bug that a test has planted changes it. */
-  input(peer: SimulatedPeer, fact: Fact): Fact | undefined
+  input(peer: SimulatedPeer, fact: CoreEvent): CoreEvent | undefined
   effect(peer: SimulatedPeer, effect: Effect): void
 }
 
@@ -96,21 +96,21 @@ export function stateOf(peer: SimulatedPeer): PeerState {
 export class World {
   readonly simulation: Simulation
   readonly peers: readonly SimulatedPeer[]
-  readonly machines: Machine[]
+  readonly machines: SimulatedMachine[]
   /** The code in each bundle. */
-  readonly codes = new Map<string, Code>()
+  readonly codes = new Map<string, ReleaseCode>()
   /** The sources of each version of the service. */
-  readonly sources = new Map<number, Sources>()
+  readonly sources = new Map<number, AuthorSources>()
   /** The releases of Instar that do not start. */
   readonly badUpdates = new Set<string>()
-  readonly documents: Document[] = []
+  readonly documents: SignedDocument[] = []
   log: VersionLog = []
   observer: Observer | undefined
   /** For each peer, the bundles that its last rehearsal needs. */
   readonly #rehearsed = new Map<SimulatedPeer, readonly string[]>()
 
   constructor(seed: number, peersCount: number) {
-    this.machines = Array.from({ length: peersCount }, () => new Machine())
+    this.machines = Array.from({ length: peersCount }, () => new SimulatedMachine())
     const platform = { platform: 'linux-x64' }
     this.simulation = new Simulation({
       seed,
@@ -124,7 +124,7 @@ export class World {
         holdMs: 30_000,
         ...(index % 4 < 3 && { updates: platform })
       }),
-      evaluate: ({ schedule, inputs }) => evaluate(schedule.strategy, inputs, timeIn),
+      evaluate: ({ schedule, inputs }) => evaluate(schedule.strategy, inputs, toLocalTime),
       faults: this.#faults()
     })
     this.peers = this.simulation.peers
@@ -135,26 +135,26 @@ export class World {
   addPeer(): SimulatedPeer {
     const peer = new SimulatedPeer(this.simulation, this.peers.length)
     this.simulation.peers.push(peer)
-    this.machines.push(new Machine())
+    this.machines.push(new SimulatedMachine())
     this.#wire(peer)
     return peer
   }
 
   /** Returns the sources of the code that a version runs. An update of Instar keeps the code before it. */
-  sourcesAt(version: number): Sources {
-    return this.sources.get(version) ?? this.sourcesAt(versionBefore(this.log, {}, version))
+  sourcesAt(version: number): AuthorSources {
+    return this.sources.get(version) ?? this.sourcesAt(previousVersionOnPath(this.log, {}, version))
   }
 
-  machineOf(peer: SimulatedPeer): Machine {
+  machineOf(peer: SimulatedPeer): SimulatedMachine {
     return this.machines[peer.index]!
   }
 
-  codeOf({ bundle, program }: Pick<ObjectPlan, 'bundle' | 'program'>): Code {
+  codeOf({ bundle, program }: Pick<ObjectPlan, 'bundle' | 'program'>): ReleaseCode {
     return this.codes.get(program?.bundle ?? bundle)!
   }
 
   /** Returns the defect that the code of a host plan shows at a peer. */
-  flawOf(peer: SimulatedPeer, { object }: HostPlan): Code['flaw'] {
+  flawOf(peer: SimulatedPeer, { object }: HostPlan): ReleaseCode['flaw'] {
     const { flaw, flawAt = peer.index } = this.codeOf(object)
     return flawAt === peer.index ? flaw : undefined
   }
@@ -174,7 +174,7 @@ export class World {
   }
 
   /** Publishes a document at a peer that has all earlier documents. Gossip then spreads it to the other peers. */
-  sign(peer: SimulatedPeer, document: Document): void {
+  sign(peer: SimulatedPeer, document: SignedDocument): void {
     this.documents.push(document)
     if ('classes' in document) this.log = appendVersion(this.log, document)
     this.#catchUp(peer, this.documents.length)
@@ -225,7 +225,7 @@ export class World {
       pausesMs: new Map(),
       callers: { callersOf: () => [] }
     }
-    return statusOf(state, sources as unknown as StatusSources, peer.now)
+    return buildPeerStatus(state, sources as unknown as StatusSources, peer.now)
   }
 
   #wire(peer: SimulatedPeer): void {
@@ -241,9 +241,9 @@ export class World {
     }
     peer.act = effect => {
       this.observer?.effect(peer, effect)
-      if (effect.effect === 'rehearse') this.#rehearsed.set(peer, effect.plans.flatMap(bundlesOf))
+      if (effect.effect === 'rehearse') this.#rehearsed.set(peer, effect.plans.flatMap(listPlanBundles))
       if (effect.effect === 'rehearseState') {
-        this.#rehearsed.set(peer, [effect.plan, peer.state.host.plan!].flatMap(bundlesOf))
+        this.#rehearsed.set(peer, [effect.plan, peer.state.host.plan!].flatMap(listPlanBundles))
         const machine = this.machineOf(peer)
         const isNew = this.flawOf(peer, effect.plan) === 'route' && this.flawOf(peer, peer.state.host.plan!) !== 'route'
         machine.catches = effect.replays === true && machine.hasSample && isNew
@@ -269,7 +269,7 @@ export class World {
   }
 
   /** Changes the outcome of a rehearsal according to the machine's fault, such as a slow migration. */
-  #measured(peer: SimulatedPeer, fact: Fact): Fact {
+  #measured(peer: SimulatedPeer, fact: CoreEvent): CoreEvent {
     if (fact.fact !== 'done') return fact
     const { outcome } = fact
     const { trouble, damagedBundle } = this.machineOf(peer)
@@ -279,14 +279,19 @@ export class World {
       this.#rehearsed.get(peer)?.includes(damagedBundle) &&
       !peer.disk.bundles.has(damagedBundle)
     ) {
-      const cause = toReason('notFetched', 'the bundle is not on this peer')
+      const cause = createFailureReason('notFetched', 'the bundle is not on this peer')
       return { ...fact, outcome: { of: outcome.of, ok: false, transient: true, cause } }
     }
     if (outcome.of !== 'rehearseState') return fact
     if (trouble === 'noRehearsal')
       return {
         ...fact,
-        outcome: { of: outcome.of, ok: false, transient: true, cause: toReason('machine', 'no space for the copy') }
+        outcome: {
+          of: outcome.of,
+          ok: false,
+          transient: true,
+          cause: createFailureReason('machine', 'no space for the copy')
+        }
       }
     if (trouble !== 'slowMigration' || !outcome.ok) return fact
     return { ...fact, outcome: { ...outcome, rehearsed: { ...outcome.rehearsed, pauseMs: 5 * minuteMs } } }
@@ -300,7 +305,8 @@ export class World {
         const { trouble, damagedBundle } = this.machineOf(peer)
         return trouble === 'noDownload' || (trouble === 'damagedCode' && bundle === damagedBundle)
       },
-      candidate: ({ state }) => this.badUpdates.has(updateAt(state.log, state.update.work!.task.version)!.release),
+      candidate: ({ state }) =>
+        this.badUpdates.has(findInstarUpdate(state.log, state.update.work!.task.version)!.release),
       rehearse: (version, { index }) => {
         const { bundle, program } = this.log[version - 1]!.descriptor.classes[0]!
         const { flaw, flawAt = index } = this.codes.get(program?.files['any'] ?? bundle)!
@@ -351,9 +357,9 @@ export class World {
         fact: 'hostExited',
         plan: host.plan!.plan,
         crash: true,
-        cause: toReason('hostEnded', 'boom')
+        cause: createFailureReason('hostEnded', 'boom')
       })
-    const { version = 0, round = 0 } = judgedVersionOf(stateOf(peer)) ?? {}
+    const { version = 0, round = 0 } = findMonitoredVersion(stateOf(peer)) ?? {}
     const { calls } = machine
     if (calls.version !== version || calls.epoch !== epoch || calls.round !== round)
       machine.calls = { version, epoch, round, count: 0 }
@@ -377,7 +383,7 @@ export class World {
 
   #meet(peer: SimulatedPeer, { id, announced }: SimulatedPeer): void {
     if (announced !== undefined)
-      peer.input({ fact: 'announcement', announcement: announced, ageMs: 0, admission: certificate })
+      peer.input({ fact: 'announcement', announcement: announced, ageMs: 0, admission: certifiedAdmission })
     peer.input({ fact: 'silence', peers: [id], silentMs: undefined })
     peer.input({ fact: 'synced', peer: id })
   }

@@ -1,6 +1,6 @@
 import { createLocalNetwork } from '@instar/local-network'
 import { expect, onTestFinished, test } from 'vitest'
-import { awaitService } from '../../packages/cli/src/install/await-service.js'
+import { waitForInstalledService } from '../../packages/cli/src/install/await-service.js'
 import type { ProcessIo } from '../../packages/cli/src/io.js'
 import { createIo } from '../../packages/cli/src/output/output.js'
 import { fixtureModule } from '../fixtures/modules.js'
@@ -17,7 +17,7 @@ test('an installation asks for the values of a class until the class accepts the
   const wait = (canAsk: boolean) => {
     const terminal = { out: show, err: show, env: {}, cwd: '/', now: Date.now, canAsk, askSecret }
     const io = createIo(terminal as Partial<ProcessIo> as ProcessIo)
-    return awaitService({ data: peer.dataDirectory, timeout: 60_000 }, io, () =>
+    return waitForInstalledService({ data: peer.dataDirectory, timeout: 60_000 }, io, () =>
       expect.fail('a class needs no consent')
     )
   }

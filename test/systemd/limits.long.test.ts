@@ -3,8 +3,8 @@
 import { writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { expect, test } from 'vitest'
-import { busybox, writeImage } from '../fixtures/images.js'
-import { bootVirtualMachine, needsVirtualMachine, type Shell } from '../fixtures/lab/virtual-machine.js'
+import { createBusyboxLayer, writeImage } from '../fixtures/images.js'
+import { bootVirtualMachine, needsVirtualMachine, type RootShell } from '../fixtures/lab/virtual-machine.js'
 import { run } from '../releases/home.js'
 import { clone } from '../releases/installation.js'
 
@@ -61,7 +61,7 @@ async function addFiles(root: string): Promise<void> {
   await run(process.execPath, ['--input-type=module', '--eval', script], { cwd })
   await run('sh', ['-ec', 'tar -xf *.tgz; rm *.tgz; cp "$(command -v docker-compose)" ../usr/bin'], { cwd })
   await writeImage(join(cwd, 'app.tar'), {
-    layers: [busybox(), files],
+    layers: [createBusyboxLayer(), files],
     config: { Cmd: ['httpd', '-f', '-h', '/www'], ExposedPorts: { '80/tcp': {} } }
   })
   writeFileSync(join(cwd, 'compose.yaml'), compose)
@@ -75,7 +75,7 @@ const inNeighbour = (name: string, script: string) => inApp(`wget -qO- ${name}/c
 const until = (script: string) => `until { ${script}; } > /dev/null 2>&1; do [ $SECONDS -lt 180 ]; sleep 1; done`
 const untilPhase = (phase: string) => until(`grep '"version":2,.*"phase":"${phase}"' /var/lib/instar/log`)
 
-async function install(sh: Shell): Promise<void> {
+async function install(sh: RootShell): Promise<void> {
   await sh(
     'instar/bin/instar network create --install --no-passphrase --program compose.yaml; instar peer start --http 8080 --http-public'
   )
@@ -85,7 +85,7 @@ async function install(sh: Shell): Promise<void> {
   expect.soft(await sh('grep cgroup2 /proc/mounts')).toContain('nsdelegate')
 }
 
-async function exceedLimits(sh: Shell): Promise<void> {
+async function exceedLimits(sh: RootShell): Promise<void> {
   expect.soft(await sh(inApp('allocate 8M; allocate 48M; limit memory.max'))).toBe(`0\n137\n${32 * 2 ** 20}`)
   expect.soft(await sh(inNeighbour('db', 'allocate 48M; allocate 200M'))).toBe('0\n137')
   expect.soft(await sh(inNeighbour('free', 'allocate 200M'))).toBe('0')
@@ -102,7 +102,7 @@ async function exceedLimits(sh: Shell): Promise<void> {
   expect.soft(processes).toSatisfy((count: number) => count > 12 && count <= 23)
 }
 
-async function leakInTrial(sh: Shell): Promise<void> {
+async function leakInTrial(sh: RootShell): Promise<void> {
   await sh('instar release compose.yaml --migrations /steps --had none --yes --probation 0s --stable 1h --no-wait')
   await sh(untilPhase('trial'))
   await sh(`test -d ${unit}/commands/rehearsal`)
@@ -119,13 +119,13 @@ async function leakInTrial(sh: Shell): Promise<void> {
 }
 
 /** Systemd must be able to start a unit again whose cgroup the peer has divided. */
-async function crashPeer(sh: Shell): Promise<void> {
+async function crashPeer(sh: RootShell): Promise<void> {
   await sh('systemctl kill --kill-whom=main --signal=KILL instar')
   await sh(until(`systemctl show instar | grep -x NRestarts=1 && ${inApp('true')}`))
   expect.soft(await sh(inApp('allocate 48M'))).toBe('137')
 }
 
-async function exceedOperatorLimit(sh: Shell): Promise<void> {
+async function exceedOperatorLimit(sh: RootShell): Promise<void> {
   await sh('instar peer start --set programLimits.memoryMiB=128')
   await sh(until(inApp('true')))
   expect.soft(await sh(inApp('allocate 48M'))).toBe('137')

@@ -5,19 +5,19 @@ import { join } from 'node:path'
 import { instarVersion } from '@instar/core'
 import type { PeerStatus } from '@instar/node/control'
 import { expect, test } from 'vitest'
-import { busybox, node, writeImage } from '../fixtures/images.js'
-import { Debian, needsDebian } from '../fixtures/lab/debian.js'
+import { createBusyboxLayer, createNodeLayer, writeImage } from '../fixtures/images.js'
+import { DebianServer, needsDebian } from '../fixtures/lab/debian.js'
 import { createLab } from '../fixtures/lab/lab.js'
-import { commandsOf } from '../fixtures/terminal.js'
+import { extractShownCommands } from '../fixtures/terminal.js'
 import { createHome, run } from '../releases/home.js'
 import { clone } from '../releases/installation.js'
-import { archiveOf, laterRelease, ownNode } from '../releases/updates.js'
+import { buildUpdateArchive, bundledNodePath, laterRelease } from '../releases/updates.js'
 
 const page = readFileSync(join(clone, 'docs/start/vendor.md'), 'utf8')
 const [ofVendor = [], ofCustomer = [], ofRelease = []] = page
   .split(/^## /m)
   .slice(1)
-  .map(section => commandsOf(section).map(({ command }) => command))
+  .map(section => extractShownCommands(section).map(({ command }) => command))
 
 const invitationFile = /\w+\.txt/.exec(ofVendor.join())![0]
 const [passphrase, password] = ['seven tall green bottles', 'not-for-the-journal']
@@ -25,11 +25,11 @@ const patience = { timeout: 300_000, interval: 1000 }
 const quickly = '--probation 0s --stable 1s'
 
 interface Servers {
-  readonly vendor: Debian
+  readonly vendor: DebianServer
   /** Follows the channel `stable`, and has answered at a terminal. */
-  readonly first: Debian
+  readonly first: DebianServer
   /** Follows the channel `beta`, approves each release, and takes updates of Instar. */
-  readonly second: Debian
+  readonly second: DebianServer
 }
 
 test(
@@ -65,8 +65,8 @@ async function bootServers(): Promise<Servers> {
   const archive = (await run(process.execPath, ['--input-type=module', '--eval', script], { cwd: home })).stdout.trim()
   const machines = [await lab.addServer('updates.example.org'), await lab.addServer(), await lab.addServer()]
   const [vendor, first, second] = (await Promise.all(
-    ['vendor', 'first', 'second'].map((name, i) => Debian.boot(machines[i]!, name))
-  )) as [Debian, Debian, Debian]
+    ['vendor', 'first', 'second'].map((name, i) => DebianServer.boot(machines[i]!, name))
+  )) as [DebianServer, DebianServer, DebianServer]
   for (const each of [vendor, first, second]) each.upload(join(home, archive), `instar-${instarVersion}-linux-x64.tgz`)
   for (const release of ['1.0', '1.1', '1.2', 'broken']) vendor.upload(await writeShop(home, release))
   writeFileSync(join(home, 'passphrase'), passphrase)
@@ -87,7 +87,10 @@ async function writeShop(home: string, release: string): Promise<string> {
   const udp = `s = require('dgram').createSocket('udp4', (_, to) => s.send('pong', to.port, to.address)).bind(53)`
   const path = join(home, `shop-${release}.tar`)
   await writeImage(path, {
-    layers: [busybox(), { start, 'www/': {}, ...(release === '1.2' && { ...node(), 'udp.js': udp }) }],
+    layers: [
+      createBusyboxLayer(),
+      { start, 'www/': {}, ...(release === '1.2' && { ...createNodeLayer(), 'udp.js': udp }) }
+    ],
     config: {
       Cmd: ['/start'],
       ExposedPorts: { '80/tcp': {} },
@@ -98,14 +101,14 @@ async function writeShop(home: string, release: string): Promise<string> {
   return path
 }
 
-const shopAt = (server: Debian, port = 8080) => server.sh(`curl -fsS 127.0.0.1:${port}`)
+const shopAt = (server: DebianServer, port = 8080) => server.sh(`curl -fsS 127.0.0.1:${port}`)
 /** The last word shows that pasta has connected the image's network. */
 const shop = (release: string) => `${release} 1.0 ${password} 1`
-const journalOf = (server: Debian, options = '') => server.sh(`sudo journalctl -q -u instar -o cat ${options}`)
-const statusOf = async (server: Debian) => JSON.parse(await server.sh('sudo instar status --json')) as PeerStatus
+const journalOf = (server: DebianServer, options = '') => server.sh(`sudo journalctl -q -u instar -o cat ${options}`)
+const statusOf = async (server: DebianServer) => JSON.parse(await server.sh('sudo instar status --json')) as PeerStatus
 const sign = ({ vendor }: Servers, command: string) => vendor.sh(`${command} --yes --passphrase-file passphrase`)
 
-async function untilPhase(server: Debian, version: number, phase: string): Promise<void> {
+async function untilPhase(server: DebianServer, version: number, phase: string): Promise<void> {
   const look = async () => (await statusOf(server)).versions.find(each => each.version === version)?.phase
   await expect.poll(look, patience).toBe(phase)
 }
@@ -249,7 +252,7 @@ async function updateInstar(servers: Servers): Promise<void> {
   second.upload(join(clone, 'packages/cli/test/launcher-0.2.0.sh'))
   await second.sh('cd /opt/instar/packages/cli/bin; sudo cp ~/launcher-0.2.0.sh launcher.sh')
   const release = laterRelease(0, 1)
-  vendor.upload(await archiveOf(release, false, `/opt/instar/${ownNode}`), 'update.tgz')
+  vendor.upload(await buildUpdateArchive(release, false, `/opt/instar/${bundledNodePath}`), 'update.tgz')
   await sign(servers, 'sudo instar release --instar update.tgz --stable 1s --no-wait')
   const { newest } = await statusOf(vendor)
   await expect.poll(() => second.sh(`sudo instar peer approve ${newest}`), patience).toBeDefined()

@@ -1,9 +1,9 @@
 import {
   acceptInvitation,
   confirmCertificate,
+  createEmptyTrustState,
   createInvitation,
-  emptyTrust,
-  isRevoked,
+  isCertificateRevoked,
   issueCertificate,
   parseCertificate,
   verifyCertificate,
@@ -15,12 +15,22 @@ import { peerIdFromPrivateKey } from '@libp2p/peer-id'
 import fc from 'fast-check'
 import { expect, test } from 'vitest'
 import { propertyRuns } from '../property-budget.js'
-import { excludedPath, revokedPath } from '../../packages/signer/src/metadata/admission.js'
-import { dayMs, feed, nowMs, signAdmission, testNetwork } from '../../packages/signer/test/network-kit.js'
-import { AdmissionChecker, toAdmission, Verification } from '../../packages/network/src/admission/admission-checker.js'
+import { excludedTargetPath, revokedTargetPath } from '../../packages/signer/src/metadata/admission.js'
+import {
+  applyDocuments,
+  createTestNetwork,
+  dayMs,
+  nowMs,
+  signAdmission
+} from '../../packages/signer/test/network-kit.js'
+import {
+  AdmissionChecker,
+  CachedVerification,
+  toAdmission
+} from '../../packages/network/src/admission/admission-checker.js'
 
 const peer = '12D3KooWEyoppNCUx8Yx66oV9fJnriXwCcXwDDUA2kj6vnc6iDEp'
-const { network, keystore, state } = await testNetwork({ admission: 1 })
+const { network, keystore, state } = await createTestNetwork({ admission: 1 })
 const keys = keystore.keysFor('admission')
 const key = await generateKeyPair('Ed25519')
 const witness = { peer: peerIdFromPrivateKey(key).toString(), sign: (bytes: Uint8Array) => key.sign(bytes) }
@@ -37,14 +47,14 @@ const certificates = [
   await issueCertificate({ ...terms, peer: witness.peer }, keys)
 ]
 const changed = async (path: string, value: object) =>
-  feed(state, [await signAdmission(2, keys, [[path, { format: 1, ...value }]])])
+  applyDocuments(state, [await signAdmission(2, keys, [[path, { format: 1, ...value }]])])
 const states = [
   state,
-  emptyTrust(network),
-  { ...(await testNetwork({ admission: 1 })).state, network },
-  await changed(revokedPath, { serials: [invitation.serial] }),
-  await changed(revokedPath, { serials: [parseCertificate(direct, network).serial] }),
-  await changed(excludedPath, { peers: [{ peer: witness.peer }] })
+  createEmptyTrustState(network),
+  { ...(await createTestNetwork({ admission: 1 })).state, network },
+  await changed(revokedTargetPath, { serials: [invitation.serial] }),
+  await changed(revokedTargetPath, { serials: [parseCertificate(direct, network).serial] }),
+  await changed(excludedTargetPath, { peers: [{ peer: witness.peer }] })
 ]
 const toText = (bytes: Uint8Array): string => Buffer.from(bytes).toString('base64')
 
@@ -53,7 +63,7 @@ function judgeWithoutCache(trusted: TrustState, bytes: Uint8Array) {
   const verdict = verifyCertificate({ ...trusted }, bytes)
   if (verdict.verdict !== 'accept') return verdict.code
   if (verdict.value.peer !== peer) return 'NotAdmitted'
-  return isRevoked(trusted, verdict.value)
+  return isCertificateRevoked(trusted, verdict.value)
     ? 'CertificateRevoked'
     : toAdmission(withoutRevokedWitness(trusted, verdict.value))
 }
@@ -63,13 +73,13 @@ test('cached and stored results equal a new verification, through revocations, o
   fc.assert(
     fc.property(fc.constantFrom(...certificates), steps, (bytes, history) => {
       let trusted = state
-      let verification = new Verification()
+      let verification = new CachedVerification()
       const checker = new AdmissionChecker(() => trusted)
       for (const [index, restarts] of history) {
         trusted = states[index]!
-        if (restarts) verification = new Verification(verification.verifiedUnder)
+        if (restarts) verification = new CachedVerification(verification.verifiedUnder)
         for (const cache of [verification, undefined]) {
-          const judged = checker.judge({ peer, epoch: 1, certificate: toText(bytes), verification: cache })
+          const judged = checker.evaluateAdmission({ peer, epoch: 1, certificate: toText(bytes), verification: cache })
           expect(judged.by === 'nothing' ? judged.code : judged).toEqual(judgeWithoutCache(trusted, bytes))
         }
       }
@@ -80,15 +90,21 @@ test('cached and stored results equal a new verification, through revocations, o
 
 test('a repeat reads no certificate, and a stored result skips the signatures', () => {
   const checker = new AdmissionChecker(() => state)
-  const verification = new Verification()
-  const first = checker.judge({ peer, epoch: 1, certificate: toText(direct), verification })
-  expect(checker.judge({ peer, epoch: 1, certificate: () => expect.fail('it was read'), verification })).toBe(first)
-  const stored = new Verification(verification.verifiedUnder)
-  expect(checker.judge({ peer, epoch: 1, certificate: toText(forged), verification: stored }).by).toBe('certificate')
+  const verification = new CachedVerification()
+  const first = checker.evaluateAdmission({ peer, epoch: 1, certificate: toText(direct), verification })
+  expect(
+    checker.evaluateAdmission({ peer, epoch: 1, certificate: () => expect.fail('it was read'), verification })
+  ).toBe(first)
+  const stored = new CachedVerification(verification.verifiedUnder)
+  expect(checker.evaluateAdmission({ peer, epoch: 1, certificate: toText(forged), verification: stored }).by).toBe(
+    'certificate'
+  )
 })
 
 test('the cached certificate of one peer does not admit another', () => {
   const checker = new AdmissionChecker(() => state)
-  const judged = [peer, witness.peer].map(each => checker.judge({ peer: each, epoch: 1, certificate: toText(direct) }))
+  const judged = [peer, witness.peer].map(each =>
+    checker.evaluateAdmission({ peer: each, epoch: 1, certificate: toText(direct) })
+  )
   expect(judged.map(({ by }) => by)).toEqual(['certificate', 'nothing'])
 })

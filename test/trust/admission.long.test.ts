@@ -5,7 +5,7 @@ import type { PeerStatus } from '@instar/node/control'
 import { expect, test } from 'vitest'
 import { intSetModule } from '../fixtures/modules.js'
 import { network } from '../fixtures/network.js'
-import { countsAt, create, instar, joinWith, shortName } from './admission.js'
+import { create, instar, joinWith, shortName, untilAdmissionIs } from './admission.js'
 
 /** Options that write the signed document to a file, without asking for confirmation or waiting for other peers. */
 const signed = (file: string) => ['--yes', '--wait', '0s', '--out', join(network.directory, file)]
@@ -14,8 +14,8 @@ test('a peer whose only neighbour is a stranger downloads no new version', async
   await create()
   const [first, cutOff] = (await network.startPeers(['first', 'cut-off'])) as [LocalPeer, LocalPeer]
   const stranger = await joinWith('stranger', await network.ticket())
-  await countsAt(cutOff, first, true)
-  await countsAt(cutOff, stranger, false)
+  await untilAdmissionIs(cutOff, first, true)
+  await untilAdmissionIs(cutOff, stranger, false)
   await cutOff.stop()
   await network.upgrade(first, { modules: [intSetModule(2)], schedule: 'manual', probation: '0s' })
   const phaseOf = ({ versions }: PeerStatus) => versions.find(({ version }) => version === 2)?.phase
@@ -48,9 +48,9 @@ test('a revoked peer is ignored and delays no upgrade until the revocation is un
     LocalPeer,
     LocalPeer
   ]
-  for (const at of [first, second]) await countsAt(at, liar, true)
+  for (const at of [first, second]) await untilAdmissionIs(at, liar, true)
   await instar(first, 'member', 'revoke', shortName(liar), ...signed('revocation.json'))
-  for (const at of [first, second]) await countsAt(at, liar, false)
+  for (const at of [first, second]) await untilAdmissionIs(at, liar, false)
   await liar.until('it knows why', ({ problems }) => problems.join().includes(`instar member revoke --undo ${liar.id}`))
 
   // Kill the peer to show that the upgrade no longer waits for it. If the peer were still admitted, the upgrade would wait ten minutes
@@ -62,7 +62,7 @@ test('a revoked peer is ignored and delays no upgrade until the revocation is un
 
   await instar(first, 'member', 'revoke', '--undo', shortName(liar), ...signed('undone.json'))
   await liar.start()
-  for (const at of [first, second]) await countsAt(at, liar, true)
+  for (const at of [first, second]) await untilAdmissionIs(at, liar, true)
 })
 
 test('no peer waits for one that was declared gone, and that peer takes part again after its next start', async () => {
@@ -72,7 +72,7 @@ test('no peer waits for one that was declared gone, and that peer takes part aga
     LocalPeer,
     LocalPeer
   ]
-  for (const at of [first, second]) await countsAt(at, away, true)
+  for (const at of [first, second]) await untilAdmissionIs(at, away, true)
   await away.kill()
   await network.upgrade(first, { modules: [intSetModule(2)], stable: '0s', retireAfter: '0s' })
   const waiting = await first.until('it waits for the peer that is away', ({ versions }) =>
@@ -83,12 +83,12 @@ test('no peer waits for one that was declared gone, and that peer takes part aga
   await instar(first, 'member', 'gone', shortName(away), ...signed('gone.json'))
   for (const peer of [first, second]) {
     await peer.until('has retired version 1', ({ running, served }) => running.version === 2 && served?.[0] === 2)
-    await countsAt(peer, away, false)
+    await untilAdmissionIs(peer, away, false)
   }
 
   await away.start()
   await away.until('follows', ({ running }) => running.version === 2)
-  for (const peer of [first, second]) await countsAt(peer, away, true)
+  for (const peer of [first, second]) await untilAdmissionIs(peer, away, true)
   expect((await first.status()).admission.excluded).toEqual([])
 })
 
@@ -98,9 +98,9 @@ test('a published invitation admits any number of peers for 90 days, and its rev
   const [{ ticket, serial, expires } = {}] = await instar(first, 'ticket', '--expires', '90d')
   expect(Date.parse(String(expires))).toBeGreaterThan(Date.now() + 89 * 86_400_000)
   const guests = await Promise.all(['one', 'two'].map(name => joinWith(name, String(ticket))))
-  for (const guest of guests) await countsAt(first, guest, true)
+  for (const guest of guests) await untilAdmissionIs(first, guest, true)
   await network.upgrade(first, { modules: [intSetModule(2)], stable: '0s' })
   for (const guest of guests) await guest.until('commits version 2', ({ floor }) => floor === 2)
   await instar(first, 'member', 'revoke', String(serial), '--yes', '--out', `${network.directory}/revocation.json`)
-  for (const guest of guests) await countsAt(first, guest, false)
+  for (const guest of guests) await untilAdmissionIs(first, guest, false)
 })

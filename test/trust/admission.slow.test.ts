@@ -5,7 +5,7 @@ import { runInstar, type LocalPeer } from '@instar/local-network'
 import { expect, test } from 'vitest'
 import { createPeerIds } from '../../packages/signer/test/network-kit.js'
 import { network } from '../fixtures/network.js'
-import { countsAt, create, instar, joinWith, shortName } from './admission.js'
+import { create, instar, joinWith, shortName, untilAdmissionIs } from './admission.js'
 
 test('a network admits its first peer and those with an invitation; other peers can join and serve, but influence upgrades only once admitted', async () => {
   await create()
@@ -13,19 +13,19 @@ test('a network admits its first peer and those with an invitation; other peers 
   expect((await first.status()).admission).toMatchObject({ admitted: true })
   const [{ ticket } = {}] = await instar(first, 'ticket')
   const guest = await joinWith('guest', String(ticket))
-  await countsAt(first, guest, true)
-  await countsAt(guest, first, true)
+  await untilAdmissionIs(first, guest, true)
+  await untilAdmissionIs(guest, first, true)
 
   // A peer without an invitation can join, but gets no code. The other peers show it as not admitted.
   const stranger = await joinWith('stranger', await network.ticket())
-  await countsAt(first, stranger, false)
+  await untilAdmissionIs(first, stranger, false)
   await expect.poll(async () => (await stranger.control.why()).summary, { timeout: 30_000 }).toContain('were asked')
   await stranger.until('it says what to do', ({ problems }) =>
     problems.join().includes(`instar member admit ${stranger.id} --class IntSet`)
   )
   const admitted = await instar(first, 'member', 'admit', shortName(stranger), '--expires', '20d')
   expect(admitted.at(-1)).toMatchObject({ peer: stranger.id, outcome: 'handedOver' })
-  await countsAt(first, stranger, true)
+  await untilAdmissionIs(first, stranger, true)
   const set = (await network.client()).object(intSet, stranger.id, { version: 1, deadlineMs: 30_000 })
   await set.insert(1)
   expect(await set.contains(1)).toBe(true)
@@ -55,7 +55,7 @@ test('a network admits its first peer and those with an invitation; other peers 
     '-o',
     join(network.directory, 'revocation.json')
   )
-  await countsAt(guest, stranger, false)
+  await untilAdmissionIs(guest, stranger, false)
   const file = join(network.directory, 'network.tar')
   expect((await runInstar(['network', 'export', file, '--data', first.dataDirectory])).err).toBe('')
   await Promise.all([first.stop(), guest.stop()])

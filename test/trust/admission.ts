@@ -35,7 +35,7 @@ export async function joinWith(name: string, ticket: string): Promise<LocalPeer>
 }
 
 /** Waits until the peer `at` reports `peer` as admitted, or as not admitted if `counts` is false. */
-export const countsAt = (at: LocalPeer, peer: LocalPeer, counts: boolean) =>
+export const untilAdmissionIs = (at: LocalPeer, peer: LocalPeer, counts: boolean) =>
   at.until(`${peer.name} ${counts ? 'counts' : 'does not count'}`, ({ peers }) =>
     peers.some(each => each.peer === peer.id && each.admitted === counts)
   )

@@ -5,7 +5,7 @@ import type { PeerStatus } from '@instar/node/control'
 import { loadKeystore } from '@instar/signer'
 import { afterEach, expect, test } from 'vitest'
 import { intSetModule } from '../fixtures/modules.js'
-import { runStep, expectedEnd } from '../fixtures/runbook.js'
+import { expectedExit, runStep } from '../fixtures/runbook.js'
 
 let network: LocalNetwork
 afterEach(() => network.stop())
@@ -21,7 +21,7 @@ test('a halt and the admissions stay in force while the authors’ key is rotate
   const run = async (step: string) => {
     const shell = { folder: network.directory, env: { INSTAR_DATA: one.dataDirectory }, more: () => [] }
     const { code, out, err } = await runStep(step, shell)
-    expect({ step, code, err }, out).toEqual({ step, ...expectedEnd(out) })
+    expect({ step, code, err }, out).toEqual({ step, ...expectedExit(out) })
     return out
   }
   await run('instar halt 2 --reason bad --unload --keys ./keys')

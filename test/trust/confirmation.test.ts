@@ -6,19 +6,25 @@ import { expect, it } from 'vitest'
 import {
   acceptInvitation,
   confirmCertificate,
+  createEmptyTrustState,
   createInvitation,
-  emptyTrust,
-  judgeCertificate
+  verifyCurrentCertificate
 } from '../../packages/signer/src/index.js'
-import { excludedPath, revokedPath } from '../../packages/signer/src/metadata/admission.js'
-import { dayMs, feed, nowMs, signAdmission, testNetwork } from '../../packages/signer/test/network-kit.js'
+import { excludedTargetPath, revokedTargetPath } from '../../packages/signer/src/metadata/admission.js'
+import {
+  applyDocuments,
+  createTestNetwork,
+  dayMs,
+  nowMs,
+  signAdmission
+} from '../../packages/signer/test/network-kit.js'
 
 async function createPeer() {
   const key = await generateKeyPair('Ed25519')
   return { peer: peerIdFromPrivateKey(key).toString(), sign: (bytes: Uint8Array) => key.sign(bytes) }
 }
 
-const { network, keystore, state } = await testNetwork({ admission: 1 })
+const { network, keystore, state } = await createTestNetwork({ admission: 1 })
 const keys = keystore.keysFor('admission')
 const [witness, guest, thief] = [await createPeer(), await createPeer(), await createPeer()]
 const terms = { network, class: 'Set1', nowMs, lifeMs: 30 * dayMs, witnesses: [witness.peer] }
@@ -27,7 +33,7 @@ const provisional = await acceptInvitation(bearer, { network, peer: guest.peer, 
 const confirmed = (await confirmCertificate(state, provisional, witness, nowMs))!
 
 function inTenYears(bytes: Uint8Array, trusted = state): string {
-  const verdict = judgeCertificate(trusted, bytes, nowMs + 3650 * dayMs)
+  const verdict = verifyCurrentCertificate(trusted, bytes, nowMs + 3650 * dayMs)
   return verdict.verdict === 'accept' ? 'accept' : verdict.code
 }
 
@@ -57,15 +63,15 @@ it('a verified invitation does not vouch for a changed copy, or under other admi
   expect(inTenYears(confirmed)).toBe('accept')
   expect(inTenYears(Buffer.from(text.replace(sig, '0'.repeat(128))))).toBe('BadSignature')
   expect(inTenYears(Buffer.from(text.replace(witness.peer, thief.peer)))).toBe('BadSignature')
-  expect(inTenYears(confirmed, emptyTrust(network))).toBe('NeedsNewerTrust')
+  expect(inTenYears(confirmed, createEmptyTrustState(network))).toBe('NeedsNewerTrust')
 })
 
 it.each([
-  ['its invitation is revoked', 'CertificateRevoked', revokedPath, { serials: [invitation.serial] }],
-  ['its witness is revoked', 'CertificateExpired', excludedPath, { peers: [{ peer: witness.peer }] }],
-  ['its witness is gone', 'accept', excludedPath, { peers: [{ peer: witness.peer, upToEpoch: 1 }] }]
+  ['its invitation is revoked', 'CertificateRevoked', revokedTargetPath, { serials: [invitation.serial] }],
+  ['its witness is revoked', 'CertificateExpired', excludedTargetPath, { peers: [{ peer: witness.peer }] }],
+  ['its witness is gone', 'accept', excludedTargetPath, { peers: [{ peer: witness.peer, upToEpoch: 1 }] }]
 ])('if %s, a confirmed certificate gets the verdict %s', async (_what, expected, path, value) => {
-  const trusted = feed(state, [await signAdmission(2, keys, [[path, { format: 1, ...value }]])])
+  const trusted = applyDocuments(state, [await signAdmission(2, keys, [[path, { format: 1, ...value }]])])
   expect(inTenYears(confirmed, trusted)).toBe(expected)
 })
 

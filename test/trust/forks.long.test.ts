@@ -8,9 +8,15 @@ import type { PeerStatus } from '@instar/node/control'
 import { afterEach, describe, expect, test } from 'vitest'
 import { branch } from '../fixtures/branch.js'
 import { fixtureModule } from '../fixtures/modules.js'
-import { decide, instar, makeTwoFutures, startTogether, type TwoFutures } from '../fixtures/two-futures.js'
+import {
+  createForkedNetwork,
+  type ForkedNetwork,
+  resolveFork,
+  runInstarOrThrow,
+  startTogether
+} from '../fixtures/two-futures.js'
 
-let futures: TwoFutures | undefined
+let futures: ForkedNetwork | undefined
 afterEach(async () => {
   await futures?.network.stop()
   futures = undefined
@@ -23,7 +29,7 @@ const phaseAt = (version: number, phase: string) => (status: PeerStatus) =>
 // Each test starts about twenty processes, so only `.ci/long` runs them. Faster tests in packages/core cover each phase.
 describe('two conflicting descriptors for version 2', () => {
   test('stop every peer that sees both; after the root role decides, a peer that committed the rejected one is diverged until it is reset', async () => {
-    futures = await makeTwoFutures({ first: '0s', second: '0s' })
+    futures = await createForkedNetwork({ first: '0s', second: '0s' })
     const { network, first, second, third, descriptors } = futures
     // The third peer starts last. If it heard of only one descriptor for some seconds, it would upgrade.
     await startTogether([second, first, third])
@@ -53,7 +59,7 @@ describe('two conflicting descriptors for version 2', () => {
     await at2(first).insertColor(1, 'red')
     await at2(second).insertColor(2, 'red')
 
-    await decide(futures, second, descriptors.second)
+    await resolveFork(futures, second, descriptors.second)
     await second.until('is not forked any more', status => !isForked(status))
     await third.until('takes the version that was kept', phaseAt(2, 'committed'))
     expect((await third.status()).running).toEqual((await second.status()).running)
@@ -76,7 +82,9 @@ describe('two conflicting descriptors for version 2', () => {
     await first.start({ words: ['--set', `bootstrap=${second.addresses[0]!}`] })
     await first.until('is diverged still', status => status.diverged === 2)
     await first.stop()
-    const reset = JSON.parse(await instar(['peer', 'reset', '--yes', '--json', '--data', first.dataDirectory])) as {
+    const reset = JSON.parse(
+      await runInstarOrThrow(['peer', 'reset', '--yes', '--json', '--data', first.dataDirectory])
+    ) as {
       aside: string
       joinsAsNewcomer: boolean
     }
@@ -93,7 +101,7 @@ describe('two conflicting descriptors for version 2', () => {
   }, 240_000)
 
   test('make a peer roll back if it has the rejected one on trial, and then upgrade to the chosen one', async () => {
-    futures = await makeTwoFutures({ first: '0s', second: '1h' })
+    futures = await createForkedNetwork({ first: '0s', second: '1h' })
     const { network, first, second, third, descriptors } = futures
     await startTogether([second, third, first])
     for (const peer of [first, second, third]) await peer.until('sees both', isForked)
@@ -115,7 +123,7 @@ describe('two conflicting descriptors for version 2', () => {
     await expect(call(first, second, 2)).rejects.toMatchObject({ code: 'Diverged' })
     await expect(call(second, first, 2)).rejects.toMatchObject({ code: 'Diverged' })
 
-    await decide(futures, third, descriptors.first)
+    await resolveFork(futures, third, descriptors.first)
     for (const peer of [second, third]) await peer.until('takes the version that was kept', phaseAt(2, 'committed'))
     const { running } = await first.status()
     for (const peer of [second, third]) expect((await peer.status()).running).toEqual(running)
@@ -126,14 +134,14 @@ describe('two conflicting descriptors for version 2', () => {
 
   test('do not lose a queued call between the two sides, even if the root rejects the version that has queued it', async () => {
     const upgrade = { modules: [fixtureModule('branch-v2')] } as const
-    futures = await makeTwoFutures({ first: '1h', second: '1h' }, { first: fixtureModule('branch'), upgrade })
+    futures = await createForkedNetwork({ first: '1h', second: '1h' }, { first: fixtureModule('branch'), upgrade })
     const { network, first, second, descriptors } = futures
     await startTogether([first, second])
     for (const peer of [first, second]) await peer.until('sees both', isForked)
     const client = await network.client()
     const at = (peer: LocalPeer) => client.object(branch, peer.id, { version: 1, deadlineMs: 30_000 })
     await at(first).pay(second.id, 5)
-    await decide(futures, second, descriptors.second)
+    await resolveFork(futures, second, descriptors.second)
     await first.until('has an empty outbox', ({ host }) => host.outbox?.waiting === 0)
     expect([await at(first).balance(), await at(second).balance()]).toEqual([-5, 5])
   }, 240_000)

@@ -1,16 +1,16 @@
 import { writeFile } from 'node:fs/promises'
 import { LocalPeer } from '@instar/local-network'
-import { authorizedKeys, restoreTrust } from '@instar/signer'
+import { authorizedKeyIds, restoreTrust } from '@instar/signer'
 import { expect, test } from 'vitest'
 import { fixtureModule } from '../fixtures/modules.js'
-import { Author, quickly } from '../fixtures/releases.js'
+import { AuthorWorkspace, quickReleaseOptions } from '../fixtures/releases.js'
 
 test('the members of a private network find each other again after the admission key is replaced, even an absent one', async () => {
-  const author = await Author.with({})
+  const author = await AuthorWorkspace.with({})
   const [first, present, absent] = await author.start(`--private --class ${fixtureModule('relay')}`, 3)
   await absent!.stop()
   const { documents } = await first.control.trustDocuments()
-  const [stolen] = authorizedKeys(restoreTrust((await first.status()).network, documents), 'admission')
+  const [stolen] = authorizedKeyIds(restoreTrust((await first.status()).network, documents), 'admission')
 
   await author.succeed('keys create --role admission --keys door --no-passphrase')
   await writeFile(author.path('door.json'), await author.succeed('keys export --keys door'))
@@ -34,7 +34,7 @@ test('the members of a private network find each other again after the admission
 }, 240_000)
 
 test('a lapsed member of a private network gets halts but no releases, and comes back with a new certificate', async () => {
-  const author = await Author.with({})
+  const author = await AuthorWorkspace.with({})
   const [first] = await author.start(`--private --class ${fixtureModule('relay')}`, 1)
   const joinWith = async (name: string, ticket: string) => {
     const peer = new LocalPeer(name, author.path(name), async () => ticket.trim())
@@ -42,7 +42,9 @@ test('a lapsed member of a private network gets halts but no releases, and comes
     await peer.start()
     return peer
   }
-  await author.succeed(`release ${fixtureModule('relay-with-calls')} ${quickly} --schedule manual --no-wait`)
+  await author.succeed(
+    `release ${fixtureModule('relay-with-calls')} ${quickReleaseOptions} --schedule manual --no-wait`
+  )
   const stranger = await joinWith('stranger', await author.network.ticket())
   const lapsed = await joinWith('lapsed', await author.succeed('ticket --keys keys --member-for 30s'))
   await lapsed.until('knows the release', ({ newest, joined }) => joined && newest === 2)
@@ -50,7 +52,7 @@ test('a lapsed member of a private network gets halts but no releases, and comes
 
   await author.succeed('halt 2 --reason broken --yes')
   await lapsed.until('has the halt', ({ trust }) => trust.halts.length === 1, 10_000)
-  await author.succeed(`release ${fixtureModule('relay')} ${quickly} --schedule manual --no-wait`)
+  await author.succeed(`release ${fixtureModule('relay')} ${quickReleaseOptions} --schedule manual --no-wait`)
   for (const peer of [lapsed, stranger]) await peer.control.catchUp()
   expect([(await lapsed.status()).newest, (await stranger.status()).trust.halts]).toEqual([2, []])
 

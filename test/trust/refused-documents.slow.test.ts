@@ -2,7 +2,7 @@ import type { LocalNetwork, LocalPeer } from '@instar/local-network'
 import { createLocalNetwork } from '@instar/local-network'
 import { afterAll, beforeAll, describe, expect, it } from 'vitest'
 import { startAttacker } from '../fixtures/attacker.js'
-import { forge, trustedBy, type Forgeries, type Forgery } from '../fixtures/forgeries.js'
+import { createForgeries, loadTrustState, type Forgeries, type Forgery } from '../fixtures/forgeries.js'
 import { modules } from '../fixtures/faulty/modules.js'
 
 const names = [
@@ -32,7 +32,7 @@ beforeAll(async () => {
   const peers = await network.startPeers(['victim', 'third'], { env: { INSTAR_LOG: 'debug' } })
   ;[victim, third] = [peers[0]!, peers[1]!]
   await Promise.all(peers.map(peer => peer.until('sees the other', status => status.peers.length === 1)))
-  ;({ genuine, forgeries, authorsOwn } = await forge(network, victim))
+  ;({ genuine, forgeries, authorsOwn } = await createForgeries(network, victim))
   await serves()
 })
 afterAll(() => network.stop())
@@ -91,7 +91,7 @@ describe('a descriptor', () => {
   it.each(names)('that is %s is neither accepted from gossip nor forwarded', async name => {
     const before = await documentsOf(victim)
     const since = (await victim.control.log(10_000)).length
-    const trusted = await trustedBy(victim, (await victim.status()).network)
+    const trusted = await loadTrustState(victim, (await victim.status()).network)
     const attacker = await startAttacker({ network: trusted.network, trusted, address: victim.addresses[0]! })
     try {
       // Leave out larger documents, because gossip cannot carry them.
@@ -108,7 +108,7 @@ describe('a descriptor', () => {
   it.each(names)('that is %s is not accepted from a peer that sends it on request', async name => {
     const before = await documentsOf(victim)
     const since = (await victim.control.log(10_000)).length
-    const trusted = await trustedBy(victim, (await victim.status()).network)
+    const trusted = await loadTrustState(victim, (await victim.status()).network)
     const documents = parts(forgery(name))
     const attacker = await startAttacker({
       network: trusted.network,

@@ -1,10 +1,17 @@
 import { readdir, rm } from 'node:fs/promises'
 import { join } from 'node:path'
-import { haltsOf, loadKeystore } from '@instar/signer'
+import { effectiveHaltOrders, loadKeystore } from '@instar/signer'
 import { describe, expect, it } from 'vitest'
 import { network } from '../fixtures/network.js'
 import { runStep } from '../fixtures/runbook.js'
-import { driveUp, expectWell, run, start, stateOf, timeoutMs } from './stolen-keys.js'
+import {
+  expectRecovered,
+  fetchTrustState,
+  runFastForwardAttack,
+  runRunbookChapter,
+  start,
+  timeoutMs
+} from './stolen-keys.js'
 
 it(
   'a person without online keys can halt and resume a version, because a peer with online keys signs the rest',
@@ -25,7 +32,7 @@ it(
       expect({ code, err }, out).toEqual({ code: 0, err: '' })
       expect(out).toContain('1 of 1 connected peers have received it.')
       expect(out).toContain('The trust documents are fresh until')
-      for (const peer of [one, two]) expect(haltsOf(await stateOf(peer)).get(1)?.order).toBe(word)
+      for (const peer of [one, two]) expect(effectiveHaltOrders(await fetchTrustState(peer)).get(1)?.order).toBe(word)
     }
   }
 )
@@ -37,19 +44,19 @@ async function removeKeys(keystore: string, role: string): Promise<void> {
 describe('a stolen key, even after its thief has used the highest version number,', () => {
   it('for the snapshot role is replaced', { timeout: timeoutMs }, async () => {
     const peers = await start()
-    const STOLEN = await driveUp(peers, 'snapshot', ['online'])
-    await run(peers[0], 'A snapshot key is stolen', { STOLEN })
-    await expectWell(peers, 'snapshot', STOLEN)
+    const STOLEN = await runFastForwardAttack(peers, 'snapshot', ['online'])
+    await runRunbookChapter(peers[0], 'A snapshot key is stolen', { STOLEN })
+    await expectRecovered(peers, 'snapshot', STOLEN)
   })
 
   it('of three authors is replaced, and stays replaced after a restart', { timeout: timeoutMs }, async () => {
     const peers = await start()
-    const STOLEN = await driveUp(peers, 'targets', ['carol', 'alice', 'bob'])
-    await run(peers[0], "An author's key is stolen", { STOLEN })
-    await expectWell(peers, 'targets', STOLEN)
+    const STOLEN = await runFastForwardAttack(peers, 'targets', ['carol', 'alice', 'bob'])
+    await runRunbookChapter(peers[0], "An author's key is stolen", { STOLEN })
+    await expectRecovered(peers, 'targets', STOLEN)
     await peers[1].kill()
     await peers[1].start()
-    await expectWell(peers, 'targets', STOLEN)
+    await expectRecovered(peers, 'targets', STOLEN)
   })
 
   it.each([
@@ -62,16 +69,16 @@ describe('a stolen key, even after its thief has used the highest version number
       const shell = { folder: network.directory, env: { INSTAR_DATA: peers[0].dataDirectory }, more: () => [] }
       expect(await runStep(`instar ${halting}`, shell)).toMatchObject({ code: 0 })
     }
-    const STOLEN = await driveUp(peers, role, from)
-    await run(peers[0], title, { STOLEN })
-    await expectWell(peers, role, STOLEN)
+    const STOLEN = await runFastForwardAttack(peers, role, from)
+    await runRunbookChapter(peers[0], title, { STOLEN })
+    await expectRecovered(peers, role, STOLEN)
   })
 
   it('for the root role, below the threshold, is replaced', { timeout: timeoutMs }, async () => {
     const peers = await start()
     const carol = await loadKeystore(join(network.directory, 'carol'))
     const STOLEN = carol.keysFor('root')[0]!.key.keyId
-    await run(peers[0], 'A root key below the threshold is stolen', { STOLEN })
-    await expectWell(peers, 'root', STOLEN)
+    await runRunbookChapter(peers[0], 'A root key below the threshold is stolen', { STOLEN })
+    await expectRecovered(peers, 'root', STOLEN)
   })
 })

@@ -1,13 +1,13 @@
 // These tests run chapters of docs/operating/runbooks.md with real peers. A thief has used stolen keys, and the commands of the chapter
 // must repair the network.
 import { describe, it } from 'vitest'
-import { driveUp, expectWell, run, start, timeoutMs } from './stolen-keys.js'
+import { expectRecovered, runFastForwardAttack, runRunbookChapter, start, timeoutMs } from './stolen-keys.js'
 
 describe('a stolen key, even after its thief has used the highest version number,', () => {
   it('for the timestamp role is replaced', { timeout: timeoutMs }, async () => {
     const peers = await start()
-    const STOLEN = await driveUp(peers, 'timestamp', ['online'])
-    await run(peers[1], 'A timestamp key is stolen', { STOLEN })
-    await expectWell(peers, 'timestamp', STOLEN)
+    const STOLEN = await runFastForwardAttack(peers, 'timestamp', ['online'])
+    await runRunbookChapter(peers[1], 'A timestamp key is stolen', { STOLEN })
+    await expectRecovered(peers, 'timestamp', STOLEN)
   })
 })

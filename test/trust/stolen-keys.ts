@@ -3,16 +3,16 @@
 import { cp, readFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import type { LocalPeer } from '@instar/local-network'
-import { authorizedKeys, loadKeystore, type MetadataRole, type TrustState } from '@instar/signer'
+import { authorizedKeyIds, loadKeystore, type MetadataRole, type TrustState } from '@instar/signer'
 import { expect } from 'vitest'
 import { signDocument } from '../../packages/signer/src/authoring/bodies.js'
-import { numberLimit } from '../../packages/signer/src/metadata/numbers.js'
-import { trustedBy } from '../fixtures/forgeries.js'
+import { documentNumberLimit } from '../../packages/signer/src/metadata/numbers.js'
+import { loadTrustState } from '../fixtures/forgeries.js'
 import { intSetModule } from '../fixtures/modules.js'
 import { createNetwork, network } from '../fixtures/network.js'
-import { chaptersOf, runStep, expectedEnd } from '../fixtures/runbook.js'
+import { expectedExit, extractChapters, runStep } from '../fixtures/runbook.js'
 
-const chapters = chaptersOf(await readFile(new URL('../../docs/operating/runbooks.md', import.meta.url), 'utf8'))
+const chapters = extractChapters(await readFile(new URL('../../docs/operating/runbooks.md', import.meta.url), 'utf8'))
 export const timeoutMs = 180_000
 
 /** Starts two peers of a network whose keys are divided among several people. */
@@ -22,14 +22,18 @@ export async function start(): Promise<readonly [LocalPeer, LocalPeer]> {
   await Promise.all([one, two].map(peer => peer.until('sees the other', ({ peers }) => peers.length === 1)))
   const own = await loadKeystore(network.keysDirectory)
   const idOf = (role: MetadataRole) => own.keysFor(role)[0]!.key.keyId
-  await run(one, 'From one key to several', { ROOT: idOf('root'), AUTHOR: idOf('targets') })
+  await runRunbookChapter(one, 'From one key to several', { ROOT: idOf('root'), AUTHOR: idOf('targets') })
   // The runbook expects the online, halt and admission keys in these three folders. Copy the founder's keys into each.
   for (const place of ['online', 'oncall', 'door'])
     await cp(network.keysDirectory, join(network.directory, place), { recursive: true })
   return [one, two]
 }
 
-export async function run(at: LocalPeer, title: string, names: Readonly<Record<string, string>>): Promise<void> {
+export async function runRunbookChapter(
+  at: LocalPeer,
+  title: string,
+  names: Readonly<Record<string, string>>
+): Promise<void> {
   const steps = chapters.find(each => each.title === title)?.steps ?? []
   expect(steps.length).toBeGreaterThan(0)
   const shell = {
@@ -39,27 +43,28 @@ export async function run(at: LocalPeer, title: string, names: Readonly<Record<s
   }
   for (const step of steps) {
     const { code, out, err } = await runStep(step, shell)
-    expect({ step, code, err }, out).toEqual({ step, ...expectedEnd(out) })
+    expect({ step, code, err }, out).toEqual({ step, ...expectedExit(out) })
   }
 }
 
-export const stateOf = async (peer: LocalPeer): Promise<TrustState> => trustedBy(peer, (await peer.status()).network)
+export const fetchTrustState = async (peer: LocalPeer): Promise<TrustState> =>
+  loadTrustState(peer, (await peer.status()).network)
 
 /**
  * Uses stolen keys to sign a document with the highest version number that peers accept, and submits it to both peers. Returns the id of
  * the first key.
  */
-export async function driveUp(
+export async function runFastForwardAttack(
   peers: readonly LocalPeer[],
   role: Exclude<MetadataRole, 'root'>,
   from: readonly string[]
 ): Promise<string> {
-  const trusted = await stateOf(peers[0]!)
+  const trusted = await fetchTrustState(peers[0]!)
   const held = trusted[role]!
   const delegator = role === 'halt' || role === 'admission' ? trusted.targets : trusted.roots.at(-1)
-  const version = numberLimit(role, delegator!.version) - 1
+  const version = documentNumberLimit(role, delegator!.version) - 1
   const keystores = await Promise.all(from.map(name => loadKeystore(join(network.directory, name))))
-  const authorized = authorizedKeys(trusted, role)
+  const authorized = authorizedKeyIds(trusted, role)
   const signers = keystores.flatMap(each => each.keysFor(role).filter(({ key }) => authorized.includes(key.keyId)))
   // The document expires later than the genuine ones, but early enough for peers to accept it.
   const expires = new Date(Date.now() + 7.5 * 86_400_000).toISOString().replace(/\.\d+Z$/, 'Z')
@@ -74,12 +79,12 @@ export async function driveUp(
   return signers[0]!.key.keyId
 }
 
-export async function expectWell(peers: readonly LocalPeer[], role: MetadataRole, stolen: string): Promise<void> {
+export async function expectRecovered(peers: readonly LocalPeer[], role: MetadataRole, stolen: string): Promise<void> {
   for (const peer of peers) {
     const status = await peer.until('is fresh', ({ trust }) => trust.fresh && trust.root > 1)
     expect(status).toMatchObject({ newest: 1, running: { version: 1 }, trust: { forks: [] } })
-    const state = await stateOf(peer)
-    expect(authorizedKeys(state, role)).not.toContain(stolen)
+    const state = await fetchTrustState(peer)
+    expect(authorizedKeyIds(state, role)).not.toContain(stolen)
     await peer.control.call({ method: 'insert', args: [7], timeoutMs: 20_000 })
   }
 }

@@ -1,13 +1,13 @@
 import { cp, readFile, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
-import { runCaptured } from '@instar/cli'
+import { runCliCaptured } from '@instar/cli'
 import { expect, test } from 'vitest'
-import { Author, quickly } from '../fixtures/releases.js'
+import { AuthorWorkspace, quickReleaseOptions } from '../fixtures/releases.js'
 
 const tally = await readFile(join(import.meta.dirname, '../releases/tally.ts'), 'utf8')
 
 test('two authors who release at the same moment read that the version is forked, and a halt names a stopped member', async () => {
-  const author = await Author.with({ 'tally.ts': tally })
+  const author = await AuthorWorkspace.with({ 'tally.ts': tally })
   const [, second] = await author.start('--class tally.ts', 2)
   await cp(author.path('keys'), author.path('keys-2'), { recursive: true })
 
@@ -22,7 +22,7 @@ test('two authors who release at the same moment read that the version is forked
         return (await Promise.all(asked.map(each => each.promise)))[i]!
       }
       const options = { cwd: author.network.directory, canAsk: true, ask }
-      return runCaptured(line.split(' '), options).finally(() => asked[i]!.resolve('y'))
+      return runCliCaptured(line.split(' '), options).finally(() => asked[i]!.resolve('y'))
     })
     return Promise.all(releases)
   }
@@ -35,7 +35,7 @@ test('two authors who release at the same moment read that the version is forked
     expect(err).toMatch(forked)
     expect(out).not.toContain('To try again')
   }
-  for (const line of [`release 0.ts ${quickly}`, 'revert --yes', 'proposal publish out-0/proposal.json'])
+  for (const line of [`release 0.ts ${quickReleaseOptions}`, 'revert --yes', 'proposal publish out-0/proposal.json'])
     expect(await author.fail(4, line)).toMatch(forked)
 
   await second!.stop()

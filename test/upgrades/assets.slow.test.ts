@@ -3,7 +3,7 @@ import type { Page } from 'playwright-core'
 import { expect, test } from 'vitest'
 import { launchChromium } from '../dashboard/browser.js'
 import { needs } from '../fixtures/needs.js'
-import { Author, quickly } from '../fixtures/releases.js'
+import { AuthorWorkspace, quickReleaseOptions } from '../fixtures/releases.js'
 
 const release = (name: string): Record<string, string> => ({
   [`${name}/board.ts`]: `import { defineClass, defineContract, query } from '@instar/simulator-runtime'
@@ -28,7 +28,7 @@ const importIn = (tabs: Page[], url = './chart.js') =>
   Promise.all(tabs.map(tab => tab.evaluate(`load('${url}?${loads++}').then(each => each.default, () => 'refused')`)))
 
 test('each open tab gets the scripts of its own release, until that release is halted', needs('chromium'), async () => {
-  const author = await Author.with({
+  const author = await AuthorWorkspace.with({
     ...release('one'),
     ...release('two'),
     'upgrades/up.ts': upgrade,
@@ -47,7 +47,7 @@ test('each open tab gets the scripts of its own release, until that release is h
   await openTab('/')
 
   await writeFile(author.path('one/public/chart.js'), "export default 'patched'")
-  await author.succeed(`release one/board.ts ${quickly}`)
+  await author.succeed(`release one/board.ts ${quickReleaseOptions}`)
   await openTab('/one')
   expect(await importIn(tabs)).toEqual(['one', 'patched'])
 

@@ -1,5 +1,5 @@
 import { dirname } from 'node:path'
-import { runCaptured } from '@instar/cli'
+import { runCliCaptured } from '@instar/cli'
 import { DevProcess } from '@instar/local-network'
 import type { BrowserContext, Page } from 'playwright-core'
 import { expect, onTestFinished, test } from 'vitest'
@@ -47,7 +47,7 @@ test(
 
     // Unlike the key `r`, an operator's rollback takes version 2 out of service at that peer.
     const operate = async (command: string) =>
-      expect(await runCaptured([...command.split(' '), '--data', peers[1]!.data])).toMatchObject({ code: 0 })
+      expect(await runCliCaptured([...command.split(' '), '--data', peers[1]!.data])).toMatchObject({ code: 0 })
     await operate('halt --local 2 --yes')
     await board.getByRole('link', { name: 'Open the current version' }).waitFor()
     await expect.poll(async () => (await fetch(peers[1]!.http)).text(), { timeout: 60_000 }).toContain('Checklist')

@@ -3,7 +3,7 @@ import { expect, test } from 'vitest'
 import { contract as firstContract } from '../../packages/examples/src/tracker/v1.js'
 import { contract as lastContract } from '../../packages/examples/src/tracker/v4.js'
 import { exampleModule } from '../fixtures/modules.js'
-import { Author, http, quickly } from '../fixtures/releases.js'
+import { AuthorWorkspace, fetchJson, quickReleaseOptions } from '../fixtures/releases.js'
 
 const tracker = (name: string): string => exampleModule(`tracker/${name}`)
 const oldIssue = (id: string) => ({ title: id, state: 'open', assignee: { name: 'Ada Byron King' } }) as const
@@ -15,7 +15,7 @@ test(
   'three peers chain an extension and two derived upgrades, and keep every issue through a kill, a rollback and a revert',
   { timeout: 300_000 },
   async () => {
-    const author = await Author.with({})
+    const author = await AuthorWorkspace.with({})
     const peers = await author.start(`--class ${tracker('v1')}`, 3)
     const [ada, ben, cleo] = peers as readonly [LocalPeer, LocalPeer, LocalPeer]
     const client = await author.network.client()
@@ -50,10 +50,10 @@ test(
       peer.until(`runs version ${version}`, ({ running }) => running.version === version)
 
     await underLoad(async () => {
-      await author.succeed(`release ${tracker('v2')} ${quickly} --schedule eager`)
-      await author.succeed(`release ${tracker('rename-title')} ${quickly} --schedule eager`)
+      await author.succeed(`release ${tracker('v2')} ${quickReleaseOptions} --schedule eager`)
+      await author.succeed(`release ${tracker('rename-title')} ${quickReleaseOptions} --schedule eager`)
     })
-    expect(await http(cleo, 'search', ['issue-1'], 2)).toContain('issue-1')
+    expect(await fetchJson(cleo, 'search', ['issue-1'], 2)).toContain('issue-1')
 
     // Only ada and cleo upgrade, and cleo is killed on trial.
     await author.succeed(
@@ -72,14 +72,14 @@ test(
     await expectAllIssues(4)
     expect(await oldClient(ben).copies('issue-1')).toEqual(peers.map(() => oldIssue('issue-1')))
 
-    await underLoad(() => author.succeed(`revert ${quickly}`))
+    await underLoad(() => author.succeed(`revert ${quickReleaseOptions}`))
     for (const peer of peers) await runs(peer, 3)
     await expectAllIssues(1)
 
     // This time the peers commit, and go back afterwards.
     await underLoad(async () => {
-      await author.succeed(`release ${tracker('split-name')} ${quickly} --schedule eager`)
-      await author.succeed(`revert ${quickly} --schedule eager`)
+      await author.succeed(`release ${tracker('split-name')} ${quickReleaseOptions} --schedule eager`)
+      await author.succeed(`revert ${quickReleaseOptions} --schedule eager`)
     })
     for (const peer of peers) await runs(peer, 6)
     await expectAllIssues(1)

@@ -4,7 +4,7 @@ import { once } from 'node:events'
 import { cp, mkdir, mkdtemp, readdir, readFile, rename, rm, writeFile } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
-import { runCaptured } from '@instar/cli'
+import { runCliCaptured } from '@instar/cli'
 import { DevProcess } from '@instar/local-network'
 import { afterAll, describe, expect, test } from 'vitest'
 
@@ -43,7 +43,7 @@ async function call(peer: number, method: string, ...args: unknown[]): Promise<s
 function versions(): Promise<unknown[]> {
   return Promise.all(
     ready.peers.map(async ({ data }) => {
-      const { out } = await runCaptured(['status', '--json', '--data', data])
+      const { out } = await runCliCaptured(['status', '--json', '--data', data])
       return (JSON.parse(out) as { running?: { version: number } }).running?.version
     })
   )
@@ -153,7 +153,7 @@ describe('instar dev with a class', { timeout }, () => {
     await hear('{"id":1')
     const answer = call(0, 'add', '')
     const [, callFrameId] = /"callFrameId":"(.+?)"/.exec(await hear('{"method":"Debugger.paused"'))!
-    const impatient = await runCaptured(['call', 'add', 'bad', '--timeout', '13s', '--data', ready.peers[0]!.data])
+    const impatient = await runCliCaptured(['call', 'add', 'bad', '--timeout', '13s', '--data', ready.peers[0]!.data])
     expect(impatient.err).toMatch(/DeadlineExceeded|Timeout/)
     send(2, 'Debugger.evaluateOnCallFrame', { callFrameId, expression: 'total' })
     expect(await hear('{"id":2')).toContain('"value":245')

@@ -1,32 +1,39 @@
 // The planner with the types of real contracts. `zod/mini` has no JSON Schemas, so only the types show these changes.
-import { contractFacts } from '@instar/bundler/contracts'
-import { addsLengthMax } from '@instar/core'
-import { contractHash, draftUpgrade, placeAfter, type BuiltClass } from '@instar/planner'
+import { summarizeContract } from '@instar/bundler/contracts'
+import { additionsTextLengthMax } from '@instar/core'
+import { computeReleasePosition, draftUpgrade, hashContract, type BuiltClass } from '@instar/planner'
 import { command, defineContract } from '@instar/simulator-runtime'
 import { expect, it } from 'vitest'
 import * as z from 'zod/mini'
 import {
   classModule,
   containing,
-  createKnowledge,
-  first,
-  folder,
+  createPlannerContext,
+  firstVersion,
   programModule,
-  terms,
+  programRelease,
+  releaseSettings,
   upgradeModule
 } from '../../packages/planner/test/builders.js'
 
 const taking = (fields: z.core.$ZodShape) =>
-  contractFacts(defineContract('Shop', { put: command(z.tuple([z.object(fields)]), z.void()) }))
+  summarizeContract(defineContract('Shop', { put: command(z.tuple([z.object(fields)]), z.void()) }))
 const [name, label] = [z.string(), z.optional(z.string())]
 const [old, larger, renamed] = [taking({ name }), taking({ name, label }), taking({ title: name })]
 const classWith = (contract: typeof old) => classModule('new', { contract })
 
-async function draft(module: BuiltClass, running = old, version = first) {
-  const { log, status } = createKnowledge([version])
+async function draft(module: BuiltClass, running = old, version = firstVersion) {
+  const { log, status } = createPlannerContext([version])
   const published = { at: () => Promise.resolve(classWith(running)) }
-  const place = placeAfter(log, { stable: 1 })
-  const { descriptor, hints } = await draftUpgrade({ ...terms, log, status, published, place, modules: [module] })
+  const place = computeReleasePosition(log, { stable: 1 })
+  const { descriptor, hints } = await draftUpgrade({
+    ...releaseSettings,
+    log,
+    status,
+    published,
+    place,
+    modules: [module]
+  })
   return { ...descriptor.classes[0], hints }
 }
 
@@ -35,7 +42,7 @@ it('drafts a class with an added field as an extension, and keeps the types out 
     compatible: false,
     adds: 'the field put(0).label',
     back: 'exact',
-    contract: contractHash(old)
+    contract: hashContract(old)
   })
 })
 
@@ -47,8 +54,8 @@ it('takes a validator that cannot be inspected in a patch, but not in an extensi
   const foreign = { '~standard': { version: 1, vendor: 'other', validate: (value: unknown) => ({ value }) } } as const
   const get = command(z.tuple([]), foreign)
   const [before, after] = [
-    contractFacts(defineContract('Shop', { get })),
-    contractFacts(defineContract('Shop', { get, more: get }))
+    summarizeContract(defineContract('Shop', { get })),
+    summarizeContract(defineContract('Shop', { get, more: get }))
   ]
   expect(await draft(classWith(before), before)).toMatchObject({
     compatible: true,
@@ -61,7 +68,7 @@ it('counts the additions that do not fit into the descriptor', async () => {
   const many = Object.fromEntries(Array.from({ length: 99 }, (_, i) => [`label${i}`, label]))
   const { adds = '' } = await draft(classWith(taking({ name, ...many })))
   expect(adds).toMatch(/^the field .*, \d+ more additions$/)
-  expect(adds.length).toBeLessThanOrEqual(addsLengthMax)
+  expect(adds.length).toBeLessThanOrEqual(additionsTextLengthMax)
 })
 
 it('does not repeat the transform of an upgrade that is released again', async () => {
@@ -74,5 +81,5 @@ it('does not repeat the transform of an upgrade that is released again', async (
 
 it("rolls a program's extension back to its snapshot", async () => {
   const module = { ...programModule(), ...classModule('new', { contract: larger, state: 'directory' }) }
-  expect(await draft(module, old, folder)).toMatchObject({ adds: 'the field put(0).label', back: 'copy' })
+  expect(await draft(module, old, programRelease)).toMatchObject({ adds: 'the field put(0).label', back: 'copy' })
 })

@@ -1,15 +1,15 @@
 import { expect, test } from 'vitest'
 import { fixtureModule } from '../fixtures/modules.js'
-import { Author, http, quickly } from '../fixtures/releases.js'
+import { AuthorWorkspace, fetchJson, quickReleaseOptions } from '../fixtures/releases.js'
 
 test('a class with one more query needs no upgrade code, and its revert keeps all writes', async () => {
-  const author = await Author.with({})
+  const author = await AuthorWorkspace.with({})
   const [peer] = await author.start(`--class ${fixtureModule('counter')}`, 1)
-  const plan = await author.succeed(`release ${fixtureModule('counter-extended')} ${quickly}`)
+  const plan = await author.succeed(`release ${fixtureModule('counter-extended')} ${quickReleaseOptions}`)
   expect(plan).toMatch(/LOSES\s+the\s+method\s+isEven/)
-  for (const version of [1, 2]) expect(await http(peer, 'increment', [], version)).toBe(version)
-  expect(await http(peer, 'isEven', [], 2)).toBe(true)
+  for (const version of [1, 2]) expect(await fetchJson(peer, 'increment', [], version)).toBe(version)
+  expect(await fetchJson(peer, 'isEven', [], 2)).toBe(true)
 
-  await author.succeed(`revert ${quickly}`)
-  expect([await http(peer, 'value', [], 1), await http(peer, 'value', [], 3)]).toEqual([2, 2])
+  await author.succeed(`revert ${quickReleaseOptions}`)
+  expect([await fetchJson(peer, 'value', [], 1), await fetchJson(peer, 'value', [], 3)]).toEqual([2, 2])
 })

@@ -8,7 +8,7 @@ import { modules } from '../fixtures/faulty/modules.js'
 import { stumblingBlock } from '../fixtures/faulty/plant.js'
 import { intSetModule } from '../fixtures/modules.js'
 import { createNetwork, network } from '../fixtures/network.js'
-import { order, phaseAt } from './halt.js'
+import { isVersionInPhase, publishHaltOrResume } from './halt.js'
 
 /** Creates a folder with only the halt keys. If it had more keys, publishing a halt would also renew the expired trust documents. */
 async function haltKeys(): Promise<string> {
@@ -29,9 +29,9 @@ describe('a halt', () => {
     await network.upgrade(peer, { modules: [modules.transformHangs], schedule: 'manual', stable: '0s' })
     await peer.until('serves version 2', status => status.served?.[1] === 2)
     await peer.control.approve(2)
-    await peer.until('transforms', phaseAt(2, 'transforming'))
-    await order('halt', peer)
-    await peer.until('has stopped', phaseAt(2, 'waiting'))
+    await peer.until('transforms', isVersionInPhase(2, 'transforming'))
+    await publishHaltOrResume('halt', peer)
+    await peer.until('has stopped', isVersionInPhase(2, 'waiting'))
     expect((await peer.status()).running.version).toBe(1)
     expect(await old.contains(7)).toBe(true)
   })
@@ -47,11 +47,11 @@ describe('a halt', () => {
     await young.insertColor(1, 'blue')
     await expireTrust(one, network.keysDirectory)
     await one.until('says that its metadata are stale', ({ trust }) => !trust.fresh)
-    await order('halt', one, ['--unload'], await haltKeys())
+    await publishHaltOrResume('halt', one, ['--unload'], await haltKeys())
     await one.until('serves version 1 only', status => status.served?.[1] === 1)
     await two.start({ words: ['--set', `bootstrap=${one.addresses[0]!}`] })
-    await two.until('holds it', status => phaseAt(2, 'halted')(status) && status.served?.[1] === 1)
-    await order('resume', one)
+    await two.until('holds it', status => isVersionInPhase(2, 'halted')(status) && status.served?.[1] === 1)
+    await publishHaltOrResume('resume', one)
     for (const peer of [one, two]) await peer.until('serves version 2', status => status.served?.[1] === 2)
   })
 })

@@ -7,7 +7,7 @@ import { describe, expect, test } from 'vitest'
 import { intSetModule, twinModule } from '../fixtures/modules.js'
 import { createNetwork, network } from '../fixtures/network.js'
 import { pauseBetweenCalls } from '../fixtures/pace.js'
-import { order, phaseAt } from './halt.js'
+import { isVersionInPhase, publishHaltOrResume } from './halt.js'
 
 /** Inserts and reads elements until the signal aborts. Throws an error if an answer is wrong. */
 async function keepCalling(peer: LocalPeer, signal: AbortSignal): Promise<number> {
@@ -27,21 +27,21 @@ describe('a halt', () => {
     await createNetwork({ classes: [intSetModule(1)] })
     const [one, two] = (await network.startPeers(['one', 'two'])) as [LocalPeer, LocalPeer]
     await network.upgrade(one, { modules: [twinModule], stable: '1h' })
-    for (const peer of [one, two]) await peer.until('has version 2 on trial', phaseAt(2, 'trial'))
+    for (const peer of [one, two]) await peer.until('has version 2 on trial', isVersionInPhase(2, 'trial'))
     const stop = new AbortController()
     const callers = [one, two].map(peer => keepCalling(peer, stop.signal))
 
-    await order('halt', one)
+    await publishHaltOrResume('halt', one)
     for (const peer of [one, two]) {
-      const { problems, trust } = await peer.until('has rolled back', phaseAt(2, 'rolledBack'))
+      const { problems, trust } = await peer.until('has rolled back', isVersionInPhase(2, 'rolledBack'))
       expect(trust.halts).toMatchObject([{ version: 2, reason: 'it loses colours' }])
       expect(problems.join()).toContain('Version 2 is halted')
       expect((await peer.control.why()).versions.find(each => each.version === 2)?.summary).toContain(
         'it loses colours'
       )
     }
-    await order('resume', two)
-    for (const peer of [one, two]) await peer.until('has it on trial again', phaseAt(2, 'trial'))
+    await publishHaltOrResume('resume', two)
+    for (const peer of [one, two]) await peer.until('has it on trial again', isVersionInPhase(2, 'trial'))
     stop.abort()
     for (const calls of await Promise.all(callers)) expect(calls).toBeGreaterThan(0)
   })

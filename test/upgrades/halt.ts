@@ -4,18 +4,18 @@ import { join } from 'node:path'
 import type { LocalPeer } from '@instar/local-network'
 import type { PeerStatus } from '@instar/node/control'
 import { network } from '../fixtures/network.js'
-import { instar } from '../fixtures/two-futures.js'
+import { runInstarOrThrow } from '../fixtures/two-futures.js'
 
-export const phaseAt = (version: number, phase: string) => (status: PeerStatus) =>
+export const isVersionInPhase = (version: number, phase: string) => (status: PeerStatus) =>
   status.versions.some(each => each.version === version && each.phase === phase)
 
-export const order = (
+export const publishHaltOrResume = (
   word: 'halt' | 'resume',
   via: LocalPeer,
   more: readonly string[] = [],
   keys = network.keysDirectory
 ) =>
-  instar([
+  runInstarOrThrow([
     ...[word, '2', '--reason', 'it loses colours', '--yes', '--keys', keys],
     ...['--data', via.dataDirectory, '-o', join(network.directory, `${word}.json`), '--wait', '0s', ...more]
   ])

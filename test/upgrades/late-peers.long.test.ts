@@ -3,7 +3,7 @@ import type { LocalPeer } from '@instar/local-network'
 import { describe, expect, test } from 'vitest'
 import { intSetModule } from '../fixtures/modules.js'
 import { createNetwork, network } from '../fixtures/network.js'
-import { deadlineMs, recordsOf, settledAt, timing, versionsRun } from './late-peers.js'
+import { deadlineMs, readJournalRecords, readVersionsRun, timing, untilCommitted } from './late-peers.js'
 
 describe('a new peer', () => {
   test('joins a mixed network at the newest committed version, serves every version that others serve, and takes part in the next upgrade', async () => {
@@ -17,7 +17,7 @@ describe('a new peer', () => {
     for (const peer of [ahead!, also!]) {
       await peer.until('has heard of version 2', status => status.newest === 2)
       await peer.control.approve(2)
-      await settledAt(peer, 2)
+      await untilCommitted(peer, 2)
     }
     for (const peer of [ahead!, also!, behind!])
       await peer.until(
@@ -30,7 +30,7 @@ describe('a new peer', () => {
     const joined = await newcomer.until('serves', status => status.served !== undefined)
     expect(joined).toMatchObject({ running: { version: 2 }, floor: 2, newest: 2, served: [1, 2] })
     expect((await behind!.status()).running.version).toBe(1)
-    await expect.poll(() => versionsRun(newcomer), { timeout: deadlineMs }).toEqual([2])
+    await expect.poll(() => readVersionsRun(newcomer), { timeout: deadlineMs }).toEqual([2])
 
     const client = await network.client()
     const old = client.object(intSet, newcomer.id, { version: 1, deadlineMs })
@@ -43,15 +43,15 @@ describe('a new peer', () => {
 
     // Publish version 3 while one peer still runs version 1. The new peer takes part in this upgrade like the others.
     await network.upgrade(newcomer, { modules: [intSetModule(3)], stable: '0s' })
-    await Promise.all([ahead!, newcomer].map(peer => settledAt(peer, 3)))
+    await Promise.all([ahead!, newcomer].map(peer => untilCommitted(peer, 3)))
     expect((await behind!.status()).running.version).toBe(1)
-    await expect.poll(() => versionsRun(newcomer), { timeout: deadlineMs }).toEqual([2, 3])
+    await expect.poll(() => readVersionsRun(newcomer), { timeout: deadlineMs }).toEqual([2, 3])
     const newest = client.object(countingColorSet, newcomer.id, { version: 3, deadlineMs })
     expect(await newest.countByColor()).toEqual({ red: 1, blue: 1 })
     expect(await old.contains(8)).toBe(true)
 
     await behind!.control.approve(2)
-    await settledAt(behind!, 3)
+    await untilCommitted(behind!, 3)
     const all = await newcomer.until(
       'sees everyone at version 3',
       status => status.peers.length === 3 && status.peers.every(peer => peer.floor === 3)
@@ -81,20 +81,20 @@ describe('a peer that was down', () => {
 
     for (const version of [2, 3] as const) {
       await network.upgrade(here!, { modules: [intSetModule(version)], stable: '0s' })
-      await Promise.all([here!, twin!].map(peer => settledAt(peer, version)))
+      await Promise.all([here!, twin!].map(peer => untilCommitted(peer, version)))
     }
     // Poll, because the journal on disk can lag behind the status.
-    await expect.poll(() => versionsRun(twin!), { timeout: deadlineMs }).toEqual([1, 2, 3])
-    expect(await versionsRun(late!)).toEqual([1])
+    await expect.poll(() => readVersionsRun(twin!), { timeout: deadlineMs }).toEqual([1, 2, 3])
+    expect(await readVersionsRun(late!)).toEqual([1])
 
     // Wait until each peer has learned of the other's commit. Announcements are rate-limited, so this can take a few seconds.
     for (const peer of [here!, twin!])
       await peer.until('has heard of the other commit', ({ peers }) => peers.some(({ floor }) => floor === 3))
     await late!.start()
-    await settledAt(late!, 3)
+    await untilCommitted(late!, 3)
     // The late peer upgrades from version 1 directly to version 3, because the other peers have committed versions 2 and 3 (§14).
-    await expect.poll(() => versionsRun(late!), { timeout: deadlineMs }).toEqual([1, 3])
-    expect((await recordsOf(late!, 'walk')).map(({ body }) => body)).toMatchObject([{ from: 1, version: 3 }])
+    await expect.poll(() => readVersionsRun(late!), { timeout: deadlineMs }).toEqual([1, 3])
+    expect((await readJournalRecords(late!, 'walk')).map(({ body }) => body)).toMatchObject([{ from: 1, version: 3 }])
     expect((await late!.status()).served).toEqual((await twin!.status()).served)
 
     const answers = async (peer: LocalPeer) => ({

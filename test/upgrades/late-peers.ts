@@ -9,18 +9,18 @@ import type { LocalPeer } from '@instar/local-network'
 export const timing = { introduceGraceMs: 1_000, lostAfterMs: 1500, lookEveryMs: 500 }
 export const deadlineMs = 60_000
 
-export async function recordsOf(peer: LocalPeer, ...types: readonly string[]) {
+export async function readJournalRecords(peer: LocalPeer, ...types: readonly string[]) {
   const journal = decodeJournal(await readFile(join(peer.dataDirectory, 'journal')))
   return journal.outcome === 'damaged' ? [] : journal.records.filter(({ type }) => types.includes(type))
 }
 
 /** Reads from a peer's journal which versions the peer has run, beginning with the version at which it joined. */
-export async function versionsRun(peer: LocalPeer): Promise<number[]> {
-  const records = await recordsOf(peer, 'joined', 'running')
+export async function readVersionsRun(peer: LocalPeer): Promise<number[]> {
+  const records = await readJournalRecords(peer, 'joined', 'running')
   return records.map(({ body }) => (body as { version: number }).version)
 }
 
-export const settledAt = (peer: LocalPeer, version: number) =>
+export const untilCommitted = (peer: LocalPeer, version: number) =>
   peer.until(
     `has committed version ${version}`,
     ({ running, floor }) => running.version === version && floor === version

@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest'
-import { Author, http, quickly } from '../fixtures/releases.js'
+import { AuthorWorkspace, fetchJson, quickReleaseOptions } from '../fixtures/releases.js'
 
 /** A note whose query is renamed by a twin. Each answer names the code that gave it. */
 const note = `
@@ -38,7 +38,7 @@ const files = {
 }
 
 test('version 1 may call only the contracts of its own classes', async () => {
-  const author = await Author.with(files)
+  const author = await AuthorWorkspace.with(files)
   await author.succeed('network create --dry-run --class reads-1.ts --class first.ts')
   expect(await author.fail(2, 'network create --dry-run --class reads-2.ts --class first.ts')).toContain(
     'calls a contract of Note that no version'
@@ -49,25 +49,29 @@ test(
   'patches replace a twin that a class still calls, and the twin retires with its last caller',
   { timeout: 240_000 },
   async () => {
-    const author = await Author.with(files)
+    const author = await AuthorWorkspace.with(files)
     const [peer] = await author.start('--class first.ts', 1)
     await peer.until('serves', ({ served }) => served !== undefined)
-    await http(peer, '/write', ['hello'])
-    const read = () => Promise.all([http(peer, '/read', undefined, 1), http(peer, '/ask', [peer.id], 2)])
+    await fetchJson(peer, '/write', ['hello'])
+    const read = () => Promise.all([fetchJson(peer, '/read', undefined, 1), fetchJson(peer, '/ask', [peer.id], 2)])
 
-    await author.succeed(`release twin.ts --retire-after 0s ${quickly}`)
+    await author.succeed(`release twin.ts --retire-after 0s ${quickReleaseOptions}`)
     expect(await read()).toEqual(['faulty hello', 'faulty hello'])
-    expect(await author.succeed(`release mended.ts ${quickly}`)).toContain('replaces the past simulation object')
+    expect(await author.succeed(`release mended.ts ${quickReleaseOptions}`)).toContain(
+      'replaces the past simulation object'
+    )
     expect(await read()).toEqual(['mended hello', 'mended hello'])
-    await author.succeed(`release listing.ts ${quickly}`)
+    await author.succeed(`release listing.ts ${quickReleaseOptions}`)
     expect(await read()).toEqual(['listed hello', 'listed hello'])
-    await author.succeed(`revert ${quickly}`)
+    await author.succeed(`revert ${quickReleaseOptions}`)
     expect(await read()).toEqual(['mended hello', 'mended hello'])
 
-    expect(await author.succeed(`release patch.ts ${quickly}`)).toContain(
+    expect(await author.succeed(`release patch.ts ${quickReleaseOptions}`)).toContain(
       'Callers of Note at version 1 do not get this patch'
     )
     await peer.until('has retired version 1', ({ served }) => served?.[0] === 2)
-    expect(await author.fail(2, `release reads-1.ts ${quickly}`)).toContain('from version 1, which is retired')
+    expect(await author.fail(2, `release reads-1.ts ${quickReleaseOptions}`)).toContain(
+      'from version 1, which is retired'
+    )
   }
 )

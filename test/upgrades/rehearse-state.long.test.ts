@@ -1,8 +1,16 @@
 import { runInstar, type LocalPeer } from '@instar/local-network'
 import { describe, expect, it } from 'vitest'
 import { modules } from '../fixtures/faulty/modules.js'
-import { hostsOf, stateOf } from '../fixtures/processes.js'
-import { contains, insert, patienceMs, publish, scratchOf, startPeers, untilPhase } from './rehearse-state.js'
+import { checkProcessState, listHostPids } from '../fixtures/processes.js'
+import {
+  contains,
+  insert,
+  listScratchFolder,
+  publish,
+  startPeers,
+  untilPhase,
+  waitTimeoutMs
+} from './rehearse-state.js'
 
 describe('a rehearsal on a copy of the state', () => {
   it('that fails at one peer is reported to the others, which still upgrade, and reruns when the operator resumes the version', async () => {
@@ -12,7 +20,7 @@ describe('a rehearsal on a copy of the state', () => {
     await publish(peer!, modules.transformThrows)
     const failed = await untilPhase(peer!, 'failed')
     expect(failed.versions.find(each => each.version === 2)?.reason).toMatch(/rehearsal on a copy .* stumbles over 13/)
-    await neighbour!.until('runs version 2', each => each.running.version === 2, patienceMs)
+    await neighbour!.until('runs version 2', each => each.running.version === 2, waitTimeoutMs)
     await neighbour!.until('knows the kind of the failure', ({ peers }) =>
       peers.some(({ versions }) =>
         versions.some(({ phase, reason }) => phase === 'failed' && reason === 'it could not convert the state')
@@ -23,7 +31,7 @@ describe('a rehearsal on a copy of the state', () => {
     await untilPhase(peer!, 'failed')
     await peer!.control.call({ method: 'delete', args: [13], version: 1, timeoutMs: 20_000 })
     await peer!.control.resume(2)
-    await peer!.until('runs version 2', each => each.running.version === 2, patienceMs)
+    await peer!.until('runs version 2', each => each.running.version === 2, waitTimeoutMs)
     expect([await contains(peer!, 1, 2), await contains(peer!, 13, 2)]).toEqual([true, false])
   })
 
@@ -33,7 +41,7 @@ describe('a rehearsal on a copy of the state', () => {
     await publish(peer!, modules.colorSet, 'manual')
     const rehearsed = (status: Awaited<ReturnType<LocalPeer['status']>>) =>
       status.versions.find(each => each.version === 2)?.rehearsed
-    const status = await peer!.until('is rehearsed', each => rehearsed(each) !== undefined, patienceMs)
+    const status = await peer!.until('is rehearsed', each => rehearsed(each) !== undefined, waitTimeoutMs)
     expect(rehearsed(status)).toMatchObject({ onVersion: 1, files: 0 })
     expect(rehearsed(status)?.entries).toBeGreaterThanOrEqual(50)
     expect(rehearsed(status)?.pauseMs).toBeGreaterThan(0)
@@ -51,9 +59,9 @@ describe('a rehearsal on a copy of the state', () => {
     expect(ran).toMatchObject({ code: 0 })
     expect(JSON.parse(ran.out)).toMatchObject({ version: 2, stateVersion: 1 })
     expect(rehearsed(await peer!.status())?.at).not.toBe(at)
-    expect(await scratchOf(peer!)).toEqual([])
+    expect(await listScratchFolder(peer!)).toEqual([])
     await peer!.control.approve(2)
-    await peer!.until('runs version 2', each => each.running.version === 2, patienceMs)
+    await peer!.until('runs version 2', each => each.running.version === 2, waitTimeoutMs)
     expect(await contains(peer!, 49, 2)).toBe(true)
   })
 
@@ -63,9 +71,9 @@ describe('a rehearsal on a copy of the state', () => {
     await publish(peer!, modules.colorSet, 'manual')
     const rehearsing = (stage: RegExp) => (status: Awaited<ReturnType<LocalPeer['status']>>) =>
       status.versions.some(each => each.version === 2 && stage.test(each.progress?.stage ?? ''))
-    await peer!.until('rehearses', rehearsing(/^rehearsing/), patienceMs)
-    const hosts = await hostsOf(peer!.pid!)
-    expect(await scratchOf(peer!)).toHaveLength(1)
+    await peer!.until('rehearses', rehearsing(/^rehearsing/), waitTimeoutMs)
+    const hosts = await listHostPids(peer!.pid!)
+    expect(await listScratchFolder(peer!)).toHaveLength(1)
     await peer!.kill()
     await peer!.start()
     const status = await untilPhase(peer!, 'waiting')
@@ -73,11 +81,11 @@ describe('a rehearsal on a copy of the state', () => {
     await peer!.until(
       'is rehearsed',
       each => each.versions.some(({ rehearsed }) => rehearsed !== undefined),
-      patienceMs
+      waitTimeoutMs
     )
-    expect(await scratchOf(peer!)).toEqual([])
+    expect(await listScratchFolder(peer!)).toEqual([])
     // Check that the rehearsal's processes ended together with the peer.
-    for (const pid of hosts) expect(await stateOf(pid)).toBe('ended')
+    for (const pid of hosts) expect(await checkProcessState(pid)).toBe('ended')
   })
 })
 

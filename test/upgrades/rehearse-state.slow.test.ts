@@ -3,8 +3,8 @@
 
 import { expect, it } from 'vitest'
 import { modules } from '../fixtures/faulty/modules.js'
-import { Author, http, quickly } from '../fixtures/releases.js'
-import { contains, insert, publish, scratchOf, startPeers, untilPhase } from './rehearse-state.js'
+import { AuthorWorkspace, fetchJson, quickReleaseOptions } from '../fixtures/releases.js'
+import { contains, insert, listScratchFolder, publish, startPeers, untilPhase } from './rehearse-state.js'
 
 it('prevents a transform that fails on the state of this peer, and reports why', { timeout: 120_000 }, async () => {
   const [peer] = await startPeers('peer')
@@ -17,7 +17,7 @@ it('prevents a transform that fails on the state of this peer, and reports why',
     /^its rehearsal on a copy of the state failed: .*planted: the transform stumbles over 13/
   )
   expect(await contains(peer!, 13)).toBe(true)
-  expect(await scratchOf(peer!)).toEqual([])
+  expect(await listScratchFolder(peer!)).toEqual([])
 })
 
 it('holds a patch whose readEntry refuses a stored entry, until that entry is gone', { timeout: 120_000 }, async () => {
@@ -28,7 +28,7 @@ it('holds a patch whose readEntry refuses a stored entry, until that entry is go
   const evidence = 'the new readEntry refuses the entry "items/13": planted: 13 is unreadable'
   expect(running.version).toBe(1)
   expect(versions.find(each => each.version === 2)?.reason).toContain(evidence)
-  expect(await scratchOf(peer!)).toEqual([])
+  expect(await listScratchFolder(peer!)).toEqual([])
   await expect(peer!.control.rehearse(2)).rejects.toThrow(evidence)
 
   await peer!.control.call({ method: 'delete', args: [13], version: 1, timeoutMs: 20_000 })
@@ -53,7 +53,7 @@ it(
   { timeout: 180_000 },
   async () => {
     const module = (code: string): string => `import { notes, purge } from './notes.ts'\nexport default ${code}`
-    const author = await Author.with({
+    const author = await AuthorWorkspace.with({
       'notes.ts': notes,
       'first.ts': module('notes()'),
       'throws.ts': module('notes(password => { throw new Error(password) })'),
@@ -62,16 +62,18 @@ it(
     })
     const [peer] = await author.start('--class first.ts', 1)
     await peer.until('serves', ({ served }) => served !== undefined)
-    expect(await http(peer, '/count', ['hunter2'])).toBe(10)
+    expect(await fetchJson(peer, '/count', ['hunter2'])).toBe(10)
 
-    expect(await author.fail(1, `release throws.ts ${quickly}`)).toContain('count answers with status 500')
+    expect(await author.fail(1, `release throws.ts ${quickReleaseOptions}`)).toContain('count answers with status 500')
     expect(JSON.stringify(await peer.status())).not.toContain('hunter2')
-    expect(await author.fail(1, `release forgets.ts --back copy ${quickly}`)).toContain('10 entries before, 7 after')
-    expect(await http(peer, '/count', ['hunter2'], 1)).toBe(10)
+    expect(await author.fail(1, `release forgets.ts --back copy ${quickReleaseOptions}`)).toContain(
+      '10 entries before, 7 after'
+    )
+    expect(await fetchJson(peer, '/count', ['hunter2'], 1)).toBe(10)
 
-    await author.succeed(`release drops.ts --back copy ${quickly}`)
+    await author.succeed(`release drops.ts --back copy ${quickReleaseOptions}`)
     expect((await peer.status()).replay).toMatchObject({ version: 4, differences: [] })
-    expect(await http(peer, '/count', ['hunter2'], 1)).toBe(7)
-    expect(await scratchOf(peer)).toEqual([])
+    expect(await fetchJson(peer, '/count', ['hunter2'], 1)).toBe(7)
+    expect(await listScratchFolder(peer)).toEqual([])
   }
 )

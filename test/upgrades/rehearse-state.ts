@@ -7,7 +7,7 @@ import { modules } from '../fixtures/faulty/modules.js'
 import { createNetwork, network } from '../fixtures/network.js'
 
 const timing = { retryMinMs: 200, retryMaxMs: 1000 }
-export const patienceMs = 90_000
+export const waitTimeoutMs = 90_000
 
 export async function startPeers(...names: readonly string[]): Promise<LocalPeer[]> {
   await createNetwork({ classes: [modules.intSet] })
@@ -26,6 +26,6 @@ export const untilPhase = (peer: LocalPeer, phase: string) =>
   peer.until(
     `version 2 is ${phase}`,
     ({ versions }) => versions.some(each => each.version === 2 && each.phase === phase),
-    patienceMs
+    waitTimeoutMs
   )
-export const scratchOf = (peer: LocalPeer) => readdir(join(peer.dataDirectory, 'scratch'))
+export const listScratchFolder = (peer: LocalPeer) => readdir(join(peer.dataDirectory, 'scratch'))

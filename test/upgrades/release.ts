@@ -1,9 +1,9 @@
 import type { LocalPeer } from '@instar/local-network'
 import { expect } from 'vitest'
-import { Author, http } from '../fixtures/releases.js'
+import { AuthorWorkspace, fetchJson } from '../fixtures/releases.js'
 
 /** The source of a class that keeps a running total. It has one contract and two layouts: the total is stored under the key `a` or `b`. */
-const total = `
+const totalSource = `
 import { command, defineClass, defineContract, defineUpgrade, query } from '@instar/simulator-runtime'
 import * as z from 'zod'
 const contract = defineContract('Total', { add: command(z.tuple([z.int()]), z.int()), read: query(z.tuple([]), z.string()) })
@@ -31,7 +31,7 @@ export const move = more => defineUpgrade({
 const module = (code: string): string => `import { move, total } from './total.ts'\nexport default ${code}`
 /** The author's files: one module for each release of the class `Total`. */
 export const files = {
-  'total.ts': total,
+  'total.ts': totalSource,
   'first.ts': module(`total('a', 'first')`),
   'fixed.ts': module(`total('a', 'fixed')`),
   'crashes.ts': module(`total('a', 'crashes', () => setTimeout(() => process.exit(1), 20))`),
@@ -48,15 +48,15 @@ export const files = {
 
 /** Starts peers whose total is 150. `read` returns the release and the total of each peer. */
 export async function startTotals(count: number) {
-  const author = await Author.with(files)
+  const author = await AuthorWorkspace.with(files)
   const peers = await author.start('--class first.ts', count)
   for (const peer of peers) {
     await peer.until('serves', ({ served }) => served !== undefined)
-    expect(await http(peer, '/add', [150])).toBe(150)
+    expect(await fetchJson(peer, '/add', [150])).toBe(150)
   }
-  return { author, peers, read: () => Promise.all(peers.map(peer => http(peer, '/read'))) }
+  return { author, peers, read: () => Promise.all(peers.map(peer => fetchJson(peer, '/read'))) }
 }
 
 /** Waits until a version has this phase at a peer. */
-export const reach = (peer: LocalPeer, version: number, phase: string) =>
+export const untilVersionPhase = (peer: LocalPeer, version: number, phase: string) =>
   peer.until(phase, ({ versions }) => versions.some(each => each.version === version && each.phase === phase))

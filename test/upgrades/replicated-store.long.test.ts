@@ -2,12 +2,12 @@
 // Clients check every answer meanwhile, and a wrong answer fails the next wait.
 
 import { join } from 'node:path'
-import { runCaptured } from '@instar/cli'
-import { shortPeer } from '@instar/core'
+import { runCliCaptured } from '@instar/cli'
+import { shortenPeerId } from '@instar/core'
 import { createLocalNetwork, type LocalPeer } from '@instar/local-network'
 import { afterAll, afterEach, beforeAll, beforeEach, expect, test } from 'vitest'
-import { releaseBadPatch, startService, upgradeStores } from '../../packages/examples/src/demo/scenario.js'
-import { storeClasses, storeModule, StoreNetwork } from '../../packages/examples/src/demo/store-network.js'
+import { releaseBadPatch, startAndFillStores, upgradeStores } from '../../packages/examples/src/demo/scenario.js'
+import { storeClassPaths, storeModulePath, StoreNetwork } from '../../packages/examples/src/demo/store-network.js'
 import { fixtureModule } from '../fixtures/modules.js'
 
 const quiet = () => undefined
@@ -16,8 +16,8 @@ let service: StoreNetwork
 const failed = new AbortController()
 
 beforeAll(async () => {
-  service = new StoreNetwork(await createLocalNetwork({ classes: storeClasses }), failed.signal)
-  await startService(service, quiet)
+  service = new StoreNetwork(await createLocalNetwork({ classes: storeClassPaths }), failed.signal)
+  await startAndFillStores(service, quiet)
 })
 beforeEach(({ onTestFailed }) => {
   failed.signal.throwIfAborted()
@@ -31,15 +31,15 @@ afterAll(async () => {
 
 test('five stores change their protocol despite a kill, and keep three copies of each acknowledged write', async () => {
   await upgradeStores(service, quiet)
-  await service.untilThreeCopies()
-  for (const client of [await service.oldClient(), await service.newClient()]) {
+  await service.waitUntilFullyReplicated()
+  for (const client of [await service.createOldVersionClient(), await service.createNewVersionClient()]) {
     expect(service.load.counts.get(client.name)?.answered).toBeGreaterThan(10)
     await service.load.readAll(client)
   }
 })
 
 test('a gateway keeps reaching the old contract after a patch, and after its revert', async () => {
-  const client = await service.gatewayClient()
+  const client = await service.createGatewayClient()
   service.load.start(client)
   await release(fixtureModule('store/trimming-gateway'))
   expect(await client.read(` ${page}`)).toHaveLength(1)
@@ -52,8 +52,8 @@ test('a gateway keeps reaching the old contract after a patch, and after its rev
 })
 
 test('a patch mends the simulation object that answers old clients', async () => {
-  const client = await service.oldClient()
-  service.load.start(client, await service.newClient())
+  const client = await service.createOldVersionClient()
+  service.load.start(client, await service.createNewVersionClient())
   expect(await client.read(` ${page}`)).toEqual([])
   await release(fixtureModule('store/mended-twin'))
   await service.load.stop()
@@ -67,14 +67,14 @@ test('the old contract outlasts an idle gateway, and retires after the gateway h
       ({ version, lastUse = '' }) => version === 1 && Date.parse(clock.now) > Date.parse(lastUse) + 7000
     )
   }
-  for (const peer of service.stores) await service.until('version 1 is quiet', () => isPastQuietTime(peer))
-  const client = await service.gatewayClient()
+  for (const peer of service.stores) await service.waitUntil('version 1 is quiet', () => isPastQuietTime(peer))
+  const client = await service.createGatewayClient()
   await service.load.readAll(client)
 
-  service.load.start(client, await service.newClient())
-  await release(storeModule('causal-gateway'))
-  await service.untilAll('version 1 retires', status => status.class === 'Gateway' || status.served?.[0] === 2)
-  await expect((await service.oldClient()).read(page)).rejects.toMatchObject({ code: 'Retired' })
+  service.load.start(client, await service.createNewVersionClient())
+  await release(storeModulePath('causal-gateway'))
+  await service.waitUntilAllPeers('version 1 retires', status => status.class === 'Gateway' || status.served?.[0] === 2)
+  await expect((await service.createOldVersionClient()).read(page)).rejects.toMatchObject({ code: 'Retired' })
 })
 
 test('the other stores commit a good patch while one store is down', async () => {
@@ -89,25 +89,25 @@ test('the other stores commit a good patch while one store is down', async () =>
 
 test.for([
   ['makes a neighbour throw', fixtureModule('store/harms-neighbour')],
-  ['sends invalid input and ignores the refusal', storeModule('thin-copies')]
+  ['sends invalid input and ignores the refusal', storeModulePath('thin-copies')]
 ] as const)('a release that %s rolls back at the first store', async ([, module]) => {
   const { peer } = await releaseBadPatch(service, module)
-  const { out } = await runCaptured(['why', '--data', peer.dataDirectory])
-  const receivers = service.stores.flatMap(({ name, id }) => [name, shortPeer(id)])
+  const { out } = await runCliCaptured(['why', '--data', peer.dataDirectory])
+  const receivers = service.stores.flatMap(({ name, id }) => [name, shortenPeerId(id)])
   expect(out).toMatch(new RegExp(`merge.*(${receivers.join('|')})`))
 })
 
 test('each key has three copies again after a store has joined, and another is gone', async () => {
   await service.addStore('fay')
   const { version } = (await service.stores[0]!.status()).running
-  await service.untilThreeCopies(version)
+  await service.waitUntilFullyReplicated(version)
 
-  service.load.start(await service.gatewayClient(), await service.newClient(version))
+  service.load.start(await service.createGatewayClient(), await service.createNewVersionClient(version))
   const lost = service.stores.shift()!
   await lost.kill()
   await instar('member', 'gone', lost.id, '--out', join(service.network.directory, 'gone.json'))
-  await service.untilThreeCopies(version)
-  await service.load.readAll(await service.gatewayClient())
+  await service.waitUntilFullyReplicated(version)
+  await service.load.readAll(await service.createGatewayClient())
 })
 
 async function release(module: string, stable = '500ms'): Promise<void> {
@@ -117,11 +117,11 @@ async function release(module: string, stable = '500ms'): Promise<void> {
 
 async function untilCommitted(): Promise<void> {
   const { newest } = await service.gateway.status()
-  await service.untilAll(`all running peers commit version ${newest}`, ({ floor }) => floor === newest)
+  await service.waitUntilAllPeers(`all running peers commit version ${newest}`, ({ floor }) => floor === newest)
 }
 
 async function instar(...words: readonly string[]): Promise<void> {
   const places = ['--data', service.gateway.dataDirectory, '--keys', service.network.keysDirectory]
-  const { code, out, err } = await runCaptured([...words, ...places, '--yes'])
+  const { code, out, err } = await runCliCaptured([...words, ...places, '--yes'])
   expect(code, out + err).toBe(0)
 }

@@ -1,16 +1,16 @@
 // A peer that lacks code or configuration must have a way forward, and must not delay the others.
 
 import { join } from 'node:path'
-import { runCaptured } from '@instar/cli'
+import { runCliCaptured } from '@instar/cli'
 import { runInstar, type LocalPeer } from '@instar/local-network'
 import { expect, test } from 'vitest'
 import { counter } from '../fixtures/counter.js'
 import { fixtureModule } from '../fixtures/modules.js'
 import { createNetwork, network } from '../fixtures/network.js'
 import { relay } from '../fixtures/relay.js'
-import { deadlineMs, settledAt, timing, versionsRun } from './late-peers.js'
+import { deadlineMs, readVersionsRun, timing, untilCommitted } from './late-peers.js'
 
-const instar = (peer: LocalPeer, ...words: string[]) => runCaptured([...words, '--data', peer.dataDirectory])
+const instar = (peer: LocalPeer, ...words: string[]) => runCliCaptured([...words, '--data', peer.dataDirectory])
 
 async function twoPeers(module: string): Promise<[LocalPeer, LocalPeer]> {
   await createNetwork({ classes: [fixtureModule(module)] })
@@ -27,7 +27,7 @@ test('a late peer needs only the code of the last patch, and its status names th
   for (const [i, name] of ['counter-by-two', 'counter-by-ten'].entries()) {
     await network.upgrade(ahead, { modules: [fixtureModule(name)], stable: '0s' })
     await ahead.control.approve(i + 2)
-    await settledAt(ahead, i + 2)
+    await untilCommitted(ahead, i + 2)
   }
   expect((await instar(ahead, 'status')).out).toMatch(/keeps +the code since version 1, because .* may still run/)
   const announced = async () =>
@@ -44,8 +44,8 @@ test('a late peer needs only the code of the last patch, and its status names th
   const proposal = join(network.directory, 'upgrade-1')
   expect((await instar(away, 'peer', 'add-bundle', proposal, '--dry-run')).out).toContain('of version 2')
   expect((await instar(away, 'peer', 'add-bundle', fixtureModule('counter-by-ten'))).out).toContain('of version 3')
-  await settledAt(away, 3)
-  expect(await versionsRun(away)).toEqual([1, 3])
+  await untilCommitted(away, 3)
+  expect(await readVersionsRun(away)).toEqual([1, 3])
   expect(await (await at()).increment()).toBe(11)
 })
 
@@ -56,7 +56,7 @@ test('the plan lists a new configuration value, and a peer that lacks it still a
   const { out } = await instar(ready, 'proposal', 'show', join(folder, 'proposal.json'))
   expect(out.match(/New requirement: [\w ]+/g)).toEqual(['New requirement: the value REGION '])
   await network.publish(ready, folder)
-  await settledAt(ready, 2)
+  await untilCommitted(ready, 2)
   await lacking.until('reports the value', ({ problems }) => problems.join().includes('REGION'))
   const client = await network.client()
   await client.object(relay, lacking.id, { version: 1, deadlineMs }).remember('behind')

@@ -2,12 +2,19 @@
 // a single write to its database. No acknowledged call may be lost, whichever process is killed.
 
 import { describe, expect, test } from 'vitest'
-import { callersOf, phaseOf, publish, servesBoth, start, twin } from './twin-example.js'
+import {
+  createVersionCallers,
+  isVersionInPhase,
+  publish,
+  start,
+  twin,
+  untilServesBothVersions
+} from './twin-example.js'
 
 describe('a twin', () => {
   test('is built while calls are served, and upgraded and committed in the same process, with the same answers (R10)', async () => {
     const peer = await start()
-    const { o, so } = await callersOf(peer)
+    const { o, so } = await createVersionCallers(peer)
     for (let x = 0; x < 200; x++) await o.insert(x)
     await publish(peer, twin)
     let inserted = 200
@@ -18,7 +25,7 @@ describe('a twin', () => {
         if (inserted % 3 === 0) await o.delete(inserted - 2)
       }
     })()
-    await servesBoth(peer)
+    await untilServesBothVersions(peer)
     calling.abort()
     await calls
     // Version 1 deletes a red element and inserts it again, so the element must be blue (example A4).
@@ -37,7 +44,7 @@ describe('a twin', () => {
     expect(before.colours).toEqual(['blue', 'red'])
     const { pid } = (await peer.until('has a host', ({ host }) => host.pid !== undefined)).host
     await peer.control.approve(2)
-    await peer.until('has committed version 2', phaseOf(2, 'committed'))
+    await peer.until('has committed version 2', isVersionInPhase(2, 'committed'))
     expect(await answers()).toEqual(before)
     expect((await peer.until('has a host', ({ host }) => host.pid !== undefined)).host.pid).toBe(pid)
   })

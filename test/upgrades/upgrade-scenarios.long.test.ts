@@ -3,20 +3,26 @@
 // `.ci/long` without `--full` draws one scenario for each example.
 
 import { afterEach, describe, expect, test } from 'vitest'
-import { draw } from '../draw.js'
-import { begin, fullStop, joins, rolling, type Stage } from '../fixtures/stories/scenarios.js'
-import { stories } from '../fixtures/stories/stories.js'
+import { sampleCases } from '../draw.js'
+import {
+  createScenarioNetwork,
+  runFullStopScenario,
+  runJoinScenario,
+  runRollingScenario,
+  type ScenarioNetwork
+} from '../fixtures/stories/scenarios.js'
+import { exampleStories } from '../fixtures/stories/stories.js'
 
-let stage: Stage
+let stage: ScenarioNetwork
 afterEach(() => stage.network.stop())
 
 const scenarios = [
-  ['full stop', fullStop],
-  ['rolling', rolling],
-  ['a new peer joins', joins]
+  ['full stop', runFullStopScenario],
+  ['rolling', runRollingScenario],
+  ['a new peer joins', runJoinScenario]
 ] as const
-const all = scenarios.flatMap(([name, play]) => stories.map(story => [name, play, story] as const))
-const drawn = draw(
+const all = scenarios.flatMap(([name, play]) => exampleStories.map(story => [name, play, story] as const))
+const drawn = sampleCases(
   'upgrade scenarios',
   all,
   ([name]) => name,
@@ -25,7 +31,7 @@ const drawn = draw(
 
 describe.each(drawn)('%s', { timeout: 900_000 }, (_, play, story) => {
   test(`${story.name}, from version 1 to ${story.modules.length}`, async () => {
-    stage = await begin(story)
+    stage = await createScenarioNetwork(story)
     const acknowledged = await play(story, stage)
     expect(acknowledged).toBeGreaterThan(story.modules.length)
   })

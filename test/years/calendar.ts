@@ -7,7 +7,7 @@ import { fixtureModule } from '../fixtures/modules.js'
 import { createNetwork } from '../fixtures/network.js'
 
 /** A network of the counter service, whose peers and commands share one fake date. No peer has online keys, as in the README. */
-export class Calendar {
+export class FakeDateNetwork {
   #patches = 0
 
   private constructor(
@@ -17,9 +17,9 @@ export class Calendar {
   ) {}
 
   /** Creates the network on day 0, and starts its first peer. */
-  static async create(): Promise<Calendar> {
+  static async create(): Promise<FakeDateNetwork> {
     const network = await createNetwork({ classes: [fixtureModule('counter')] })
-    const calendar = new Calendar(
+    const calendar = new FakeDateNetwork(
       network,
       await createFakedClock(join(network.directory, 'clock')),
       network.addPeer('first')

@@ -1,10 +1,10 @@
 import { join } from 'node:path'
 import { expect, test, vi } from 'vitest'
 import { counter } from '../fixtures/counter.js'
-import { metricsOf } from '../fixtures/metrics.js'
+import { fetchMetrics } from '../fixtures/metrics.js'
 import { needs } from '../fixtures/needs.js'
-import { countsAt, joinWith } from '../trust/admission.js'
-import { Calendar } from './calendar.js'
+import { joinWith, untilAdmissionIs } from '../trust/admission.js'
+import { FakeDateNetwork } from './calendar.js'
 
 const options = { ...needs('faketime'), timeout: 300_000 }
 
@@ -12,7 +12,7 @@ test(
   'invited peers stay members until they are revoked, and an expired ticket admits no peer with a backdated clock',
   options,
   async () => {
-    const calendar = await Calendar.create()
+    const calendar = await FakeDateNetwork.create()
     const { first, network } = calendar
     const ticket = await calendar.sign('invite')
     const [second, third] = [await calendar.join('second', ticket), await calendar.join('third', ticket)]
@@ -25,7 +25,7 @@ test(
 
     // This peer has the real clock, which shows day 0.
     const late = await joinWith('late', ticket)
-    const { peers, expiries } = await countsAt(first, late, false)
+    const { peers, expiries } = await untilAdmissionIs(first, late, false)
     expect(peers.find(each => each.peer === late.id)?.notAdmitted).toBe('its invitation has expired')
     expect(expiries.filter(each => each.kind === 'member')).toEqual([])
     await late.stop()
@@ -36,8 +36,8 @@ test(
     const members = () => new Set(client.peers().flatMap(each => (each.isMember && each.connected ? each.peer : [])))
     await vi.waitFor(() => expect(members().size).toBe(3), 60_000)
     await calendar.propose('member', 'revoke', first.id)
-    await countsAt(second, first, false)
-    await countsAt(second, third, true)
+    await untilAdmissionIs(second, first, false)
+    await untilAdmissionIs(second, third, true)
     await vi.waitFor(() => expect(members()).toEqual(new Set([second.id, third.id])), 60_000)
     for (let i = 0; i < 6; i++) expect(await client.any(counter, { version: 1 }).value()).toBe(0)
   }
@@ -47,7 +47,7 @@ test(
   'a lapsed member stays listed and does not upgrade, and one command renews everything, even years too late',
   options,
   async () => {
-    const calendar = await Calendar.create()
+    const calendar = await FakeDateNetwork.create()
     const { first, clock } = calendar
     const guest = await calendar.join('guest', await calendar.sign('invite', '--member-for', '400d'))
     await calendar.propose('service', 'token', 'create', 'visitor', '--expires', '20d')
@@ -70,7 +70,7 @@ test(
     await calendar.goTo(450, [first])
     expect((await calendar.run(first, 'status', '--check')).out).toMatch(/the membership of guest\S* expired/)
     expect(await dueOn(701)).toEqual([guest.id, 'admission', 'client', 'halt', 'visitor'])
-    expect(await metricsOf(first)).toContain('instar_expiries_due 5')
+    expect(await fetchMetrics(first)).toContain('instar_expiries_due 5')
 
     await calendar.goTo(2000)
     const backup = join(calendar.network.directory, 'guest.tar.gz')
@@ -84,7 +84,7 @@ test(
     await calendar.start(guest)
     expect((await guest.status()).admission.admitted).toBe(true)
     await calendar.start(first)
-    await countsAt(first, guest, true)
+    await untilAdmissionIs(first, guest, true)
     expect(await dueOn(2365)).toEqual(['client', 'visitor'])
     expect(await dueOn(2370)).toContain(guest.id)
   }
@@ -94,7 +94,7 @@ test(
   'a release whose fixed start has passed is signed with a warning, and published only with --late',
   options,
   async () => {
-    const calendar = await Calendar.create()
+    const calendar = await FakeDateNetwork.create()
     const { first } = calendar
     const { words, out } = await calendar.patch('at:1d')
     expect(await calendar.run(first, 'upgrade', 'build', ...words)).toMatchObject({ code: 0 })

@@ -2,7 +2,7 @@ import { readdir } from 'node:fs/promises'
 import { join } from 'node:path'
 import { expect, test } from 'vitest'
 import { needs } from '../fixtures/needs.js'
-import { Calendar } from './calendar.js'
+import { FakeDateNetwork } from './calendar.js'
 
 const dayMs = 86_400_000
 
@@ -10,7 +10,7 @@ test(
   'three peers run for five years with a release each quarter, one is away for a year, and people renew at most once a year',
   { ...needs('faketime'), timeout: 1_800_000 },
   async () => {
-    const calendar = await Calendar.create()
+    const calendar = await FakeDateNetwork.create()
     const { first, network } = calendar
     const ticket = await calendar.sign('invite')
     const [second, away] = [await calendar.join('second', ticket), await calendar.join('away', ticket)]

@@ -1,10 +1,10 @@
 import { existsSync } from 'node:fs'
 import { resolve } from 'node:path'
 import { parseArgs } from 'node:util'
-import type { Suite, SuiteOptions } from './suite.js'
+import type { BenchmarkSuite, BenchmarkSuiteOptions } from './suite.js'
 
-export interface CommandLine extends SuiteOptions {
-  readonly suite: Suite
+export interface BenchCommandLine extends BenchmarkSuiteOptions {
+  readonly suite: BenchmarkSuite
   readonly json: boolean
 }
 
@@ -17,8 +17,11 @@ const runsMax = 100
 const peersMaxDefault = 50
 
 /** Parses the command line. @returns undefined if the user asks for help. @throws UsageError */
-export function parseCommandLine(args: readonly string[], suites: readonly Suite[]): CommandLine | undefined {
-  const { values, positionals } = read(args)
+export function parseBenchCommandLine(
+  args: readonly string[],
+  suites: readonly BenchmarkSuite[]
+): BenchCommandLine | undefined {
+  const { values, positionals } = parseOptions(args)
   if (values.help === true) return undefined
   const [name, ...more] = positionals
   const names = suites.map(suite => suite.name).join(', ')
@@ -32,13 +35,13 @@ export function parseCommandLine(args: readonly string[], suites: readonly Suite
     quick: values.quick === true,
     runs: values.runs === undefined ? undefined : toNumber('--runs', values.runs, 1, runsMax),
     only: values.only === undefined ? undefined : toPattern(values.only),
-    against: values.against === undefined ? undefined : toClone(values.against),
+    against: values.against === undefined ? undefined : resolveBuiltClone(values.against),
     profiles: values.profiles === undefined ? undefined : resolve(values.profiles),
     peers: values.peers?.split(',').map(text => toNumber('--peers', text, 2, suite.peersMax ?? peersMaxDefault))
   }
 }
 
-function read(args: readonly string[]) {
+function parseOptions(args: readonly string[]) {
   try {
     return parseArgs({
       args: [...args],
@@ -66,7 +69,7 @@ function toNumber(option: string, text: string, low: number, high: number): numb
   throw new UsageError(`${option} takes whole numbers from ${low} to ${high}, not "${text}".`)
 }
 
-function toClone(folder: string): string {
+function resolveBuiltClone(folder: string): string {
   if (existsSync(resolve(folder, 'packages/bench/dist'))) return resolve(folder)
   throw new UsageError(`--against takes a clone of Instar in which npm run setup has run, and "${folder}" is not one.`)
 }
@@ -79,7 +82,7 @@ function toPattern(text: string): RegExp {
   }
 }
 
-export function helpText(suites: readonly Suite[]): string {
+export function formatBenchHelp(suites: readonly BenchmarkSuite[]): string {
   return `Measures Instar on this machine and compares it with gRPC, HTTP/2 and plain libp2p.
 
   npm run bench -- <suite> [--only <pattern>] [--runs <n>] [--quick] [--json] [--peers <n,…>]

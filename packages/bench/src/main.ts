@@ -1,10 +1,10 @@
 import { messageOf } from '@instar/core'
-import { helpText, parseCommandLine, UsageError, type CommandLine } from './command-line.js'
-import type { Measurement } from './measurement/measurement.js'
-import { toJsonLine } from './output/json-lines.js'
+import { formatBenchHelp, parseBenchCommandLine, UsageError, type BenchCommandLine } from './command-line.js'
+import type { BenchmarkMeasurement } from './measurement/measurement.js'
+import { formatMeasurementAsJson } from './output/json-lines.js'
 import { describeMachine } from './output/machine.js'
-import { createProgress } from './output/progress.js'
-import { toTable, toTableByMetric } from './output/table.js'
+import { createBenchProgressLine } from './output/progress.js'
+import { formatTableByCase, formatTableByMetric } from './output/table.js'
 import { catchUpSuite } from './catch-up/suite.js'
 import { crowdSuite } from './crowd/suite.js'
 import { devSuite } from './dev/suite.js'
@@ -16,9 +16,9 @@ import { rpcSuite } from './rpc/suite.js'
 import { spreadSuite } from './spread/suite.js'
 import { switchSuite } from './switch/suite.js'
 import { watchSuite } from './watch/suite.js'
-import type { Suite } from './suite.js'
+import type { BenchmarkSuite } from './suite.js'
 
-const suites: readonly Suite[] = [
+const suites: readonly BenchmarkSuite[] = [
   rpcSuite,
   httpSuite,
   watchSuite,
@@ -36,9 +36,9 @@ process.exitCode = await main(process.argv.slice(2))
 
 async function main(args: readonly string[]): Promise<number> {
   try {
-    const commandLine = parseCommandLine(args, suites)
+    const commandLine = parseBenchCommandLine(args, suites)
     if (commandLine !== undefined) return await measure(commandLine)
-    process.stdout.write(helpText(suites))
+    process.stdout.write(formatBenchHelp(suites))
     return 0
   } catch (thrown) {
     if (!(thrown instanceof UsageError)) throw thrown
@@ -47,12 +47,12 @@ async function main(args: readonly string[]): Promise<number> {
   }
 }
 
-async function measure({ suite, json, ...options }: CommandLine): Promise<number> {
+async function measure({ suite, json, ...options }: BenchCommandLine): Promise<number> {
   const stop = new AbortController()
   const interrupt = (): void => stop.abort(new Error('stopped'))
   process.on('SIGINT', interrupt).on('SIGTERM', interrupt)
-  const progress = createProgress(process.stderr)
-  const measurements: Measurement[] = []
+  const progress = createBenchProgressLine(process.stderr)
+  const measurements: BenchmarkMeasurement[] = []
   const before = describeMachine()
   try {
     await suite.run({
@@ -63,7 +63,7 @@ async function measure({ suite, json, ...options }: CommandLine): Promise<number
         measurements.push(measurement)
         if (!json) return
         progress.clear()
-        console.log(toJsonLine(measurement))
+        console.log(formatMeasurementAsJson(measurement))
       }
     })
   } catch (thrown) {
@@ -73,7 +73,7 @@ async function measure({ suite, json, ...options }: CommandLine): Promise<number
     return 1
   }
   progress.clear()
-  const format = suite.hasManyMetrics === true ? toTableByMetric : toTable
+  const format = suite.hasManyMetrics === true ? formatTableByMetric : formatTableByCase
   if (!json) console.log(`${format(measurements)}\n\nbefore: ${before}\nafter:  ${describeMachine()}`)
   return 0
 }

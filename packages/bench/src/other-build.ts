@@ -1,45 +1,58 @@
 import { join } from 'node:path'
 import { pathToFileURL } from 'node:url'
 import type * as localNetwork from '@instar/local-network'
-import { compare, type Compared, type Measurement } from './measurement/measurement.js'
+import {
+  type BaselineComparisonInput,
+  type BenchmarkMeasurement,
+  compareWithBaselines
+} from './measurement/measurement.js'
 
 /** A built clone of Instar, with its functions that start peers and run commands. */
-export type Build = typeof localNetwork & {
+export type InstarBuild = typeof localNetwork & {
   readonly clone: string
   readonly fixture: (name: string) => string
 }
 
-export const ownClone = join(import.meta.dirname, '../../..')
+export const ownCloneDirectory = join(import.meta.dirname, '../../..')
 const otherBuild = 'other build'
 
 /** Returns the label for results that were measured in another checkout of Instar (`--against`). */
-export function ofOtherBuild(subject: string): string {
+export function labelAsOtherBuild(subject: string): string {
   return `${subject} (${otherBuild})`
 }
 
 /** Divides the results of each subject by those of the same subject in the other build. Leaves out subjects that only one build has. */
-export function compareWithOtherBuild({ samples, caseOf = name => name, ...rest }: Compared): Measurement[] {
+export function compareWithOtherBuild({
+  samples,
+  caseOf = name => name,
+  ...rest
+}: BaselineComparisonInput): BenchmarkMeasurement[] {
   return [...samples].flatMap(([name, own]) => {
-    const other = samples.get(ofOtherBuild(name))
+    const other = samples.get(labelAsOtherBuild(name))
     if (other === undefined) return []
     const pair = new Map([[name, own]]).set(otherBuild, other)
-    return compare({ ...rest, samples: pair, baselines: [otherBuild], caseOf }).filter(each => each.baseline !== null)
+    return compareWithBaselines({ ...rest, samples: pair, baselines: [otherBuild], caseOf }).filter(
+      each => each.baseline !== null
+    )
   })
 }
 
 /** Loads the built code of a clone of Instar, by default of this clone. */
-export async function buildOf(clone = ownClone): Promise<Build> {
+export async function loadInstarBuild(clone = ownCloneDirectory): Promise<InstarBuild> {
   const fixture = (name: string): string => join(clone, `packages/bench/dist/fixtures/${name}.js`)
-  return { ...(await importFrom<typeof localNetwork>(clone, 'local-network/dist/index.js')), clone, fixture }
+  return { ...(await importFromClone<typeof localNetwork>(clone, 'local-network/dist/index.js')), clone, fixture }
 }
 
 /** Returns the benchmark subjects to compare: one for this build of Instar, and one for the clone that `--against` names, if any. */
-export async function inEachBuild(name: string, against?: string): Promise<{ name: string; build: Build }[]> {
-  const own = { name, build: await buildOf() }
-  return against === undefined ? [own] : [own, { name: ofOtherBuild(name), build: await buildOf(against) }]
+export async function createSubjectPerBuild(
+  name: string,
+  against?: string
+): Promise<{ name: string; build: InstarBuild }[]> {
+  const own = { name, build: await loadInstarBuild() }
+  return against === undefined ? [own] : [own, { name: labelAsOtherBuild(name), build: await loadInstarBuild(against) }]
 }
 
 /** Imports a built module of another clone of Instar. @param file the path of the module below `packages` */
-export async function importFrom<Module>(clone: string, file: string): Promise<Module> {
+export async function importFromClone<Module>(clone: string, file: string): Promise<Module> {
   return (await import(pathToFileURL(join(clone, 'packages', file)).href)) as Module
 }

@@ -1,6 +1,6 @@
-import type { Measurement } from './measurement/measurement.js'
+import type { BenchmarkMeasurement } from './measurement/measurement.js'
 
-export interface SuiteOptions {
+export interface BenchmarkSuiteOptions {
   readonly runs?: number | undefined
   /** Makes short runs, to try out a suite. The results are less precise. */
   readonly quick: boolean
@@ -13,18 +13,18 @@ export interface SuiteOptions {
 }
 
 /** Options and callbacks of a suite. The suite must stop everything that it has started before `run` settles, even after an abort. */
-export interface SuiteContext extends SuiteOptions {
+export interface BenchmarkSuiteContext extends BenchmarkSuiteOptions {
   readonly signal: AbortSignal
-  readonly report: (measurement: Measurement) => void
+  readonly report: (measurement: BenchmarkMeasurement) => void
   readonly progress: (text: string) => void
 }
 
-export interface Suite {
+export interface BenchmarkSuite {
   readonly name: string
   readonly summary: string
   /** The largest network that `--peers` may ask for (default: 50). */
   readonly peersMax?: number
   /** If true, the result table has one row per metric, instead of one column per metric. */
   readonly hasManyMetrics?: boolean
-  run(context: SuiteContext): Promise<void>
+  run(context: BenchmarkSuiteContext): Promise<void>
 }

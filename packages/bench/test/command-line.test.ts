@@ -1,10 +1,14 @@
 import { expect, test } from 'vitest'
-import { helpText, parseCommandLine, UsageError } from '../src/command-line.js'
-import type { Suite } from '../src/suite.js'
+import { formatBenchHelp, parseBenchCommandLine, UsageError } from '../src/command-line.js'
+import type { BenchmarkSuite } from '../src/suite.js'
 
-const suite = (name: string): Suite => ({ name, summary: `what ${name} measures`, run: () => Promise.resolve() })
+const suite = (name: string): BenchmarkSuite => ({
+  name,
+  summary: `what ${name} measures`,
+  run: () => Promise.resolve()
+})
 const suites = [suite('rpc'), suite('spread')]
-const parse = (line: string) => parseCommandLine(line.split(' ').filter(Boolean), suites)
+const parse = (line: string) => parseBenchCommandLine(line.split(' ').filter(Boolean), suites)
 
 test('accepts the suite and its options in any order', () => {
   expect(parse('rpc')).toMatchObject({ json: false, quick: false, runs: undefined, only: undefined, peers: undefined })
@@ -21,7 +25,7 @@ test('accepts the suite and its options in any order', () => {
 test('returns undefined when help is asked for, and lists the suites in the help text', () => {
   expect(parse('rpc --help')).toBeUndefined()
   expect(parse('-h')).toBeUndefined()
-  expect(helpText(suites)).toContain('what spread measures')
+  expect(formatBenchHelp(suites)).toContain('what spread measures')
 })
 
 test.each([

@@ -5,7 +5,7 @@ import { dirname, isAbsolute, join, resolve } from 'node:path'
 import { pipeline } from 'node:stream/promises'
 import { createGunzip } from 'node:zlib'
 import { bundleBytesMax, bundleFilesMax, errorCodeOf } from '@instar/core'
-import { isInside } from '@instar/disk'
+import { isInsideFolder } from '@instar/disk'
 import { extract, type Header } from 'tar-stream'
 
 /** Calls `use` with the real path of a release's folder. A `.tar.gz` is unpacked into a folder that exists only during the call. */
@@ -35,8 +35,8 @@ async function unpack(file: string, root: string): Promise<string> {
     bytes += header.size
     if (++count > 3 * bundleFilesMax || bytes > bundleBytesMax)
       throw new Error(`it has more than ${bundleFilesMax} files or ${bundleBytesMax / 1024 ** 3} GiB`)
-    if (pathInside(root, header.name) === root) listsRoot = true
-    else await create(root, header, content as AsyncIterable<Buffer>, links)
+    if (resolveEntryPath(root, header.name) === root) listsRoot = true
+    else await extractEntry(root, header, content as AsyncIterable<Buffer>, links)
     content.resume()
   }
   await reading
@@ -56,18 +56,18 @@ async function unpack(file: string, root: string): Promise<string> {
 }
 
 /** Creates the folder or file of an entry. A symbolic link is only added to `links`. */
-async function create(
+async function extractEntry(
   root: string,
   header: Header,
   content: AsyncIterable<Buffer>,
   links: Map<string, Header>
 ): Promise<void> {
   const { name, type, mode, linkname, pax } = header as Header & { pax?: object | null }
-  const at = pathInside(root, name)
+  const at = resolveEntryPath(root, name)
   mkdirSync(type === 'directory' ? at : dirname(at), { recursive: true })
   if (type === 'symlink') links.set(at, header)
   else if (type === 'link') {
-    const first = pathInside(root, linkname)
+    const first = resolveEntryPath(root, linkname)
     const link = links.get(first)
     if (link !== undefined) links.set(at, { ...link, name })
     else if (first !== at) linkSync(first, at)
@@ -80,9 +80,9 @@ async function create(
     throw new Error(`${name} is not a plain file, a folder or a link; unpack the archive, and release its folder`)
 }
 
-function pathInside(root: string, name: string): string {
+function resolveEntryPath(root: string, name: string): string {
   const path = resolve(root, name)
-  if (isAbsolute(name) || !isInside(root, path))
+  if (isAbsolute(name) || !isInsideFolder(root, path))
     throw new Error(`its entry ${name} lies outside the release; use another archive`)
   return path
 }

@@ -11,17 +11,17 @@ import {
   InstarError,
   isBundlePath,
   messageOf,
-  pinnedPrefix,
+  pinnedAssetUrlPrefix,
   type AssetIndex
 } from '@instar/core'
-import { isInside } from '@instar/disk'
-import { bundleOf, type BuildBundleInit, type BuiltBundle } from './build-bundle.js'
+import { isInsideFolder } from '@instar/disk'
+import { createModuleBundle, type BuildBundleInit, type BuiltBundle } from './build-bundle.js'
 import { HtmlPage } from './html-page.js'
-import { sha256 } from './manifest-of.js'
+import { computeNativeSha256 } from './manifest-of.js'
 import { compilePageScripts, isScriptSource } from './page-scripts.js'
 import { isEnvironmentFile } from './program-files.js'
-import { projectFileCheck } from './project-files.js'
-import { extractOwnCode } from './source-map.js'
+import { createProjectFileValidator } from './project-files.js'
+import { extractAuthorCode } from './source-map.js'
 
 /** The options for bundling a module's assets, such as the files of its web page. */
 export interface AssetsInit extends Omit<BuildBundleInit, 'outDir'> {
@@ -34,15 +34,15 @@ export interface AssetsInit extends Omit<BuildBundleInit, 'outDir'> {
 }
 
 /** Stands in for the assets' id during the build. It has the same length as an id, so that source maps stay correct. */
-const placeholder = 'INSTAR_ASSETS_ID_000'
-const privateKey = /^-----BEGIN [A-Z ]*PRIVATE KEY-----\r?\n[\w+/]{40}/m
+const assetsIdPlaceholder = 'INSTAR_ASSETS_ID_000'
+const privateKeyPattern = /^-----BEGIN [A-Z ]*PRIVATE KEY-----\r?\n[\w+/]{40}/m
 
 /**
  * Returns the bundle of a module together with its assets. Equal files always give the same bundle id, in any folder.
  *
  * @throws InstarError BundleBuildFailed
  */
-export async function withAssets({ entry, files }: BuiltBundle, init: AssetsInit): Promise<BuiltBundle> {
+export async function addAssetsToBundle({ entry, files }: BuiltBundle, init: AssetsInit): Promise<BuiltBundle> {
   const base = realpathSync(dirname(resolve(init.entry)))
   const folder = resolve(base, init.folder)
   try {
@@ -53,7 +53,7 @@ export async function withAssets({ entry, files }: BuiltBundle, init: AssetsInit
       )
     const root = realpathSync(folder)
     const classFile = resolve(base, init.definedIn ?? resolve(init.entry))
-    if (isInside(root, base) || isInside(root, classFile))
+    if (isInsideFolder(root, base) || isInsideFolder(root, classFile))
       throw new Error("the folder contains the service's own code; move the page to a folder of its own")
     const imported = new Set<string>()
     const onSource = (path: string): void => {
@@ -65,7 +65,7 @@ export async function withAssets({ entry, files }: BuiltBundle, init: AssetsInit
       throw new Error(
         `the page imports ${relative(base, classFile)}, so each visitor could read the class; move the contract to a file of its own`
       )
-    const listed = assets.map(([path, bytes]) => ({ path, bytes, sha256: sha256(bytes) }))
+    const listed = assets.map(([path, bytes]) => ({ path, bytes, sha256: computeNativeSha256(bytes) }))
     const index: AssetIndex = {
       id,
       source: relative(base, folder).replaceAll(sep, '/'),
@@ -73,7 +73,7 @@ export async function withAssets({ entry, files }: BuiltBundle, init: AssetsInit
     }
     const added = new Map(listed.map(each => [`${assetFolder}/${each.sha256}`, each.bytes]))
     added.set(assetIndexPath, Buffer.from(JSON.stringify(index)))
-    return bundleOf(entry, files.get(entry) ?? new Uint8Array(), added)
+    return createModuleBundle(entry, files.get(entry) ?? new Uint8Array(), added)
   } catch (cause) {
     if (cause instanceof InstarError) throw cause
     const message = `The assets in ${folder} cannot be bundled: ${messageOf(cause)}.`
@@ -83,13 +83,13 @@ export async function withAssets({ entry, files }: BuiltBundle, init: AssetsInit
 
 /** Whether the source text of a module mentions assets. This is a cheap guess: the exact result requires loading the module in a separate process. */
 export function mayHaveAssets({ entry, files }: BuiltBundle): boolean {
-  return /\bassets\b/.test(extractOwnCode(new TextDecoder().decode(files.get(entry))))
+  return /\bassets\b/.test(extractAuthorCode(new TextDecoder().decode(files.get(entry))))
 }
 
 /** Returns the files that the gateway serves, sorted by path. */
 async function buildAssets(root: string, init: AssetsInit) {
   const found = loadFolder(root, init)
-  const prefix = `${pinnedPrefix}${placeholder}`
+  const prefix = `${pinnedAssetUrlPrefix}${assetsIdPlaceholder}`
   const pages = [...found].flatMap(([path, bytes]) =>
     /\.html?$/i.test(path) ? new HtmlPage(path, bytes.toString()) : []
   )
@@ -101,22 +101,22 @@ async function buildAssets(root: string, init: AssetsInit) {
     if (files.has(path)) throw new Error(`${path.slice(1)} has the name of a compiled file; rename it`)
     files.set(path, bytes)
   }
-  for (const page of pages) files.set(page.path, Buffer.from(page.pin(prefix, files)))
+  for (const page of pages) files.set(page.path, Buffer.from(page.pinUrls(prefix, files)))
   if (files.size === 0) throw new Error('the folder has no files to serve; build the page first')
   const sorted = [...files].sort(([a], [b]) => (a < b ? -1 : 1))
   const bytesTotal = sorted.reduce((sum, [, bytes]) => sum + bytes.byteLength, 0)
   assertWithinLimits(files.size, bytesTotal)
-  const hashes = JSON.stringify(sorted.map(([path, bytes]) => [path, sha256(bytes)]))
-  const id = sha256(Buffer.from(hashes)).slice(0, placeholder.length)
+  const hashes = JSON.stringify(sorted.map(([path, bytes]) => [path, computeNativeSha256(bytes)]))
+  const id = computeNativeSha256(Buffer.from(hashes)).slice(0, assetsIdPlaceholder.length)
   for (const [, bytes] of sorted)
     for (let at = bytes.indexOf(prefix); at >= 0; at = bytes.indexOf(prefix, at))
-      bytes.write(id, at + pinnedPrefix.length)
+      bytes.write(id, at + pinnedAssetUrlPrefix.length)
   return { id, assets: sorted }
 }
 
 /** Loads the files below `root`, by the paths of their URLs. Skips hidden files and installed packages, and refuses probable secrets. */
 function loadFolder(root: string, { entry, onFolder }: AssetsInit): Map<string, Buffer> {
-  const validateFile = projectFileCheck(resolve(entry))
+  const validateFile = createProjectFileValidator(resolve(entry))
   const files = new Map<string, Buffer>()
   let bytesTotal = 0
   visit(root, '', [])
@@ -127,12 +127,12 @@ function loadFolder(root: string, { entry, onFolder }: AssetsInit): Map<string, 
     onFolder?.(folder)
     for (const name of readdirSync(folder).sort()) {
       const path = prefix + name
-      if (isEnvironmentFile(path)) throw secretRefused(path)
+      if (isEnvironmentFile(path)) throw createSecretFileError(path)
       if (isSkipped(name)) continue
-      if (!isBundlePath(path) || `/${path}/` === pinnedPrefix)
+      if (!isBundlePath(path) || `/${path}/` === pinnedAssetUrlPrefix)
         throw new Error(`the name ${JSON.stringify(path)} is not allowed; rename the file`)
       const target = existsSync(join(folder, name)) ? realpathSync(join(folder, name)) : undefined
-      if (target === undefined || !isInside(root, target) || relative(root, target).split(sep).some(isSkipped))
+      if (target === undefined || !isInsideFolder(root, target) || relative(root, target).split(sep).some(isSkipped))
         throw new Error(`the link ${path} leads to no asset inside the folder; remove it, or replace it with a copy`)
       if (statSync(target).isDirectory()) visit(target, `${path}/`, [...parents, folder])
       else add(path, target)
@@ -141,12 +141,14 @@ function loadFolder(root: string, { entry, onFolder }: AssetsInit): Map<string, 
 
   function add(path: string, target: string): void {
     const found = statSync(target)
-    const flaw = found.isFile() ? validateFile(target, found) : `${path} is not a file, a folder or a link; remove it`
-    if (flaw !== undefined) throw new Error(flaw)
+    const problem = found.isFile()
+      ? validateFile(target, found)
+      : `${path} is not a file, a folder or a link; remove it`
+    if (problem !== undefined) throw new Error(problem)
     bytesTotal += found.size
     assertWithinLimits(files.size + 1, bytesTotal)
     const bytes = readFileSync(target)
-    if (privateKey.test(bytes.toString('latin1', 0, 16_384))) throw secretRefused(path)
+    if (privateKeyPattern.test(bytes.toString('latin1', 0, 16_384))) throw createSecretFileError(path)
     files.set(`/${path}`, bytes)
   }
 }
@@ -155,7 +157,7 @@ function isSkipped(name: string): boolean {
   return name === 'node_modules' || name.endsWith('~') || (name.startsWith('.') && name !== '.well-known')
 }
 
-function secretRefused(path: string): Error {
+function createSecretFileError(path: string): Error {
   return new Error(`${path} probably holds secrets; move it out of the folder`)
 }
 

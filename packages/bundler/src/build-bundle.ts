@@ -2,12 +2,12 @@ import { existsSync, realpathSync } from 'node:fs'
 import { isBuiltin } from 'node:module'
 import { basename, dirname, extname, resolve } from 'node:path'
 import { build, type BuildFailure, type BuildOptions, type BuildResult, type Plugin } from 'esbuild'
-import { bundleBytesMax, encodeManifest, InstarError } from '@instar/core'
+import { bundleBytesMax, encodeBundleManifest, InstarError } from '@instar/core'
 import { writeBundle, type Bundle } from './bundle-files.js'
-import { manifestOf, sha256 } from './manifest-of.js'
-import { onlyProjectFiles, ownPackages } from './project-files.js'
-import { protoModules } from './proto-modules.js'
-import { toSourceMapComment, withoutInputMaps } from './source-map.js'
+import { computeNativeSha256, createSingleFileManifest } from './manifest-of.js'
+import { createProjectFilesOnlyPlugin, listInstarModuleFolders } from './project-files.js'
+import { createProtoModulesPlugin } from './proto-modules.js'
+import { ignoreInputSourceMapsPlugin, toSourceMapComment } from './source-map.js'
 
 export interface BuildBundleInit {
   /** The author's module, in TypeScript or JavaScript. Its default export is a class or an upgrade. */
@@ -45,40 +45,44 @@ export async function buildBundle(init: BuildBundleInit): Promise<BuiltBundle> {
       `The bundle of ${source} has ${bytes.byteLength} bytes, but peers accept at most ${bundleBytesMax}.`
     )
   // Use `.mjs`, which Node always loads as an ES module. The module type of a `.js` file depends on `package.json` files in parent folders.
-  const bundle = bundleOf(`${basename(source, extname(source))}.mjs`, bytes)
+  const bundle = createModuleBundle(`${basename(source, extname(source))}.mjs`, bytes)
   if (init.outDir !== undefined) await writeBundle(init.outDir, bundle)
   return bundle
 }
 
 /** Makes a bundle of one module. @param others further files, by their paths */
-export function bundleOf(entry: string, bytes: Uint8Array, others: Bundle['files'] = new Map()): BuiltBundle {
+export function createModuleBundle(entry: string, bytes: Uint8Array, others: Bundle['files'] = new Map()): BuiltBundle {
   const files = new Map([[entry, bytes] as const, ...others].sort(([a], [b]) => (a < b ? -1 : 1)))
-  const manifest = { format: 1, files: [...files].flatMap(file => manifestOf(...file).files) } as const
-  const manifestBytes = encodeManifest(manifest)
-  return { bundle: sha256(manifestBytes), manifest, manifestBytes, entry, files }
+  const manifest = { format: 1, files: [...files].flatMap(file => createSingleFileManifest(...file).files) } as const
+  const manifestBytes = encodeBundleManifest(manifest)
+  return { bundle: computeNativeSha256(manifestBytes), manifest, manifestBytes, entry, files }
 }
 
-type Compiled = BuildResult<{ write: false; metafile: true }>
+type CompilerOutput = BuildResult<{ write: false; metafile: true }>
 
 /** Compiles the module at the absolute path `source`. @throws InstarError BundleBuildFailed */
-async function compileModule(source: string, { forDebugger, onSource }: BuildBundleInit): Promise<Compiled> {
+async function compileModule(source: string, { forDebugger, onSource }: BuildBundleInit): Promise<CompilerOutput> {
   const mapped: BuildOptions = {
     sourcemap: 'external',
     sourcesContent: false,
-    plugins: [protoModules(source, onSource), reportSources(onSource), withoutInputMaps],
+    plugins: [
+      createProtoModulesPlugin(source, onSource),
+      createSourceReporterPlugin(onSource),
+      ignoreInputSourceMapsPlugin
+    ],
     minifyIdentifiers: forDebugger !== true
   }
-  let built = await compile(source, mapped)
+  let built = await runEsbuild(source, mapped)
   // CommonJS packages load built-in modules with `require`, which ES modules lack. So define `require` in the bundle.
-  if (importsOf(built).some(each => each.kind === 'require-call'))
-    built = await compile(source, { ...mapped, banner: { js: requireBanner } })
-  refuseNative(source, built)
-  refuseExternal(source, built)
+  if (listOutputImports(built).some(each => each.kind === 'require-call'))
+    built = await runEsbuild(source, { ...mapped, banner: { js: requireBanner } })
+  assertNoNativeCode(source, built)
+  assertNoExternalImports(source, built)
   return built
 }
 
 /** Returns a plugin that passes the path of each source file to `onSource`. */
-export function reportSources(onSource: BuildBundleInit['onSource']): Plugin {
+export function createSourceReporterPlugin(onSource: BuildBundleInit['onSource']): Plugin {
   return {
     name: 'report-sources',
     setup: each =>
@@ -93,7 +97,7 @@ const requireBanner =
   "import{createRequire as createRequire_}from'node:module';const require=createRequire_(import.meta.url);"
 
 /** The compiler options that bundles and specifications share. */
-export function baseOptions(source: string): BuildOptions {
+export function createBaseCompilerOptions(source: string): BuildOptions {
   return {
     absWorkingDir: dirname(source),
     entryPoints: [basename(source)],
@@ -103,17 +107,17 @@ export function baseOptions(source: string): BuildOptions {
     target: 'node22',
     // Ignore the author's compiler options, because they would change the code.
     tsconfigRaw: { compilerOptions: {} },
-    nodePaths: ownPackages(),
+    nodePaths: listInstarModuleFolders(),
     logLevel: 'silent'
   }
 }
 
 /** Runs the compiler. `options` override the defaults, which suit class bundles. @throws InstarError BundleBuildFailed */
-export async function compile(source: string, options: BuildOptions): Promise<Compiled> {
+export async function runEsbuild(source: string, options: BuildOptions): Promise<CompilerOutput> {
   if (!existsSync(source)) throw new InstarError('BundleBuildFailed', `There is no module ${source} to build.`)
   try {
     return await build({
-      ...baseOptions(source),
+      ...createBaseCompilerOptions(source),
       charset: 'utf8',
       legalComments: 'none',
       // Remove comments and shorten names. Both can contain local paths, which would make the bundle id depend on the author's folder.
@@ -123,22 +127,22 @@ export async function compile(source: string, options: BuildOptions): Promise<Co
       // Short lines make the positions in stack traces useful.
       lineLimit: 160,
       ...options,
-      plugins: [onlyProjectFiles(source), ...(options.plugins ?? [])],
+      plugins: [createProjectFilesOnlyPlugin(source), ...(options.plugins ?? [])],
       outfile: 'bundle.mjs',
       write: false,
       metafile: true
     })
   } catch (cause) {
-    throw buildFailed(source, cause)
+    throw toBuildFailedError(source, cause)
   }
 }
 
-export function importsOf(built: Compiled) {
+export function listOutputImports(built: CompilerOutput) {
   return Object.values(built.metafile.outputs).flatMap(output => output.imports)
 }
 
-function refuseExternal(source: string, built: Compiled): void {
-  const foreign = importsOf(built).find(each => each.external === true && !isBuiltin(each.path))
+function assertNoExternalImports(source: string, built: CompilerOutput): void {
+  const foreign = listOutputImports(built).find(each => each.external === true && !isBuiltin(each.path))
   if (foreign !== undefined)
     throw new InstarError(
       'BundleBuildFailed',
@@ -150,13 +154,13 @@ function refuseExternal(source: string, built: Compiled): void {
 /** Matches packages that load native code at run time. The compiler cannot detect such native code. */
 const nativeLoader = /(?:^|\/)node_modules\/(?:node-gyp-build|bindings|prebuild-install|@mapbox\/node-pre-gyp)\//
 
-function refuseNative(source: string, built: Compiled): void {
+function assertNoNativeCode(source: string, built: CompilerOutput): void {
   const inputs = Object.entries(built.metafile.inputs)
   const native = inputs.find(([, input]) => input.imports.some(each => nativeLoader.test(each.path)))
-  if (native !== undefined) throw nativeRefused(source, native[0])
+  if (native !== undefined) throw createNativeCodeError(source, native[0])
 }
 
-function nativeRefused(source: string, path: string): InstarError {
+function createNativeCodeError(source: string, path: string): InstarError {
   return new InstarError(
     'BundleBuildFailed',
     `${source} imports native code (${path}): a bundle must run on every platform, so it may contain only JavaScript.`,
@@ -168,8 +172,8 @@ function nativeRefused(source: string, path: string): InstarError {
  * Returns the source lines that the compiler rejected, each followed by a line that marks the error's position. Returns an empty list for
  * other errors.
  */
-export function excerptsOf(thrown: unknown): string[] {
-  return errorsOf(thrown)
+export function formatBuildErrorExcerpts(thrown: unknown): string[] {
+  return extractCompilerErrors(thrown)
     .slice(0, 5)
     .flatMap(({ location: at }) =>
       at === null || at.lineText.length > 200
@@ -182,8 +186,8 @@ export function excerptsOf(thrown: unknown): string[] {
 }
 
 /** Returns the absolute paths of the relative imports that a failed build of `entry` has not found. */
-export function missingImportsOf(thrown: unknown, entry: string): string[] {
-  return errorsOf(thrown).flatMap(({ text, location }) => {
+export function listMissingImports(thrown: unknown, entry: string): string[] {
+  return extractCompilerErrors(thrown).flatMap(({ text, location }) => {
     const [, path] = /^Could not resolve "(\..*)"$/.exec(text) ?? []
     return path === undefined || location === null
       ? []
@@ -191,16 +195,17 @@ export function missingImportsOf(thrown: unknown, entry: string): string[] {
   })
 }
 
-function errorsOf(thrown: unknown): BuildFailure['errors'] {
+function extractCompilerErrors(thrown: unknown): BuildFailure['errors'] {
   const { errors = [] } = ((thrown instanceof InstarError ? thrown.cause : undefined) ?? {}) as Partial<BuildFailure>
   return errors
 }
 
 /** Converts a failure of the compiler into an error that lists its first messages. */
-export function buildFailed(source: string, cause: unknown): InstarError {
+export function toBuildFailedError(source: string, cause: unknown): InstarError {
   const errors = (cause as Partial<BuildFailure>).errors ?? []
   const native = errors.find(error => error.text.includes('".node"'))
-  if (native !== undefined) return nativeRefused(source, /"?([^\s"]+\.node)"?/.exec(native.text)?.[1] ?? 'a .node file')
+  if (native !== undefined)
+    return createNativeCodeError(source, /"?([^\s"]+\.node)"?/.exec(native.text)?.[1] ?? 'a .node file')
   const texts = errors.slice(0, 5).map(error => {
     const at = error.location
     return at === null ? error.text : `${at.file}:${at.line}:${at.column}: ${error.text}`

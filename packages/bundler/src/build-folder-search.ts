@@ -1,13 +1,13 @@
-import { chunkBytes } from '@instar/core'
+import { bundleChunkBytes } from '@instar/core'
 
 /** The overlap between two chunks of a file. A path that spans both chunks is found if it is no longer than this. */
-const seamBytes = 1024
+const overlapBytes = 1024
 
 /**
  * Finds the files of a release that contain the absolute path of their build folder, as the scripts of a conda environment do. Such a
  * release may work only on its author's machine, where it would use unsigned files.
  */
-export class BuildFolderSearch {
+export class BuildPathScanner {
   readonly #folders: readonly string[]
   readonly #found = new Map<string, string>()
   readonly #interpreters = new Map<string, string>()
@@ -18,21 +18,21 @@ export class BuildFolderSearch {
   }
 
   /** Returns a function that scans one file. Call it with each chunk of the file, in order. */
-  inFile(path: string): (chunk: Buffer) => void {
+  createFileScanner(path: string): (chunk: Buffer) => void {
     let tail: Buffer | undefined
     return chunk => {
       const isScript = tail === undefined && chunk[0] === 0x23
       const interpreter = isScript ? /^#! ?(\/\S+)/.exec(chunk.toString('utf8', 0, 512))?.[1] : undefined
       if (interpreter !== undefined) this.#interpreters.set(path, interpreter)
-      const seam = tail && Buffer.concat([tail, chunk.subarray(0, seamBytes)])
+      const seam = tail && Buffer.concat([tail, chunk.subarray(0, overlapBytes)])
       const named = this.#folders.find(folder => containsPath(chunk, folder) || (seam && containsPath(seam, folder)))
       if (named !== undefined) this.#found.set(path, named)
-      if (chunk.byteLength === chunkBytes) tail = Buffer.from(chunk.subarray(-seamBytes))
+      if (chunk.byteLength === bundleChunkBytes) tail = Buffer.from(chunk.subarray(-overlapBytes))
     }
   }
 
   /** Maps each file that contains a build path to that path. @param paths all files and links of the release */
-  result(paths: ReadonlySet<string>): ReadonlyMap<string, string> {
+  collectMatches(paths: ReadonlySet<string>): ReadonlyMap<string, string> {
     // A release that was packed or moved was built at another path. A script's `#!` line reveals that path if the interpreter is part of the release.
     for (const [path, interpreter] of this.#interpreters) {
       const names = interpreter.split('/')

@@ -1,7 +1,7 @@
 import { basename, extname, resolve } from 'node:path'
 import { InstarError } from '@instar/core'
 import { transform } from 'esbuild'
-import { bundleOf, compile, importsOf, type BuiltBundle } from './build-bundle.js'
+import { createModuleBundle, listOutputImports, runEsbuild, type BuiltBundle } from './build-bundle.js'
 
 /**
  * The package that is left out of a scheduling function's bundle. Peers provide this package, so the bundle contains only the author's own
@@ -19,10 +19,15 @@ const bytesMax = 64 * 1024
  */
 export async function buildScheduleBundle(module: string): Promise<BuiltBundle & { readonly code: string }> {
   const source = resolve(module)
-  const refused = (words: string): InstarError =>
-    new InstarError('BundleBuildFailed', `The scheduling function ${source} ${words}.`)
-  const built = await compile(source, { external: [library], minifyIdentifiers: false, keepNames: false, lineLimit: 0 })
-  const foreign = importsOf(built).find(({ path }) => path !== library)
+  const refused = (problem: string): InstarError =>
+    new InstarError('BundleBuildFailed', `The scheduling function ${source} ${problem}.`)
+  const built = await runEsbuild(source, {
+    external: [library],
+    minifyIdentifiers: false,
+    keepNames: false,
+    lineLimit: 0
+  })
+  const foreign = listOutputImports(built).find(({ path }) => path !== library)
   if (foreign !== undefined)
     throw refused(`imports ${foreign.path}, but it runs without Node's modules, files and network: remove the import`)
   // Refuse CommonJS modules, because the compiler would write their paths into the bundle.
@@ -33,10 +38,10 @@ export async function buildScheduleBundle(module: string): Promise<BuiltBundle &
   const bytes = Buffer.from(code)
   if (bytes.byteLength > bytesMax)
     throw refused(`has ${bytes.byteLength} bytes with its imports, and the limit is ${bytesMax}: import less`)
-  return { ...bundleOf(scheduleEntryOf(source), bytes), code }
+  return { ...createModuleBundle(toScheduleEntryName(source), bytes), code }
 }
 
 /** Returns the name that the module of a scheduling function has in its bundle. */
-export function scheduleEntryOf(module: string): string {
+export function toScheduleEntryName(module: string): string {
   return `${basename(module, extname(module)).replace(/[^\w.-]/g, '-')}.mjs`
 }

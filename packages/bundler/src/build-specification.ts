@@ -2,13 +2,13 @@ import { existsSync } from 'node:fs'
 import { resolve } from 'node:path'
 import { build, type BuildFailure, type Plugin } from 'esbuild'
 import { InstarError, messageOf } from '@instar/core'
-import { baseOptions } from './build-bundle.js'
-import { onlyProjectFiles } from './project-files.js'
+import { createBaseCompilerOptions } from './build-bundle.js'
+import { createProjectFilesOnlyPlugin } from './project-files.js'
 
 /**
  * Leaves `@instar/check` out of the built module, because the specification and the checker must share one instance of it.
  */
-const provideCheckKit: Plugin = {
+const externalCheckPackagePlugin: Plugin = {
   name: 'check-kit',
   setup: build => {
     build.onResolve({ filter: /^@instar\/check$/ }, () => ({
@@ -27,7 +27,11 @@ export async function buildSpecification(entry: string, outFile: string): Promis
   const source = resolve(entry)
   if (!existsSync(source)) throw new InstarError('BundleBuildFailed', `There is no specification ${source}.`)
   try {
-    await build({ ...baseOptions(source), plugins: [provideCheckKit, onlyProjectFiles(source)], outfile: outFile })
+    await build({
+      ...createBaseCompilerOptions(source),
+      plugins: [externalCheckPackagePlugin, createProjectFilesOnlyPlugin(source)],
+      outfile: outFile
+    })
   } catch (cause) {
     const [first] = (cause as Partial<BuildFailure>).errors ?? []
     const where = first?.location ?? undefined

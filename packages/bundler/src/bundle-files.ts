@@ -1,12 +1,12 @@
 import { mkdir, readFile, writeFile } from 'node:fs/promises'
 import { dirname, join } from 'node:path'
-import { InstarError, parseManifest, type Manifest } from '@instar/core'
-import { hashFile, sha256 } from './manifest-of.js'
+import { InstarError, parseBundleManifest, type BundleManifest } from '@instar/core'
+import { computeNativeSha256, hashFile } from './manifest-of.js'
 
 export interface Bundle {
   /** The id of the bundle, which is the hash of its manifest. */
   readonly bundle: string
-  readonly manifest: Manifest
+  readonly manifest: BundleManifest
   readonly manifestBytes: Uint8Array
   readonly files: ReadonlyMap<string, Uint8Array>
 }
@@ -28,31 +28,31 @@ export async function readBundle(dir: string): Promise<Bundle> {
   for (const file of verified.manifest.files) {
     const bytes = await readFile(join(dir, 'files', file.path))
     // The file may have changed since it was verified.
-    if (sha256(bytes) !== file.sha256) throw mismatch(dir, file.path)
+    if (computeNativeSha256(bytes) !== file.sha256) throw createMismatchError(dir, file.path)
     files.set(file.path, bytes)
   }
   return { ...verified, files }
 }
 
 /** Loads the manifest of the bundle in a folder, without looking at its files. @throws InstarError BundleInvalid */
-export async function loadManifest(dir: string): Promise<Omit<Bundle, 'files'>> {
+export async function loadBundleManifest(dir: string): Promise<Omit<Bundle, 'files'>> {
   const manifestBytes = await readFile(join(dir, 'manifest.json')).catch(
-    failWith(`${dir} holds no bundle: it has no manifest.json.`)
+    rethrowAsBundleInvalid(`${dir} holds no bundle: it has no manifest.json.`)
   )
-  const parsed = parseManifest(manifestBytes)
+  const parsed = parseBundleManifest(manifestBytes)
   if (parsed.verdict !== 'accept')
     throw new InstarError('BundleInvalid', `The manifest in ${dir} is not valid: ${parsed.detail}.`)
-  return { bundle: sha256(manifestBytes), manifest: parsed.value, manifestBytes }
+  return { bundle: computeNativeSha256(manifestBytes), manifest: parsed.value, manifestBytes }
 }
 
 /** Verifies every file of the bundle in a folder, without keeping the files in memory. @throws InstarError BundleInvalid */
 export async function verifyBundle(dir: string): Promise<Omit<Bundle, 'files'>> {
-  const loaded = await loadManifest(dir)
+  const loaded = await loadBundleManifest(dir)
   for (const file of loaded.manifest.files) {
     const found = await hashFile(join(dir, 'files', file.path)).catch(
-      failWith(`The bundle in ${dir} lacks its file ${file.path}.`)
+      rethrowAsBundleInvalid(`The bundle in ${dir} lacks its file ${file.path}.`)
     )
-    if (found.bytes !== file.bytes || found.sha256 !== file.sha256) throw mismatch(dir, file.path)
+    if (found.bytes !== file.bytes || found.sha256 !== file.sha256) throw createMismatchError(dir, file.path)
     // Check the chunk hashes too, because peers fetch files in chunks and verify each chunk.
     if (found.chunks.join() !== file.chunks.join())
       throw new InstarError('BundleInvalid', `The manifest in ${dir} has chunk digests that do not match its files.`)
@@ -60,11 +60,11 @@ export async function verifyBundle(dir: string): Promise<Omit<Bundle, 'files'>> 
   return loaded
 }
 
-function mismatch(dir: string, path: string): InstarError {
+function createMismatchError(dir: string, path: string): InstarError {
   return new InstarError('BundleInvalid', `The file ${path} of the bundle in ${dir} does not match its manifest.`)
 }
 
-function failWith(message: string): (cause: unknown) => never {
+function rethrowAsBundleInvalid(message: string): (cause: unknown) => never {
   return cause => {
     throw new InstarError('BundleInvalid', message, { cause })
   }

@@ -3,20 +3,20 @@
 // use of a name counts, unless it is a member of `crypto`. Installed packages use the same names for other things, so there a name counts
 // only as a member of a field named `ctx` or `context`.
 
-import type { Capability } from '@instar/core'
-import type { ModuleFacts } from './module-facts.js'
-import { extractOwnCode } from './source-map.js'
+import type { HostCapability } from '@instar/core'
+import type { ModuleMetadata } from './module-facts.js'
+import { extractAuthorCode } from './source-map.js'
 
 /**
  * Searches a module's code for the `ctx` features that it needs, and adds them to `uses`. Also lists in `queued` the methods that it may
  * call through `ctx.after`.
  * @param code the built module
  */
-export function withCapabilities(facts: ModuleFacts, code: string): ModuleFacts {
+export function addDetectedCapabilities(facts: ModuleMetadata, code: string): ModuleMetadata {
   const inFields = code.match(/\.\s*(?:ctx|context)\s*\.\s*\w+\(?/g) ?? []
-  const searched = [withoutCrypto(extractOwnCode(code)), ...inFields].join('\n')
+  const searched = [stripCryptoAccesses(extractAuthorCode(code)), ...inFields].join('\n')
   const hasTwin = [facts, ...(facts.simulations ?? [])].some(each => each.past === 'twin')
-  const uses = new Set<Capability>(facts.uses)
+  const uses = new Set<HostCapability>(facts.uses)
   if (facts.assets !== undefined) uses.add('assets')
   if (/\bisShadow\b/.test(searched)) uses.add('isShadow')
   if (/(?:\.\s*|")random(?:Bytes|UUID)\b/.test(searched)) uses.add('randomBytes')
@@ -30,7 +30,7 @@ export function withCapabilities(facts: ModuleFacts, code: string): ModuleFacts 
  * Removes each access to a `random…` member of the global `crypto`, or of an import from `node:crypto`. It looks up the names of those
  * imports, because the compiler has renamed them.
  */
-function withoutCrypto(code: string): string {
+function stripCryptoAccesses(code: string): string {
   const imports = [...code.matchAll(/\bimport\b([^;"]*)from\s*"(?:node:)?crypto"/g)]
   const names = new Set(imports.flatMap(([, clause = '']) => clause.match(/[\w$]+/g) ?? []))
   return code.replace(/(?<![\w$])([.#]?[\w$]+)\s*\??\.\s*random\w+/g, (access, owner: string) =>

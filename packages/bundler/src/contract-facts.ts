@@ -1,24 +1,24 @@
-import { defined } from '@instar/core'
+import { omitUndefined } from '@instar/core'
 import type { Contract, MethodKind } from '@instar/simulator-runtime'
 import {
   compareContractTypes,
-  describeContract,
-  differenceLines,
+  formatContractDifferences,
+  serialiseContractTypes,
   type ContractTypes
 } from '@instar/simulator-runtime/derive'
-import { changeOfMethod, grpcFacts, type GrpcFacts } from './grpc-facts.js'
-import { sha256 } from './manifest-of.js'
+import { describeGrpcMethodChange, type GrpcMethodSummary, summarizeGrpcMethod } from './grpc-facts.js'
+import { computeNativeSha256 } from './manifest-of.js'
 
 /** A serializable summary of a contract: its name and its methods. */
-export interface ContractFacts {
+export interface ContractSummary {
   readonly name: string
   /** The methods, sorted by name. */
-  readonly methods: readonly MethodFacts[]
+  readonly methods: readonly MethodSummary[]
   /** The types of the arguments and results. They are not part of the contract's hash. Absent for a contract with gRPC methods. */
   readonly types?: ContractTypes
 }
 
-interface MethodFacts {
+interface MethodSummary {
   readonly name: string
   readonly kind: MethodKind
   /** The HTTP method and path of a route, such as `GET /notes`. */
@@ -31,27 +31,27 @@ interface MethodFacts {
   /** A hash of the JSON Schema of the result. Absent for the same reasons as `input`. */
   readonly output?: string
   /** The messages of a gRPC method, which has no JSON Schemas. */
-  readonly grpc?: GrpcFacts
+  readonly grpc?: GrpcMethodSummary
 }
 
-export function contractFacts(contract: Contract): ContractFacts {
+export function summarizeContract(contract: Contract): ContractSummary {
   const { name, methods } = contract
-  const facts = Object.entries(methods).map(([method, { kind, input, output, http, grpc }]): MethodFacts => {
-    const taken = schemaDigest(input, 'input')
-    const given = schemaDigest(output, 'output')
+  const facts = Object.entries(methods).map(([method, { kind, input, output, http, grpc }]): MethodSummary => {
+    const taken = hashJsonSchema(input, 'input')
+    const given = hashJsonSchema(output, 'output')
     return {
       name: method,
       kind,
-      ...defined({
+      ...omitUndefined({
         input: taken,
         output: given,
         route: http && `${http.verb} ${http.path}`,
-        grpc: grpc && grpcFacts(grpc)
+        grpc: grpc && summarizeGrpcMethod(grpc)
       })
     }
   })
-  const types = facts.some(each => each.grpc !== undefined) ? undefined : describeContract(contract)
-  return { name, methods: facts.sort((a, b) => (a.name < b.name ? -1 : 1)), ...defined({ types }) }
+  const types = facts.some(each => each.grpc !== undefined) ? undefined : serialiseContractTypes(contract)
+  return { name, methods: facts.sort((a, b) => (a.name < b.name ? -1 : 1)), ...omitUndefined({ types }) }
 }
 
 /** The result of comparing two contracts. */
@@ -75,7 +75,7 @@ export interface ContractComparison {
  * Compares two contracts by their method names, method kinds, and the JSON Schemas and types of arguments and results. Changes to
  * validation rules that are written as code go undetected.
  */
-export function compareContracts(before: ContractFacts, after: ContractFacts): ContractComparison {
+export function compareContracts(before: ContractSummary, after: ContractSummary): ContractComparison {
   const {
     additions = [],
     differences = [],
@@ -88,13 +88,13 @@ export function compareContracts(before: ContractFacts, after: ContractFacts): C
     ...differences.filter(each => !each.isUncertain).map(({ path, what }) => `${path} ${what}`),
     ...additions.map(each => `it adds ${each}`)
   ]
-  const difference = firstDifference(before, after) ?? ofTypes
+  const difference = describeFirstDifference(before, after) ?? ofTypes
   if (difference === undefined) return { uncompared }
-  if (differences.length > 0) return { difference, uncompared, unexplained: differenceLines(differences) }
+  if (differences.length > 0) return { difference, uncompared, unexplained: formatContractDifferences(differences) }
   return { difference, uncompared, ...(before.name === after.name && additions.length > 0 && { additions, refusable }) }
 }
 
-function firstDifference(before: ContractFacts, after: ContractFacts): string | undefined {
+function describeFirstDifference(before: ContractSummary, after: ContractSummary): string | undefined {
   if (before.name !== after.name) return `it is called ${after.name}, not ${before.name}`
   const old = new Map(before.methods.map(each => [each.name, each]))
   for (const method of after.methods) {
@@ -103,17 +103,17 @@ function firstDifference(before: ContractFacts, after: ContractFacts): string | 
     if (was.kind !== method.kind) return `${method.name} was a ${was.kind} and is a ${method.kind}`
     if (was.route !== method.route) return `${method.name} has another HTTP route`
     if ((was.grpc === undefined) !== (method.grpc === undefined)) return `${method.name} has another protocol`
-    const change = was.grpc && method.grpc && changeOfMethod(was.grpc, method.grpc, 'all')
+    const change = was.grpc && method.grpc && describeGrpcMethodChange(was.grpc, method.grpc, 'all')
     if (change !== undefined) return `in ${method.name}, ${change}`
-    if (differ(was.input, method.input)) return `${method.name} takes other arguments`
-    if (differ(was.output, method.output)) return `${method.name} gives another result`
+    if (areKnownAndDifferent(was.input, method.input)) return `${method.name} takes other arguments`
+    if (areKnownAndDifferent(was.output, method.output)) return `${method.name} gives another result`
   }
   const names = new Set(after.methods.map(each => each.name))
   const gone = before.methods.find(each => !names.has(each.name))
   return gone === undefined ? undefined : `it lacks the method ${gone.name}`
 }
 
-function differ(before: string | undefined, after: string | undefined): boolean {
+function areKnownAndDifferent(before: string | undefined, after: string | undefined): boolean {
   return before !== undefined && after !== undefined && before !== after
 }
 
@@ -121,12 +121,14 @@ interface JsonSchemaConverter {
   readonly jsonSchema?: Readonly<Record<'input' | 'output', (options: { readonly target: string }) => unknown>>
 }
 
-function schemaDigest(schema: { readonly '~standard': object }, side: 'input' | 'output'): string | undefined {
+function hashJsonSchema(schema: { readonly '~standard': object }, side: 'input' | 'output'): string | undefined {
   // Some validation libraries offer no JSON Schema.
   const { jsonSchema } = schema['~standard'] as JsonSchemaConverter
   try {
     const converted = jsonSchema?.[side]({ target: 'draft-2020-12' })
-    return converted === undefined ? undefined : sha256(new TextEncoder().encode(stableText(converted)))
+    return converted === undefined
+      ? undefined
+      : computeNativeSha256(new TextEncoder().encode(toCanonicalJson(converted)))
   } catch {
     // Libraries throw if JSON Schema cannot express a type, such as a date. Such a type is not compared.
     return undefined
@@ -137,8 +139,8 @@ function schemaDigest(schema: { readonly '~standard': object }, side: 'input' | 
 const annotations = new Set(['$schema', '$comment', 'title', 'description'])
 
 /** Serializes a schema. Equal schemas give the same string, regardless of key order. */
-function stableText(value: unknown): string {
-  if (Array.isArray(value)) return `[${value.map(stableText).join(',')}]`
+function toCanonicalJson(value: unknown): string {
+  if (Array.isArray(value)) return `[${value.map(toCanonicalJson).join(',')}]`
   if (typeof value !== 'object' || value === null) return JSON.stringify(value)
   const entries = Object.entries(value)
     // Remove a keyword only if its value is a string. A data property that happens to be named `title` has a schema as its value, and must
@@ -147,6 +149,6 @@ function stableText(value: unknown): string {
     .sort(([a], [b]) => (a < b ? -1 : 1))
   // The order of required properties has no meaning.
   const text = (key: string, each: unknown): string =>
-    key === 'required' && Array.isArray(each) ? stableText((each as unknown[]).toSorted()) : stableText(each)
+    key === 'required' && Array.isArray(each) ? toCanonicalJson((each as unknown[]).toSorted()) : toCanonicalJson(each)
   return `{${entries.map(([key, each]) => `${JSON.stringify(key)}:${text(key, each)}`).join(',')}}`
 }

@@ -9,14 +9,14 @@ import type { GrpcDefinition, ProtoField, ProtoType } from '@instar/simulator-ru
 const sides = ['request', 'response'] as const
 
 /** A serializable summary of a gRPC method. */
-export type GrpcFacts = Readonly<
+export type GrpcMethodSummary = Readonly<
   Record<(typeof sides)[number], { readonly type: string; readonly isStream: boolean }>
 > & {
   readonly types: Readonly<Record<string, ProtoType>>
 }
 
 /** Converts the definition of a gRPC method into a serializable summary, without its functions. */
-export function grpcFacts({ request, response, types }: GrpcDefinition): GrpcFacts {
+export function summarizeGrpcMethod({ request, response, types }: GrpcDefinition): GrpcMethodSummary {
   return {
     request: { type: request.type, isStream: request.isStream },
     response: { type: response.type, isStream: response.isStream },
@@ -29,9 +29,9 @@ export function grpcFacts({ request, response, types }: GrpcDefinition): GrpcFac
  *
  * @param counted whether compatible changes count too
  */
-export function changeOfMethod(
-  before: GrpcFacts,
-  after: GrpcFacts,
+export function describeGrpcMethodChange(
+  before: GrpcMethodSummary,
+  after: GrpcMethodSummary,
   counted: 'all' | 'incompatible'
 ): string | undefined {
   const side = sides.find(each => before[each].isStream !== after[each].isStream)
@@ -43,7 +43,7 @@ export function changeOfMethod(
     const [old, next] = [before.types[oldName], after.types[newName]] as [ProtoType, ProtoType]
     const noun = old.kind === 'enum' ? 'value' : 'field'
     for (const field of old.fields) {
-      const now = successorOf(field, next)
+      const now = findMatchingField(field, next)
       const mayGo = isReserved(field, next) && field.form !== 'required' && counted === 'incompatible'
       if (now === undefined && mayGo) continue
       if (now === undefined) return `the ${noun} ${oldName}.${field.name} was removed`
@@ -51,17 +51,17 @@ export function changeOfMethod(
       const isNested = kind !== undefined && kind === after.types[now.type]?.kind
       if (kind !== undefined && !isNested && field.type === now.type)
         return `the type of the field ${oldName}.${field.name} is no ${kind} any more`
-      const change = changeOfField(field, now, isNested)
+      const change = describeFieldChange(field, now, isNested)
       if (change !== undefined) return `the ${noun} ${oldName}.${field.name} ${change}`
       if (isNested) pairs.add(`${field.type} ${now.type}`)
     }
     // Reusing a reserved number is incompatible. Callers of an even older version would still send or read the removed field under that number.
     const reused = next.fields.find(each => isReserved(each, old))
     if (reused !== undefined) return `the ${noun} ${newName}.${reused.name} has the reserved number ${reused.number}`
-    const news = next.fields.filter(each => successorOf(each, old) === undefined)
-    if (old.isClosed === true && news[0] !== undefined)
-      return `the value ${newName}.${news[0].name} is new, and old programs drop it because the enum is closed`
-    const added = news.find(each => counted === 'all' || each.form === 'required')
+    const newFields = next.fields.filter(each => findMatchingField(each, old) === undefined)
+    if (old.isClosed === true && newFields[0] !== undefined)
+      return `the value ${newName}.${newFields[0].name} is new, and old programs drop it because the enum is closed`
+    const added = newFields.find(each => counted === 'all' || each.form === 'required')
     if (added !== undefined)
       return `the ${added.form === 'required' ? 'required ' : ''}${noun} ${newName}.${added.name} is new`
   }
@@ -72,11 +72,11 @@ function isReserved({ number }: ProtoField, { reserved }: ProtoType): boolean {
   return reserved.some(([low = 0, high = low]) => low <= number && number <= high)
 }
 
-function successorOf({ name, number }: ProtoField, { fields }: ProtoType): ProtoField | undefined {
+function findMatchingField({ name, number }: ProtoField, { fields }: ProtoType): ProtoField | undefined {
   return fields.find(each => each.name === name) ?? fields.find(each => each.number === number)
 }
 
-function changeOfField(old: ProtoField, now: ProtoField, isNested: boolean): string | undefined {
+function describeFieldChange(old: ProtoField, now: ProtoField, isNested: boolean): string | undefined {
   if (old.number !== now.number) return `has changed its number from ${old.number} to ${now.number}`
   if (old.type !== now.type && !isNested) return `has changed its type from ${old.type} to ${now.type}`
   if (old.form !== now.form) return `was ${old.form ?? 'a plain field'} and is ${now.form ?? 'a plain field'}`

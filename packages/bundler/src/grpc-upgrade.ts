@@ -1,6 +1,6 @@
 import type { Contract, Method, SimulationDefinition, UpgradeDefinition } from '@instar/simulator-runtime'
-import { counterpartIn, isGrpcStream, isPassing } from '@instar/simulator-runtime/grpc'
-import { changeOfMethod, grpcFacts } from './grpc-facts.js'
+import { findMatchingGrpcMethod, isGrpcPassThrough, isGrpcStream } from '@instar/simulator-runtime/grpc'
+import { describeGrpcMethodChange, summarizeGrpcMethod } from './grpc-facts.js'
 
 /**
  * Checks that each gRPC method which an upgrade removes or changes is translated or disallowed. A new method needs that only if the upgrade
@@ -8,12 +8,16 @@ import { changeOfMethod, grpcFacts } from './grpc-facts.js'
  *
  * @throws TypeError that names the method and the field
  */
-export function assertGrpcServed(from: Contract, to: Contract, { past, future }: Partial<UpgradeDefinition>): void {
-  assertServed('past', past, from, to)
-  if (future !== undefined) assertServed('future', future, to, from)
+export function assertGrpcChangesHandled(
+  from: Contract,
+  to: Contract,
+  { past, future }: Partial<UpgradeDefinition>
+): void {
+  assertSimulationHandlesChanges('past', past, from, to)
+  if (future !== undefined) assertSimulationHandlesChanges('future', future, to, from)
 }
 
-function assertServed(
+function assertSimulationHandlesChanges(
   role: 'past' | 'future',
   simulation: SimulationDefinition | undefined,
   serves: Contract,
@@ -27,24 +31,26 @@ function assertServed(
       throw new TypeError(`${subject} cannot pass through an interceptor: use translate(…) for \`${role}\``)
     if (simulation?.disallow[name] !== undefined) continue
     const run = (simulation?.implementation.prototype as Record<string, unknown> | undefined)?.[name]
-    const isTranslated = typeof run === 'function' && !isPassing(run)
+    const isTranslated = typeof run === 'function' && !isGrpcPassThrough(run)
     if (isTranslated && !isStream) continue
-    const flaw = isTranslated ? 'has a translator' : flawOf(role, method, counterpartIn(delegate, method)?.[1])
-    if (flaw === undefined) continue
+    const problem = isTranslated
+      ? 'has a translator'
+      : describeIncompatibility(role, method, findMatchingGrpcMethod(delegate, method)?.[1])
+    if (problem === undefined) continue
     const remedy = isStream
       ? `A stream cannot be translated: add ${name} to the \`disallow\` of \`${role}\``
       : `Give \`${role}\` a translator for ${name}, or add ${name} to its \`disallow\``
-    throw new TypeError(`${subject} ${flaw}. ${remedy}`)
+    throw new TypeError(`${subject} ${problem}. ${remedy}`)
   }
 }
 
-function flawOf(
+function describeIncompatibility(
   role: 'past' | 'future',
   { grpc: own }: Method,
   { grpc: other }: Partial<Method> = {}
 ): string | undefined {
   if (own === undefined || other === undefined) return role === 'past' ? 'was removed' : 'is new'
   const [old, next] = role === 'past' ? [own, other] : [other, own]
-  const change = changeOfMethod(grpcFacts(old), grpcFacts(next), 'incompatible')
+  const change = describeGrpcMethodChange(summarizeGrpcMethod(old), summarizeGrpcMethod(next), 'incompatible')
   return change && `has changed: ${change}`
 }

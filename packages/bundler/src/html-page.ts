@@ -4,7 +4,7 @@
 // run twice, once under each URL.
 
 import { unescape } from 'node:querystring'
-import { maybeParseJson, pinnedPrefix, toUrlPath } from '@instar/core'
+import { maybeParseJson, pinnedAssetUrlPrefix, toUrlPath } from '@instar/core'
 import { Parser } from 'htmlparser2'
 import { isScriptSource } from './page-scripts.js'
 
@@ -20,7 +20,7 @@ type Edit = readonly [from: number, to: number, text: string]
 type Files = ReadonlyMap<string, unknown>
 
 /** A placeholder for the peer's address, which is unknown at build time. */
-const origin = 'http://page.invalid'
+const placeholderOrigin = 'http://page.invalid'
 const tagsWithSource = new Set(['script', 'img', 'source', 'audio', 'video', 'track'])
 /**
  * Matches the `rel` values of the `<link>` tags whose URLs are pinned to the release. Other links keep their URLs: for example, the URL of
@@ -44,7 +44,7 @@ export class HtmlPage {
         void this.#tags.push({ name, attributes, from: parser.startIndex, to: parser.endIndex + 1 })
     })
     parser.end(text)
-    const own = origin + toUrlPath(path)
+    const own = placeholderOrigin + toUrlPath(path)
     this.#base = URL.parse(this.#tags.find(tag => tag.name === 'base')?.attributes['href'] ?? '', own)?.href ?? own
   }
 
@@ -61,7 +61,7 @@ export class HtmlPage {
   }
 
   /** Returns the text of the page, in which the URL of each loaded file begins with `prefix`. */
-  pin(prefix: string, files: Files): string {
+  pinUrls(prefix: string, files: Files): string {
     const edits = [...this.#pinImports(prefix), ...this.#tags.flatMap(tag => this.#pinTag(tag, prefix, files))]
     return edits
       .sort(([a], [b]) => a - b)
@@ -71,7 +71,7 @@ export class HtmlPage {
   /** Resolves a URL in the page. Returns undefined if it points to another origin than the peer. */
   #resolve(reference: string | undefined): URL | undefined {
     const url = reference ? URL.parse(reference, this.#base) : null
-    return url?.origin === origin ? url : undefined
+    return url?.origin === placeholderOrigin ? url : undefined
   }
 
   #pinTag({ name, attributes, from, to }: Tag, prefix: string, files: Files): Edit[] {
@@ -91,7 +91,7 @@ export class HtmlPage {
   #pinImports(prefix: string): Edit[] {
     const scripts = this.#tags.filter(tag => tag.name === 'script')
     if (scripts.length === 0 || this.#resolve('/') === undefined) return []
-    const imports = { '/': `${prefix}/`, [pinnedPrefix]: pinnedPrefix }
+    const imports = { '/': `${prefix}/`, [pinnedAssetUrlPrefix]: pinnedAssetUrlPrefix }
     const own = scripts.find(tag => tag.attributes['type'] === 'importmap')
     if (own === undefined) {
       const at = this.#tags.find(tag => tag.name !== 'html' && tag.name !== 'head')?.from ?? 0
@@ -111,7 +111,9 @@ export class HtmlPage {
    */
   #pinSpecifiers(value: unknown, prefix: string): unknown {
     if (typeof value === 'string')
-      return (/^\.{0,2}\//.test(value) ? this.#resolve(value)?.href.replace(origin, prefix) : undefined) ?? value
+      return (
+        (/^\.{0,2}\//.test(value) ? this.#resolve(value)?.href.replace(placeholderOrigin, prefix) : undefined) ?? value
+      )
     if (typeof value !== 'object' || value === null) return value
     return Object.fromEntries(
       Object.entries(value).flatMap(([key, inner]) =>

@@ -1,12 +1,18 @@
 export { withReleaseFolder } from './archive.js'
-export { mayHaveAssets, withAssets, type AssetsInit } from './assets.js'
-export { buildBundle, bundleOf, excerptsOf, missingImportsOf, type BuiltBundle } from './build-bundle.js'
-export { buildScheduleBundle, scheduleEntryOf } from './build-schedule.js'
+export { addAssetsToBundle, mayHaveAssets, type AssetsInit } from './assets.js'
+export {
+  buildBundle,
+  createModuleBundle,
+  formatBuildErrorExcerpts,
+  listMissingImports,
+  type BuiltBundle
+} from './build-bundle.js'
+export { buildScheduleBundle, toScheduleEntryName } from './build-schedule.js'
 export { buildSpecification } from './build-specification.js'
-export { loadManifest, readBundle, verifyBundle, writeBundle, type Bundle } from './bundle-files.js'
-export { compareContracts, type ContractFacts } from './contract-facts.js'
-export { inspectModule, prepareInspection, type Inspection } from './inspect-module.js'
-export { hashFile, sha256 } from './manifest-of.js'
-export type { CallFacts, ModuleFacts } from './module-facts.js'
-export type { ProgramFacts } from './program-facts.js'
+export { loadBundleManifest, readBundle, verifyBundle, writeBundle, type Bundle } from './bundle-files.js'
+export { compareContracts, type ContractSummary } from './contract-facts.js'
+export { inspectModule, prepareInspection, type PreparedInspection } from './inspect-module.js'
+export { computeNativeSha256, hashFile } from './manifest-of.js'
+export type { DeclaredCallSummary, ModuleMetadata } from './module-facts.js'
+export type { ProgramMetadata } from './program-facts.js'
 export { isEnvironmentFile, readProgramFiles, writeProgramFiles, type ProgramFiles } from './program-files.js'

@@ -1,22 +1,22 @@
 import { dirname, isAbsolute, join } from 'node:path'
 import { pathToFileURL } from 'node:url'
 import type { ClassDefinition, UpgradeDefinition } from '@instar/simulator-runtime'
-import { describeFailure, lockDown, traceSources } from '@instar/simulator-runtime/confinement'
-import { factsOf, type InspectReply, type ModuleFacts } from './module-facts.js'
+import { describeConfinedFailure, installSourceMappedTraces, lockDown } from '@instar/simulator-runtime/confinement'
+import { extractModuleMetadata, type InspectReply, type ModuleMetadata } from './module-facts.js'
 
 /** Imports a module and summarizes its default export. Runs in the child process that `inspectModule` starts. */
 async function inspect(): Promise<InspectReply> {
   try {
     const module = (await import(url)) as { default: ClassDefinition | UpgradeDefinition }
-    const facts = { ...factsOf(module.default), ...locateAssets(module.default) }
+    const facts = { ...extractModuleMetadata(module.default), ...locateAssets(module.default) }
     return { facts: attempts.length === 0 ? facts : { ...facts, attempts } }
   } catch (thrown) {
-    return { flaw: flawOf(thrown) }
+    return { flaw: describeLoadError(thrown) }
   }
 }
 
 /** Finds the assets of the new class. An upgrade's module can also contain the old class, whose assets are ignored. */
-function locateAssets(definition: ClassDefinition | UpgradeDefinition): Pick<ModuleFacts, 'assets'> {
+function locateAssets(definition: ClassDefinition | UpgradeDefinition): Pick<ModuleMetadata, 'assets'> {
   const { assets } = definition.instar === 'class' ? definition : definition.to
   if (assets === undefined) return {}
   if (typeof assets.folder !== 'string' || isAbsolute(assets.folder))
@@ -28,16 +28,16 @@ function locateAssets(definition: ClassDefinition | UpgradeDefinition): Pick<Mod
   return { assets: { folder: join(dirname(definedIn), assets.folder), definedIn } }
 }
 
-function flawOf(thrown: unknown): string {
+function describeLoadError(thrown: unknown): string {
   const [place] = traceOf(thrown)?.stack ?? []
-  const failure = describeFailure(thrown, attempts)
+  const failure = describeConfinedFailure(thrown, attempts)
   return place === undefined || failure.includes('\n') ? failure : `${failure}, at ${place}`
 }
 
 const url = pathToFileURL(process.argv[2] ?? '').href
-const traceOf = traceSources(each => each === url)
+const traceOf = installSourceMappedTraces(each => each === url)
 const attempts = lockDown()
-process.on('uncaughtException', thrown => process.send?.({ flaw: flawOf(thrown) }, () => process.exit(1)))
+process.on('uncaughtException', thrown => process.send?.({ flaw: describeLoadError(thrown) }, () => process.exit(1)))
 // Wait for the parent's message, because this process may be started before the module has been built.
 await new Promise(resolve => process.once('message', resolve))
 const reply = await inspect()

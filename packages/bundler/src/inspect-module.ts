@@ -3,8 +3,8 @@ import { dirname, resolve } from 'node:path'
 import { fileURLToPath } from 'node:url'
 import { InstarError } from '@instar/core'
 import { forkConfined } from '@instar/simulator-runtime/confinement'
-import { withCapabilities } from './capabilities.js'
-import type { InspectReply, ModuleFacts } from './module-facts.js'
+import { addDetectedCapabilities } from './capabilities.js'
+import type { InspectReply, ModuleMetadata } from './module-facts.js'
 
 const ownPackage = fileURLToPath(new URL('..', import.meta.url))
 /**
@@ -26,14 +26,17 @@ const timeoutMsDefault = 120_000
  *
  * @throws InstarError BundleLoadFailed
  */
-export async function inspectModule(path: string, options: { readonly timeoutMs?: number } = {}): Promise<ModuleFacts> {
+export async function inspectModule(
+  path: string,
+  options: { readonly timeoutMs?: number } = {}
+): Promise<ModuleMetadata> {
   return prepareInspection(path).run(options.timeoutMs)
 }
 
 /** A child process that has been started in advance to inspect one module. Call `run` or `cancel`, or the process keeps waiting. */
-export interface Inspection {
+export interface PreparedInspection {
   /** See {@link inspectModule}. Call it at most once. */
-  readonly run: (timeoutMs?: number) => Promise<ModuleFacts>
+  readonly run: (timeoutMs?: number) => Promise<ModuleMetadata>
   readonly cancel: () => void
 }
 
@@ -41,31 +44,32 @@ export interface Inspection {
  * Starts the process of {@link inspectModule} in advance, because starting it takes longer than the inspection. The module need not exist
  * yet, but its folder must.
  */
-export function prepareInspection(path: string): Inspection {
+export function prepareInspection(path: string): PreparedInspection {
   const module = resolve(path)
-  const answer: { reply?: InspectReply; late?: boolean } = {}
+  const outcome: { reply?: InspectReply; late?: boolean } = {}
   const child = forkConfined({
     module: childModule,
     args: [module],
     package: ownPackage,
     read: [dirname(module)],
     heapMiB,
-    onMessage: message => (answer.reply = message as InspectReply)
+    onMessage: message => (outcome.reply = message as InspectReply)
   })
   const cancel = (): void => void child.process.kill('SIGKILL')
   return { run, cancel }
 
-  async function run(timeoutMs = timeoutMsDefault): Promise<ModuleFacts> {
+  async function run(timeoutMs = timeoutMsDefault): Promise<ModuleMetadata> {
     // Ignore a failed send. If the process has already exited, `ended` gives the reason.
     child.process.send('inspect', () => undefined)
     const timer = setTimeout(() => {
-      answer.late = true
+      outcome.late = true
       cancel()
     }, timeoutMs)
     const how = await child.ended
     clearTimeout(timer)
-    const { reply, late } = answer
-    if (reply !== undefined && 'facts' in reply) return withCapabilities(reply.facts, await readFile(module, 'utf8'))
+    const { reply, late } = outcome
+    if (reply !== undefined && 'facts' in reply)
+      return addDetectedCapabilities(reply.facts, await readFile(module, 'utf8'))
     const cause =
       reply?.flaw ??
       (late === true

@@ -1,20 +1,20 @@
 import { createHash, hash } from 'node:crypto'
 import { closeSync, fstatSync, openSync, readSync } from 'node:fs'
 import { setImmediate } from 'node:timers/promises'
-import { chunkBytes, type Manifest, type ManifestFile } from '@instar/core'
+import { bundleChunkBytes, type BundleManifest, type ManifestFile } from '@instar/core'
 
 /** Creates the manifest of a bundle with one file. It lists the size and the hash of the file, and the hash of every chunk. */
-export function manifestOf(path: string, bytes: Uint8Array): Manifest {
+export function createSingleFileManifest(path: string, bytes: Uint8Array): BundleManifest {
   const chunks = []
-  for (let from = 0; from < bytes.byteLength; from += chunkBytes)
-    chunks.push(sha256(bytes.subarray(from, from + chunkBytes)))
-  return { format: 1, files: [{ path, bytes: bytes.byteLength, sha256: sha256(bytes), chunks }] }
+  for (let from = 0; from < bytes.byteLength; from += bundleChunkBytes)
+    chunks.push(computeNativeSha256(bytes.subarray(from, from + bundleChunkBytes)))
+  return { format: 1, files: [{ path, bytes: bytes.byteLength, sha256: computeNativeSha256(bytes), chunks }] }
 }
 
-const pauseEveryMs = 20
-let pausedMs = 0
+const yieldIntervalMs = 20
+let lastYieldMs = 0
 /** All calls share this buffer. That is safe, because no call awaits between reading a chunk and using its bytes. */
-const buffer = Buffer.allocUnsafeSlow(chunkBytes)
+const buffer = Buffer.allocUnsafeSlow(bundleChunkBytes)
 
 /** Returns the size and the hashes of a file. Holds only one chunk in memory. Its buffer is reused, so `onChunk` must not retain it. */
 export async function hashFile(
@@ -26,26 +26,26 @@ export async function hashFile(
   const file = openSync(path, 'r')
   try {
     const size = knownSize ?? fstatSync(file).size
-    const whole = size > chunkBytes ? createHash('sha256') : undefined
+    const whole = size > bundleChunkBytes ? createHash('sha256') : undefined
     const chunks = []
-    for (let from = 0; from < size; from += chunkBytes) {
+    for (let from = 0; from < size; from += bundleChunkBytes) {
       const chunk = buffer.subarray(0, size - from)
       const bytesRead = readSync(file, chunk, 0, chunk.byteLength, from)
       if (bytesRead < chunk.byteLength) throw new Error(`${path} changed while it was read`)
       whole?.update(chunk)
-      chunks.push(sha256(chunk))
+      chunks.push(computeNativeSha256(chunk))
       onChunk?.(chunk)
-      if (performance.now() - pausedMs < pauseEveryMs) continue
+      if (performance.now() - lastYieldMs < yieldIntervalMs) continue
       await setImmediate()
-      pausedMs = performance.now()
+      lastYieldMs = performance.now()
     }
-    return { bytes: size, sha256: whole?.digest('hex') ?? chunks[0] ?? sha256(new Uint8Array()), chunks }
+    return { bytes: size, sha256: whole?.digest('hex') ?? chunks[0] ?? computeNativeSha256(new Uint8Array()), chunks }
   } finally {
     closeSync(file)
   }
 }
 
 /** Returns the SHA-256 hash as hexadecimal text. For large files, this is twenty times faster than the function in the core package. */
-export function sha256(bytes: Uint8Array): string {
+export function computeNativeSha256(bytes: Uint8Array): string {
   return hash('sha256', bytes)
 }

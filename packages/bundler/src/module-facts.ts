@@ -1,13 +1,13 @@
 import {
-  defined,
-  flawOfHealth,
-  validateDrops,
-  losesLengthMax,
-  type Capability,
-  type Health,
+  type DeclaredHealthPolicy,
+  type HostCapability,
+  lossDescriptionLengthMax,
+  omitUndefined,
   type SimulationModel,
   type StateKind,
-  type TransformKind
+  type TransformKind,
+  validateDrops,
+  validateHealthPolicy
 } from '@instar/core'
 import type {
   ClassDefinition,
@@ -16,25 +16,25 @@ import type {
   SimulationDefinition,
   UpgradeDefinition
 } from '@instar/simulator-runtime'
-import { compareContracts, contractFacts, type ContractFacts } from './contract-facts.js'
-import { assertGrpcServed } from './grpc-upgrade.js'
-import { programFacts, type ProgramFacts } from './program-facts.js'
+import { compareContracts, type ContractSummary, summarizeContract } from './contract-facts.js'
+import { assertGrpcChangesHandled } from './grpc-upgrade.js'
+import { extractProgramMetadata, type ProgramMetadata } from './program-facts.js'
 
 /** Metadata about the class or upgrade that a module exports. The upgrade descriptor is built from it. */
-export interface ModuleFacts {
+export interface ModuleMetadata {
   readonly kind: 'class' | 'upgrade'
   readonly newClass: string
   /** The class that the upgrade replaces. Absent if the module defines a new class. */
   readonly oldClass?: string
   /** The contract that the upgrade starts from. */
-  readonly oldContract?: ContractFacts
-  readonly contract: ContractFacts
+  readonly oldContract?: ContractSummary
+  readonly contract: ContractSummary
   /** The contracts that the new class declares in `calls`, if any. */
-  readonly calls?: readonly CallFacts[]
+  readonly calls?: readonly DeclaredCallSummary[]
   /** The contracts that the simulation objects call, if any. */
-  readonly simulationCalls?: readonly CallFacts[]
+  readonly simulationCalls?: readonly DeclaredCallSummary[]
   /** The upgrades that the new class lists in `simulations`, if any. */
-  readonly simulations?: readonly ModuleFacts[]
+  readonly simulations?: readonly ModuleMetadata[]
   readonly future?: SimulationModel
   readonly past?: SimulationModel
   /** Present if the simulation objects are derived: the commands that a peer may refuse before its switch. */
@@ -52,13 +52,13 @@ export interface ModuleFacts {
   /** The names of the configuration values that the new class requires, if any. */
   readonly config?: string[]
   /** The capabilities of the runtime that the module needs, if any, sorted by name. */
-  readonly uses?: Capability[] | undefined
+  readonly uses?: HostCapability[] | undefined
   /** The folder of the new class's assets, and the file that defines that class. Both are relative to the module's folder. */
   readonly assets?: { readonly folder: string; readonly definedIn: string }
   /** How to run the class, if it is an external program. */
-  readonly program?: ProgramFacts
+  readonly program?: ProgramMetadata
   /** The policy that decides whether a trial has failed (§15). */
-  readonly health?: Health
+  readonly health?: DeclaredHealthPolicy
   /** The data that the transform removes on purpose. */
   readonly drops?: readonly string[]
   /**
@@ -71,12 +71,12 @@ export interface ModuleFacts {
 }
 
 /** One contract that a class declares in its `calls` option. `version` is present if the author has specified one. */
-export interface CallFacts {
-  readonly contract: ContractFacts
+export interface DeclaredCallSummary {
+  readonly contract: ContractSummary
   readonly version?: number
 }
 
-export type InspectReply = { readonly facts: ModuleFacts } | { readonly flaw: string }
+export type InspectReply = { readonly facts: ModuleMetadata } | { readonly flaw: string }
 
 /**
  * Extracts the metadata from a module's default export. `instanceof` would not work here, because each bundle contains its own copy of
@@ -84,7 +84,7 @@ export type InspectReply = { readonly facts: ModuleFacts } | { readonly flaw: st
  *
  * @throws TypeError if a required part is missing
  */
-export function factsOf(exported: unknown): ModuleFacts {
+export function extractModuleMetadata(exported: unknown): ModuleMetadata {
   const definition = (exported ?? {}) as Partial<ClassDefinition> | Partial<UpgradeDefinition>
   if (definition.instar !== 'class' && definition.instar !== 'upgrade')
     throw new TypeError('its default export is neither a class (defineClass) nor an upgrade (defineUpgrade)')
@@ -93,9 +93,12 @@ export function factsOf(exported: unknown): ModuleFacts {
       `it uses format ${String(definition.format)} of the authoring functions, but this release supports only format 1`
     )
   if (definition.instar === 'class') {
-    const contract = classFacts(definition)
-    const state = stateOf(definition)
-    const program = defined({ program: programFacts(definition), config: requiredConfig(definition) })
+    const contract = inspectClass(definition)
+    const state = stateKindOf(definition)
+    const program = omitUndefined({
+      program: extractProgramMetadata(definition),
+      config: listRequiredConfig(definition)
+    })
     return {
       kind: 'class',
       newClass: contract.name,
@@ -103,7 +106,7 @@ export function factsOf(exported: unknown): ModuleFacts {
       transform: 'none',
       state,
       ...program,
-      ...relationsOf(definition),
+      ...extractCallsAndSimulations(definition),
       ...listCapabilities(definition),
       compatible: false
     }
@@ -111,30 +114,30 @@ export function factsOf(exported: unknown): ModuleFacts {
   const upgrade = definition as Partial<UpgradeDefinition>
   const { from, to, future, past, calls } = upgrade
   if (from === undefined || to === undefined) throw new TypeError('the upgrade lacks its `from` or its `to`')
-  const contract = classFacts(to)
-  const oldContract = contractFacts(from)
-  assertGrpcServed(from, to.contract, upgrade)
+  const contract = inspectClass(to)
+  const oldContract = summarizeContract(from)
+  assertGrpcChangesHandled(from, to.contract, upgrade)
   return {
     kind: 'upgrade',
     newClass: contract.name,
     oldClass: oldContract.name,
     oldContract,
     contract,
-    ...relationsOf(to),
-    ...defined({
-      simulationCalls: (future ?? past) && callFacts(calls),
-      program: programFacts(to, upgrade),
-      config: requiredConfig(to),
-      future: future && modelOf(future, to.contract, from),
-      past: past && modelOf(past, from, to.contract)
+    ...extractCallsAndSimulations(to),
+    ...omitUndefined({
+      simulationCalls: (future ?? past) && summarizeDeclaredCalls(calls),
+      program: extractProgramMetadata(to, upgrade),
+      config: listRequiredConfig(to),
+      future: future && inspectSimulation(future, to.contract, from),
+      past: past && inspectSimulation(past, from, to.contract)
     }),
-    transform: transformOf(upgrade),
-    ...reverseOf(upgrade),
+    transform: classifyTransform(upgrade),
+    ...inspectReverse(upgrade),
     ...listCapabilities(to, upgrade),
-    ...healthOf(upgrade),
+    ...inspectHealth(upgrade),
     ...inspectDrops(upgrade),
-    ...defined({ refusable: upgrade.derivation?.refusable }),
-    state: stateOf(to),
+    ...omitUndefined({ refusable: upgrade.derivation?.refusable }),
+    state: stateKindOf(to),
     compatible:
       future === undefined && past === undefined && compareContracts(oldContract, contract).difference === undefined
   }
@@ -144,8 +147,8 @@ export function factsOf(exported: unknown): ModuleFacts {
 function listCapabilities(
   code: Partial<ClassDefinition>,
   upgrade: Partial<UpgradeDefinition> = {}
-): Pick<ModuleFacts, 'uses'> {
-  const uses: Capability[] = usesDerivation(upgrade) ? ['derivation'] : []
+): Pick<ModuleMetadata, 'uses'> {
+  const uses: HostCapability[] = usesDerivation(upgrade) ? ['derivation'] : []
   if ([code, upgrade, ...(code.simulations ?? [])].some(each => 'headers' in each)) uses.push('headers')
   return uses.length === 0 ? {} : { uses }
 }
@@ -154,33 +157,36 @@ function usesDerivation({ derivation, entries, reverse }: Partial<UpgradeDefinit
   return (derivation ?? entries?.startsEmpty ?? reverse?.entries?.setsAside) !== undefined
 }
 
-function relationsOf({
+function extractCallsAndSimulations({
   calls,
   simulations = []
-}: Partial<ClassDefinition>): Pick<ModuleFacts, 'calls' | 'simulations'> {
+}: Partial<ClassDefinition>): Pick<ModuleMetadata, 'calls' | 'simulations'> {
   const listed: unknown = simulations
   if (!Array.isArray(listed) || listed.some((each?: Partial<UpgradeDefinition>) => each?.past === undefined))
     throw new TypeError(
       'its `simulations` must be a list of upgrades (defineUpgrade) that have a past simulation object'
     )
-  return defined({ calls: callFacts(calls), simulations: listed.length === 0 ? undefined : listed.map(factsOf) })
+  return omitUndefined({
+    calls: summarizeDeclaredCalls(calls),
+    simulations: listed.length === 0 ? undefined : listed.map(extractModuleMetadata)
+  })
 }
 
-function callFacts(calls: unknown = []): CallFacts[] | undefined {
-  const flaw = 'its `calls` must be a list of contracts (defineContract), or of `{ contract, version }`'
-  if (!Array.isArray(calls)) throw new TypeError(flaw)
+function summarizeDeclaredCalls(calls: unknown = []): DeclaredCallSummary[] | undefined {
+  const problem = 'its `calls` must be a list of contracts (defineContract), or of `{ contract, version }`'
+  if (!Array.isArray(calls)) throw new TypeError(problem)
   const facts = calls.map((call: unknown) => {
     // An entry is undefined if two modules import each other.
     const { contract = call as Contract | undefined, version } = (call ?? {}) as Partial<
       Exclude<DeclaredCall, Contract>
     >
-    if (contract?.methods === undefined) throw new TypeError(flaw)
-    return { contract: contractFacts(contract), ...defined({ version }) }
+    if (contract?.methods === undefined) throw new TypeError(problem)
+    return { contract: summarizeContract(contract), ...omitUndefined({ version }) }
   })
   return facts.length === 0 ? undefined : facts
 }
 
-function transformOf({ transform, entries, map }: Partial<UpgradeDefinition>): TransformKind {
+function classifyTransform({ transform, entries, map }: Partial<UpgradeDefinition>): TransformKind {
   if (map !== undefined) return 'mapping'
   if (entries === undefined) return transform === undefined ? 'none' : 'whole'
   const functions = [entries.entries, entries.futureEntries ?? entries.entries] as readonly unknown[]
@@ -189,7 +195,7 @@ function transformOf({ transform, entries, map }: Partial<UpgradeDefinition>): T
 }
 
 /** Checks that a reverse transform declares which data a rollback loses. Signers see this declaration before they sign (R22). */
-function reverseOf({ reverse, map }: Partial<UpgradeDefinition>): Pick<ModuleFacts, 'reverse'> {
+function inspectReverse({ reverse, map }: Partial<UpgradeDefinition>): Pick<ModuleMetadata, 'reverse'> {
   if (reverse === undefined) return {}
   if (map !== undefined)
     throw new TypeError('a twin cannot have a reverse transform: its rollback is exact without one')
@@ -198,39 +204,39 @@ function reverseOf({ reverse, map }: Partial<UpgradeDefinition>): Pick<ModuleFac
     entries === undefined ? [transform] : [entries.entries, entries.pastEntries ?? entries.entries]
   if (!functions.every(each => typeof each === 'function'))
     throw new TypeError('its reverse transform is neither a function nor `{ entries, pastEntries? }` of functions')
-  if (typeof loses !== 'string' || loses.trim() === '' || loses.length > losesLengthMax)
+  if (typeof loses !== 'string' || loses.trim() === '' || loses.length > lossDescriptionLengthMax)
     throw new TypeError(
-      `its reverse transform has to state what it loses (\`loses\`), in at most ${losesLengthMax} characters`
+      `its reverse transform has to state what it loses (\`loses\`), in at most ${lossDescriptionLengthMax} characters`
     )
   return { reverse: { loses } }
 }
 
-function inspectDrops({ drops }: Partial<UpgradeDefinition>): Pick<ModuleFacts, 'drops'> {
+function inspectDrops({ drops }: Partial<UpgradeDefinition>): Pick<ModuleMetadata, 'drops'> {
   if (drops === undefined) return {}
-  const flaw = validateDrops(drops)
-  if (flaw !== undefined) throw new TypeError(`its list \`drops\` is not valid: ${flaw}`)
+  const problem = validateDrops(drops)
+  if (problem !== undefined) throw new TypeError(`its list \`drops\` is not valid: ${problem}`)
   return { drops }
 }
 
 /** Validates the health policy at build time, so that mistakes are found before the trial (§15). */
-function healthOf({ health }: Partial<UpgradeDefinition>): Pick<ModuleFacts, 'health'> {
+function inspectHealth({ health }: Partial<UpgradeDefinition>): Pick<ModuleMetadata, 'health'> {
   if (health === undefined) return {}
-  const flaw = flawOfHealth(health)
-  if (flaw !== undefined) throw new TypeError(`its health policy is not valid: ${flaw}`)
+  const problem = validateHealthPolicy(health)
+  if (problem !== undefined) throw new TypeError(`its health policy is not valid: ${problem}`)
   return { health }
 }
 
-function stateOf({ directory }: Partial<ClassDefinition>): StateKind {
+function stateKindOf({ directory }: Partial<ClassDefinition>): StateKind {
   return directory === undefined ? 'managed' : 'directory'
 }
 
-function classFacts({
+function inspectClass({
   contract,
   implementation,
   config,
   onMembersChanged,
   program
-}: Partial<ClassDefinition>): ContractFacts {
+}: Partial<ClassDefinition>): ContractSummary {
   if (contract === undefined) throw new TypeError('the class has no contract')
   const misplaced = Object.entries(contract.methods).find(
     ([, { grpc }]) => (grpc !== undefined) !== (program?.endpoints?.['port']?.kind === 'grpc')
@@ -247,7 +253,7 @@ function classFacts({
       `its \`onMembersChanged\` must name a command or flow of ${contract.name}, not ${onMembersChanged}`
     )
   if (config !== undefined) assertConfigValidator(config)
-  return contractFacts(contract)
+  return summarizeContract(contract)
 }
 
 /**
@@ -266,7 +272,7 @@ function assertConfigValidator(config: Partial<NonNullable<ClassDefinition['conf
 }
 
 /** Finds the values that a class requires, by validating an empty configuration. */
-function requiredConfig({ config }: Partial<ClassDefinition>): string[] | undefined {
+function listRequiredConfig({ config }: Partial<ClassDefinition>): string[] | undefined {
   const result = config?.['~standard'].validate({})
   const issues = result instanceof Promise ? [] : (result?.issues ?? [])
   const keys = issues.flatMap(({ path = [] }) => path.slice(0, 1))
@@ -274,7 +280,7 @@ function requiredConfig({ config }: Partial<ClassDefinition>): string[] | undefi
   return names.size === 0 ? undefined : [...names].sort()
 }
 
-function modelOf(simulation: SimulationDefinition, serves: Contract, delegate: Contract): SimulationModel {
+function inspectSimulation(simulation: SimulationDefinition, serves: Contract, delegate: Contract): SimulationModel {
   const { model, implementation, instead, disallow } = simulation
   assertImplements(serves, implementation, disallow)
   if (model === 'interceptor') assertImplements(delegate, instead, {})

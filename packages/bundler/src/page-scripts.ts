@@ -1,8 +1,8 @@
 import { realpathSync } from 'node:fs'
 import { basename, dirname, join, relative, resolve, sep } from 'node:path'
 import { build, type OutputFile, type Plugin } from 'esbuild'
-import { buildFailed, reportSources, type BuildBundleInit } from './build-bundle.js'
-import { onlyProjectFiles, ownPackages } from './project-files.js'
+import { createSourceReporterPlugin, toBuildFailedError, type BuildBundleInit } from './build-bundle.js'
+import { createProjectFilesOnlyPlugin, listInstarModuleFolders } from './project-files.js'
 
 interface PageScriptsInit extends Omit<BuildBundleInit, 'outDir'> {
   /** The absolute path of the assets. */
@@ -48,11 +48,11 @@ export async function compilePageScripts(init: PageScriptsInit): Promise<Map<str
     publicPath: init.prefix,
     chunkNames: 'chunk.[hash]',
     loader: Object.fromEntries(copiedTypes.map(type => [`.${type}`, 'file'])),
-    nodePaths: ownPackages(),
-    plugins: [keepAbsoluteUrls, onlyProjectFiles(entry), reportSources(init.onSource)],
+    nodePaths: listInstarModuleFolders(),
+    plugins: [keepAbsoluteUrls, createProjectFilesOnlyPlugin(entry), createSourceReporterPlugin(init.onSource)],
     logLevel: 'silent'
   }).catch((cause: unknown) => {
-    throw buildFailed(root, cause)
+    throw toBuildFailedError(root, cause)
   })
   return numberChunks(root, outputFiles)
 }

@@ -1,17 +1,17 @@
-import { defined, flawOfProgram, type Program } from '@instar/core'
+import { omitUndefined, type Program, validateProgram } from '@instar/core'
 import type { ClassDefinition, UpgradeDefinition } from '@instar/simulator-runtime'
 
 /**
  * The settings of an external program, as declared in the author's module. `folders` maps each platform to a folder, relative to the
  * module.
  */
-export type ProgramFacts = Omit<Program, 'files' | 'processes'> & {
+export type ProgramMetadata = Omit<Program, 'files' | 'processes'> & {
   readonly folders: Folders
-  readonly processes?: Readonly<Record<string, ProcessFacts>>
+  readonly processes?: Readonly<Record<string, ProcessMetadata>>
 }
 
 type Folders = Readonly<Record<string, string>>
-type ProcessFacts = Omit<NonNullable<Program['processes']>[string], 'files'> & { readonly folders?: Folders }
+type ProcessMetadata = Omit<NonNullable<Program['processes']>[string], 'files'> & { readonly folders?: Folders }
 
 /**
  * Reads the settings of a class that runs as an external program, including the upgrade's migration commands. Returns undefined for other
@@ -19,11 +19,14 @@ type ProcessFacts = Omit<NonNullable<Program['processes']>[string], 'files'> & {
  *
  * @throws TypeError if the settings are invalid
  */
-export function programFacts(
+export function extractProgramMetadata(
   { program }: Partial<ClassDefinition>,
   upgrade: Partial<UpgradeDefinition> = {}
-): ProgramFacts | undefined {
-  const migrations = defined({ migrate: commandOf(upgrade.transform), reverse: commandOf(upgrade.reverse?.transform) })
+): ProgramMetadata | undefined {
+  const migrations = omitUndefined({
+    migrate: commandOf(upgrade.transform),
+    reverse: commandOf(upgrade.reverse?.transform)
+  })
   if (program === undefined) {
     if (Object.keys(migrations).length === 0) return undefined
     throw new TypeError('`migrate` runs a command of the new program, but `to` is not a program (defineProgram)')
@@ -33,9 +36,9 @@ export function programFacts(
   const withIds = (folders: Folders) => ({
     files: Object.fromEntries(Object.keys(folders).map(platform => [platform, '0'.repeat(64)]))
   })
-  const flaw = flawOfProgram(replaceFiles(settings, withIds))
-  if (flaw !== undefined) throw new TypeError(`its program is not valid: ${flaw}`)
-  return replaceFiles(settings, folders => ({ folders })) as ProgramFacts
+  const problem = validateProgram(replaceFiles(settings, withIds))
+  if (problem !== undefined) throw new TypeError(`its program is not valid: ${problem}`)
+  return replaceFiles(settings, folders => ({ folders })) as ProgramMetadata
 }
 
 interface WithFiles {

@@ -4,19 +4,19 @@ import { dirname, join, resolve, sep } from 'node:path'
 import {
   bundleBytesMax,
   bundleFilesMax,
-  defined,
-  encodeManifest,
+  encodeBundleManifest,
   InstarError,
   messageOf,
-  parseManifest,
-  type Manifest
+  omitUndefined,
+  parseBundleManifest,
+  type BundleManifest
 } from '@instar/core'
-import { isInside } from '@instar/disk'
+import { isInsideFolder } from '@instar/disk'
 import { withReleaseFolder } from './archive.js'
-import { BuildFolderSearch } from './build-folder-search.js'
+import { BuildPathScanner } from './build-folder-search.js'
 import type { Bundle } from './bundle-files.js'
-import { hashFile, sha256 } from './manifest-of.js'
-import { isReadByOthers, projectFileCheck } from './project-files.js'
+import { computeNativeSha256, hashFile } from './manifest-of.js'
+import { createProjectFileValidator, isReadableByOthers } from './project-files.js'
 
 /** The bundle with a program's files for one platform. The files stay in `source`, because they can be too large for memory. */
 export interface ProgramFiles extends Omit<Bundle, 'files'> {
@@ -56,25 +56,26 @@ export async function readProgramFiles(named: string, module?: string): Promise<
       throw new Error('there is no such folder or archive; build the program first, or correct the path')
     const source = await realpath(path)
     const isFolder = found.isDirectory()
-    const flawOf = module === undefined ? undefined : projectFileCheck(module, !isFolder && isReadByOthers(module))
-    const flaw = isFolder ? undefined : flawOf?.(source)
-    if (flaw !== undefined) throw new Error(flaw)
-    const search = new BuildFolderSearch(isFolder ? [resolve(path), source] : [])
+    const validateFile =
+      module === undefined ? undefined : createProjectFileValidator(module, !isFolder && isReadableByOthers(module))
+    const problem = isFolder ? undefined : validateFile?.(source)
+    if (problem !== undefined) throw new Error(problem)
+    const search = new BuildPathScanner(isFolder ? [resolve(path), source] : [])
     const { manifest, ownerOnly } = await withReleaseFolder(source, folder =>
-      scanFolder(folder, search, isFolder ? flawOf : undefined)
+      scanFolder(folder, search, isFolder ? validateFile : undefined)
     )
-    const manifestBytes = encodeManifest(manifest)
-    const parsed = parseManifest(manifestBytes)
+    const manifestBytes = encodeBundleManifest(manifest)
+    const parsed = parseBundleManifest(manifestBytes)
     if (parsed.verdict !== 'accept') throw new Error(parsed.detail)
     const paths = [...manifest.files, ...(manifest.links ?? [])].map(each => each.path)
     // Check the permissions of folders only if the source is a folder, because unpacking an archive does not preserve them.
-    const isInPrivateFolder = privateFolderCheck(source)
-    const isShut = (each: string) => ownerOnly.has(each) || (isFolder && isInPrivateFolder(each))
+    const isInPrivateFolder = createPrivateFolderCheck(source)
+    const isOwnerOnly = (each: string) => ownerOnly.has(each) || (isFolder && isInPrivateFolder(each))
     // Under a strict umask, all files are owner-only. Their permissions then do not indicate which files are secret.
-    const isOpen = ownerOnly.size < manifest.files.length || (module !== undefined && isReadByOthers(module))
-    const privatePaths = paths.filter(each => isEnvironmentFile(each) || (isOpen && isShut(each)))
-    const buildFolders = search.result(new Set(paths))
-    return { bundle: sha256(manifestBytes), manifest, manifestBytes, source, privatePaths, buildFolders }
+    const isOpen = ownerOnly.size < manifest.files.length || (module !== undefined && isReadableByOthers(module))
+    const privatePaths = paths.filter(each => isEnvironmentFile(each) || (isOpen && isOwnerOnly(each)))
+    const buildFolders = search.collectMatches(new Set(paths))
+    return { bundle: computeNativeSha256(manifestBytes), manifest, manifestBytes, source, privatePaths, buildFolders }
   } catch (cause) {
     const message = `The program's files in ${path} cannot be bundled: ${messageOf(cause)}.`
     throw new InstarError('BundleBuildFailed', message, { cause })
@@ -98,37 +99,37 @@ export async function writeProgramFiles(dir: string, { manifest, manifestBytes, 
 }
 
 /** Returns a function that checks whether only the owner can read a folder between `root` and a relative path. */
-function privateFolderCheck(root: string): (path: string) => boolean {
+function createPrivateFolderCheck(root: string): (path: string) => boolean {
   const known = new Map([['.', false]])
   const check = (path: string): boolean => {
     const parent = dirname(path)
-    const answer = known.get(parent) ?? (!isReadByOthers(join(root, parent)) || check(parent))
-    known.set(parent, answer)
-    return answer
+    const isPrivate = known.get(parent) ?? (!isReadableByOthers(join(root, parent)) || check(parent))
+    known.set(parent, isPrivate)
+    return isPrivate
   }
   return check
 }
 
 async function scanFolder(
   folder: string,
-  search: BuildFolderSearch,
-  flawOfFile?: (path: string, found: Stats) => string | undefined
-): Promise<{ readonly manifest: Manifest; readonly ownerOnly: ReadonlySet<string> }> {
+  search: BuildPathScanner,
+  validateFile?: (path: string, found: Stats) => string | undefined
+): Promise<{ readonly manifest: BundleManifest; readonly ownerOnly: ReadonlySet<string> }> {
   const ownerOnly = new Set<string>()
   const folders: string[] = []
-  const files: Manifest['files'] = []
-  const links: NonNullable<Manifest['links']> = []
+  const files: BundleManifest['files'] = []
+  const links: NonNullable<BundleManifest['links']> = []
   const prefix = join(folder, sep)
   const nameOf = (path: string): string =>
     sep === '/' ? path.slice(prefix.length) : path.slice(prefix.length).replaceAll(sep, '/')
   let bytes = 0
-  for (const { at, isLink } of entriesBelow(folder)) {
+  for (const { at, isLink } of walkFolder(folder)) {
     const path = nameOf(at)
     if (files.length + links.length + folders.length >= bundleFilesMax)
       throw new Error(`there are more than ${bundleFilesMax} files; leave out those that the program does not need`)
     if (isLink) {
       const target = await realpath(at).catch(() => undefined)
-      if (target === undefined || target === folder || !isInside(folder, target))
+      if (target === undefined || target === folder || !isInsideFolder(folder, target))
         throw new Error(
           `the link ${path} does not lead to anything inside the folder; remove it, or replace it with a copy`
         )
@@ -140,16 +141,16 @@ async function scanFolder(
       folders.push(path)
       continue
     }
-    const flaw = found.isFile() ? flawOfFile?.(at, found) : `${path} is not a file, a folder or a link; remove it`
-    if (flaw !== undefined) throw new Error(flaw)
+    const problem = found.isFile() ? validateFile?.(at, found) : `${path} is not a file, a folder or a link; remove it`
+    if (problem !== undefined) throw new Error(problem)
     bytes += found.size
     if (bytes > bundleBytesMax) throw new Error(`they have more than ${bundleBytesMax / 1024 ** 3} GiB together`)
-    if (!isReadByOthers(at, found)) ownerOnly.add(path)
-    const hashes = await hashFile(at, search.inFile(path), found.size)
+    if (!isReadableByOthers(at, found)) ownerOnly.add(path)
+    const hashes = await hashFile(at, search.createFileScanner(path), found.size)
     files.push({ path, ...hashes, ...((found.mode & 0o100) === 0 ? {} : { executable: true }) })
   }
   if (files.length === 0) throw new Error('the folder has no files; build the program first')
-  const others = defined({
+  const others = omitUndefined({
     links: links.length === 0 ? undefined : links.sort(byPath),
     folders: folders.length === 0 ? undefined : folders.sort()
   })
@@ -157,12 +158,12 @@ async function scanFolder(
 }
 
 /** Yields all files, links and empty folders. */
-function* entriesBelow(folder: string): Generator<{ readonly at: string; readonly isLink: boolean }> {
+function* walkFolder(folder: string): Generator<{ readonly at: string; readonly isLink: boolean }> {
   const entries = readdirSync(folder, { withFileTypes: true }).filter(each => !skippedNames.has(each.name))
   if (entries.length === 0) yield { at: folder, isLink: false }
   for (const entry of entries) {
     const at = `${folder}${sep}${entry.name}`
-    if (entry.isDirectory()) yield* entriesBelow(at)
+    if (entry.isDirectory()) yield* walkFolder(at)
     else yield { at, isLink: entry.isSymbolicLink() }
   }
 }

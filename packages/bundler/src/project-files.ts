@@ -2,14 +2,14 @@ import { existsSync, readFileSync, realpathSync, statSync, type Stats } from 'no
 import { createRequire } from 'node:module'
 import { homedir } from 'node:os'
 import { dirname, join, sep } from 'node:path'
-import { isInside } from '@instar/disk'
+import { isInsideFolder } from '@instar/disk'
 import type { Plugin } from 'esbuild'
 
 /**
  * Returns the `node_modules` folders that contain Instar's own copy of the authoring functions. Builds use this copy if the author has not
  * installed one.
  */
-export function ownPackages(): string[] {
+export function listInstarModuleFolders(): string[] {
   const folders = createRequire(import.meta.url).resolve.paths('@instar/simulator-runtime') ?? []
   return folders.filter(folder => existsSync(join(folder, '@instar', 'simulator-runtime')))
 }
@@ -21,13 +21,13 @@ export function ownPackages(): string[] {
  *
  * @param source absolute path of the module
  */
-export function onlyProjectFiles(source: string): Plugin {
-  const flawOf = projectFileCheck(source)
+export function createProjectFilesOnlyPlugin(source: string): Plugin {
+  const validateFile = createProjectFileValidator(source)
   return {
     name: 'only-project-files',
     setup: build => {
       build.onLoad({ filter: /.*/, namespace: 'file' }, ({ path }) => {
-        const text = flawOf(realpathSync(path))
+        const text = validateFile(realpathSync(path))
         return text === undefined ? undefined : { errors: [{ text }] }
       })
     }
@@ -39,45 +39,48 @@ export function onlyProjectFiles(source: string): Plugin {
  *
  * @param isOpen whether to refuse a file that only its owner can read
  */
-export function projectFileCheck(
+export function createProjectFileValidator(
   source: string,
-  isOpen = isReadByOthers(source)
+  isOpen = isReadableByOthers(source)
 ): (path: string, found?: Stats) => string | undefined {
   // If the module is a symlink, use the folder of the link, not the folder of its target.
   const folder = realpathSync(dirname(source))
-  const project = projectOf(folder)
-  const isLinked = linkCheck([...foldersFrom(folder).map(each => join(each, 'node_modules')), ...ownPackages()])
+  const project = findProjectRoot(folder)
+  const isLinked = createLinkedPackageCheck([
+    ...listFolderAndAncestors(folder).map(each => join(each, 'node_modules')),
+    ...listInstarModuleFolders()
+  ])
 
   return (path, found) => {
     if (path.includes(`${sep}node_modules${sep}`)) return undefined
-    if (isOpen && !isReadByOthers(path, found))
+    if (isOpen && !isReadableByOthers(path, found))
       return `${path} is readable only by its owner, like a private key: a bundle is public, so it must not contain such a file`
-    if (isInside(project, path) || isLinked(path)) return undefined
+    if (isInsideFolder(project, path) || isLinked(path)) return undefined
     return `${path} lies outside of the project ${project}: a bundle may contain only files of the project and of installed packages`
   }
 }
 
 /** Returns a folder and all folders above it, the nearest first. */
-export function foldersFrom(folder: string): readonly string[] {
-  return dirname(folder) === folder ? [folder] : [folder, ...foldersFrom(dirname(folder))]
+export function listFolderAndAncestors(folder: string): readonly string[] {
+  return dirname(folder) === folder ? [folder] : [folder, ...listFolderAndAncestors(dirname(folder))]
 }
 
-function projectOf(folder: string): string {
+function findProjectRoot(folder: string): string {
   const home = realpathSync(homedir())
   // Never treat the home directory or a folder above it as the project, even if it is a Git repository. Some users keep their settings in
   // such a repository.
-  const candidates = foldersFrom(folder).filter(each => !isInside(each, home))
+  const candidates = listFolderAndAncestors(folder).filter(each => !isInsideFolder(each, home))
   const marked = (name: string): string | undefined => candidates.find(each => existsSync(join(each, name)))
   return marked('.git') ?? marked('package.json') ?? folder
 }
 
 /** Whether the group or all users may read a file. */
-export function isReadByOthers(path: string, { mode } = statSync(path)): boolean {
+export function isReadableByOthers(path: string, { mode } = statSync(path)): boolean {
   return (mode & 0o044) !== 0
 }
 
 /** Creates a function that checks whether a file belongs to a package that is symlinked into `node_modules`, as in npm workspaces. */
-function linkCheck(places: readonly string[]): (path: string) => boolean {
+function createLinkedPackageCheck(places: readonly string[]): (path: string) => boolean {
   const known = new Map<string, boolean>()
   const isPackage = (folder: string): boolean => {
     const manifest = join(folder, 'package.json')
@@ -87,9 +90,9 @@ function linkCheck(places: readonly string[]): (path: string) => boolean {
     return places.some(place => existsSync(join(place, name)) && realpathSync(join(place, name)) === folder)
   }
   return path =>
-    foldersFrom(dirname(path)).some(folder => {
-      const answer = known.get(folder) ?? isPackage(folder)
-      known.set(folder, answer)
-      return answer
+    listFolderAndAncestors(dirname(path)).some(folder => {
+      const isLinked = known.get(folder) ?? isPackage(folder)
+      known.set(folder, isLinked)
+      return isLinked
     })
 }

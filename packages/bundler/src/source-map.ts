@@ -15,7 +15,7 @@ import type { Metafile, Plugin } from 'esbuild'
  */
 export function toSourceMapComment(compiled: string, metafile: Metafile, debuggedFolder?: string): string {
   const whole = JSON.parse(compiled) as { sources: string[]; mappings: string }
-  const sources = ownFiles(metafile)
+  const sources = listAuthorFiles(metafile)
   const indexes = whole.sources.map(url => sources.indexOf(unescape(url)))
   let wasOwn = false
   const keepOwn = ([at, source = -1, line = 0, column = 0]: SourceMapSegment): SourceMapSegment[] => {
@@ -36,7 +36,7 @@ export function toSourceMapComment(compiled: string, metafile: Metafile, debugge
 }
 
 /** Returns the parts of a bundle that come from the author's own files. Returns the whole code if it has no source map. */
-export function extractOwnCode(code: string): string {
+export function extractAuthorCode(code: string): string {
   const [, encoded] = /^\/\/# sourceMappingURL=data:application\/json;base64,(\S+)\n(?![^])/m.exec(code) ?? []
   if (encoded === undefined) return code
   const { mappings } = JSON.parse(Buffer.from(encoded, 'base64').toString()) as { mappings: string }
@@ -59,7 +59,7 @@ export function extractOwnCode(code: string): string {
 }
 
 /** An esbuild plugin that ignores the source maps of already compiled input files, because another copy of the project may lack those maps. */
-export const withoutInputMaps: Plugin = {
+export const ignoreInputSourceMapsPlugin: Plugin = {
   name: 'without-input-maps',
   setup: build =>
     build.onLoad({ filter: /\.[cm]?js$/, namespace: 'file' }, ({ path, with: attributes }) => {
@@ -73,7 +73,7 @@ function isInstalled(path: string): boolean {
 }
 
 /** Lists the author's own files: the entry module, and the files that it imports directly or indirectly without going through a package. */
-function ownFiles({ inputs, outputs }: Metafile): string[] {
+function listAuthorFiles({ inputs, outputs }: Metafile): string[] {
   const files = new Set(Object.values(outputs).flatMap(each => each.entryPoint ?? []))
   for (const file of files)
     for (const { path, original = '', with: attributes } of inputs[file]?.imports ?? [])

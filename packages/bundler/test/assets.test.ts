@@ -1,10 +1,10 @@
 import { chmodSync, mkdirSync, mkdtempSync, rmSync, symlinkSync, truncateSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { dirname, join } from 'node:path'
-import { assetBytesMax, parseAssetIndex, parseManifest } from '@instar/core'
+import { assetBytesMax, parseAssetIndex, parseBundleManifest } from '@instar/core'
 import { assert, expect, onTestFinished, test } from 'vitest'
-import { withAssets } from '../src/assets.js'
-import { bundleOf } from '../src/build-bundle.js'
+import { addAssetsToBundle } from '../src/assets.js'
+import { createModuleBundle } from '../src/build-bundle.js'
 
 /** Writes files relative to the folder of the assets, and builds them. The returned texts have `@` in place of the pinned prefix. */
 async function pack(files: Record<string, string>, change?: (root: string) => void, folder = 'public') {
@@ -16,8 +16,11 @@ async function pack(files: Record<string, string>, change?: (root: string) => vo
     writeFileSync(join(root, path), text)
   }
   change?.(root)
-  const built = await withAssets(bundleOf('board.mjs', new Uint8Array()), { entry: join(root, '../board.ts'), folder })
-  expect(parseManifest(built.manifestBytes).verdict).toBe('accept')
+  const built = await addAssetsToBundle(createModuleBundle('board.mjs', new Uint8Array()), {
+    entry: join(root, '../board.ts'),
+    folder
+  })
+  expect(parseBundleManifest(built.manifestBytes).verdict).toBe('accept')
   const index = parseAssetIndex(built.files.get('assets.json')!)
   assert(index.verdict === 'accept')
   const { id, files: listed } = index.value

@@ -4,7 +4,7 @@ import { tmpdir } from 'node:os'
 import { dirname, join } from 'node:path'
 import { pathToFileURL } from 'node:url'
 import { afterEach, beforeEach, describe, expect, it } from 'vitest'
-import { parseManifest } from '@instar/core'
+import { parseBundleManifest } from '@instar/core'
 import { buildBundle } from '../src/build-bundle.js'
 import { readBundle } from '../src/bundle-files.js'
 
@@ -52,7 +52,7 @@ describe('building a bundle', () => {
   it('writes a module that runs by itself and a manifest that peers accept', async () => {
     await write({ ...below('one', source), ...below('one/node_modules/old-style', dependency) })
     const built = await buildBundle({ entry: join(folder, 'one/upgrade.ts'), outDir: join(folder, 'out') })
-    expect(parseManifest(built.manifestBytes, built.bundle).verdict).toBe('accept')
+    expect(parseBundleManifest(built.manifestBytes, built.bundle).verdict).toBe('accept')
     const module = (await import(pathToFileURL(join(folder, 'out/files', built.entry)).href)) as {
       default: new () => { say(): string }
     }

@@ -4,19 +4,19 @@ import { join } from 'node:path'
 import { defineClass, defineContract, defineUpgrade } from '@instar/simulator-runtime'
 import { expect, it, onTestFinished } from 'vitest'
 import { buildBundle } from '../src/build-bundle.js'
-import { withCapabilities } from '../src/capabilities.js'
-import { factsOf, type ModuleFacts } from '../src/module-facts.js'
+import { addDetectedCapabilities } from '../src/capabilities.js'
+import { extractModuleMetadata, type ModuleMetadata } from '../src/module-facts.js'
 
-const twin = { past: 'twin' } as ModuleFacts
+const twin = { past: 'twin' } as ModuleMetadata
 
-async function inspect(source: string, facts: Partial<ModuleFacts> = {}, installed = '') {
+async function inspect(source: string, facts: Partial<ModuleMetadata> = {}, installed = '') {
   const folder = await mkdtemp(join(tmpdir(), 'instar-capabilities-'))
   onTestFinished(() => rm(folder, { recursive: true }))
   await mkdir(join(folder, 'node_modules'))
   await writeFile(join(folder, 'node_modules/installed.js'), installed)
   await writeFile(join(folder, 'own.ts'), source)
   const { files, entry } = await buildBundle({ entry: join(folder, 'own.ts') })
-  return withCapabilities({ contract, ...facts } as ModuleFacts, new TextDecoder().decode(files.get(entry)))
+  return addDetectedCapabilities({ contract, ...facts } as ModuleMetadata, new TextDecoder().decode(files.get(entry)))
 }
 
 const contract = { name: 'Notes', methods: ['put', 'clear'].map(name => ({ name, kind: 'command' as const })) }
@@ -73,6 +73,6 @@ it('a module needs headers if its class or one of its simulation objects may use
     away,
     defineClass(empty, Object, { simulations: [away] })
   ])
-    expect(factsOf(each).uses).toEqual(['headers'])
-  expect(factsOf(defineUpgrade({ from: plain, to: plain })).uses).toBeUndefined()
+    expect(extractModuleMetadata(each).uses).toEqual(['headers'])
+  expect(extractModuleMetadata(defineUpgrade({ from: plain, to: plain })).uses).toBeUndefined()
 })

@@ -1,11 +1,11 @@
 import { defineClass, defineContract } from '@instar/simulator-runtime'
 import { expect, it } from 'vitest'
 import { z } from 'zod'
-import { factsOf } from '../src/module-facts.js'
+import { extractModuleMetadata } from '../src/module-facts.js'
 
 it.each([
   ['must allow unknown names', z.strictObject({ KEY: z.string() })],
   ['must be one synchronous validator', z.object({}).refine(async () => true)]
 ])('the configuration of a class %s', (words, config) => {
-  expect(() => factsOf({ ...defineClass(defineContract('Empty', {}), Object), config })).toThrow(words)
+  expect(() => extractModuleMetadata({ ...defineClass(defineContract('Empty', {}), Object), config })).toThrow(words)
 })

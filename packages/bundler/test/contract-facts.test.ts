@@ -1,9 +1,10 @@
 import { command, defineContract, query, type Contract } from '@instar/simulator-runtime'
 import { describe, expect, it } from 'vitest'
 import { z } from 'zod'
-import { compareContracts, contractFacts } from '../src/contract-facts.js'
+import { compareContracts, summarizeContract } from '../src/contract-facts.js'
 
-const compare = (before: Contract, after: Contract) => compareContracts(contractFacts(before), contractFacts(after))
+const compare = (before: Contract, after: Contract) =>
+  compareContracts(summarizeContract(before), summarizeContract(after))
 const word = z.string().max(10)
 const shelf = defineContract('Shelf', {
   put: command(z.tuple([word, z.int()]), z.boolean()),

@@ -7,9 +7,9 @@ import { grpcMethods } from '@instar/simulator-runtime/protobuf'
 import protobuf from 'protobufjs'
 import { describe, expect, it, onTestFinished } from 'vitest'
 import { buildBundle } from '../src/build-bundle.js'
-import { compareContracts, contractFacts } from '../src/contract-facts.js'
+import { compareContracts, summarizeContract } from '../src/contract-facts.js'
 import { inspectModule } from '../src/inspect-module.js'
-import { factsOf } from '../src/module-facts.js'
+import { extractModuleMetadata } from '../src/module-facts.js'
 
 const first = `syntax = "proto3"; package shop;
 service Prices { rpc Get(Article) returns (Price); rpc Watch(Article) returns (stream Tick); }
@@ -31,7 +31,8 @@ function contractOf(text: string) {
 const v1 = contractOf(first)
 const changed = (from: string | RegExp, to: string) => contractOf(first.replace(from, to))
 const programOf = <C extends Contract>(contract: C) => defineProgram(contract, { files: '.', run: ['x'] })
-const upgradeTo = (v2: typeof v1, more: object = {}) => factsOf(defineUpgrade({ from: v1, to: programOf(v2), ...more }))
+const upgradeTo = (v2: typeof v1, more: object = {}) =>
+  extractModuleMetadata(defineUpgrade({ from: v1, to: programOf(v2), ...more }))
 const passing = (v2: typeof v1) => ({ past: translate(v1, v2, {}), future: translate(v2, v1, {}) })
 
 describe('the build', () => {
@@ -62,7 +63,7 @@ describe('the build', () => {
   ])('passes a method on after "%s" → "%s", but takes that for no patch', ([from, to]) => {
     const v2 = changed(from, to)
     expect(upgradeTo(v2, passing(v2))).toMatchObject({ past: 'direct', future: 'direct' })
-    expect(compareContracts(contractFacts(v1), contractFacts(v2)).difference).toMatch(/^in Get, the \w+ shop\./)
+    expect(compareContracts(summarizeContract(v1), summarizeContract(v2)).difference).toMatch(/^in Get, the \w+ shop\./)
   })
 
   it('ignores the names of messages', () => {
@@ -93,7 +94,7 @@ describe('the build', () => {
   it('refuses gRPC methods without a gRPC endpoint', () => {
     const overHttp = defineProgram(v1, { files: '.', run: ['x'], endpoints: { port: { kind: 'http' } } })
     for (const definition of [overHttp, defineClass(v1, Object as never)])
-      expect(() => factsOf(definition)).toThrow('has the kind grpc')
+      expect(() => extractModuleMetadata(definition)).toThrow('has the kind grpc')
   })
 })
 

@@ -16,7 +16,7 @@ import { loadProto } from '../src/proto-modules.js'
  * - `words` is a part of the message with which Instar rejects the change. It is empty if the change is compatible.
  * - `unlikeBuf` explains why `buf breaking`, with its `WIRE` rules, gives the opposite result.
  */
-type Pair = readonly [syntax: 2 | 3 | 2023, text: string, words: string, unlikeBuf?: string]
+type ProtoPair = readonly [syntax: 2 | 3 | 2023, text: string, words: string, unlikeBuf?: string]
 
 const item = 'message Item { optional <<int64|double>> n = 1; }'
 const line = 'message Line { message Item { optional string s = 1; } }'
@@ -25,7 +25,7 @@ const unused = 'buf also compares messages that no method uses'
 const byName = 'a translator uses the names'
 const withE = 'message A { optional E e = 1; }'
 
-export const pairs: readonly Pair[] = [
+export const protoPairs: readonly ProtoPair[] = [
   [3, `${item} message A { ${line} Item item = 1; }`, retyped],
   [3, `${item} message A { ${line} map<string, Item> items = 1; }`, retyped],
   [3, `${item} message A { ${line} oneof one { Item item = 1; } }`, retyped],
@@ -92,7 +92,7 @@ export const pairs: readonly Pair[] = [
  * Writes the old and the new file of a pair as `shop.proto`, each in its own folder. For each file, returns the folder and the gRPC method
  * as the bundler loads it.
  */
-export function loadPair([syntax, text]: Pair) {
+export function loadProtoPair([syntax, text]: ProtoPair) {
   const parent = mkdtempSync(join(tmpdir(), 'instar-pair-'))
   onTestFinished(() => rmSync(parent, { recursive: true }))
   const head = `${syntax === 2023 ? 'edition = "' : 'syntax = "proto'}${syntax}"; package shop;`

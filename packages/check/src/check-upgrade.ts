@@ -1,16 +1,16 @@
 import { rm, mkdtemp } from 'node:fs/promises'
 import { availableParallelism, tmpdir } from 'node:os'
 import { join } from 'node:path'
-import { assertNodeVersion, defined } from '@instar/core'
+import { assertNodeVersion, omitUndefined } from '@instar/core'
 import type { ArgumentsByMethod } from './arguments/pools.js'
 import type { CallsSpecification } from './calls-specification.js'
-import { mergeCoverage, noCoverage } from './coverage/gaps.js'
-import { LocalExaminer, unitOf, type Examiner, type Unit } from './examiner.js'
+import { emptyCheckCoverage, mergeCoverage } from './coverage/gaps.js'
+import { fromTestPath, InProcessHistoryChecker, type GeneratedTest, type HistoryChecker } from './examiner.js'
 import type { NetworkSpecification } from './network-specification.js'
 import { determinismAdvice, type CheckCounts, type CheckFailure, type CheckReport } from './report.js'
 import type { Specification } from './specification.js'
-import { lineageOf, type Versions } from './versions.js'
-import { describeModules, WorkerExaminer, type Specified } from './workers/worker-examiner.js'
+import { prepareCheckedVersions, type VersionDefinitions } from './versions.js'
+import { toModuleUrls, WorkerHistoryChecker, type SpecificationSummary } from './workers/worker-examiner.js'
 
 /** Limits on the work of a check. A history is a generated sequence of calls and events, such as upgrades. */
 export interface CheckBudget {
@@ -28,15 +28,15 @@ const defaultBudget = { histories: 400, timeMs: 60_000 } as const
  * The number of generated tests that check only the specifications and converters, in memory. These tests are fast, and 80 are enough to
  * find most mistakes.
  */
-const rehearsals = 80
+const inMemoryTestCount = 80
 /**
  * The largest share of the time budget that goes to checking the specification. The limit leaves a slow machine time to check the real
  * code.
  */
-const rehearsalTimeShare = 0.2
+const inMemoryTimeShare = 0.2
 
 /** The maximum number of reruns of a failed history, which show whether its failure is reproducible. */
-const repeatsMax = 8
+const rerunsMax = 8
 
 /** The input of a check. */
 export interface CheckUpgradeInit {
@@ -47,7 +47,7 @@ export interface CheckUpgradeInit {
    * - Built modules (paths or `file:` addresses) are checked in several other processes. Their code can only import files from its own
    *   folder and installed packages. It cannot use other files, the network or environment variables.
    */
-  readonly versions: Versions | ReadonlyArray<string | URL>
+  readonly versions: VersionDefinitions | ReadonlyArray<string | URL>
   /**
    * The results of `defineSpecification`, `defineNetwork` and `defineCalls`, as definitions or modules. Patches, extensions and derived
    * upgrades need no specification. If another upgrade has none, the check skips the rules that require one.
@@ -81,7 +81,7 @@ export async function checkUpgrade(init: CheckUpgradeInit): Promise<CheckReport>
   const seed = init.seed ?? Math.floor(Math.random() * 0x7fff_ffff)
   const folder = await createScratchFolder()
   try {
-    return await checkIn(folder, init, seed)
+    return await runCheckInFolder(folder, init, seed)
   } catch (error) {
     init.signal?.throwIfAborted()
     throw error
@@ -90,17 +90,26 @@ export async function checkUpgrade(init: CheckUpgradeInit): Promise<CheckReport>
   }
 }
 
-async function checkIn(folder: string, init: CheckUpgradeInit, seed: number): Promise<CheckReport> {
-  const { examiners, unspecified, hasNetwork } = await examinersOf(init, seed, unitsOf(init, true).length, folder)
+async function runCheckInFolder(folder: string, init: CheckUpgradeInit, seed: number): Promise<CheckReport> {
+  const { examiners, unspecified, hasNetwork } = await createCheckers(
+    init,
+    seed,
+    planGeneratedTests(init, true).length,
+    folder
+  )
   const stop = (): void => void Promise.all(examiners.map(each => each.close()))
   init.signal?.addEventListener('abort', stop, { once: true })
   try {
-    const { failed, counts, coverage, unrepeated } = await examineAll(init, unitsOf(init, hasNetwork), examiners)
-    const failure = failed === undefined ? undefined : await explain(failed)
+    const { failed, counts, coverage, unrepeated } = await runGeneratedTests(
+      init,
+      planGeneratedTests(init, hasNetwork),
+      examiners
+    )
+    const failure = failed === undefined ? undefined : await explainFailure(failed)
     init.signal?.throwIfAborted()
     return {
       passed: failure === undefined && (counts.histories > 0 || init.path !== undefined),
-      ...defined({ failure, unrepeated: failure === undefined ? unrepeated : undefined }),
+      ...omitUndefined({ failure, unrepeated: failure === undefined ? unrepeated : undefined }),
       seed,
       ...counts,
       unspecified,
@@ -113,17 +122,18 @@ async function checkIn(folder: string, init: CheckUpgradeInit, seed: number): Pr
   }
 }
 
-function unitsOf({ budget = {}, path }: CheckUpgradeInit, hasNetwork: boolean): readonly Unit[] {
+function planGeneratedTests({ budget = {}, path }: CheckUpgradeInit, hasNetwork: boolean): readonly GeneratedTest[] {
   if (path !== undefined) {
-    const unit = unitOf(path)
+    const unit = fromTestPath(path)
     if (unit.kind !== 'network' || hasNetwork) return [unit]
     throw new TypeError(`The path ${path} is a history of a network. Add the specification that defines the network.`)
   }
   const histories = budget.histories ?? defaultBudget.histories
-  const units = (kind: Unit['kind'], length: number) => Array.from({ length }, (_, number) => ({ kind, number }))
-  const rehearsed = Math.min(rehearsals, 2 * histories) / (hasNetwork ? 4 : 1)
+  const units = (kind: GeneratedTest['kind'], length: number) =>
+    Array.from({ length }, (_, number) => ({ kind, number }))
+  const rehearsed = Math.min(inMemoryTestCount, 2 * histories) / (hasNetwork ? 4 : 1)
   // Interleave single-node and network histories, so that both kinds get their share if the time runs out.
-  const mixed = ({ number }: Unit): Unit =>
+  const mixed = ({ number }: GeneratedTest): GeneratedTest =>
     number % 4 === 0 ? { kind: 'history', number: number / 4 } : { kind: 'network', number }
   return [
     ...units('rehearsal', rehearsed),
@@ -131,57 +141,61 @@ function unitsOf({ budget = {}, path }: CheckUpgradeInit, hasNetwork: boolean): 
   ]
 }
 
-async function examinersOf(
+async function createCheckers(
   init: CheckUpgradeInit,
   seed: number,
   units: number,
   folder: string
-): Promise<{ examiners: readonly Examiner[] } & Specified> {
+): Promise<{ examiners: readonly HistoryChecker[] } & SpecificationSummary> {
   const [first] = init.versions
   if (typeof first === 'string' || first instanceof URL) {
-    const modules = describeModules(
-      init.versions as readonly string[],
-      (init.specifications ?? []) as readonly string[]
-    )
+    const modules = toModuleUrls(init.versions as readonly string[], (init.specifications ?? []) as readonly string[])
     const workers = Math.min(init.workers ?? availableParallelism(), units)
     const created = []
     for (let i = 0; i < workers; i++)
-      created.push(WorkerExaminer.start({ modules, seed, folder: join(folder, String(i)) }))
+      created.push(WorkerHistoryChecker.start({ modules, seed, folder: join(folder, String(i)) }))
     const examiners = await Promise.all(created)
     return { examiners, unspecified: [], hasNetwork: false, ...examiners[0]?.specified }
   }
-  const lineage = lineageOf(init.versions as Versions, (init.specifications ?? []) as readonly Specification[])
-  const examiner = new LocalExaminer({ lineage, arguments: init.arguments ?? {}, seed, folder })
+  const lineage = prepareCheckedVersions(
+    init.versions as VersionDefinitions,
+    (init.specifications ?? []) as readonly Specification[]
+  )
+  const examiner = new InProcessHistoryChecker({ lineage, arguments: init.arguments ?? {}, seed, folder })
   return { examiners: [examiner], unspecified: lineage.unspecified, hasNetwork: lineage.network !== undefined }
 }
 
-interface Failed {
-  readonly unit: Unit
+interface FailedTest {
+  readonly unit: GeneratedTest
   readonly failure: CheckFailure
   readonly at: number
-  readonly examiner: Examiner
+  readonly examiner: HistoryChecker
 }
 
 /**
  * Runs the generated tests in several processes. If several tests fail, returns the one with the lowest number, so that the result does not
  * depend on which process is faster.
  */
-async function examineAll(init: CheckUpgradeInit, units: readonly Unit[], examiners: readonly Examiner[]) {
+async function runGeneratedTests(
+  init: CheckUpgradeInit,
+  units: readonly GeneratedTest[],
+  examiners: readonly HistoryChecker[]
+) {
   const counts = { histories: 0, calls: 0, events: 0 }
   const timeMs = init.budget?.timeMs ?? defaultBudget.timeMs
   const startMs = performance.now()
   let next = 0
-  let coverage = noCoverage
+  let coverage = emptyCheckCoverage
   let unrepeated: CheckFailure | undefined
-  const failures: Failed[] = []
+  const failures: FailedTest[] = []
   await Promise.all(
     examiners.map(async examiner => {
       for (let at = next++; at < units.length; at = next++) {
         init.signal?.throwIfAborted()
         const usedMs = performance.now() - startMs
         if (failures.length > 0 || usedMs >= timeMs) return
-        const unit = units[at] as Unit
-        if (unit.kind === 'rehearsal' && usedMs > rehearsalTimeShare * timeMs) continue
+        const unit = units[at] as GeneratedTest
+        if (unit.kind === 'rehearsal' && usedMs > inMemoryTimeShare * timeMs) continue
         const examined = await examiner.examine(unit)
         const { failure } = examined
         if (failure !== undefined && (await failsAgain(examiner, unit))) failures.push({ unit, at, examiner, failure })
@@ -202,14 +216,15 @@ async function examineAll(init: CheckUpgradeInit, units: readonly Unit[], examin
  * Whether a failed test fails again in one of several reruns. A busy machine can cause a single spurious failure, and a bug that depends on
  * chance may need several runs to reappear.
  */
-async function failsAgain(examiner: Examiner, unit: Unit): Promise<boolean> {
-  for (let run = 0; run < repeatsMax; run++) if ((await examiner.examine(unit)).failure !== undefined) return true
+async function failsAgain(examiner: HistoryChecker, unit: GeneratedTest): Promise<boolean> {
+  for (let run = 0; run < rerunsMax; run++) if ((await examiner.examine(unit)).failure !== undefined) return true
   return false
 }
 
-async function explain(failed: Failed): Promise<CheckFailure> {
+async function explainFailure(failed: FailedTest): Promise<CheckFailure> {
   const shortest = await failed.examiner.explain(failed.unit)
-  if (shortest !== undefined && shortest.kind !== 'determinism' && (await alwaysFailsAlike(failed))) return shortest
+  if (shortest !== undefined && shortest.kind !== 'determinism' && (await failsDeterministically(failed)))
+    return shortest
   const failure = shortest ?? failed.failure
   const note = `This history does not have the same outcome in every run, so the failure also depends on something else. ${determinismAdvice}`
   return { ...failure, transcript: `${failure.transcript}\n${note}` }
@@ -219,21 +234,21 @@ async function explain(failed: Failed): Promise<CheckFailure> {
  * Whether each rerun of a failed test gives the same transcript. This detects randomness from outside `ctx.random`, which can come from any
  * library and can look like any kind of violation.
  */
-async function alwaysFailsAlike({ examiner, unit, failure }: Failed): Promise<boolean> {
-  for (let run = 0; run < repeatsMax / 2; run++)
+async function failsDeterministically({ examiner, unit, failure }: FailedTest): Promise<boolean> {
+  for (let run = 0; run < rerunsMax / 2; run++)
     if ((await examiner.examine(unit)).failure?.transcript !== failure.transcript) return false
   return true
 }
 
-const prefix = 'instar-check-'
+const scratchFolderPrefix = 'instar-check-'
 
 /**
  * Creates a folder for the states of a check. The caller must remove the folder. If TMPDIR is not set, the folder is in memory where the
  * system supports that. On a disk, a check would take ten times as long, because LevelDB syncs whenever it opens a database.
  */
 async function createScratchFolder(): Promise<string> {
-  const inTmpdir = (): Promise<string> => mkdtemp(join(tmpdir(), prefix))
+  const inTmpdir = (): Promise<string> => mkdtemp(join(tmpdir(), scratchFolderPrefix))
   if (process.platform !== 'linux' || process.env['TMPDIR'] !== undefined) return inTmpdir()
   // Fall back to the temp directory, because `/dev/shm` can be missing or read-only in a container.
-  return mkdtemp(join('/dev/shm', prefix)).catch(inTmpdir)
+  return mkdtemp(join('/dev/shm', scratchFolderPrefix)).catch(inTmpdir)
 }

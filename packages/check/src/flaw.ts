@@ -36,7 +36,7 @@ export type FlawKind =
   | 'rest'
   | 'load'
 
-export interface Flaw {
+export interface CheckViolation {
   readonly kind: FlawKind
   /** One sentence that says what is wrong. */
   readonly text: string
@@ -45,12 +45,16 @@ export interface Flaw {
 }
 
 /** Thrown when a generated test finds a mistake. The test ends there. */
-export class Flawed extends Error {
-  constructor(readonly flaw: Flaw) {
+export class ViolationError extends Error {
+  constructor(readonly flaw: CheckViolation) {
     super(flaw.text)
   }
 }
 
-export function flawed(kind: FlawKind, text: string, values: Pick<Flaw, 'expected' | 'actual'> = {}): Flawed {
-  return new Flawed({ kind, text, ...values })
+export function createViolationError(
+  kind: FlawKind,
+  text: string,
+  values: Pick<CheckViolation, 'expected' | 'actual'> = {}
+): ViolationError {
+  return new ViolationError({ kind, text, ...values })
 }

@@ -100,13 +100,15 @@ export interface NetworkSpecification extends NetworkInit {
  * @throws TypeError if there is no node or no action, or if two nodes have the same name
  */
 export function defineNetwork(init: NetworkInit): NetworkSpecification {
-  const names = [...init.nodes, ...Object.keys(init.others ?? {}), newcomer]
+  const names = [...init.nodes, ...Object.keys(init.others ?? {}), joiningNodeName]
   if (init.nodes.length === 0 || Object.keys(init.actions).length === 0)
     throw new TypeError('defineNetwork has nothing to check. Give it at least one node and one action.')
   if (new Set(names).size < names.length)
-    throw new TypeError(`defineNetwork has two nodes with the same name. Give each its own, other than ${newcomer}.`)
+    throw new TypeError(
+      `defineNetwork has two nodes with the same name. Give each its own, other than ${joiningNodeName}.`
+    )
   return { ...init, instar: 'network' }
 }
 
 /** The name of the node that joins during a history. */
-export const newcomer = 'newcomer'
+export const joiningNodeName = 'newcomer'

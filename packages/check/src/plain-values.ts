@@ -3,46 +3,46 @@ import { isDeepStrictEqual } from 'node:util'
 /**
  * Compares two values. The order of keys in objects, sets and maps does not matter. A missing key equals a key with the value `undefined`.
  */
-export function areEqual(a: unknown, b: unknown): boolean {
-  return isDeepStrictEqual(a, b) || isDeepStrictEqual(normal(a), normal(b))
+export function areEqualValues(a: unknown, b: unknown): boolean {
+  return isDeepStrictEqual(a, b) || isDeepStrictEqual(normalizeValue(a), normalizeValue(b))
 }
 
-function normal(value: unknown): unknown {
+function normalizeValue(value: unknown): unknown {
   if (typeof value !== 'object' || value === null) return value === 0 ? 0 : value
   if (value instanceof Date) return new Date(value)
-  if (ArrayBuffer.isView(value)) return { bytes: showBytes(value) }
-  if (value instanceof Set) return new Set([...value].map(normal))
-  if (value instanceof Map) return new Map([...value].map(([key, each]) => [normal(key), normal(each)]))
-  if (Array.isArray(value)) return value.map(normal)
+  if (ArrayBuffer.isView(value)) return { bytes: formatAsHex(value) }
+  if (value instanceof Set) return new Set([...value].map(normalizeValue))
+  if (value instanceof Map) return new Map([...value].map(([key, each]) => [normalizeValue(key), normalizeValue(each)]))
+  if (Array.isArray(value)) return value.map(normalizeValue)
   const entries = Object.entries(value).filter(([, each]) => each !== undefined)
-  return Object.fromEntries(entries.map(([key, each]) => [key, normal(each)]))
+  return Object.fromEntries(entries.map(([key, each]) => [key, normalizeValue(each)]))
 }
 
 const lengthMax = 400
 
 /** Formats a value for messages, in one short line. Equal values give equal text. */
-export function show(value: unknown): string {
-  return shortened(showWhole(value))
+export function formatValueShort(value: unknown): string {
+  return truncateText(formatValueInFull(value))
 }
 
 /** Formats two different values. If they are long, both texts begin shortly before the first difference. */
-export function showDifference(
+export function formatValueDifference(
   expected: unknown,
   actual: unknown
 ): { readonly expected: string; readonly actual: string } {
-  const [a, b] = [showWhole(expected), showWhole(actual)]
+  const [a, b] = [formatValueInFull(expected), formatValueInFull(actual)]
   let same = 0
   while (same < a.length && a[same] === b[same]) same++
-  const rest = (text: string): string => shortened(same < lengthMax - 40 ? text : `…${text.slice(same - 80)}`)
+  const rest = (text: string): string => truncateText(same < lengthMax - 40 ? text : `…${text.slice(same - 80)}`)
   return { expected: rest(a), actual: rest(b) }
 }
 
-function shortened(text: string): string {
+function truncateText(text: string): string {
   return text.length > lengthMax ? `${text.slice(0, lengthMax)}…` : text
 }
 
 /** Like {@link formatValueShort}, but never truncates the text. */
-export function showWhole(value: unknown): string {
+export function formatValueInFull(value: unknown): string {
   if (value === undefined) return 'nothing'
   if (typeof value === 'bigint') return `${value}n`
   if (typeof value === 'number') return String(value)
@@ -52,18 +52,18 @@ export function showWhole(value: unknown): string {
     return JSON.stringify(value).replace(/[\u0300-\u036f]/g, mark => `\\u0${mark.charCodeAt(0).toString(16)}`)
   if (typeof value !== 'object' || value === null) return JSON.stringify(value)
   if (value instanceof Date) return value.toISOString()
-  if (ArrayBuffer.isView(value)) return showBytes(value)
-  if (value instanceof Set) return `{${[...value].map(showWhole).sort().join(', ')}}`
+  if (ArrayBuffer.isView(value)) return formatAsHex(value)
+  if (value instanceof Set) return `{${[...value].map(formatValueInFull).sort().join(', ')}}`
   if (value instanceof Map) {
-    const entries = [...value].map(([key, each]) => `${showWhole(key)} → ${showWhole(each)}`)
+    const entries = [...value].map(([key, each]) => `${formatValueInFull(key)} → ${formatValueInFull(each)}`)
     return `{${entries.sort().join(', ')}}`
   }
-  if (Array.isArray(value)) return `[${value.map(showWhole).join(', ')}]`
+  if (Array.isArray(value)) return `[${value.map(formatValueInFull).join(', ')}]`
   const entries = Object.entries(value).filter(([, each]) => each !== undefined)
-  const sorted = entries.sort(([a], [b]) => (a < b ? -1 : 1)).map(([key, each]) => `${key}: ${showWhole(each)}`)
+  const sorted = entries.sort(([a], [b]) => (a < b ? -1 : 1)).map(([key, each]) => `${key}: ${formatValueInFull(each)}`)
   return sorted.length === 0 ? '{}' : `{ ${sorted.join(', ')} }`
 }
 
-function showBytes(view: ArrayBufferView): string {
+function formatAsHex(view: ArrayBufferView): string {
   return `0x${Buffer.from(view.buffer, view.byteOffset, view.byteLength).toString('hex')}`
 }

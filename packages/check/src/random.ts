@@ -2,7 +2,7 @@
 export type Random = () => number
 
 /** Returns one item of a list that is not empty. */
-export function pick<T>(from: readonly T[], random: Random): T {
+export function pickRandom<T>(from: readonly T[], random: Random): T {
   return from[Math.floor(random() * from.length)] as T
 }
 
@@ -17,11 +17,11 @@ export function pickWeighted<T>(from: ReadonlyArray<readonly [weight: number, it
 }
 
 /** Derives the seed of one history from the seed of the check. */
-export function mix(seed: number, number: number): number {
+export function deriveHistorySeed(seed: number, number: number): number {
   return (Math.imul(seed ^ (number + 0x9e3779b9), 0x85ebca6b) >>> 0) / 0x1_0000_0000
 }
 
 /** Returns a whole number from `min` to `max`, both included. */
-export function between(min: number, max: number, random: Random): number {
+export function pickRandomInteger(min: number, max: number, random: Random): number {
   return min + Math.floor(random() * (max - min + 1))
 }

@@ -1,9 +1,9 @@
-import { describeAttempts } from '@instar/simulator-runtime/confinement'
+import { describeForbiddenActions } from '@instar/simulator-runtime/confinement'
 import { describeGaps, type CheckGap } from './coverage/gaps.js'
-import type { Flaw } from './flaw.js'
+import type { CheckViolation } from './flaw.js'
 
 /** A mistake that a check has found, and how to reproduce it. */
-export interface CheckFailure extends Flaw {
+export interface CheckFailure extends CheckViolation {
   /** The shortest known sequence of calls and events that shows the mistake, with all states and the first wrong response. */
   readonly transcript: string
   readonly seed: number
@@ -46,7 +46,7 @@ export function describeReport(report: CheckReport): string {
     unrepeated === undefined
       ? ''
       : `\n\nHistory ${unrepeated.path} failed once, and then passed every time: ${unrepeated.text}. The machine may have been busy, or the code may be non-deterministic. ${determinismAdvice}`
-  const refused = attempts.length === 0 ? '' : `\n\nReview the code: ${describeAttempts(attempts)}.`
+  const refused = attempts.length === 0 ? '' : `\n\nReview the code: ${describeForbiddenActions(attempts)}.`
   const gaps = describeGaps(report.gaps).map(line => `\n- ${line}`)
   const unreached = gaps.length === 0 ? '' : `\n\nThe check did not cover everything:${gaps.join('')}`
   return `${describeResult(report)}${once}${unreached}${refused}`

@@ -2,37 +2,37 @@ import type { Contract, ClassDefinition, UpgradeDefinition, ReverseDefinition } 
 import {
   compareContractTypes,
   deriveExtension,
-  describeContract,
+  serialiseContractTypes,
   UnexplainedDifferences,
   type DerivedSimulations
 } from '@instar/simulator-runtime/derive'
 import {
   areSameContracts,
-  exampleConfigOf,
-  isOnSameState,
-  revisionsOf,
-  standInId,
+  computeContractRevisions,
+  isStatePreservingVersion,
+  mergeExampleConfigs,
+  placeholderPeerId,
   type TestVersions
 } from '@instar/simulator-runtime/internal'
 import type { CallsSpecification } from './calls-specification.js'
 import type { NetworkSpecification } from './network-specification.js'
 import type { Specification } from './specification.js'
 
-export type Versions = TestVersions
+export type VersionDefinitions = TestVersions
 
 /** A class, with the ids that `ctx.members` lists in a single-node history. The first id is the node's own. */
 export type CheckedClass = ClassDefinition & { readonly members: readonly string[] }
 
 /** A derived upgrade or an extension. */
-export interface DerivedStep extends DerivedSimulations {
+export interface DerivedUpgradeStep extends DerivedSimulations {
   /** The version to which the step leads. */
   readonly version: number
   readonly isExtension: boolean
 }
 
 /** The versions to check. Versions with the same contract share a revision, which is the version that last changed the contract (§6). */
-export interface Lineage {
-  readonly versions: Versions
+export interface CheckedVersions {
+  readonly versions: VersionDefinitions
   /** For each version, the version that last changed its contract. Index 0 is version 1. */
   readonly revisions: readonly number[]
   readonly classes: ReadonlyMap<number, CheckedClass>
@@ -45,7 +45,7 @@ export interface Lineage {
    * The derived upgrades and extensions, by version. An upgrade with a specification is left out, because the check then uses the
    * specification instead.
    */
-  readonly derived: ReadonlyMap<number, DerivedStep>
+  readonly derived: ReadonlyMap<number, DerivedUpgradeStep>
   /** The versions that need a specification and have none. */
   readonly unspecified: readonly number[]
 }
@@ -57,15 +57,15 @@ export interface Lineage {
 export const secondMemberId = 'sibling'
 
 /** Prepares versions and specifications for a check. @throws TypeError if a specification belongs to no upgrade */
-export function lineageOf(
-  versions: Versions,
+export function prepareCheckedVersions(
+  versions: VersionDefinitions,
   given: ReadonlyArray<Specification | NetworkSpecification | CallsSpecification | undefined>
-): Lineage {
-  const revisions = revisionsOf(versions)
+): CheckedVersions {
+  const revisions = computeContractRevisions(versions)
   const network = given
     .map(each => (each?.instar === 'specification' ? each.init.network : each))
     .findLast(each => each?.instar === 'network')
-  const members = network?.nodes ?? [standInId, secondMemberId]
+  const members = network?.nodes ?? [placeholderPeerId, secondMemberId]
   const classes = new Map<number, CheckedClass>()
   for (const [i, definition] of versions.entries()) {
     if (i === 0 && definition.instar !== 'class') {
@@ -77,8 +77,8 @@ export function lineageOf(
       throw new TypeError(
         `${contract.name} is a program, and the check starts no programs. Test its translators with createTestObject, and its migration on a test network.`
       )
-    if (i > 0 && definition.instar === 'class') assertNoChangedTypes(contractOf({ versions }, i), contract)
-    if (revisions[i] === i + 1) classes.set(i + 1, { ...code, members, exampleConfig: exampleConfigOf(versions) })
+    if (i > 0 && definition.instar === 'class') assertNoChangedTypes(contractOfVersion({ versions }, i), contract)
+    if (revisions[i] === i + 1) classes.set(i + 1, { ...code, members, exampleConfig: mergeExampleConfigs(versions) })
   }
   const specifications = new Map<number, Specification>()
   for (const specification of given) {
@@ -108,19 +108,19 @@ export function lineageOf(
 
 /**
  * Throws if a plain class keeps the methods but changes their types. `instar release` would refuse it with the same list of differences.
- * `gapOf` reports changed methods.
+ * `validateContractSequence` reports changed methods.
  */
 function assertNoChangedTypes(old: Contract, next: Contract): void {
-  const { differences } = compareContractTypes(describeContract(old), describeContract(next))
+  const { differences } = compareContractTypes(serialiseContractTypes(old), serialiseContractTypes(next))
   if (areSameContracts(old, next) && differences.some(each => !each.isUncertain))
     throw new UnexplainedDifferences(differences)
 }
 
-function toDerivedStep(versions: Versions, version: number): DerivedStep | undefined {
+function toDerivedStep(versions: VersionDefinitions, version: number): DerivedUpgradeStep | undefined {
   const definition = versions[version - 1]
   if (definition?.instar === 'class')
     return {
-      ...deriveExtension(contractOf({ versions }, version - 1), definition.contract),
+      ...deriveExtension(contractOfVersion({ versions }, version - 1), definition.contract),
       version,
       isExtension: true
     }
@@ -130,30 +130,32 @@ function toDerivedStep(versions: Versions, version: number): DerivedStep | undef
 
 /** Returns whether two contracts have the same methods and types, as far as their validators can be inspected. */
 export function haveSameTypes(a: Contract, b: Contract): boolean {
-  const { additions, differences } = compareContractTypes(describeContract(a), describeContract(b))
+  const { additions, differences } = compareContractTypes(serialiseContractTypes(a), serialiseContractTypes(b))
   return areSameContracts(a, b) && additions.length === 0 && differences.every(each => each.isUncertain)
 }
 
-function findRevision(classes: Lineage['classes'], contract: Contract): number {
+function findRevision(classes: CheckedVersions['classes'], contract: Contract): number {
   const [revision] = [...classes].find(([, each]) => haveSameTypes(each.contract, contract)) ?? []
   if (revision !== undefined) return revision
   throw new TypeError(
-    `defineCalls names ${wordsOf(contract)}, which no version has. Give it a checked version's contract.`
+    `defineCalls names ${formatContract(contract)}, which no version has. Give it a checked version's contract.`
   )
 }
 
 /** Returns the same versions for a node that is the only member. If the author has defined a network, the members stay unchanged. */
-export function withoutSecondMember(lineage: Lineage): Lineage {
+export function withoutSecondMember(lineage: CheckedVersions): CheckedVersions {
   if (lineage.network !== undefined) return lineage
-  const classes = [...lineage.classes].map(([revision, each]) => [revision, { ...each, members: [standInId] }] as const)
+  const classes = [...lineage.classes].map(
+    ([revision, each]) => [revision, { ...each, members: [placeholderPeerId] }] as const
+  )
   return { ...lineage, classes: new Map(classes) }
 }
 
-export function revisionOf(lineage: Lineage, version: number): number {
+export function revisionOfVersion(lineage: CheckedVersions, version: number): number {
   return lineage.revisions[version - 1] ?? version
 }
 
-export function classOf(lineage: Lineage, revision: number): CheckedClass {
+export function classOfRevision(lineage: CheckedVersions, revision: number): CheckedClass {
   const found = lineage.classes.get(revision)
   if (found === undefined) throw new RangeError(`there is no revision ${revision}`)
   return found
@@ -163,38 +165,40 @@ export function classOf(lineage: Lineage, revision: number): CheckedClass {
  * Returns whether the contract version `revision` has a complete state of its own while version `current` runs. Only the running object and
  * the simulation objects of twin upgrades have such a state.
  */
-export function hasCompleteState(lineage: Lineage, revision: number, current: number): boolean {
+export function hasCompleteState(lineage: CheckedVersions, revision: number, current: number): boolean {
   if (revision === current) return true
   const to = revision > current ? revision : (lineage.revisions.find(each => each > revision) ?? current)
   const upgrade = lineage.versions[to - 1]
   return upgrade?.instar === 'upgrade' && upgrade.map !== undefined
 }
 
-export function contractOf(lineage: Pick<Lineage, 'versions'>, version: number): Contract {
+export function contractOfVersion(lineage: Pick<CheckedVersions, 'versions'>, version: number): Contract {
   const definition = lineage.versions[version - 1]
   if (definition === undefined) throw new RangeError(`there is no version ${version}`)
   return definition.instar === 'class' ? definition.contract : definition.to.contract
 }
 
 /** Returns an error message if an upgrade's old contract does not match the preceding version. Otherwise returns `undefined`. */
-export function gapOf(lineage: Lineage): string | undefined {
+export function validateContractSequence(lineage: CheckedVersions): string | undefined {
   for (const [i, definition] of lineage.versions.entries()) {
     if (i === 0 || lineage.derived.get(i + 1)?.isExtension === true) continue
-    const before = contractOf(lineage, i)
+    const before = contractOfVersion(lineage, i)
     const from = definition.instar === 'class' ? definition.contract : definition.from
     if (!areSameContracts(from, before)) {
-      return `version ${i + 1} is an upgrade of ${wordsOf(from)}, but version ${i} is ${wordsOf(before)}`
+      return `version ${i + 1} is an upgrade of ${formatContract(from)}, but version ${i} is ${formatContract(before)}`
     }
   }
   return undefined
 }
 
-function wordsOf(contract: Contract): string {
+function formatContract(contract: Contract): string {
   return `${contract.name} (${Object.keys(contract.methods).join(', ')})`
 }
 
 /** Returns the author's code that restores the old state after a failed trial (§8). Returns `undefined` if the upgrade has none. */
-export function reverseOf(definition: ClassDefinition | UpgradeDefinition | undefined): ReverseDefinition | undefined {
+export function reverseDefinitionOf(
+  definition: ClassDefinition | UpgradeDefinition | undefined
+): ReverseDefinition | undefined {
   return definition?.instar === 'upgrade' ? definition.reverse : undefined
 }
 
@@ -202,7 +206,7 @@ export function reverseOf(definition: ClassDefinition | UpgradeDefinition | unde
  * Returns whether a peer can roll back an upgrade without losing data. True for twin upgrades and for patches, which keep the contract
  * (§8).
  */
-export function isLossless(definition: ClassDefinition | UpgradeDefinition | undefined): boolean {
+export function hasLosslessRollback(definition: ClassDefinition | UpgradeDefinition | undefined): boolean {
   if (definition?.instar === 'upgrade' && definition.map !== undefined) return true
-  return isOnSameState(definition) && reverseOf(definition) === undefined
+  return isStatePreservingVersion(definition) && reverseDefinitionOf(definition) === undefined
 }

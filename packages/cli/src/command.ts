@@ -1,11 +1,11 @@
 import { InstarError } from '@instar/core'
 import { Command as Commander, type ErrorOptions, Help, Option } from 'commander'
-import { type Io, keysDefault, keysDirectoryOf } from './io.js'
+import { defaultKeystoreFolder, type Io, resolveKeystoreFolder } from './io.js'
 import { parseDuration } from './options/values.js'
-import { createOutput } from './output/output.js'
+import { createCommandOutput } from './output/output.js'
 
 /** A command of `instar`. It extends Commander's command class with the options and checks that most commands need. */
-export class Command extends Commander {
+export class CliCommand extends Commander {
   readonly io: Io
   /** The default of `--timeout` for this command. */
   defaultTimeout = '30s'
@@ -21,8 +21,8 @@ export class Command extends Commander {
     this.io = io
   }
 
-  override createCommand(name?: string): Command {
-    return new Command(this.io, name)
+  override createCommand(name?: string): CliCommand {
+    return new CliCommand(this.io, name)
   }
 
   /** For an unknown subcommand that has a hint, prints the hint instead of Commander's guess by spelling. */
@@ -33,42 +33,44 @@ export class Command extends Commander {
   }
 
   /** Adds an option that takes a duration such as `10s`. The command gets the value in milliseconds. */
-  duration(flags: string, help: string, standard: string): this {
-    return this.addOption(new Option(flags, help).argParser(parseDuration).default(parseDuration(standard), standard))
+  durationOption(flags: string, help: string, defaultValue: string): this {
+    return this.addOption(
+      new Option(flags, help).argParser(parseDuration).default(parseDuration(defaultValue), defaultValue)
+    )
   }
 
   /** Changes the default of the global option `--timeout`. */
-  timeout(standard: string): this {
-    this.defaultTimeout = standard
+  timeout(defaultValue: string): this {
+    this.defaultTimeout = defaultValue
     return this
   }
 
   /** Adds `--keys`. The handler always gets a folder: that of the option, that of INSTAR_KEYS, or the default. */
-  keys(help: string): this {
+  keysOption(help: string): this {
     this.#hasKeys = true
-    return this.option('--keys <dir>', `${help} (default: $INSTAR_KEYS, or ${keysDefault} in this folder)`)
+    return this.option('--keys <dir>', `${help} (default: $INSTAR_KEYS, or ${defaultKeystoreFolder} in this folder)`)
   }
 
   /** Adds `--yes`, for a command that calls `confirm`. */
-  confirms(): this {
+  yesOption(): this {
     return this.option('-y, --yes', 'do not ask for confirmation')
   }
 
   /** Refuses these global options, and leaves them out of the help. */
-  without(...flags: ReadonlyArray<'--data' | '--timeout'>): this {
+  withoutGlobals(...flags: ReadonlyArray<'--data' | '--timeout'>): this {
     this.unusedGlobals = flags
     return this
   }
 
   /** Refuses the options in `flags` if the option `mode` is given, because they have no effect with it. */
   notWith(mode: string, flags: readonly string[]): this {
-    this.#checks.push(() => this.refuse(this.#isGiven(mode) ? flags : [], `with ${mode}`))
+    this.#checks.push(() => this.refuseOptions(this.#isGiven(mode) ? flags : [], `with ${mode}`))
     return this
   }
 
   /** Refuses the options in `flags` unless the option `mode` is given, because they have no effect without it. */
   onlyWith(mode: string, flags: readonly string[]): this {
-    this.#checks.push(() => this.refuse(this.#isGiven(mode) ? [] : flags, `without ${mode}`))
+    this.#checks.push(() => this.refuseOptions(this.#isGiven(mode) ? [] : flags, `without ${mode}`))
     return this
   }
 
@@ -77,7 +79,7 @@ export class Command extends Commander {
    * @param when the condition for the error message, for example `on a file`
    * @throws InstarError BadInput
    */
-  refuse(flags: readonly string[], when: string): void {
+  refuseOptions(flags: readonly string[], when: string): void {
     const flag = flags.find(each => this.#isGiven(each))
     if (flag !== undefined) throw new InstarError('BadInput', `${flag} has no effect ${when}: leave out ${flag}.`)
   }
@@ -108,13 +110,13 @@ export class Command extends Commander {
   /** Sets the command's handler. Its parameters are an `Io` that respects `--json`, the positional arguments, and finally all options. */
   run(handler: (io: Io, ...given: never[]) => Promise<void>): this {
     return this.action(() => {
-      this.refuse(this.unusedGlobals, 'on this command')
+      this.refuseOptions(this.unusedGlobals, 'on this command')
       for (const check of this.#checks) check()
       const given = this.optsWithGlobals<{ json?: true; keys?: string }>()
-      const keys = this.#hasKeys ? { keys: keysDirectoryOf(given, this.io) } : {}
+      const keys = this.#hasKeys ? { keys: resolveKeystoreFolder(given, this.io) } : {}
       const options = { timeout: parseDuration(this.defaultTimeout), ...given, ...keys }
       return handler(
-        { ...this.io, ...createOutput(this.io, options) },
+        { ...this.io, ...createCommandOutput(this.io, options) },
         ...([...(this.processedArgs as unknown[]), options] as never[])
       )
     })

@@ -2,10 +2,10 @@ import type { Command } from 'commander'
 import { exitCodes } from './exit-code.js'
 
 /** Generates docs/reference/cli.md from the help texts of all commands. */
-export function toDocsPage(program: Command): string {
-  const sections = commandsOf(program)
+export function generateCliReference(program: Command): string {
+  const sections = listCommandTree(program)
     .filter(({ commands, parent }) => commands.length === 0 || parent === null)
-    .map(command => section(command))
+    .map(command => formatCommandSection(command))
   return [
     '# The instar command',
     '',
@@ -28,17 +28,17 @@ export function toDocsPage(program: Command): string {
 }
 
 /** Returns a command and all its subcommands, recursively. */
-export function commandsOf(command: Command): readonly Command[] {
-  return [command, ...command.commands.flatMap(commandsOf)]
+export function listCommandTree(command: Command): readonly Command[] {
+  return [command, ...command.commands.flatMap(listCommandTree)]
 }
 
 /** Returns the full name of a command, for example `instar upgrade build`. */
-export function pathOf(command: Command): string {
-  return command.parent === null ? command.name() : `${pathOf(command.parent)} ${command.name()}`
+export function fullCommandName(command: Command): string {
+  return command.parent === null ? command.name() : `${fullCommandName(command.parent)} ${command.name()}`
 }
 
 /** Returns the text of `--help --all`, or of `--help` alone. */
-export function helpOf(command: Command, all = true): string {
+export function renderHelpText(command: Command, all = true): string {
   let text = ''
   command.setOptionValue('all', all)
   command.configureOutput({
@@ -50,6 +50,6 @@ export function helpOf(command: Command, all = true): string {
   return text
 }
 
-function section(command: Command): string {
-  return [`## ${pathOf(command)}`, '', '```', helpOf(command).trimEnd(), '```', ''].join('\n')
+function formatCommandSection(command: Command): string {
+  return [`## ${fullCommandName(command)}`, '', '```', renderHelpText(command).trimEnd(), '```', ''].join('\n')
 }

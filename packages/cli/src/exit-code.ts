@@ -11,9 +11,9 @@ export const exitCodes = {
   unsigned: [5, 'more signatures are needed, so the change is not in force yet']
 } as const satisfies Record<string, readonly [number, string]>
 
-const usage = new Set(['BadInput', 'BadConfig', 'BadTicket', 'InvalidInput'])
-const unreachable = new Set(['PeerNotRunning', 'Unreachable', 'Timeout', 'DeadlineExceeded'])
-const refused = new Set([
+const usageErrorCodes = new Set(['BadInput', 'BadConfig', 'BadTicket', 'InvalidInput'])
+const unreachableErrorCodes = new Set(['PeerNotRunning', 'Unreachable', 'Timeout', 'DeadlineExceeded'])
+const refusedErrorCodes = new Set([
   'AccessDenied',
   'KeyNotAuthorized',
   'KeyLocked',
@@ -28,14 +28,14 @@ const refused = new Set([
   'Superseded'
 ])
 
-export function exitCodeOf(thrown: unknown): number {
+export function errorToExitCode(thrown: unknown): number {
   if (thrown instanceof CommanderError) return thrown.exitCode === 0 ? exitCodes.done[0] : exitCodes.usage[0]
   if (thrown instanceof SignaturesNeeded) return exitCodes.unsigned[0]
   if (thrown instanceof Refused) return exitCodes.refused[0]
   if (!(thrown instanceof InstarError) && !(thrown instanceof CallError)) return exitCodes.failed[0]
-  if (usage.has(thrown.code)) return exitCodes.usage[0]
-  if (unreachable.has(thrown.code)) return exitCodes.unreachable[0]
-  return refused.has(thrown.code) ? exitCodes.refused[0] : exitCodes.failed[0]
+  if (usageErrorCodes.has(thrown.code)) return exitCodes.usage[0]
+  if (unreachableErrorCodes.has(thrown.code)) return exitCodes.unreachable[0]
+  return refusedErrorCodes.has(thrown.code) ? exitCodes.refused[0] : exitCodes.failed[0]
 }
 
 /** Thrown if the user answers no, or if the peer rejects a document. */

@@ -23,11 +23,11 @@ export async function readInputFile(path: string, bytesMax = 64 * 1024): Promise
 }
 
 /** Matches the file extension of a gzipped tar archive. */
-export const archiveSuffix = /\.(tar\.gz|tgz)$/
+export const archiveSuffixPattern = /\.(tar\.gz|tgz)$/
 
 /** Whether a path is a folder or a tar archive. Such a path holds a program, whereas any other path is the module of a class. */
 export function isFolderOrArchive(path: string): boolean {
-  return archiveSuffix.test(path) || isFolder(path)
+  return archiveSuffixPattern.test(path) || isFolder(path)
 }
 
 /** Whether a folder exists at this path. */

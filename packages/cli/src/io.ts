@@ -1,4 +1,4 @@
-import type { Lines, Style } from './output/lines.js'
+import type { OutputLines, TextStyle } from './output/lines.js'
 import type { PeerNames } from './output/peer-names.js'
 
 /**
@@ -8,7 +8,7 @@ export interface ProcessIo {
   readonly out: (text: string) => void
   readonly err: (text: string) => void
   /** Opens a terminal area that the command can redraw in place. Absent if the output is not a terminal. */
-  readonly openPage?: () => Promise<Page<string>>
+  readonly openPage?: () => Promise<RedrawableArea<string>>
   readonly hasColours: boolean
   /** Whether the output goes to systemd's journal, where each line of `err` is a warning. */
   readonly isJournal?: boolean
@@ -42,7 +42,7 @@ export interface ProcessIo {
 }
 
 /** A terminal area that a command redraws in place, for progress and `--watch`. */
-export interface Page<Text> {
+export interface RedrawableArea<Text> {
   readonly draw: (text: Text) => void
   readonly clear: () => void
   /** Stops redrawing. The last text stays on the terminal. */
@@ -53,30 +53,30 @@ export interface Page<Text> {
  * The interface that commands use for output and prompts. It strips control characters, so that untrusted text cannot control the terminal
  * or forge messages.
  */
-export interface Io extends Omit<ProcessIo, 'out' | 'err' | 'openPage'>, Output {
-  readonly out: (lines: Lines) => void
-  readonly err: (lines: Lines) => void
-  readonly openPage: (() => Promise<Page<Lines>>) | undefined
+export interface Io extends Omit<ProcessIo, 'out' | 'err' | 'openPage'>, CommandOutput {
+  readonly out: (lines: OutputLines) => void
+  readonly err: (lines: OutputLines) => void
+  readonly openPage: (() => Promise<RedrawableArea<OutputLines>>) | undefined
 }
 
 /** Prints text for people, or results as JSON for scripts. */
-export interface Output {
+export interface CommandOutput {
   readonly isJson: boolean
   readonly names: PeerNames
   /** Prints human-readable text. Prints nothing with `--json`. */
-  line: (text?: Lines) => void
+  line: (text?: OutputLines) => void
   /** Prints a result: with `--json` the record, otherwise the text. If `text` is omitted, the result is printed only with `--json`. */
-  result: (record: object, text?: () => Lines) => void
-  style: (style: Style, text: string) => string
+  result: (record: object, text?: () => OutputLines) => void
+  style: (style: TextStyle, text: string) => string
   /** Lays out a table without its empty columns. A table without rows has no lines. */
-  table: (head: readonly string[], rows: ReadonlyArray<readonly string[]>) => Lines
+  table: (head: readonly string[], rows: ReadonlyArray<readonly string[]>) => OutputLines
 }
 
-export const keysDefault = '.instar-keys'
+export const defaultKeystoreFolder = '.instar-keys'
 
 /** Returns the keystore folder from `--keys`, INSTAR_KEYS or the default. The path is not made absolute, so messages show it as the user typed it. */
-export function keysDirectoryOf(options: { readonly keys?: string }, io: Io): string {
-  return options.keys ?? io.env['INSTAR_KEYS'] ?? keysDefault
+export function resolveKeystoreFolder(options: { readonly keys?: string }, io: Io): string {
+  return options.keys ?? io.env['INSTAR_KEYS'] ?? defaultKeystoreFolder
 }
 
-export const passphraseVariable = 'INSTAR_PASSPHRASE'
+export const passphraseEnvVariable = 'INSTAR_PASSPHRASE'

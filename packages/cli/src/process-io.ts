@@ -3,8 +3,8 @@ import { emitKeypressEvents } from 'node:readline'
 import { createInterface } from 'node:readline/promises'
 import { Writable } from 'node:stream'
 import { isatty } from 'node:tty'
-import { defined, errorCodeOf, InstarError } from '@instar/core'
-import { type Page, type ProcessIo, passphraseVariable } from './io.js'
+import { errorCodeOf, InstarError, omitUndefined } from '@instar/core'
+import { passphraseEnvVariable, type ProcessIo, type RedrawableArea } from './io.js'
 
 /** Longest line that a command reads from standard input. Tickets are much shorter. */
 const lineCharactersMax = 64 * 1024
@@ -17,7 +17,7 @@ export function createProcessIo(): ProcessIo {
   const isTerminal = process.stdout.isTTY
   const env = { ...process.env }
   // Child processes and threads inherit the environment, and some of them run the code of upgrades. That code must not see the passphrase.
-  Reflect.deleteProperty(process.env, passphraseVariable)
+  Reflect.deleteProperty(process.env, passphraseEnvVariable)
   // Remove the launcher's options too, because they can contain an invitation, which child processes must not see.
   Reflect.deleteProperty(process.env, 'INSTAR_OPTIONS')
   // Exit quietly, like other Unix commands, when the reader of the output (such as `head`) has closed the pipe.
@@ -29,10 +29,10 @@ export function createProcessIo(): ProcessIo {
   return {
     isJournal,
     out: text => void process.stdout.write(text),
-    err: text => void process.stderr.write(isJournal ? text.replaceAll(/^(?=.)/gm, warningMark) : text),
+    err: text => void process.stderr.write(isJournal ? text.replaceAll(/^(?=.)/gm, journalWarningPrefix) : text),
     env,
     cwd: process.cwd(),
-    ...defined({ openPage: isTerminal ? openPage : undefined }),
+    ...omitUndefined({ openPage: isTerminal ? openPage : undefined }),
     // `hasColors` takes NO_COLOR, FORCE_COLOR and TERM into account.
     hasColours: isTerminal && process.stdout.hasColors(),
     now: () => Date.now(),
@@ -50,7 +50,7 @@ export function createProcessIo(): ProcessIo {
 }
 
 /** systemd's journal gives a line with this prefix the priority `warning`. */
-const warningMark = '<4>'
+const journalWarningPrefix = '<4>'
 
 /**
  * Whether standard error goes to systemd's journal. JOURNAL_STREAM holds the device and inode of the journal's socket. They must match,
@@ -80,7 +80,7 @@ function onKey(listener: (key: string) => void): () => void {
   }
 }
 
-const parentEveryMs = 500
+const parentPollIntervalMs = 500
 
 function onInterrupt(listener: () => void): () => void {
   // The launcher forwards each signal as SIGUSR2. A signal to the whole process group thus arrives twice, but must count once.
@@ -98,10 +98,10 @@ function onInterrupt(listener: () => void): () => void {
   const parent = Number(launcher ?? process.ppid)
   // npx sends SIGTERM only to the shell that runs this command, and the shell does not pass it on. When the shell ends, this process gets a
   // new parent. So treat a new parent like SIGTERM. The same holds for a launcher that was killed.
-  const lookForParent = (): void => {
+  const checkParent = (): void => {
     if (counts.direct + counts.passed === 0 && process.ppid !== parent) interrupt()
   }
-  const watch = isRunByNpx() || launcher !== undefined ? setInterval(lookForParent, parentEveryMs) : undefined
+  const watch = isRunByNpx() || launcher !== undefined ? setInterval(checkParent, parentPollIntervalMs) : undefined
   return () => {
     clearInterval(watch)
     process.off('SIGINT', interrupt)
@@ -116,7 +116,7 @@ function isRunByNpx(): boolean {
   return command === 'exec' && /^\W*instar\b/.test(script)
 }
 
-async function openPage(): Promise<Page<string>> {
+async function openPage(): Promise<RedrawableArea<string>> {
   const { default: logUpdate } = await import('log-update')
   return { draw: logUpdate, clear: () => logUpdate.clear(), close: () => logUpdate.done() }
 }

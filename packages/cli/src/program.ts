@@ -1,23 +1,26 @@
 import { createRequire } from 'node:module'
 import { CommanderError } from 'commander'
-import { Command } from './command.js'
+import { CliCommand } from './command.js'
 import { completionScripts } from './completion.js'
 import type { Io } from './io.js'
 import { parseDuration } from './options/values.js'
-import type { Lines } from './output/lines.js'
+import type { OutputLines } from './output/lines.js'
 
 /** Imports a module with commands. The returned function adds them to their parent. */
-type Load = () => Promise<(parent: Command) => void>
+type CommandLoader = () => Promise<(parent: CliCommand) => void>
 
-type Entry = { readonly summary: string } & ({ readonly command: Load } | { readonly subcommands: readonly Load[] })
+type CommandEntry = { readonly summary: string } & (
+  | { readonly command: CommandLoader }
+  | { readonly subcommands: readonly CommandLoader[] }
+)
 
 /** The commands of `instar` under their headings, in the order of the help text. */
-const tasks: Readonly<Record<string, Readonly<Record<string, Entry>>>> = {
+const commandsByHeading: Readonly<Record<string, Readonly<Record<string, CommandEntry>>>> = {
   'Set up:': {
     network: {
       summary: 'create a network, renew its trust documents, export or import them',
       subcommands: [
-        async () => (await import('./commands/network-create.js')).addNetworkCreate,
+        async () => (await import('./commands/network-create.js')).addNetworkCreateCommand,
         async () => (await import('./commands/network.js')).addNetworkCommands,
         async () => (await import('./commands/transfer.js')).addTransferCommands
       ]
@@ -25,10 +28,10 @@ const tasks: Readonly<Record<string, Readonly<Record<string, Entry>>>> = {
     peer: {
       summary: 'start, stop, configure and repair the local peer',
       subcommands: [
-        async () => (await import('./commands/peer-start.js')).addPeerStart,
+        async () => (await import('./commands/peer-start.js')).addPeerStartCommand,
         async () => (await import('./commands/peer.js')).addPeerCommands,
-        async () => (await import('./commands/peer-uninstall.js')).addPeerUninstall,
-        async () => (await import('./commands/policy.js')).addPeerPolicy,
+        async () => (await import('./commands/peer-uninstall.js')).addPeerUninstallCommand,
+        async () => (await import('./commands/policy.js')).addPeerPolicyCommand,
         async () => (await import('./commands/peer-upgrade.js')).addPeerUpgradeCommands
       ]
     },
@@ -38,44 +41,44 @@ const tasks: Readonly<Record<string, Readonly<Record<string, Entry>>>> = {
     },
     ticket: {
       summary: "print a public ticket with the network's id and addresses",
-      command: async () => (await import('./commands/ticket.js')).addTicket
+      command: async () => (await import('./commands/ticket.js')).addTicketCommand
     },
     join: {
       summary: 'join a network with a new peer',
-      command: async () => (await import('./commands/peer-start.js')).addJoin
+      command: async () => (await import('./commands/peer-start.js')).addJoinCommand
     }
   },
   'Release:': {
     dev: {
       summary: 'run your code on temporary peers, and reload it when you save',
-      command: async () => (await import('./commands/dev.js')).addDev
+      command: async () => (await import('./commands/dev.js')).addDevCommand
     },
     release: {
       summary: 'build, sign and publish a version, and follow its roll-out',
-      command: async () => (await import('./commands/release.js')).addRelease
+      command: async () => (await import('./commands/release.js')).addReleaseCommand
     },
     promote: {
       summary: 'offer the code of a version to another channel',
-      command: async () => (await import('./commands/promote.js')).addPromote
+      command: async () => (await import('./commands/promote.js')).addPromoteCommand
     },
     revert: {
       summary: 'take the newest release back at every peer',
-      command: async () => (await import('./commands/revert.js')).addRevert
+      command: async () => (await import('./commands/revert.js')).addRevertCommand
     },
     halt: {
       summary: 'stop a version at every peer, or only at this one',
-      command: async () => (await import('./commands/halt.js')).addHalt
+      command: async () => (await import('./commands/halt.js')).addHaltCommand
     },
     resume: {
       summary: 'allow a halted or failed version again',
-      command: async () => (await import('./commands/halt.js')).addResume
+      command: async () => (await import('./commands/halt.js')).addResumeCommand
     },
     upgrade: {
       summary: 'write, check and build an upgrade',
       subcommands: [
-        async () => (await import('./commands/upgrade-new.js')).addUpgradeNew,
-        async () => (await import('./commands/upgrade-check.js')).addUpgradeCheck,
-        async () => (await import('./commands/release.js')).addUpgradeBuild
+        async () => (await import('./commands/upgrade-new.js')).addUpgradeNewCommand,
+        async () => (await import('./commands/upgrade-check.js')).addUpgradeCheckCommand,
+        async () => (await import('./commands/release.js')).addUpgradeBuildCommand
       ]
     },
     proposal: {
@@ -86,45 +89,51 @@ const tasks: Readonly<Record<string, Readonly<Record<string, Entry>>>> = {
   'Observe:': {
     open: {
       summary: 'show the network and its roll-out in a browser',
-      command: async () => (await import('./commands/open.js')).addOpen
+      command: async () => (await import('./commands/open.js')).addOpenCommand
     },
     status: {
       summary: 'show the peers, or the roll-out of a version',
-      command: async () => (await import('./commands/status.js')).addStatus
+      command: async () => (await import('./commands/status.js')).addStatusCommand
     },
     why: {
       summary: 'explain why a peer does not upgrade',
-      command: async () => (await import('./commands/status.js')).addWhy
+      command: async () => (await import('./commands/status.js')).addWhyCommand
     },
-    log: { summary: 'print the log or the audit log', command: async () => (await import('./commands/log.js')).addLog },
-    call: { summary: 'call a method of the service', command: async () => (await import('./commands/call.js')).addCall }
+    log: {
+      summary: 'print the log or the audit log',
+      command: async () => (await import('./commands/log.js')).addLogCommand
+    },
+    call: {
+      summary: 'call a method of the service',
+      command: async () => (await import('./commands/call.js')).addCallCommand
+    }
   },
   'Manage:': {
     exec: {
       summary: 'run a command in the service',
-      command: async () => (await import('./commands/exec.js')).addExec
+      command: async () => (await import('./commands/exec.js')).addExecCommand
     },
     restart: {
       summary: 'restart the service, or one process',
-      command: async () => (await import('./commands/restart.js')).addRestart
+      command: async () => (await import('./commands/restart.js')).addRestartCommand
     },
     service: {
       summary: 'configuration, grants, mounts, volumes, endpoints, tokens and more',
       subcommands: [
-        async () => (await import('./commands/config.js')).addServiceConfig,
+        async () => (await import('./commands/config.js')).addServiceConfigCommand,
         async () => (await import('./commands/service-grant.js')).addGrantCommands,
         async () => (await import('./commands/service-mount.js')).addMountCommands,
         async () => (await import('./commands/service-volume.js')).addVolumeCommands,
         async () => (await import('./commands/service-endpoint.js')).addEndpointCommands,
         async () => (await import('./commands/service.js')).addServiceCommands,
-        async () => (await import('./commands/service-shift-ids.js')).addServiceShiftIds,
+        async () => (await import('./commands/service-shift-ids.js')).addShiftIdsCommand,
         async () => (await import('./commands/token.js')).addTokenCommands
       ]
     },
     member: {
       summary: 'admit, revoke and group peers',
       subcommands: [
-        async () => (await import('./commands/admit.js')).addAdmit,
+        async () => (await import('./commands/admit.js')).addAdmitCommand,
         async () => (await import('./commands/member.js')).addMemberCommands
       ]
     },
@@ -132,7 +141,7 @@ const tasks: Readonly<Record<string, Readonly<Record<string, Entry>>>> = {
       summary: 'create and rotate signing keys',
       subcommands: [
         async () => (await import('./commands/keys.js')).addKeysCommands,
-        async () => (await import('./commands/keys-rotate.js')).addKeysRotate
+        async () => (await import('./commands/keys-rotate.js')).addKeysRotateCommand
       ]
     }
   }
@@ -162,14 +171,14 @@ const { version } = createRequire(import.meta.url)('../package.json') as { versi
  *
  * @param argv if given, only the invoked commands are loaded, which speeds up the start
  */
-export async function createProgram(io: Io, argv?: readonly string[]): Promise<Command> {
+export async function createCliProgram(io: Io, argv?: readonly string[]): Promise<CliCommand> {
   // Refuse `--version` and `--completion` together with a command. These options exit with code 0, so `instar halt --version 2` would seem
   // to succeed.
   const refuseWithCommand = (flag: string): void => {
     if (program.commands.some(each => argv?.includes(each.name()) === true))
       program.error(`error: ${flag} works only without a command: leave it out`)
   }
-  const program: Command = new Command(io, 'instar')
+  const program: CliCommand = new CliCommand(io, 'instar')
     .description('Upgrades a distributed service while it runs, without a central server.')
     .option('--data <dir>', 'the data directory (default: $INSTAR_DATA, .instar, or installed)')
     .option('--json', 'print one JSON object per line, for scripts')
@@ -183,8 +192,8 @@ export async function createProgram(io: Io, argv?: readonly string[]): Promise<C
     .showHelpAfterError('(to list all commands: instar --help)')
     .exitOverride()
     .configureOutput({
-      writeOut: text => io.out(linesOf(text)),
-      writeErr: text => io.err(linesOf(text)),
+      writeOut: text => io.out(splitHelpLines(text)),
+      writeErr: text => io.err(splitHelpLines(text)),
       // Print each error on one line. Errors quote arguments of the user, and these can contain line breaks.
       outputError: text => io.err(text.trimEnd()),
       getOutHasColors: () => false,
@@ -193,7 +202,7 @@ export async function createProgram(io: Io, argv?: readonly string[]): Promise<C
     .configureHelp({ helpWidth: 100 })
     .addHelpText('after', '\nTo begin with an example project: instar upgrade new my-service')
     .addHelpText('afterAll', ({ command }) =>
-      command instanceof Command && command.commands.length === 0 ? globalsHelp(command) : ''
+      command instanceof CliCommand && command.commands.length === 0 ? formatGlobalOptionsHelp(command) : ''
     )
   program.hints = hints
   program.on('option:completion', (shell: string) => {
@@ -201,22 +210,27 @@ export async function createProgram(io: Io, argv?: readonly string[]): Promise<C
     throw new CommanderError(0, 'instar.completion', shell)
   })
 
-  for (const [heading, entries] of Object.entries(tasks)) {
+  for (const [heading, entries] of Object.entries(commandsByHeading)) {
     program.commandsGroup(heading)
     for (const [name, entry] of Object.entries(entries))
-      await addEntry(program, name, entry, argv?.includes(name) ?? true)
+      await addCommandEntry(program, name, entry, argv?.includes(name) ?? true)
   }
   // List subcommands by name only. They are loaded lazily, so their arguments are not known yet.
   program.configureHelp({ helpWidth: 100, subcommandTerm: command => command.name() })
   return program
 }
 
-function globalsHelp({ defaultTimeout, unusedGlobals }: Command): string {
+function formatGlobalOptionsHelp({ defaultTimeout, unusedGlobals }: CliCommand): string {
   const all = ['--data <dir>', '--json', `--timeout <duration> (default: ${defaultTimeout})`]
   return `\nGlobal options: ${all.filter(each => !unusedGlobals.some(flag => each.startsWith(flag))).join(', ')}`
 }
 
-async function addEntry(program: Command, name: string, entry: Entry, isNeeded: boolean): Promise<void> {
+async function addCommandEntry(
+  program: CliCommand,
+  name: string,
+  entry: CommandEntry,
+  isNeeded: boolean
+): Promise<void> {
   if (isNeeded && 'command' in entry) {
     const add = await entry.command()
     add(program)
@@ -228,6 +242,6 @@ async function addEntry(program: Command, name: string, entry: Entry, isNeeded: 
 }
 
 /** Splits a help text into lines, without the line break that Commander adds at the end. */
-function linesOf(text: string): Lines {
+function splitHelpLines(text: string): OutputLines {
   return text.replace(/\n$/, '').split('\n')
 }

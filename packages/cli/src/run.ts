@@ -1,43 +1,43 @@
-import { CallError, InstarError, messageOf, plural } from '@instar/core'
-import type { OpenQuestions } from '@instar/planner'
+import { CallError, formatCount, InstarError, messageOf } from '@instar/core'
+import type { OpenQuestionsError } from '@instar/planner'
 import { CommanderError } from 'commander'
 import { quote } from 'shlex'
-import { completionRequest, completionsOf } from './completion.js'
-import { exitCodeOf, Refused, CheckFailed, SignaturesNeeded } from './exit-code.js'
+import { completionArgument, listCompletions } from './completion.js'
+import { CheckFailed, errorToExitCode, Refused, SignaturesNeeded } from './exit-code.js'
 import type { Io, ProcessIo } from './io.js'
-import { splitListing, type Lines } from './output/lines.js'
-import { createIo, createOutput } from './output/output.js'
-import { createProgram } from './program.js'
+import { splitErrorMessageLines, type OutputLines } from './output/lines.js'
+import { createCommandOutput, createIo } from './output/output.js'
+import { createCliProgram } from './program.js'
 
 /**
  * Runs a command and returns its exit code. It prints an error as one sentence, or with `--json` as one object.
  *
  * @param argv the arguments after `instar`
  */
-export async function run(argv: readonly string[], process: ProcessIo): Promise<number> {
+export async function runCli(argv: readonly string[], process: ProcessIo): Promise<number> {
   const io = createIo(process)
   try {
-    const program = await createProgram(io, argv)
-    if (argv[0] === completionRequest) for (const word of completionsOf(program, argv.slice(1))) io.out(word)
+    const program = await createCliProgram(io, argv)
+    if (argv[0] === completionArgument) for (const word of listCompletions(program, argv.slice(1))) io.out(word)
     else await program.parseAsync([...argv], { from: 'user' })
     return 0
   } catch (caught) {
-    const thrown = await toOperatingError(caught)
+    const thrown = await toReadableFileError(caught)
     // Commander has already printed its own errors.
-    if (!(thrown instanceof CommanderError)) report(thrown, argv, io)
-    return exitCodeOf(thrown)
+    if (!(thrown instanceof CommanderError)) printError(thrown, argv, io)
+    return errorToExitCode(thrown)
   }
 }
 
 /** Gives system errors about files a readable message, for example if the user is not allowed to read a file. */
-async function toOperatingError(thrown: unknown): Promise<unknown> {
+async function toReadableFileError(thrown: unknown): Promise<unknown> {
   const { syscall, path } = (thrown ?? {}) as NodeJS.ErrnoException
   if (syscall === undefined || path === undefined) return thrown
   const { toPathError } = await import('@instar/node/control')
   return toPathError(path, thrown) ?? thrown
 }
 
-function report(thrown: unknown, argv: readonly string[], io: Io): void {
+function printError(thrown: unknown, argv: readonly string[], io: Io): void {
   const asJson = argv.includes('--json')
   // With `--json`, the printed result already contains the problems.
   if (asJson && thrown instanceof CheckFailed) return
@@ -47,21 +47,22 @@ function report(thrown: unknown, argv: readonly string[], io: Io): void {
   if (asJson) {
     const detail = thrown instanceof InstarError || thrown instanceof CallError ? thrown.detail : {}
     const message = 'isListing' in detail ? (thrown as Error).message : messageOf(thrown)
-    createOutput(io, { json: true }).result({ error: { code, message, detail } }, () => '')
+    createCommandOutput(io, { json: true }).result({ error: { code, message, detail } }, () => '')
     return
   }
-  if (thrown instanceof InstarError && 'questions' in thrown) io.err(questionsText(thrown as OpenQuestions, argv))
+  if (thrown instanceof InstarError && 'questions' in thrown)
+    io.err(formatOpenQuestions(thrown as OpenQuestionsError, argv))
   else if (isKnown) {
-    const [first, ...listing] = splitListing(thrown, thrown.message)
+    const [first, ...listing] = splitErrorMessageLines(thrown, thrown.message)
     io.err([`instar: ${first} (${code})`, listing])
-  } else io.err(stackOf(thrown))
+  } else io.err(formatUnexpectedError(thrown))
 }
 
 /**
  * Formats the questions that the user must answer before signing, followed by the user's command line with the answering options added. It
  * redacts a ticket, because CI servers keep their logs.
  */
-function questionsText({ questions, options, code }: OpenQuestions, argv: readonly string[]): Lines {
+function formatOpenQuestions({ questions, options, code }: OpenQuestionsError, argv: readonly string[]): OutputLines {
   const words = argv.map((word, i) => {
     if (argv[i - 1] === '--ticket' || word.startsWith('--ticket='))
       return word.replace(/^(--ticket=)?.*/s, '$1<ticket>')
@@ -69,7 +70,7 @@ function questionsText({ questions, options, code }: OpenQuestions, argv: readon
   })
   const line = words.toSpliced(argv.includes('--') ? argv.indexOf('--') : argv.length, 0, ...options).join(' ')
   return [
-    `instar: Nothing was signed, because you must first answer ${plural(questions.length, 'question')}. (${code})`,
+    `instar: Nothing was signed, because you must first answer ${formatCount(questions.length, 'question')}. (${code})`,
     ...questions.map(({ text }, i) => ['', `${i + 1}. ${text}`]),
     '',
     options.some(each => each.includes('<'))
@@ -83,7 +84,7 @@ function questionsText({ questions, options, code }: OpenQuestions, argv: readon
  * Formats an unexpected error with its stack. The message is printed on one line, because it can contain text from another peer that
  * imitates further messages.
  */
-function stackOf(thrown: unknown): Lines {
+function formatUnexpectedError(thrown: unknown): OutputLines {
   const frames = thrown instanceof Error ? (thrown.stack ?? '').split('\n').filter(line => /^ +at /.test(line)) : []
   return [`instar: ${String(thrown)}`, ...frames]
 }
@@ -102,11 +103,11 @@ export interface CapturedRun {
  * @param argv the arguments after `instar`
  * @param io replaces these defaults, for example the working directory
  */
-export async function runCaptured(argv: readonly string[], io: Partial<ProcessIo> = {}): Promise<CapturedRun> {
+export async function runCliCaptured(argv: readonly string[], io: Partial<ProcessIo> = {}): Promise<CapturedRun> {
   let [out, err] = ['', '']
   const refuse = () =>
     Promise.reject(new InstarError('BadInput', 'This command asks a question, and there is no terminal.'))
-  const code = await run(argv, {
+  const code = await runCli(argv, {
     env: {},
     cwd: process.cwd(),
     hasColours: false,

@@ -5,25 +5,25 @@ import { fileURLToPath } from 'node:url'
 import { parseTicket } from '@instar/core'
 import { readGenesisSeed, type NeighbourStatus } from '@instar/node/control'
 import {
-  admissionOf,
+  createProposal,
+  effectiveAdmissionRules,
   finishProposals,
-  judgeCertificate,
-  missingPages,
-  openAdmissionLedger,
   loadKeystore,
+  missingAdmissionPages,
+  openAdmissionLedger,
   parseCertificate,
   parseInvitation,
-  propose,
   restoreTrust,
   signProposal,
-  type TrustState
+  type TrustState,
+  verifyCurrentCertificate
 } from '@instar/signer'
 import { createPeerIds, memoryLedger } from '../../signer/test/network-kit.js'
 import { afterAll, beforeAll, beforeEach, describe, expect, it } from 'vitest'
-import { runCaptured } from '../src/run.js'
+import { runCliCaptured } from '../src/run.js'
 import { startFakePeer, type FakePeer } from './fake-peer.js'
-import { instarHere } from './in-process.js'
-import { objectsOf } from './instar.js'
+import { runInstarInProcess } from './in-process.js'
+import { parseJsonLines } from './instar.js'
 
 const skeleton = fileURLToPath(new URL('../src/skeleton/', import.meta.url))
 const installed = fileURLToPath(new URL('../../../node_modules/', import.meta.url))
@@ -43,7 +43,7 @@ beforeAll(async () => {
   await cp(skeleton, folder, { recursive: true })
   await symlink(installed, join(folder, 'node_modules'))
   const create = ['network', 'create', '--class', './counter.ts', '--data', 'one', '--keys', 'keys', '--no-passphrase']
-  expect((await instarHere(folder, create)).code).toBe(0)
+  expect((await runInstarInProcess(folder, create)).code).toBe(0)
   const seed = await readGenesisSeed(join(folder, 'one'))
   peer = await startFakePeer(join(folder, 'one'), seed!.network)
   await peer.submit({ documents: seed!.documents, descriptor: seed!.descriptor })
@@ -60,8 +60,8 @@ beforeEach(() => {
 
 const at = ['--data', 'one', '--keys', 'keys', '--json']
 async function run(...words: readonly string[]) {
-  const { code, out, err } = await instarHere(folder, [...words, ...at])
-  return { code, printed: `${out}${err}`, all: objectsOf(out), last: objectsOf(out).at(-1) }
+  const { code, out, err } = await runInstarInProcess(folder, [...words, ...at])
+  return { code, printed: `${out}${err}`, all: parseJsonLines(out), last: parseJsonLines(out).at(-1) }
 }
 async function trusted(): Promise<TrustState> {
   const { documents, descriptors } = await peer.trustDocuments()
@@ -96,15 +96,15 @@ describe('a new network', () => {
   it('admits its first peer with a certificate, without an invitation', async () => {
     const seed = await readGenesisSeed(join(folder, 'one'))
     const state = await trusted()
-    const verdict = judgeCertificate(state, seed!.certificates.get('counter')!, Date.now())
+    const verdict = verifyCurrentCertificate(state, seed!.certificates.get('counter')!, Date.now())
     expect(verdict).toMatchObject({ verdict: 'accept', value: { class: 'counter' } })
-    const issued = objectsOf(await readFile(join(folder, 'keys', 'admissions'), 'utf8'))
+    const issued = parseJsonLines(await readFile(join(folder, 'keys', 'admissions'), 'utf8'))
     expect(issued).toMatchObject([{ kind: 'certificate' }])
   })
 
   it('admits its first peer for each of its classes, and prints a command for each', async () => {
     const create = ['network', 'create', '--no-passphrase', '--data', 'several', '--keys', 'several-keys']
-    const { out } = await instarHere(folder, [...create, '--class', './counter.ts', '--class', intSet])
+    const { out } = await runInstarInProcess(folder, [...create, '--class', './counter.ts', '--class', intSet])
     for (const name of ['counter', 'IntSet'])
       expect(out).toContain(`instar invite --data several --keys several-keys --class ${name} | instar join - --data`)
     expect(out).toContain('stores its identity and its data in several. Do not delete that folder.')
@@ -133,7 +133,7 @@ describe('instar member admit', () => {
     )
     expect(code).toBe(0)
     expect(last).toMatchObject({ peer: someone, groups: ['north'], outcome: 'waits' })
-    expect(judgeCertificate(await trusted(), peer.certificates[0]!, Date.now())).toMatchObject({
+    expect(verifyCurrentCertificate(await trusted(), peer.certificates[0]!, Date.now())).toMatchObject({
       verdict: 'accept',
       value: { peer: someone, class: 'counter', groups: ['north'], serial: last!['serial'] }
     })
@@ -155,14 +155,14 @@ describe('instar member admit', () => {
     expect(await run('member', 'admit', someone, '--out', 'peer.json')).toMatchObject({ code: 0 })
     expect(await run('member', 'admit', someone, another, '--out', 'admitted')).toMatchObject({ code: 0 })
     const files = ['peer.json', `admitted/${someone}.json`, `admitted/${another}.json`]
-    const { code, out } = await instarHere(folder, ['proposal', 'publish', ...files, '--data', 'one', '--json'])
-    expect([code, objectsOf(out).map(each => each['peer'])]).toEqual([0, [someone, someone, another]])
+    const { code, out } = await runInstarInProcess(folder, ['proposal', 'publish', ...files, '--data', 'one', '--json'])
+    expect([code, parseJsonLines(out).map(each => each['peer'])]).toEqual([0, [someone, someone, another]])
   })
 
   it('shows certificates to the next signer, and asks before it signs them', async () => {
     await run('member', 'admit', someone, another, '--out', 'admitted')
     const proposal = (line: string, answer?: string) =>
-      instarHere(folder, `proposal ${line} --data one`.split(' '), answer)
+      runInstarInProcess(folder, `proposal ${line} --data one`.split(' '), answer)
     expect((await proposal('show admitted')).out).toContain(`admits ${another} as counter`)
     expect(await proposal('sign admitted --keys keys', 'n')).toMatchObject({
       code: 4,
@@ -194,7 +194,7 @@ describe('instar member admit --all', () => {
       { peer: silent, certificate: certificate(-5), admitted: false, lastHeardMs: 31 * day },
       { peer: revoked, certificate: undefined, admitted: false, notAdmitted: 'it was revoked' }
     ])
-    const shown = await instarHere(folder, ['member', 'admit', '--all', '--data', 'one', '--keys', 'keys'], 'n')
+    const shown = await runInstarInProcess(folder, ['member', 'admit', '--all', '--data', 'one', '--keys', 'keys'], 'n')
     expect([shown.code, shown.questions, peer.certificates]).toEqual([4, ['Sign this? [y/N] '], []])
     expect(shown.out).toMatch(new RegExp(`${soon} +counter +north`))
     expect(await run('member', 'admit', '--all', '--yes')).toMatchObject({ code: 0 })
@@ -220,7 +220,10 @@ describe('instar member revoke', () => {
     showPeers([{ peer: someone }, { peer: another }])
     const done = ['--yes', '--wait', '0s']
     expect(await run('member', 'revoke', '…c6iDEp', another, ...done)).toMatchObject({ code: 0 })
-    expect([...admissionOf(await trusted()).excluded.values()]).toEqual([{ peer: someone }, { peer: another }])
+    expect([...effectiveAdmissionRules(await trusted()).excluded.values()]).toEqual([
+      { peer: someone },
+      { peer: another }
+    ])
     showPeers([], [{ peer: someone }, { peer: another }])
     const refused = await run('member', 'admit', someone)
     expect(refused).toMatchObject({
@@ -228,7 +231,7 @@ describe('instar member revoke', () => {
       printed: expect.stringContaining(`instar member revoke --undo ${someone}`) as string
     })
     expect(await run('member', 'revoke', '--undo', '…c6iDEp', ...done)).toMatchObject({ code: 0 })
-    expect([...admissionOf(await trusted()).excluded.keys()]).toEqual([another])
+    expect([...effectiveAdmissionRules(await trusted()).excluded.keys()]).toEqual([another])
     expect(await run('member', 'revoke', '--undo', someone, ...done)).toMatchObject({ code: 2 })
   })
 
@@ -252,27 +255,29 @@ describe('instar member revoke', () => {
         ]
       }
     ])
-    const before = [...admissionOf(await trusted()).excluded.keys()]
+    const before = [...effectiveAdmissionRules(await trusted()).excluded.keys()]
     expect(await run('member', 'revoke', '--failed', '4', '--yes')).toMatchObject({ code: 2 })
     expect(await run('member', 'revoke', '--failed', '2', '--yes', '--wait', '0s')).toMatchObject({ code: 0 })
-    expect([...admissionOf(await trusted()).excluded.keys()].sort()).toEqual([...before, ...liars].sort())
+    expect([...effectiveAdmissionRules(await trusted()).excluded.keys()].sort()).toEqual([...before, ...liars].sort())
   })
 
   it('revokes in one command the peers that an upgrade waits for, unless they are most of the network', async () => {
     const ids = Array.from({ length: 90 }, (_, i) => `12D3KooW${`tardy${i}`.replaceAll('0', 'z').padEnd(44, 'x')}`)
     showPeers(ids.map((peer, i) => ({ peer, reachable: i < 50 })))
-    const before = [...admissionOf(await trusted()).excluded.keys()]
+    const before = [...effectiveAdmissionRules(await trusted()).excluded.keys()]
     peer.waitsFor = ids.slice(0, 60)
     expect(await run('member', 'revoke', '--blocking', '2', '--yes')).toMatchObject({ code: 2 })
     peer.waitsFor = ids.slice(0, 30)
     expect(await run('member', 'revoke', '--blocking', '3', '--yes')).toMatchObject({ code: 2 })
     expect(await run('member', 'revoke', '--blocking', '2', '--yes', '--wait', '0s')).toMatchObject({ code: 0 })
-    expect([...admissionOf(await trusted()).excluded.keys()].sort()).toEqual([...before, ...ids.slice(0, 30)].sort())
+    expect([...effectiveAdmissionRules(await trusted()).excluded.keys()].sort()).toEqual(
+      [...before, ...ids.slice(0, 30)].sort()
+    )
     // The peers of the schedule may be held up by the health gate too, so the command leaves them alone.
     peer.waitsFor = ids.slice(30, 40)
     peer.failedPeers = ids.slice(40, 42)
     expect(await run('member', 'revoke', '--blocking', '2', '--yes', '--wait', '0s')).toMatchObject({ code: 0 })
-    const { excluded } = admissionOf(await trusted())
+    const { excluded } = effectiveAdmissionRules(await trusted())
     expect(ids.slice(30).filter(id => excluded.has(id))).toEqual(peer.failedPeers)
     delete peer.failedPeers
   })
@@ -286,8 +291,8 @@ describe('instar member revoke', () => {
       { peer: guest, certificate: certificate(20, { invitation: shared }) }
     ])
     const words = ['member', 'revoke', someone, another, '--yes', '--wait', '0s', '--data', 'one', '--keys', 'keys']
-    const { code, out } = await instarHere(folder, words)
-    expect([code, [...admissionOf(await trusted()).revoked]]).toEqual([0, [own]])
+    const { code, out } = await runInstarInProcess(folder, words)
+    expect([code, [...effectiveAdmissionRules(await trusted()).revoked]]).toEqual([0, [own]])
     expect(out).toContain(`instar member revoke ${shared}`)
   })
 })
@@ -296,7 +301,7 @@ describe('instar member gone', () => {
   it('excludes a peer only until its next start', async () => {
     showPeers([{ peer: someone, epoch: 7, reachable: false }])
     expect(await run('member', 'gone', '…c6iDEp', '--yes', '--wait', '0s')).toMatchObject({ code: 0 })
-    expect(admissionOf(await trusted()).excluded.get(someone)).toEqual({ peer: someone, upToEpoch: 7 })
+    expect(effectiveAdmissionRules(await trusted()).excluded.get(someone)).toEqual({ peer: someone, upToEpoch: 7 })
   })
 
   it('refuses the local peer, and a peer that has never sent an announcement', async () => {
@@ -309,21 +314,21 @@ describe('the admission document', () => {
   it('contains the members and the limit of a group', async () => {
     const set = ['member', 'group', 'north', '--yes', '--wait', '0s']
     expect(await run(...set, '--add', someone)).toMatchObject({ code: 0 })
-    expect(admissionOf(await trusted()).groups.get('north')).toMatchObject({
+    expect(effectiveAdmissionRules(await trusted()).groups.get('north')).toMatchObject({
       configuration: 1,
       members: [someone],
       limit: 1
     })
     expect(await run(...set, '--add', another, '--limit', '2')).toMatchObject({ code: 0 })
     expect(await run(...set, '--remove', another, '--limit', '2')).toMatchObject({ code: 2 })
-    expect(admissionOf(await trusted()).groups.get('north')).toMatchObject({ configuration: 2, limit: 2 })
+    expect(effectiveAdmissionRules(await trusted()).groups.get('north')).toMatchObject({ configuration: 2, limit: 2 })
   })
 
   it('is written as a proposal if --keys is missing', async () => {
     const words = ['member', 'revoke', 'cd'.repeat(16), '--out', 'unsigned.json', '--data', 'one', '--json']
-    const { code, out } = await instarHere(folder, words)
-    expect([code, objectsOf(out).at(-2)]).toMatchObject([5, { kind: 'admission', complete: false }])
-    expect(admissionOf(await trusted()).revoked).not.toContain('cd'.repeat(16))
+    const { code, out } = await runInstarInProcess(folder, words)
+    expect([code, parseJsonLines(out).at(-2)]).toMatchObject([5, { kind: 'admission', complete: false }])
+    expect(effectiveAdmissionRules(await trusted()).revoked).not.toContain('cd'.repeat(16))
   })
 })
 
@@ -343,13 +348,13 @@ describe('an invitation', () => {
 
   it('is signed with the keys of INSTAR_KEYS by instar invite, but never by instar ticket', async () => {
     const print = (command: string) =>
-      runCaptured([command, '--data', 'one'], { cwd: folder, env: { INSTAR_KEYS: 'keys' } })
+      runCliCaptured([command, '--data', 'one'], { cwd: folder, env: { INSTAR_KEYS: 'keys' } })
     expect(parseTicket((await print('invite')).out).invitation).toBeDefined()
     expect(parseTicket((await print('ticket')).out).invitation).toBeUndefined()
   })
 
   it('has options that instar ticket refuses', async () => {
-    const { code, err } = await instarHere(folder, ['ticket', '--data', 'one', '--group', 'north'])
+    const { code, err } = await runInstarInProcess(folder, ['ticket', '--data', 'one', '--group', 'north'])
     expect(code).toBe(2)
     expect(err).toContain('see instar invite')
   })
@@ -360,13 +365,13 @@ describe('an invitation', () => {
     await openAdmissionLedger(join(folder, 'keys/admissions')).record({ ...ended, network: peer.status().network })
     for (const each of [serial, 'e2'.repeat(16)])
       expect(await run('member', 'revoke', each, '--yes', '--wait', '0s')).toMatchObject({ code: 0 })
-    expect(admissionOf(await trusted()).revoked).toContain(serial)
+    expect(effectiveAdmissionRules(await trusted()).revoked).toContain(serial)
   })
 
   it('can be revoked by its serial', async () => {
     const { last } = await run('invite')
     expect(await run('member', 'revoke', String(last!['serial']), '--yes', '--wait', '0s')).toMatchObject({ code: 0 })
-    expect(admissionOf(await trusted()).revoked.has(String(last!['serial']))).toBe(true)
+    expect(effectiveAdmissionRules(await trusted()).revoked.has(String(last!['serial']))).toBe(true)
   })
 })
 
@@ -386,7 +391,7 @@ describe('a full admission document', () => {
     showPeers([older, ...lost.map(each => ({ ...older, peer: each, epoch: 2 }))])
     const { code, all } = await run('member', verb, ...lost.map(each => `…${each.slice(-8)}`), ...now)
     expect([code, all.filter(each => 'needUpdate' in each)]).toEqual([0, [{ needUpdate: [old] }]])
-    const { excluded } = admissionOf(await trusted())
+    const { excluded } = effectiveAdmissionRules(await trusted())
     expect(lost.filter(each => !excluded.has(each))).toEqual([])
   })
 
@@ -402,11 +407,16 @@ describe('a full admission document', () => {
     const before = await trusted()
     const [signer] = (await loadKeystore(join(folder, 'keys'))).keysFor('admission')
     const init = { trusted: before, signer: signer!, ledger: memoryLedger(), nowMs: Date.now() }
-    const signed = await signProposal(propose('admission', { exclude: [{ peer: old }] }, init), init)
+    const signed = await signProposal(createProposal('admission', { exclude: [{ peer: old }] }, init), init)
     const { documents } = await finishProposals([signed], before, undefined, init.nowMs)
     await peer.submit({ documents: documents.slice(0, 1) })
-    expect(await run('member', 'revoke', '--undo', ...missingPages(await trusted()), ...now)).toMatchObject({ code: 0 })
+    expect(await run('member', 'revoke', '--undo', ...missingAdmissionPages(await trusted()), ...now)).toMatchObject({
+      code: 0
+    })
     const after = await trusted()
-    expect([missingPages(after), admissionOf(after).excluded.size]).toEqual([[], admissionOf(before).excluded.size])
+    expect([missingAdmissionPages(after), effectiveAdmissionRules(after).excluded.size]).toEqual([
+      [],
+      effectiveAdmissionRules(before).excluded.size
+    ])
   })
 })

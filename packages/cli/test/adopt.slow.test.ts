@@ -4,7 +4,7 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { expect, onTestFinished, test } from 'vitest'
 import { needs } from '../../../test/fixtures/needs.js'
-import { instarHere } from './in-process.js'
+import { runInstarInProcess } from './in-process.js'
 
 /** Runs a script beside the folders `data`, `disk` and `other`, and then creates a network that adopts `data`. */
 async function adopt(script: string, options: string, volume = '{media}') {
@@ -13,7 +13,10 @@ async function adopt(script: string, options: string, volume = '{media}') {
   const files = 'umask 022; mkdir app data disk disk/photos other; touch app/serve; chmod +x app/serve'
   execFileSync('sh', ['-ec', `${files}; ${script}`], { cwd })
   const create = 'network create --data peer --no-passphrase --program app --volume media:kept --adopt data'
-  return { cwd, ...(await instarHere(cwd, `${create} ${options} -- ./serve {data} {port} ${volume}`.split(/ +/))) }
+  return {
+    cwd,
+    ...(await runInstarInProcess(cwd, `${create} ${options} -- ./serve {data} {port} ${volume}`.split(/ +/)))
+  }
 }
 
 test.each([

@@ -5,9 +5,9 @@ import { fileURLToPath } from 'node:url'
 import type { Descriptor } from '@instar/core'
 import { readGenesisSeed } from '@instar/node/control'
 import { afterAll, beforeAll, describe, expect, it } from 'vitest'
-import { runCaptured } from '../src/run.js'
+import { runCliCaptured } from '../src/run.js'
 import { startFakePeer, type FakePeer } from './fake-peer.js'
-import { instarOn, objectsOf } from './instar.js'
+import { parseJsonLines, runInstarWithNodeArgs } from './instar.js'
 
 const skeleton = fileURLToPath(new URL('../src/skeleton/', import.meta.url))
 const installed = fileURLToPath(new URL('../../../node_modules/', import.meta.url))
@@ -26,8 +26,8 @@ afterAll(async () => {
   await rm(folder, { recursive: true })
 })
 
-const instar = (cwd: string, ...args: readonly string[]) => runCaptured(args, { cwd, env: { HOME: cwd } })
-const lastObject = (out: string) => objectsOf(out).at(-1)
+const instar = (cwd: string, ...args: readonly string[]) => runCliCaptured(args, { cwd, env: { HOME: cwd } })
+const lastObject = (out: string) => parseJsonLines(out).at(-1)
 
 describe('instar network create', () => {
   it('writes nothing with --dry-run', async () => {
@@ -222,7 +222,7 @@ describe('publishing an upgrade', () => {
     await writeFile(bundler, '#!/bin/sh\nenv > "$0.env"\n', { mode: 0o700 })
     await writeFile(join(folder, 'set.env'), `INSTAR_PASSPHRASE="correct horse"\nESBUILD_BINARY_PATH=${bundler}\n`)
     const args = ['network', 'create', '--class', './counter.ts', '--data', 'three', '--keys', 'keys-3']
-    await instarOn(['--env-file=set.env'], folder, ...args)
+    await runInstarWithNodeArgs(['--env-file=set.env'], folder, ...args)
     const seen = await readFile(`${bundler}.env`, 'utf8')
     expect(seen).toContain('ESBUILD_BINARY_PATH')
     expect(seen).not.toContain('correct horse')
@@ -253,7 +253,7 @@ describe('publishing an upgrade', () => {
 
   it('shows the effects of an upgrade and asks before it signs', async () => {
     const before = await readFile(join(folder, 'out/proposal.json'))
-    const asked = await instarOn([], folder, ...sign)
+    const asked = await runInstarWithNodeArgs([], folder, ...sign)
     expect(asked.code).toBe(2)
     expect(asked.out).toContain('upgrades class counter → counter')
     expect(asked.out).toContain('before the upgrade: version 2 is served by a twin')
@@ -272,7 +272,7 @@ describe('publishing an upgrade', () => {
       { ...other!, class: 'another', versions: [], served: [1, 1] }
     ]
     const plan = ['proposal', 'show', 'out/proposal.json', '--data', 'one']
-    expect(objectsOf((await instar(folder, ...plan, '--json')).out).map(each => each['plan'])).toMatchObject([
+    expect(parseJsonLines((await instar(folder, ...plan, '--json')).out).map(each => each['plan'])).toMatchObject([
       {
         version: 2,
         classes: [{ oldClass: 'counter', back: expect.stringContaining('exact') as string }],

@@ -2,7 +2,7 @@ import { execFile } from 'node:child_process'
 import { fileURLToPath } from 'node:url'
 import { promisify } from 'node:util'
 import { expect, test } from 'vitest'
-import { runCaptured } from '../src/run.js'
+import { runCliCaptured } from '../src/run.js'
 
 test.each([
   ['re', 'release revert resume restart'],
@@ -15,7 +15,7 @@ test.each([
   ['peer --data ', ''],
   ['release gitea -- ./gitea --d', '']
 ])('completes "instar %s" with "%s"', async (line, offered) => {
-  const { out } = await runCaptured(['__complete', ...line.split(' ')])
+  const { out } = await runCliCaptured(['__complete', ...line.split(' ')])
   expect(out.trim().replaceAll('\n', ' ')).toBe(offered)
 })
 
@@ -31,5 +31,5 @@ test('the script for bash offers what the command answers', async () => {
 })
 
 test('refuses an unknown shell', async () => {
-  expect(await runCaptured(['--completion', 'csh'])).toMatchObject({ code: 2, out: '' })
+  expect(await runCliCaptured(['--completion', 'csh'])).toMatchObject({ code: 2, out: '' })
 })

@@ -1,18 +1,19 @@
 import { mkdtemp, readFile, rm, writeFile } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
-import { createFirstIdentity } from '@instar/node/control'
+import { createFirstPeerIdentity } from '@instar/node/control'
 import { afterEach, beforeEach, expect, it } from 'vitest'
-import { instarHere } from './in-process.js'
+import { runInstarInProcess } from './in-process.js'
 
 let directory: string
 beforeEach(async () => {
   directory = await mkdtemp(join(tmpdir(), 'instar-config-'))
-  await createFirstIdentity(directory)
+  await createFirstPeerIdentity(directory)
 })
 afterEach(() => rm(directory, { recursive: true }))
 
-const config = (...words: string[]) => instarHere(directory, ['service', 'config', ...words, '--data', directory])
+const config = (...words: string[]) =>
+  runInstarInProcess(directory, ['service', 'config', ...words, '--data', directory])
 
 it('changes the values of a stopped peer', { timeout: 60_000 }, async () => {
   await writeFile(join(directory, 'key'), 'one\ntwo\n')

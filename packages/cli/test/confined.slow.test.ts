@@ -4,7 +4,7 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { fileURLToPath } from 'node:url'
 import { afterAll, beforeAll, describe, expect, it, vi } from 'vitest'
-import { instar, objectsOf } from './instar.js'
+import { instar, parseJsonLines } from './instar.js'
 
 const installed = fileURLToPath(new URL('../../../node_modules/', import.meta.url))
 
@@ -87,7 +87,7 @@ describe('the code of an untrusted author', { timeout: 60_000 }, () => {
     const args = ['project/honest.ts', `project/${module}.ts`, '--histories', '4', '--seed', '1', '--json']
     const { code, out, err } = await instar(folder, 'upgrade', 'check', ...args, '-o', 'project/out')
     expect({ code, err }).toEqual({ code: 0, err: '' })
-    expect(objectsOf(out).at(-1)).toMatchObject({
+    expect(parseJsonLines(out).at(-1)).toMatchObject({
       passed: true,
       attempts: expect.arrayContaining([`read ${join(folder, 'key')}`]) as unknown
     })

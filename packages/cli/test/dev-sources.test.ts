@@ -2,14 +2,14 @@ import { mkdir, mkdtemp, rm, writeFile } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { expect, it, onTestFinished } from 'vitest'
-import { Sources } from '../src/dev/sources.js'
+import { SourceWatcher } from '../src/dev/sources.js'
 
 it('notices a missing import that appears in a new folder', { timeout: 60_000 }, async () => {
   const folder = await mkdtemp(join(tmpdir(), 'instar-'))
   const entry = join(folder, 'a.ts')
   await writeFile(entry, "import './new/b.ts'")
   let saved = Promise.withResolvers<undefined>()
-  const sources = new Sources({
+  const sources = new SourceWatcher({
     directory: join(folder, 'built'),
     entries: [entry],
     forDebugger: false,

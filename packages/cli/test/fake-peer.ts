@@ -1,17 +1,17 @@
 import { buffer } from 'node:stream/consumers'
-import { defined, bundleId, encodeTicket, InstarError, parseManifest } from '@instar/core'
+import { computeBundleId, encodeTicket, InstarError, omitUndefined, parseBundleManifest } from '@instar/core'
 import { ControlServer } from '@instar/node'
 import type {
   ControlEvent,
-  Garbage,
+  GarbageItem,
   NeighbourHeads,
   PeerControl,
   PeerStatus,
   WatchedResult
 } from '@instar/node/control'
-import { emptyTrust, parseCertificate, trust, trustedUpgrades } from '@instar/signer'
+import { createEmptyTrustState, listTrustedUpgrades, parseCertificate, verifyTrustDocument } from '@instar/signer'
 import { pino } from 'pino'
-import { someOverview, someRollOut } from '../../node/test/operator/control/fake-peer-control.js'
+import { sampleOverview, sampleRollOut } from '../../node/test/operator/control/fake-peer-control.js'
 
 const self = '12D3KooWGzAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAhere'
 const other = '12D3KooWGzBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBother'
@@ -31,7 +31,7 @@ export interface FakePeer extends PeerControl {
   readonly ahead: Uint8Array[]
   /** The responses of connected peers when this peer requests their newest documents. At first, no peer is connected. */
   readonly neighbours: NeighbourHeads[]
-  readonly stuck: Garbage[]
+  readonly stuck: GarbageItem[]
   /** Whether the peer keeps running after a request to stop. */
   stays: boolean
   callFailure: Error | undefined
@@ -54,7 +54,7 @@ export async function startFakePeer(
   const listeners = new Set<(event: ControlEvent) => void>()
   const bundles = new Map<string, { paths: string[]; files: Set<string> }>()
   const documents: Uint8Array[] = []
-  let state = emptyTrust(network)
+  let state = createEmptyTrustState(network)
 
   const bundleState = (id: string) => {
     const bundle = bundles.get(id)
@@ -67,18 +67,22 @@ export async function startFakePeer(
   }
 
   const control: PeerControl = {
-    status: () => ({ ...someStatus(network), newest: Math.max(2, trustedUpgrades(state).length), ...fake.changes }),
+    status: () => ({
+      ...createSampleStatus(network),
+      newest: Math.max(2, listTrustedUpgrades(state).length),
+      ...fake.changes
+    }),
     peers: ({ after = '', limit }) => {
       const found = fake.status().peers.filter(({ peer }) => peer > after)
       const last = found[limit - 1]
-      return { peers: found.slice(0, limit), ...defined({ next: last?.peer }) }
+      return { peers: found.slice(0, limit), ...omitUndefined({ next: last?.peer }) }
     },
     rollOut(version = 2) {
       if (version > 2) throw new InstarError('UnknownVersion', `Version ${version} is not known here.`)
-      const peers = fake.status().peers.map(({ peer }) => ({ ...someRollOut.peers[0]!, peer }))
-      return { ...someRollOut, peers, states: { ...someRollOut.states, upgrading: peers.length } }
+      const peers = fake.status().peers.map(({ peer }) => ({ ...sampleRollOut.peers[0]!, peer }))
+      return { ...sampleRollOut, peers, states: { ...sampleRollOut.states, upgrading: peers.length } }
     },
-    overview: () => someOverview,
+    overview: () => sampleOverview,
     history: () => ({ shares: [], steps: {} }),
     async rehearse(version = 2) {
       const measured = { copyMs: 20, transformMs: 30, pauseMs: 40, elapsedMs: 100 }
@@ -213,7 +217,7 @@ export async function startFakePeer(
     async submit(submission) {
       const all = [...submission.documents, ...(submission.descriptor === undefined ? [] : [submission.descriptor])]
       return all.map((document, i) => {
-        const result = trust(state, document, Date.now())
+        const result = verifyTrustDocument(state, document, Date.now())
         state = result.state
         if (result.verdict.verdict === 'accept') documents.push(document)
         const refusal =
@@ -231,8 +235,8 @@ export async function startFakePeer(
       announcements.map((_, i) => ({ document: `announcement ${i + 1}`, verdict: 'ignore' as const, code: 'Known' })),
     bundle: async id => bundleState(id),
     async putManifest(id, manifest) {
-      const read = parseManifest(manifest, id)
-      if (read.verdict !== 'accept' || bundleId(read.value) !== id) throw new InstarError('BundleInvalid', 'No.')
+      const read = parseBundleManifest(manifest, id)
+      if (read.verdict !== 'accept' || computeBundleId(read.value) !== id) throw new InstarError('BundleInvalid', 'No.')
       bundles.set(id, { paths: read.value.files.map(file => file.path), files: new Set() })
       return bundleState(id)
     },
@@ -324,7 +328,7 @@ export async function startFakePeer(
   return fake
 }
 
-function someStatus(network: string): PeerStatus {
+function createSampleStatus(network: string): PeerStatus {
   const since = new Date(Date.now() - 5000).toISOString()
   return {
     peer: self,

@@ -6,7 +6,7 @@ import { join } from 'node:path'
 import { CallError } from '@instar/core'
 import { afterAll, beforeAll, expect, it } from 'vitest'
 import type { ProcessIo } from '../src/io.js'
-import { run } from '../src/run.js'
+import { runCli } from '../src/run.js'
 import { startFakePeer, type FakePeer } from './fake-peer.js'
 
 /** A text that attacks the terminal: it moves the cursor up, changes the background, adds forged lines, and reverses the reading order. */
@@ -63,7 +63,7 @@ async function atTerminal(args: readonly string[], onPage: (text: string) => voi
     onInterrupt: () => () => {},
     exit: () => {}
   }
-  await run(args, io)
+  await runCli(args, io)
   return printed
 }
 

@@ -1,6 +1,6 @@
-import { runCaptured, type CapturedRun } from '../src/run.js'
+import { runCliCaptured, type CapturedRun } from '../src/run.js'
 
-export interface RanHere extends CapturedRun {
+export interface InProcessRun extends CapturedRun {
   readonly questions: readonly string[]
 }
 
@@ -8,12 +8,12 @@ export interface RanHere extends CapturedRun {
  * Runs an `instar` command in this process, and records the prompts that it shows.
  * @param answer the answer to every prompt. If undefined, the command runs without a terminal
  */
-export async function instarHere(cwd: string, args: readonly string[], answer?: string): Promise<RanHere> {
+export async function runInstarInProcess(cwd: string, args: readonly string[], answer?: string): Promise<InProcessRun> {
   const questions: string[] = []
-  if (answer === undefined) return { ...(await runCaptured(args, { cwd })), questions }
+  if (answer === undefined) return { ...(await runCliCaptured(args, { cwd })), questions }
   const ask = async (question: string): Promise<string> => {
     questions.push(question)
     return answer
   }
-  return { ...(await runCaptured(args, { cwd, canAsk: true, ask })), questions }
+  return { ...(await runCliCaptured(args, { cwd, canAsk: true, ask })), questions }
 }

@@ -7,9 +7,9 @@ import { join } from 'node:path'
 import { encodeTicket } from '@instar/core'
 import { afterEach, beforeEach, expect, test } from 'vitest'
 import { needs } from '../../../test/fixtures/needs.js'
-import { copyToJournal } from '../src/install/report-to-systemd.js'
-import { peerOfUnit } from '../src/options/installed-peer.js'
-import { runCaptured } from '../src/run.js'
+import { copyLogLineToJournald } from '../src/install/report-to-systemd.js'
+import { extractPeerFromUnit } from '../src/options/installed-peer.js'
+import { runCliCaptured } from '../src/run.js'
 
 const network = 'a'.repeat(64)
 const ticket = encodeTicket({ network, addresses: [] })
@@ -19,7 +19,7 @@ beforeEach(async () => {
 })
 afterEach(() => rm(cwd, { recursive: true, force: true }))
 
-const instar = (...words: string[]) => runCaptured(words, { cwd, readLine: async () => ticket })
+const instar = (...words: string[]) => runCliCaptured(words, { cwd, readLine: async () => ticket })
 
 async function planOf(...words: string[]): Promise<{ steps: string[]; unit: string }> {
   const { out } = await instar(...words, '--install', '--dry-run', '--json')
@@ -48,9 +48,12 @@ test('the unit opens adopted and granted folders, and its command line can be re
   const { unit } = await planOf('peer', 'start', '--data', data, '--online-keys=my keys', '--set=sandbox.write=/srv/a')
   expect(unit).toContain(`--data "${cwd}/100%% \\"$$mine"\n`)
   expect(unit).toContain(`ProtectHome=read-only\nReadWritePaths="${cwd}/100%% \\"$mine" /usr\nReadWritePaths=-/srv/a\n`)
-  expect(peerOfUnit(unit)).toEqual({ data, words: ['--online-keys', `${cwd}/my keys`], isOurs: true })
-  expect(peerOfUnit('ExecStart=/bin/node /instar.js peer start --data /a')).toMatchObject({ data: '/a', isOurs: false })
-  expect(peerOfUnit('ExecStart=/bin/instar peer start')).toBeUndefined()
+  expect(extractPeerFromUnit(unit)).toEqual({ data, words: ['--online-keys', `${cwd}/my keys`], isOurs: true })
+  expect(extractPeerFromUnit('ExecStart=/bin/node /instar.js peer start --data /a')).toMatchObject({
+    data: '/a',
+    isOurs: false
+  })
+  expect(extractPeerFromUnit('ExecStart=/bin/instar peer start')).toBeUndefined()
 })
 
 test.each([
@@ -91,7 +94,7 @@ test('the journal gets the output of the service and the warnings of the log', (
     { level: 30, msg: '<0>hello', stream: 'stderr', source: 'migration', version: 2 },
     { level: 40, msg: 'a bundle is damaged', err: { message: 'EIO' } }
   ])
-    copyToJournal(JSON.stringify(line), io)
+    copyLogLineToJournald(JSON.stringify(line), io)
   expect(lines).toEqual([
     ['out', 'migration v2: <0>hello'],
     ['err', 'a bundle is damaged: EIO']

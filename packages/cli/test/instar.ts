@@ -4,7 +4,7 @@ import { fileURLToPath } from 'node:url'
 
 const bin = fileURLToPath(new URL('../bin/instar.js', import.meta.url))
 
-export interface Ran {
+export interface CommandResult {
   readonly code: number | null
   readonly out: string
   readonly err: string
@@ -19,18 +19,22 @@ export function startInstar(cwd: string, args: readonly string[], nodeArgs: read
   })
 }
 
-export async function instar(cwd: string, ...args: readonly string[]): Promise<Ran> {
-  return instarOn([], cwd, ...args)
+export async function instar(cwd: string, ...args: readonly string[]): Promise<CommandResult> {
+  return runInstarWithNodeArgs([], cwd, ...args)
 }
 
-export async function instarOn(nodeArgs: readonly string[], cwd: string, ...args: readonly string[]): Promise<Ran> {
+export async function runInstarWithNodeArgs(
+  nodeArgs: readonly string[],
+  cwd: string,
+  ...args: readonly string[]
+): Promise<CommandResult> {
   const child = startInstar(cwd, args, nodeArgs)
   const ended = new Promise<number | null>(resolve => child.on('close', resolve))
   const [out, err, code] = await Promise.all([text(child.stdout!), text(child.stderr!), ended])
   return { code, out, err }
 }
 
-export function objectsOf(out: string): Array<Record<string, unknown>> {
+export function parseJsonLines(out: string): Array<Record<string, unknown>> {
   return out
     .split('\n')
     .filter(line => line !== '')

@@ -5,8 +5,8 @@ import { join } from 'node:path'
 import { encodeExportedKey, loadKeystore, parseExportedKey } from '@instar/signer'
 import { afterEach, beforeEach, describe, expect, it } from 'vitest'
 import type { ProcessIo } from '../src/io.js'
-import { run } from '../src/run.js'
-import { instar, objectsOf, type Ran } from './instar.js'
+import { runCli } from '../src/run.js'
+import { type CommandResult, instar, parseJsonLines } from './instar.js'
 
 const passphrase = 'four words of mine'
 
@@ -26,10 +26,10 @@ async function keys(
   args: readonly string[],
   answers?: string[],
   env: ProcessIo['env'] = {}
-): Promise<Ran & { asked: string[] }> {
+): Promise<CommandResult & { asked: string[] }> {
   let [out, err] = ['', '']
   const asked: string[] = []
-  const code = await run(['keys', ...args], {
+  const code = await runCli(['keys', ...args], {
     out: text => void (out += text),
     err: text => void (err += text),
     env,
@@ -57,7 +57,7 @@ describe('instar keys create', () => {
   it('creates encrypted keys that can sign', async () => {
     const made = await instar(folder, 'keys', ...create, '--role', 'root', '--passphrase-file', 'secret', '--json')
     expect(made).toMatchObject({ code: 0, err: '' })
-    expect(objectsOf(made.out)).toMatchObject([
+    expect(parseJsonLines(made.out)).toMatchObject([
       { role: 'targets', scheme: 'ed25519', encrypted: true },
       { role: 'root', scheme: 'ed25519', encrypted: true }
     ])

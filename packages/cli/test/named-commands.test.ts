@@ -5,10 +5,10 @@ import { transformSync } from 'esbuild'
 import { expect, test } from 'vitest'
 import { createIo } from '../src/output/output.js'
 import { createProcessIo } from '../src/process-io.js'
-import { createProgram } from '../src/program.js'
+import { createCliProgram } from '../src/program.js'
 
 const root = join(import.meta.dirname, '../../..')
-const program: Command = await createProgram(createIo(createProcessIo()))
+const program: Command = await createCliProgram(createIo(createProcessIo()))
 
 /** A command line ends at a quote, at punctuation, at `--`, or where the next one begins. */
 const commandLine =

@@ -1,8 +1,8 @@
 import type { NeighbourStatus, PeerStatus } from '@instar/node/control'
 import { expect, test } from 'vitest'
-import { resolveForSigning, resolvePeer } from '../src/control/resolve-peer.js'
+import { resolvePeerId, resolvePeerIdsForSigning } from '../src/control/resolve-peer.js'
 import { createIo } from '../src/output/output.js'
-import { peerTable } from '../src/output/status-text.js'
+import { formatPeerTable } from '../src/output/status-text.js'
 import { createProcessIo } from '../src/process-io.js'
 
 const id = (end: string, filler = 'A') => `12D3KooW${end.padStart(44, filler)}`
@@ -26,7 +26,7 @@ test.each([
   ['…wxyz', 'wxyz'],
   [id('Z'), 'Z']
 ])('finds the peer %s', (text, end) => {
-  expect(resolvePeer(text, status)).toBe(id(end))
+  expect(resolvePeerId(text, status)).toBe(id(end))
 })
 
 test.each([
@@ -35,23 +35,23 @@ test.each([
   ['eve', 'not admitted'],
   ['ben…', 'no known peer']
 ])('refuses %s: %s', (text, reason) => {
-  expect(() => resolvePeer(text, status)).toThrow(reason)
+  expect(() => resolvePeerId(text, status)).toThrow(reason)
 })
 
 test.each([
   ['ben', id('B')],
   ['rome', id('rome')]
 ])('signs for %s only after the user has confirmed the id', async (name, peer) => {
-  await expect(resolveForSigning([name], status, ioWith())).rejects.toThrow(peer)
-  await expect(resolveForSigning([name], status, ioWith('n'))).rejects.toThrow('Nothing was signed')
-  expect(await resolveForSigning([name], status, ioWith('y'))).toEqual([peer])
-  expect(await resolveForSigning([`${name}…${peer.slice(-8)}`], status, ioWith())).toEqual([peer])
+  await expect(resolvePeerIdsForSigning([name], status, ioWith())).rejects.toThrow(peer)
+  await expect(resolvePeerIdsForSigning([name], status, ioWith('n'))).rejects.toThrow('Nothing was signed')
+  expect(await resolvePeerIdsForSigning([name], status, ioWith('y'))).toEqual([peer])
+  expect(await resolvePeerIdsForSigning([`${name}…${peer.slice(-8)}`], status, ioWith())).toEqual([peer])
 })
 
 test('shows no name in a suggested command, or for a short id that two peers share', async () => {
   const { names } = ioWith()
   await names.refresh({ names: async () => ({ [id('B')]: 'ben', [id('CCCCCCCC')]: 'cy', [id('C', 'C')]: 'eve' }) })
-  expect(names.inText('…AAAAAAAB, …CCCCCCCC: `instar member gone …AAAAAAAB`')).toBe(
+  expect(names.replaceShortIds('…AAAAAAAB, …CCCCCCCC: `instar member gone …AAAAAAAB`')).toBe(
     'ben, …CCCCCCCC: `instar member gone …AAAAAAAB`'
   )
 })
@@ -81,6 +81,6 @@ test.for([
       lastHeardMs: 0,
       versions
     } as unknown as NeighbourStatus
-    expect(String(peerTable([peer], ioWith()))).toMatch(new RegExp(`${shown}$`))
+    expect(String(formatPeerTable([peer], ioWith()))).toMatch(new RegExp(`${shown}$`))
   }
 )

@@ -5,17 +5,17 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import type { Descriptor } from '@instar/core'
 import { readGenesisSeed } from '@instar/node/control'
-import { rollbackModeOf } from '@instar/planner'
+import { chooseRollbackMode } from '@instar/planner'
 import { afterAll, beforeAll, describe, expect, it } from 'vitest'
 import { buildProgram } from '../src/authoring/build-program.js'
-import { fileChangesText } from '../src/authoring/file-changes.js'
+import { formatProgramFileChanges } from '../src/authoring/file-changes.js'
 import { startFakePeer, type FakePeer } from './fake-peer.js'
-import { instarHere } from './in-process.js'
+import { runInstarInProcess } from './in-process.js'
 
 const head = `import { defineContract, defineProgram, defineUpgrade, get, json, migrate } from '@instar/simulator-runtime'
 const api = defineContract('Notes', { list: get('/notes', json()) })
 const program = defineProgram(api, { files: { 'linux-x64': 'x64', 'linux-arm64': 'arm64' }, run: ['./serve', 'a b'], ready: '/' })`
-const instar = (words: string) => instarHere(folder, words.split(' '))
+const instar = (words: string) => runInstarInProcess(folder, words.split(' '))
 const shell = (script: string, cwd = folder) =>
   execFileSync('sh', ['-ec', `umask 022; ${script}`], { cwd, stdio: 'pipe' })
 
@@ -50,7 +50,7 @@ describe('an upgrade to a program', () => {
   it('rolls back by a copy, even as a patch, unless the author chooses `exact`', () => {
     const upgrade = descriptor.classes[0]!
     const patch = { fields: { ...upgrade, transform: 'none' as const } }
-    expect([upgrade.back, rollbackModeOf(patch, undefined).back, rollbackModeOf(patch, 'exact').back]).toEqual([
+    expect([upgrade.back, chooseRollbackMode(patch, undefined).back, chooseRollbackMode(patch, 'exact').back]).toEqual([
       'copy',
       'copy',
       'exact'
@@ -170,7 +170,7 @@ describe('a folder or an archive', () => {
     shell(`mkdir app-1; echo > app-1/serve; chmod +x app-1/serve; ${script}`, cwd)
     return {
       cwd,
-      ...(await instarHere(cwd, `network create --dry-run --program ${source} -- ./serve {data}`.split(' ')))
+      ...(await runInstarInProcess(cwd, `network create --dry-run --program ${source} -- ./serve {data}`.split(' ')))
     }
   }
 
@@ -287,7 +287,7 @@ describe('the list of files for signers', () => {
       added: [...many('lib/big/'), 'lib/a/b/stray'],
       removed: many('')
     }
-    expect(fileChangesText([changes], { style: (_, text) => text })).toEqual([
+    expect(formatProgramFileChanges([changes], { style: (_, text) => text })).toEqual([
       'Files of A: 101 added, 100 removed (--json lists all)',
       '  added   lib/a/b/stray',
       '  added   lib/big/ (100 files)',

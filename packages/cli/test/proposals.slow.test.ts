@@ -1,29 +1,29 @@
 import { mkdir, mkdtemp, readdir, readFile, rm, writeFile } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
-import { bundleId, type Descriptor, type Manifest } from '@instar/core'
+import { type BundleManifest, computeBundleId, type Descriptor } from '@instar/core'
 import {
+  createHaltOrder,
   createKeystore,
   createNetwork,
+  createProposal,
+  effectiveHaltOrders,
   encodeExportedKey,
   finishProposals,
-  haltsOf,
-  orderFor,
-  propose,
+  listTrustedUpgrades,
   restoreTrust,
   signProposal,
-  trustedUpgrades,
   type Keystore,
   type TrustState
 } from '@instar/signer'
 import { afterEach, beforeEach, describe, expect, it, onTestFinished, vi } from 'vitest'
-import { runCaptured } from '../src/run.js'
+import { runCliCaptured } from '../src/run.js'
 import { startFakePeer, type FakePeer } from './fake-peer.js'
-import { instarHere } from './in-process.js'
-import { objectsOf } from './instar.js'
+import { runInstarInProcess } from './in-process.js'
+import { parseJsonLines } from './instar.js'
 
 const noKeys = { root: 0, targets: 0, snapshot: 0, timestamp: 0, halt: 0, admission: 0 }
-const manifest: Manifest = {
+const manifest: BundleManifest = {
   format: 1,
   files: [{ path: 'a.mjs', bytes: 1, sha256: 'ab'.repeat(32), chunks: ['ab'.repeat(32)] }]
 }
@@ -81,7 +81,7 @@ function genesis(id: string): Descriptor {
     classes: [
       {
         newClass: 'Set',
-        bundle: bundleId(manifest),
+        bundle: computeBundleId(manifest),
         entry: 'a.mjs',
         compatible: false,
         transform: 'none',
@@ -97,7 +97,7 @@ function genesis(id: string): Descriptor {
   }
 }
 
-const instar = (args: readonly string[], answer?: string) => instarHere(folder, args, answer)
+const instar = (args: readonly string[], answer?: string) => runInstarInProcess(folder, args, answer)
 
 const state = async (): Promise<TrustState> => restoreTrust(network, (await peer.trustDocuments()).documents)
 const halt = ['halt', '1', '--reason', 'it burns', '--keys', 'own']
@@ -135,9 +135,13 @@ describe('instar halt', () => {
     expect(questions).toEqual(['Sign this? [y/N] '])
     expect(out).toContain('halts version 1 "Genesis"')
     expect(out).toContain('Halt 2 is published.')
-    expect(haltsOf(await state()).get(1)).toMatchObject({ order: 'halt', reason: 'it burns', unload: false })
+    expect(effectiveHaltOrders(await state()).get(1)).toMatchObject({
+      order: 'halt',
+      reason: 'it burns',
+      unload: false
+    })
     expect((await instar(['resume', '1', '--reason', 'it was the disk', '--keys', 'own', '--yes'])).code).toBe(0)
-    expect(haltsOf(await state()).get(1)).toMatchObject({ order: 'resume' })
+    expect(effectiveHaltOrders(await state()).get(1)).toMatchObject({ order: 'resume' })
   })
 
   it.each([
@@ -146,14 +150,14 @@ describe('instar halt', () => {
     ['without a terminal', undefined, 2]
   ])('signs nothing %s', async (_, answer, code) => {
     expect((await instar(halt, answer)).code).toBe(code)
-    expect(haltsOf(await state()).size).toBe(0)
+    expect(effectiveHaltOrders(await state()).size).toBe(0)
     expect(await readdir(folder)).not.toContain('halt.json')
     expect(await readdir(join(folder, 'own'))).not.toContain('ledger')
   })
 
   it('writes no file with --dry-run, and prints one object per line with --json', async () => {
     const { out, questions } = await instar([...halt, '--dry-run', '--json'])
-    expect(objectsOf(out)).toEqual([{ dryRun: true, kind: 'halt', out: 'halt.json' }])
+    expect(parseJsonLines(out)).toEqual([{ dryRun: true, kind: 'halt', out: 'halt.json' }])
     expect(questions).toEqual([])
     expect(await readdir(folder)).not.toContain('halt.json')
   })
@@ -163,27 +167,32 @@ describe('instar halt', () => {
     await start(2)
     const first = await instar([...halt, '--yes'])
     expect(first).toMatchObject({ code: 5, out: expect.stringContaining('instar proposal sign halt.json') as string })
-    expect(haltsOf(await state()).size).toBe(0)
+    expect(effectiveHaltOrders(await state()).size).toBe(0)
     expect((await instar(['proposal', 'publish', 'halt.json'])).code).toBe(5)
     const shown = await instar(['proposal', 'show', 'halt.json'])
     expect(shown.out).toContain('signed by 1 of 2 halt keys')
     const second = await instar(['proposal', 'sign', 'halt.json', '--keys', 'other'], 'yes')
     expect(second.out).toContain('The proposal has enough signatures')
     expect((await instar(['proposal', 'publish', 'halt.json', '--keys', 'own'])).code).toBe(0)
-    expect(haltsOf(await state()).get(1)?.order).toBe('halt')
+    expect(effectiveHaltOrders(await state()).get(1)?.order).toBe('halt')
   })
 
   it('works even if an older order was signed and never published', async () => {
     const trusted = await state()
     const nowMs = Date.now()
     const { openLedger } = await import('@instar/signer')
-    const order = orderFor(trusted, { version: 1, order: 'halt', reason: 'forgotten', nowMs })
+    const order = createHaltOrder(trusted, { version: 1, order: 'halt', reason: 'forgotten', nowMs })
     const signer = own.keysFor('halt')[0]!
     const ledger = openLedger(join(folder, 'own', 'ledger'))
-    await signProposal(propose('halt', { orders: [order] }, { trusted, nowMs }), { trusted, signer, ledger, nowMs })
+    await signProposal(createProposal('halt', { orders: [order] }, { trusted, nowMs }), {
+      trusted,
+      signer,
+      ledger,
+      nowMs
+    })
     expect((await instar([...halt, '--yes'])).code).toBe(0)
     expect((await state()).halt?.version).toBe(3)
-    expect(haltsOf(await state()).get(1)?.reason).toBe('it burns')
+    expect(effectiveHaltOrders(await state()).get(1)?.reason).toBe('it burns')
   })
 
   it('signs a second document for the same number only with --number and --rebase', async () => {
@@ -194,7 +203,7 @@ describe('instar halt', () => {
     const { openLedger } = await import('@instar/signer')
     const signer = own.keysFor('admission')[0]!
     const ledger = openLedger(join(folder, 'own', 'ledger'))
-    await signProposal(propose('admission', {}, { trusted, nowMs }), { trusted, signer, ledger, nowMs })
+    await signProposal(createProposal('admission', {}, { trusted, nowMs }), { trusted, signer, ledger, nowMs })
     const sign = async (...more: readonly string[]) =>
       (await instar(['proposal', 'sign', 'two.json', '--keys', 'own', '--yes', ...more])).code
     expect(await sign()).toBe(4)
@@ -232,7 +241,7 @@ describe('instar proposal publish', () => {
         halt: { orders: [] },
         admission: {}
       }[role]
-      const others = await signProposal(propose(role, change as never, { trusted, nowMs }) as never, {
+      const others = await signProposal(createProposal(role, change as never, { trusted, nowMs }) as never, {
         trusted,
         signer: own.keysFor(role)[0]!,
         ledger: { record: async () => {} },
@@ -292,7 +301,7 @@ describe('instar proposal publish', () => {
     expect(code).toBe(0)
     expect(out).toMatch(/Not reached: 1 silent member \(\S*absent\)[^]*Not confirmed: 1 live member \(\S*cutOff\)/)
     expect(out).toContain(meaning)
-    expect(objectsOf((await instar([...halt, '--yes', '--json'])).out)).toContainEqual({
+    expect(parseJsonLines((await instar([...halt, '--yes', '--json'])).out)).toContainEqual({
       heard: 1,
       connected: 1,
       silentMembers: ['12D3KooW-absent'],
@@ -324,7 +333,7 @@ it('can renew the targets document after a key rotation has made it invalid', as
   expect(outs[2]).toContain('No upgrade starts until the holders of the targets keys sign the next document')
   expect(outs[3]).toContain('targets revision: none signed by the current keys')
   expect(outs[4]).toContain('names again: version 1')
-  expect(trustedUpgrades(await state())).toHaveLength(1)
+  expect(listTrustedUpgrades(await state())).toHaveLength(1)
 })
 
 describe('instar network', () => {
@@ -332,7 +341,7 @@ describe('instar network', () => {
     const later = { cwd: folder, now: () => Date.now() + 500 * 86_400_000 }
     await peer.close()
     await start(2)
-    const { code, err } = await runCaptured('network renew --keys other --trust-clock -y'.split(' '), later)
+    const { code, err } = await runCliCaptured('network renew --keys other --trust-clock -y'.split(' '), later)
     expect(err).toContain('the targets document, the halt document, the admission document')
     expect(code).toBe(5)
     expect(await readdir(folder)).toContain('renewal-halt.json')
@@ -343,7 +352,7 @@ describe('instar network', () => {
       if (/^(root|targets|halt|admission)-/.test(name)) await rm(join(folder, 'own', name))
     vi.setSystemTime(Date.now() + 500 * 86_400_000)
     onTestFinished(() => void vi.useRealTimers())
-    const renew = () => runCaptured('network renew --keys own'.split(' '), { cwd: folder, now: Date.now })
+    const renew = () => runCliCaptured('network renew --keys own'.split(' '), { cwd: folder, now: Date.now })
     expect(await renew()).toMatchObject({ code: 0, out: expect.stringContaining('needs renewal too') as string })
     const expires = new Date().toISOString()
     peer.changes.expiries = [{ kind: 'document', name: 'halt', what: '', renew: '', expires, isDue: true }]
@@ -362,13 +371,13 @@ describe('instar network', () => {
     expect(await rotate('--remove', 'ffffffffffff')).toMatchObject({ code: 2 })
     expect(await rotate('--add', 'nowhere.json')).toMatchObject({ code: 2 })
     const two = ['--threshold', 'halt=2', '--role', 'halt']
-    expect(objectsOf((await rotate(...two)).out)).toMatchObject([
+    expect(parseJsonLines((await rotate(...two)).out)).toMatchObject([
       { kind: 'targets', out: 'rotation.json' },
       { error: { code: 'SignaturesNeeded' } }
     ])
     const remove = key.key.keyId.slice(0, 9)
     const { code, out } = await rotate('--remove', remove, '-o', 'gone.json')
-    expect({ code, kind: objectsOf(out)[0]?.['kind'] }).toEqual({ code: 5, kind: 'targets' })
+    expect({ code, kind: parseJsonLines(out)[0]?.['kind'] }).toEqual({ code: 5, kind: 'targets' })
     expect(await readFile(join(folder, 'gone.json'), 'utf8')).toContain(key.key.keyId)
     const both = ['--threshold', 'root=1', '--threshold', 'halt=2']
     expect(await rotate(...both)).toMatchObject({ code: 2, out: expect.stringContaining('two documents') as string })

@@ -5,11 +5,11 @@ import { createInterface } from 'node:readline'
 import { CallError } from '@instar/core'
 import type { PeerStatus } from '@instar/node/control'
 import { afterAll, beforeAll, beforeEach, describe, expect, it } from 'vitest'
-import { runCaptured } from '../src/run.js'
+import { runCliCaptured } from '../src/run.js'
 import { startFakePeer, type FakePeer } from './fake-peer.js'
-import { instarOn, objectsOf, startInstar } from './instar.js'
+import { parseJsonLines, runInstarWithNodeArgs, startInstar } from './instar.js'
 
-const instar = (cwd: string, ...args: readonly string[]) => runCaptured(args, { cwd })
+const instar = (cwd: string, ...args: readonly string[]) => runCliCaptured(args, { cwd })
 
 let folder: string
 let peer: FakePeer
@@ -47,7 +47,7 @@ describe('the state of a running peer', () => {
     const counts = { known: 1203, admitted: 1203, silent: 7, failing: 3, connected: 12 }
     Object.assign(peer.changes, { peers, peerCounts: counts })
     const { out } = await instar(folder, 'status')
-    const all = objectsOf((await instar(folder, 'status', '--peers', '--json')).out)
+    const all = parseJsonLines((await instar(folder, 'status', '--peers', '--json')).out)
     const upgrade = (await instar(folder, 'status', '2')).out
     Reflect.deleteProperty(peer.changes, 'peers')
     Reflect.deleteProperty(peer.changes, 'peerCounts')
@@ -88,7 +88,7 @@ describe('the state of a running peer', () => {
 
   it('status --json prints one object on one line', async () => {
     const { out } = await instar(folder, 'status', '--json')
-    expect(objectsOf(out)).toMatchObject([{ class: 'int-set', newest: 2 }])
+    expect(parseJsonLines(out)).toMatchObject([{ class: 'int-set', newest: 2 }])
   })
 
   it('status --watch prints the status and then each event', async () => {
@@ -241,7 +241,7 @@ describe('instar call', () => {
       err: `instar: ${failure.message} (${failure.code})\n`
     })
     const { out } = await instar(folder, 'call', 'x', '--json')
-    expect(objectsOf(out)).toMatchObject([
+    expect(parseJsonLines(out)).toMatchObject([
       { error: { code: failure.code, detail: { executed: failure.detail.executed } } }
     ])
   })
@@ -296,7 +296,7 @@ describe('starting a peer', () => {
   it('fails if Node is too old, and names the required version', async () => {
     const older = `Object.defineProperty(process, 'versions', { value: { ...process.versions, node: '20.19.0' } })`
     await writeFile(join(folder, 'older.cjs'), older)
-    const { code, err } = await instarOn(['--require', './older.cjs'], folder, 'status')
+    const { code, err } = await runInstarWithNodeArgs(['--require', './older.cjs'], folder, 'status')
     await rm(join(folder, 'older.cjs'))
     expect({ code, err }).toEqual({
       code: 1,

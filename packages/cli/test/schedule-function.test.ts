@@ -5,11 +5,11 @@ import { readGenesisSeed } from '@instar/node/control'
 import { afterAll, beforeAll, expect, it } from 'vitest'
 import { buildSchedule } from '../src/authoring/build-schedule.js'
 import { startFakePeer, type FakePeer } from './fake-peer.js'
-import { instarHere } from './in-process.js'
+import { runInstarInProcess } from './in-process.js'
 
 const example = (name: string): string => join(import.meta.dirname, `../../examples/src/int-set/${name}.ts`)
 const source = `import { wait } from '@instar/scheduler'\nexport default ({ self }) => wait(self.labels.region.trim())`
-const instar = (words: string, ...more: string[]) => instarHere(folder, [...words.split(' '), ...more])
+const instar = (words: string, ...more: string[]) => runInstarInProcess(folder, [...words.split(' '), ...more])
 
 let folder: string
 let peer: FakePeer

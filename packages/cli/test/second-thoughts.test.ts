@@ -3,14 +3,21 @@
 import { mkdir, mkdtemp, rm, writeFile } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
-import { bundleId, type Descriptor, type Manifest } from '@instar/core'
-import { createKeystore, createNetwork, encodeProposal, nextVersionFields, propose, restoreTrust } from '@instar/signer'
+import { type BundleManifest, computeBundleId, type Descriptor } from '@instar/core'
+import {
+  createKeystore,
+  createNetwork,
+  createProposal,
+  encodeProposal,
+  nextVersionFields,
+  restoreTrust
+} from '@instar/signer'
 import { afterEach, beforeEach, expect, it } from 'vitest'
 import { startFakePeer, type FakePeer } from './fake-peer.js'
-import { instarHere } from './in-process.js'
+import { runInstarInProcess } from './in-process.js'
 
 const noKeys = { root: 0, targets: 0, snapshot: 0, timestamp: 0, halt: 0, admission: 0 }
-const manifest: Manifest = {
+const manifest: BundleManifest = {
   format: 1,
   files: [{ path: 'a.mjs', bytes: 1, sha256: 'ab'.repeat(32), chunks: ['ab'.repeat(32)] }]
 }
@@ -47,7 +54,7 @@ beforeEach(async () => {
   const trusted = restoreTrust(created.network, (await peer.trustDocuments()).documents)
   for (const title of ['faulty', 'mended']) {
     const descriptor = descriptorOf(nextVersionFields(trusted), title)
-    const proposal = propose('upgrade', { descriptor, manifests: [manifest] }, { trusted, nowMs: Date.now() })
+    const proposal = createProposal('upgrade', { descriptor, manifests: [manifest] }, { trusted, nowMs: Date.now() })
     await writeFile(join(folder, `${title}.json`), encodeProposal(proposal))
   }
 })
@@ -70,7 +77,7 @@ function descriptorOf(place: Pick<Descriptor, 'network' | 'version' | 'previous'
       {
         ...(place.version === 1 ? {} : { oldClass: 'Set' }),
         newClass: 'Set',
-        bundle: bundleId(manifest),
+        bundle: computeBundleId(manifest),
         entry: 'a.mjs',
         compatible: place.version > 1,
         transform: 'none',
@@ -87,7 +94,7 @@ function descriptorOf(place: Pick<Descriptor, 'network' | 'version' | 'previous'
 }
 
 const proposal = (command: 'sign' | 'discard' | 'show', title: string, ...more: string[]) =>
-  instarHere(folder, ['proposal', command, `${title}.json`, ...more])
+  runInstarInProcess(folder, ['proposal', command, `${title}.json`, ...more])
 
 it('lists the signers of an upgrade when an author discards it, and lets that author sign the next one', async () => {
   for (const author of ['alice', 'bob'])
@@ -114,7 +121,9 @@ it('lists the signers of an upgrade when an author discards it, and lets that au
 
 it('discards nothing without a confirmation', async () => {
   await proposal('sign', 'faulty', '--keys', 'alice', '--yes')
-  expect((await instarHere(folder, ['proposal', 'discard', 'faulty.json', '--keys', 'alice'], 'n')).code).toBe(4)
+  expect((await runInstarInProcess(folder, ['proposal', 'discard', 'faulty.json', '--keys', 'alice'], 'n')).code).toBe(
+    4
+  )
   expect((await proposal('discard', 'faulty', '--keys', 'alice', '--dry-run')).out).toContain('were not discarded')
   expect((await proposal('sign', 'mended', '--keys', 'alice', '--yes')).err).toContain('ProposalConflict')
 })

@@ -3,7 +3,7 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { encodeTicket } from '@instar/core'
 import { afterEach, beforeEach, expect, test } from 'vitest'
-import { runCaptured } from '../src/run.js'
+import { runCliCaptured } from '../src/run.js'
 
 const network = 'a'.repeat(64)
 let cwd: string
@@ -14,7 +14,7 @@ beforeEach(async () => {
 })
 afterEach(() => rm(cwd, { recursive: true, force: true }))
 
-const instar = (line: string) => runCaptured(line.split(' '), { cwd })
+const instar = (line: string) => runCliCaptured(line.split(' '), { cwd })
 
 test.each([
   'peer start --data one',

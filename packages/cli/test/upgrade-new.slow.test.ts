@@ -3,8 +3,8 @@ import { mkdir, mkdtemp, readdir, readFile, rm, writeFile } from 'node:fs/promis
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { afterEach, beforeEach, expect, it } from 'vitest'
-import { findPackage } from '../src/project/pack-package.js'
-import { projectSettings } from '../src/commands/upgrade-new.js'
+import { findInstarPackage } from '../src/project/pack-package.js'
+import { buildProjectConfigFiles } from '../src/commands/upgrade-new.js'
 import { instar } from './instar.js'
 
 let folder: string
@@ -36,10 +36,10 @@ it('installs the libraries from files, and pins all other packages to the versio
     Record<string, string>
   >
   const own = JSON.parse(await readFile(new URL('../../../package.json', import.meta.url), 'utf8')) as Manifest
-  const settings = projectSettings(
+  const settings = buildProjectConfigFiles(
     'My Service',
-    await findPackage('@instar/simulator-runtime'),
-    await findPackage('@instar/check')
+    await findInstarPackage('@instar/simulator-runtime'),
+    await findInstarPackage('@instar/check')
   )
   const project = JSON.parse(settings['package.json']!) as Manifest
   const {

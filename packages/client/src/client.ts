@@ -1,42 +1,42 @@
 import {
   assertNodeVersion,
-  defined,
   CallError,
   InstarError,
-  messageOf,
   instarVersion,
-  isLaterRelease
+  isLaterRelease,
+  messageOf,
+  omitUndefined
 } from '@instar/core'
 import {
-  Caller,
+  buildRelayedAddress,
   ChannelPool,
-  greet,
-  locateMethod,
-  offersSubscriptions,
+  exchangeHellos,
+  locateMemberMethod,
+  QueryWatcher,
   relayAddressOf,
-  relayedAddress,
-  Watcher,
-  withTimeout,
-  type Call,
-  type CallerInit,
-  type Greeted,
-  type Hello,
-  type RetryCounters
+  RpcCaller,
+  signalWithTimeout,
+  supportsSubscriptions,
+  type HelloExchangeResult,
+  type RetryCounters,
+  type RpcCall,
+  type RpcCallerInit,
+  type RpcHello
 } from '@instar/rpc'
 import type { AnyPeerOf, ClientOf, Contract, MethodKind, WatchEvent, WatchOptions } from '@instar/simulator-runtime'
 import {
-  callWithValues,
-  contractMethod,
+  callWithCodec,
+  contractMethodName,
   createClientStub,
   openSession,
   parseServedContract,
-  watchWithValues,
+  watchWithCodec,
   type ServedContract,
   type StubTransport
 } from '@instar/simulator-runtime/codec'
-import { proveToken } from '@instar/rpc/token'
-import { AddressBook } from './address-book.js'
-import { defaultTimeouts, whereTo, type ClientTimeouts, type ConnectOptions } from './connect-options.js'
+import { createTokenProof } from '@instar/rpc/token'
+import { ClientAddressBook } from './address-book.js'
+import { defaultTimeouts, resolveTicket, type ClientTimeouts, type ConnectOptions } from './connect-options.js'
 import { createDialler, type Dialler } from './dialler.js'
 
 /** Options of a single call. */
@@ -87,13 +87,13 @@ export interface KnownPeer {
   /** Whether the ticket or a member lists the peer as a member, and the other members do not report it as revoked. */
   readonly isMember: boolean
   /** The peer's latest handshake message, if the client is connected to the peer. */
-  readonly hello?: Hello
+  readonly hello?: RpcHello
 }
 
 const connectionsMax = 32
-const guessesMax = 4
+const relayGuessesMax = 4
 /** The timeout of an address lookup, and the delay before the next lookup of the same peer. */
-const lookups = { timeoutMs: 8000, pauseMs: 1000 }
+const addressLookup = { timeoutMs: 8000, pauseMs: 1000 }
 
 /**
  * Connects to a network and resolves when the first peer has responded. The client then connects to all known peers, up to 32.
@@ -115,21 +115,21 @@ export class Client {
   readonly #dialler: Dialler
   readonly #options: ConnectOptions
   readonly #timeouts: ClientTimeouts
-  readonly #book = new AddressBook()
+  readonly #book = new ClientAddressBook()
   readonly #pool = new ChannelPool({ open: (peer, signal) => this.#open(peer, signal) })
-  readonly #callerInit: CallerInit = {
+  readonly #callerInit: RpcCallerInit = {
     reach: (peer, wait) => this.#pool.get(peer, wait),
-    chainIdAt: createChainIds(this.#pool),
+    chainIdAt: createChainIdCache(this.#pool),
     openSession
   }
-  readonly #caller = new Caller(this.#callerInit)
+  readonly #caller = new RpcCaller(this.#callerInit)
   /** Sends address lookups. It is a separate caller, so that lookups do not appear in `counters`. */
-  readonly #locator = new Caller(this.#callerInit)
-  readonly #watcher = new Watcher(this.#callerInit)
-  readonly #reconnecting: NodeJS.Timeout
+  readonly #locator = new RpcCaller(this.#callerInit)
+  readonly #watcher = new QueryWatcher(this.#callerInit)
+  readonly #reconnectTimer: NodeJS.Timeout
   readonly #locating = new Set<string>()
-  #hello: Hello
-  #turn = 0
+  #hello: RpcHello
+  #roundRobinIndex = 0
 
   private constructor(network: string, dialler: Dialler, options: ConnectOptions) {
     this.network = network
@@ -139,17 +139,18 @@ export class Client {
     this.#hello = { format: { min: 1, max: 1 }, network, role: 'client', versions: [], instar: instarVersion }
     this.#options = options
     this.#timeouts = { ...defaultTimeouts, ...options.timeouts }
-    this.#reconnecting = setInterval(() => this.#reconnect(), this.#timeouts.reconnectMs).unref()
+    this.#reconnectTimer = setInterval(() => this.#reconnect(), this.#timeouts.reconnectMs).unref()
   }
 
   /** Use the function `connect`. @hidden */
   static async connect(options: ConnectOptions): Promise<Client> {
     assertNodeVersion(process.versions.node)
-    const { network, addresses, token } = { ...whereTo(options), ...defined({ token: options.token }) }
+    const { network, addresses, token } = { ...resolveTicket(options), ...omitUndefined({ token: options.token }) }
     const client = new Client(network, options.dialler ?? (await createDialler(options.identity)), options)
     try {
-      if (token !== undefined) client.#hello = { ...client.#hello, token: proveToken(token, network, client.peerId) }
-      await client.#reachAny(addresses, options.signal)
+      if (token !== undefined)
+        client.#hello = { ...client.#hello, token: createTokenProof(token, network, client.peerId) }
+      await client.#connectToAny(addresses, options.signal)
       return client
     } catch (thrown) {
       await client.close()
@@ -164,7 +165,7 @@ export class Client {
    * @param peer a peer id, or a multiaddr with `/p2p/<peer id>`
    */
   object<C extends Contract>(contract: C, peer: string, options: ObjectOptions): ClientOf<C> {
-    const id = this.#peerOf(peer)
+    const id = this.#resolvePeerId(peer)
     return createClientStub(
       contract,
       this.#createTransport(contract.name, options, () => [id])
@@ -181,23 +182,23 @@ export class Client {
   any<C extends Contract>(contract: C, options: ObjectOptions): ClientOf<AnyPeerOf<C>> {
     return createAnyPeerStub(
       contract,
-      this.#createTransport(contract.name, options, use => this.#candidates(contract.name, options.version, use))
+      this.#createTransport(contract.name, options, use => this.#selectCandidates(contract.name, options.version, use))
     )
   }
 
   /** Calls a method without a contract. @throws CallError */
   async call(peerOrAddress: string, call: UntypedCall): Promise<unknown> {
-    const peer = this.#peerOf(peerOrAddress)
+    const peer = this.#resolvePeerId(peerOrAddress)
     const known = call.className === undefined || call.version === undefined ? await this.hello(peer, call) : undefined
     const { className = known?.class ?? '', version = known?.running ?? 1, method, kind, signal, retry = true } = call
-    return callWithValues(`${className}.${method}`, call.args, args => {
-      const target: Call = {
+    return callWithCodec(`${className}.${method}`, call.args, args => {
+      const target: RpcCall = {
         className,
         version,
         method,
         args,
         remainingMs: call.deadlineMs ?? this.#timeouts.callMs,
-        ...defined({ kind, signal })
+        ...omitUndefined({ kind, signal })
       }
       return retry ? this.#caller.call(() => [peer], target) : this.#caller.send(peer, target)
     })
@@ -205,7 +206,7 @@ export class Client {
 
   /** Watches a query without a contract. The iteration throws `CallError`. */
   watch(peerOrAddress: string, query: UntypedWatch): AsyncIterableIterator<WatchEvent<unknown>> {
-    const peer = this.#peerOf(peerOrAddress)
+    const peer = this.#resolvePeerId(peerOrAddress)
     return this.#createTransport(query.className, query, () => [peer]).watch(query.method, query.args, query)
   }
 
@@ -216,8 +217,8 @@ export class Client {
    * @throws CallError
    */
   async describe(peer: string, options: DescribeOptions = {}): Promise<ServedContract> {
-    const answer = await this.call(peer, { ...options, method: contractMethod, args: [], kind: 'query' })
-    const contract = parseServedContract(answer)
+    const response = await this.call(peer, { ...options, method: contractMethodName, args: [], kind: 'query' })
+    const contract = parseServedContract(response)
     if (contract !== undefined) return contract
     throw new CallError('OutOfContract', { message: `${peer} described its contract in a way that cannot be read` })
   }
@@ -228,50 +229,50 @@ export class Client {
       const live = this.#pool.peek(peer)
       return {
         peer,
-        addresses: this.#book.of(peer),
+        addresses: this.#book.addressesOf(peer),
         connected: live !== undefined,
         isMember: this.#book.isMember(peer),
-        ...defined({ hello: live?.hello })
+        ...omitUndefined({ hello: live?.hello })
       }
     })
   }
 
   /** Connects to the peer and returns its handshake message. @throws CallError Unreachable */
-  async hello(peer: string, options?: { signal?: AbortSignal }): Promise<Hello> {
-    return (await this.#pool.get(this.#peerOf(peer), options)).hello
+  async hello(peer: string, options?: { signal?: AbortSignal }): Promise<RpcHello> {
+    return (await this.#pool.get(this.#resolvePeerId(peer), options)).hello
   }
 
   /** Ends all running calls and subscriptions, and closes all connections. */
   async close(): Promise<void> {
-    clearInterval(this.#reconnecting)
+    clearInterval(this.#reconnectTimer)
     this.#watcher.close()
     await this.#pool.close()
     await this.#dialler.stop()
   }
 
-  async #open(peer: string, signal: AbortSignal): Promise<Greeted> {
-    if (this.#book.of(peer).length === 0) await this.#maybeLocate(peer)
-    const addresses = [...this.#book.of(peer), ...this.#throughRelays(peer)]
+  async #open(peer: string, signal: AbortSignal): Promise<HelloExchangeResult> {
+    if (this.#book.addressesOf(peer).length === 0) await this.#maybeLookUpAddresses(peer)
+    const addresses = [...this.#book.addressesOf(peer), ...this.#guessRelayedAddresses(peer)]
     if (addresses.length === 0) throw new InstarError('Unreachable', `no address of ${peer} is known`)
     const { transport } = await this.#dialler.open(addresses, signal).catch((thrown: unknown) => {
       // The peer may have moved, so look up its addresses in the background. The next retry uses them.
-      if (this.#book.isNamed(peer)) void this.#maybeLocate(peer)
+      if (this.#book.isCallTarget(peer)) void this.#maybeLookUpAddresses(peer)
       throw thrown
     })
-    const greeted = await greet({
+    const greeted = await exchangeHellos({
       transport,
       hello: this.#hello,
       name: peer,
       signal,
-      onUpdate: hello => this.#learn(peer, hello),
-      ...defined({ limits: this.#options.limits })
+      onUpdate: hello => this.#recordHello(peer, hello),
+      ...omitUndefined({ limits: this.#options.limits })
     })
-    this.#learn(peer, greeted.hello)
+    this.#recordHello(peer, greeted.hello)
     return greeted
   }
 
   /** Asks a random connected member for the addresses of a peer. Never rejects. */
-  async #maybeLocate(peer: string): Promise<void> {
+  async #maybeLookUpAddresses(peer: string): Promise<void> {
     const able = this.#pool
       .peers()
       .filter(each => this.#book.isMember(each) && !isLaterRelease('0.5.0', this.#pool.peek(each)?.hello.instar ?? ''))
@@ -279,35 +280,37 @@ export class Client {
     if (asked === undefined || this.#locating.has(peer)) return
     this.#locating.add(peer)
     try {
-      const call = { className: 'peer', version: 1, method: locateMethod, args: Buffer.from(peer) }
-      const result = await this.#locator.send(asked, { ...call, kind: 'query', remainingMs: lookups.timeoutMs })
-      this.#book.name(peer, new TextDecoder().decode(result).split('\n'))
+      const call = { className: 'peer', version: 1, method: locateMemberMethod, args: Buffer.from(peer) }
+      const result = await this.#locator.send(asked, { ...call, kind: 'query', remainingMs: addressLookup.timeoutMs })
+      this.#book.addCallTarget(peer, new TextDecoder().decode(result).split('\n'))
     } catch (thrown) {
       this.#options.log?.debug({ peer, cause: messageOf(thrown) }, 'a peer cannot be looked up')
     }
-    setTimeout(() => this.#locating.delete(peer), lookups.pauseMs).unref()
+    setTimeout(() => this.#locating.delete(peer), addressLookup.pauseMs).unref()
   }
 
   /**
    * Guesses a peer's addresses from the relays that other peers use. This is needed because a handshake message cannot list all peers, and
    * a peer can change its relays.
    */
-  #throughRelays(peer: string): string[] {
-    const relays = this.#book.peers.flatMap(each => this.#book.of(each)).flatMap(each => relayAddressOf(each) ?? [])
+  #guessRelayedAddresses(peer: string): string[] {
+    const relays = this.#book.peers
+      .flatMap(each => this.#book.addressesOf(each))
+      .flatMap(each => relayAddressOf(each) ?? [])
     const others = [...new Set(relays)].filter(relay => !relay.endsWith(peer))
-    return others.slice(0, guessesMax).map(relay => relayedAddress(relay, peer))
+    return others.slice(0, relayGuessesMax).map(relay => buildRelayedAddress(relay, peer))
   }
 
   /**
    * Records what a handshake message reports about other peers. Only members are trusted for this, because any stranger can connect to a
    * peer and claim to serve a class.
    */
-  #learn(from: string, { addresses = [], strangers = [], revoked = [] }: Hello): void {
-    this.#book.report(from, revoked, peer => this.#pool.peek(peer) !== undefined)
+  #recordHello(from: string, { addresses = [], strangers = [], revoked = [] }: RpcHello): void {
+    this.#book.recordRevocations(from, revoked, peer => this.#pool.peek(peer) !== undefined)
     if (!this.#book.isMember(from)) return
     for (const address of addresses) {
-      const peer = this.#book.learn(address)
-      if (peer !== undefined && !strangers.includes(peer)) this.#book.admit(peer)
+      const peer = this.#book.addAddress(address)
+      if (peer !== undefined && !strangers.includes(peer)) this.#book.markAsMember(peer)
     }
   }
 
@@ -320,14 +323,14 @@ export class Client {
     }
   }
 
-  async #reachAny(addresses: readonly string[], signal?: AbortSignal): Promise<void> {
+  async #connectToAny(addresses: readonly string[], signal?: AbortSignal): Promise<void> {
     const peers = addresses.map(address => {
-      const peer = this.#book.learn(address)
+      const peer = this.#book.addAddress(address)
       if (peer === undefined) throw new InstarError('BadInput', `${address} does not end in /p2p/<peer id>.`)
-      this.#book.admit(peer)
+      this.#book.markAsMember(peer)
       return peer
     })
-    const limit = withTimeout(signal, this.#timeouts.connectMs)
+    const limit = signalWithTimeout(signal, this.#timeouts.connectMs)
     try {
       await Promise.any([...new Set(peers)].map(peer => this.#pool.get(peer, { signal: limit })))
     } catch (thrown) {
@@ -337,9 +340,9 @@ export class Client {
   }
 
   /** Accepts a peer id or an address, and returns the peer id. */
-  #peerOf(peerOrAddress: string): string {
-    const peer = this.#book.learn(peerOrAddress) ?? peerOrAddress
-    this.#book.name(peer, [peerOrAddress])
+  #resolvePeerId(peerOrAddress: string): string {
+    const peer = this.#book.addAddress(peerOrAddress) ?? peerOrAddress
+    this.#book.addCallTarget(peer, [peerOrAddress])
     return peer
   }
 
@@ -352,11 +355,11 @@ export class Client {
     const watched = { peers: () => peers('watch'), at: () => ({ className, version }), remainingMs }
     return {
       call: (method, kind, args) =>
-        callWithValues(`${className}.${method}`, args, bytes =>
+        callWithCodec(`${className}.${method}`, args, bytes =>
           this.#caller.call(peers, { className, version, method, kind, args: bytes, remainingMs })
         ),
       watch: (method, args, options) =>
-        watchWithValues(`${className}.${method}`, args, options, query =>
+        watchWithCodec(`${className}.${method}`, args, options, query =>
           this.#watcher.watch({ ...watched, ...query, method })
         )
     }
@@ -367,19 +370,19 @@ export class Client {
    *
    * @throws CallError Unreachable if no peer is known
    */
-  #candidates(className: string, version: number, use?: 'watch'): readonly string[] {
+  #selectCandidates(className: string, version: number, use?: 'watch'): readonly string[] {
     const all = this.#book.peers
       .filter(peer => this.#book.isMember(peer))
       .map(peer => ({ peer, hello: this.#pool.peek(peer)?.hello }))
     const ofClass = all.filter(each => each.hello?.class === undefined || each.hello.class === className)
-    const able = use === 'watch' ? ofClass.filter(each => offersSubscriptions(each.hello)) : ofClass
+    const able = use === 'watch' ? ofClass.filter(each => supportsSubscriptions(each.hello)) : ofClass
     // If no peer supports subscriptions, try the peers anyway. The failed attempt then gives the caller the reason.
     const fitting = able.length > 0 ? able : ofClass
     const serving = fitting.filter(
       ({ hello }) => hello?.served !== undefined && hello.served[0] <= version && version <= hello.served[1]
     )
     const live = fitting.filter(each => each.hello !== undefined && !serving.includes(each))
-    const first = serving.length === 0 ? 0 : this.#turn++ % serving.length
+    const first = serving.length === 0 ? 0 : this.#roundRobinIndex++ % serving.length
     const rest = live.length > 0 || serving.length > 0 ? live : fitting
     const best = [...serving.slice(first), ...serving.slice(0, first), ...rest].map(each => each.peer)
     if (best.length > 0) return best
@@ -418,7 +421,7 @@ const chainIdsMax = 1024
  * the version's history, §6) that each peer reports, and sends it with later calls. A peer refuses calls whose chain id no longer matches
  * its own.
  */
-function createChainIds(pool: Pick<ChannelPool, 'peek'>): (peer: string, version: number) => string | undefined {
+function createChainIdCache(pool: Pick<ChannelPool, 'peek'>): (peer: string, version: number) => string | undefined {
   const chainIds = new Map<string, Map<number, string>>()
   let count = 0
   return (peer, version) => {

@@ -41,7 +41,7 @@ export interface ClientLog {
 
 export const defaultTimeouts: ClientTimeouts = { connectMs: 10_000, callMs: 10_000, reconnectMs: 2_000 }
 
-export function whereTo({ ticket, network, addresses }: ConnectOptions): Ticket {
+export function resolveTicket({ ticket, network, addresses }: ConnectOptions): Ticket {
   if (ticket !== undefined) return parseTicket(ticket)
   if (network === undefined || addresses === undefined || addresses.length === 0) {
     throw new InstarError(

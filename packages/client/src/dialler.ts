@@ -1,8 +1,8 @@
-import { defined, InstarError, messageOf, unlessAborted } from '@instar/core'
+import { InstarError, messageOf, omitUndefined, unlessAborted } from '@instar/core'
 import {
   closeIfSilent,
-  connectionParts,
   Connector,
+  createConnectionModules,
   dialTimeoutMs,
   Libp2pTransport,
   relayProtocols,
@@ -24,8 +24,8 @@ export interface Dialler {
 /** Creates a libp2p node that only dials and does not listen. It uses TCP, relays, Noise and Yamux. */
 export async function createDialler(identity: PrivateKey | undefined): Promise<Dialler> {
   const node = await createLibp2p({
-    ...defined({ privateKey: identity }),
-    ...connectionParts(),
+    ...omitUndefined({ privateKey: identity }),
+    ...createConnectionModules(),
     // Turn off the reconnects and pings of libp2p. The client reconnects by itself, and the channel sends its own pings.
     connectionManager: { reconnectRetries: 0, addressDialTimeout: dialTimeoutMs },
     connectionMonitor: { enabled: false }

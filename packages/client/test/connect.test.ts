@@ -4,7 +4,7 @@ import { command, defineContract, flow, query, type StubOf } from '@instar/simul
 import { generateKeyPair } from '@libp2p/crypto/keys'
 import { afterEach, describe, expect, it, vi } from 'vitest'
 import { z } from 'zod'
-import { firstTimes, network, startFakePeer, type FakePeer } from './fake-peer.js'
+import { failFirstCalls, network, startFakePeer, type FakePeer } from './fake-peer.js'
 import type { Client } from '../src/client.js'
 import { connect } from '../src/client.js'
 import type { ConnectOptions } from '../src/connect-options.js'
@@ -67,7 +67,7 @@ describe('a client', () => {
 
   it('retries until the version is introduced, and counts the retries', async () => {
     const one = await peer()
-    one.refuse = firstTimes(3, ['NotYet', { message: 'not yet', retryAfterMs: 5 }])
+    one.refuse = failFirstCalls(3, ['NotYet', { message: 'not yet', retryAfterMs: 5 }])
     const client = await clientOf([one])
     expect(await client.object(contract, one.address, { version: 2 }).insert(1)).toEqual([1])
     expect(client.counters).toMatchObject({ retries: 3, byCode: { NotYet: 3 } })
@@ -77,7 +77,7 @@ describe('a client', () => {
     const one = await peer()
     const client = await clientOf([one])
     const set = client.object(contract, one.peerId, { version: 1 })
-    one.loseAnswer = firstTimes(2, ['Upgrading', { message: 'killed', executed: 'unknown' }])
+    one.loseAnswer = failFirstCalls(2, ['Upgrading', { message: 'killed', executed: 'unknown' }])
     expect(await set.insert(1)).toEqual([1])
     expect(one.executed).toHaveLength(1)
   })
@@ -139,7 +139,7 @@ describe('a client', () => {
       { version: 3, className: 'set', seq: 1 },
       { seq: 2, session: headers[0]?.session }
     ])
-    one.refuse = firstTimes(1, ['NotYet', { message: 'not yet', served: [1, 3] }])
+    one.refuse = failFirstCalls(1, ['NotYet', { message: 'not yet', served: [1, 3] }])
     const once = client.call(one.peerId, { method: 'insert', args: [], version: 9, retry: false })
     await expect(once).rejects.toMatchObject({ code: 'NotYet', detail: { served: [1, 3] } })
   })
@@ -191,7 +191,7 @@ describe('a call that any live peer may answer', () => {
     const [one, two] = [await peer(), await peer()]
     const client = await clientOf([one, two])
     await knowsAll(client, 2)
-    one.refuse = two.refuse = firstTimes(1, ['Retired', { message: 'gone' }])
+    one.refuse = two.refuse = failFirstCalls(1, ['Retired', { message: 'gone' }])
     expect(await client.any(contract, { version: 1 }).insert(1)).toEqual([1])
     expect(one.executed.length + two.executed.length).toBe(1)
   })
@@ -201,10 +201,10 @@ describe('a call that any live peer may answer', () => {
     const client = await clientOf([one, two])
     await knowsAll(client, 2)
     const set = client.any(contract, { version: 1 })
-    one.loseAnswer = two.loseAnswer = firstTimes(1, ['Upgrading', { message: 'killed', executed: 'unknown' }])
+    one.loseAnswer = two.loseAnswer = failFirstCalls(1, ['Upgrading', { message: 'killed', executed: 'unknown' }])
     await set.insert(1)
     expect(one.executed.length + two.executed.length).toBe(1)
-    one.loseAnswer = two.loseAnswer = firstTimes(1, ['Upgrading', { message: 'killed', executed: 'unknown' }])
+    one.loseAnswer = two.loseAnswer = failFirstCalls(1, ['Upgrading', { message: 'killed', executed: 'unknown' }])
     await set.contains(1)
     expect([one.executed.length, two.executed.length].every(count => count > 0)).toBe(true)
   })
@@ -238,7 +238,7 @@ describe('a call that any live peer may answer', () => {
 
   it('fails with the reason if no peer serves the version', async () => {
     const one = await peer()
-    one.refuse = firstTimes(99, ['Retired', { message: 'version 1 is retired here' }])
+    one.refuse = failFirstCalls(99, ['Retired', { message: 'version 1 is retired here' }])
     const client = await clientOf([one])
     const call = client.any(contract, { version: 1, deadlineMs: 200 }).insert(1)
     await expect(call).rejects.toMatchObject({ code: 'Retired', detail: { executed: 'no' } })

@@ -2,13 +2,13 @@ import { mkdtemp, rm } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { CallError } from '@instar/core'
-import { Caller, type CallerInit, type CallHeader } from '@instar/rpc'
-import { decodeValue, encodeValue, openSession, openSessionMethod } from '@instar/simulator-runtime/codec'
+import { type CallHeader, RpcCaller, type RpcCallerInit } from '@instar/rpc'
+import { decodeValue, encodeValue, openSession, openSessionMethodName } from '@instar/simulator-runtime/codec'
 import { createTestObject, type TestObject } from '@instar/simulator-runtime/testing'
 import fc from 'fast-check'
 import { expect, it } from 'vitest'
 import { propertyRuns, propertyTimeout } from '../../../test/property-budget.js'
-import { copy, tally, tallyV1, twin } from './tally.js'
+import { copyUpgrade, tally, tallyV1, twinUpgrade } from './tally.js'
 
 // These tests connect real callers to a real object. Only the network is simulated: fast-check chooses which requests and answers get lost.
 
@@ -60,7 +60,7 @@ class World {
   #late: Array<() => Promise<unknown>> = []
   readonly #object: TestObject
   readonly #other: TestObject
-  readonly #callers: readonly Caller[]
+  readonly #callers: readonly RpcCaller[]
   readonly #fates = new Map<string, Fate[]>()
   #strangers = 0
   #phase: 'old' | 'trial' | 'new' = 'old'
@@ -75,11 +75,11 @@ class World {
     this.#object = object
     this.#other = other
     this.#callers = [0, 1, 2].map(
-      caller => new Caller({ reach: this.#lineOf(`caller ${caller}`), chainIdAt: () => undefined, openSession })
+      caller => new RpcCaller({ reach: this.#lineOf(`caller ${caller}`), chainIdAt: () => undefined, openSession })
     )
   }
 
-  static async create(directory: string, upgrade: typeof twin): Promise<World> {
+  static async create(directory: string, upgrade: typeof twinUpgrade): Promise<World> {
     const limits = { sessionsMax, outboxRetryMsMin: 1, outboxRetryMsMax: 5 }
     const other = await createTestObject({
       versions: [tallyV1],
@@ -107,11 +107,11 @@ class World {
   }
 
   /** Simulates the network for one caller. Each attempt gets the next result from the call's `fates`. */
-  #lineOf(caller: string): CallerInit['reach'] {
+  #lineOf(caller: string): RpcCallerInit['reach'] {
     const arrive = async ({ version, method, ...header }: CallHeader, body: Uint8Array): Promise<Uint8Array> => {
       const { host } = this.#object
       if (this.#dead.has(host)) throw broken()
-      if (method === openSessionMethod) this.opened.set(caller, (this.opened.get(caller) ?? 0) + 1)
+      if (method === openSessionMethodName) this.opened.set(caller, (this.opened.get(caller) ?? 0) + 1)
       const answer = await this.#object.call(version, method, decodeValue(body) as unknown[], { ...header, caller })
       if (this.#dead.has(host)) throw broken()
       return encodeValue(answer)
@@ -182,7 +182,7 @@ class World {
       kind,
       remainingMs: deadlineMs
     } as const
-    const answered = (this.#callers[caller] as Caller)
+    const answered = (this.#callers[caller] as RpcCaller)
       .call(() => ['object'], call)
       .then(
         () => 'answered' as const,
@@ -212,12 +212,12 @@ class World {
 }
 
 it.each([
-  ['no calls', twin],
-  ['the calls of the trial', copy]
+  ['no calls', twinUpgrade],
+  ['the calls of the trial', copyUpgrade]
 ])(
   'runs each answered command exactly once despite lost messages, restarts and other callers, if rolling back loses %s',
   async (_, upgrade) => {
-    const isLossy = upgrade !== twin
+    const isLossy = upgrade !== twinUpgrade
     await fc.assert(
       fc.asyncProperty(steps, async schedule => {
         const directory = await mkdtemp(join(tmpdir(), 'instar-once-'))

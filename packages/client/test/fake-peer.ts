@@ -1,20 +1,20 @@
 import { randomBytes } from 'node:crypto'
-import { defined, CallError } from '@instar/core'
+import { CallError, omitUndefined } from '@instar/core'
 import {
-  connectionParts,
-  ChannelPool,
-  decodeOpening,
-  encodeHello,
-  encodeUpdate,
-  Libp2pTransport,
-  greet,
-  pullMethod,
-  rpcProtocol,
-  watchMethod,
   type CallHeader,
-  type Hello
+  ChannelPool,
+  createConnectionModules,
+  decodeSubscribeBody,
+  encodeHello,
+  encodeSubscriptionUpdate,
+  exchangeHellos,
+  Libp2pTransport,
+  pullMethod,
+  type RpcHello,
+  rpcProtocol,
+  watchMethod
 } from '@instar/rpc'
-import { decodeValue, encodeValue, openSessionMethod } from '@instar/simulator-runtime/codec'
+import { decodeValue, encodeValue, openSessionMethodName } from '@instar/simulator-runtime/codec'
 import type { PrivateKey } from '@libp2p/interface'
 import { createLibp2p } from 'libp2p'
 
@@ -31,7 +31,7 @@ export interface FakePeer {
   loseAnswer: (header: CallHeader) => CallError | undefined
   /** Aborts all streams without sending a goodbye message. */
   cut(): void
-  tell(hello: Partial<Hello>): void
+  tell(hello: Partial<RpcHello>): void
   stop(): Promise<void>
 }
 
@@ -40,10 +40,10 @@ export interface FakePeer {
  * retried requests, and its sessions never expire. A watched query has a single result: the peer's id.
  */
 export async function startFakePeer(
-  init: Partial<Hello> & { identity?: PrivateKey; port?: number } = {}
+  init: Partial<RpcHello> & { identity?: PrivateKey; port?: number } = {}
 ): Promise<FakePeer> {
   const { identity, port = 0, ...fields } = init
-  let hello: Hello = {
+  let hello: RpcHello = {
     format: { min: 1, max: 1 },
     network,
     role: 'peer',
@@ -55,9 +55,9 @@ export async function startFakePeer(
     ...fields
   }
   const node = await createLibp2p({
-    ...defined({ privateKey: identity }),
+    ...omitUndefined({ privateKey: identity }),
     addresses: { listen: [`/ip4/127.0.0.1/tcp/${port}`] },
-    ...connectionParts(),
+    ...createConnectionModules(),
     connectionMonitor: { enabled: false }
   })
   const pool = new ChannelPool({ open: () => Promise.reject(new Error('a fake peer dials nobody')) })
@@ -82,11 +82,14 @@ export async function startFakePeer(
   async function answer(header: CallHeader, body: Uint8Array): Promise<Uint8Array> {
     const refusal = peer.refuse(header)
     if (refusal !== undefined) throw refusal
-    if (header.method === openSessionMethod) return encodeValue(randomBytes(16).toString('hex'))
+    if (header.method === openSessionMethodName) return encodeValue(randomBytes(16).toString('hex'))
     if (header.method === pullMethod) return new Promise(() => undefined)
-    const opening = header.method === watchMethod ? decodeOpening(body) : undefined
+    const opening = header.method === watchMethod ? decodeSubscribeBody(body) : undefined
     if (opening?.verdict === 'accept')
-      return encodeUpdate({ ...opening.value, outcome: { id: 'a', bytes: encodeValue(peer.peerId), isReset: false } })
+      return encodeSubscriptionUpdate({
+        ...opening.value,
+        outcome: { id: 'a', bytes: encodeValue(peer.peerId), isReset: false }
+      })
     const key = `${header.session} ${header.seq}`
     let result = header.session === undefined ? undefined : answers.get(key)
     if (result === undefined) {
@@ -103,7 +106,7 @@ export async function startFakePeer(
   await node.handle(rpcProtocol, async (stream, connection) => {
     const caller = connection.remotePeer.toString()
     try {
-      pool.add(caller, await greet({ transport: new Libp2pTransport(stream), hello, onCall: answer }))
+      pool.add(caller, await exchangeHellos({ transport: new Libp2pTransport(stream), hello, onCall: answer }))
     } catch {
       // Safe to ignore: the test checks the same error on the caller's side.
     }
@@ -112,7 +115,10 @@ export async function startFakePeer(
 }
 
 /** Creates a function that returns this error for the first `times` calls. */
-export function firstTimes(times: number, error: ConstructorParameters<typeof CallError>): () => CallError | undefined {
+export function failFirstCalls(
+  times: number,
+  error: ConstructorParameters<typeof CallError>
+): () => CallError | undefined {
   let left = times
   return () => (left-- > 0 ? new CallError(...error) : undefined)
 }

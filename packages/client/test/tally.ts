@@ -84,7 +84,7 @@ class Twin extends Tally {
 export const tallyV1 = defineClass(tally, Tally)
 
 /** An upgrade that keeps both the old and the new state up to date, so a rollback loses no writes. */
-export const twin = defineUpgrade({
+export const twinUpgrade = defineUpgrade({
   from: tallyV1,
   to: defineClass(tally2, Tally, { calls: [tally] }),
   twin: {
@@ -95,7 +95,7 @@ export const twin = defineUpgrade({
 })
 
 /** An upgrade that transforms the state once. A rollback restores the old state and loses all writes since the upgrade. */
-export const copy = defineUpgrade({
+export const copyUpgrade = defineUpgrade({
   from: tally,
   to: defineClass(tally2, Tally, { calls: [tally] }),
   future: { model: 'direct', implementation: Forwarder },

@@ -36,11 +36,11 @@ export function isAnonymousCaller(name: string): boolean {
  * Returns the caller name that the service sees. All clients of one token appear as `token:<name>`, over HTTP and over libp2p. A member's
  * program appears as the id of its peer.
  */
-export function shownCaller(name: string): string {
+export function toVisibleCallerName(name: string): string {
   return /^(?:http:)?(token:[^:]+)/.exec(name)?.[1] ?? name.replace(/^http:member:/, '')
 }
 
 /** Whether messages identify this caller by its token or its HTTP listener, and not by a peer id. */
-export function isNamedCaller(name: string): boolean {
-  return isHttpCaller(shownCaller(name)) || shownCaller(name).startsWith('token:')
+export function isTokenOrHttpCaller(name: string): boolean {
+  return isHttpCaller(toVisibleCallerName(name)) || toVisibleCallerName(name).startsWith('token:')
 }

@@ -94,7 +94,7 @@ export const defaultTiming = Object.freeze({
  * Returns the delay before the next attempt, after this many consecutive failures. The delay starts at `retryMinMs`, and doubles up to
  * `retryMaxMs`.
  */
-export function backoffMs(timing: Pick<Timing, 'retryMinMs' | 'retryMaxMs'>, attempt: number): number {
+export function computeBackoffMs(timing: Pick<Timing, 'retryMinMs' | 'retryMaxMs'>, attempt: number): number {
   return Math.min(timing.retryMaxMs, timing.retryMinMs * 2 ** Math.min(attempt - 1, 20))
 }
 
@@ -118,7 +118,7 @@ export function isFinalFailure(
 export interface LocalPolicy {
   /** If true, the peer starts no upgrades. With `unload`, it also runs no code of a newer version, regardless of `keepOut`. */
   readonly hold: boolean | 'unload'
-  /** Whether the peer loads and installs only versions that the operator has approved one by one; see `lacksConsent`. */
+  /** Whether the peer loads and installs only versions that the operator has approved one by one; see `needsOperatorConsent`. */
   readonly ask: boolean
   /** Whether the operator approves every version in advance. Schedules such as `manual` wait for an approval. */
   readonly approve: boolean

@@ -146,14 +146,14 @@ export class InstarError extends Error {
 
 /** Returns the message of any thrown value, on one line and with limited length. */
 export function messageOf(thrown: unknown, charactersMax = 500): string {
-  const text = textOf(thrown)
+  const text = safeErrorText(thrown)
   // Match whole runs of white space. A pattern for a line break between spaces would take quadratic time, and a remote caller can choose the text.
   const line = text.replace(/\s+/g, run => (run.includes('\n') ? ' ' : run))
   return line.length > charactersMax ? `${line.slice(0, charactersMax)}…` : line
 }
 
 /** Converts a thrown value to text, and never throws. Third-party code can throw an object that throws again when its message is read. */
-function textOf(thrown: unknown): string {
+function safeErrorText(thrown: unknown): string {
   try {
     const text: unknown = thrown instanceof Error ? thrown.message : thrown
     return String(text)
@@ -179,12 +179,12 @@ export function errorCodeOf(thrown: unknown): string {
 }
 
 /** Turns the error for a missing file into `undefined`, and throws every other error again. Pass it to `catch`. */
-export function unlessMissing(thrown: unknown): undefined {
+export function ignoreMissingFile(thrown: unknown): undefined {
   if (errorCodeOf(thrown) !== 'ENOENT') throw thrown
 }
 
 /** Returns a handler for `catch` that turns an error with this code into `undefined`, and throws every other error again. */
-export function unlessCode(code: ErrorCode): (thrown: unknown) => undefined {
+export function ignoreErrorCode(code: ErrorCode): (thrown: unknown) => undefined {
   return thrown => {
     if (errorCodeOf(thrown) !== code) throw thrown
   }

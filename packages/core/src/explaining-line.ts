@@ -18,7 +18,7 @@ const recentLines = 5
 const charactersMax = 300
 
 /** Returns the line of a failed process's output that best explains the failure, or an empty string if no line does. */
-export function explainingLine(output: string): string {
+export function extractErrorLine(output: string): string {
   const all = output.split(/\r?\n/).map(line => line.slice(0, 2 * charactersMax))
   const lines = all.filter(line => !noise.some(pattern => pattern.test(line)))
   // Python ends a traceback with the exception, which can have any name.

@@ -1,50 +1,57 @@
-export { closing } from './primitives/closing.js'
-export { defined, finite } from './primitives/defined.js'
+export { useAndClose } from './primitives/closing.js'
+export { finiteOrUndefined, omitUndefined } from './primitives/defined.js'
 export { InFlightMap } from './primitives/in-flight-map.js'
-export { setNewest } from './primitives/set-newest.js'
+export { setAndEvictOldest } from './primitives/set-newest.js'
 export { unlessAborted } from './primitives/unless-aborted.js'
 export {
-  groupsPerPeerMax,
+  type Announcement,
   announcementBytesMax,
+  type AnnouncementContent,
   certificateBytesMax,
   encodeAnnouncement,
   epochMax,
-  listTrouble,
+  groupsPerPeerMax,
+  isFailedOrInconclusive,
+  listFailedOrInconclusive,
   parseAnnouncement,
-  decisivePartOf,
   reportsFailure,
-  reportsTrouble,
-  type Announcement,
-  type AnnouncementContent,
+  selectDecisionFields,
   type VersionRef,
   waitKinds
 } from './announcement/announcement.js'
-export { reasonCodeOf, reasonOfError, toReason, wholeWords, type Reason, processNamePattern } from './reason.js'
-export { explainingLine } from './explaining-line.js'
-export { flawOfLabels, flawOfPeerName, peerNamePattern, toPeerName, type Labels } from './descriptor/labels.js'
 export {
-  chooseRun,
-  refusesCommands,
+  createFailureReason,
+  errorToReason,
+  fullTextOf,
+  processNamePattern,
+  type Reason,
+  reasonCodeOf
+} from './reason.js'
+export { extractErrorLine } from './explaining-line.js'
+export { peerNamePattern, toPeerName, validateLabels, validatePeerName, type Labels } from './descriptor/labels.js'
+export {
+  type AnnouncedRun,
+  type DuplicateStatus,
   handleDuplicateRun,
-  type OwnRun,
-  type Run,
-  type CopyStanding
+  type LocalRunState,
+  markRunAsChosen,
+  refusesCommands
 } from './announcement/duplicate-run.js'
 export {
-  bundleBytes,
   bundleBytesMax,
+  bundleChunkBytes,
   bundleChunksMax,
   bundleFilesMax,
-  bundleId,
   bundlePathLengthMax,
-  chunkBytes,
-  encodeManifest,
+  computeBundleId,
+  encodeBundleManifest,
   imageBytesMax,
   imageTreePath,
   isBundlePath,
   manifestBytesMax,
-  parseManifest,
-  type Manifest,
+  parseBundleManifest,
+  totalBundleBytes,
+  type BundleManifest,
   type ManifestFile
 } from './bundle/manifest.js'
 export {
@@ -53,34 +60,34 @@ export {
   assetFolder,
   assetIndexPath,
   parseAssetIndex,
-  pinnedPrefix,
+  pinnedAssetUrlPrefix,
   toUrlPath,
   type AssetIndex
 } from './bundle/assets.js'
 export {
   imageEntriesMax,
-  imageEntriesOf,
   imageTreeBytesMax,
+  iterateImageEntries,
   parseImageTree,
   type ImageEntry
 } from './bundle/image-tree.js'
 export {
   CallError,
+  type CallErrorCode,
   callErrorCodes,
+  type CallErrorDetail,
+  type HttpErrorResponse,
   isCallErrorCode,
-  isHttpAnswer,
-  type HttpAnswer,
-  dependsOnCode,
+  isHttpErrorResponse,
+  isImplementationError,
   isProvisionalRevision,
   isRetryable,
   toCallError,
-  toProvisional,
-  type CallErrorCode,
-  type CallErrorDetail
+  toProvisionalError
 } from './call/call-error.js'
 export {
-  scopeWords,
-  tokenLifeMs,
+  defaultTokenLifetimeMs,
+  describeTokenScope,
   tokenNamePattern,
   tokenPrefix,
   tokenSchema,
@@ -88,441 +95,528 @@ export {
   type Token
 } from './call/token.js'
 export { parseTraceparent } from './call/traceparent.js'
-export { extendTrail } from './call/call-trail.js'
-export { isAnonymousCaller, isHttpCaller, shownCaller, toCallerName, type CallerIdentity } from './caller-name.js'
+export { extendCallTrail } from './call/call-trail.js'
+export {
+  isAnonymousCaller,
+  isHttpCaller,
+  toCallerName,
+  toVisibleCallerName,
+  type CallerIdentity
+} from './caller-name.js'
 export { isTimerCaller, originalCaller, toTimerCaller } from './call/timer-caller.js'
 export { crc32c } from './codec/crc32c.js'
 export { fromHex, sha256Hex, toHex } from './codec/hash.js'
-export { toIsoEnd, toIsoTime } from './codec/iso-time.js'
+export { toIsoExpiry, toIsoTime } from './codec/iso-time.js'
 export { isSameJson, maybeParseJson, parseBoundedJson, toCanonicalJson, type Json } from './codec/json.js'
 export { toOneLine, toPrintableJson } from './codec/printable.js'
 export {
-  bundlesOfUpgrade,
-  callsOfUpgrade,
-  codeOfUpgrade,
-  descriptorBytesMax,
-  losesLengthMax,
-  descriptorHash,
-  encodeDescriptor,
-  addsLengthMax,
-  isExtension,
-  isOnSameState,
-  parseDescriptor,
-  parseDescriptorOrOutline,
+  additionsTextLengthMax,
+  canFollowSkippedVersions,
   type ClassUpgrade,
   type Descriptor,
-  bundlesOfVersion,
+  descriptorBytesMax,
+  descriptorHash,
+  encodeDescriptor,
   type InstarUpdate,
-  canBeSkipped,
-  canFollowSkip
+  isExtension,
+  isSkippableWhenBad,
+  listCalledContracts,
+  listUpgradeBundles,
+  listUpgradeModules,
+  listVersionBundles,
+  lossDescriptionLengthMax,
+  parseDescriptor,
+  parseDescriptorOrOutline,
+  upgradeSharesState
 } from './descriptor/descriptor.js'
-export { createNamer, downloadWords, durationWords, plural, shortPeer, sizeWords, toClause } from './words.js'
 export {
-  caughtUpMsOf,
+  createPeerIdReplacer,
+  describeDownload,
+  formatCount,
+  formatDuration,
+  formatSize,
+  shortenPeerId,
+  stripFullStop
+} from './words.js'
+export {
+  defaultReadyTimeoutMs,
+  defaultStopTimeoutMs,
   type Endpoint,
   endpointsOf,
-  isDirect,
-  mainEndpoint,
-  mayBeWorker,
-  flawOfProgram,
-  flawOfReplicated,
-  rehearsalCommandOf,
-  releasePath,
-  routelessBundleId,
-  type Program,
-  bundlesOfProgram,
-  filesOfProgram,
-  listensAt,
+  findReplacedBundle,
+  hasCustomReadyCheck,
+  isDirectEndpoint,
+  listensAtEndpoint,
+  listInStartOrder,
+  listProcessBundles,
+  listProgramBundles,
+  listProgramProcesses,
+  listSupportedPlatforms,
+  mainEndpointName,
   mainProcessOf,
-  platformsOf,
-  processesOf,
-  type ProcessFiles,
+  mayBeUndeclaredWorker,
+  type ProcessBundle,
   type ProcessPlan,
-  hasOwnCheck,
-  replacedBundle,
-  withDependencies,
+  type Program,
   type ProgramPlan,
-  readyMsDefault,
-  stopMsDefault
+  rehearsalCommandOf,
+  requiredCaughtUpMs,
+  routelessBundleId,
+  sandboxReleasePath,
+  validateProgram,
+  validateReplicatedUpgrade
 } from './descriptor/program.js'
 export {
-  channelName,
-  peerIdText,
+  channelNameSchema,
+  peerIdSchema,
   simulationModels,
   stateKinds,
   type CodeRef,
   type SimulationModel
 } from './descriptor/fields.js'
-export { raiseWords, restartMsMax } from './time-limits.js'
-export { flawOfHealth, readyCheckMs, readyProbeMethod, healthPolicyOf, type Health } from './health/policy.js'
+export { formatRaiseTimeoutHint, updateDowntimeMsMax } from './time-limits.js'
 export {
-  functionsOf,
-  partsOf,
-  soakMsOf,
+  type DeclaredHealthPolicy,
+  readyCheckTimeoutMs,
+  readyProbeMethod,
+  resolveHealthPolicy,
+  validateHealthPolicy
+} from './health/policy.js'
+export {
+  flattenStrategy,
+  listSchedulingFunctions,
+  requiredSoakMs,
   type FunctionStrategy,
+  type RollOutStage,
   type Schedule,
   type SimpleStrategy,
-  type Stage,
   type Strategy
 } from './descriptor/schedule.js'
-export { fillMembers, membersPlaceholdersOf } from './descriptor/member-placeholders.js'
-export { usedFeatures, withRuntime, type Feature } from './descriptor/features.js'
-export type { Capability } from './descriptor/runtime.js'
-export { firstTooNew } from './version-log/version-log.js'
-export type { Needs } from './descriptor/descriptor.js'
+export { expandMembersPlaceholders, findMembersPlaceholders } from './descriptor/member-placeholders.js'
+export { listUsedFeatures, withRequiredRuntime, type FormatFeature } from './descriptor/features.js'
+export type { HostCapability } from './descriptor/runtime.js'
+export { findFirstUnsupportedVersion } from './version-log/version-log.js'
+export type { SystemRequirements } from './descriptor/descriptor.js'
 export {
-  canRun,
+  defaultRuntimeRequirement,
   instarVersion,
+  isLaterRelease,
   isNewerInstar,
-  seriesOf,
-  skipsSeries,
-  builtRuntime,
-  isLaterRelease
+  satisfiesRuntime,
+  skipsReleaseSeries,
+  toReleaseSeries
 } from './descriptor/runtime.js'
 export { sourceVersionOf, sourceVersionsOf } from './descriptor/source-versions.js'
-export { getsDataFolder, obstacleToOverlap } from './descriptor/overlap.js'
+export { findOverlapBlocker, usesDataFolder } from './descriptor/overlap.js'
 export {
-  coverageWords,
+  compareVolumes,
+  describeSnapshotCoverage,
   describeVolume,
-  foldersOf,
-  programWarnings,
-  volumeChangesOf,
-  withKept
+  listFolderVolumes,
+  listProgramChangeWarnings,
+  withKeptVolumes
 } from './descriptor/volumes.js'
-export { removedFeatureOf } from './descriptor/removed.js'
-export { traitsOf } from './traits.js'
-export { stateWords, upgradeWords, type UpgradeWords, updateWords } from './descriptor/upgrade-words.js'
+export { findRemovedFeature } from './descriptor/removed.js'
+export { serviceTraitsOf } from './traits.js'
+export {
+  describeClassUpgrade,
+  describeInstarUpdate,
+  describeStateStorage,
+  type UpgradeDescription
+} from './descriptor/upgrade-words.js'
 export {
   errorCodeOf,
   errorCodes,
+  ignoreErrorCode,
+  ignoreMissingFile,
   InstarError,
   invariant,
   InvariantViolation,
   messageOf,
-  unlessCode,
-  unlessMissing,
   type ErrorCode,
   type ErrorDetail
 } from './errors.js'
 export { assertNodeVersion } from './node-version.js'
 export { parseScheduleDecision } from './gates/schedule-decision.js'
 export {
-  namedMax,
-  placeSteps,
-  type PeerCount,
-  type PeerFacts,
+  peerIdsPerRowMax,
+  rollOutPositionBuckets,
+  type LocalPeerAttributes,
+  type PeerCountRow,
+  type RemotePeerAttributes,
   type ScheduleDecision,
   type ScheduleInputs,
-  type SelfFacts,
   type WaitKind
 } from './state/schedule-inputs.js'
-export { gatesInForce } from './lifecycle/gates-in-force.js'
-export { waitedForBySchedule } from './lifecycle/schedule/schedule-inputs.js'
+export { listApplicableGates } from './lifecycle/gates-in-force.js'
+export { listPeersAwaitedBySchedule } from './lifecycle/schedule/schedule-inputs.js'
 export {
-  codeOfPlan,
-  keepsState,
-  programsOfPlan,
-  switchStages,
   type CalledContract,
   type HostPlan,
   type KeptState,
+  listPlanModules,
+  listPlanPrograms,
   type ObjectPlan,
+  planKeepsState,
   type ReverseStep,
+  type Rollback,
   type SimulationPlan,
   type StateKind,
   type StateMeta,
   type StateSpaces,
   type SwitchStage,
+  switchStages,
   type TransformKind,
-  type UpgradeStep,
-  type Rollback
+  type UpgradeStep
 } from './host-plan/host-plan.js'
-export { canExtendChain, futureChain, lowestServable, pastChain, pastCodeOf } from './host-plan/servable.js'
+export {
+  buildFutureSimulationChain,
+  buildPastSimulationChain,
+  canExtendSimulationChain,
+  lowestServableVersion,
+  resolvePastSimulationCode
+} from './host-plan/servable.js'
 export { decodeJournal, encodeJournalRecord } from './codec/journal-record.js'
 export {
   comparePhases,
-  isStopped,
-  isSwitching,
+  describePhase,
   isFailurePhase,
-  isInHost,
-  occupiesLimit,
-  phases,
+  isLoadedBeforeUpgrade,
+  isStoppedPhase,
+  isSwitchingOrOnTrial,
+  isSwitchingPhase,
   type Phase,
-  phaseWords,
-  stateOf,
-  versionStates,
-  type VersionState
+  toVersionState,
+  versionPhases,
+  type VersionState,
+  versionStates
 } from './phase.js'
 export { encodeTicket, parseTicket, type Ticket, type TicketInvitation } from './ticket/ticket.js'
 export { accept, ignore, reject, type Verdict } from './verdict.js'
-export { firstClosed, gatesOf } from './gates/all-gates.js'
-export { awaitedGroup, groupWords, leftOutWords, limitGate } from './gates/limit-gate.js'
-export { slotViewOf } from './hosting/standing.js'
-export { limitedGroups, type Group } from './roster/slots.js'
-export { alarmingFailures, healthGate, pausingPeers } from './gates/health-gate.js'
-export { gates, namePeers, type GateState } from './state/gate.js'
-export { isInWindow, nextOpeningMs, weekdays, type MaintenanceWindow } from './descriptor/maintenance-window.js'
-export { timeIn, type LocalTime } from './descriptor/local-time.js'
-export { isDownWithOld } from './hosting/supervise.js'
-export { deadlineOf, overdueVersions } from './gates/overdue.js'
-export { peerWaits, stuckPeers, type PeerWait } from './gates/peer-waits.js'
-export { isJournalEntry, type JournalEntry, type OperatorCommand } from './state/journal-entries.js'
-export { isAdmittedPeer, differsFrom, stoppingShare } from './gates/count.js'
-export { downtimeGate, lacksApproval } from './gates/schedule-gate.js'
+export { evaluateUpgradeGates, findFirstClosedGate } from './gates/all-gates.js'
 export {
-  guides,
+  describeUngroupedReplicas,
+  evaluateLimitGate,
+  findGroupWithoutFreeSlot,
+  formatGroupName
+} from './gates/limit-gate.js'
+export { buildSlotView } from './hosting/standing.js'
+export { listLimitedGroups, type LimitedGroup } from './roster/slots.js'
+export { evaluateHealthGate, listPausingInconclusivePeers, listPeersWithAlarmingFailures } from './gates/health-gate.js'
+export { formatShortPeerIds, gateNames, type GateState } from './state/gate.js'
+export {
+  isInMaintenanceWindow,
+  nextWindowOpeningMs,
+  weekdays,
+  type MaintenanceWindow
+} from './descriptor/maintenance-window.js'
+export { toLocalTime, type LocalTime } from './descriptor/local-time.js'
+export { areBothVersionsDown } from './hosting/supervise.js'
+export { describeUpgradeDeadline, listOverdueVersions } from './gates/overdue.js'
+export { listPeerWaits, selectStuckPeerWaits, type PeerWait } from './gates/peer-waits.js'
+export { isJournalEntry, type JournalEntry, type OperatorCommand } from './state/journal-entries.js'
+export { blockingPeerShare, findFirstDivergentVersion, isAdmittedPeer } from './gates/count.js'
+export { evaluateDowntimeGate, lacksScheduleApproval } from './gates/schedule-gate.js'
+export {
+  findUnapprovedFirstVersion,
   hasSyncedWithMember,
-  unapprovedFirstVersion,
+  listReachableMembers,
+  runsStandalone,
   waitsForTicketPeer,
-  waitsForUnknownVersion,
-  isAlone
+  waitsForUnknownVersion
 } from './lifecycle/join.js'
 export {
-  adviceOn,
-  adviceOnSkip,
-  isBlocking,
+  buildProblemAdvice,
+  buildSkipAdvice,
+  describeRemoteProblem,
   isInconclusiveCode,
-  isWait,
-  kindOf,
-  wordsThere,
+  isLocalBlockerCode,
+  isWaitCode,
+  problemDefinitionOf,
   type Problem
 } from './problems/advice.js'
 export {
-  adviceHere,
-  inconclusiveWords,
-  obstacleToApproval,
-  obstacleToOrder,
-  obstacleToRetirement
+  buildOperatorAdvice,
+  describeInconclusiveVersion,
+  findApprovalBlocker,
+  findOperatorCommandBlocker,
+  findRetirementBlocker
 } from './problems/obstacles.js'
-export { isRevertHalt, revertMark } from './old-texts.js'
-export { announcedProblems, problemsHere } from './problems/problems.js'
-export type { OperatorOrder, Remedy } from './problems/advice.js'
-export { carriedStops, lacksConsent, localStopOf, type StoredStops } from './state/stop.js'
-export { compactEntries } from './lifecycle/start.js'
-export { divergedAt, floorOf, rollbackTargetOf } from './state/history.js'
-export { snapshotRevertOf } from './state/stop.js'
-export { haltOrForkOf, divergedWords, isLeftBehind, updateStopOf, serviceHaltOf, mayInstall } from './state/stop.js'
+export { isRevertHalt, revertHaltReasonPrefix } from './old-texts.js'
+export { listAnnouncedProblems, listLocalProblems } from './problems/problems.js'
+export type { OperatorCommandKind, Remedy } from './problems/advice.js'
 export {
-  backoffMs,
-  defaultTiming,
-  type PeerConfig,
-  type Timing,
+  carryOverOperatorStops,
+  findOperatorStop,
+  needsOperatorConsent,
+  type StoredOperatorStops
+} from './state/stop.js'
+export { buildCompactedJournal } from './lifecycle/start.js'
+export { findDivergedVersion, lowestRunnableVersion, rollbackTargetOf } from './state/history.js'
+export { findSnapshotRevert } from './state/stop.js'
+export {
+  describeDivergence,
+  findHaltOrFork,
+  findInstarUpdateStop,
+  findServiceVersionHalt,
+  lacksUpgradeToRepair,
+  mayInstallVersion
+} from './state/stop.js'
+export {
+  computeBackoffMs,
   defaultPolicy,
+  defaultTiming,
   type LocalPolicy,
+  type PeerConfig,
   type PolicyField,
-  type PolicyOverrides
+  type PolicyOverrides,
+  type Timing
 } from './config.js'
-export { effectivePolicy, trialPolicy } from './state/policy.js'
-export { crashLoopOf, crashLoopWords } from './health/crashes.js'
+export { effectivePolicy, resolveTrialHealthPolicy } from './state/policy.js'
+export { describeCrashLoop, detectCrashLoop } from './health/crashes.js'
 export type { Effect } from './state/effect.js'
 export {
-  isErrorStatus,
-  inconclusiveRehearsals,
-  routeErrorsMin,
-  slowCallMs,
-  type AnswerFigures,
-  type InconclusiveRehearsal
+  acceptableMedianLatencyMs,
+  type InconclusiveRehearsalKind,
+  inconclusiveRehearsalKinds,
+  isServerErrorStatus,
+  type ResponseStats,
+  routeErrorsMin
 } from './health/inconclusive.js'
-export { badVerdictOf, judgedVersionOf, untestedVersionOf, whyInconclusive } from './hosting/judged-version.js'
 export {
-  describeCounted,
-  describeLoss,
+  findFailureAfterCommit,
+  findInconclusiveReason,
+  findMonitoredVersion,
+  findUntestedVersion
+} from './hosting/judged-version.js'
+export {
+  dataLossKinds,
+  describeCountedData,
+  describeDataLoss,
   isDeclaredLoss,
-  isTransient,
-  listOpenLosses,
-  lossKinds,
+  isTransientDataName,
+  listUnacceptedLosses,
   validateDrops,
-  type CountOrder,
   type DataCount,
-  type Loss
+  type DataCountRequest,
+  type DataLoss
 } from './health/data-count.js'
-export { findLastCount, listDeclaredDrops } from './state/counts.js'
+export { findLastDataCount, listDeclaredDrops } from './state/counts.js'
 export {
-  caughtBy,
-  describeLeftOut,
-  differenceKinds,
-  leftOutCauses,
-  type Difference,
-  type DifferenceKind,
-  type LeftOutCause,
-  type Replay
+  describeOmittedRoutes,
+  findReplayBlocker,
+  replayDifferenceKinds,
+  routeOmissionCauses,
+  type ReplayDifference,
+  type ReplayDifferenceKind,
+  type ReplayResult,
+  type RouteOmissionCause
 } from './health/replay.js'
-export { lastReplayOf } from './state/replays.js'
+export { findLastReplay } from './state/replays.js'
 export {
-  coverageSchema,
   coverageStatements,
   noReplayReasons,
-  type Coverage,
-  type CoverageKind
+  rehearsalCoverageSchema,
+  type CoverageKind,
+  type RehearsalCoverage
 } from './health/coverage.js'
-export { findRunningCoverage } from './state/running-coverage.js'
-export type { CallFigures, FailedCall, FailedOutgoingCall, ProbeOutcome } from './health/judge.js'
-export type { CheckOutcome, DatabasesOutcome, Fact, FoundState, Outcome, RehearsalOutcome } from './state/input.js'
+export { findRunningVersionCoverage } from './state/running-coverage.js'
+export type { CallStats, FailedCall, FailedOutgoingCall, ProbeOutcome } from './health/judge.js'
+export type {
+  CoreEvent,
+  DatabaseCheckOutcome,
+  EffectOutcome,
+  ProgramCheckOutcome,
+  RehearsalOutcome,
+  StoredStateVersion
+} from './state/input.js'
 export type { Now } from './now.js'
 export {
+  buildUpgradeWaveOrder,
+  countsTowardsRollingLimit,
+  estimateIntroductionMs,
+  findRollingLimits,
   hasWaves,
-  introductionMs,
   isInStage,
   isIntroducedInWaves,
-  isLimitedBy,
-  findRollingLimits,
-  passedShare,
   sortIntoWaves,
   toWavePeer,
-  upgradeOrderOf,
-  waveOverheadMs,
   type WaveOrder,
+  waveOverheadMs,
+  wavePassedShare,
   type WavePeer,
   type WaveStatus
 } from './gates/waves.js'
-export type { MachineFacts, OldState } from './state/host-state.js'
-export { servedOldVersions, type Need } from './lifecycle/retire/retire.js'
-export { routesOf, servedRange, type VersionRoute, type Routes } from './hosting/routes.js'
-export { createPeerState, hasJoined, isInFirstStart, type PeerState, type VersionProgress } from './state/state.js'
-export { followsSkip, planSkips, skipReason } from './state/skips.js'
-export { firstStartWait } from './lifecycle/trial/first-start.js'
-export { nextVersion, effectiveBack, needsRoundTrip } from './hosting/goal.js'
+export type { MachineMeasurement, OldState } from './state/host-state.js'
+export { listServedOldVersions, type RetirementStatus } from './lifecycle/retire/retire.js'
+export { buildRoutingTable, type RoutingTable, servedVersionRange, type VersionRoute } from './hosting/routes.js'
+export { createPeerState, hasJoined, mayBeMigratingData, type PeerState, type VersionProgress } from './state/state.js'
+export { createSkipReason, planVersionSkips, skipsEarlierVersion } from './state/skips.js'
+export { firstStartWaitReason } from './lifecycle/trial/first-start.js'
+export { effectiveRollbackMode, needsRoundTripTest, nextUpgradeVersion } from './hosting/goal.js'
 export {
-  unmeasured,
-  type CodeFacts,
-  type RehearsedState,
-  type RoundTrip,
-  type RoundTripPlans
+  sampleRehearsalDefaults,
+  type RehearsedCodeFeatures,
+  type RollbackTestPlans,
+  type RollbackTestResult,
+  type StateRehearsalSummary
 } from './state/rehearsed-state.js'
-export { rehearsalPlan, type RehearsedPlans } from './lifecycle/introduce/rehearse-state.js'
+export { buildRehearsalPlans, type RehearsedPlans } from './lifecycle/introduce/rehearse-state.js'
 export { step } from './lifecycle/step.js'
-export { trialReport, type TrialReport } from './lifecycle/trial/trial-report.js'
-export { flawOfCertificate, hasService, isOfClass, noClass, type Admission } from './roster/entry.js'
+export { buildTrialReport, type TrialReport } from './lifecycle/trial/trial-report.js'
 export {
-  admittedPeers,
-  announcedProgress,
-  byPeer,
-  groupsOf,
-  isAdmitted,
-  announcesCrashLoop,
-  isNewer,
-  isLive,
-  isReachable,
-  silentForMs,
-  phaseAt,
-  serves,
-  exclusionReason,
-  type RosterEntry
+  hasService,
+  matchesCertifiedClass,
+  noServiceClassName,
+  validateCertificateForPeer,
+  type PeerAdmission
 } from './roster/entry.js'
-export { findEarlyPlan } from './lifecycle/serve-first.js'
-export { admittedMax, strangersMax, type Roster } from './roster/roster.js'
-export { placeOf, toPlaced } from './roster/roll-out-position.js'
-export { firstOf, prefixLength } from './roster/sorted-list.js'
-export { contractIdAt, contractIdOf, versionsWithContract, type CalledClass } from './version-log/same-contract.js'
 export {
-  declaresCalls,
-  endpointsOpenTo,
-  flawOfMemberCalls,
+  announcesCrashLoop,
+  compareByPeerId,
+  explainWhyNotAdmitted,
+  findAnnouncedPhase,
+  findAnnouncedProgress,
+  isAdmitted,
+  isLive,
+  isNewerAnnouncement,
+  isReachable,
+  isServingVersion,
+  listAdmittedPeers,
+  listPermittedGroups,
+  type RosterEntry,
+  silenceDurationMs
+} from './roster/entry.js'
+export { findEarlyStartPlan } from './lifecycle/serve-first.js'
+export { admittedPeersMax, unadmittedPeersMax, type Roster } from './roster/roster.js'
+export { computeRollOutPosition, toPositionedPeer } from './roster/roll-out-position.js'
+export { countMatchingPrefix, takeFirst } from './roster/sorted-list.js'
+export {
+  findCalledContractId,
+  findContractIdAtVersion,
+  listVersionsWithContract,
+  type CalledClass
+} from './version-log/same-contract.js'
+export {
+  declaresCallsToClass,
   isSameClass,
-  programsCalledBy,
+  listCalledPrograms,
+  listEndpointsOpenToClass,
+  validateMemberCalls,
   type CalledProgram
 } from './version-log/member-endpoints.js'
-export { flawInHistory } from './version-log/flaw-in-history.js'
+export { validateDescriptorHistory } from './version-log/flaw-in-history.js'
 export {
   appendVersion,
-  chainId,
-  chainIdPrefix,
   chainIdPrefixLength,
-  classAt,
-  classesAt,
-  entryOf,
-  classNameAt,
+  chainIdPrefixOf,
+  classAtVersion,
+  classesAtVersion,
+  type ClassLineage,
+  classNameAtVersion,
+  computeChainId,
+  findClassUpgrade,
+  findInstarUpdate,
   findLineage,
-  supersederOf,
-  upgradeAt,
-  upgradePathTo,
-  versionBefore,
-  type Lineage,
-  type VersionLog,
-  updateAt
+  findSupersedingVersion,
+  listUpgradePathToVersion,
+  previousVersionOnPath,
+  versionEntryOf,
+  type VersionLog
 } from './version-log/version-log.js'
-export { keptForMember, previewCleanUp, whyNotCleaned, whyNotRestored, type Staying } from './lifecycle/retire/clean.js'
-export { refusedVersion, currentAndPendingUpgrades } from './hosting/programs.js'
 export {
-  isRevertible,
-  isRevertibleTo,
+  describeCodeKeptForMember,
+  findCleanUpBlocker,
+  findRestoreBlocker,
+  previewCleanUp,
+  type RetainedData
+} from './lifecycle/retire/clean.js'
+export { currentAndPendingUpgrades, findUnrunnableVersion } from './hosting/programs.js'
+export {
+  findStateLayoutVersion,
+  haveCompatibleState,
   isRevertibleToSnapshot,
-  lacksUpgrade,
-  layoutOf,
-  sharesState
+  isRevertibleToVersion,
+  isRevertibleWithCurrentData,
+  repairLacksUpgrade
 } from './version-log/layout.js'
 export { createThrottle } from './primitives/throttle.js'
 export { TokenBuckets, TokenBucket } from './primitives/token-bucket.js'
-export { stepOf } from './lifecycle/schedule/peer-rows.js'
+export { roundRollOutPosition } from './lifecycle/schedule/peer-rows.js'
 export {
-  type Container,
-  defaultCapabilities,
-  grantPattern,
-  grantsOf,
-  grantWords,
-  toConfigCommand,
-  toGrant,
-  toGrantCommands,
-  type Grant,
-  hasContainers
+  type ContainerDeclaration,
+  type ContainerGrant,
+  defaultLinuxCapabilities,
+  describeGrant,
+  formatConfigCommand,
+  formatGrantCommands,
+  grantNamePattern,
+  hasContainers,
+  listRequiredGrants,
+  splitGrantName
 } from './descriptor/container.js'
-export { databasesOf, requiredConfigOf, toDatabaseBinding } from './descriptor/volumes.js'
+export { listDatabaseVolumes, listRequiredConfigNames, toDatabaseBinding } from './descriptor/volumes.js'
 export {
-  committedRelease,
-  updateProgressIn,
-  versionInUse,
-  publishedUpdates,
-  pendingUpdates
+  committedInstarRelease,
+  extractUpdateProgress,
+  listPendingUpdates,
+  listPublishedUpdates,
+  versionInUse
 } from './hosting/releases.js'
-export { type Launch, type UpdateTask } from './state/update.js'
-export { newProgress } from './state/turn.js'
-export { isAhead, termsOf } from './state/terms.js'
+export { type LauncherReport, type UpdateTask } from './state/update.js'
+export { createVersionProgress } from './state/turn.js'
+export { findRollOutSettings, isNotYetInstalled } from './state/terms.js'
 
 export { channelPattern, stableChannel } from './descriptor/channel-name.js'
-export { baseOf, channelsOf, flawOfChannels, parentsOf } from './descriptor/source-versions.js'
+export { baseVersionInChannel, channelsOf, listParentVersions, validateChannels } from './descriptor/source-versions.js'
 export {
-  channelField,
-  channelToJoin,
-  channelWaitOf,
-  isOffPath,
-  isOfOwnChannel,
-  isOfOtherChannel,
-  ownChannel,
+  buildChannelField,
+  describeChannelWait,
+  followedChannel,
+  followsSameChannel,
+  isOffUpgradePath,
+  isVersionOfOtherChannel,
+  selectChannelToJoin,
   usesChannels
 } from './state/upgrade-path.js'
 export {
-  ancestryOf,
-  belongsTo,
   channelOf,
-  hasNoPath,
+  findOwnMigration,
+  findPromotionSource,
+  isVersionInChannel,
+  lacksUpgradePathInChannel,
+  listMissingMigrations,
+  listVersionsWithAncestors,
   missesVersion,
-  migrationAt,
-  missingMigrations,
-  promotedVersionOf,
-  getsVersion
+  takesPartInRollOut
 } from './version-log/channels.js'
-export { channelsOfLog, hasChannels, newestOf, upgradePathOf } from './version-log/version-log.js'
 export {
+  hasChannels,
+  listChannelUpgradePath,
+  listReleasedChannels,
+  newestVersionInChannel
+} from './version-log/version-log.js'
+export {
+  formatStepList,
   isStepFile,
-  leastRecord,
-  missingSteps,
-  neededSteps,
-  readableSteps,
-  recordedName,
+  legacyStepName,
+  listCompatibleSteps,
+  listMissingSteps,
+  listRequiredSteps,
+  migrationStepsMax,
+  minimumAppliedSteps,
+  recordedStepName,
   sortSteps,
-  stepOfVersion,
-  stepsMax,
-  stepWords,
-  type Steps
+  type MigrationSteps
 } from './descriptor/steps.js'
 export {
+  declaresEnvFiles,
   envFilesVariable,
+  envImportSourcePrefix,
   envLiteralsVariable,
-  getsImportedValue,
-  importRecordPrefix,
   isComposeProgram,
-  listsEnvFiles,
-  type WithEnvFiles
+  type ProgramEnvFields,
+  receivesImportedEnvValue
 } from './descriptor/env-files.js'
-export { planSteps, stepsAt, type StepPlan } from './version-log/steps.js'
-export { extraStepsOf, stepPlanOf, stepRecordOf } from './state/step-record.js'
+export { migrationStepsAtVersion, planMigrationSteps, type MigrationStepPlan } from './version-log/steps.js'
+export { listAppliedMigrationSteps, listExtraMigrationSteps, planPeerMigrationSteps } from './state/step-record.js'

@@ -1,4 +1,4 @@
-import { isAtLeast } from './descriptor/runtime.js'
+import { isReleaseAtLeast } from './descriptor/runtime.js'
 import { InstarError } from './errors.js'
 
 const nodeVersionMin = [22, 22, 2]
@@ -10,7 +10,7 @@ const nodeVersionMin = [22, 22, 2]
  * @throws InstarError NodeTooOld
  */
 export function assertNodeVersion(version: string): void {
-  if (!isAtLeast(version, nodeVersionMin))
+  if (!isReleaseAtLeast(version, nodeVersionMin))
     throw new InstarError(
       'NodeTooOld',
       `Instar needs Node.js ${nodeVersionMin.join('.')} or newer; this is ${version}.`

@@ -4,14 +4,14 @@
  * The prefix of the reason in a halt that `instar revert` creates. A separate field is not possible, because older peers reject a halt with
  * an unknown field.
  */
-export const revertMark = 'reverted by its authors'
+export const revertHaltReasonPrefix = 'reverted by its authors'
 
 /** Whether a halt comes from `instar revert`. */
 export function isRevertHalt({ reason }: { readonly reason: string }): boolean {
-  return reason.startsWith(revertMark)
+  return reason.startsWith(revertHaltReasonPrefix)
 }
 
 /** Whether a cause without a code records a halt. A journal keeps such causes from Instar 0.2.0 through all updates. */
-export function isOldHaltCause(text: string): boolean {
+export function isLegacyHaltCause(text: string): boolean {
   return text.startsWith('it was halted: ')
 }

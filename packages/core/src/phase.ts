@@ -1,5 +1,5 @@
 /** All phases in which one version can be at one peer. */
-export const phases = [
+export const versionPhases = [
   'known',
   'fetching',
   'rehearsing',
@@ -28,7 +28,7 @@ export const phases = [
  * The phase of one version at one peer. `diverged` means that the peer committed the version, but the root key holders later rejected its
  * descriptor (§6).
  */
-export type Phase = (typeof phases)[number]
+export type Phase = (typeof versionPhases)[number]
 
 /** All states that users see, in the order of a successful upgrade. */
 export const versionStates = ['waiting', 'upgrading', 'trial', 'committed', 'failed', 'stopped'] as const
@@ -36,7 +36,7 @@ export const versionStates = ['waiting', 'upgrading', 'trial', 'committed', 'fai
 /** The simplified state of a version, which users see instead of the detailed phase. */
 export type VersionState = (typeof versionStates)[number]
 
-const shown: Readonly<Record<Phase, readonly [state: VersionState, words: string]>> = {
+const phaseLabels: Readonly<Record<Phase, readonly [state: VersionState, words: string]>> = {
   known: ['waiting', 'not downloaded yet'],
   fetching: ['waiting', 'being downloaded'],
   rehearsing: ['waiting', 'being tested'],
@@ -62,13 +62,13 @@ const shown: Readonly<Record<Phase, readonly [state: VersionState, words: string
 }
 
 /** Returns the state that users see for a phase. */
-export function stateOf(phase: Phase): VersionState {
-  return shown[phase][0]
+export function toVersionState(phase: Phase): VersionState {
+  return phaseLabels[phase][0]
 }
 
 /** Returns a user-facing description of a phase, which completes the sentence "The version is …". */
-export function phaseWords(phase: Phase): string {
-  return shown[phase][1]
+export function describePhase(phase: Phase): string {
+  return phaseLabels[phase][1]
 }
 
 /** How a version had failed at a peer before a repair superseded it. */
@@ -79,10 +79,10 @@ export interface PastFailure {
   readonly afterResume?: string
 }
 
-const rank: Readonly<Record<string, number>> = Object.fromEntries(phases.map((phase, i) => [phase, i]))
+const phaseRanks: Readonly<Record<string, number>> = Object.fromEntries(versionPhases.map((phase, i) => [phase, i]))
 
 /** Whether the peer is switching versions and therefore cannot serve calls. Other peers must not treat it as failed (R18). */
-export function isSwitching(phase: Phase): boolean {
+export function isSwitchingPhase(phase: Phase): boolean {
   return (
     phase === 'preparing' ||
     phase === 'draining' ||
@@ -93,22 +93,22 @@ export function isSwitching(phase: Phase): boolean {
 }
 
 /** Whether a peer in this phase is switching versions or on trial. Such a peer counts towards the limit on simultaneous upgrades (§3). */
-export function occupiesLimit(phase: Phase): boolean {
-  return isSwitching(phase) || phase === 'trial'
+export function isSwitchingOrOnTrial(phase: Phase): boolean {
+  return isSwitchingPhase(phase) || phase === 'trial'
 }
 
 /** Whether a future simulation object serves the version in this phase. */
-export function isIntroduced(phase: Phase): boolean {
-  return phase === 'introduced' || phase === 'waiting' || phase === 'probation' || isSwitching(phase)
+export function isIntroducedPhase(phase: Phase): boolean {
+  return phase === 'introduced' || phase === 'waiting' || phase === 'probation' || isSwitchingPhase(phase)
 }
 
 /** Whether the host is loading or serving the version in this phase, and the upgrade to it has not begun. */
-export function isInHost(phase: Phase): boolean {
-  return phase === 'introducing' || (isIntroduced(phase) && !isSwitching(phase))
+export function isLoadedBeforeUpgrade(phase: Phase): boolean {
+  return phase === 'introducing' || (isIntroducedPhase(phase) && !isSwitchingPhase(phase))
 }
 
 /** Whether the version is halted, forked or superseded (§4, R20). After a halt or fork has ended, the upgrade continues. */
-export function isStopped(phase: Phase): boolean {
+export function isStoppedPhase(phase: Phase): boolean {
   return phase === 'halted' || phase === 'forked' || phase === 'superseded'
 }
 
@@ -119,5 +119,5 @@ export function isFailurePhase(phase: Phase): boolean {
 
 /** Sorts phases in the order of a successful upgrade. All other phases come last. */
 export function comparePhases(a: Phase, b: Phase): number {
-  return (rank[a] ?? 0) - (rank[b] ?? 0)
+  return (phaseRanks[a] ?? 0) - (phaseRanks[b] ?? 0)
 }

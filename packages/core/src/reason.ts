@@ -3,9 +3,9 @@
 // publish. No decision depends on the text of a reason.
 
 import type { ErrorCode, InstarError } from './errors.js'
-import { raiseWords } from './time-limits.js'
-import { toClause } from './words.js'
-import { isOldHaltCause } from './old-texts.js'
+import { formatRaiseTimeoutHint } from './time-limits.js'
+import { stripFullStop } from './words.js'
+import { isLegacyHaltCause } from './old-texts.js'
 
 /**
  * Matches the name of a program's process, which is also its host name. This is a regular expression and not a schema, because scheduling
@@ -14,7 +14,7 @@ import { isOldHaltCause } from './old-texts.js'
 export const processNamePattern = /^[a-z0-9][a-z0-9_.-]{0,62}$/i
 
 /** The kinds of failure that code outside the core can report, each with the public message that the peer announces for it. */
-const failureWords = {
+const publicFailureMessages = {
   failed: 'it ended with an error',
   notFetched: 'the download failed',
   notLoaded: 'its code could not be loaded',
@@ -26,7 +26,7 @@ const failureWords = {
   migration: 'its migration failed',
   transform: 'it could not convert the state',
   programEnded: 'its program ended before it was ready',
-  programLate: `its program was not ready in time ${raiseWords('limitFactor', '--start-timeout')}`,
+  programLate: `its program was not ready in time ${formatRaiseTimeoutHint('limitFactor', '--start-timeout')}`,
   late: 'it exceeded a time limit',
   unsettled: 'the running program is not settled',
   programCheck: 'a check of its program failed',
@@ -45,7 +45,7 @@ const failureWords = {
 } as const
 
 /** The kind of a failure outside the core. It is assigned at the place where the failure happens. */
-export type FailureCode = keyof typeof failureWords
+export type FailureCode = keyof typeof publicFailureMessages
 
 /** The kind of a reason: a failure outside the core, or a condition that the core itself has detected. */
 export type ReasonCode =
@@ -91,20 +91,20 @@ export interface Reason {
 }
 
 /** A structured `Reason`, or a plain string. A string is enough if it quotes no output of the service, and no decision needs a reason code. */
-export type Words = Reason | string
+export type ReasonOrText = Reason | string
 
 /** Creates the reason for a failure outside the core. `withOutput` may be any text, because it is never announced. */
-export function toReason(code: FailureCode, withOutput: string, process?: string): Reason {
-  if (process === undefined) return { code, words: failureWords[code], withOutput }
-  return { code, words: withProcess(failureWords[code], { process }), withOutput, process }
+export function createFailureReason(code: FailureCode, withOutput: string, process?: string): Reason {
+  if (process === undefined) return { code, words: publicFailureMessages[code], withOutput }
+  return { code, words: appendProcessName(publicFailureMessages[code], { process }), withOutput, process }
 }
 
 /** Appends the name of the failed process to a public message, if the cause names a process. */
-export function withProcess(words: string, cause: Pick<Reason, 'process'> | undefined): string {
+export function appendProcessName(words: string, cause: Pick<Reason, 'process'> | undefined): string {
   return cause?.process === undefined ? words : `${words} (process ${cause.process})`
 }
 
-const codesOfErrors: Partial<Record<ErrorCode, FailureCode>> = {
+const failureCodesByErrorCode: Partial<Record<ErrorCode, FailureCode>> = {
   AccessDenied: 'machine',
   BundleLoadFailed: 'notLoaded',
   BundleUnavailable: 'notFetched',
@@ -123,33 +123,37 @@ const codesOfErrors: Partial<Record<ErrorCode, FailureCode>> = {
  * Converts an error into a reason. The failure code comes from the error's `detail.reason` if present, and otherwise from its error code.
  * The error message goes only into the private text.
  */
-export function reasonOfError({ code, message, detail }: InstarError, otherwise: FailureCode = 'failed'): Reason {
+export function errorToReason({ code, message, detail }: InstarError, otherwise: FailureCode = 'failed'): Reason {
   const named = code === 'DiskFull' ? undefined : detail['reason']
   const process = typeof detail['process'] === 'string' ? processNamePattern.exec(detail['process'])?.[0] : undefined
-  return toReason(isFailureCode(named) ? named : (codesOfErrors[code] ?? otherwise), message, process)
+  return createFailureReason(
+    isFailureCode(named) ? named : (failureCodesByErrorCode[code] ?? otherwise),
+    message,
+    process
+  )
 }
 
 /** An error can come from the process that runs the author's code, so its details can hold any value. */
 function isFailureCode(value: unknown): value is FailureCode {
-  return typeof value === 'string' && Object.hasOwn(failureWords, value)
+  return typeof value === 'string' && Object.hasOwn(publicFailureMessages, value)
 }
 
 /** Returns the public text of a reason, which other peers and callers may see. */
-export function ownWords(words: Words): string
-export function ownWords(words: Words | undefined): string | undefined
-export function ownWords(words: Words | undefined): string | undefined {
+export function publicTextOf(words: ReasonOrText): string
+export function publicTextOf(words: ReasonOrText | undefined): string | undefined
+export function publicTextOf(words: ReasonOrText | undefined): string | undefined {
   return typeof words === 'object' ? words.words : words
 }
 
 /** Returns the full text of a reason for this peer's operator, including any quoted output of the service. */
-export function wholeWords(words: Words): string
-export function wholeWords(words: Words | undefined): string | undefined
-export function wholeWords(words: Words | undefined): string | undefined {
+export function fullTextOf(words: ReasonOrText): string
+export function fullTextOf(words: ReasonOrText | undefined): string | undefined
+export function fullTextOf(words: ReasonOrText | undefined): string | undefined {
   return typeof words === 'object' ? (words.withOutput ?? words.words) : words
 }
 
 /** Returns the code of a reason. A plain sentence has none. */
-export function reasonCodeOf(words: Words | undefined): ReasonCode | undefined {
+export function reasonCodeOf(words: ReasonOrText | undefined): ReasonCode | undefined {
   return typeof words === 'object' ? words.code : undefined
 }
 
@@ -157,12 +161,16 @@ export function reasonCodeOf(words: Words | undefined): ReasonCode | undefined {
  * Embeds a reason in a longer sentence. `frame` builds that sentence from the reason without its full stop. The result keeps the reason's
  * code, and its public and private texts stay separate.
  */
-export function inSentence(inner: Reason, frame: (clause: string) => string): Reason
-export function inSentence(inner: Words, frame: (clause: string) => string): Words
-export function inSentence(inner: Words, frame: (clause: string) => string): Words {
-  if (typeof inner === 'string') return frame(toClause(inner))
+export function embedReasonInSentence(inner: Reason, frame: (clause: string) => string): Reason
+export function embedReasonInSentence(inner: ReasonOrText, frame: (clause: string) => string): ReasonOrText
+export function embedReasonInSentence(inner: ReasonOrText, frame: (clause: string) => string): ReasonOrText {
+  if (typeof inner === 'string') return frame(stripFullStop(inner))
   const { code, words, withOutput } = inner
-  return { code, words: frame(words), ...(withOutput !== undefined && { withOutput: frame(toClause(withOutput)) }) }
+  return {
+    code,
+    words: frame(words),
+    ...(withOutput !== undefined && { withOutput: frame(stripFullStop(withOutput)) })
+  }
 }
 
 /** The code and the public text of a reason. The journal stores them next to the reason's full text. */
@@ -177,6 +185,6 @@ export function toStoredReason(reason: Reason | undefined): StoredReason | undef
 export function fromStoredReason(text: string | undefined, stored: StoredReason | undefined): Reason | undefined {
   if (text === undefined) return undefined
   if (stored !== undefined) return text === stored.words ? stored : { ...stored, withOutput: text }
-  if (isOldHaltCause(text)) return { code: 'halted', words: 'it was halted', withOutput: text }
-  return toReason('failed', text)
+  if (isLegacyHaltCause(text)) return { code: 'halted', words: 'it was halted', withOutput: text }
+  return createFailureReason('failed', text)
 }

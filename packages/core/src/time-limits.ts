@@ -7,9 +7,9 @@ import type { Timing } from './config.js'
  * Returns the hint at the end of a timeout message, which names the setting that raises the limit.
  * @param option the author's option that sets the limit, if there is one
  */
-export function raiseWords(setting: keyof Timing, option?: string): string {
+export function formatRaiseTimeoutHint(setting: keyof Timing, option?: string): string {
   return `(to allow more, raise ${option === undefined ? '' : `${option}, or `}timing.${setting} at the peer)`
 }
 
 /** How long a peer may be unreachable during an update of Instar. If the new release hangs, the peer is down for some minutes. */
-export const restartMsMax = 15 * 60_000
+export const updateDowntimeMsMax = 15 * 60_000

@@ -1,8 +1,8 @@
-import { databasesOf, requiredConfigOf } from './descriptor/volumes.js'
-import { readyMsDefault, type Program } from './descriptor/program.js'
+import { listDatabaseVolumes, listRequiredConfigNames } from './descriptor/volumes.js'
+import { defaultReadyTimeoutMs, type Program } from './descriptor/program.js'
 
 /** The ways in which the rules treat classes, programs and replicated programs differently. */
-export interface Traits {
+export interface ServiceTraits {
   /**
    * The code may convert its state when it opens that state. So a peer skips only bad versions, and does not assume that the old code can
    * still read the state.
@@ -39,7 +39,7 @@ export interface Traits {
   readonly readyMs: number
 }
 
-const ofClass: Traits = {
+const classTraits: ServiceTraits = {
   convertsState: false,
   takesSnapshot: false,
   isReplicated: false,
@@ -50,18 +50,18 @@ const ofClass: Traits = {
   hasSettledCheck: false,
   hasDatabases: false,
   requiredConfig: [],
-  readyMs: readyMsDefault
+  readyMs: defaultReadyTimeoutMs
 }
 
 /** An object from which the traits of a service can be derived: a class upgrade, or a part of a host plan. */
-export interface WithTraits {
+export interface ServiceTraitsSource {
   readonly program?: Omit<Program, 'files' | 'processes'> | undefined
 }
 
 /** Returns the traits of the code to which an upgrade leads. Without an upgrade, all are false. */
-export function traitsOf(upgrade: WithTraits | undefined): Traits {
+export function serviceTraitsOf(upgrade: ServiceTraitsSource | undefined): ServiceTraits {
   const program = upgrade?.program
-  if (program === undefined) return ofClass
+  if (program === undefined) return classTraits
   const isReplicated = program.replicated === true
   return {
     convertsState: true,
@@ -72,8 +72,8 @@ export function traitsOf(upgrade: WithTraits | undefined): Traits {
     isProbedByDefault: !isReplicated,
     hasOwnRelease: true,
     hasSettledCheck: program.settled !== undefined,
-    hasDatabases: databasesOf(program).length > 0,
-    requiredConfig: requiredConfigOf(program),
-    readyMs: program.readyMs ?? readyMsDefault
+    hasDatabases: listDatabaseVolumes(program).length > 0,
+    requiredConfig: listRequiredConfigNames(program),
+    readyMs: program.readyMs ?? defaultReadyTimeoutMs
   }
 }

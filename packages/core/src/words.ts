@@ -1,6 +1,6 @@
 // Formats durations, sizes, counts and peer ids for all messages. This module imports no package, because scheduling functions load it too.
 
-import { isNamedCaller, shownCaller } from './caller-name.js'
+import { isTokenOrHttpCaller, toVisibleCallerName } from './caller-name.js'
 
 const timeUnits = [
   ['d', 86_400_000],
@@ -10,7 +10,7 @@ const timeUnits = [
 ] as const
 
 /** Formats a duration, for example `250 ms`, `12 s`, `3 min`, `5 h` or `2 d`. With `exact`, it uses the largest unit that needs no rounding. */
-export function durationWords(durationMs: number, precision: 'rounded' | 'exact' = 'rounded'): string {
+export function formatDuration(durationMs: number, precision: 'rounded' | 'exact' = 'rounded'): string {
   const fits = (unitMs: number): boolean =>
     precision === 'exact' ? durationMs % unitMs === 0 : unitMs === 1000 || durationMs >= 1.5 * unitMs
   const [unit, unitMs] = timeUnits.find(([, ms]) => durationMs >= ms && fits(ms)) ?? ['ms', 1]
@@ -21,26 +21,26 @@ export function durationWords(durationMs: number, precision: 'rounded' | 'exact'
  * Formats a size, for example `8.1 MiB` or `150 GiB`. It rounds coarsely, because announcements contain such texts, and a peer sends a new
  * announcement whenever a text changes.
  */
-export function sizeWords(bytes: number): string {
-  if (bytes < 1000) return plural(bytes, 'byte')
+export function formatSize(bytes: number): string {
+  if (bytes < 1000) return formatCount(bytes, 'byte')
   const power = [1, 2, 3].find(each => bytes < 1000 * 1024 ** each) ?? 4
   const size = bytes / 1024 ** power
   return `${size >= 10 ? Math.round(size) : Math.round(size * 10) / 10} ${'KMGT'.charAt(power - 1)}iB`
 }
 
 /** Formats a count with a regular noun: `1 peer`, `2 peers`. */
-export function plural(count: number, noun: string): string {
+export function formatCount(count: number, noun: string): string {
   return `${count} ${noun}${count === 1 ? '' : 's'}`
 }
 
 /** Removes the full stop from the end of a text, so that the text can stand inside a sentence. */
-export function toClause(text: string): string {
+export function stripFullStop(text: string): string {
   return text.replace(/\.$/, '')
 }
 
 /** Shortens a peer id to its last eight characters, because all ids share a prefix. The command line replaces this short id with the peer's name. */
-export function shortPeer(peer: string): string {
-  return isNamedCaller(peer) ? shownCaller(peer) : `…${peer.slice(-8)}`
+export function shortenPeerId(peer: string): string {
+  return isTokenOrHttpCaller(peer) ? toVisibleCallerName(peer) : `…${peer.slice(-8)}`
 }
 
 /** Matches a suggested `instar` command in backticks, or a short peer id that is not directly attached to a name. */
@@ -52,10 +52,10 @@ const commandOrShortId = /`instar [^`]*`|(?<![\w-])…[A-Za-z0-9]{8}\b/g
  *
  * @param names the name of each peer, by its id
  */
-export function createNamer(names: ReadonlyMap<string, string>): (text: string) => string {
+export function createPeerIdReplacer(names: ReadonlyMap<string, string>): (text: string) => string {
   const byShortId = new Map<string, string>()
   for (const [peer, name] of names) {
-    const short = shortPeer(peer)
+    const short = shortenPeerId(peer)
     byShortId.set(short, byShortId.has(short) ? short : name)
   }
   return text => text.replace(commandOrShortId, found => byShortId.get(found) ?? found)
@@ -65,7 +65,7 @@ export function createNamer(names: ReadonlyMap<string, string>): (text: string) 
  * Describes the progress of a download. The sizes count uncompressed file bytes, while the rate counts the compressed bytes that cross the
  * network.
  */
-export function downloadWords({
+export function describeDownload({
   done = 0,
   total,
   bytesPerSecond,
@@ -73,8 +73,8 @@ export function downloadWords({
 }: Readonly<Partial<Record<'done' | 'total' | 'bytesPerSecond' | 'leftMs', number | undefined>>>): string {
   if (total === undefined) return 'asking for the list of files'
   return [
-    `downloading ${sizeWords(done)} of ${sizeWords(total)}`,
-    ...(bytesPerSecond === undefined ? [] : [`${sizeWords(bytesPerSecond)}/s`]),
-    ...(leftMs === undefined || done === total ? [] : [`about ${durationWords(leftMs)} left`])
+    `downloading ${formatSize(done)} of ${formatSize(total)}`,
+    ...(bytesPerSecond === undefined ? [] : [`${formatSize(bytesPerSecond)}/s`]),
+    ...(leftMs === undefined || done === total ? [] : [`about ${formatDuration(leftMs)} left`])
   ].join(', ')
 }

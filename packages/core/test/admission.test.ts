@@ -1,21 +1,24 @@
 import { describe, expect, it } from 'vitest'
 import {
-  admittedPeers,
-  chainIdPrefix,
-  gatesOf,
-  exclusionReason,
-  strangersMax,
-  type Admission,
-  type Announcement
+  type Announcement,
+  chainIdPrefixOf,
+  evaluateUpgradeGates,
+  explainWhyNotAdmitted,
+  listAdmittedPeers,
+  type PeerAdmission,
+  unadmittedPeersMax
 } from '../src/index.js'
-import { classUpgrade, network, versions } from './descriptors.js'
-import { onePeer, phaseOf } from './one-peer.js'
+import { classUpgrade, createVersionLog, network } from './descriptors.js'
+import { phaseOf, simulateOnePeer } from './one-peer.js'
 import { Simulation, type SimulatedPeer } from './simulation.js'
 
 const day = 86_400_000
-const stranger: Admission = { by: 'nothing', code: 'NotAdmitted', reason: 'it has presented no certificate' }
+const stranger: PeerAdmission = { by: 'nothing', code: 'NotAdmitted', reason: 'it has presented no certificate' }
 
-function certificate(peer: SimulatedPeer, over: Partial<Extract<Admission, { by: 'certificate' }>> = {}): Admission {
+function certificate(
+  peer: SimulatedPeer,
+  over: Partial<Extract<PeerAdmission, { by: 'certificate' }>> = {}
+): PeerAdmission {
   const nowMs = peer.simulation.wallMs()
   return {
     by: 'certificate',
@@ -30,7 +33,7 @@ function certificate(peer: SimulatedPeer, over: Partial<Extract<Admission, { by:
 
 /** Creates another peer's announcement, which says that the peer runs version 1 and that version 2 has failed. */
 function troubled(peer: SimulatedPeer, name: string, over: Partial<Announcement> = {}): Announcement {
-  const chainId = chainIdPrefix(peer.state.log, 1)!
+  const chainId = chainIdPrefixOf(peer.state.log, 1)!
   return {
     format: 1,
     network,
@@ -42,7 +45,7 @@ function troubled(peer: SimulatedPeer, name: string, over: Partial<Announcement>
     running: { version: 1, chainId },
     floor: 1,
     served: [1, 1],
-    versions: [{ version: 2, chainId: chainIdPrefix(peer.state.log, 2)!, phase: 'failed' }],
+    versions: [{ version: 2, chainId: chainIdPrefixOf(peer.state.log, 2)!, phase: 'failed' }],
     newest: 2,
     instar: '0.0.0',
     ...over
@@ -51,22 +54,22 @@ function troubled(peer: SimulatedPeer, name: string, over: Partial<Announcement>
 
 /** Creates a peer whose operator has put the upgrade to version 2 on hold. */
 function heldPeer(): [Simulation, SimulatedPeer] {
-  const [simulation, peer] = onePeer(2, undefined, true)
+  const [simulation, peer] = simulateOnePeer(2, undefined, true)
   simulation.run(() => phaseOf(peer, 2) === 'waiting')
   return [simulation, peer]
 }
 
-function hear(peer: SimulatedPeer, announcement: Announcement, admission: Admission, ageMs = 0): void {
+function hear(peer: SimulatedPeer, announcement: Announcement, admission: PeerAdmission, ageMs = 0): void {
   peer.input({ fact: 'announcement', announcement, ageMs, silentMs: ageMs || undefined, admission })
 }
 
 function gate(peer: SimulatedPeer, name: string): boolean {
   const now = { wallMs: peer.simulation.wallMs(), monoMs: peer.simulation.nowMs }
-  return gatesOf(peer.state, peer.state.versions.get(2)!, now).find(each => each.name === name)!.state.open
+  return evaluateUpgradeGates(peer.state, peer.state.versions.get(2)!, now).find(each => each.name === name)!.state.open
 }
 
 const counted = (peer: SimulatedPeer, laterMs = 0): number =>
-  admittedPeers(peer.state, {
+  listAdmittedPeers(peer.state, {
     wallMs: peer.simulation.wallMs() + laterMs,
     monoMs: peer.simulation.nowMs + laterMs
   }).length
@@ -81,14 +84,14 @@ describe('a peer that is not admitted (R21)', () => {
   })
 
   it('does not delay an upgrade or a retirement by announcing an old version', () => {
-    const [simulation, peer] = onePeer(2)
+    const [simulation, peer] = simulateOnePeer(2)
     hear(peer, troubled(peer, 'liar', { versions: [], floor: 1 }), stranger)
     simulation.run(() => phaseOf(peer, 1) === 'retired')
     expect(peer.state.running).toBe(2)
   })
 
   it('delays the retirement of version 1 once it is admitted, until its certificate expires (§14)', () => {
-    const [simulation, peer] = onePeer(2)
+    const [simulation, peer] = simulateOnePeer(2)
     simulation.run(() => peer.state.log.length === 2)
     const statement = troubled(peer, 'admitted', { versions: [], served: [1, 2] })
     hear(peer, statement, certificate(peer, { untilMs: simulation.wallMs() + 600_000 }))
@@ -114,7 +117,7 @@ describe('a peer that is not admitted (R21)', () => {
   it('displaces the oldest stranger from the roster, and no admitted peer', () => {
     const [simulation, peer] = heldPeer()
     hear(peer, troubled(peer, 'admitted'), certificate(peer))
-    const flood = Array.from({ length: strangersMax + 100 }, (_, i) => troubled(peer, `flood${i}z`))
+    const flood = Array.from({ length: unadmittedPeersMax + 100 }, (_, i) => troubled(peer, `flood${i}z`))
     for (const each of flood) {
       simulation.nowMs++
       hear(peer, each, stranger)
@@ -146,7 +149,7 @@ describe('an admission (R21)', () => {
     const statements = [troubled(peer, 'good'), troubled(peer, 'bad')]
     for (const each of statements) hear(peer, each, certificate(peer))
     expect([counted(peer), gate(peer, 'health')]).toEqual([2, false])
-    const revoked: Admission = { by: 'nothing', code: 'CertificateRevoked', reason: 'its certificate was revoked' }
+    const revoked: PeerAdmission = { by: 'nothing', code: 'CertificateRevoked', reason: 'its certificate was revoked' }
     peer.input({ fact: 'admissions', admissions: new Map([[statements[1]!.peer, revoked]]) })
     expect([counted(peer), gate(peer, 'health')]).toEqual([1, true])
   })
@@ -156,7 +159,7 @@ describe('an admission (R21)', () => {
     const peer = simulation.peers[0]!
     peer.boot()
     const classes = [classUpgrade(1), classUpgrade(1, { newClass: 'Other1' })]
-    for (const { descriptor } of versions(1, () => ({ classes }))) simulation.publish(descriptor)
+    for (const { descriptor } of createVersionLog(1, () => ({ classes }))) simulation.publish(descriptor)
     simulation.run(() => peer.state.running === 1)
     hear(peer, troubled(peer, 'peer', { versions: [] }), certificate(peer, { class: 'Other1' }))
     expect(counted(peer)).toBe(0)
@@ -174,8 +177,8 @@ describe('an admission (R21)', () => {
   it('gives the reason why a peer is not admitted', () => {
     const [, peer] = heldPeer()
     const statement = troubled(peer, 'peer')
-    const words = (admission: Admission) =>
-      exclusionReason(
+    const words = (admission: PeerAdmission) =>
+      explainWhyNotAdmitted(
         peer.state,
         { troubleMonoMs: new Map(), announcement: statement, heardMonoMs: 0, admission },
         { wallMs: Date.parse('2030-01-01T00:00:00Z'), monoMs: 0 }
@@ -193,7 +196,7 @@ describe('an admission (R21)', () => {
 
 describe('a departed peer', () => {
   it('is not added again when its old announcement is replayed (R21)', () => {
-    const [simulation, peer] = onePeer(2)
+    const [simulation, peer] = simulateOnePeer(2)
     const { departedAfterMs } = peer.config().timing
     hear(
       peer,

@@ -1,10 +1,10 @@
 import { describe, expect, it } from 'vitest'
-import { routesOf, type ClassUpgrade, type Effect, toReason } from '../src/index.js'
-import { asPatch, classUpgrade, repair, twinUpgrade, versions } from './descriptors.js'
+import { buildRoutingTable, type ClassUpgrade, createFailureReason, type Effect } from '../src/index.js'
+import { asPatch, classUpgrade, createVersionLog, repairDescriptor, twinUpgrade } from './descriptors.js'
 import { phaseOf } from './one-peer.js'
 import { Simulation, type SimulatedPeer, type SimulationOptions } from './simulation.js'
 import { budget } from '../../../test/property-budget.js'
-import { certificate } from './claims.js'
+import { certifiedAdmission } from './claims.js'
 
 type Shape = (version: number) => Partial<ClassUpgrade>
 
@@ -22,7 +22,7 @@ function late(
   ahead: SimulatedPeer
   away: SimulatedPeer
   effects: Effect[]
-  log: ReturnType<typeof versions>
+  log: ReturnType<typeof createVersionLog>
 } {
   const simulation = new Simulation({
     peers: others + 1,
@@ -33,7 +33,7 @@ function late(
   })
   const [ahead, ...rest] = simulation.peers as [SimulatedPeer, ...SimulatedPeer[]]
   const away = rest.at(-1)!
-  const log = versions(count, version => ({
+  const log = createVersionLog(count, version => ({
     classes: [classUpgrade(version, version > 1 ? shape(version) : kindOf(shape(2)))]
   }))
   ahead.boot()
@@ -245,7 +245,7 @@ describe('a peer that returns after the others have upgraded', () => {
     away.state.synced = false
     const ageMs = 3 * 86_400_000
     for (const announcement of heard)
-      away.input({ fact: 'announcement', announcement, ageMs, silentMs: ageMs, admission: certificate })
+      away.input({ fact: 'announcement', announcement, ageMs, silentMs: ageMs, admission: certifiedAdmission })
     expect(away.state.walk).toBeUndefined()
     expect(away.describe()).toContain('asks the other peers')
     const asked = simulation.nowMs
@@ -329,13 +329,13 @@ describe('a peer that returns after the others have upgraded', () => {
 
   it('skips a superseded version', () => {
     const { simulation, ahead, away, log } = late(4)
-    const fixed = repair(log, 1)
+    const fixed = repairDescriptor(log, 1)
     for (const peer of [ahead, away]) peer.learn(fixed, 1)
     simulation.run(() => ahead.isCommittedAt(5))
     away.boot()
     simulation.run(() => away.isSettledAt(5))
     expect(runsOf(away)).toEqual([5])
-    expect(routesOf(away.state).entries[3]).toMatchObject({ version: 4, state: 'superseded', by: 5 })
+    expect(buildRoutingTable(away.state).entries[3]).toMatchObject({ version: 4, state: 'superseded', by: 5 })
   })
 
   it('completes a switch through several versions after a crash at any moment', () => {
@@ -371,7 +371,7 @@ describe('a peer that returns after the others have upgraded', () => {
           fact: 'simulationFailed',
           plan: away.state.host.plan!.plan,
           revision: 3,
-          cause: toReason('simulation', 'it threw'),
+          cause: createFailureReason('simulation', 'it threw'),
           by
         })
         away.input({ fact: 'operator', word: 'resume' })
@@ -422,7 +422,7 @@ describe('a peer that returns after the others have upgraded', () => {
     away.input({
       fact: 'hostExited',
       plan: away.state.host.plan!.plan,
-      cause: toReason('hostEnded', 'it exited'),
+      cause: createFailureReason('hostEnded', 'it exited'),
       crash: true
     })
     expect([runsOf(away), phaseOf(away, 2)]).toEqual([[3], 'known'])
@@ -473,7 +473,7 @@ describe('a peer that returns', () => {
   it('still waits ten seconds for an admitted neighbour after it has synced with a stranger', () => {
     const simulation = new Simulation({ peers: 2, seed: 1, timing: { introduceGraceMs: 1000 } })
     const [other, returning] = simulation.peers as [SimulatedPeer, SimulatedPeer]
-    const [first, ...later] = versions(3)
+    const [first, ...later] = createVersionLog(3)
     for (const peer of simulation.peers) peer.boot()
     simulation.publish(first!.descriptor)
     simulation.run(() => returning.isSettledAt(1))
@@ -485,7 +485,7 @@ describe('a peer that returns', () => {
     returning.input = fact => input(fact.fact === 'synced' ? { ...fact, peer: 'stranger' } : fact)
     const startedMs = simulation.nowMs
     returning.boot()
-    returning.input({ fact: 'announcement', announcement: other.announced!, ageMs: 0, admission: certificate })
+    returning.input({ fact: 'announcement', announcement: other.announced!, ageMs: 0, admission: certifiedAdmission })
     simulation.run(() => returning.state.running > 1)
     expect(returning.state.running).toBe(3)
     expect(simulation.nowMs - startedMs).toBeGreaterThanOrEqual(10_000)

@@ -1,9 +1,15 @@
 import { describe, expect, it } from 'vitest'
 import { budget } from '../../../test/property-budget.js'
-import { comparePhases, gatesOf, type Admission, type ClassUpgrade, type GateState } from '../src/index.js'
-import { certificate, claim, hear, stranger } from './claims.js'
-import { classUpgrade, versions } from './descriptors.js'
-import { onePeer, phaseOf } from './one-peer.js'
+import {
+  comparePhases,
+  evaluateUpgradeGates,
+  type ClassUpgrade,
+  type GateState,
+  type PeerAdmission
+} from '../src/index.js'
+import { certifiedAdmission, createAnnouncement, receiveAnnouncement, strangerAdmission } from './claims.js'
+import { classUpgrade, createVersionLog } from './descriptors.js'
+import { phaseOf, simulateOnePeer } from './one-peer.js'
 import { Simulation, type SimulatedPeer, type SimulationOptions } from './simulation.js'
 
 // These tests check that dishonest peers can neither speed up an upgrade nor, in small numbers, stop it
@@ -15,7 +21,7 @@ const manual: Partial<ClassUpgrade> = {
   schedule: { strategy: { type: 'manual' }, deadline: '2100-01-01T00:00:00.000Z', deadlineSpreadMs: 0 }
 }
 function publish(simulation: Simulation, count: number, over: Partial<ClassUpgrade> = {}): void {
-  for (const { descriptor } of versions(count, version => ({ classes: [classUpgrade(version, over)] })))
+  for (const { descriptor } of createVersionLog(count, version => ({ classes: [classUpgrade(version, over)] })))
     simulation.publish(descriptor)
 }
 
@@ -43,8 +49,13 @@ describe('peers without a certificate', () => {
   ])('cannot make a new peer run a version %s', (_, options) => {
     const [simulation, newcomer] = beforeJoining(options)
     newcomer.boot()
-    for (let i = 0; i < 5; i++) hear(newcomer, claim(simulation.peers[0]!, `liar ${i}`, 2, 'committed'), stranger)
-    newcomer.input({ fact: 'synced', peer: claim(newcomer, 'liar 0', 2, 'committed').peer })
+    for (let i = 0; i < 5; i++)
+      receiveAnnouncement(
+        newcomer,
+        createAnnouncement(simulation.peers[0]!, `liar ${i}`, 2, 'committed'),
+        strangerAdmission
+      )
+    newcomer.input({ fact: 'synced', peer: createAnnouncement(newcomer, 'liar 0', 2, 'committed').peer })
     expect(newcomer.state.running, 'it relies only on the peer that its ticket names').toBe(0)
     simulation.run(() => newcomer.state.running > 0)
     wait(simulation, 10 * minute)
@@ -62,7 +73,8 @@ describe('peers without a certificate', () => {
     }
     publish(simulation, 3)
     simulation.run(() => observed!.state.log.length === 3)
-    for (let i = 0; i < 3; i++) hear(observed!, claim(observed!, `liar ${i}`, 3, 'committed'), stranger)
+    for (let i = 0; i < 3; i++)
+      receiveAnnouncement(observed!, createAnnouncement(observed!, `liar ${i}`, 3, 'committed'), strangerAdmission)
     simulation.run(() => observed!.isCommittedAt(3))
     expect([...new Set(plans)], 'each version has its own trial').toEqual([1, 2, 3])
   })
@@ -76,7 +88,8 @@ describe('peers without a certificate', () => {
     publish(simulation, 2, watched)
     simulation.run(() => simulation.peers.every(peer => peer.state.log.length === 2))
     for (const peer of simulation.peers)
-      for (let i = 0; i < 5; i++) hear(peer, claim(peer, `liar ${i}`, 2, 'committed'), stranger)
+      for (let i = 0; i < 5; i++)
+        receiveAnnouncement(peer, createAnnouncement(peer, `liar ${i}`, 2, 'committed'), strangerAdmission)
     const isTrying = (peer: SimulatedPeer): boolean => ['introducing', 'probation'].includes(phaseOf(peer, 2) ?? '')
     let most = 0
     simulation.run(() => {
@@ -96,14 +109,20 @@ describe('dishonest peers with a certificate', () => {
     publish(simulation, 1, manual)
     simulation.run(() => peer.isSettledAt(1))
     for (let i = 0; i < others; i++)
-      hear(peer, { ...claim(peer, `member ${i}`, 2, 'introduced'), versions: [] }, certificate)
+      receiveAnnouncement(
+        peer,
+        { ...createAnnouncement(peer, `member ${i}`, 2, 'introduced'), versions: [] },
+        certifiedAdmission
+      )
     publish(simulation, 2, manual)
     simulation.run(() => phaseOf(peer, 2) === 'waiting')
     return peer
   }
 
   function gateOf(peer: SimulatedPeer, name: 'health' | 'schedule'): Extract<GateState, { open: false }> | undefined {
-    const gate = gatesOf(peer.state, peer.state.versions.get(2)!, peer.now).find(each => each.name === name)!.state
+    const gate = evaluateUpgradeGates(peer.state, peer.state.versions.get(2)!, peer.now).find(
+      each => each.name === name
+    )!.state
     return gate.open ? undefined : gate
   }
 
@@ -112,16 +131,18 @@ describe('dishonest peers with a certificate', () => {
     n => {
       const peer = among(n - 1)
       const share = Math.max(2, Math.ceil(n / 20))
-      const liars = Array.from({ length: Math.floor(n / 3) }, (_, i) => claim(peer, `member ${i}`, 2, 'failed', 2))
+      const liars = Array.from({ length: Math.floor(n / 3) }, (_, i) =>
+        createAnnouncement(peer, `member ${i}`, 2, 'failed', 2)
+      )
       liars.forEach((lie, i) => {
-        hear(peer, lie, certificate)
+        receiveAnnouncement(peer, lie, certifiedAdmission)
         const gate = gateOf(peer, 'health')
         expect(gate === undefined, `${i + 1} of ${n} claim a failure`).toBe(i + 1 < share)
         if (gate !== undefined)
           expect(new Set(gate.waitsFor)).toEqual(new Set(liars.slice(0, i + 1).map(each => each.peer)))
       })
       // If the operator excludes the dishonest peers, the upgrade can continue.
-      const excluded: Admission = { by: 'nothing', code: 'Excluded', reason: 'an operator excluded it' }
+      const excluded: PeerAdmission = { by: 'nothing', code: 'Excluded', reason: 'an operator excluded it' }
       peer.input({ fact: 'admissions', admissions: new Map(liars.map(each => [each.peer, excluded])) })
       expect(gateOf(peer, 'health')).toBeUndefined()
     }
@@ -130,23 +151,28 @@ describe('dishonest peers with a certificate', () => {
   it('are counted against the live peers only, so that replaced machines cannot keep a bad version going', () => {
     const peer = among(9)
     for (let i = 0; i < 200; i++) {
-      const announcement = claim(peer, `replaced ${i}`, 1, 'committed')
+      const announcement = createAnnouncement(peer, `replaced ${i}`, 1, 'committed')
       peer.input({
         fact: 'announcement',
         announcement,
         ageMs: 0,
         silentMs: 7 * 24 * 60 * minute,
-        admission: certificate
+        admission: certifiedAdmission
       })
     }
-    for (const name of ['member 0', 'member 1']) hear(peer, claim(peer, name, 2, 'failed', 2), certificate)
+    for (const name of ['member 0', 'member 1'])
+      receiveAnnouncement(peer, createAnnouncement(peer, name, 2, 'failed', 2), certifiedAdmission)
     expect(gateOf(peer, 'health')?.waitsFor).toHaveLength(2)
   })
 
   it('gain no influence by announcing a class that few other peers have', () => {
     const peer = among(99)
     for (const [i, phase] of (['failed', 'failed', 'known', 'known'] as const).entries())
-      hear(peer, { ...claim(peer, `member ${i}`, 2, phase, 2), class: 'Nonsense', served: [1, 1] }, certificate)
+      receiveAnnouncement(
+        peer,
+        { ...createAnnouncement(peer, `member ${i}`, 2, phase, 2), class: 'Nonsense', served: [1, 1] },
+        certifiedAdmission
+      )
     expect(gateOf(peer, 'health')).toBeUndefined()
     expect(gateOf(peer, 'schedule')?.reason).not.toContain('not serve')
   })
@@ -155,13 +181,18 @@ describe('dishonest peers with a certificate', () => {
     ['stop it if it changes their class', [classUpgrade(2, { oldClass: 'Small', newClass: 'Small' })], true],
     ['cannot stop it if it leaves their class unchanged', [], false]
   ])('of a small class that report the failure of a version %s', (_, upgrades, isStopped) => {
-    const [simulation, peer] = onePeer(0, undefined, true)
+    const [simulation, peer] = simulateOnePeer(0, undefined, true)
     const small = (version: number) => (version === 1 ? [classUpgrade(1, { newClass: 'Small' })] : upgrades)
-    for (const { descriptor } of versions(2, version => ({ classes: [classUpgrade(version), ...small(version)] })))
+    for (const { descriptor } of createVersionLog(2, version => ({
+      classes: [classUpgrade(version), ...small(version)]
+    })))
       simulation.publish(descriptor)
     simulation.run(() => phaseOf(peer, 2) === 'waiting')
     for (const name of ['first', 'second'])
-      hear(peer, { ...claim(peer, name, 2, 'failed'), class: 'Small' }, { ...certificate, class: 'Small' } as Admission)
+      receiveAnnouncement(peer, { ...createAnnouncement(peer, name, 2, 'failed'), class: 'Small' }, {
+        ...certifiedAdmission,
+        class: 'Small'
+      } as PeerAdmission)
     expect(gateOf(peer, 'health') !== undefined).toBe(isStopped)
   })
 
@@ -172,7 +203,11 @@ describe('dishonest peers with a certificate', () => {
       const share = Math.max(1, Math.ceil(n / 20))
       for (let i = 1; i <= share; i++) {
         expect(gateOf(peer, 'schedule')?.reason, `${i - 1} of ${n} do not serve it`).not.toContain('not serve')
-        hear(peer, { ...claim(peer, `member ${i}`, 2, 'known', 2), served: [1, 1] }, certificate)
+        receiveAnnouncement(
+          peer,
+          { ...createAnnouncement(peer, `member ${i}`, 2, 'known', 2), served: [1, 1] },
+          certifiedAdmission
+        )
       }
       expect(gateOf(peer, 'schedule')?.waitsFor).toHaveLength(share)
     }

@@ -1,21 +1,21 @@
 import {
-  chainIdPrefix,
-  sha256Hex,
-  type Admission,
   type Announcement,
+  chainIdPrefixOf,
+  type CoreEvent,
+  type PeerAdmission,
+  type PeerState,
   type Phase,
-  type Fact,
-  type PeerState
+  sha256Hex
 } from '../src/index.js'
 import { network } from './descriptors.js'
 
 /** The part of a simulated peer that these functions use. */
-interface Hearer {
+interface AnnouncementReceiver {
   readonly state: PeerState
-  input(fact: Fact): void
+  input(fact: CoreEvent): void
 }
 
-export const certificate: Admission = {
+export const certifiedAdmission: PeerAdmission = {
   by: 'certificate',
   fromMs: 0,
   untilMs: Date.parse('3000-01-01'),
@@ -28,10 +28,16 @@ export const certificate: Admission = {
  * Creates an announcement in which the peer `name` reports this phase for the version. If the phase is `committed`, the peer also reports
  * that it runs the version.
  */
-export function claim(to: Hearer, name: string, version: number, phase: Phase, seq = 1): Announcement {
+export function createAnnouncement(
+  to: AnnouncementReceiver,
+  name: string,
+  version: number,
+  phase: Phase,
+  seq = 1
+): Announcement {
   const isCommitted = phase === 'committed'
   const running = isCommitted ? version : version - 1
-  const ref = (of: number) => ({ version: of, chainId: chainIdPrefix(to.state.log, of) ?? 'a'.repeat(16) })
+  const ref = (of: number) => ({ version: of, chainId: chainIdPrefixOf(to.state.log, of) ?? 'a'.repeat(16) })
   return {
     format: 1,
     network,
@@ -49,9 +55,17 @@ export function claim(to: Hearer, name: string, version: number, phase: Phase, s
   }
 }
 
-export function hear(peer: Hearer, announcement: Announcement, admission: Admission): void {
+export function receiveAnnouncement(
+  peer: AnnouncementReceiver,
+  announcement: Announcement,
+  admission: PeerAdmission
+): void {
   peer.input({ fact: 'announcement', announcement, ageMs: 0, admission })
 }
 
 /** The admission of a peer without a certificate. */
-export const stranger: Admission = { by: 'nothing', code: 'NotAdmitted', reason: 'it has presented no certificate' }
+export const strangerAdmission: PeerAdmission = {
+  by: 'nothing',
+  code: 'NotAdmitted',
+  reason: 'it has presented no certificate'
+}

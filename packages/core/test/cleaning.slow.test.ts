@@ -1,8 +1,8 @@
 import fc from 'fast-check'
 import { expect, test } from 'vitest'
 import { propertyRuns } from '../../../test/property-budget.js'
-import { sha256Hex, previewCleanUp, type Admission, type ClassUpgrade, type PeerState } from '../src/index.js'
-import { classUpgrade, twinUpgrade, versions } from './descriptors.js'
+import { type ClassUpgrade, type PeerAdmission, type PeerState, previewCleanUp, sha256Hex } from '../src/index.js'
+import { classUpgrade, createVersionLog, twinUpgrade } from './descriptors.js'
 import { Simulation, type SimulatedPeer } from './simulation.js'
 
 const loses = 'what came last'
@@ -45,7 +45,7 @@ const pace: Partial<ClassUpgrade> = {
   retirement: { quietMs: 0, notAfter: '2026-01-01T00:00:00.000Z' }
 }
 
-const log = versions(7, version => {
+const log = createVersionLog(7, version => {
   const kind = version === 1 ? {} : kinds[version % kinds.length]
   return { classes: [version % 4 === 0 ? twinUpgrade(version, pace) : classUpgrade(version, { ...pace, ...kind })] }
 })
@@ -150,11 +150,14 @@ test('cleanup deletes nothing that a peer still needs, and eventually deletes ev
 })
 
 /** Starts an isolated peer, and asks after `afterMs` which bundles it would keep. Returns the lowest kept version and the reason. */
-function unanswered(afterMs: number, others: ReadonlyArray<{ readonly floor: number; readonly admission: Admission }>) {
+function unanswered(
+  afterMs: number,
+  others: ReadonlyArray<{ readonly floor: number; readonly admission: PeerAdmission }>
+) {
   const simulation = new Simulation({ peers: 2, seed: 1, policy: { oldStates: { keepMs: 0, bytesMax: 0 } } })
   const [alone, other] = simulation.peers as [SimulatedPeer, SimulatedPeer]
   alone.boot()
-  const history = versions(3, version => ({ classes: [classUpgrade(version, version === 1 ? {} : pace)] }))
+  const history = createVersionLog(3, version => ({ classes: [classUpgrade(version, version === 1 ? {} : pace)] }))
   for (const { descriptor } of history) simulation.publish(descriptor)
   simulation.run(() => alone.isSettledAt(3))
   const state: PeerState = alone.state
@@ -178,7 +181,7 @@ function unanswered(afterMs: number, others: ReadonlyArray<{ readonly floor: num
 }
 
 const minuteMs = 60_000
-const certified: Admission = {
+const certified: PeerAdmission = {
   by: 'certificate',
   fromMs: 0,
   untilMs: Number.MAX_SAFE_INTEGER,
@@ -186,7 +189,7 @@ const certified: Admission = {
   groups: [],
   serial: '0'.repeat(32)
 }
-const stranger: Admission = { by: 'nothing', code: 'NotAdmitted', reason: 'it has presented no certificate' }
+const stranger: PeerAdmission = { by: 'nothing', code: 'NotAdmitted', reason: 'it has presented no certificate' }
 
 test('an isolated peer keeps all bundles at first, and later uses its stored announcements to decide (§14)', () => {
   expect(unanswered(minuteMs, [])).toMatchObject({

@@ -11,7 +11,7 @@ import { classUpgrade, descriptor } from './descriptors.js'
 import { Simulation, type SimulatedPeer, type SimulationOptions } from './simulation.js'
 
 /** The fields that make a version a replicated program. */
-export function replicated(version: number): Partial<ClassUpgrade> {
+export function replicatedProgramFields(version: number): Partial<ClassUpgrade> {
   const files = { any: sha256Hex(`files ${version}`) }
   const program: Program = { files, run: ['./serve'], ready: '/', config: [], replicated: true, caughtUpMs: 1000 }
   return { program, state: 'directory', transform: 'none', back: 'exact' }
@@ -30,7 +30,7 @@ export class Cluster extends Simulation {
   onDown: ((peer: SimulatedPeer) => void) | undefined
   readonly #shape: (version: number) => Partial<ClassUpgrade>
 
-  constructor(options: Partial<SimulationOptions> = {}, shape = replicated) {
+  constructor(options: Partial<SimulationOptions> = {}, shape = replicatedProgramFields) {
     super({ peers: 3, seed: 1, config: () => ({ programs: { platform: 'linux-x64' } }), ...options })
     this.#shape = shape
     for (const peer of this.peers) {

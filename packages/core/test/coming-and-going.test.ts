@@ -1,7 +1,7 @@
 import { expect, it } from 'vitest'
 import { type Announcement } from '../src/index.js'
-import { certificate, claim, hear } from './claims.js'
-import { versions } from './descriptors.js'
+import { certifiedAdmission, createAnnouncement, receiveAnnouncement } from './claims.js'
+import { createVersionLog } from './descriptors.js'
 import { Simulation } from './simulation.js'
 
 const minute = 60_000
@@ -12,12 +12,13 @@ it('an upgrade begins although peers keep starting', () => {
   const simulation = new Simulation({ peers: 1, seed: 1 })
   const peer = simulation.peers[0]!
   peer.boot()
-  const [first, second] = versions(2)
+  const [first, second] = createVersionLog(2)
   simulation.publish(first!.descriptor)
   simulation.run(() => peer.isSettledAt(1))
   simulation.publish(second!.descriptor)
   simulation.run(() => peer.state.log.length === 2)
-  for (let i = 0; i < 40; i++) hear(peer, claim(peer, `old ${i}`, 2, 'introduced'), certificate)
+  for (let i = 0; i < 40; i++)
+    receiveAnnouncement(peer, createAnnouncement(peer, `old ${i}`, 2, 'introduced'), certifiedAdmission)
   const readyMs = simulation.nowMs
 
   for (let i = 0; i < 100; i++) {
@@ -25,7 +26,11 @@ it('an upgrade begins although peers keep starting', () => {
     const announce = (afterMs: number, content: () => Partial<Announcement>): void =>
       simulation.always(peer, i * 36_000 + afterMs, () => {
         const run = { id: 'a'.repeat(16), startedMs: simulation.wallMs() - afterMs, chosen: 0, refusesCommands: false }
-        hear(peer, { ...claim(peer, name, 2, 'introducing', 1 + afterMs), run, ...content() }, certificate)
+        receiveAnnouncement(
+          peer,
+          { ...createAnnouncement(peer, name, 2, 'introducing', 1 + afterMs), run, ...content() },
+          certifiedAdmission
+        )
       })
     announce(0, () => ({ served: [1, 1] }))
     announce(3 * minute, () => ({ versions: [] }))

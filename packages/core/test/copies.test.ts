@@ -1,16 +1,22 @@
 import fc from 'fast-check'
 import { describe, expect, it } from 'vitest'
 import { propertyRuns } from '../../../test/property-budget.js'
-import { chooseRun, refusesCommands, handleDuplicateRun, type OwnRun, type Run } from '../src/index.js'
-import { defined } from '../src/primitives/defined.js'
+import {
+  type AnnouncedRun,
+  handleDuplicateRun,
+  type LocalRunState,
+  markRunAsChosen,
+  refusesCommands
+} from '../src/index.js'
+import { omitUndefined } from '../src/primitives/defined.js'
 
 type Place = 0 | 1
 const idOf = (n: number): string => n.toString(16).padStart(16, '0')
-const run = (n: number): OwnRun => ({ id: idOf(n), chosen: 0, chosenHeard: 0, standing: 'alone' })
+const run = (n: number): LocalRunState => ({ id: idOf(n), chosen: 0, chosenHeard: 0, standing: 'alone' })
 
 /** Two processes that run with copies of the same data directory. From time to time, each receives the other's newest announcement. */
 class Copies {
-  readonly runs: [OwnRun, OwnRun]
+  readonly runs: [LocalRunState, LocalRunState]
   readonly #startedMs: [number, number]
 
   constructor(ids: readonly [number, number], startedMs: [number, number]) {
@@ -26,7 +32,13 @@ class Copies {
   hears(i: Place): void {
     const { id, chosen, other, ...from } = this.runs[i === 0 ? 1 : 0]
     const startedMs = this.#startedMs[i === 0 ? 1 : 0]
-    const announced: Run = { id, startedMs, chosen, refusesCommands: refusesCommands(from), ...defined({ other }) }
+    const announced: AnnouncedRun = {
+      id,
+      startedMs,
+      chosen,
+      refusesCommands: refusesCommands(from),
+      ...omitUndefined({ other })
+    }
     this.runs[i] = handleDuplicateRun(this.runs[i], announced, this.#startedMs[i])
   }
 
@@ -59,7 +71,7 @@ describe('two running copies of one peer', () => {
       const copies = new Copies([1, 2], [0, 60_000])
       copies.settle()
       for (const choice of choices) {
-        copies.runs[choice] = chooseRun(copies.runs[choice])
+        copies.runs[choice] = markRunAsChosen(copies.runs[choice])
         expect(copies.settle()).toEqual(choice === 0 ? ['alone', 'dismissed'] : ['dismissed', 'alone'])
       }
     }
@@ -74,6 +86,6 @@ describe('two running copies of one peer', () => {
 })
 
 it('a peer that was restored from a backup is not suspended by its own old announcement', () => {
-  const past: Run = { id: idOf(9), startedMs: 1, chosen: 3, refusesCommands: false, other: idOf(8) }
+  const past: AnnouncedRun = { id: idOf(9), startedMs: 1, chosen: 3, refusesCommands: false, other: idOf(8) }
   expect(handleDuplicateRun(run(1), past, 5000).standing).toBe('alone')
 })

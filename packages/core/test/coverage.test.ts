@@ -1,10 +1,15 @@
 import { expect, it } from 'vitest'
-import { coverageSchema, noReplayReasons, toCoverage, toCoverageLetters } from '../src/health/coverage.js'
+import {
+  buildRehearsalCoverage,
+  noReplayReasons,
+  rehearsalCoverageSchema,
+  toCoverageLetters
+} from '../src/health/coverage.js'
 
 const nothing = { reads: 0, differences: [] }
 
 it('has the names and numbers of a rehearsal, but announces only letters', () => {
-  const coverage = toCoverage(2, {
+  const coverage = buildRehearsalCoverage(2, {
     skipped: undefined,
     replay: { ...nothing, reads: 3, sampled: 4, leftOut: [{ cause: 'late', count: 1, routes: ['GET /report'] }] },
     count: {
@@ -25,12 +30,14 @@ it('has the names and numbers of a rehearsal, but announces only letters', () =>
 
 it('announces each public reason for a skipped replay with a letter of its own', () => {
   const letters = [...Object.values(noReplayReasons), 'of a secret'].map(skipped =>
-    toCoverageLetters(toCoverage(2, { skipped: undefined, replay: { ...nothing, skipped }, count: undefined }))
+    toCoverageLetters(
+      buildRehearsalCoverage(2, { skipped: undefined, replay: { ...nothing, skipped }, count: undefined })
+    )
   )
   expect(letters).toEqual(['n', 'q', 's', 'w', 'v', 'p', 'x'])
 })
 
 it('cuts the reason of a skipped rehearsal to the length that other peers accept', () => {
-  const coverage = toCoverage(2, { skipped: 'x'.repeat(5000), replay: nothing, count: undefined })
-  expect(toCoverageLetters(coverageSchema.parse(coverage))).toBe('u')
+  const coverage = buildRehearsalCoverage(2, { skipped: 'x'.repeat(5000), replay: nothing, count: undefined })
+  expect(toCoverageLetters(rehearsalCoverageSchema.parse(coverage))).toBe('u')
 })

@@ -1,8 +1,8 @@
 import fc from 'fast-check'
 import { describe, expect, it } from 'vitest'
 import { propertyRuns } from '../../../test/property-budget.js'
-import { type Effect, type HostPlan, wholeWords } from '../src/index.js'
-import { versions } from './descriptors.js'
+import { type Effect, fullTextOf, type HostPlan } from '../src/index.js'
+import { createVersionLog } from './descriptors.js'
 import { crashHost } from './one-peer.js'
 import { Simulation, type SimulatedPeer } from './simulation.js'
 
@@ -59,7 +59,7 @@ describe('a process that crashes', () => {
             effect.entries.some(entry => entry.type === word || (entry.type === 'phase' && entry.phase === word))
         )
         peer.boot()
-        for (const { descriptor } of versions(2)) simulation.publish(descriptor)
+        for (const { descriptor } of createVersionLog(2)) simulation.publish(descriptor)
         simulation.run(() => peer.isSettledAt(2))
         expect(kill.happened).toBe(true)
         expectInOrder(peer, 1, 2)
@@ -81,7 +81,7 @@ describe('a process that crashes', () => {
       }
       peer.boot()
     }
-    const log = versions(3)
+    const log = createVersionLog(3)
     for (const { descriptor } of log) simulation.publish(descriptor)
     // Wait until every peer serves, because a peer that has just restarted must first start its host process.
     simulation.run(() => simulation.peers.every(peer => peer.isSettledAt(3) && peer.served() !== undefined), 3_600_000)
@@ -120,7 +120,7 @@ describe('a process that crashes', () => {
       effect => effect.effect === 'persist' && effect.entries.some(entry => entry.type === 'running')
     )
     peer.boot()
-    for (const { descriptor } of versions(2)) simulation.publish(descriptor)
+    for (const { descriptor } of createVersionLog(2)) simulation.publish(descriptor)
     simulation.run(() => !peer.isUp)
     peer.disk.journal = peer.disk.journal.filter(
       entry => entry.type !== 'running' && !(entry.type === 'phase' && entry.version === 2)
@@ -142,7 +142,7 @@ describe('a faulty version', () => {
     })
     const peer = simulation.peers[0]!
     peer.boot()
-    for (const { descriptor } of versions(2)) simulation.publish(descriptor)
+    for (const { descriptor } of createVersionLog(2)) simulation.publish(descriptor)
     simulation.run(() => peer.state.versions.get(2)?.phase === 'introduceFailed')
     expect(peer.served()).toEqual([1, 1])
     expect(peer.state.announcedWithOutput?.versions).toMatchObject([
@@ -162,7 +162,7 @@ describe('a faulty version', () => {
     })
     const peer = simulation.peers[0]!
     peer.boot()
-    for (const { descriptor } of versions(2)) simulation.publish(descriptor)
+    for (const { descriptor } of createVersionLog(2)) simulation.publish(descriptor)
     simulation.run(() => peer.state.versions.get(2)?.phase === 'failed')
     expect(peer.served()?.[0]).toBe(1)
     expect(peer.state.running).toBe(1)
@@ -176,7 +176,7 @@ describe('a faulty version', () => {
     const simulation = new Simulation({ peers: 1, seed: 1 })
     const peer = simulation.peers[0]!
     peer.boot()
-    for (const { descriptor } of versions(2)) simulation.publish(descriptor)
+    for (const { descriptor } of createVersionLog(2)) simulation.publish(descriptor)
     simulation.run(() => peer.state.versions.get(2)?.phase === 'probation')
     for (let times = 0; times < 2; times++) crashHost(peer)
     expect(peer.served(), 'at once, before the next host runs').toEqual([1, 1])
@@ -200,7 +200,7 @@ describe('a faulty version', () => {
     })
     const peer = simulation.peers[0]!
     peer.boot()
-    for (const { descriptor } of versions(2)) simulation.publish(descriptor)
+    for (const { descriptor } of createVersionLog(2)) simulation.publish(descriptor)
     simulation.run(() => peer.isSettledAt(2))
     expectInOrder(peer, 1, 2)
   })
@@ -208,8 +208,8 @@ describe('a faulty version', () => {
   it('rolls back when the operator orders it, if its author provided a rollback', () => {
     const simulation = new Simulation({ peers: 1, seed: 1 })
     const peer = simulation.peers[0]!
-    const log = versions(2, version =>
-      version === 2 ? { classes: [{ ...versions(2)[1]!.descriptor.classes[0]!, back: 'copy' }] } : {}
+    const log = createVersionLog(2, version =>
+      version === 2 ? { classes: [{ ...createVersionLog(2)[1]!.descriptor.classes[0]!, back: 'copy' }] } : {}
     )
     peer.boot()
     for (const { descriptor } of log) simulation.publish(descriptor)
@@ -230,7 +230,7 @@ describe('a peer that is too old for a version', () => {
     const simulation = new Simulation({ peers: 1, seed: 1 })
     const peer = simulation.peers[0]!
     peer.boot()
-    for (const { descriptor } of versions(2, version => (version === 2 ? { runtime: '>=9.0.0' } : {})))
+    for (const { descriptor } of createVersionLog(2, version => (version === 2 ? { runtime: '>=9.0.0' } : {})))
       simulation.publish(descriptor)
     simulation.run(() => peer.state.versions.get(2)?.reason !== undefined && peer.served() !== undefined)
     expect(peer.served()).toEqual([1, 1])
@@ -244,7 +244,7 @@ describe('the health gate', () => {
   it('prevents the introduction of a version that has failed at two other peers (§1)', () => {
     const simulation = new Simulation({ peers: 4, seed: 3 })
     const [a, b, c, d] = simulation.peers as [SimulatedPeer, SimulatedPeer, SimulatedPeer, SimulatedPeer]
-    const log = versions(2)
+    const log = createVersionLog(2)
     for (const peer of simulation.peers) {
       peer.boot()
       peer.learn(log[0]!.descriptor, 1)
@@ -263,7 +263,7 @@ describe('the health gate', () => {
     )
     for (const peer of [c, d]) peer.learn(log[1]!.descriptor, 1)
     simulation.run(() =>
-      [c, d].every(peer => wholeWords(peer.state.versions.get(2)?.reason)?.includes('failed at 2 of') === true)
+      [c, d].every(peer => fullTextOf(peer.state.versions.get(2)?.reason)?.includes('failed at 2 of') === true)
     )
     expect(d.served()).toEqual([1, 1])
   })

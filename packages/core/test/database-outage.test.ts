@@ -1,9 +1,9 @@
 import { describe, expect, it } from 'vitest'
-import { toReason, type ClassUpgrade } from '../src/index.js'
-import { classUpgrade, versions } from './descriptors.js'
+import { createFailureReason, type ClassUpgrade } from '../src/index.js'
+import { classUpgrade, createVersionLog } from './descriptors.js'
 import { Simulation, type SimulatedPeer } from './simulation.js'
 
-const missed = { of: 'probe', ok: false, code: 'Failed', cause: toReason('probe', 'no answer') } as const
+const missed = { of: 'probe', ok: false, code: 'Failed', cause: createFailureReason('probe', 'no answer') } as const
 const unstarted = { cause: 'it exits', stage: 'opened', restored: false, programFailed: true } as const
 
 function release(version: number): ClassUpgrade {
@@ -33,7 +33,8 @@ function onTrial() {
   })
   const peer = simulation.peers[0]!
   peer.boot()
-  for (const entry of versions(2, version => ({ classes: [release(version)] }))) simulation.publish(entry.descriptor)
+  for (const entry of createVersionLog(2, version => ({ classes: [release(version)] })))
+    simulation.publish(entry.descriptor)
   const phase = () => peer.state.versions.get(2)?.phase
   simulation.run(() => phase() === 'trial')
   const pass = (seconds: number): void => {
@@ -44,7 +45,7 @@ function onTrial() {
     peer.input({
       fact: 'hostExited',
       plan: peer.state.host.plan!.plan,
-      cause: toReason('hostEnded', 'exit'),
+      cause: createFailureReason('hostEnded', 'exit'),
       crash: true
     })
   const restart = (): void => {

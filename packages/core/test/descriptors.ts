@@ -3,7 +3,7 @@ import { appendVersion, sha256Hex, type ClassUpgrade, type Descriptor, type Vers
 /** The id of the network in the core's tests. This network has one class, `Counter`, whose contract changes with each version. */
 export const network = sha256Hex('test network')
 
-const farAway = '2100-01-01T00:00:00.000Z'
+const distantDeadline = '2100-01-01T00:00:00.000Z'
 
 export function classUpgrade(version: number, over: Partial<ClassUpgrade> = {}): ClassUpgrade {
   return {
@@ -17,7 +17,7 @@ export function classUpgrade(version: number, over: Partial<ClassUpgrade> = {}):
     state: 'managed',
     durability: 'os',
     back: 'none',
-    schedule: { strategy: { type: 'eager' }, deadline: farAway, deadlineSpreadMs: 0 },
+    schedule: { strategy: { type: 'eager' }, deadline: distantDeadline, deadlineSpreadMs: 0 },
     probationMs: 100,
     stableMs: 1000,
     retirement: { quietMs: 5000 },
@@ -48,7 +48,10 @@ export function descriptor(log: VersionLog, over: Partial<Descriptor> = {}): Des
   }
 }
 
-export function versions(count: number, shape: (version: number) => Partial<Descriptor> = () => ({})): VersionLog {
+export function createVersionLog(
+  count: number,
+  shape: (version: number) => Partial<Descriptor> = () => ({})
+): VersionLog {
   let log: VersionLog = []
   for (let version = 1; version <= count; version++) log = appendVersion(log, descriptor(log, shape(version)))
   return log
@@ -58,7 +61,7 @@ export function versions(count: number, shape: (version: number) => Partial<Desc
  * Creates the next version, which supersedes the last `count` versions. It has a separate upgrade for each version that a peer can run
  * (§4).
  */
-export function repair(
+export function repairDescriptor(
   log: VersionLog,
   count: number,
   over: (from: number) => Partial<ClassUpgrade> = () => ({})
@@ -99,7 +102,7 @@ export const asExtension: Partial<ClassUpgrade> = {
 }
 
 /** Creates the class `Gateway` in version 1, or else a patch of it. It calls the contract that `Counter` has at version `called`. */
-export function gateway(version: number, called: number): ClassUpgrade {
+export function gatewayUpgrade(version: number, called: number): ClassUpgrade {
   return classUpgrade(version, {
     ...(version > 1 && { ...asPatch, oldClass: 'Gateway' }),
     newClass: 'Gateway',
@@ -109,8 +112,8 @@ export function gateway(version: number, called: number): ClassUpgrade {
 }
 
 /** Creates a log with one version for each list of class upgrades. A version supersedes all earlier versions above the lowest `from` in its list. */
-export function logOf(...all: ReadonlyArray<readonly ClassUpgrade[]>): VersionLog {
-  return versions(all.length, version => {
+export function createLogOfUpgrades(...all: ReadonlyArray<readonly ClassUpgrade[]>): VersionLog {
+  return createVersionLog(all.length, version => {
     const classes = all[version - 1]!
     const count = version - 1 - Math.min(...classes.map(each => each.from ?? version - 1))
     return { classes, supersedes: Array.from({ length: count }, (_, i) => version - 1 - i) }
@@ -118,6 +121,6 @@ export function logOf(...all: ReadonlyArray<readonly ClassUpgrade[]>): VersionLo
 }
 
 /** Creates a patch of `Counter2`. */
-export function patchOf2(version: number, over: Partial<ClassUpgrade> = {}): ClassUpgrade {
+export function patchOfCounter2(version: number, over: Partial<ClassUpgrade> = {}): ClassUpgrade {
   return classUpgrade(version, { ...asPatch, oldClass: 'Counter2', newClass: 'Counter2', ...over })
 }

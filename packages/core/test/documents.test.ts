@@ -2,23 +2,23 @@ import fc from 'fast-check'
 import { describe, expect, it } from 'vitest'
 import { propertyRuns } from '../../../test/property-budget.js'
 import {
-  bundleId,
-  chunkBytes,
+  bundleChunkBytes,
+  computeBundleId,
   descriptorHash,
   encodeAnnouncement,
+  encodeBundleManifest,
   encodeDescriptor,
-  encodeManifest,
   parseAnnouncement,
   parseBoundedJson,
+  parseBundleManifest,
   parseDescriptor,
-  parseManifest,
   sha256Hex,
   toCanonicalJson,
   type Announcement,
-  type Json,
-  type Manifest
+  type BundleManifest,
+  type Json
 } from '../src/index.js'
-import { classUpgrade, descriptor, network, repair, versions } from './descriptors.js'
+import { classUpgrade, createVersionLog, descriptor, network, repairDescriptor } from './descriptors.js'
 
 const limits = { bytesMax: 1000, depthMax: 4, itemsMax: 20 }
 const bytesOf = (text: string): Uint8Array => new TextEncoder().encode(text)
@@ -56,7 +56,7 @@ describe('reading JSON from a peer', () => {
     const readers = [
       (bytes: Uint8Array) => parseBoundedJson(bytes, limits),
       parseDescriptor,
-      (bytes: Uint8Array) => parseManifest(bytes),
+      (bytes: Uint8Array) => parseBundleManifest(bytes),
       parseAnnouncement
     ]
     const nearlyJson = fc.json({ maxDepth: 6 }).chain(text =>
@@ -76,11 +76,11 @@ describe('reading JSON from a peer', () => {
 })
 
 describe('a descriptor', () => {
-  const [genesis, second] = versions(2).map(entry => entry.descriptor)
-  const repaired = repair(versions(2), 1)
+  const [genesis, second] = createVersionLog(2).map(entry => entry.descriptor)
+  const repaired = repairDescriptor(createVersionLog(2), 1)
 
   it('is accepted if it supersedes others and has a class upgrade from each version that a peer may run (§4)', () => {
-    for (const each of [repaired, repair(versions(4), 3)])
+    for (const each of [repaired, repairDescriptor(createVersionLog(4), 3)])
       expect(parseDescriptor(encodeDescriptor(each))).toEqual({ verdict: 'accept', value: each })
   })
 
@@ -128,32 +128,34 @@ describe('a descriptor', () => {
 })
 
 describe('a manifest', () => {
-  const file = (path: string, bytes = 10): Manifest['files'][number] => ({
+  const file = (path: string, bytes = 10): BundleManifest['files'][number] => ({
     path,
     bytes,
     sha256: sha,
-    chunks: Array.from({ length: Math.ceil(bytes / chunkBytes) }, () => sha)
+    chunks: Array.from({ length: Math.ceil(bytes / bundleChunkBytes) }, () => sha)
   })
 
   it('is refused if its hash is not the expected one', () => {
-    const manifest: Manifest = { format: 1, files: [file('a.js'), file('b/c.js', chunkBytes + 1)] }
-    const bytes = encodeManifest(manifest)
-    expect(parseManifest(bytes, bundleId(manifest))).toEqual({ verdict: 'accept', value: manifest })
-    expect(parseManifest(bytes, sha)).toMatchObject({ verdict: 'reject', code: 'WrongHash' })
+    const manifest: BundleManifest = { format: 1, files: [file('a.js'), file('b/c.js', bundleChunkBytes + 1)] }
+    const bytes = encodeBundleManifest(manifest)
+    expect(parseBundleManifest(bytes, computeBundleId(manifest))).toEqual({ verdict: 'accept', value: manifest })
+    expect(parseBundleManifest(bytes, sha)).toMatchObject({ verdict: 'reject', code: 'WrongHash' })
   })
 
   it.each(['../a', '/a', 'a/../../b', 'a//b', './a', 'a/.', 'a\\b', 'C:a', '', 'a\u0000b', '..'])(
     'with the path %j is refused',
     path => {
       for (const format of [1, 2] as const)
-        expect(parseManifest(encodeManifest({ format, files: [file(path)] }))).toMatchObject({ verdict: 'reject' })
+        expect(parseBundleManifest(encodeBundleManifest({ format, files: [file(path)] }))).toMatchObject({
+          verdict: 'reject'
+        })
     }
   )
 
   it('allows any ordinary file name for a program, but only portable names for a module', () => {
     const files = ['@scope/aux.js', 'A', 'a', 'libstdc++.so.6', 'é (1).txt'].map(path => file(path))
-    expect(parseManifest(encodeManifest({ format: 2, files })).verdict).toBe('accept')
-    expect(parseManifest(encodeManifest({ format: 1, files })).verdict).toBe('reject')
+    expect(parseBundleManifest(encodeBundleManifest({ format: 2, files })).verdict).toBe('accept')
+    expect(parseBundleManifest(encodeBundleManifest({ format: 1, files })).verdict).toBe('reject')
   })
 
   it.each([
@@ -165,16 +167,18 @@ describe('a manifest', () => {
     ['below another link', 'reject', { link: 'lib', 'link/b': 'lib' }]
   ])('with a link %s gets the verdict %s', (_what, verdict, targets) => {
     const links = Object.entries(targets).map(([path, target]) => ({ path, target }))
-    expect(parseManifest(encodeManifest({ format: 2, files: [file('lib/a')], links })).verdict).toBe(verdict)
+    expect(parseBundleManifest(encodeBundleManifest({ format: 2, files: [file('lib/a')], links })).verdict).toBe(
+      verdict
+    )
   })
 
   it.each([
     ['unsorted paths', [file('b'), file('a')]],
     ['one path twice', [file('a'), file('a')]],
-    ['too few chunk digests', [{ ...file('a', chunkBytes + 1), chunks: [sha] }]],
+    ['too few chunk digests', [{ ...file('a', bundleChunkBytes + 1), chunks: [sha] }]],
     ['more bytes than a bundle may have', [file('a', 1024 ** 3), file('b', 1024 ** 3 + 1)]]
   ])('with %s is refused', (_what, files) => {
-    expect(parseManifest(encodeManifest({ format: 1, files }))).toMatchObject({ verdict: 'reject' })
+    expect(parseBundleManifest(encodeBundleManifest({ format: 1, files }))).toMatchObject({ verdict: 'reject' })
   })
 })
 

@@ -1,5 +1,5 @@
 import { expect, it } from 'vitest'
-import { flawOfProgram } from '../src/index.js'
+import { validateProgram } from '../src/index.js'
 
 it.for([
   [{ port: 80 }, 'a port belongs to an endpoint'],
@@ -9,5 +9,5 @@ it.for([
   [{ endpoints: {}, ready: '/healthz' }, '/healthz needs an endpoint'],
   [{ endpoints: { s3: { kind: 'http' } }, run: ['serve', '-p{port}'] }, 'uses {port}']
 ] as const)('refuses a program with %j', ([fields, words]) => {
-  expect(flawOfProgram({ files: { any: '0'.repeat(64) }, run: ['serve'], config: [], ...fields })).toContain(words)
+  expect(validateProgram({ files: { any: '0'.repeat(64) }, run: ['serve'], config: [], ...fields })).toContain(words)
 })

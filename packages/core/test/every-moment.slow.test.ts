@@ -3,8 +3,8 @@
 // stopped upgrade.
 
 import { describe, expect, it } from 'vitest'
-import { type ClassUpgrade, type Descriptor, type HostPlan, toReason } from '../src/index.js'
-import { classUpgrade, repair, twinUpgrade, versions } from './descriptors.js'
+import { type ClassUpgrade, createFailureReason, type Descriptor, type HostPlan } from '../src/index.js'
+import { classUpgrade, createVersionLog, repairDescriptor, twinUpgrade } from './descriptors.js'
 import { phaseOf } from './one-peer.js'
 import { Simulation, type SimulatedPeer, type SimulationOptions } from './simulation.js'
 import { budget } from '../../../test/property-budget.js'
@@ -32,7 +32,9 @@ interface Journey {
 
 type Shape = (version: number, over?: Partial<ClassUpgrade>) => ClassUpgrade
 const logOf = (count: number, shape: Shape, over: Partial<ClassUpgrade> = {}): readonly Descriptor[] =>
-  versions(count, version => ({ classes: [shape(version, version > 1 ? over : {})] })).map(each => each.descriptor)
+  createVersionLog(count, version => ({ classes: [shape(version, version > 1 ? over : {})] })).map(
+    each => each.descriptor
+  )
 const twoVersions = logOf(2, classUpgrade)
 const entries = { transform: 'entries' } as const
 const copies = logOf(2, classUpgrade, { back: 'copy' })
@@ -73,7 +75,7 @@ const journeys: Readonly<Record<string, Journey>> = {
   },
   'an upgrade to a twin': { log: twins, isOver: isSettledAt(2), runs: [2] },
   'an upgrade to a version that leaves the class alone': {
-    log: versions(2, version => (version === 2 ? { classes: [] } : {})).map(each => each.descriptor),
+    log: createVersionLog(2, version => (version === 2 ? { classes: [] } : {})).map(each => each.descriptor),
     isOver: peer => peer.isUp && peer.state.running === 2 && phaseOf(peer, 2) === 'committed',
     runs: [2]
   },
@@ -81,8 +83,8 @@ const journeys: Readonly<Record<string, Journey>> = {
   'a superseded version, and the one that repairs it': {
     log: [
       ...copies,
-      repair(
-        versions(2, version => ({ classes: [copies[version - 1]!.classes[0]!] })),
+      repairDescriptor(
+        createVersionLog(2, version => ({ classes: [copies[version - 1]!.classes[0]!] })),
         1
       )
     ],
@@ -126,7 +128,7 @@ const journeys: Readonly<Record<string, Journey>> = {
       peer.input({
         fact: 'hostExited',
         plan: peer.state.host.plan?.plan ?? 0,
-        cause: toReason('hostEnded', 'exit code 7'),
+        cause: createFailureReason('hostEnded', 'exit code 7'),
         crash: true
       })
     ),

@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest'
-import { explainingLine } from '../src/index.js'
+import { extractErrorLine } from '../src/index.js'
 
 // In each output, `>>` marks the line that explains the failure.
 test.for(
@@ -73,13 +73,13 @@ pg_dump: hint: Try "pg_dump --help" for more information.`,
     'a log with an old error': 'ERROR slow query\n1\n2\n3\n4\n>>no login with this password'
   })
 )('quotes the explaining line of %s', ([, output]) => {
-  expect(explainingLine(output.replace('>>', ''))).toBe(/>>(.*)/.exec(output)![1])
+  expect(extractErrorLine(output.replace('>>', ''))).toBe(/>>(.*)/.exec(output)![1])
 })
 
 test('quotes nothing if no line explains anything', () => {
-  expect(explainingLine('\n    at main (app.js:1:1)\nNode.js v24.21.0\n')).toBe('')
+  expect(extractErrorLine('\n    at main (app.js:1:1)\nNode.js v24.21.0\n')).toBe('')
 })
 
 test('quotes one short line without control characters', () => {
-  expect(explainingLine(`Error: \u001b${'x'.repeat(100_000)}`)).toMatch(/^Error: +x{292}$/)
+  expect(extractErrorLine(`Error: \u001b${'x'.repeat(100_000)}`)).toMatch(/^Error: +x{292}$/)
 })

@@ -1,20 +1,20 @@
 import { expect, it } from 'vitest'
 import {
+  describeClassUpgrade,
   encodeDescriptor,
-  isRevertible,
+  isRevertibleWithCurrentData,
   parseDescriptor,
-  upgradeWords,
-  withRuntime,
+  withRequiredRuntime,
   type ClassUpgrade,
   type Descriptor
 } from '../src/index.js'
-import { asExtension, asPatch, classUpgrade, descriptor, repair, versions } from './descriptors.js'
+import { asExtension, asPatch, classUpgrade, createVersionLog, descriptor, repairDescriptor } from './descriptors.js'
 import { Simulation, type SimulationOptions } from './simulation.js'
 
 const lasting = { ...asExtension, retirement: { quietMs: 86_400_000 } }
 const bundleOf = (version: number) => classUpgrade(version).bundle
 const extension = (over?: Partial<ClassUpgrade>) =>
-  descriptor(versions(1), { classes: [classUpgrade(2, { ...asExtension, ...over })] })
+  descriptor(createVersionLog(1), { classes: [classUpgrade(2, { ...asExtension, ...over })] })
 
 /** Starts one peer at version 1. Each release lets 30 seconds pass. */
 function start(options: Partial<SimulationOptions> = {}) {
@@ -40,7 +40,7 @@ function start(options: Partial<SimulationOptions> = {}) {
 
 it('accepts an extension, and makes Instar 0.4.0 wait before it', () => {
   expect(parseDescriptor(encodeDescriptor(extension())).verdict).toBe('accept')
-  expect(withRuntime(extension()).runtime).toBe('>=0.5.0')
+  expect(withRequiredRuntime(extension()).runtime).toBe('>=0.5.0')
 })
 
 it.each<Partial<ClassUpgrade>>([
@@ -53,16 +53,15 @@ it.each<Partial<ClassUpgrade>>([
 })
 
 it('names what a rollback loses', () => {
-  const { back } = upgradeWords(classUpgrade(2, asExtension), { old: 'version 1', new: 'version 2' })
+  const { back } = describeClassUpgrade(classUpgrade(2, asExtension), { old: 'version 1', new: 'version 2' })
   expect(back).toContain('all stored data is kept, but the service LOSES the method has')
 })
 
 it("does not revert a program's extension by a rollback, which might return to the snapshot", () => {
   const program = { files: { any: 'a'.repeat(64) }, run: ['./serve'], config: [] }
-  expect([{}, { program }].map(over => isRevertible(classUpgrade(2, { ...asExtension, ...over })))).toEqual([
-    true,
-    false
-  ])
+  expect(
+    [{}, { program }].map(over => isRevertibleWithCurrentData(classUpgrade(2, { ...asExtension, ...over })))
+  ).toEqual([true, false])
 })
 
 it.each([
@@ -78,14 +77,14 @@ it.each([
 it('takes the old contract from repaired code if no earlier bundle has it', () => {
   const { peer, release, publish } = start()
   release({ ...asPatch, contract: 'c'.repeat(64) })
-  publish(repair(peer.state.log, 1, () => lasting))
+  publish(repairDescriptor(peer.state.log, 1, () => lasting))
   expect(peer.state.host.plan?.past).toMatchObject([{ bundle: bundleOf(2) }])
 })
 
 it('does not import the code that an extension repairs', () => {
   const { peer, release, publish } = start()
   release(asPatch)
-  publish(repair(peer.state.log, 1, () => ({ ...lasting, stableMs: 3_600_000 })))
+  publish(repairDescriptor(peer.state.log, 1, () => ({ ...lasting, stableMs: 3_600_000 })))
   expect(peer.state.host.plan).toMatchObject({
     past: [{ bundle: bundleOf(1) }],
     rollback: { isRepaired: true, isExtended: true }
@@ -95,7 +94,9 @@ it('does not import the code that an extension repairs', () => {
 it('keeps the bundle that a newcomer needs for the old contract of a repair', () => {
   const { peer, pass, release, publish } = start({ scarceBundles: { retentionMs: 0 } })
   release(asExtension)
-  publish(repair(peer.state.log, 1, from => ({ ...lasting, ...(from === 2 && { ...asPatch, adds: undefined }) })))
+  publish(
+    repairDescriptor(peer.state.log, 1, from => ({ ...lasting, ...(from === 2 && { ...asPatch, adds: undefined }) }))
+  )
   pass(3 * 3_600_000)
   expect([peer.state.running, peer.state.lowest, peer.disk.bundles.has(bundleOf(1))]).toEqual([3, 2, true])
 })

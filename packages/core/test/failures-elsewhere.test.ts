@@ -1,8 +1,8 @@
 import { expect, it } from 'vitest'
-import { classUpgrade, versions } from './descriptors.js'
+import { classUpgrade, createVersionLog } from './descriptors.js'
 import { crashHost, phaseOf } from './one-peer.js'
 import { Simulation } from './simulation.js'
-import { wholeWords } from '../src/index.js'
+import { fullTextOf } from '../src/index.js'
 
 it('a version that failed at two peers is stopped at the others, and one that failed at a single peer is not (§1)', () => {
   const simulation = new Simulation({ peers: 4, seed: 1 })
@@ -11,7 +11,7 @@ it('a version that failed at two peers is stopped at the others, and one that fa
     peer.boot()
     peer.input({ fact: 'operator', word: 'hold' })
   }
-  const log = versions(2, version => ({ classes: [classUpgrade(version)] }))
+  const log = createVersionLog(2, version => ({ classes: [classUpgrade(version)] }))
   for (const { descriptor } of log) simulation.publish(descriptor)
   simulation.run(() => simulation.peers.every(peer => phaseOf(peer, 2) === 'waiting'))
   const fail = (peer = first!): void => {
@@ -26,6 +26,6 @@ it('a version that failed at two peers is stopped at the others, and one that fa
   fail(second)
   simulation.run(() => hears(others[1], second))
   others[1]?.input({ fact: 'operator', word: 'resume' })
-  simulation.run(() => wholeWords(others[1]?.state.versions.get(2)?.reason)?.includes('failed at 2 of') === true)
+  simulation.run(() => fullTextOf(others[1]?.state.versions.get(2)?.reason)?.includes('failed at 2 of') === true)
   expect(others[1]?.state.running).toBe(1)
 })

@@ -1,7 +1,7 @@
 import fc from 'fast-check'
 import { describe, expect, it } from 'vitest'
-import { toReason, wholeWords, type ClassUpgrade, type HostPlan } from '../src/index.js'
-import { classUpgrade, versions } from './descriptors.js'
+import { createFailureReason, fullTextOf, type ClassUpgrade, type HostPlan } from '../src/index.js'
+import { classUpgrade, createVersionLog } from './descriptors.js'
 import { phaseOf } from './one-peer.js'
 import { Simulation, type SimulationOptions } from './simulation.js'
 
@@ -45,7 +45,7 @@ function upgrade(over: Partial<ClassUpgrade> = {}, compact = true) {
     ...over
   })
   const repair = { supersedes: [2], classes: [1, 2].map(from => ({ ...patch(3), from })) }
-  const log = versions(3, version => (version === 3 ? repair : { classes: [version === 1 ? first : patch(2)] }))
+  const log = createVersionLog(3, version => (version === 3 ? repair : { classes: [version === 1 ? first : patch(2)] }))
   peer.boot()
   for (const { descriptor } of log.slice(0, 2)) simulation.publish(descriptor)
   const pass = (ms = 30_000): string | undefined => {
@@ -61,7 +61,7 @@ function upgrade(over: Partial<ClassUpgrade> = {}, compact = true) {
     until: (isMet: () => boolean) => simulation.run(isMet),
     repair: () => simulation.publish(log[2]!.descriptor),
     order: (word: 'approve' | 'rollBack' | 'resume') => peer.input({ fact: 'operator', word, version: 2 }),
-    reason: () => wholeWords(peer.state.versions.get(2)?.reason),
+    reason: () => fullTextOf(peer.state.versions.get(2)?.reason),
     finish: (): void => {
       if (!world.isInFirstStart || peer.state.host.switching !== undefined) return
       if (world.isMigrating) world.data = 'whole'
@@ -72,7 +72,7 @@ function upgrade(over: Partial<ClassUpgrade> = {}, compact = true) {
       const [{ plan, switching }, isFirstStart] = [peer.state.host, world.isInFirstStart]
       if (plan === undefined || switching !== undefined) return
       interrupt()
-      const cause = toReason('hostEnded', 'exit')
+      const cause = createFailureReason('hostEnded', 'exit')
       peer.input({ fact: 'hostExited', plan: plan.plan, cause, isFirstStart, ...(isBlamed && { crash: true }) })
     },
     reboot: (): void => {

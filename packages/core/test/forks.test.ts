@@ -2,23 +2,23 @@ import fc from 'fast-check'
 import { describe, expect, it } from 'vitest'
 import { propertyRuns } from '../../../test/property-budget.js'
 import {
-  appendVersion,
-  haltOrForkOf,
-  chainIdPrefix,
-  divergedAt,
-  routesOf,
   type Announcement,
+  appendVersion,
+  buildRoutingTable,
+  chainIdPrefixOf,
   type ClassUpgrade,
+  type CoreEvent,
   type Descriptor,
-  type Fact,
+  findDivergedVersion,
+  findHaltOrFork,
   type Phase,
   type VersionLog
 } from '../src/index.js'
-import { peersWhere } from '../src/gates/count.js'
-import { classUpgrade, descriptor, twinUpgrade, versions } from './descriptors.js'
+import { listMatchingPeers } from '../src/gates/count.js'
+import { classUpgrade, createVersionLog, descriptor, twinUpgrade } from './descriptors.js'
 import { phaseOf } from './one-peer.js'
 import { Simulation, type SimulatedPeer } from './simulation.js'
-import { certificate } from './claims.js'
+import { certifiedAdmission } from './claims.js'
 
 type Shape = (version: number) => ClassUpgrade
 const copies: Shape = version =>
@@ -31,7 +31,7 @@ const underWay: readonly Phase[] = ['draining', 'transforming', 'activating']
 
 /** Creates two histories of a network with a fork: both have the same version 1, but the authors have signed two different versions 2. */
 function twoHistories(shape: Shape = copies): { ours: VersionLog; theirs: VersionLog } {
-  const ours = versions(2, version => ({ classes: [shape(version)] }))
+  const ours = createVersionLog(2, version => ({ classes: [shape(version)] }))
   const bundle = 'b'.repeat(64)
   const other = descriptor(ours.slice(0, 1), { title: 'the other one', classes: [{ ...shape(2), bundle }] })
   return { ours, theirs: appendVersion(ours.slice(0, 1), other) }
@@ -78,7 +78,7 @@ describe.each([
       expect(phaseOf(peer, 2)).toBe(went ? 'trial' : 'forked')
       expect(peer.state.running).toBe(went ? 2 : 1)
       expect(peer.served()).toEqual(went ? [1, 2] : [1, 1])
-      if (!went) expect(routesOf(peer.state).entries[1]?.state).toBe('forked')
+      if (!went) expect(buildRoutingTable(peer.state).entries[1]?.state).toBe('forked')
       peer.decide(2, [second(histories, 'ours')])
       happens(peer)
       simulation.run(() => phaseOf(peer, 2) === 'committed')
@@ -95,8 +95,8 @@ describe.each([
       peer.decide(2, [second(histories, 'theirs')])
       happens(peer)
       simulation.run(() => phaseOf(peer, 2) === 'committed')
-      expect(chainIdPrefix(peer.state.log, 2)).toBe(chainIdPrefix(histories.theirs, 2))
-      expect(peer.disk.meta).toMatchObject({ current: 2, chainId: chainIdPrefix(histories.theirs, 2) })
+      expect(chainIdPrefixOf(peer.state.log, 2)).toBe(chainIdPrefixOf(histories.theirs, 2))
+      expect(peer.disk.meta).toMatchObject({ current: 2, chainId: chainIdPrefixOf(histories.theirs, 2) })
       expect(peer.state.host.plan?.object.bundle).toBe('b'.repeat(64))
     }
   )
@@ -125,7 +125,7 @@ describe.each([
     peer.decide(2, [second(histories, 'theirs')])
     happens(peer)
     simulation.run(() => peer.isSettledAt(2))
-    expect(peer.disk.meta?.chainId).toBe(chainIdPrefix(histories.theirs, 2))
+    expect(peer.disk.meta?.chainId).toBe(chainIdPrefixOf(histories.theirs, 2))
   })
 
   for (const [name, phase, shape] of [
@@ -141,13 +141,13 @@ describe.each([
       peer.decide(2, [second(histories, 'theirs')])
       happens(peer)
       settle(simulation)
-      expect(divergedAt(peer.state)).toBe(2)
+      expect(findDivergedVersion(peer.state)).toBe(2)
       // A diverged peer serves only the versions from before the fork.
       expect(peer.served()).toEqual([1, 1])
-      expect(routesOf(peer.state)).toMatchObject({ divergedAt: 2 })
-      expect(peer.disk.meta).toMatchObject({ current: 2, chainId: chainIdPrefix(histories.ours, 2) })
+      expect(buildRoutingTable(peer.state)).toMatchObject({ divergedAt: 2 })
+      expect(peer.disk.meta).toMatchObject({ current: 2, chainId: chainIdPrefixOf(histories.ours, 2) })
       expect(peer.announced).toMatchObject({
-        running: { version: 2, chainId: chainIdPrefix(histories.ours, 2) },
+        running: { version: 2, chainId: chainIdPrefixOf(histories.ours, 2) },
         versions: [{ version: 2, phase: 'diverged' }]
       })
       expect(peer.announced?.versions[0]?.reason).toContain('`instar peer reset`')
@@ -170,7 +170,7 @@ describe.each([
   it('of a version that does not change the class is harmless: the peer adopts the other descriptor', () => {
     const simulation = new Simulation({ peers: 1, seed: 1 })
     const peer = simulation.peers[0]!
-    const log = versions(2, version => (version === 2 ? { classes: [otherClass] } : {}))
+    const log = createVersionLog(2, version => (version === 2 ? { classes: [otherClass] } : {}))
     peer.boot()
     for (const each of log) simulation.publish(each.descriptor)
     simulation.run(() => phaseOf(peer, 2) === 'committed')
@@ -178,13 +178,13 @@ describe.each([
     peer.decide(2, [kept])
     happens(peer)
     simulation.run(() => peer.isSettledAt(2) && peer.disk.meta?.current === 2)
-    expect(divergedAt(peer.state)).toBeUndefined()
+    expect(findDivergedVersion(peer.state)).toBeUndefined()
   })
 
   it('of a version that does not change the class lets a peer that has joined there take the other descriptor', () => {
     const simulation = new Simulation({ peers: 2, seed: 1 })
     const [first, newcomer] = simulation.peers as [SimulatedPeer, SimulatedPeer]
-    const log = versions(2, version => (version === 2 ? { classes: [otherClass] } : {}))
+    const log = createVersionLog(2, version => (version === 2 ? { classes: [otherClass] } : {}))
     first.boot()
     for (const each of log) simulation.publish(each.descriptor)
     simulation.run(() => phaseOf(first, 2) === 'committed')
@@ -203,7 +203,7 @@ describe.each([
     const simulation = new Simulation({ peers: 1, seed: 1 })
     const peer = simulation.peers[0]!
     const third = classUpgrade(3, { oldClass: 'Counter1', back: 'copy', stableMs: 600_000 })
-    const log = versions(3, version => (version === 1 ? {} : { classes: [version === 2 ? otherClass : third] }))
+    const log = createVersionLog(3, version => (version === 1 ? {} : { classes: [version === 2 ? otherClass : third] }))
     peer.boot()
     for (const each of log) simulation.publish(each.descriptor)
     simulation.run(() => phaseOf(peer, 3) === 'trial' && phaseOf(peer, 1) === 'retired')
@@ -221,7 +221,7 @@ describe('a peer with a different version history', () => {
   it('is ignored for the first version that differs and all later ones (§6)', () => {
     const [, peer, { ours, theirs }] = peerIn('waiting')
     const say = (log: VersionLog, seq: number, over: Partial<Announcement> = {}): void => {
-      const chainId = (version: number): string => chainIdPrefix(log, version)!
+      const chainId = (version: number): string => chainIdPrefixOf(log, version)!
       const announcement: Announcement = {
         ...peer.announced!,
         peer: `12D3KooW${'x'.repeat(36)}`,
@@ -232,10 +232,11 @@ describe('a peer with a different version history', () => {
         versions: [{ version: 2, chainId: chainId(2), phase: 'trial' }],
         ...over
       }
-      peer.input({ fact: 'announcement', announcement, ageMs: 0, admission: certificate })
+      peer.input({ fact: 'announcement', announcement, ageMs: 0, admission: certifiedAdmission })
     }
     const now = { wallMs: peer.simulation.wallMs(), monoMs: peer.simulation.nowMs }
-    const counts = (version: number): boolean => peersWhere(peer.state, now, 'all', version, () => true).length === 1
+    const counts = (version: number): boolean =>
+      listMatchingPeers(peer.state, now, 'all', version, () => true).length === 1
     say(ours, 1)
     expect([1, 2, 3].map(counts)).toEqual([true, true, true])
     say(theirs, 2)
@@ -246,7 +247,7 @@ describe('a peer with a different version history', () => {
     peer.learn(descriptor(ours), 0)
     peer.simulation.run(() => peer.state.log.length === 3)
     peer.trust({ fact: 'forked', version: 2 })
-    say(third, 3, { running: { version: 3, chainId: chainIdPrefix(third, 3)! }, versions: [] })
+    say(third, 3, { running: { version: 3, chainId: chainIdPrefixOf(third, 3)! }, versions: [] })
     expect([1, 2, 3].map(counts)).toEqual([true, false, false])
   })
 })
@@ -288,7 +289,7 @@ describe('halts, forks and decisions in any order', () => {
               const { purpose, version } = effect
               // A peer must not begin to load or upgrade to a version that is halted or forked (P1).
               if ((purpose === 'upgrade' || purpose === 'introduce') && version !== undefined)
-                expect([purpose, haltOrForkOf(peer.state, version)?.phase]).toEqual([
+                expect([purpose, findHaltOrFork(peer.state, version)?.phase]).toEqual([
                   purpose,
                   stays(peer, version, purpose)
                 ])
@@ -308,16 +309,16 @@ describe('halts, forks and decisions in any order', () => {
             })
           for (const { atMs, word } of events) say(word, atMs)
           settle(simulation, 60_000)
-          const last = (facts: ReadonlyArray<Fact['fact']>): Fact | undefined =>
+          const last = (facts: ReadonlyArray<CoreEvent['fact']>): CoreEvent | undefined =>
             (peer.disk.words.get(2) ?? []).findLast(each => facts.includes(each.fact))
           const fork = last(['forked', 'decided'])
           const halted = last(['halt', 'resume'])?.fact === 'halt'
           const kept = fork?.fact === 'decided' ? fork.keep : histories.ours[1]!.descriptorHash
           const own = peer.state.log[1]?.descriptorHash
-          const where = `${peer.describe()} diverged ${divergedAt(peer.state)}`
+          const where = `${peer.describe()} diverged ${findDivergedVersion(peer.state)}`
           expect(peer.state.damage, where).toBeUndefined()
           expect(peer.state.host.status, where).toBe('up')
-          if (divergedAt(peer.state) !== undefined) {
+          if (findDivergedVersion(peer.state) !== undefined) {
             expect(peer.state.running, where).toBe(2)
             if (fork?.fact === 'decided') expect(own, where).not.toBe(kept)
             expect(peer.served(), where).not.toContain(2)

@@ -1,10 +1,13 @@
 import { expect, it } from 'vitest'
-import { healthPolicyOf } from '../src/health/policy.js'
-import { createTrialWatch, judgeHealth, missingEvidence, type TrialWatch } from '../src/health/judge.js'
+import { resolveHealthPolicy } from '../src/health/policy.js'
+import { createTrialMonitor, evaluateHealth, findTrialCommitBlocker, type TrialMonitor } from '../src/health/judge.js'
 import { Simulation } from './simulation.js'
 
-const policy = healthPolicyOf(undefined)
-const watchOf = (over: Partial<TrialWatch>): TrialWatch => ({ ...createTrialWatch({ wallMs: 0, monoMs: 0 }), ...over })
+const policy = resolveHealthPolicy(undefined)
+const watchOf = (over: Partial<TrialMonitor>): TrialMonitor => ({
+  ...createTrialMonitor({ wallMs: 0, monoMs: 0 }),
+  ...over
+})
 const withCalls = (errors: number, calls: number, errorsBefore = 0, callsBefore = 1000) =>
   watchOf({ figures: { errors, calls }, before: { errors: errorsBefore, calls: callsBefore } })
 
@@ -22,7 +25,7 @@ it.each([
 ])(
   '%i errors in %i calls, after %i in %i before, make a version fail: %s',
   (errors, calls, errorsBefore, callsBefore, fails) => {
-    expect(judgeHealth(withCalls(errors, calls, errorsBefore, callsBefore), policy) !== undefined).toBe(fails)
+    expect(evaluateHealth(withCalls(errors, calls, errorsBefore, callsBefore), policy) !== undefined).toBe(fails)
   }
 )
 
@@ -35,7 +38,7 @@ it.each([1, 3, 10, 30, 70])(
       const watch = withCalls(0, 0, Array.from({ length: 1000 }).filter(isError).length)
       for (let calls = 1, errors = 0; calls <= 300; calls++) {
         watch.figures = { calls, errors: isError() ? ++errors : errors }
-        if (judgeHealth(watch, policy) !== undefined) return true
+        if (evaluateHealth(watch, policy) !== undefined) return true
       }
       return false
     }
@@ -51,7 +54,7 @@ it.each([
   [3, 2, true],
   [9, 3, false]
 ])('%i crashes, after %i of the previous version, make a version fail: %s', (crashes, crashesBefore, fails) => {
-  expect(judgeHealth(watchOf({ crashes, crashesBefore }), policy) !== undefined).toBe(fails)
+  expect(evaluateHealth(watchOf({ crashes, crashesBefore }), policy) !== undefined).toBe(fails)
 })
 
 it('one crash in a first start fails a version, even if the previous one has crashed twice', () => {
@@ -60,11 +63,11 @@ it('one crash in a first start fails a version, even if the previous one has cra
     call: undefined,
     isFirstStart: true
   } as const
-  expect(judgeHealth(watchOf({ crashes: 1, crashesBefore: 2, lastCrash }), policy)?.words).toContain('first start')
+  expect(evaluateHealth(watchOf({ crashes: 1, crashesBefore: 2, lastCrash }), policy)?.words).toContain('first start')
 })
 
 it('a few errors at a quiet peer delay the commit by ten minutes, and five delay it until more calls come', () => {
-  expect(missingEvidence(withCalls(1, 2), policy, 599_000)).toMatch(/too few for a verdict/)
-  expect(missingEvidence(withCalls(1, 2), policy, 600_000)).toBeUndefined()
-  expect(missingEvidence(withCalls(5, 6), policy, 86_400_000)).toMatch(/too few for a verdict/)
+  expect(findTrialCommitBlocker(withCalls(1, 2), policy, 599_000)).toMatch(/too few for a verdict/)
+  expect(findTrialCommitBlocker(withCalls(1, 2), policy, 600_000)).toBeUndefined()
+  expect(findTrialCommitBlocker(withCalls(5, 6), policy, 86_400_000)).toMatch(/too few for a verdict/)
 })

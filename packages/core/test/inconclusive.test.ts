@@ -1,8 +1,8 @@
 // Every rehearsal and trial ends as passed, failed or inconclusive. Each row lists what happens at a peer, and where that must end.
 
 import { describe, expect, it } from 'vitest'
-import type { AnswerFigures, ClassUpgrade, OperatorCommand } from '../src/index.js'
-import { asPatch, classUpgrade, descriptor, repair } from './descriptors.js'
+import type { ClassUpgrade, OperatorCommand, ResponseStats } from '../src/index.js'
+import { asPatch, classUpgrade, descriptor, repairDescriptor } from './descriptors.js'
 import { crashHost, phaseOf } from './one-peer.js'
 import { Simulation, type SimulatedPeer } from './simulation.js'
 
@@ -84,7 +84,7 @@ function release(over: Partial<ClassUpgrade> = {}): Event {
 }
 
 const releaseRepair: Event = world => {
-  world.peer.simulation.publish(repair(world.peer.state.log, 1, () => terms))
+  world.peer.simulation.publish(repairDescriptor(world.peer.state.log, 1, () => terms))
   wait(minute)(world)
 }
 
@@ -109,8 +109,8 @@ const crash: Event = ({ peer }) => crashHost(peer)
 
 /** Reports the answers of the trial and of the version before it. By default, each has accepted 100 quick calls. */
 function answers(
-  now: Partial<AnswerFigures>,
-  before: Partial<AnswerFigures> = {},
+  now: Partial<ResponseStats>,
+  before: Partial<ResponseStats> = {},
   errors = 0,
   failingRoutes: string[] = []
 ): Event {

@@ -1,7 +1,7 @@
 import { describe, expect, it } from 'vitest'
-import { type Admission, type Announcement, type ClassUpgrade, type Descriptor } from '../src/index.js'
-import { certificate, claim, hear, stranger } from './claims.js'
-import { classUpgrade, versions } from './descriptors.js'
+import { type Announcement, type ClassUpgrade, type Descriptor, type PeerAdmission } from '../src/index.js'
+import { certifiedAdmission, createAnnouncement, receiveAnnouncement, strangerAdmission } from './claims.js'
+import { classUpgrade, createVersionLog } from './descriptors.js'
 import { Simulation, type SimulatedPeer, type SimulationOptions } from './simulation.js'
 
 // These tests check at which version a new peer begins (§14). This depends on the announcements that it receives from its neighbours, and
@@ -21,16 +21,16 @@ function newcomer(
     ...options
   })
   const peer = simulation.peers[1]!
-  peer.disk.trusted = versions(count, shape).map(({ descriptor }) => descriptor)
+  peer.disk.trusted = createVersionLog(count, shape).map(({ descriptor }) => descriptor)
   peer.boot()
   return peer
 }
 
 const has = (peer: SimulatedPeer, name: string, version: number): Announcement =>
-  claim(peer, name, version, 'committed')
+  createAnnouncement(peer, name, version, 'committed')
 
 function exchange(peer: SimulatedPeer, neighbour: string, told: readonly Announcement[]): void {
-  for (const each of told) hear(peer, each, certificate)
+  for (const each of told) receiveAnnouncement(peer, each, certifiedAdmission)
   peer.input({ fact: 'synced', peer: neighbour })
 }
 
@@ -69,7 +69,7 @@ describe('a new peer', () => {
     const liar = has(peer, 'liar', 2)
     exchange(peer, liar.peer, [liar])
     const named = { ...has(peer, 'named', 2), peer: peer.simulation.peers[0]!.id }
-    hear(peer, named, certificate)
+    receiveAnnouncement(peer, named, certifiedAdmission)
     expect(peer.state.running).toBe(0)
     exchange(peer, named.peer, [])
     expect(peer.state.running).toBe(2)
@@ -167,33 +167,34 @@ describe('a new peer in a network of two classes', () => {
   /** Joins through four relays. No version has changed their class, so they have committed version 3 at once, and still serve version 1. */
   function joinsAt(
     ownClass: Partial<Announcement> | undefined,
-    admission: Admission = certificate,
+    admission: PeerAdmission = certifiedAdmission,
     ageMs = 0,
     relaysServe: [number, number] = [1, 3]
   ): number[] {
     const peer = newcomer(3, shape)
     const relays = behind.map(name => ({ ...has(peer, name, 3), class: 'Relay', served: relaysServe }))
-    for (const relay of relays) hear(peer, relay, { ...certificate, class: 'Relay' } as Admission)
+    for (const relay of relays)
+      receiveAnnouncement(peer, relay, { ...certifiedAdmission, class: 'Relay' } as PeerAdmission)
     const announcement = { ...has(peer, 'a', ownClass?.floor ?? 1), ...ownClass }
     if (ownClass !== undefined)
       peer.input({ fact: 'announcement', announcement, ageMs, silentMs: ageMs || undefined, admission })
     // Strangers claim that they have committed the newest version.
     for (const name of ownClass === undefined ? [] : ['x', 'y'])
-      hear(peer, { ...has(peer, name, 3), served: [3, 3] }, stranger)
+      receiveAnnouncement(peer, { ...has(peer, name, 3), served: [3, 3] }, strangerAdmission)
     peer.input({ fact: 'synced', peer: relays[0]!.peer })
     return [peer.state.running, peer.state.lowest]
   }
 
   it.each([
-    ['is reachable', certificate, 0],
-    ['is silent', certificate, 86_400_000]
+    ['is reachable', certifiedAdmission, 0],
+    ['is silent', certifiedAdmission, 86_400_000]
   ])('follows the only peer of its own class, which %s', (_, admission, ageMs) => {
     expect(joinsAt({ floor: 2, served: [2, 3] }, admission, ageMs)).toEqual([2, 2])
     expect(joinsAt({ floor: 3, served: [3, 3] }, admission, ageMs)).toEqual([3, 3])
   })
 
   it('starts below the versions that the other class serves, if its own class is still there', () => {
-    expect(joinsAt({ floor: 1 }, certificate, 86_400_000, [3, 3])).toEqual([1, 1])
+    expect(joinsAt({ floor: 1 }, certifiedAdmission, 86_400_000, [3, 3])).toEqual([1, 1])
   })
 
   it('follows the other class if it knows no peer of its own', () => {

@@ -1,5 +1,5 @@
 import { expect, it } from 'vitest'
-import { classUpgrade, descriptor, twinUpgrade, versions } from './descriptors.js'
+import { classUpgrade, createVersionLog, descriptor, twinUpgrade } from './descriptors.js'
 import { Simulation } from './simulation.js'
 
 function world(lines: string[], over: Partial<ConstructorParameters<typeof Simulation>[0]> = {}): Simulation {
@@ -10,7 +10,7 @@ it('takes one upgrade from trusted to retired, as the transcript shows', async (
   const lines: string[] = []
   const simulation = world(lines)
   const [peer] = simulation.peers
-  const log = versions(2)
+  const log = createVersionLog(2)
   peer?.boot()
   simulation.publish(log[0]!.descriptor)
   simulation.run(() => peer!.isSettledAt(1))
@@ -25,7 +25,7 @@ it('installs two pending versions in order, one future simulation object at a ti
   const simulation = world(lines)
   const [peer] = simulation.peers
   peer?.boot()
-  for (const { descriptor } of versions(3)) simulation.publish(descriptor)
+  for (const { descriptor } of createVersionLog(3)) simulation.publish(descriptor)
   simulation.run(() => peer!.isSettledAt(3))
   await expect(
     `${lines.filter(line => line.includes('switchHost (') || line.includes('persist')).join('\n')}\n`
@@ -36,7 +36,7 @@ it('builds a twin beside the object, switches to it in the same host, and commit
   const lines: string[] = []
   const simulation = world(lines)
   const [peer] = simulation.peers
-  const log = versions(2, version => ({ classes: [twinUpgrade(version)] }))
+  const log = createVersionLog(2, version => ({ classes: [twinUpgrade(version)] }))
   peer?.boot()
   simulation.publish(log[0]!.descriptor)
   simulation.run(() => peer!.isSettledAt(1))
@@ -50,7 +50,9 @@ it('rolls back when a version on trial is halted, and upgrades again after the r
   const lines: string[] = []
   const simulation = world(lines)
   const [peer] = simulation.peers
-  const log = versions(2, version => ({ classes: [classUpgrade(version, version === 1 ? {} : { back: 'copy' })] }))
+  const log = createVersionLog(2, version => ({
+    classes: [classUpgrade(version, version === 1 ? {} : { back: 'copy' })]
+  }))
   peer?.boot()
   for (const { descriptor } of log) simulation.publish(descriptor)
   simulation.run(() => peer!.state.versions.get(2)?.phase === 'trial')
@@ -66,7 +68,9 @@ it('stops at a fork, abandons the version that the root role rejects, and upgrad
   const lines: string[] = []
   const simulation = world(lines)
   const [peer] = simulation.peers
-  const log = versions(2, version => ({ classes: [classUpgrade(version, version === 1 ? {} : { back: 'copy' })] }))
+  const log = createVersionLog(2, version => ({
+    classes: [classUpgrade(version, version === 1 ? {} : { back: 'copy' })]
+  }))
   const bundle = 'b'.repeat(64)
   const kept = descriptor(log.slice(0, 1), { title: 'the other one', classes: [classUpgrade(2, { bundle })] })
   peer?.boot()
@@ -86,7 +90,7 @@ function withoutStages(lines: readonly string[]): string {
 it('rolls back from a twin, and unloads it', () => {
   const simulation = world([])
   const [peer] = simulation.peers
-  const log = versions(2, version => ({ classes: [twinUpgrade(version)] }))
+  const log = createVersionLog(2, version => ({ classes: [twinUpgrade(version)] }))
   peer?.boot()
   for (const { descriptor } of log) simulation.publish(descriptor)
   simulation.run(() => peer!.state.versions.get(2)?.phase === 'trial')
@@ -104,7 +108,7 @@ it('serves an old version as long as no later one changes its class', () => {
   const simulation = world([])
   const [peer] = simulation.peers
   const otherClass = { ...classUpgrade(2, { newClass: 'Other', transform: 'none' }), oldClass: undefined }
-  const log = versions(3, version =>
+  const log = createVersionLog(3, version =>
     version === 2
       ? { classes: [otherClass] }
       : version === 3

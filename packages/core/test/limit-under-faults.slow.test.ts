@@ -1,13 +1,13 @@
 import fc from 'fast-check'
 import { expect, it } from 'vitest'
 import { budget, propertyRuns } from '../../../test/property-budget.js'
-import type { Fact } from '../src/index.js'
-import { Cluster, replicated } from './cluster.js'
+import type { CoreEvent } from '../src/index.js'
+import { Cluster, replicatedProgramFields } from './cluster.js'
 import { classUpgrade } from './descriptors.js'
 import type { SimulatedPeer } from './simulation.js'
 
 /** Changes what a peer's core knows before each input. */
-type Mistake = (peer: SimulatedPeer, fact: Fact) => Fact
+type Mistake = (peer: SimulatedPeer, fact: CoreEvent) => CoreEvent
 
 /** A member that has been dead or unready for this long must count as down: longer than a request is valid. */
 const noticedAfterMs = 15_100
@@ -30,7 +30,10 @@ class Storm {
     }
     // No member stays unready for long enough to upgrade without a slot.
     const timing = { programSilenceMs: 3_600_000 }
-    this.cluster = new Cluster({ seed, peers, faults, timing }, isProgram ? replicated : () => ({ back: 'copy' }))
+    this.cluster = new Cluster(
+      { seed, peers, faults, timing },
+      isProgram ? replicatedProgramFields : () => ({ back: 'copy' })
+    )
     this.#limit = peers > 2 ? 1 + this.cluster.random(2) : 1
     if (!isProgram || this.#limit > 1) this.cluster.sign(this.cluster.peers, this.#limit)
     this.cluster.onDown = peer => this.#assertLimit(peer)

@@ -1,14 +1,14 @@
 import { describe, expect, it } from 'vitest'
-import { type ClassUpgrade, type Schedule, wholeWords } from '../src/index.js'
-import { Cluster, replicated } from './cluster.js'
-import { classUpgrade, repair } from './descriptors.js'
+import { type ClassUpgrade, fullTextOf, type Schedule } from '../src/index.js'
+import { Cluster, replicatedProgramFields } from './cluster.js'
+import { classUpgrade, repairDescriptor } from './descriptors.js'
 import { phaseOf } from './one-peer.js'
 import type { SimulatedPeer } from './simulation.js'
 
 type Three = [SimulatedPeer, SimulatedPeer, SimulatedPeer]
 const longMs = 300_000
 const scheduled = (over: Partial<Schedule>) => ({ schedule: { ...classUpgrade(2).schedule, ...over } })
-const reasonAt = (peer: SimulatedPeer, version = 2) => wholeWords(peer.state.versions.get(version)?.reason)
+const reasonAt = (peer: SimulatedPeer, version = 2) => fullTextOf(peer.state.versions.get(version)?.reason)
 const reversible = (version: number): Partial<ClassUpgrade> => (version > 1 ? { back: 'transform' } : {})
 
 function untilTrial(cluster: Cluster): SimulatedPeer {
@@ -108,7 +108,7 @@ describe('the members of a replicated program', () => {
     cluster.release()
     cluster.pass(120_000)
     expect(cluster.running().sort()).toEqual([1, 1, 2])
-    cluster.publish(repair(cluster.log, 1, () => replicated(3)))
+    cluster.publish(repairDescriptor(cluster.log, 1, () => replicatedProgramFields(3)))
     cluster.pass(longMs)
     expect([cluster.running(), cluster.downMax]).toEqual([[3, 3, 3], 1])
   })
@@ -156,7 +156,7 @@ describe('the members of a replicated program', () => {
     holder.boot()
     cluster.pass(60_000)
     expect([attempts, holder.state.host.status]).toEqual([3, 'up'])
-    cluster.publish(repair(cluster.log, 1, () => replicated(3)))
+    cluster.publish(repairDescriptor(cluster.log, 1, () => replicatedProgramFields(3)))
     cluster.finish()
     expect(cluster.downMax).toBe(1)
   })
@@ -214,7 +214,7 @@ describe('a signed group', () => {
     cluster.sign(cluster.peers, 1)
     cluster.release()
     cluster.finish()
-    const fixed = repair(cluster.log, 1)
+    const fixed = repairDescriptor(cluster.log, 1)
     cluster.publish({ ...fixed, classes: fixed.classes.slice(1), withoutUpgradeFrom: [2], reverts: true })
     cluster.run(() => cluster.peers.some(peer => reasonAt(peer, 3)?.includes('is rolled back first, but at most 1')))
     cluster.finish()

@@ -1,22 +1,22 @@
 import { describe, expect, it } from 'vitest'
 import {
-  carriedStops,
-  compactEntries,
-  localStopOf,
-  obstacleToOrder,
-  unapprovedFirstVersion,
-  type Fact
+  buildCompactedJournal,
+  carryOverOperatorStops,
+  findOperatorCommandBlocker,
+  findOperatorStop,
+  findUnapprovedFirstVersion,
+  type CoreEvent
 } from '../src/index.js'
-import { classUpgrade, repair, versions } from './descriptors.js'
-import { onePeer, phaseOf } from './one-peer.js'
+import { classUpgrade, createVersionLog, repairDescriptor } from './descriptors.js'
+import { phaseOf, simulateOnePeer } from './one-peer.js'
 import { Simulation, type SimulatedPeer } from './simulation.js'
 
-const order = (word: 'approve' | 'hold' | 'resume' | 'rollBack', version?: number): Fact =>
+const order = (word: 'approve' | 'hold' | 'resume' | 'rollBack', version?: number): CoreEvent =>
   version === undefined ? { fact: 'operator', word } : { fact: 'operator', word, version }
-const policy = (set: Extract<Fact, { fact: 'policy' }>['set']): Fact => ({ fact: 'policy', set, unset: [] })
+const policy = (set: Extract<CoreEvent, { fact: 'policy' }>['set']): CoreEvent => ({ fact: 'policy', set, unset: [] })
 
 function reach(phase: string, back: 'copy' | 'none' = 'copy', count = 2): SimulatedPeer {
-  const [simulation, peer] = onePeer(count, version => (version === 1 ? {} : { back }), false, true)
+  const [simulation, peer] = simulateOnePeer(count, version => (version === 1 ? {} : { back }), false, true)
   simulation.run(() => phaseOf(peer, 2) === phase)
   return peer
 }
@@ -70,17 +70,19 @@ describe("an operator's no", () => {
     peer.input(policy({ keepOut: true }))
     peer.input(order('rollBack', 2))
     wait(peer)
-    peer.simulation.publish(repair(peer.state.log, 1))
+    peer.simulation.publish(repairDescriptor(peer.state.log, 1))
     peer.simulation.run(() => peer.state.log.length === 3)
-    expect(obstacleToOrder(peer.state, 'approve', 3)).toBeUndefined()
-    expect(obstacleToOrder(peer.state, 'approve', 2)).toMatch(/version 3 supersedes it/)
+    expect(findOperatorCommandBlocker(peer.state, 'approve', 3)).toBeUndefined()
+    expect(findOperatorCommandBlocker(peer.state, 'approve', 2)).toMatch(/version 3 supersedes it/)
     peer.simulation.run(() => peer.isSettledAt(3))
   })
 
   it('ends a switch through several versions if it names one of them', () => {
     const simulation = new Simulation({ peers: 3, seed: 1 })
     const late = simulation.peers[2]!
-    const log = versions(4, version => ({ classes: [classUpgrade(version, version === 1 ? {} : { back: 'copy' })] }))
+    const log = createVersionLog(4, version => ({
+      classes: [classUpgrade(version, version === 1 ? {} : { back: 'copy' })]
+    }))
     for (const peer of simulation.peers) peer.boot()
     simulation.publish(log[0]!.descriptor)
     simulation.run(() => simulation.peers.every(peer => peer.isSettledAt(1)))
@@ -98,7 +100,7 @@ describe("an operator's no", () => {
     const simulation = new Simulation({ peers: 2, seed: 1 })
     const [first, second] = simulation.peers as [SimulatedPeer, SimulatedPeer]
     first.boot()
-    for (const each of versions(3)) simulation.publish(each.descriptor)
+    for (const each of createVersionLog(3)) simulation.publish(each.descriptor)
     simulation.run(() => first.isSettledAt(3))
     second.disk.journal = [
       { type: 'reset', atMs: 0, ran: 2 },
@@ -113,7 +115,7 @@ describe("an operator's no", () => {
     const peer = reach('trial')
     peer.input(order('rollBack', 2))
     const hold = expect.objectContaining({ type: 'operator', word: 'hold', version: 2 }) as unknown
-    for (const journal of [peer.disk.journal, compactEntries(peer.state, peer.now)])
+    for (const journal of [peer.disk.journal, buildCompactedJournal(peer.state, peer.now)])
       expect(journal).toContainEqual(hold)
   })
 
@@ -137,7 +139,9 @@ describe("an operator's no", () => {
       { ...update, phase: 'waiting', held: false },
       { type: 'policy', set: { hold: 'unload', approve: true } }
     ] as const
-    expect(carriedStops({ journal: present, policy: { highestVersion: 5 } }, { journal: older, policy: {} })).toEqual([
+    expect(
+      carryOverOperatorStops({ journal: present, policy: { highestVersion: 5 } }, { journal: older, policy: {} })
+    ).toEqual([
       present[0],
       { ...older[0], held: true },
       { type: 'policy', set: { hold: 'unload', goNow: true, highestVersion: 5 } }
@@ -146,7 +150,7 @@ describe("an operator's no", () => {
 })
 
 describe('a command', () => {
-  const halt: Fact = { fact: 'halt', version: 2, unload: false, reason: 'bad' }
+  const halt: CoreEvent = { fact: 'halt', version: 2, unload: false, reason: 'bad' }
 
   it.each([
     ['approve', 3, policy({ highestVersion: 2 }), '`instar peer policy highest-version 3`'],
@@ -166,22 +170,22 @@ describe('a command', () => {
     const peer = reach('fetching', 'copy', 3)
     peer.simulation.run(() => peer.state.log.length === 3)
     peer.input(fact)
-    expect(obstacleToOrder(peer.state, word, version)).toContain(words)
+    expect(findOperatorCommandBlocker(peer.state, word, version)).toContain(words)
   })
 
   it('can approve a version that only waits for its download, its window or an earlier version', () => {
     const peer = reach('fetching', 'copy', 3)
     peer.input(policy({ windows: [{ days: ['sun'], from: '01:00', to: '02:00', zone: 'UTC' }] }))
     peer.simulation.run(() => peer.state.log.length === 3)
-    for (const version of [2, 3]) expect(obstacleToOrder(peer.state, 'approve', version)).toBeUndefined()
+    for (const version of [2, 3]) expect(findOperatorCommandBlocker(peer.state, 'approve', version)).toBeUndefined()
   })
 
   it('can end one of several stops, and the next one then names its own command', () => {
     const peer = reach('fetching')
     for (const fact of [order('hold'), order('hold', 2), policy({ highestVersion: 1 })]) peer.input(fact)
-    expect(obstacleToOrder(peer.state, 'resume', 2)).toBeUndefined()
+    expect(findOperatorCommandBlocker(peer.state, 'resume', 2)).toBeUndefined()
     const commands = [order('resume', 2), policy({ highestVersion: 2 }), order('resume')].map(fact => {
-      const { command } = localStopOf(peer.state, 2)!
+      const { command } = findOperatorStop(peer.state, 2)!
       peer.input(fact)
       return command
     })
@@ -197,7 +201,7 @@ describe('a command', () => {
 describe('a peer that asks', () => {
   /** Returns a peer at version 1 that asks, and knows `count` versions. It records the effects that run code. */
   function asking(count: number) {
-    const [simulation, peer] = onePeer(1, undefined, false, true)
+    const [simulation, peer] = simulateOnePeer(1, undefined, false, true)
     simulation.run(() => peer.state.host.status === 'up')
     peer.input(policy({ ask: true, approve: true, goNow: true }))
     const ran: string[] = []
@@ -206,7 +210,7 @@ describe('a peer that asks', () => {
       if (loads || ['rehearse', 'rehearseState', 'evaluateSchedule'].includes(effect.effect)) ran.push(effect.effect)
       return false
     }
-    for (const { descriptor } of versions(count).slice(1)) simulation.publish(descriptor)
+    for (const { descriptor } of createVersionLog(count).slice(1)) simulation.publish(descriptor)
     wait(peer)
     return { peer, ran }
   }
@@ -223,8 +227,8 @@ describe('a peer that asks', () => {
 
   it('installs only the approved version, and keeps the approval across a restart', () => {
     const { peer } = asking(3)
-    expect(obstacleToOrder(peer.state, 'approve', 3)).toContain('instar peer approve 2')
-    expect(obstacleToOrder(peer.state, 'approve', 2)).toBeUndefined()
+    expect(findOperatorCommandBlocker(peer.state, 'approve', 3)).toContain('instar peer approve 2')
+    expect(findOperatorCommandBlocker(peer.state, 'approve', 2)).toBeUndefined()
     peer.input(order('approve', 2))
     // The answer must not allow a long pause that only the rehearsal will show.
     expect(peer.state.versions.get(2)?.approval.has('approve')).toBe(false)
@@ -248,17 +252,17 @@ describe('a peer that asks', () => {
     expect(peer.state.running).toBe(1)
     peer.trust({ fact: 'resume', version: 2, order: 'first' })
     wait(peer)
-    expect([peer.state.running, localStopOf(peer.state, 2)?.scope]).toEqual([1, 'unapproved'])
+    expect([peer.state.running, findOperatorStop(peer.state, 2)?.scope]).toEqual([1, 'unapproved'])
   })
 
   it('keeps asking after a restore, and joins again after a reset only with an approval', () => {
     const { peer } = asking(1)
-    const carried = carriedStops({ journal: peer.disk.journal, policy: {} }, { journal: [], policy: {} })
+    const carried = carryOverOperatorStops({ journal: peer.disk.journal, policy: {} }, { journal: [], policy: {} })
     peer.kill()
     Object.assign(peer.disk, { meta: undefined, journal: [{ type: 'reset', atMs: 0, ran: 1 }, ...carried] })
     peer.boot()
-    expect(unapprovedFirstVersion(peer.state, { wallMs: 0, monoMs: 0 })).toBe(1)
+    expect(findUnapprovedFirstVersion(peer.state, { wallMs: 0, monoMs: 0 })).toBe(1)
     peer.input(order('approve', 1))
-    expect(unapprovedFirstVersion(peer.state, { wallMs: 0, monoMs: 0 })).toBeUndefined()
+    expect(findUnapprovedFirstVersion(peer.state, { wallMs: 0, monoMs: 0 })).toBeUndefined()
   })
 })

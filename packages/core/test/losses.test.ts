@@ -2,22 +2,22 @@
 
 import { describe, expect, it } from 'vitest'
 import {
-  isDeclaredLoss,
-  findLastCount,
-  listDeclaredDrops,
-  validateDrops,
   type ClassUpgrade,
   type DataCount,
+  type DataLoss,
   type Descriptor,
-  type Loss,
-  type RehearsedState
+  findLastDataCount,
+  isDeclaredLoss,
+  listDeclaredDrops,
+  type StateRehearsalSummary,
+  validateDrops
 } from '../src/index.js'
-import { asPatch, classUpgrade, versions } from './descriptors.js'
+import { asPatch, classUpgrade, createVersionLog } from './descriptors.js'
 import { Simulation, type SimulatedPeer } from './simulation.js'
 
-const comments: Loss = { kind: 'rows', name: 'comments', before: 1204, after: 600 }
-const uploads: Loss = { kind: 'files', name: 'data/uploads', before: 9, after: 0 }
-const counting = (...losses: Loss[]): DataCount => ({ counted: { tables: 2 }, gaps: [], losses })
+const comments: DataLoss = { kind: 'rows', name: 'comments', before: 1204, after: 600 }
+const uploads: DataLoss = { kind: 'files', name: 'data/uploads', before: 9, after: 0 }
+const counting = (...losses: DataLoss[]): DataCount => ({ counted: { tables: 2 }, gaps: [], losses })
 const resume = { fact: 'resume', version: 2, order: '2026-02-01T00:00:00.000Z' } as const
 
 const announced = (peer: SimulatedPeer) => peer.state.announced?.versions.find(each => each.version === 2)
@@ -26,7 +26,7 @@ const losesData = (peer: SimulatedPeer): boolean => announced(peer)?.losesData =
 /** Releases version 2, which loses comments. */
 function release(shape: Partial<ClassUpgrade> = {}, over: Partial<Descriptor> = {}) {
   const simulation = new Simulation({ peers: 1, seed: 1, faults: { untested: () => ({ count: counting(comments) }) } })
-  const log = versions(2, version => (version === 1 ? {} : { classes: [classUpgrade(2, shape)], ...over }))
+  const log = createVersionLog(2, version => (version === 1 ? {} : { classes: [classUpgrade(2, shape)], ...over }))
   const peer = simulation.peers[0]!
   peer.boot()
   simulation.publish(log[0]!.descriptor)
@@ -42,7 +42,7 @@ function release(shape: Partial<ClassUpgrade> = {}, over: Partial<Descriptor> = 
       return peer.state.running
     },
     approve: () => peer.input({ fact: 'operator', word: 'approve', version: 2 }),
-    rehearseAgain: (result: Partial<RehearsedState>) => {
+    rehearseAgain: (result: Partial<StateRehearsalSummary>) => {
       const { count: _, replay: __, ...figures } = peer.state.versions.get(2)!.rehearsal.passed!
       const outcome = { of: 'rehearseState', ok: true, rehearsed: { ...figures, ...result } } as const
       peer.input({ fact: 'stateRehearsed', version: 2, outcome })
@@ -62,7 +62,7 @@ describe('a loss (R28)', () => {
     expect([settle(), losesData(peer)]).toEqual([1, true])
     approve()
     expect(settle()).toBe(2)
-    expect(findLastCount(peer.state)?.losses).toEqual([{ ...comments, acceptedBy: 'operator' }])
+    expect(findLastDataCount(peer.state)?.losses).toEqual([{ ...comments, acceptedBy: 'operator' }])
   })
 
   it('shows its name and numbers only with the output', () => {
@@ -93,7 +93,7 @@ describe('a loss (R28)', () => {
     expect(settle()).toBe(1)
   })
 
-  it.each<[string, Loss[], boolean]>([
+  it.each<[string, DataLoss[], boolean]>([
     ['the same loss with newer numbers', [{ ...comments, before: 1210 }], false],
     ['a much larger loss', [{ ...comments, after: 0 }], true],
     ['another loss', [comments, uploads], true]
@@ -106,7 +106,7 @@ describe('a loss (R28)', () => {
     expect(losesData(peer)).toBe(isStopped)
   })
 
-  it.each<[string, Partial<RehearsedState>, number]>([
+  it.each<[string, Partial<StateRehearsalSummary>, number]>([
     ['is cleared by a whole count without it', { count: counting() }, 2],
     ['outlasts a count with a new gap', { count: { ...counting(), gaps: ['the time ran out'] } }, 1],
     ['outlasts a skipped rehearsal', { skipped: 'the copy is torn' }, 1]
@@ -138,7 +138,7 @@ describe('a declaration (R28)', () => {
           (third.supersedes ?? third.channels) ? [classUpgrade(3, { ...asPatch, from: 1 })] : [classUpgrade(3, asPatch)]
       }
     ]
-    const log = versions(3, version => later[version - 2] ?? {})
+    const log = createVersionLog(3, version => later[version - 2] ?? {})
     expect(listDeclaredDrops(log, { since: 1, className: 'Counter1' }, running, 3)).toEqual(drops)
   })
 

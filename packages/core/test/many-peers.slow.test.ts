@@ -1,9 +1,9 @@
 import { expect, it, vi } from 'vitest'
-import { admittedMax, type Phase, wholeWords } from '../src/index.js'
-import { schedulePeers } from '../src/lifecycle/schedule/schedule-peers.js'
-import { talliesOf } from '../src/gates/count.js'
-import { certificate, claim, hear } from './claims.js'
-import { versions } from './descriptors.js'
+import { admittedPeersMax, fullTextOf, type Phase } from '../src/index.js'
+import { buildSchedulePeerInputs } from '../src/lifecycle/schedule/schedule-peers.js'
+import { refreshPeerQueryCache } from '../src/gates/count.js'
+import { certifiedAdmission, createAnnouncement, receiveAnnouncement } from './claims.js'
+import { createVersionLog } from './descriptors.js'
 import { phaseOf } from './one-peer.js'
 import { Simulation } from './simulation.js'
 
@@ -15,11 +15,15 @@ function amongMany(count = known) {
   const peer = simulation.peers[0]!
   peer.boot()
   peer.input({ fact: 'operator', word: 'hold' })
-  for (const { descriptor } of versions(2)) simulation.publish(descriptor)
+  for (const { descriptor } of createVersionLog(2)) simulation.publish(descriptor)
   simulation.run(() => phaseOf(peer, 2) === 'waiting')
   let seq = 0
   const announce = (member: number, phase: Phase): void =>
-    hear(peer, { ...claim(peer, `member ${member}`, 2, phase, ++seq), served: [1, 1] }, certificate)
+    receiveAnnouncement(
+      peer,
+      { ...createAnnouncement(peer, `member ${member}`, 2, phase, ++seq), served: [1, 1] },
+      certifiedAdmission
+    )
   for (let i = 0; i < count; i++) announce(i, 'fetching')
   peer.input({ fact: 'operator', word: 'resume' })
   const pass = (ms: number): void => {
@@ -34,16 +38,16 @@ function amongMany(count = known) {
 it('closes the health gate as soon as an announcement reaches the failure limit', () => {
   const { peer, announce } = amongMany()
   for (let i = 0; i < 50; i++) announce(i, 'failed')
-  expect(wholeWords(peer.state.versions.get(2)?.reason)).toContain('950 peers do not serve')
+  expect(fullTextOf(peer.state.versions.get(2)?.reason)).toContain('950 peers do not serve')
   announce(50, 'failed')
-  expect(wholeWords(peer.state.versions.get(2)?.reason)).toContain('failed at 51 of 51')
+  expect(fullTextOf(peer.state.versions.get(2)?.reason)).toContain('failed at 51 of 51')
 })
 
 it('does not read the entry of one peer when other peers announce', () => {
   const { peer, announce, pass } = amongMany()
-  const announcement = claim(peer, 'watched', 2, 'waiting')
-  hear(peer, announcement, certificate)
-  const get = vi.fn(() => certificate)
+  const announcement = createAnnouncement(peer, 'watched', 2, 'waiting')
+  receiveAnnouncement(peer, announcement, certifiedAdmission)
+  const get = vi.fn(() => certifiedAdmission)
   Object.defineProperty(peer.state.roster.get(announcement.peer), 'admission', { get })
   for (let i = 0; i < 100; i++) announce(i, 'waiting')
   pass(1000)
@@ -75,12 +79,12 @@ it('does not take a repeated announcement for a change of the members that a sch
     readyMs: 0
   }
   peer.input({ fact: 'tick' })
-  schedulePeers(state, state.versions.get(2)!, { self, isWholeClass: true }, now)
-  const watchReads = vi.spyOn(talliesOf(state, now), 'watchReads')
+  buildSchedulePeerInputs(state, state.versions.get(2)!, { self, isWholeClass: true }, now)
+  const resetReadTracking = vi.spyOn(refreshPeerQueryCache(state, now), 'resetReadTracking')
   announce(0, 'fetching')
-  expect(watchReads).not.toHaveBeenCalled()
+  expect(resetReadTracking).not.toHaveBeenCalled()
   announce(0, 'rehearsing')
-  expect(watchReads).toHaveBeenCalledOnce()
+  expect(resetReadTracking).toHaveBeenCalledOnce()
 })
 
 it('evaluates the schedule once for many announcements, and does not upgrade on an outdated result', () => {
@@ -98,8 +102,8 @@ it('evaluates the schedule once for many announcements, and does not upgrade on 
 
 it('forgets a departed peer even during a constant stream of announcements, and keeps silent peers with a certificate', () => {
   const { simulation, peer, announce } = amongMany()
-  const visitor = claim(peer, 'visitor', 2, 'waiting')
-  hear(peer, visitor, { by: 'nothing', code: 'NotAdmitted', reason: 'no certificate' })
+  const visitor = createAnnouncement(peer, 'visitor', 2, 'waiting')
+  receiveAnnouncement(peer, visitor, { by: 'nothing', code: 'NotAdmitted', reason: 'no certificate' })
   const peers = Array.from(peer.state.roster.values(), ({ announcement }) => announcement.peer)
   peer.input({ fact: 'silence', peers, silentMs: 0 })
   const act = vi.spyOn(peer, 'act')
@@ -114,16 +118,16 @@ it('accepts announcements from a peer that the operator has listed, even if unkn
   const [named, peer] = [simulation.peers[0]!, simulation.peers[1]!]
   peer.boot()
   const { roster } = peer.state
-  vi.spyOn(roster, 'size', 'get').mockReturnValue(admittedMax)
-  const stranger = claim(peer, 'stranger', 2, 'waiting')
-  hear(peer, stranger, certificate)
-  hear(peer, { ...stranger, peer: named.id }, certificate)
+  vi.spyOn(roster, 'size', 'get').mockReturnValue(admittedPeersMax)
+  const stranger = createAnnouncement(peer, 'stranger', 2, 'waiting')
+  receiveAnnouncement(peer, stranger, certifiedAdmission)
+  receiveAnnouncement(peer, { ...stranger, peer: named.id }, certifiedAdmission)
   expect([...roster.values()].map(each => each.announcement.peer)).toEqual([named.id])
 })
 
 it('collects announcements in a large network for a quarter of a second, but reads a failure at once', () => {
   const { peer, announce, pass } = amongMany(1100)
-  const reason = () => wholeWords(peer.state.versions.get(2)?.reason)
+  const reason = () => fullTextOf(peer.state.versions.get(2)?.reason)
   for (let i = 0; i < 5; i++) {
     expect(reason()).toContain('1100 peers do not serve')
     announce(i, 'waiting')

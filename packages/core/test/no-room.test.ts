@@ -1,6 +1,6 @@
 import { describe, expect, it } from 'vitest'
-import { type HostPlan, toReason, wholeWords } from '../src/index.js'
-import { versions } from './descriptors.js'
+import { createFailureReason, fullTextOf, type HostPlan } from '../src/index.js'
+import { createVersionLog } from './descriptors.js'
 import { phaseOf } from './one-peer.js'
 import { Simulation } from './simulation.js'
 
@@ -21,7 +21,7 @@ function shortOfRoom(isShort: (plan: HostPlan) => boolean, times: number, restor
   })
   const peer = simulation.peers[0]!
   peer.boot()
-  for (const { descriptor } of versions(2)) simulation.publish(descriptor)
+  for (const { descriptor } of createVersionLog(2)) simulation.publish(descriptor)
   return { simulation, peer, left: () => left }
 }
 
@@ -31,7 +31,7 @@ describe('a machine that cannot start another process', () => {
     simulation.run(() => left() <= 0)
     simulation.run(() => peer.state.host.switching === undefined)
     expect(phaseOf(peer, 2)).toBe('introducing')
-    expect(wholeWords(peer.state.versions.get(2)?.reason)).toContain(cause)
+    expect(fullTextOf(peer.state.versions.get(2)?.reason)).toContain(cause)
     expect(peer.state.host.retryMonoMs - simulation.nowMs).toBeGreaterThan(500)
     expect(peer.served()).toEqual([1, 1])
     simulation.run(() => peer.isSettledAt(2))
@@ -44,7 +44,11 @@ describe('a machine that cannot start another process', () => {
     peer.input({ fact: 'operator', word: 'hold' })
     simulation.run(() => phaseOf(peer, 2) === 'waiting')
     isRestart = true
-    peer.input({ fact: 'hostExited', plan: peer.state.host.plan!.plan, cause: toReason('hostEnded', 'exit code 1') })
+    peer.input({
+      fact: 'hostExited',
+      plan: peer.state.host.plan!.plan,
+      cause: createFailureReason('hostEnded', 'exit code 1')
+    })
     simulation.run(() => left() <= 0 && peer.state.host.status === 'up')
     expect(peer.served()).toEqual([1, 2])
   })

@@ -1,5 +1,5 @@
-import { defined, type ClassUpgrade, toReason } from '../src/index.js'
-import { classUpgrade, versions } from './descriptors.js'
+import { type ClassUpgrade, createFailureReason, omitUndefined } from '../src/index.js'
+import { classUpgrade, createVersionLog } from './descriptors.js'
 import { Simulation, type SimulatedPeer } from './simulation.js'
 
 /**
@@ -7,7 +7,7 @@ import { Simulation, type SimulatedPeer } from './simulation.js'
  *
  * @param held whether the operator has put the peer's upgrades on hold
  */
-export function onePeer(
+export function simulateOnePeer(
   count: number,
   over: (version: number) => Partial<ClassUpgrade> = () => ({}),
   held = false,
@@ -17,7 +17,9 @@ export function onePeer(
   const peer = simulation.peers[0]!
   peer.boot()
   if (held) peer.input({ fact: 'operator', word: 'hold' })
-  for (const { descriptor } of versions(count, version => ({ classes: [classUpgrade(version, over(version))] })))
+  for (const { descriptor } of createVersionLog(count, version => ({
+    classes: [classUpgrade(version, over(version))]
+  })))
     simulation.publish(descriptor)
   return [simulation, peer]
 }
@@ -36,8 +38,8 @@ export function crashHost(peer: SimulatedPeer, suspect?: number): void {
   peer.input({
     fact: 'hostExited',
     plan,
-    cause: toReason('hostEnded', 'it was ended by SIGSEGV'),
+    cause: createFailureReason('hostEnded', 'it was ended by SIGSEGV'),
     crash: true,
-    ...defined({ suspect })
+    ...omitUndefined({ suspect })
   })
 }

@@ -7,12 +7,12 @@ import {
   type Descriptor
 } from '../src/descriptor/descriptor.js'
 import { appendVersion, type VersionLog } from '../src/version-log/version-log.js'
-import { descriptor, repair, versions } from './descriptors.js'
+import { createVersionLog, descriptor, repairDescriptor } from './descriptors.js'
 import { Simulation } from './simulation.js'
 
-const novel = encodeDescriptor({ ...descriptor(versions(1), { runtime: '>=9.0.0' }), novelty: 1 } as Descriptor)
+const novel = encodeDescriptor({ ...descriptor(createVersionLog(1), { runtime: '>=9.0.0' }), novelty: 1 } as Descriptor)
 const read = parseDescriptorOrOutline(novel)
-const unread = appendVersion(versions(1), (read as { value: Descriptor }).value)
+const unread = appendVersion(createVersionLog(1), (read as { value: Descriptor }).value)
 
 function runAlone(log: VersionLog) {
   const simulation = new Simulation({ peers: 1, seed: 1 })
@@ -36,10 +36,10 @@ it('neither passes an outline, nor reads a version that builds on it', () => {
 })
 
 it('takes a repair that supersedes an outline', () => {
-  expect(runAlone(appendVersion(unread, repair(unread, 1))).state.running).toBe(3)
+  expect(runAlone(appendVersion(unread, repairDescriptor(unread, 1))).state.running).toBe(3)
 })
 
 it('lets no newcomer begin at a version that needs a newer Instar', () => {
   // The simulation reports a peer that has nothing left to do.
-  expect(() => runAlone(versions(1, () => ({ runtime: '>=9.0.0' })))).toThrow('runs 0')
+  expect(() => runAlone(createVersionLog(1, () => ({ runtime: '>=9.0.0' })))).toThrow('runs 0')
 })

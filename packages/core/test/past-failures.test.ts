@@ -1,13 +1,19 @@
 import { expect, it } from 'vitest'
-import { adviceHere, obstacleToRetirement, problemsHere, toReason, type ClassUpgrade } from '../src/index.js'
-import { crashHost, onePeer, phaseOf } from './one-peer.js'
+import {
+  buildOperatorAdvice,
+  createFailureReason,
+  findRetirementBlocker,
+  listLocalProblems,
+  type ClassUpgrade
+} from '../src/index.js'
+import { crashHost, phaseOf, simulateOnePeer } from './one-peer.js'
 
 const dayMs = 86_400_000
 
 /** Starts a peer that has committed version 2, and holds version 3. */
 function start({ quietMs = 7 * dayMs, compact = false } = {}, third: Partial<ClassUpgrade> = {}) {
   const terms = { back: 'copy', retirement: { quietMs } } as const
-  const [simulation, peer] = onePeer(3, version => ({ ...terms, ...(version === 3 && third) }), false, compact)
+  const [simulation, peer] = simulateOnePeer(3, version => ({ ...terms, ...(version === 3 && third) }), false, compact)
   const settle = () => simulation.run(() => peer.served() !== undefined && peer.state.host.switching === undefined)
   simulation.run(() => phaseOf(peer, 2) === 'trial')
   peer.input({ fact: 'operator', word: 'hold', version: 3 })
@@ -16,9 +22,12 @@ function start({ quietMs = 7 * dayMs, compact = false } = {}, third: Partial<Cla
   return {
     simulation,
     peer,
-    problems: (laterMs = 0) => problemsHere(peer.state, { ...peer.now, wallMs: peer.now.wallMs + laterMs }),
+    problems: (laterMs = 0) => listLocalProblems(peer.state, { ...peer.now, wallMs: peer.now.wallMs + laterMs }),
     fail: (revision = 1, called = 2) => {
-      const [cause, by] = [toReason('simulation', '$add threw'), { caller: 'ada', revision: called, method: 'add' }]
+      const [cause, by] = [
+        createFailureReason('simulation', '$add threw'),
+        { caller: 'ada', revision: called, method: 'add' }
+      ]
       for (let i = 0; i < 3; i++)
         peer.input({ fact: 'simulationFailed', plan: peer.state.host.plan!.plan, revision, cause, by })
     },
@@ -44,7 +53,7 @@ it.each([false, true])(
     restart()
     expect(peer.served()?.[0]).toBe(1)
     expect(problems()).toMatchObject([{ code: 'simulationFails', version: 1 }])
-    const { text, remedies } = adviceHere(peer.state, problems()[0]!)
+    const { text, remedies } = buildOperatorAdvice(peer.state, problems()[0]!)
     expect(text).toContain('$add threw')
     expect(remedies.map(each => each.command)).toEqual(['instar release', 'instar peer retire 1'])
     expect(problems(dayMs)).toEqual([])
@@ -55,9 +64,9 @@ it('the operator retires the version for good, but none that the peer can still 
   const { peer, fail, restart, problems, beginTrial } = start()
   fail()
   beginTrial()
-  expect(obstacleToRetirement(peer.state, 3)).toContain('name an older version')
-  expect(obstacleToRetirement(peer.state, 2)).toContain('version 3 is not committed')
-  expect(obstacleToRetirement(peer.state, 1)).toBeUndefined()
+  expect(findRetirementBlocker(peer.state, 3)).toContain('name an older version')
+  expect(findRetirementBlocker(peer.state, 2)).toContain('version 3 is not committed')
+  expect(findRetirementBlocker(peer.state, 1)).toBeUndefined()
   peer.input({ fact: 'retire', version: 1 })
   restart()
   expect([peer.served(), problems()]).toEqual([[2, 3], []])

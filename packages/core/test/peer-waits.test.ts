@@ -1,7 +1,13 @@
 import { describe, expect, it } from 'vitest'
-import { deadlineOf, defaultTiming, peerWaits, stuckPeers, type ClassUpgrade } from '../src/index.js'
-import { certificate, claim, hear } from './claims.js'
-import { asPatch, classUpgrade, twinUpgrade, versions } from './descriptors.js'
+import {
+  defaultTiming,
+  describeUpgradeDeadline,
+  listPeerWaits,
+  selectStuckPeerWaits,
+  type ClassUpgrade
+} from '../src/index.js'
+import { certifiedAdmission, createAnnouncement, receiveAnnouncement } from './claims.js'
+import { asPatch, classUpgrade, createVersionLog, twinUpgrade } from './descriptors.js'
 import { phaseOf } from './one-peer.js'
 import { Simulation, type SimulatedPeer } from './simulation.js'
 
@@ -9,7 +15,9 @@ const hour = 3_600_000
 const day = 24 * hour
 
 function publish(simulation: Simulation, over: Partial<ClassUpgrade>): () => void {
-  const [first, second] = versions(2, version => ({ classes: [classUpgrade(version, version === 1 ? {} : over)] }))
+  const [first, second] = createVersionLog(2, version => ({
+    classes: [classUpgrade(version, version === 1 ? {} : over)]
+  }))
   simulation.publish(first!.descriptor)
   return () => simulation.publish(second!.descriptor)
 }
@@ -27,7 +35,7 @@ describe('a wait for a peer that has crashed', () => {
       simulation.run(() => peers.every(peer => peer.state.roster.size === 2))
       peers[dead]!.kill()
       const untilOf = (peer: SimulatedPeer): number | undefined =>
-        peerWaits(peer.state, peer.now).find(wait => wait.peer === peers[dead]!.id)?.untilMs
+        listPeerWaits(peer.state, peer.now).find(wait => wait.peer === peers[dead]!.id)?.untilMs
       publishUpgrade()
       const living = peers.filter(each => each !== peers[dead])
       const promised = new Map<SimulatedPeer, number>()
@@ -56,12 +64,12 @@ it('a peer is awaited however old its announcement is, and for ten more minutes 
   peer.boot()
   const publishUpgrade = publish(simulation, {})
   simulation.run(() => peer.isSettledAt(1))
-  hear(peer, claim(peer, 'quiet', 1, 'committed'), certificate)
+  receiveAnnouncement(peer, createAnnouncement(peer, 'quiet', 1, 'committed'), certifiedAdmission)
   publishUpgrade()
   simulation.run(() => simulation.nowMs > hour / 2, hour)
   expect(peer.state.running).toBe(1)
-  const last = { ...claim(peer, 'quiet', 1, 'committed', 2), hasStopped: true as const }
-  hear(peer, last, certificate)
+  const last = { ...createAnnouncement(peer, 'quiet', 1, 'committed', 2), hasStopped: true as const }
+  receiveAnnouncement(peer, last, certifiedAdmission)
   const heardMs = simulation.nowMs
   // The peer's own word beats a report that it is live.
   peer.input({ fact: 'silence', peers: [last.peer], silentMs: undefined })
@@ -89,14 +97,14 @@ describe('a wait for a live peer', () => {
     peer.boot()
     const publishUpgrade = publish(simulation, over)
     simulation.run(() => peer.isSettledAt(1))
-    hear(peer, claim(peer, 'idle', 1, 'committed'), certificate)
+    receiveAnnouncement(peer, createAnnouncement(peer, 'idle', 1, 'committed'), certifiedAdmission)
     publishUpgrade()
     return { simulation, peer }
   }
 
   it('becomes a problem if that peer makes no progress and gives no reason', () => {
     const { simulation, peer } = besideIdlePeer({})
-    const stuck = () => stuckPeers(peer.state, peer.now, peerWaits(peer.state, peer.now))
+    const stuck = () => selectStuckPeerWaits(peer.state, peer.now, listPeerWaits(peer.state, peer.now))
     simulation.run(() => phaseOf(peer, 2) === 'waiting')
     expect(stuck()).toEqual([])
     simulation.run(() => stuck().length === 1, hour / 4)
@@ -119,7 +127,7 @@ describe('the announced effect of a deadline', () => {
     simulation.run(() => phaseOf(peer!, 2) === 'waiting')
     return peer!
   }
-  const at = (peer: SimulatedPeer) => deadlineOf(peer.state, peer.state.versions.get(2)!, peer.now)
+  const at = (peer: SimulatedPeer) => describeUpgradeDeadline(peer.state, peer.state.versions.get(2)!, peer.now)
 
   it('is none if the schedule is manual, until the operator approves the version', () => {
     const peer = waiting()

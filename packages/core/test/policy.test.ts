@@ -1,15 +1,15 @@
 import { describe, expect, it } from 'vitest'
 import {
+  buildRoutingTable,
   effectivePolicy,
-  gatesOf,
-  overdueVersions,
-  routesOf,
+  evaluateUpgradeGates,
+  listOverdueVersions,
   type ClassUpgrade,
   type LocalPolicy,
   type PolicyField,
   type PolicyOverrides
 } from '../src/index.js'
-import { classUpgrade, repair, versions } from './descriptors.js'
+import { classUpgrade, createVersionLog, repairDescriptor } from './descriptors.js'
 import { phaseOf } from './one-peer.js'
 import { Simulation, type SimulatedPeer } from './simulation.js'
 
@@ -33,7 +33,9 @@ function onePeer({ policy = {}, compact = false, deadline = '2100-01-01T00:00:00
   const peer = simulation.peers[0]!
   peer.boot()
   const schedule: ClassUpgrade['schedule'] = { strategy: { type: 'manual' }, deadline, deadlineSpreadMs: 0 }
-  for (const { descriptor } of versions(2, version => ({ classes: [classUpgrade(version, { schedule, ...over })] })))
+  for (const { descriptor } of createVersionLog(2, version => ({
+    classes: [classUpgrade(version, { schedule, ...over })]
+  })))
     simulation.publish(descriptor)
   simulation.run(() => phaseOf(peer, 2) === 'waiting' || peer.state.running === 2)
   return [simulation, peer]
@@ -59,7 +61,7 @@ function restart(peer: SimulatedPeer): void {
 }
 
 function reasonAt(peer: SimulatedPeer): string {
-  const gates = gatesOf(peer.state, peer.state.versions.get(2)!, peer.now)
+  const gates = evaluateUpgradeGates(peer.state, peer.state.versions.get(2)!, peer.now)
   const closed = gates.flatMap(({ state }) => (state.open ? [] : [state]))
   return closed.length === 0 ? 'open' : `${closed[0]?.gate}: ${closed[0]?.reason}`
 }
@@ -76,7 +78,7 @@ describe('a restriction by the operator', () => {
       expect(phaseOf(peer, 2)).toBe('waiting')
       expect(reasonAt(peer)).toMatch(reason)
       expect(peer.announced?.versions.find(each => each.version === 2)?.reason).toMatch(reason)
-      expect(overdueVersions(peer.state, peer.now)).toEqual(
+      expect(listOverdueVersions(peer.state, peer.now)).toEqual(
         deadline === undefined
           ? []
           : [
@@ -137,12 +139,12 @@ describe('keep-out', () => {
       return false
     }
     peer.boot()
-    for (const { descriptor } of versions(2, version => ({ classes: [classUpgrade(version)] })))
+    for (const { descriptor } of createVersionLog(2, version => ({ classes: [classUpgrade(version)] })))
       simulation.publish(descriptor)
     simulation.run(() => phaseOf(peer, 2) === 'halted')
     wait(simulation, 10 * minuteMs)
     expect(loaded).toEqual([])
-    expect(routesOf(peer.state).entries[1]).toMatchObject({
+    expect(buildRoutingTable(peer.state).entries[1]).toMatchObject({
       state: 'halted',
       cause: expect.stringContaining('keep') as string
     })
@@ -164,7 +166,7 @@ describe('keep-out', () => {
     say(peer, { hold: 'unload', goNow: true, approve: true })
     simulation.run(() => peer.state.host.plan?.future.length === 0)
     peer.input({ fact: 'operator', word: 'hold' })
-    simulation.publish(repair(peer.state.log, 1))
+    simulation.publish(repairDescriptor(peer.state.log, 1))
     wait(simulation, minuteMs)
     peer.kill()
     peer.boot()
@@ -179,7 +181,7 @@ describe('keep-out', () => {
     const simulation = new Simulation({ peers: 3, seed: 1 })
     for (const peer of simulation.peers) peer.boot()
     say(simulation.peers[0]!, { hold: true, keepOut: true })
-    for (const { descriptor } of versions(2, version => ({ classes: [classUpgrade(version)] })))
+    for (const { descriptor } of createVersionLog(2, version => ({ classes: [classUpgrade(version)] })))
       simulation.publish(descriptor)
     simulation.run(() => simulation.peers.slice(1).every(peer => peer.isCommittedAt(2)))
     expect(simulation.peers[0]!.state.running).toBe(1)
@@ -191,7 +193,7 @@ describe('the schedule `manual`', () => {
     const [simulation, peer] = onePeer({ deadline: passed })
     wait(simulation, 10 * minuteMs)
     expect(phaseOf(peer, 2)).toBe('waiting')
-    expect(overdueVersions(peer.state, peer.now)).toMatchObject([{ version: 2, reason: 'it is not approved' }])
+    expect(listOverdueVersions(peer.state, peer.now)).toMatchObject([{ version: 2, reason: 'it is not approved' }])
     peer.input({ fact: 'operator', word: 'approve', version: 2 })
     simulation.run(() => peer.state.running === 2)
   })

@@ -1,28 +1,28 @@
 import { describe, expect, it } from 'vitest'
-import { canRunOn } from '../src/descriptor/descriptor.js'
-import { type ClassUpgrade, type MachineFacts, wholeWords } from '../src/index.js'
-import { classUpgrade, twinUpgrade, versions } from './descriptors.js'
+import { satisfiesNodeRequirement } from '../src/descriptor/descriptor.js'
+import { type ClassUpgrade, fullTextOf, type MachineMeasurement } from '../src/index.js'
+import { classUpgrade, createVersionLog, twinUpgrade } from './descriptors.js'
 import { phaseOf } from './one-peer.js'
 import { Simulation, type SimulatedPeer } from './simulation.js'
 
 const mebibyte = 1024 * 1024
-const roomy: Partial<MachineFacts> = {
+const roomy: Partial<MachineMeasurement> = {
   freeDiskBytes: 900 * mebibyte,
   stateBytes: 100 * mebibyte,
   freeMemoryBytes: 900 * mebibyte
 }
 
 /** Creates a peer on a machine with these resources, and publishes versions 1 and 2. */
-function peerOn(machine: () => Partial<MachineFacts>, upgrade: ClassUpgrade): [Simulation, SimulatedPeer] {
+function peerOn(machine: () => Partial<MachineMeasurement>, upgrade: ClassUpgrade): [Simulation, SimulatedPeer] {
   const simulation = new Simulation({ peers: 1, seed: 1, faults: { machine } })
   const peer = simulation.peers[0]!
   peer.boot()
-  const log = versions(2, version => ({ classes: [version === 1 ? classUpgrade(1) : upgrade] }))
+  const log = createVersionLog(2, version => ({ classes: [version === 1 ? classUpgrade(1) : upgrade] }))
   for (const { descriptor } of log) simulation.publish(descriptor)
   return [simulation, peer]
 }
 
-const reasonOf = (peer: SimulatedPeer): string => wholeWords(peer.state.versions.get(2)?.reason) ?? ''
+const reasonOf = (peer: SimulatedPeer): string => fullTextOf(peer.state.versions.get(2)?.reason) ?? ''
 const effects = (peer: SimulatedPeer): number => peer.state.lastEffect
 
 describe('an upgrade on a machine that lacks a resource', () => {
@@ -84,7 +84,7 @@ describe('an upgrade on a machine that lacks a resource', () => {
       /it needs Node >=26, and this is 24\.0\.0/
     ]
   ] as const)('waits for %s, announces the reason, and then continues by itself', (_, upgrade, lack, phase, words) => {
-    let machine: Partial<MachineFacts> = { ...roomy, ...lack }
+    let machine: Partial<MachineMeasurement> = { ...roomy, ...lack }
     const [simulation, peer] = peerOn(() => machine, upgrade)
     simulation.run(() => reasonOf(peer).includes('this machine cannot'))
     expect(phaseOf(peer, 2)).toBe(phase)
@@ -119,7 +119,7 @@ it('fetches a bundle again that was lost before the upgrade, and then upgrades',
   const simulation = new Simulation({ peers: 1, seed: 1 })
   const peer = simulation.peers[0]!
   peer.boot()
-  const log = versions(2)
+  const log = createVersionLog(2)
   for (const { descriptor } of log) simulation.publish(descriptor)
   simulation.run(() => phaseOf(peer, 2) === 'introduced' || phaseOf(peer, 2) === 'waiting')
   const [bundle] = [...peer.state.bundles.keys()].slice(-1)
@@ -135,5 +135,5 @@ it.each([
   ['25.0.0-nightly', '>=24.12', true],
   ['nonsense', '>=1', false]
 ])('Node %s satisfies %s: %s', (node, needed, can) => {
-  expect(canRunOn(node, needed)).toBe(can)
+  expect(satisfiesNodeRequirement(node, needed)).toBe(can)
 })

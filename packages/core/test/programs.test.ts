@@ -1,19 +1,19 @@
 import { describe, expect, it } from 'vitest'
 import {
+  createFailureReason,
   defaultTiming,
   encodeDescriptor,
-  flawOfProgram,
+  findUnrunnableVersion,
+  fullTextOf,
+  listProgramProcesses,
   parseDescriptor,
-  processesOf,
-  refusedVersion,
   sha256Hex,
-  toReason,
-  wholeWords,
+  validateProgram,
   type ClassUpgrade,
   type PeerConfig,
   type Program
 } from '../src/index.js'
-import { classUpgrade, descriptor, repair, versions } from './descriptors.js'
+import { classUpgrade, createVersionLog, descriptor, repairDescriptor } from './descriptors.js'
 import { Simulation, type SimulatedPeer } from './simulation.js'
 
 const filesOf = (version: number, platform: string): string => sha256Hex(`${version} ${platform}`)
@@ -33,7 +33,7 @@ function peerWith(config: () => Partial<PeerConfig>, ...upgrades: ClassUpgrade[]
   const simulation = new Simulation({ peers: 1, seed: 1, config, asksOperators: true })
   const peer = simulation.peers[0]!
   peer.boot()
-  for (const entry of versions(upgrades.length, version => ({ classes: [upgrades[version - 1]!] })))
+  for (const entry of createVersionLog(upgrades.length, version => ({ classes: [upgrades[version - 1]!] })))
     simulation.publish(entry.descriptor)
   passMinute(peer)
   return peer
@@ -55,7 +55,7 @@ it.for([
   ['is ignored if the old version missed it too', { replicated: false, unreadyFrom: 1, phase: 'committed' }],
   ['is no probe for a replicated program', { replicated: true, unreadyFrom: 2, phase: 'committed' }]
 ] as const)('on trial, the `ready` check %s', ([, { replicated, unreadyFrom, phase }]) => {
-  const missed = { of: 'probe', ok: false, code: 'Failed', cause: toReason('probe', 'no answer') } as const
+  const missed = { of: 'probe', ok: false, code: 'Failed', cause: createFailureReason('probe', 'no answer') } as const
   const simulation = new Simulation({
     peers: 1,
     seed: 1,
@@ -69,7 +69,8 @@ it.for([
     back: version === 1 || replicated ? ('none' as const) : ('copy' as const),
     program: { ...program(version).program!, replicated }
   })
-  for (const entry of versions(2, version => ({ classes: [upgradeTo(version)] }))) simulation.publish(entry.descriptor)
+  for (const entry of createVersionLog(2, version => ({ classes: [upgradeTo(version)] })))
+    simulation.publish(entry.descriptor)
   passMinute(peer)
   expect(peer.state.versions.get(2)?.phase).toBe(phase)
 })
@@ -84,7 +85,7 @@ describe('a program with several processes', () => {
   it('runs with the files of each process for this platform, and with the raised time limits', () => {
     const config = { ...onArm, timing: { ...defaultTiming, limitFactor: 2 } }
     const peer = peerWith(() => config, withDatabase(1))
-    const processes = processesOf(peer.state.host.plan!.object.program!)
+    const processes = listProgramProcesses(peer.state.host.plan!.object.program!)
     expect(processes.map(({ name, bundle, stopMs }) => [name, bundle, stopMs])).toEqual([
       ['db', filesOf(11, 'linux-arm64'), 2000],
       ['main', filesOf(1, 'linux-arm64'), 20_000],
@@ -97,7 +98,7 @@ describe('a program with several processes', () => {
   it('restarts a worker after ever longer pauses, but its server after a short one', () => {
     const peer = peerWith(() => ({ ...onArm, timing: defaultTiming }), withDatabase(1))
     const crash = (process: string): number => {
-      const cause = toReason('hostEnded', 'exit code 1', process)
+      const cause = createFailureReason('hostEnded', 'exit code 1', process)
       peer.input({ fact: 'hostExited', plan: peer.state.host.plan!.plan, cause, suspect: 1, crash: true })
       return peer.state.host.retryMonoMs - peer.now.monoMs
     }
@@ -114,7 +115,9 @@ describe('a program with several processes', () => {
 
   it('is refused where one process has no files', () => {
     const peer = peerWith(() => onArm, withDatabase(1), withDatabase(2, ['linux-x64']))
-    expect(refusedVersion(peer.state)?.words).toContain('has files for linux-x64, but this machine is linux-arm64')
+    expect(findUnrunnableVersion(peer.state)?.words).toContain(
+      'has files for linux-x64, but this machine is linux-arm64'
+    )
   })
 
   const image = { digest: `sha256:${'0'.repeat(64)}` }
@@ -129,7 +132,7 @@ describe('a program with several processes', () => {
     ['mounts media at /m', { image: { ...image, mounts: { '/d': { volume: 'data' }, '/m': { volume: 'media' } } } }],
     ['no platform has files', { processes: { a: { ...worker, files: { 'darwin-x64': '0'.repeat(64) } } } }]
   ])('is invalid if its error says: %s', ([words, settings]) => {
-    expect(flawOfProgram({ ...program(1).program, ...settings })).toContain(words)
+    expect(validateProgram({ ...program(1).program, ...settings })).toContain(words)
   })
 })
 
@@ -149,7 +152,7 @@ describe('a peer that allows programs', () => {
   it('keeps its version and gives the reason if the next one lacks its platform', () => {
     const { state } = peerWith(() => onArm, program(1), program(2, ['linux-x64']))
     expect(state.host).toMatchObject({ status: 'up', plan: { object: { version: 1 } } })
-    expect(wholeWords(state.versions.get(2)?.reason)).toContain('files for linux-x64, but this machine is linux-arm64')
+    expect(fullTextOf(state.versions.get(2)?.reason)).toContain('files for linux-x64, but this machine is linux-arm64')
   })
 })
 
@@ -158,7 +161,7 @@ describe('a peer that cannot run a program', () => {
     let config = {}
     const peer = peerWith(() => config, program(1), program(2))
     expect(peer.state.host.plan).toBeUndefined()
-    expect(refusedVersion(peer.state)?.words).toMatch(/^Version 1 cannot run here.*--allow-programs/)
+    expect(findUnrunnableVersion(peer.state)?.words).toMatch(/^Version 1 cannot run here.*--allow-programs/)
     config = onArm
     restart(peer)
     expect(peer.isCommittedAt(2)).toBe(true)
@@ -174,7 +177,7 @@ describe('a peer that cannot run a program', () => {
     passMinute(peer)
     expect(peer.state.host).toMatchObject({ status: 'up', plan: { object: { version: 1 } } })
     expect(peer.state.versions.get(2)?.phase).toBe('waiting')
-    expect(refusedVersion(peer.state)?.version).toBe(2)
+    expect(findUnrunnableVersion(peer.state)?.version).toBe(2)
   })
 })
 
@@ -186,7 +189,7 @@ it.each([
 ] satisfies [Partial<ClassUpgrade>, string][])(
   'a descriptor with a contradictory program is refused (%#)',
   (fields, flaw) => {
-    const bytes = encodeDescriptor(descriptor(versions(1), { classes: [{ ...program(2), ...fields }] }))
+    const bytes = encodeDescriptor(descriptor(createVersionLog(1), { classes: [{ ...program(2), ...fields }] }))
     expect(parseDescriptor(bytes)).toMatchObject({ verdict: 'reject', detail: expect.stringContaining(flaw) as string })
   }
 )
@@ -214,7 +217,7 @@ describe('a replicated program', () => {
     [{ back: 'transform', loses: 'nothing' }, 'never return to older files'],
     [{ back: 'none', transform: 'whole' }, 'remove the transform']
   ] as const)('is rejected in a descriptor with %j', (fields, words) => {
-    const [, second] = versions(2, version => ({ classes: [version === 1 ? program(1) : member(fields)] }))
+    const [, second] = createVersionLog(2, version => ({ classes: [version === 1 ? program(1) : member(fields)] }))
     expect(JSON.stringify(parseDescriptor(encodeDescriptor(second!.descriptor)))).toContain(words)
   })
 })
@@ -229,7 +232,7 @@ describe('a revert to the snapshot', () => {
       return false
     }
     peer.input({ fact: 'oldStates', states: hasSnapshot ? peer.disk.old : [] })
-    const whole = repair(peer.state.log, 1, () => ({
+    const whole = repairDescriptor(peer.state.log, 1, () => ({
       state: 'directory',
       transform: 'none',
       program: program(3).program

@@ -1,6 +1,6 @@
 import { describe, expect, it } from 'vitest'
-import { InstarError, reasonOfError, routesOf, toReason, wholeWords } from '../src/index.js'
-import { classUpgrade, versions } from './descriptors.js'
+import { buildRoutingTable, createFailureReason, errorToReason, fullTextOf, InstarError } from '../src/index.js'
+import { classUpgrade, createVersionLog } from './descriptors.js'
 import { phaseOf } from './one-peer.js'
 import { Simulation, type SimulatedPeer, type SimulationOptions } from './simulation.js'
 
@@ -13,7 +13,14 @@ function reportOn(fact: 'hostExited' | 'simulationFailed' | 'unreadable', phase:
   return (peer: SimulatedPeer): void => {
     const { plan, status, switching } = peer.state.host
     if (phaseOf(peer, 2) !== phase || status !== 'up' || switching !== undefined) return
-    peer.input({ fact, plan: plan!.plan, revision, suspect: revision, crash: true, cause: toReason('failed', output) })
+    peer.input({
+      fact,
+      plan: plan!.plan,
+      revision,
+      suspect: revision,
+      crash: true,
+      cause: createFailureReason('failed', output)
+    })
   }
 }
 
@@ -35,7 +42,9 @@ const faults: Record<string, Fault> = {
   'a schedule': { evaluate: () => new Error(output) },
   'a probe': {
     probe: (_, { version }) =>
-      version === 2 ? { of: 'probe', ok: false, code: 'Failed', cause: toReason('probe', output) } : undefined
+      version === 2
+        ? { of: 'probe', ok: false, code: 'Failed', cause: createFailureReason('probe', output) }
+        : undefined
   },
   'a crash on trial': { act: reportOn('hostExited', 'trial') },
   'a crash after the commit': { act: reportOn('hostExited', 'committed') },
@@ -57,14 +66,16 @@ function upgradeWith({ act, ...options }: Fault) {
     health: { probe: { method: 'size' } }
   } as const
   peer.boot()
-  for (const { descriptor } of versions(2, each => ({ classes: [classUpgrade(each, each === 2 ? upgrade : {})] })))
+  for (const { descriptor } of createVersionLog(2, each => ({
+    classes: [classUpgrade(each, each === 2 ? upgrade : {})]
+  })))
     simulation.publish(descriptor)
   const runUntil = (endMs: number): void => {
     simulation.later(peer, endMs - simulation.nowMs, () => undefined)
     simulation.run(() => {
       act?.(peer)
-      sent.add(JSON.stringify([peer.announced, routesOf(peer.state)]))
-      for (const { reason, cause } of peer.state.versions.values()) shown.add(wholeWords(reason ?? cause))
+      sent.add(JSON.stringify([peer.announced, buildRoutingTable(peer.state)]))
+      for (const { reason, cause } of peer.state.versions.values()) shown.add(fullTextOf(reason ?? cause))
       shown.add(JSON.stringify(peer.state.announcedWithOutput))
       return simulation.nowMs >= endMs
     })
@@ -105,13 +116,13 @@ describe('after a restart', () => {
     }
     peer.boot()
     expect(peer.state.announced?.versions).toMatchObject([announced])
-    expect(wholeWords(peer.state.versions.get(2)?.cause)).toContain(output)
+    expect(fullTextOf(peer.state.versions.get(2)?.cause)).toContain(output)
   })
 })
 
 it('takes the code of an error from its fields, and never from its message', () => {
   const codeOf = (...[code, detail]: [InstarError['code'], InstarError['detail']]) =>
-    reasonOfError(new InstarError(code, output, { detail })).code
+    errorToReason(new InstarError(code, output, { detail })).code
   expect(codeOf('HostFailed', { reason: 'programEnded' })).toBe('programEnded')
   expect(codeOf('BundleLoadFailed', {})).toBe('notLoaded')
   // The author's code runs in the process that sends the details.

@@ -2,8 +2,8 @@
 // upgrade, and whether the result survives a restart.
 
 import { describe, expect, it } from 'vitest'
-import type { Fact, HostPlan } from '../src/index.js'
-import { classUpgrade, twinUpgrade, versions } from './descriptors.js'
+import type { CoreEvent, HostPlan } from '../src/index.js'
+import { classUpgrade, createVersionLog, twinUpgrade } from './descriptors.js'
 import { phaseOf } from './one-peer.js'
 import { Simulation, type SimulatedPeer } from './simulation.js'
 
@@ -27,7 +27,8 @@ function start(
   })
   const peer = simulation.peers[0]!
   peer.boot()
-  for (const { descriptor } of versions(2, version => ({ classes: [shape(version)] }))) simulation.publish(descriptor)
+  for (const { descriptor } of createVersionLog(2, version => ({ classes: [shape(version)] })))
+    simulation.publish(descriptor)
   return { simulation, peer, plans }
 }
 
@@ -105,7 +106,7 @@ describe('an upgrade with a reverse transform', () => {
     const simulation = new Simulation({ peers: 1, seed: 1, faults })
     const peer = simulation.peers[0]!
     peer.boot()
-    const log = versions(2, version => ({ classes: [byCode(version)] }))
+    const log = createVersionLog(2, version => ({ classes: [byCode(version)] }))
     for (const { descriptor } of log) simulation.publish(descriptor)
     simulation.run(() => peer.isSettledAt(2))
     expect(tried).toHaveLength(1)
@@ -132,13 +133,15 @@ describe('a predicted pause of 40 ms, where callers can wait for 30 ms,', () => 
     const simulation = new Simulation({ peers: 1, seed: 1, config: () => ({ holdMs: 30 }) })
     const peer = simulation.peers[0]!
     peer.boot()
-    for (const { descriptor } of versions(2, version => ({ classes: [classUpgrade(version, { needs: { pauseMs } })] })))
+    for (const { descriptor } of createVersionLog(2, version => ({
+      classes: [classUpgrade(version, { needs: { pauseMs } })]
+    })))
       simulation.publish(descriptor)
     simulation.run(() => peer.isSettledAt(2) || announcedReason(peer)?.includes('that callers can wait') === true)
     return { simulation, peer }
   }
 
-  it.each<Fact>([
+  it.each<CoreEvent>([
     { fact: 'operator', word: 'approve', version: 2 },
     {
       fact: 'policy',

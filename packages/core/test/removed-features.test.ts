@@ -1,7 +1,7 @@
 import { describe, expect, it } from 'vitest'
-import { refusedVersion, wholeWords, type ClassUpgrade, type Phase } from '../src/index.js'
-import { refusalOf } from '../src/hosting/programs.js'
-import { classUpgrade, repair, versions } from './descriptors.js'
+import { findUnrunnableVersion, fullTextOf, type ClassUpgrade, type Phase } from '../src/index.js'
+import { findRunBlocker } from '../src/hosting/programs.js'
+import { classUpgrade, createVersionLog, repairDescriptor } from './descriptors.js'
 import { Simulation } from './simulation.js'
 
 type Fields = Partial<ClassUpgrade>
@@ -11,7 +11,7 @@ const files: Fields = { state: 'directory' }
 const program: Fields = { state: 'directory', transform: 'none', program: commands }
 
 const logOf = (history: readonly Fields[]) =>
-  versions(history.length, version => ({ classes: [classUpgrade(version, history[version - 1])] }))
+  createVersionLog(history.length, version => ({ classes: [classUpgrade(version, history[version - 1])] }))
 
 /** Starts a peer, publishes one version for each entry, and lets a simulated minute pass. */
 function peerWith(...history: Fields[]) {
@@ -31,7 +31,7 @@ describe('a peer of this release', () => {
   it('starts no host for a class with files, and says why', () => {
     const { state } = peerWith(files).peer
     expect(state.host.plan).toBeUndefined()
-    expect(refusedVersion(state)?.words).toMatch(/^Version 1 cannot run here.*files of its own.*Instar 0\.2\.0/)
+    expect(findUnrunnableVersion(state)?.words).toMatch(/^Version 1 cannot run here.*files of its own.*Instar 0\.2\.0/)
   })
 
   it.each([
@@ -45,10 +45,10 @@ describe('a peer of this release', () => {
     (what, first, second) => {
       const { simulation, peer, passMinute } = peerWith(first, second)
       expect(peer.state.host).toMatchObject({ status: 'up', plan: { object: { version: 1 }, future: [] } })
-      expect(wholeWords(peer.state.versions.get(2)?.reason)).toMatch(new RegExp(`${what}.*supersede the version`))
+      expect(fullTextOf(peer.state.versions.get(2)?.reason)).toMatch(new RegExp(`${what}.*supersede the version`))
       expect(peer.disk.bundles).not.toContain(classUpgrade(2).bundle)
 
-      const whole = repair(peer.state.log, 1)
+      const whole = repairDescriptor(peer.state.log, 1)
       simulation.publish({ ...whole, classes: [{ ...whole.classes[1]!, ...first }], withoutUpgradeFrom: [2] })
       passMinute()
       expect(peer.isCommittedAt(3)).toBe(true)
@@ -69,7 +69,7 @@ describe('a peer that Instar 0.2.0 has left', () => {
     ['can roll back to one', [files, {}], 2, 'trial'],
     ['rolls back from a program to a class', [{}, program], 2, 'rollingBack']
   ] as const)('refuses its version if it %s', (_, history, running, phase) => {
-    expect(refusalOf(left(history, running, phase), running)).toContain('run this peer with that release')
+    expect(findRunBlocker(left(history, running, phase), running)).toContain('run this peer with that release')
   })
 
   it.each([
@@ -78,6 +78,6 @@ describe('a peer that Instar 0.2.0 has left', () => {
     ['tries a later release of that program', [{}, program, program], 3, 'trial']
   ] as const)('does not need that release if it %s', (_, history, running, phase) => {
     const state = left(history, running, phase)
-    expect(refusedVersion(state)).toBeUndefined()
+    expect(findUnrunnableVersion(state)).toBeUndefined()
   })
 })

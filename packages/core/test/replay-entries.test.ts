@@ -3,24 +3,24 @@
 
 import { describe, expect, it } from 'vitest'
 import {
-  findLastCount,
-  lastReplayOf,
+  findLastDataCount,
+  findLastReplay,
   type ClassUpgrade,
   type DataCount,
   type Descriptor,
-  type Replay
+  type ReplayResult
 } from '../src/index.js'
-import { asPatch, classUpgrade, repair, versions } from './descriptors.js'
+import { asPatch, classUpgrade, createVersionLog, repairDescriptor } from './descriptors.js'
 import { phaseOf } from './one-peer.js'
 import { Simulation, type SimulatedPeer } from './simulation.js'
 
-const passing: Replay = { isOfEntries: true, reads: 3, differences: [] }
-const refusing: Replay = {
+const passing: ReplayResult = { isOfEntries: true, reads: 3, differences: [] }
+const refusing: ReplayResult = {
   ...passing,
   differences: [{ kind: 'error', route: 'the new readEntry', words: 'refuses the entry "ada"', isCaught: true }]
 }
 const logWith = (shape: Partial<ClassUpgrade>, length = 2) =>
-  versions(length, version => ({ classes: [classUpgrade(version, version === 1 ? {} : shape)] }))
+  createVersionLog(length, version => ({ classes: [classUpgrade(version, version === 1 ? {} : shape)] }))
 
 /** Starts peers at version 1. `replayed` lists the versions that the first peer has replayed. */
 function start({ peers = 1, hasReadEntry = true, isDiskFull = false } = {}) {
@@ -86,9 +86,9 @@ describe('an upgrade whose readEntry refuses a stored entry', () => {
     release()
     simulation.run(() => isCaught(peer))
     world.replay = passing
-    simulation.publish(repair(logWith(asPatch), 1, () => asPatch))
+    simulation.publish(repairDescriptor(logWith(asPatch), 1, () => asPatch))
     simulation.run(() => peer.isSettledAt(3))
-    expect(lastReplayOf(peer.state)).toEqual({ version: 3, ...passing })
+    expect(findLastReplay(peer.state)).toEqual({ version: 3, ...passing })
   })
 })
 
@@ -121,7 +121,7 @@ it('predicts no pause from a sample', () => {
   world.replay = passing
   peer.input({ fact: 'operator', word: 'hold' })
   release()
-  simulation.run(() => lastReplayOf(peer.state) !== undefined)
+  simulation.run(() => findLastReplay(peer.state) !== undefined)
   expect(JSON.stringify(peer.state.versions.get(2)?.reason)).not.toContain('calls will wait')
 })
 
@@ -129,7 +129,7 @@ it('upgrades after three replays that could not run, and reports the cause', () 
   const { simulation, peer, release } = start({ isDiskFull: true })
   release()
   simulation.run(() => peer.isSettledAt(2))
-  expect(lastReplayOf(peer.state)?.skipped).toBe('3 attempts failed: the disk is full')
+  expect(findLastReplay(peer.state)?.skipped).toBe('3 attempts failed: the disk is full')
 })
 
 it.each([
@@ -161,5 +161,5 @@ it.each<[string, Partial<ClassUpgrade>, number[], number]>([
   peer.boot()
   simulation.run(() => isCaught(peer) || phaseOf(peer, 3) === 'committed')
   expect({ replayed: world.replayed, running: peer.state.running }).toEqual({ replayed, running })
-  expect(findLastCount(peer.state)?.losses).toMatchObject([{ before: 10, after: 7 }])
+  expect(findLastDataCount(peer.state)?.losses).toMatchObject([{ before: 10, after: 7 }])
 })

@@ -1,22 +1,22 @@
 import fc from 'fast-check'
 import { describe, expect, it } from 'vitest'
 import {
-  floorOf,
-  servedOldVersions,
-  type Admission,
   type Announcement,
-  type PeerState,
-  toReason
+  createFailureReason,
+  listServedOldVersions,
+  lowestRunnableVersion,
+  type PeerAdmission,
+  type PeerState
 } from '../src/index.js'
-import { classUpgrade, descriptor, network, repair, twinUpgrade, versions } from './descriptors.js'
-import { onePeer, phaseOf } from './one-peer.js'
+import { classUpgrade, createVersionLog, descriptor, network, repairDescriptor, twinUpgrade } from './descriptors.js'
+import { phaseOf, simulateOnePeer } from './one-peer.js'
 import { Simulation, type SimulatedPeer } from './simulation.js'
 
 const hour = 3_600_000
 const day = 24 * hour
 
 function quietFor(quietMs: number): [Simulation, SimulatedPeer] {
-  const [simulation, peer] = onePeer(2, () => ({ retirement: { quietMs } }))
+  const [simulation, peer] = simulateOnePeer(2, () => ({ retirement: { quietMs } }))
   simulation.run(() => peer.state.running === 2 && peer.state.versions.get(2)?.phase === 'committed')
   return [simulation, peer]
 }
@@ -32,7 +32,7 @@ function restart(simulation: Simulation, peer: SimulatedPeer, downMs: number): v
   simulation.run(() => peer.isUp, downMs + hour)
 }
 
-function publish(simulation: Simulation, log: ReturnType<typeof versions>): void {
+function publish(simulation: Simulation, log: ReturnType<typeof createVersionLog>): void {
   for (const { descriptor } of log) simulation.publish(descriptor)
 }
 
@@ -74,12 +74,16 @@ describe('the time since a version was last called (§14)', () => {
     peer.boot()
     publish(
       simulation,
-      versions(2, version => ({ classes: [classUpgrade(version, { retirement: { quietMs: day } })] }))
+      createVersionLog(2, version => ({ classes: [classUpgrade(version, { retirement: { quietMs: day } })] }))
     )
     simulation.run(() => peer.isCommittedAt(2))
     pass(simulation, 20 * hour)
     isBroken = true
-    peer.input({ fact: 'hostExited', plan: peer.state.host.plan!.plan, cause: toReason('hostEnded', failure.cause) })
+    peer.input({
+      fact: 'hostExited',
+      plan: peer.state.host.plan!.plan,
+      cause: createFailureReason('hostEnded', failure.cause)
+    })
     pass(simulation, day)
     isBroken = false
     pass(simulation, 3 * hour)
@@ -94,18 +98,18 @@ describe('the time since a version was last called (§14)', () => {
     restart(simulation, peer, 1000)
     pass(simulation, 20 * hour)
     expect(peer.state.lowest).toBe(1)
-    const [need] = servedOldVersions(peer.state, peer.now)
+    const [need] = listServedOldVersions(peer.state, peer.now)
     expect(need).toMatchObject({ version: 1, reason: 'it is retired after 1 d without a call' })
     expect(need?.usedAtMs).toBeGreaterThan(0)
     // A call updates the time of last use, but not the reason text. Otherwise every call would push a new status to all clients.
     peer.input({ fact: 'used', version: 1 })
-    expect(servedOldVersions(peer.state, peer.now)[0]?.reason).toBe(need?.reason)
+    expect(listServedOldVersions(peer.state, peer.now)[0]?.reason).toBe(need?.reason)
   })
 
   it('does not grow when the clock jumps forward', () => {
     const [, peer] = quietFor(day)
     const now = { wallMs: peer.now.wallMs + 400 * day, monoMs: peer.now.monoMs }
-    expect(servedOldVersions(peer.state, now)[0]?.quietLeftMs).toBeGreaterThan(23 * hour)
+    expect(listServedOldVersions(peer.state, now)[0]?.quietLeftMs).toBeGreaterThan(23 * hour)
   })
 
   it('writes at most two journal records an hour, however often the version is called', () => {
@@ -123,7 +127,7 @@ describe('the time since a version was last called (§14)', () => {
 
 describe('a version that is called regularly', () => {
   it('is served indefinitely if it has no retirement date, and retires with a version that it depends on', () => {
-    const log = versions(3, version => {
+    const log = createVersionLog(3, version => {
       const notAfter = version === 3 ? { notAfter: '2026-01-03T00:00:00.000Z' } : {}
       return { classes: [classUpgrade(version, { retirement: { quietMs: day, ...notAfter } })] }
     })
@@ -137,7 +141,7 @@ describe('a version that is called regularly', () => {
       pass(simulation, hour)
     }
     expect(peer.served()).toEqual([1, 2])
-    expect(servedOldVersions(peer.state, peer.now)[0]?.notAfterMs).toBeUndefined()
+    expect(listServedOldVersions(peer.state, peer.now)[0]?.notAfterMs).toBeUndefined()
     publish(simulation, log.slice(2))
     for (let hours = 0; hours < 2 * 24; hours++) {
       peer.input({ fact: 'used', version: 1 })
@@ -148,7 +152,7 @@ describe('a version that is called regularly', () => {
 })
 
 /** Creates another peer's announcement. These tests use only its `floor`, the lowest version that the sender can still run. */
-function statement(floor: number, log: ReturnType<typeof versions>): Announcement {
+function statement(floor: number, log: ReturnType<typeof createVersionLog>): Announcement {
   const running = { version: floor, chainId: log[floor - 1]!.chainId.slice(0, 16) }
   const peer = `12D3Koo${'T'.repeat(40)}`
   return {
@@ -183,11 +187,12 @@ describe('a peer', () => {
     fc.assert(
       fc.property(events, fc.boolean(), (all, isDated) => {
         const notAfter = isDated ? { notAfter: '2020-01-01T00:00:00.000Z' } : {}
-        const [simulation, peer] = onePeer(4, version => ({
+        const [simulation, peer] = simulateOnePeer(4, version => ({
           ...(version > 1 && { back: 'copy' as const }),
           retirement: { quietMs: 0, ...notAfter }
         }))
-        const isKept = (state: PeerState): boolean => state.lineage === undefined || state.lowest <= floorOf(state)
+        const isKept = (state: PeerState): boolean =>
+          state.lineage === undefined || state.lowest <= lowestRunnableVersion(state)
         for (const event of all) {
           if (event.do === 'restart') restart(simulation, peer, 100)
           if (event.do === 'use') peer.input({ fact: 'used', version: event.version })
@@ -211,11 +216,11 @@ describe('a peer', () => {
     const peer = simulation.peers[0]!
     peer.boot()
     const retirement = { quietMs: day }
-    const log = versions(2, version => ({ classes: [twinUpgrade(version)] }))
+    const log = createVersionLog(2, version => ({ classes: [twinUpgrade(version)] }))
     peer.input({ fact: 'operator', word: 'hold', version: 2 })
     publish(simulation, log)
     const twin = { future: 'twin', past: 'twin', transform: 'mapping', back: 'exact', retirement } as const
-    simulation.publish(repair(log, 1, () => twin))
+    simulation.publish(repairDescriptor(log, 1, () => twin))
     simulation.run(() => peer.state.log.length === 3)
     peer.input({ fact: 'operator', word: 'resume' })
     simulation.run(() => peer.isCommittedAt(3))
@@ -236,7 +241,7 @@ describe('a peer', () => {
     const peer = simulation.peers[0]!
     peer.boot()
     const fromMs = simulation.wallMs()
-    const admission: Admission = {
+    const admission: PeerAdmission = {
       by: 'certificate',
       fromMs,
       untilMs: fromMs + untilMs,
@@ -244,13 +249,13 @@ describe('a peer', () => {
       groups: [],
       serial: 's'
     }
-    const log = versions(2, version => ({ classes: [classUpgrade(version, { retirement: { quietMs: 0 } })] }))
+    const log = createVersionLog(2, version => ({ classes: [classUpgrade(version, { retirement: { quietMs: 0 } })] }))
     for (const { descriptor } of log) simulation.publish(descriptor)
     peer.input({ fact: 'announcement', announcement: statement(1, log), ageMs: 0, silentMs: 0, admission })
     simulation.run(() => peer.state.versions.get(2)?.phase === 'committed', 5 * hour)
     pass(simulation, untilMs - 2 * hour)
     expect(peer.state.lowest).toBe(1)
-    const [need] = servedOldVersions(peer.state, peer.now)
+    const [need] = listServedOldVersions(peer.state, peer.now)
     expect(need).toMatchObject({ version: 1, peers: [{ floor: 1, countsUntilMs: fromMs + untilMs }] })
     simulation.run(() => peer.isSettledAt(2), 4 * hour)
   })
@@ -258,7 +263,7 @@ describe('a peer', () => {
 
 describe('the list of old versions', () => {
   function logReadsAt(count: number): number {
-    const [simulation, peer] = onePeer(count, () => ({ compatible: true, retirement: { quietMs: 30 * day } }))
+    const [simulation, peer] = simulateOnePeer(count, () => ({ compatible: true, retirement: { quietMs: 30 * day } }))
     simulation.run(() => peer.isCommittedAt(count))
     let reads = 0
     const log = new Proxy(peer.state.log, {
@@ -269,9 +274,9 @@ describe('the list of old versions', () => {
     })
     const state = { ...peer.state, log }
     // The first call fills the caches of the log.
-    servedOldVersions(state, peer.now)
+    listServedOldVersions(state, peer.now)
     reads = 0
-    expect(servedOldVersions(state, peer.now)).toHaveLength(count - 1)
+    expect(listServedOldVersions(state, peer.now)).toHaveLength(count - 1)
     return reads
   }
 

@@ -1,11 +1,11 @@
 import { expect, test } from 'vitest'
-import { encodeDescriptor, parseDescriptor, upgradeWords, type ClassUpgrade } from '../src/index.js'
-import { classUpgrade, descriptor, twinUpgrade, versions } from './descriptors.js'
+import { describeClassUpgrade, encodeDescriptor, parseDescriptor, type ClassUpgrade } from '../src/index.js'
+import { classUpgrade, createVersionLog, descriptor, twinUpgrade } from './descriptors.js'
 
 const loses = 'the colours that version 2 gave'
 
 function read(upgrade: ClassUpgrade): string {
-  const parsed = parseDescriptor(encodeDescriptor(descriptor(versions(1), { classes: [upgrade] })))
+  const parsed = parseDescriptor(encodeDescriptor(descriptor(createVersionLog(1), { classes: [upgrade] })))
   return parsed.verdict === 'accept' ? 'accept' : parsed.detail
 }
 
@@ -27,7 +27,8 @@ test('only twins and compatible upgrades without a transform can roll back exact
 })
 
 test('signers and planners see what rolling back loses', () => {
-  const words = (upgrade: ClassUpgrade): string => upgradeWords(upgrade, { old: 'version 1', new: 'version 2' }).back
+  const words = (upgrade: ClassUpgrade): string =>
+    describeClassUpgrade(upgrade, { old: 'version 1', new: 'version 2' }).back
   expect(words(classUpgrade(2, { back: 'transform', loses: `${loses}.` }))).toMatch(
     /the service LOSES: the colours that version 2 gave$/
   )

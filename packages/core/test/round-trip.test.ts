@@ -1,5 +1,5 @@
 import { expect, it } from 'vitest'
-import { classUpgrade, versions } from './descriptors.js'
+import { classUpgrade, createVersionLog } from './descriptors.js'
 import { phaseOf } from './one-peer.js'
 import { Simulation } from './simulation.js'
 
@@ -24,7 +24,7 @@ function start(failures: readonly string[]) {
   })
   const peer = simulation.peers[0]!
   peer.boot()
-  for (const { descriptor } of versions(2, version => ({ classes: [version === 1 ? first : patch] })))
+  for (const { descriptor } of createVersionLog(2, version => ({ classes: [version === 1 ? first : patch] })))
     simulation.publish(descriptor)
   return { simulation, peer }
 }

@@ -1,36 +1,36 @@
 import { expect, it } from 'vitest'
 import { step } from '../src/index.js'
-import { runRules, type Rule } from '../src/lifecycle/run-rules.js'
-import { beginTurn, setPhase } from '../src/state/turn.js'
-import { classUpgrade, twinUpgrade, versions } from './descriptors.js'
-import { onePeer, phaseOf } from './one-peer.js'
+import { runLifecycleRules, type LifecycleRule } from '../src/lifecycle/run-rules.js'
+import { createStepContext, setPhase } from '../src/state/turn.js'
+import { classUpgrade, createVersionLog, twinUpgrade } from './descriptors.js'
+import { phaseOf, simulateOnePeer } from './one-peer.js'
 import { Simulation } from './simulation.js'
 
 function waitingTurn() {
-  const [simulation, peer] = onePeer(2, undefined, true)
+  const [simulation, peer] = simulateOnePeer(2, undefined, true)
   simulation.run(() => phaseOf(peer, 2) === 'waiting')
-  return beginTurn(peer.state, peer.now)
+  return createStepContext(peer.state, peer.now)
 }
 
 it('runs each rule once if none changes anything, and starts again after a change', () => {
   const turn = waitingTurn()
   const ran: string[] = []
-  const rules: Rule[] = [() => ran.push('first'), () => setPhase(turn, 2, 'waiting'), () => ran.push('last')]
-  expect(runRules(turn, () => rules)).toBe(true)
+  const rules: LifecycleRule[] = [() => ran.push('first'), () => setPhase(turn, 2, 'waiting'), () => ran.push('last')]
+  expect(runLifecycleRules(turn, () => rules)).toBe(true)
   expect(ran.splice(0)).toEqual(['first', 'last'])
   setPhase(turn, 2, 'introduced')
-  expect(runRules(turn, () => rules)).toBe(true)
+  expect(runLifecycleRules(turn, () => rules)).toBe(true)
   expect(ran).toEqual(['first', 'first', 'last'])
 })
 
 it('still runs the later rules if two rules undo each other, and goes on after a pause', () => {
   const turn = waitingTurn()
-  const rules: Rule[] = [
+  const rules: LifecycleRule[] = [
     () => setPhase(turn, 2, 'waiting'),
     () => setPhase(turn, 2, 'probation'),
     () => turn.effects.push({ effect: 'forgetPeers', peers: [] })
   ]
-  expect(runRules(turn, () => rules)).toBe(false)
+  expect(runLifecycleRules(turn, () => rules)).toBe(false)
   expect(turn.effects).toHaveLength(1)
   expect(turn.wakeMonoMs).toBe(turn.now.monoMs + turn.state.config.timing.retryMinMs)
 })
@@ -51,6 +51,7 @@ it.each([classUpgrade, twinUpgrade])('leaves nothing for a second step, and anno
     }
     peer.boot()
   }
-  for (const { descriptor } of versions(4, version => ({ classes: [upgrade(version)] }))) simulation.publish(descriptor)
+  for (const { descriptor } of createVersionLog(4, version => ({ classes: [upgrade(version)] })))
+    simulation.publish(descriptor)
   simulation.run(() => simulation.peers.every(peer => peer.isSettledAt(4)))
 })

@@ -1,7 +1,7 @@
 import { expect, it } from 'vitest'
-import { sha256Hex, previewCleanUp, type ScheduleInputs, type Strategy, wholeWords } from '../src/index.js'
-import { certificate, claim, hear } from './claims.js'
-import { classUpgrade, versions } from './descriptors.js'
+import { fullTextOf, previewCleanUp, type ScheduleInputs, sha256Hex, type Strategy } from '../src/index.js'
+import { certifiedAdmission, createAnnouncement, receiveAnnouncement } from './claims.js'
+import { classUpgrade, createVersionLog } from './descriptors.js'
 import { Simulation, type SimulationOptions } from './simulation.js'
 
 const go = { decision: 'upgrade', reason: 'go' } as const
@@ -28,7 +28,7 @@ function publish(
   })
   const peer = simulation.peers[0]!
   const schedule = { strategy, deadline, deadlineSpreadMs: 0 }
-  const [first, second] = versions(2, version => ({
+  const [first, second] = createVersionLog(2, version => ({
     classes: [classUpgrade(version, version === 2 ? { schedule } : {})]
   }))
   peer.boot()
@@ -38,9 +38,13 @@ function publish(
   let seq = 0
   /** Lets another peer announce a change that schedules can read. */
   const change = (): void =>
-    hear(peer, { ...claim(peer, 'other', 2, 'waiting', ++seq), labels: { seq: `${seq}` } }, certificate)
+    receiveAnnouncement(
+      peer,
+      { ...createAnnouncement(peer, 'other', 2, 'waiting', ++seq), labels: { seq: `${seq}` } },
+      certifiedAdmission
+    )
   const pauses = (): number[] => asked.slice(1).map(({ nowMs }, i) => nowMs - asked[i]!.nowMs - 1)
-  return { simulation, peer, asked, change, pauses, reason: () => wholeWords(peer.state.versions.get(2)?.reason) }
+  return { simulation, peer, asked, change, pauses, reason: () => fullTextOf(peer.state.versions.get(2)?.reason) }
 }
 
 it.each([
@@ -67,7 +71,8 @@ it('a function can allow the upgrade although one of 1,000 peers changes every m
   let answer: typeof go | typeof wait = wait
   const { simulation, peer, asked, change } = publish(authored, () => answer)
   simulation.run(() => asked.length === 2)
-  for (let i = 0; i < 1000; i++) hear(peer, claim(peer, `member ${i}`, 2, 'waiting'), certificate)
+  for (let i = 0; i < 1000; i++)
+    receiveAnnouncement(peer, createAnnouncement(peer, `member ${i}`, 2, 'waiting'), certifiedAdmission)
   answer = go
   const keepChanging = (): void => {
     change()

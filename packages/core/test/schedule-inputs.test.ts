@@ -1,8 +1,8 @@
 import { expect, it } from 'vitest'
 import { type Announcement, type Effect, type Phase } from '../src/index.js'
-import { scheduleInputs } from '../src/lifecycle/schedule/schedule-inputs.js'
-import { certificate, claim, hear } from './claims.js'
-import { classUpgrade, versions } from './descriptors.js'
+import { buildScheduleInputs } from '../src/lifecycle/schedule/schedule-inputs.js'
+import { certifiedAdmission, createAnnouncement, receiveAnnouncement } from './claims.js'
+import { classUpgrade, createVersionLog } from './descriptors.js'
 import { Simulation } from './simulation.js'
 
 /** Creates a peer that has received version 2, with helpers for inspecting its schedule's inputs. */
@@ -10,12 +10,12 @@ function peerWithInputs() {
   const simulation = new Simulation({ peers: 1, seed: 1 })
   const peer = simulation.peers[0]!
   peer.boot()
-  for (const { descriptor } of versions(2)) simulation.publish(descriptor)
+  for (const { descriptor } of createVersionLog(2)) simulation.publish(descriptor)
   simulation.run(() => peer.state.log.length === 2 && peer.state.versions.has(2))
-  const know = (name: string, phase: Phase, over: Partial<Announcement> = {}, admission = certificate): void =>
-    hear(peer, { ...claim(peer, name, 2, phase), ...over }, admission)
+  const know = (name: string, phase: Phase, over: Partial<Announcement> = {}, admission = certifiedAdmission): void =>
+    receiveAnnouncement(peer, { ...createAnnouncement(peer, name, 2, phase), ...over }, admission)
   const inputs = (strategy: Extract<Effect, { effect: 'evaluateSchedule' }>['schedule']['strategy']) =>
-    scheduleInputs(
+    buildScheduleInputs(
       peer.state,
       peer.state.versions.get(2)!,
       classUpgrade(2, { schedule: { strategy, deadline: '2100-01-01T00:00:00.000Z', deadlineSpreadMs: 0 } }),

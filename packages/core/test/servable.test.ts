@@ -1,7 +1,7 @@
 import { describe, expect, it } from 'vitest'
 import type { ClassUpgrade } from '../src/index.js'
-import { repair, twinUpgrade } from './descriptors.js'
-import { onePeer, phaseOf } from './one-peer.js'
+import { repairDescriptor, twinUpgrade } from './descriptors.js'
+import { phaseOf, simulateOnePeer } from './one-peer.js'
 
 // A peer may load a simulation object only on the state for which its author has written it.
 
@@ -13,7 +13,7 @@ it.each([
 ] as const)('a twin behind %s (%s) is served before the upgrade: %j', (_, transform, served) => {
   const over = (version: number): Partial<ClassUpgrade> =>
     version === 2 ? { ...sameContract, transform } : twinUpgrade(version)
-  const [simulation, peer] = onePeer(3, over, true)
+  const [simulation, peer] = simulateOnePeer(3, over, true)
   simulation.run(() => ['introduced', 'waiting'].includes(phaseOf(peer, 3) ?? ''))
   expect(peer.served()).toEqual(served)
   peer.input({ fact: 'operator', word: 'resume' })
@@ -24,7 +24,7 @@ it.each([
 function onTrialOf3(second: Partial<ClassUpgrade>, third: Partial<ClassUpgrade>) {
   const retirement = { quietMs: 86_400_000 }
   const overs = [{}, { ...second, retirement }, { ...third, retirement, stableMs: 3_600_000 }]
-  const [simulation, peer] = onePeer(3, version => overs[version - 1] ?? {})
+  const [simulation, peer] = simulateOnePeer(3, version => overs[version - 1] ?? {})
   simulation.run(() => phaseOf(peer, 3) === 'trial')
   return [simulation, peer] as const
 }
@@ -63,10 +63,10 @@ it.each<[string, Partial<ClassUpgrade>, Partial<ClassUpgrade>, number]>([
 })
 
 it('a rollback makes the peer introduce a loaded repair again, with the module for the older version', () => {
-  const [simulation, peer] = onePeer(2, () => ({ back: 'copy', stableMs: 3_600_000 }))
+  const [simulation, peer] = simulateOnePeer(2, () => ({ back: 'copy', stableMs: 3_600_000 }))
   simulation.run(() => phaseOf(peer, 2) === 'trial')
   peer.input({ fact: 'operator', word: 'hold' })
-  const fix = repair(peer.state.log, 1)
+  const fix = repairDescriptor(peer.state.log, 1)
   simulation.publish(fix)
   simulation.run(() => phaseOf(peer, 3) === 'waiting')
   peer.input({ fact: 'operator', word: 'rollBack', version: 2 })
@@ -84,7 +84,7 @@ describe.each<[string, Partial<ClassUpgrade>]>([
 
   function waitingPeer() {
     const overs = [{}, { ...second, stableMs: 3_600_000 }, twinUpgrade(3, { probationMs })]
-    const [simulation, peer] = onePeer(3, version => overs[version - 1] ?? {}, true)
+    const [simulation, peer] = simulateOnePeer(3, version => overs[version - 1] ?? {}, true)
     simulation.run(() => phaseOf(peer, 3) === 'introduced')
     return [simulation, peer] as const
   }

@@ -4,18 +4,18 @@ import {
   defaultPolicy,
   defaultTiming,
   step,
-  type Fact,
+  type CoreEvent,
   type JournalEntry,
   type Phase
 } from '../src/index.js'
-import { claim, stranger } from './claims.js'
-import { versions } from './descriptors.js'
+import { createAnnouncement, strangerAdmission } from './claims.js'
+import { createVersionLog } from './descriptors.js'
 
-const log = versions(2)
+const log = createVersionLog(2)
 const refOf = (version: number) => ({ version, chainId: log[version - 1]!.chainId.slice(0, 16) })
 
 /** Restarts a peer whose journal has version 2 in this phase. `input` returns the effects of one step, without timers and writes. */
-function restart(phase: Phase, isLoadingRoster: boolean, ...before: Fact[]) {
+function restart(phase: Phase, isLoadingRoster: boolean, ...before: CoreEvent[]) {
   const state = createPeerState({
     peer: 'p',
     className: 'Counter1',
@@ -28,7 +28,7 @@ function restart(phase: Phase, isLoadingRoster: boolean, ...before: Fact[]) {
     timing: defaultTiming,
     policy: defaultPolicy
   })
-  const input = (fact: Fact, monoMs = 0) =>
+  const input = (fact: CoreEvent, monoMs = 0) =>
     step(state, { ...fact, now: { wallMs: Date.parse('2026-01-01') + monoMs, monoMs } }).effects.filter(
       ({ effect }) => effect !== 'wake' && effect !== 'persist'
     )
@@ -58,7 +58,7 @@ it.each<Phase>(['known', 'introduced', 'waiting', 'transforming', 'failed', 'com
   }
 )
 
-it.each<[Phase, ...Fact[]]>([
+it.each<[Phase, ...CoreEvent[]]>([
   ['introducing'],
   ['probation'],
   ['trial'],
@@ -74,8 +74,8 @@ it('an announcement counts as restored until the roster is loaded, and waits for
   const { state, input } = restart('waiting', true)
   const hear = (peer: string): void => {
     const slot = { standing: 'up' as const, lists: [], grants: [] }
-    const announcement = { ...claim({ state } as never, peer, 2, 'failed'), peer, slot }
-    input({ fact: 'announcement', announcement, admission: stranger, ageMs: 5000 }, 9000)
+    const announcement = { ...createAnnouncement({ state } as never, peer, 2, 'failed'), peer, slot }
+    input({ fact: 'announcement', announcement, admission: strangerAdmission, ageMs: 5000 }, 9000)
   }
   hear('stored')
   input({ fact: 'rosterLoaded' }, 9000)

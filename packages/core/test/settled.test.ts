@@ -1,17 +1,17 @@
 import { expect, it } from 'vitest'
 import {
   defaultTiming,
-  firstClosed,
+  findFirstClosedGate,
+  fullTextOf,
   sha256Hex,
-  wholeWords,
   type ClassUpgrade,
   type Effect,
   type HostPlan,
   type Program
 } from '../src/index.js'
-import { committedRelease } from '../src/hosting/releases.js'
-import { Cluster, replicated } from './cluster.js'
-import { classUpgrade, descriptor, repair } from './descriptors.js'
+import { committedInstarRelease } from '../src/hosting/releases.js'
+import { Cluster, replicatedProgramFields } from './cluster.js'
+import { classUpgrade, descriptor, repairDescriptor } from './descriptors.js'
 import { crashHost, phaseOf } from './one-peer.js'
 import type { SimulatedPeer, SimulationOptions } from './simulation.js'
 
@@ -57,7 +57,7 @@ it('neither rehearses nor upgrades while the running program is not settled, and
   expect([count('rehearseState'), peer.state.running]).toEqual([0, 1])
   expect(announced()).toMatchObject({ phase: 'waiting', code: 'unsettled', isBlocked: true })
   expect(announced()?.reason).toContain('`instar peer approve 2 --now`')
-  expect(firstClosed(peer.state, peer.state.versions.get(2)!, peer.now)?.reason).toBe(announced()?.reason)
+  expect(findFirstClosedGate(peer.state, peer.state.versions.get(2)!, peer.now)?.reason).toBe(announced()?.reason)
   expect(announced()?.needs).toBeUndefined()
   cluster.pass(defaultTiming.introduceGraceMs)
   expect(announced()?.needs).toBe('settled')
@@ -141,9 +141,9 @@ it('lets neither the check nor transfers delay a rollback or a repair', () => {
   peer.trust({ fact: 'halt', version: 2, unload: false, reason: 'bad' })
   cluster.run(() => peer.state.running === 1, minuteMs)
   expect(peer.state.host.plan?.patience).toBeUndefined()
-  cluster.publish(repair(cluster.log, 1, () => program(3)))
+  cluster.publish(repairDescriptor(cluster.log, 1, () => program(3)))
   cluster.finish()
-  cluster.publish(repair(cluster.log, 1, () => program(4)))
+  cluster.publish(repairDescriptor(cluster.log, 1, () => program(4)))
   cluster.finish()
   expect(upgrades().map(each => each.patience?.mustSettle)).toEqual([true, undefined, undefined])
 })
@@ -152,15 +152,15 @@ it('protects the job from a repair of a version that this peer has never tried',
   const { cluster, peer, job, announced } = start()
   job.fails = 'behind'
   cluster.release()
-  cluster.publish(repair(cluster.log, 1, () => program(3)))
+  cluster.publish(repairDescriptor(cluster.log, 1, () => program(3)))
   cluster.pass(minuteMs)
   expect([peer.state.running, announced(3)?.code]).toEqual([1, 'unsettled'])
 })
 
 it('leaves the slot of a busy member to the others, and installs one version at a time there', () => {
   const member = (version: number) => ({
-    ...replicated(version),
-    program: { ...replicated(version).program!, settled: '/idle' }
+    ...replicatedProgramFields(version),
+    program: { ...replicatedProgramFields(version).program!, settled: '/idle' }
   })
   const { cluster, job, upgrades } = start({ peers: 3 }, member)
   job.fails = 'behind'
@@ -180,9 +180,9 @@ it('delays the restart for an update of Instar too', () => {
   const instar = { release: '0.1.0', files: { 'linux-x64': sha256Hex('archive') }, schedule, stableMs: 5000 }
   cluster.publish(descriptor(cluster.log, { classes: [], instar }))
   cluster.pass(minuteMs)
-  expect(wholeWords(peer.state.update.versions.get(2)?.reason)).toContain('`settled` check')
+  expect(fullTextOf(peer.state.update.versions.get(2)?.reason)).toContain('`settled` check')
   job.fails = undefined
-  cluster.run(() => committedRelease(peer.state) === '0.1.0')
+  cluster.run(() => committedInstarRelease(peer.state) === '0.1.0')
 })
 
 it('multiplies the time limits of a release by `limitFactor`', () => {

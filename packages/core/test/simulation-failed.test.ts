@@ -1,7 +1,7 @@
 import { describe, expect, it } from 'vitest'
-import { routesOf, toReason } from '../src/index.js'
-import { onePeer, phaseOf } from './one-peer.js'
-import { classUpgrade, versions } from './descriptors.js'
+import { buildRoutingTable, createFailureReason } from '../src/index.js'
+import { phaseOf, simulateOnePeer } from './one-peer.js'
+import { classUpgrade, createVersionLog } from './descriptors.js'
 import { Simulation, type SimulatedPeer } from './simulation.js'
 
 const cause = 'the future simulation object of Counter failed in $add: it threw'
@@ -12,14 +12,24 @@ const pasts = (peer: SimulatedPeer): number[] => peer.state.host.plan!.past.map(
 
 describe('a simulation object that fails', () => {
   it('twice before the upgrade cancels the introduction of its version and later ones, and the peer announces this (P2)', () => {
-    const [simulation, peer] = onePeer(3, undefined, true)
+    const [simulation, peer] = simulateOnePeer(3, undefined, true)
     simulation.run(() => futures(peer).length === 2 && phaseOf(peer, 3) === 'introduced')
     // The host may report one failure twice. After the first failure, the peer loads the simulation object again.
     for (let times = 0; times < 2; times++)
-      peer.input({ fact: 'simulationFailed', plan: planOf(peer), revision: 2, cause: toReason('simulation', cause) })
+      peer.input({
+        fact: 'simulationFailed',
+        plan: planOf(peer),
+        revision: 2,
+        cause: createFailureReason('simulation', cause)
+      })
     expect(peer.served()).toEqual([1, 1])
     simulation.run(() => peer.served()?.[1] === 3)
-    peer.input({ fact: 'simulationFailed', plan: planOf(peer), revision: 2, cause: toReason('simulation', cause) })
+    peer.input({
+      fact: 'simulationFailed',
+      plan: planOf(peer),
+      revision: 2,
+      cause: createFailureReason('simulation', cause)
+    })
     expect(phaseOf(peer, 2)).toBe('introduceFailed')
     simulation.run(() => peer.state.host.switching === undefined)
     expect(futures(peer)).toEqual([])
@@ -35,7 +45,7 @@ describe('a simulation object that fails', () => {
 
   it('because of a disk error does not fail its version, but is rebuilt with backoff (§1, P2)', () => {
     const twin = { future: 'twin', past: 'twin', transform: 'mapping', back: 'exact' } as const
-    const [simulation, peer] = onePeer(2, version => (version === 1 ? {} : twin), true)
+    const [simulation, peer] = simulateOnePeer(2, version => (version === 1 ? {} : twin), true)
     const cause = 'Counter 2 cannot be introduced now: IO error: Input/output error'
     const pauses: number[] = []
     for (let times = 1; times <= 4; times++) {
@@ -45,7 +55,7 @@ describe('a simulation object that fails', () => {
         fact: 'simulationFailed',
         plan: planOf(peer),
         revision: 2,
-        cause: toReason('simulation', cause),
+        cause: createFailureReason('simulation', cause),
         transient: true
       })
       expect(peer.state.versions.get(2)).toMatchObject({
@@ -74,7 +84,7 @@ describe('a simulation object that fails', () => {
     const peer = simulation.peers[0]!
     peer.boot()
     const twin = { future: 'twin', past: 'twin', transform: 'mapping', back: 'exact' } as const
-    for (const { descriptor } of versions(2, v => ({ classes: [classUpgrade(v, v === 1 ? {} : twin)] })))
+    for (const { descriptor } of createVersionLog(2, v => ({ classes: [classUpgrade(v, v === 1 ? {} : twin)] })))
       simulation.publish(descriptor)
     simulation.run(() => peer.state.host.building.size > 0)
     freeDiskBytes = 1000
@@ -82,7 +92,7 @@ describe('a simulation object that fails', () => {
       fact: 'simulationFailed',
       plan: planOf(peer),
       revision: 2,
-      cause: toReason('simulation', cause),
+      cause: createFailureReason('simulation', cause),
       transient: true
     })
     const until = simulation.nowMs + 30_000
@@ -100,32 +110,47 @@ describe('a simulation object that fails', () => {
   })
 
   it('is ignored if its host was already replaced, or if the failure was already reported', () => {
-    const [simulation, peer] = onePeer(2, undefined, true)
+    const [simulation, peer] = simulateOnePeer(2, undefined, true)
     simulation.run(() => phaseOf(peer, 2) === 'waiting')
-    peer.input({ fact: 'simulationFailed', plan: planOf(peer) - 1, revision: 2, cause: toReason('simulation', cause) })
+    peer.input({
+      fact: 'simulationFailed',
+      plan: planOf(peer) - 1,
+      revision: 2,
+      cause: createFailureReason('simulation', cause)
+    })
     expect(phaseOf(peer, 2)).toBe('waiting')
     const plan = planOf(peer)
-    peer.input({ fact: 'simulationFailed', plan, revision: 2, cause: toReason('simulation', cause) })
+    peer.input({ fact: 'simulationFailed', plan, revision: 2, cause: createFailureReason('simulation', cause) })
     const entries = peer.disk.journal.length
-    peer.input({ fact: 'simulationFailed', plan, revision: 2, cause: toReason('simulation', cause) })
+    peer.input({ fact: 'simulationFailed', plan, revision: 2, cause: createFailureReason('simulation', cause) })
     expect(peer.disk.journal.length).toBe(entries)
   })
 
   it('after commit retires its version and all older ones, and the cause survives a restart', () => {
-    const [simulation, peer] = onePeer(3, () => ({ retirement: { quietMs: 1_000_000 } }))
+    const [simulation, peer] = simulateOnePeer(3, () => ({ retirement: { quietMs: 1_000_000 } }))
     simulation.run(() => phaseOf(peer, 3) === 'committed')
     expect(pasts(peer)).toEqual([2, 1])
-    peer.input({ fact: 'simulationFailed', plan: planOf(peer), revision: 1, cause: toReason('simulation', cause) })
+    peer.input({
+      fact: 'simulationFailed',
+      plan: planOf(peer),
+      revision: 1,
+      cause: createFailureReason('simulation', cause)
+    })
     simulation.run(() => peer.state.host.switching === undefined)
     expect(pasts(peer)).toEqual([2])
-    peer.input({ fact: 'simulationFailed', plan: planOf(peer), revision: 2, cause: toReason('simulation', cause) })
+    peer.input({
+      fact: 'simulationFailed',
+      plan: planOf(peer),
+      revision: 2,
+      cause: createFailureReason('simulation', cause)
+    })
     simulation.run(() => peer.state.host.switching === undefined)
     expect(pasts(peer)).toEqual([])
     peer.kill()
     peer.boot()
     simulation.run(() => peer.served() !== undefined)
     expect(peer.served()).toEqual([3, 3])
-    expect(routesOf(peer.state).entries).toMatchObject([
+    expect(buildRoutingTable(peer.state).entries).toMatchObject([
       { state: 'retired', cause: 'its simulation object failed' },
       { state: 'retired', cause: 'its simulation object failed' },
       { state: 'served' }
@@ -134,9 +159,14 @@ describe('a simulation object that fails', () => {
 
   it('on trial makes the peer roll back, or is retired if there is no rollback', () => {
     for (const back of ['copy', 'none'] as const) {
-      const [simulation, peer] = onePeer(2, () => ({ back }))
+      const [simulation, peer] = simulateOnePeer(2, () => ({ back }))
       simulation.run(() => phaseOf(peer, 2) === 'trial')
-      peer.input({ fact: 'simulationFailed', plan: planOf(peer), revision: 1, cause: toReason('simulation', cause) })
+      peer.input({
+        fact: 'simulationFailed',
+        plan: planOf(peer),
+        revision: 1,
+        cause: createFailureReason('simulation', cause)
+      })
       simulation.run(() => peer.state.host.switching === undefined)
       expect([phaseOf(peer, 2), peer.state.running]).toEqual(back === 'copy' ? ['rolledBack', 1] : ['trial', 2])
       expect(peer.served()).toEqual(back === 'copy' ? [1, 1] : [2, 2])
@@ -145,12 +175,12 @@ describe('a simulation object that fails', () => {
 })
 
 it('a second failure while the peer rolls back does not retire the old version', () => {
-  const [simulation, peer] = onePeer(2, () => ({ back: 'copy' }))
+  const [simulation, peer] = simulateOnePeer(2, () => ({ back: 'copy' }))
   simulation.run(() => phaseOf(peer, 2) === 'trial')
   const plan = planOf(peer)
-  peer.input({ fact: 'simulationFailed', plan, revision: 1, cause: toReason('simulation', cause) })
+  peer.input({ fact: 'simulationFailed', plan, revision: 1, cause: createFailureReason('simulation', cause) })
   expect(phaseOf(peer, 2)).toBe('rollingBack')
-  peer.input({ fact: 'simulationFailed', plan, revision: 1, cause: toReason('simulation', cause) })
+  peer.input({ fact: 'simulationFailed', plan, revision: 1, cause: createFailureReason('simulation', cause) })
   simulation.run(() => phaseOf(peer, 2) === 'rolledBack')
   expect(peer.served()).toEqual([1, 1])
   peer.kill()
@@ -161,7 +191,7 @@ it('a second failure while the peer rolls back does not retire the old version',
 
 describe('a simulation object that would miss calls', () => {
   it('before the upgrade is loaded later, once it can see all calls', () => {
-    const [simulation, peer] = onePeer(3, version => ({ future: version === 3 ? 'shadowed' : 'direct' }), true)
+    const [simulation, peer] = simulateOnePeer(3, version => ({ future: version === 3 ? 'shadowed' : 'direct' }), true)
     simulation.run(() => phaseOf(peer, 3) === 'introduced')
     expect(futures(peer)).toEqual([2])
     expect(peer.served()).toEqual([1, 2])
@@ -172,7 +202,7 @@ describe('a simulation object that would miss calls', () => {
   })
 
   it('before the upgrade is loaded after the past simulation objects that it conflicts with have retired', () => {
-    const [simulation, peer] = onePeer(3, version => ({
+    const [simulation, peer] = simulateOnePeer(3, version => ({
       past: 'shadowed',
       ...(version === 3 ? { future: 'interceptor' } : {}),
       retirement: { quietMs: 50_000 }
@@ -186,7 +216,7 @@ describe('a simulation object that would miss calls', () => {
   })
 
   it('after the upgrade is not loaded, and its version counts as retired', () => {
-    const [simulation, peer] = onePeer(3, version => ({
+    const [simulation, peer] = simulateOnePeer(3, version => ({
       past: version === 2 ? 'shadowed' : 'direct',
       retirement: { quietMs: 1_000_000 }
     }))

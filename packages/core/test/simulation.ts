@@ -1,40 +1,40 @@
 import {
-  codeOfPlan,
-  compactEntries,
+  type Announcement,
+  buildCompactedJournal,
+  buildRoutingTable,
+  type CoreEvent,
+  createFailureReason,
   createPeerState,
-  decisivePartOf,
   defaultPolicy,
   defaultTiming,
-  descriptorHash,
-  routesOf,
-  sha256Hex,
-  step,
-  type Announcement,
   type Descriptor,
+  descriptorHash,
   type Effect,
-  type Fact,
-  type Group,
+  type EffectOutcome,
+  fullTextOf,
   type HostPlan,
   type JournalEntry,
+  type LimitedGroup,
+  listPlanModules,
   type LocalPolicy,
-  type OldState,
+  type MachineMeasurement,
   type Now,
-  type MachineFacts,
-  type Outcome,
+  type OldState,
   type PeerConfig,
   type PeerState,
-  type RehearsedState,
-  unmeasured,
+  sampleRehearsalDefaults,
   type ScheduleDecision,
+  selectDecisionFields,
+  sha256Hex,
   type StateMeta,
+  type StateRehearsalSummary,
+  step,
   type SwitchStage,
-  type Timing,
-  toReason,
-  wholeWords
+  type Timing
 } from '../src/index.js'
 import { network } from './descriptors.js'
-import { defined } from '../src/primitives/defined.js'
-import { certificate } from './claims.js'
+import { omitUndefined } from '../src/primitives/defined.js'
+import { certifiedAdmission } from './claims.js'
 
 /** The data of a peer that survive a crash of its process. */
 interface Disk {
@@ -45,7 +45,7 @@ interface Disk {
   /** Descriptors that the root key holders rejected when they resolved a fork. */
   others: Descriptor[]
   /** The halts, resumes, forks and fork resolutions that the peer has received, by version. They are replayed at every start. */
-  words: Map<number, TrustWord[]>
+  words: Map<number, TrustEvent[]>
   /** For each future simulation object, the bundle with the code that created the simulation object's state. */
   futures: Map<number, string>
   /** The last completed version of an interrupted multi-version upgrade. `meta` still holds the original version. */
@@ -57,24 +57,24 @@ interface Disk {
   /** For each version, the migration steps that are recorded in its newest old state. */
   records: Map<number, StateMeta['steps']>
   /** The signed group definitions that the peer has received. */
-  groups?: readonly Group[]
+  groups?: readonly LimitedGroup[]
   epoch: number
   /** The release of Instar that the launcher starts. `launch` is the launcher's report to the peer. */
   instar?: string
   launch?: PeerState['update']['launch']
 }
 
-type TrustWord = Extract<Fact, { fact: 'halt' | 'resume' | 'forked' | 'decided' }>
+type TrustEvent = Extract<CoreEvent, { fact: 'halt' | 'resume' | 'forked' | 'decided' }>
 
 const stalledFetch = {
   of: 'fetchBundle',
   ok: false,
-  cause: toReason('notFetched', 'no peer has it'),
+  cause: createFailureReason('notFetched', 'no peer has it'),
   transient: true,
   isStalled: true
 } as const
 
-const rehearsed = {
+const rehearsalMeasurements = {
   pauseMs: 40,
   transformMs: 30,
   entries: 1000,
@@ -84,7 +84,7 @@ const rehearsed = {
   diskBytes: 240_000
 }
 
-interface Pending {
+interface ScheduledEvent {
   atMs: number
   peer: number
   /** The peer's boot count when this event was scheduled. A restart cancels the event, unless this field is undefined. */
@@ -103,7 +103,7 @@ export interface SimulationOptions {
   readonly config?: (peer: SimulatedPeer) => Partial<PeerConfig>
   /** Faults to inject. If a function returns a cause, the step fails for this reason. */
   readonly faults?: {
-    readonly machine?: (peer: SimulatedPeer) => Partial<MachineFacts>
+    readonly machine?: (peer: SimulatedPeer) => Partial<MachineMeasurement>
     /** Returns whether the database of the peer's program is down now. */
     readonly database?: (peer: SimulatedPeer) => boolean
     /** Returns how this check of the peer's program fails now, or undefined if the check passes. */
@@ -126,7 +126,7 @@ export interface SimulationOptions {
     /** Makes a rehearsal end without a failure, but also without a successful test of the program. Returns the fields that explain why. */
     readonly untested?: (
       peer: SimulatedPeer
-    ) => Pick<RehearsedState, 'skipped' | 'doubt' | 'replay' | 'count'> | undefined
+    ) => Pick<StateRehearsalSummary, 'skipped' | 'doubt' | 'replay' | 'count'> | undefined
     /** Gives every class a `readEntry` function. */
     readonly hasReadEntry?: true
     /** Returns the failures that the test of a lossless rollback (old, new, then old version) finds. Default: none. */
@@ -151,7 +151,7 @@ export interface SimulationOptions {
   readonly probe?: (
     peer: SimulatedPeer,
     probe: Extract<Effect, { effect: 'probe' }>
-  ) => Extract<Outcome, { of: 'probe' }> | undefined
+  ) => Extract<EffectOutcome, { of: 'probe' }> | undefined
   /**
    * If set, a peer can fetch a bundle only from a running peer that has the bundle. The first peer gets every published bundle. Peers
    * delete bundles that they have not needed for `retentionMs`.
@@ -183,7 +183,7 @@ export class Simulation {
   nowMs = 0
   /** How far the wall clock was set forward. A negative number means that it was set back. */
   wallJumpMs = 0
-  #queue: Pending[] = []
+  #queue: ScheduledEvent[] = []
   readonly #sent = new Map<SimulatedPeer, string>()
   #random: () => number
 
@@ -210,7 +210,7 @@ export class Simulation {
    * Inserts an event into the queue, which is sorted with the earliest event last. Events with the same time run in the order in which they
    * were added.
    */
-  #enqueue(event: Pending): void {
+  #enqueue(event: ScheduledEvent): void {
     this.#queue.splice(this.#queue.findLastIndex(each => each.atMs > event.atMs) + 1, 0, event)
   }
 
@@ -250,9 +250,9 @@ export class Simulation {
     if (announceEveryMs !== undefined)
       return this.later(from, announceEveryMs - (this.nowMs % announceEveryMs), () => {
         const { epoch, running, floor, served, versions } = announcement
-        const news = JSON.stringify([epoch, running, floor, served, versions.map(decisivePartOf)])
-        if (from.announced !== announcement || this.#sent.get(from) === news) return
-        this.#sent.set(from, news)
+        const significantContent = JSON.stringify([epoch, running, floor, served, versions.map(selectDecisionFields)])
+        if (from.announced !== announcement || this.#sent.get(from) === significantContent) return
+        this.#sent.set(from, significantContent)
         for (const peer of this.peers)
           peer.input({ fact: 'announcement', announcement, ageMs: 0, admission: certificateOf(announcement) })
       })
@@ -346,15 +346,15 @@ export class SimulatedPeer {
       found: this.disk.meta && {
         version: this.disk.meta.current,
         chainId: this.disk.meta.chainId,
-        ...defined({ walkedTo: this.disk.walkedTo, steps: this.disk.meta.steps })
+        ...omitUndefined({ walkedTo: this.disk.walkedTo, steps: this.disk.meta.steps })
       },
       bundles: [...this.disk.bundles],
       others: this.disk.others,
-      ...defined({ launch: this.disk.launch })
+      ...omitUndefined({ launch: this.disk.launch })
     })
     if (this.simulation.options.compact === true)
       this.disk.journal = structuredClone([
-        ...compactEntries(this.state, { wallMs: this.simulation.wallMs(), monoMs: this.simulation.nowMs })
+        ...buildCompactedJournal(this.state, { wallMs: this.simulation.wallMs(), monoMs: this.simulation.nowMs })
       ])
     // After a start, the peer connects to its neighbours, and receives their newest announcements.
     this.simulation.later(this, 5, () => {
@@ -416,7 +416,7 @@ export class SimulatedPeer {
   }
 
   /** Delivers a halt, resume, fork or fork resolution to the peer, and stores it for replay at every start. */
-  trust(word: TrustWord): void {
+  trust(word: TrustEvent): void {
     const { words } = this.disk
     const kinds = word.fact === 'forked' || word.fact === 'decided' ? ['forked', 'decided'] : ['halt', 'resume']
     words.set(word.version, [...(words.get(word.version) ?? []).filter(each => !kinds.includes(each.fact)), word])
@@ -443,7 +443,7 @@ export class SimulatedPeer {
     return { wallMs: this.simulation.wallMs() + this.clockErrorMs, monoMs: this.simulation.nowMs }
   }
 
-  input(fact: Fact): void {
+  input(fact: CoreEvent): void {
     if (!this.isUp) return
     const { now } = this
     this.simulation.options.trace?.(`${this.index} < ${describeFact(fact)}`)
@@ -491,7 +491,7 @@ export class SimulatedPeer {
             effect.id,
             cause === undefined
               ? { of: 'rehearse', ok: true, ...(hasReadEntry && { hasReadEntry }) }
-              : { of: 'rehearse', ok: false, cause: toReason('failed', cause), ...why }
+              : { of: 'rehearse', ok: false, cause: createFailureReason('failed', cause), ...why }
           )
         )
       }
@@ -508,24 +508,28 @@ export class SimulatedPeer {
               ? {
                   ok: true,
                   rehearsed: {
-                    ...rehearsed,
-                    ...(effect.isSample && unmeasured),
+                    ...rehearsalMeasurements,
+                    ...(effect.isSample && sampleRehearsalDefaults),
                     ...tested,
                     ...untested,
                     stateVersion,
                     atMs: simulation.nowMs
                   }
                 }
-              : { ok: false, ...fault, cause: toReason('rehearsal', fault.cause) })
+              : { ok: false, ...fault, cause: createFailureReason('rehearsal', fault.cause) })
           })
         )
       }
       case 'evaluateSchedule':
         return simulation.later(this, 1, () => {
           const { evaluate, asksOperators } = simulation.options
-          const decision = evaluate?.(effect) ?? (asksOperators === true ? decisionOf(effect) : eager)
+          const decision = evaluate?.(effect) ?? (asksOperators === true ? evaluateManualSchedule(effect) : eager)
           if (decision instanceof Error)
-            this.done(effect.id, { of: 'evaluateSchedule', ok: false, cause: toReason('failed', decision.message) })
+            this.done(effect.id, {
+              of: 'evaluateSchedule',
+              ok: false,
+              cause: createFailureReason('failed', decision.message)
+            })
           else this.done(effect.id, { of: 'evaluateSchedule', ok: true, decision })
         })
       case 'switchHost':
@@ -543,13 +547,15 @@ export class SimulatedPeer {
         return simulation.later(this, 5, () =>
           this.done(
             effect.id,
-            result === undefined ? { of, ok: true } : { of, ok: false, result, cause: toReason('programCheck', result) }
+            result === undefined
+              ? { of, ok: true }
+              : { of, ok: false, result, cause: createFailureReason('programCheck', result) }
           )
         )
       }
       case 'checkDatabases': {
         const { plan, status } = this.state.host
-        const cause = toReason('hostEnded', 'it was stopped')
+        const cause = createFailureReason('hostEnded', 'it was stopped')
         return simulation.later(this, 5, () => {
           if (effect.stopsProgram && status === 'up') this.input({ fact: 'hostExited', plan: plan!.plan, cause })
           const of = 'checkDatabases'
@@ -591,7 +597,7 @@ export class SimulatedPeer {
         return this.done(id, {
           of: 'fetchBundle',
           ok: false,
-          cause: toReason('notFetched', 'no running peer has it'),
+          cause: createFailureReason('notFetched', 'no running peer has it'),
           transient: true
         })
     }
@@ -683,13 +689,13 @@ export class SimulatedPeer {
         : plan.rollBack === 'copy' && meta.current !== version
           ? records.get(version)
           : upgraded
-    return { ...metaOf(plan, (meta?.generation ?? 0) + 1), ...defined({ steps }) }
+    return { ...createStateMeta(plan, (meta?.generation ?? 0) + 1), ...omitUndefined({ steps }) }
   }
 
   #switchHost({ id, plan, purpose }: Extract<Effect, { effect: 'switchHost' }>): void {
     const { simulation } = this
     if (simulation.options.scarceBundles !== undefined)
-      for (const { bundle } of codeOfPlan(plan))
+      for (const { bundle } of listPlanModules(plan))
         if (!this.disk.bundles.has(bundle))
           throw new Error(`${this.index} is to load ${bundle.slice(0, 8)}, which is not here`)
     const switching = { id, cancelled: false }
@@ -701,7 +707,7 @@ export class SimulatedPeer {
       this.done(id, {
         of: 'switchHost',
         ok: false,
-        cause: toReason(isUnsettled ? 'unsettled' : 'failed', cause),
+        cause: createFailureReason(isUnsettled ? 'unsettled' : 'failed', cause),
         transient,
         wasKilled: fault?.wasKilled === true,
         programFailed: fault?.programFailed === true,
@@ -777,7 +783,7 @@ export class SimulatedPeer {
     }
   }
 
-  done(id: number, outcome: Outcome): void {
+  done(id: number, outcome: EffectOutcome): void {
     this.input({ fact: 'done', id, outcome })
   }
 
@@ -793,27 +799,30 @@ export class SimulatedPeer {
   }
 
   served(): readonly [number, number] | undefined {
-    return routesOf(this.state).served
+    return buildRoutingTable(this.state).served
   }
 
   describe(): string {
     const phases = [...this.state.versions.values()].map(
-      ({ version, phase, reason, cause }) => `v${version} ${phase} (${wholeWords(reason ?? cause) ?? ''})`
+      ({ version, phase, reason, cause }) => `v${version} ${phase} (${fullTextOf(reason ?? cause) ?? ''})`
     )
-    return `${this.index} ${this.isUp ? 'up' : 'down'} runs ${this.state.running}: ${phases.join(', ')} host ${this.state.host.status} ${wholeWords(this.state.host.lastError) ?? ''} ${this.state.damage ?? ''}`
+    return `${this.index} ${this.isUp ? 'up' : 'down'} runs ${this.state.running}: ${phases.join(', ')} host ${this.state.host.status} ${fullTextOf(this.state.host.lastError) ?? ''} ${this.state.damage ?? ''}`
   }
 }
 
 const eager: ScheduleDecision = { decision: 'upgrade', reason: 'eager' }
 
 /** Lets the peer upgrade immediately, unless the schedule is `manual` and no operator has approved the version. */
-function decisionOf({ schedule, inputs }: Extract<Effect, { effect: 'evaluateSchedule' }>): ScheduleDecision {
+function evaluateManualSchedule({
+  schedule,
+  inputs
+}: Extract<Effect, { effect: 'evaluateSchedule' }>): ScheduleDecision {
   return schedule.strategy.type !== 'manual' || inputs.approved
     ? eager
     : { decision: 'wait', kind: 'approval', reason: 'it is not approved', lookAgainMs: 3_600_000 }
 }
 
-function metaOf(plan: HostPlan, generation: number): StateMeta {
+function createStateMeta(plan: HostPlan, generation: number): StateMeta {
   return {
     format: 1,
     network,
@@ -825,7 +834,7 @@ function metaOf(plan: HostPlan, generation: number): StateMeta {
   }
 }
 
-function describeFact(fact: Fact): string {
+function describeFact(fact: CoreEvent): string {
   switch (fact.fact) {
     case 'start':
       return `start, boot ${fact.epoch}, ${fact.entries.length} entries, state of version ${fact.found?.version ?? 'none'}`
@@ -836,7 +845,7 @@ function describeFact(fact: Fact): string {
     case 'switchStage':
       return `switch ${fact.stage}`
     case 'done':
-      return `${fact.outcome.of} ${fact.outcome.ok ? 'done' : `failed: ${'cause' in fact.outcome ? wholeWords(fact.outcome.cause) : fact.outcome.silent}`}`
+      return `${fact.outcome.of} ${fact.outcome.ok ? 'done' : `failed: ${'cause' in fact.outcome ? fullTextOf(fact.outcome.cause) : fact.outcome.silent}`}`
     case 'operator':
       return `operator: ${fact.word} ${fact.version ?? 'all'}`
     case 'halt':
@@ -963,6 +972,8 @@ function assertNoFalseCommit({ versions, floor }: Extract<Effect, { effect: 'ann
   if (isWrong) throw new Error(`a peer announces a commit that it has not made: ${JSON.stringify(versions)}`)
 }
 
-function certificateOf({ class: name }: Announcement): typeof certificate {
-  return name === 'none' && certificate.by === 'certificate' ? { ...certificate, class: name } : certificate
+function certificateOf({ class: name }: Announcement): typeof certifiedAdmission {
+  return name === 'none' && certifiedAdmission.by === 'certificate'
+    ? { ...certifiedAdmission, class: name }
+    : certifiedAdmission
 }

@@ -1,7 +1,13 @@
 import { expect, it } from 'vitest'
-import { obstacleToOrder, routesOf, type ClassUpgrade, type Descriptor, type Steps } from '../src/index.js'
-import { phaseAt } from '../src/roster/entry.js'
-import { asPatch, classUpgrade, descriptor, repair } from './descriptors.js'
+import {
+  buildRoutingTable,
+  findOperatorCommandBlocker,
+  type ClassUpgrade,
+  type Descriptor,
+  type MigrationSteps
+} from '../src/index.js'
+import { findAnnouncedPhase } from '../src/roster/entry.js'
+import { asPatch, classUpgrade, descriptor, repairDescriptor } from './descriptors.js'
 import { crashHost, phaseOf } from './one-peer.js'
 import { Simulation, type SimulationOptions } from './simulation.js'
 
@@ -9,7 +15,7 @@ const program = { files: { any: 'a'.repeat(64) }, run: ['./serve'], ready: '/', 
 const asProgram = { state: 'directory', program } as const
 const failsToLoad = (...bad: number[]) => ({ rehearse: (v: number) => (bad.includes(v) ? 'it throws' : undefined) })
 
-function stepsOf(names: string[], more: Partial<Steps> = {}): Partial<Descriptor> {
+function stepsOf(names: string[], more: Partial<MigrationSteps> = {}): Partial<Descriptor> {
   const files = Object.fromEntries(names.map(name => [name, '00000000']))
   return { steps: [{ className: 'Counter1', files, gone: [], accepted: [], had: {}, ...more }] }
 }
@@ -31,7 +37,7 @@ function start(options: Partial<SimulationOptions> = {}, kind: Partial<ClassUpgr
     settle()
   }
   function order(word: 'approve' | 'hold' | 'resume' | 'rollBack', version: number) {
-    expect(obstacleToOrder(peer.state, word, version)).toBeUndefined()
+    expect(findOperatorCommandBlocker(peer.state, word, version)).toBeUndefined()
     peer.input({ fact: 'operator', word, version })
     settle()
   }
@@ -55,7 +61,7 @@ it.for<[string, NonNullable<SimulationOptions['faults']>]>([
   release()
   const failure = phaseOf(peer, 2)
   release()
-  expect([runs(), peer.isCommittedAt(3), phaseAt(peer.announced!, 2)]).toEqual([[3], true, failure])
+  expect([runs(), peer.isCommittedAt(3), findAnnouncedPhase(peer.announced!, 2)]).toEqual([[3], true, failure])
 })
 
 it('skips a class whose trial has failed, and answers the callers of that version', () => {
@@ -63,7 +69,7 @@ it('skips a class whose trial has failed, and answers the callers of that versio
   release({ stableMs: 3_600_000 })
   while (phaseOf(peer, 2) === 'trial') crashHost(peer)
   release({ retirement: { quietMs: 3_600_000 } })
-  expect([runs(), routesOf(peer.state).entries[1]?.state]).toEqual([[2, 1, 3], 'served'])
+  expect([runs(), buildRoutingTable(peer.state).entries[1]?.state]).toEqual([[2, 1, 3], 'served'])
 })
 
 it('skips several failures, and the versions of other classes between them', () => {
@@ -84,7 +90,7 @@ it.for<[string, Partial<ClassUpgrade>, Partial<ClassUpgrade>, Partial<ClassUpgra
   release(second)
   release(third)
   expect(runs()).toEqual([])
-  expect(obstacleToOrder(peer.state, 'approve', 3)).toContain('it waits for version 2')
+  expect(findOperatorCommandBlocker(peer.state, 'approve', 3)).toContain('it waits for version 2')
 })
 
 it('runs a missing step only with the files of a version that it does not skip', () => {
@@ -122,7 +128,7 @@ it.for(['holds it', 'is asked', 'has an inconclusive result'])(
     release({ retirement: { quietMs: 3_600_000 } })
     expect(runs()).toEqual([])
     order('approve', 3)
-    expect([runs(), peer.isCommittedAt(3), phaseAt(peer.announced!, 2)]).toEqual([[3], true, 'halted'])
+    expect([runs(), peer.isCommittedAt(3), findAnnouncedPhase(peer.announced!, 2)]).toEqual([[3], true, 'halted'])
   }
 )
 
@@ -150,7 +156,7 @@ it.for([false, true])('rolls back to the snapshot of its own start after restart
   restart()
   restart()
   expect(peer.state.host.plan).toMatchObject({ skips: true, rollback: { by: 'copy', to: 1 } })
-  expect(phaseAt(peer.announced!, 2)).toBe('introduceFailed')
+  expect(findAnnouncedPhase(peer.announced!, 2)).toBe('introduceFailed')
   order('rollBack', 3)
   expect([peer.state.running, phaseOf(peer, 2)]).toEqual([1, 'introduceFailed'])
 })
@@ -161,7 +167,7 @@ it('takes a repair of both versions, and marks the failure as excused after a re
   release()
   peer.input({ fact: 'resume', version: 2, order: 'first' })
   expect(peer.announced?.pastFailures).toMatchObject([{ version: 2, isExcused: true }])
-  simulation.publish(repair(peer.state.log, 2, () => asPatch))
+  simulation.publish(repairDescriptor(peer.state.log, 2, () => asPatch))
   simulation.run(() => peer.isCommittedAt(4))
   expect(runs()).toEqual([3, 4])
 })

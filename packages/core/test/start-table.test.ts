@@ -4,17 +4,17 @@ import {
   defaultPolicy,
   defaultTiming,
   step,
-  type FoundState,
   type JournalEntry,
   type PeerState,
   type Phase,
+  type StoredStateVersion,
   type VersionLog,
   type VersionRef
 } from '../src/index.js'
-import { versions } from './descriptors.js'
+import { createVersionLog } from './descriptors.js'
 
-const log = versions(2)
-const walked = versions(3)
+const log = createVersionLog(2)
+const walked = createVersionLog(3)
 const now = { wallMs: Date.parse('2026-01-01T00:00:00.000Z'), monoMs: 0 }
 
 function journalWith(phase: Phase | undefined, running: number): JournalEntry[] {
@@ -38,7 +38,7 @@ function refOf(versions: VersionLog, version: number): VersionRef {
  */
 function boot(
   entries: readonly JournalEntry[],
-  version: number | FoundState | undefined,
+  version: number | StoredStateVersion | undefined,
   known: VersionLog = log
 ): PeerState {
   const found = typeof version === 'number' ? { version, chainId: known[version - 1]!.chainId.slice(0, 16) } : version
@@ -192,7 +192,7 @@ describe.each(walks)(
      * Starts the peer and describes the result. The text ends with "walks on" if the upgrade from version 1 to version 3 is still in
      * progress.
      */
-    const end = (found: FoundState | number | undefined): string => {
+    const end = (found: StoredStateVersion | number | undefined): string => {
       const { damage, running, versions, walk } = boot(entries, found, walked)
       if (damage !== undefined) return 'damaged'
       const walks = walk?.isBegun === true && walk.from === 1 && walk.to === 3 ? ', walks on' : ''

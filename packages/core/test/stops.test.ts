@@ -1,15 +1,15 @@
 import { describe, expect, it } from 'vitest'
 import {
-  compactEntries,
-  gatesOf,
-  healthGate,
-  routesOf,
+  buildCompactedJournal,
+  buildRoutingTable,
+  evaluateHealthGate,
+  evaluateUpgradeGates,
   type ClassUpgrade,
   type Descriptor,
   type Phase
 } from '../src/index.js'
-import { certificate, claim, hear } from './claims.js'
-import { classUpgrade, descriptor, repair, twinUpgrade, versions } from './descriptors.js'
+import { certifiedAdmission, createAnnouncement, receiveAnnouncement } from './claims.js'
+import { classUpgrade, createVersionLog, descriptor, repairDescriptor, twinUpgrade } from './descriptors.js'
 import { crashHost, phaseOf } from './one-peer.js'
 import { Simulation, type SimulatedPeer } from './simulation.js'
 
@@ -34,7 +34,7 @@ const copies: Shape = (version, over) => classUpgrade(version, { ...(version > 1
 
 /** Creates the descriptors of versions 1 and 2, and a different descriptor for version 2. */
 function histories(shape: Shape = copies): { ours: readonly Descriptor[]; theirs: Descriptor } {
-  const log = versions(2, version => ({ classes: [shape(version)] }))
+  const log = createVersionLog(2, version => ({ classes: [shape(version)] }))
   const bundle = 'b'.repeat(64)
   return {
     ours: log.map(each => each.descriptor),
@@ -122,7 +122,7 @@ describe.each([
     expect(peer.served()).toEqual([1, 2])
     peer.trust({ ...halt, unload: true })
     expect(peer.served()).toEqual([1, 1])
-    expect(routesOf(peer.state).entries[1]).toMatchObject({ state: 'halted', cause: 'it loses orders' })
+    expect(buildRoutingTable(peer.state).entries[1]).toMatchObject({ state: 'halted', cause: 'it loses orders' })
     happens(peer)
     settle(simulation, 5000)
     expect(peer.state.host.plan?.future).toEqual([])
@@ -144,7 +144,7 @@ describe.each([
     const [simulation, peer] = peerIn('waiting')
     peer.trust(halt)
     happens(peer)
-    simulation.publish(repair(peer.state.log, 1))
+    simulation.publish(repairDescriptor(peer.state.log, 1))
     simulation.run(() => peer.isSettledAt(3))
     expect(runs(peer)).toEqual([3])
   })
@@ -158,7 +158,7 @@ it('rehearses a superseding version only after the switch to the superseded one 
       triedOn.push(effect.plans[0]?.object.version)
     return false
   }
-  const version3 = repair(peer.state.log, 1)
+  const version3 = repairDescriptor(peer.state.log, 1)
   for (const each of version3.classes) peer.disk.bundles.add(each.bundle)
   restart(peer)
   simulation.run(() => phaseOf(peer, 2) === 'preparing')
@@ -201,11 +201,12 @@ describe('a resume', () => {
         epoch: 1,
         seq: ++seq
       }
-      peer.input({ fact: 'announcement', announcement, ageMs, admission: certificate })
+      peer.input({ fact: 'announcement', announcement, ageMs, admission: certifiedAdmission })
     }
     const isOpen = (): boolean => {
       const now = { wallMs: simulation.wallMs(), monoMs: simulation.nowMs }
-      return gatesOf(peer.state, peer.state.versions.get(2)!, now).find(each => each.name === 'health')!.state.open
+      return evaluateUpgradeGates(peer.state, peer.state.versions.get(2)!, now).find(each => each.name === 'health')!
+        .state.open
     }
     for (const name of ['first', 'second']) fail(name)
     expect(isOpen()).toBe(false)
@@ -238,14 +239,18 @@ it.each([false, true])(
   compact => {
     const [simulation, failing] = peerIn('trial')
     const [, peer] = peerIn('waiting')
-    const isOpen = (): boolean => healthGate(peer.state, 2, peer.now).open
+    const isOpen = (): boolean => evaluateHealthGate(peer.state, 2, peer.now).open
     let seq = 0
     const failAndReport = (): void => {
       failing.input({ fact: 'operator', word: 'rollBack', version: 2 })
       simulation.run(() => phaseOf(failing, 2) === 'rolledBack')
       const { versions } = failing.state.announced!
       for (const name of ['first', 'second'])
-        hear(peer, { ...claim(peer, name, 2, 'rolledBack', ++seq), versions }, certificate)
+        receiveAnnouncement(
+          peer,
+          { ...createAnnouncement(peer, name, 2, 'rolledBack', ++seq), versions },
+          certifiedAdmission
+        )
     }
     failing.trust(resume)
     failAndReport()
@@ -254,7 +259,7 @@ it.each([false, true])(
     // The operator can still override these failures.
     peer.input({ fact: 'operator', word: 'resume', version: 2 })
     expect(isOpen()).toBe(true)
-    if (compact) peer.disk.journal = [...compactEntries(peer.state, peer.now)]
+    if (compact) peer.disk.journal = [...buildCompactedJournal(peer.state, peer.now)]
     restart(peer)
     expect(peer.state.resumedHere.get(2)).toMatchObject({ order: resume.order, isByOperator: true })
   }
@@ -263,7 +268,7 @@ it.each([false, true])(
 describe('a superseding version', () => {
   it.each(journey)('that arrives while the previous version is %s replaces that version completely', phase => {
     const [simulation, peer] = peerIn(phase)
-    peer.learn(repair(peer.state.log, 1), 0)
+    peer.learn(repairDescriptor(peer.state.log, 1), 0)
     simulation.run(() => peer.isSettledAt(3))
     expect(peer.disk.meta?.current).toBe(3)
     expect(runs(peer)).toEqual(phase === 'trial' ? [2, 3] : phase === 'activating' ? [2, 3] : [3])
@@ -271,7 +276,7 @@ describe('a superseding version', () => {
 
   it('that ends a trial does not make the replaced version look committed', () => {
     const [simulation, peer] = peerIn('trial')
-    peer.learn(repair(peer.state.log, 1), 0)
+    peer.learn(repairDescriptor(peer.state.log, 1), 0)
     simulation.run(() => phaseOf(peer, 3) === 'trial')
     expect(peer.state.announced).toMatchObject({ floor: 2, versions: [{ phase: 'superseded' }, { phase: 'trial' }] })
   })
@@ -279,20 +284,20 @@ describe('a superseding version', () => {
   it('that ends a trial and is rolled back leaves the replaced version provisional, so that parked calls keep waiting', () => {
     const [simulation, peer] = peerIn('trial')
     peer.learn(
-      repair(peer.state.log, 1, () => ({ back: 'copy' })),
+      repairDescriptor(peer.state.log, 1, () => ({ back: 'copy' })),
       0
     )
     simulation.run(() => phaseOf(peer, 3) === 'trial')
     peer.input({ fact: 'operator', word: 'rollBack', version: 3 })
     simulation.run(() => phaseOf(peer, 3) === 'rolledBack')
-    expect(routesOf(peer.state).entries[1]).toMatchObject({ version: 2, state: 'served', isProvisional: true })
+    expect(buildRoutingTable(peer.state).entries[1]).toMatchObject({ version: 2, state: 'served', isProvisional: true })
   })
 
   function peerAfterRollback(): [Simulation, SimulatedPeer] {
     const [simulation, peer] = peerIn('trial')
     peer.input({ fact: 'operator', word: 'rollBack', version: 2 })
     simulation.run(() => phaseOf(peer, 2) === 'rolledBack')
-    peer.learn(repair(peer.state.log, 1), 0)
+    peer.learn(repairDescriptor(peer.state.log, 1), 0)
     return [simulation, peer]
   }
 
@@ -300,7 +305,7 @@ describe('a superseding version', () => {
     const [simulation, peer] = peerAfterRollback()
     simulation.run(() => peer.isSettledAt(3))
     expect(peer.announced?.pastFailures).toEqual([{ version: 2, phase: 'rolledBack' }])
-    peer.disk.journal.splice(0, Infinity, ...compactEntries(peer.state, peer.now))
+    peer.disk.journal.splice(0, Infinity, ...buildCompactedJournal(peer.state, peer.now))
     peer.kill()
     peer.boot()
     simulation.run(() => peer.isSettledAt(3))

@@ -1,11 +1,11 @@
 import { describe, expect, it } from 'vitest'
-import { classUpgrade, descriptor, repair, versions } from './descriptors.js'
+import { classUpgrade, createVersionLog, descriptor, repairDescriptor } from './descriptors.js'
 import { phaseOf } from './one-peer.js'
 import { Simulation, type SimulatedPeer } from './simulation.js'
-import { wholeWords } from '../src/index.js'
+import { fullTextOf } from '../src/index.js'
 
 const cause = 'its reverse transform threw'
-const log = versions(2, version => ({ classes: [classUpgrade(version, version > 1 ? { back: 'copy' } : {})] }))
+const log = createVersionLog(2, version => ({ classes: [classUpgrade(version, version > 1 ? { back: 'copy' } : {})] }))
 
 /** Creates a peer whose operator requests a rollback from version 2. The first `failures` rollback attempts fail. */
 function rollingBack(failures: number): [Simulation, SimulatedPeer] {
@@ -23,7 +23,7 @@ function rollingBack(failures: number): [Simulation, SimulatedPeer] {
   for (const { descriptor } of log) simulation.publish(descriptor)
   simulation.run(() => phaseOf(peer, 2) === 'trial')
   peer.input({ fact: 'operator', word: 'rollBack', version: 2 })
-  if (failures > 0) simulation.run(() => wholeWords(peer.state.versions.get(2)?.reason)?.includes(cause) === true)
+  if (failures > 0) simulation.run(() => fullTextOf(peer.state.versions.get(2)?.reason)?.includes(cause) === true)
   return [simulation, peer]
 }
 
@@ -52,7 +52,7 @@ describe('a rollback that fails', () => {
 
   it('on every attempt does not block a superseding version, even after a restart', () => {
     const [simulation, peer] = rollingBack(Infinity)
-    simulation.publish(repair(log, 1))
+    simulation.publish(repairDescriptor(log, 1))
     simulation.run(() => phaseOf(peer, 3) !== undefined)
     peer.kill()
     peer.boot()
@@ -77,7 +77,7 @@ describe('a rollback that fails', () => {
 
   it('delays a superseding version until it has been tried once', () => {
     const [simulation, peer] = rollingBack(0)
-    simulation.publish(repair(log, 1))
+    simulation.publish(repairDescriptor(log, 1))
     simulation.run(() => peer.isSettledAt(3))
     expect(peer.disk.journal.flatMap(each => (each.type === 'running' ? [each.version] : []))).toEqual([2, 1, 3])
   })

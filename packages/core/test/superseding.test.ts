@@ -1,6 +1,6 @@
 import { describe, expect, it } from 'vitest'
-import { routesOf, type ClassUpgrade, type Descriptor } from '../src/index.js'
-import { classUpgrade, repair, versions } from './descriptors.js'
+import { buildRoutingTable, type ClassUpgrade, type Descriptor } from '../src/index.js'
+import { classUpgrade, createVersionLog, repairDescriptor } from './descriptors.js'
 import { phaseOf } from './one-peer.js'
 import { Simulation, type SimulatedPeer } from './simulation.js'
 
@@ -24,7 +24,7 @@ describe('a repair without an upgrade from the superseded version', () => {
   /** Brings the first peer to a place in version 2, keeps the second one below it, and returns the repair. */
   function stage(place: Place, upgrade: Partial<ClassUpgrade>, fields: Partial<Descriptor> = {}) {
     const simulation = new Simulation({ peers: 2, seed: 1 })
-    const log = versions(2, version => ({
+    const log = createVersionLog(2, version => ({
       classes: [classUpgrade(version, version === 2 ? { stableMs: place === 'trial' ? 60_000 : 0, ...upgrade } : {})]
     }))
     for (const peer of simulation.peers) {
@@ -37,7 +37,7 @@ describe('a repair without an upgrade from the superseded version', () => {
     simulation.run(() => other.state.log.length === 2)
     other.input({ fact: 'operator', word: 'hold', version: 2 })
     simulation.run(() => isAt(peer, place))
-    const whole = repair(log, 1)
+    const whole = repairDescriptor(log, 1)
     return {
       simulation,
       peer,
@@ -61,7 +61,7 @@ describe('a repair without an upgrade from the superseded version', () => {
     simulation.publish(fixed)
     simulation.run(() => other.isCommittedAt(3))
     expect([peer.state.running, phaseOf(peer, 2), phaseOf(peer, 3)]).toEqual([2, 'committed', 'halted'])
-    simulation.publish(repair(peer.state.log, 2))
+    simulation.publish(repairDescriptor(peer.state.log, 2))
     simulation.run(() => peer.isCommittedAt(4))
     expect(runsOf(peer).slice(-2)).toEqual([2, 4])
   })
@@ -88,7 +88,7 @@ describe('a repair without an upgrade from the superseded version', () => {
       simulation.publish(fixed)
       simulation.run(() => peer.isCommittedAt(3))
       expect(peer.state.damage).toBeUndefined()
-      expect(routesOf(peer.state).entries[1]).toMatchObject({ state: 'superseded' })
+      expect(buildRoutingTable(peer.state).entries[1]).toMatchObject({ state: 'superseded' })
     }
   })
 })

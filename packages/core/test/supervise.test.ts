@@ -1,6 +1,13 @@
 import { describe, expect, it } from 'vitest'
-import { adviceOnSkip, announcedProblems, crashLoopOf, type HostPlan, toReason, wholeWords } from '../src/index.js'
-import { classUpgrade, repair, versions } from './descriptors.js'
+import {
+  buildSkipAdvice,
+  createFailureReason,
+  detectCrashLoop,
+  fullTextOf,
+  type HostPlan,
+  listAnnouncedProblems
+} from '../src/index.js'
+import { classUpgrade, createVersionLog, repairDescriptor } from './descriptors.js'
 import { crashHost, phaseOf } from './one-peer.js'
 import { Simulation, type SimulatedPeer } from './simulation.js'
 
@@ -10,7 +17,7 @@ function onePeer(): [Simulation, SimulatedPeer] {
   const simulation = new Simulation({ peers: 1, seed: 1, policy: { hold: true } })
   const peer = simulation.peers[0]!
   peer.boot()
-  for (const { descriptor } of versions(2, version => ({
+  for (const { descriptor } of createVersionLog(2, version => ({
     classes: [classUpgrade(version, { back: version === 1 ? 'none' : 'copy', stableMs: 600_000 })]
   })))
     simulation.publish(descriptor)
@@ -28,7 +35,7 @@ function restart(peer: SimulatedPeer): void {
   peer.boot()
 }
 
-const loopOf = (peer: SimulatedPeer) => crashLoopOf(peer.state, peer.now.monoMs)
+const loopOf = (peer: SimulatedPeer) => detectCrashLoop(peer.state, peer.now.monoMs)
 
 describe('a host that cannot write to its disk any more', () => {
   const serves = (peer: SimulatedPeer) => peer.state.host.status === 'up' && peer.state.host.switching === undefined
@@ -58,7 +65,7 @@ describe('a host that cannot write to its disk any more', () => {
     peer.input({ fact: 'hostSpent', plan: plan!.plan })
     const failure = {
       ok: false,
-      cause: toReason('diskFull', 'the disk is full'),
+      cause: createFailureReason('diskFull', 'the disk is full'),
       transient: true,
       restored: true
     } as const
@@ -79,7 +86,7 @@ describe('a host that crashes in a committed version', () => {
       return simulation.nowMs - sinceMs
     })
     expect(downMs[4]).toBeGreaterThan(downMs[1]!)
-    expect(loopOf(peer)).toEqual({ crashes: 5, cause: toReason('hostEnded', cause) })
+    expect(loopOf(peer)).toEqual({ crashes: 5, cause: createFailureReason('hostEnded', cause) })
     expect(peer.announced?.versions[0]).toMatchObject({
       version: 1,
       phase: 'committed',
@@ -127,13 +134,15 @@ it('a failed trial without a rollback is a crash loop if it keeps crashing, so t
   const simulation = new Simulation({ peers: 1, seed: 1 })
   const peer = simulation.peers[0]!
   peer.boot()
-  const log = versions(2, version => ({ classes: [classUpgrade(version, { back: 'none', stableMs: 600_000 })] }))
+  const log = createVersionLog(2, version => ({
+    classes: [classUpgrade(version, { back: 'none', stableMs: 600_000 })]
+  }))
   for (const { descriptor } of log) simulation.publish(descriptor)
   simulation.run(() => phaseOf(peer, 2) === 'trial')
   for (let times = 0; times < 7; times++) crashHost(peer, 2)
-  expect([phaseOf(peer, 2), wholeWords(loopOf(peer)?.cause)]).toEqual(['trial', cause])
+  expect([phaseOf(peer, 2), fullTextOf(loopOf(peer)?.cause)]).toEqual(['trial', cause])
   expect(peer.announced?.versions).toMatchObject([{ version: 2, phase: 'trial', hasFailed: true, keepsCrashing: true }])
-  simulation.publish(repair(log, 1))
+  simulation.publish(repairDescriptor(log, 1))
   simulation.run(() => peer.isCommittedAt(3))
 })
 
@@ -142,7 +151,7 @@ it.each([false, true])('a held trial that keeps crashing can still be rolled bac
   const peer = simulation.peers[0]!
   peer.boot()
   const held = { back: 'copy', stableMs: 600_000, health: { onFailure: 'hold' } } as const
-  for (const { descriptor } of versions(2, version => ({ classes: [classUpgrade(version, held)] })))
+  for (const { descriptor } of createVersionLog(2, version => ({ classes: [classUpgrade(version, held)] })))
     simulation.publish(descriptor)
   simulation.run(() => phaseOf(peer, 2) === 'trial')
   for (let times = 0; times < 8; times++) crashHost(peer, 2)
@@ -159,8 +168,8 @@ it.for([
 ] as const)(
   'the authors are advised to retry a version only if the peer does not keep trying: %j',
   ([announced, commands]) => {
-    const [problem] = announcedProblems({ version: 2, ...announced })
-    const { remedies } = adviceOnSkip(problem!, { log: versions(3), running: 1 }, false)
+    const [problem] = listAnnouncedProblems({ version: 2, ...announced })
+    const { remedies } = buildSkipAdvice(problem!, { log: createVersionLog(3), running: 1 }, false)
     expect(remedies.map(each => each.command)).toEqual(commands)
   }
 )
@@ -180,7 +189,7 @@ describe('the repair of a version whose host keeps crashing', () => {
       }
     })
     const { peers } = simulation
-    const log = versions(2)
+    const log = createVersionLog(2)
     for (const peer of peers) peer.boot()
     for (const { descriptor } of log) simulation.publish(descriptor)
     simulation.run(() => peers.every(peer => peer.isCommittedAt(2)))
@@ -189,7 +198,7 @@ describe('the repair of a version whose host keeps crashing', () => {
       peer.input({
         fact: 'hostExited',
         plan: peer.state.host.plan!.plan,
-        cause: toReason('hostEnded', cause),
+        cause: createFailureReason('hostEnded', cause),
         suspect: 2,
         crash: true
       })
@@ -199,7 +208,7 @@ describe('the repair of a version whose host keeps crashing', () => {
 
   it('is installed although no peer is serving', () => {
     const { simulation, peers, log } = brokenAt2()
-    simulation.publish(repair(log, 1))
+    simulation.publish(repairDescriptor(log, 1))
     simulation.run(() => peers.every(peer => peer.isCommittedAt(3)))
     for (const peer of peers) {
       expect(loopOf(peer)).toBeUndefined()
@@ -214,7 +223,7 @@ describe('the repair of a version whose host keeps crashing', () => {
     const { simulation, peers, log } = brokenAt2(isBad)
     const [first, second] = peers as [SimulatedPeer, SimulatedPeer]
     second.kill()
-    simulation.publish(repair(log, 1))
+    simulation.publish(repairDescriptor(log, 1))
     simulation.run(() => tries === 1 && first.state.host.switching === undefined)
     expect(phaseOf(first, 3)).toBe('waiting')
     restart(first)

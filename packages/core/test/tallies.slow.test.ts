@@ -1,27 +1,27 @@
 import fc from 'fast-check'
 import { expect, it } from 'vitest'
 import { propertyRuns } from '../../../test/property-budget.js'
-import { othersServe } from '../src/gates/schedule-gate.js'
+import { evaluateOthersServingGate } from '../src/gates/schedule-gate.js'
 import {
-  chainIdPrefix,
-  defined,
-  guides,
-  healthGate,
-  servedOldVersions,
-  phases,
-  type Admission,
-  type Announcement
+  type Announcement,
+  chainIdPrefixOf,
+  evaluateHealthGate,
+  listReachableMembers,
+  listServedOldVersions,
+  omitUndefined,
+  type PeerAdmission,
+  versionPhases
 } from '../src/index.js'
-import { isCommittedElsewhere } from '../src/lifecycle/upgrade/catch-up.js'
-import { noteWaits, schedulePeers } from '../src/lifecycle/schedule/schedule-peers.js'
-import { certificate, claim } from './claims.js'
-import { classUpgrade, versions } from './descriptors.js'
+import { isCommittedByMajority } from '../src/lifecycle/upgrade/catch-up.js'
+import { buildSchedulePeerInputs, recordAwaitedPeers } from '../src/lifecycle/schedule/schedule-peers.js'
+import { certifiedAdmission, createAnnouncement } from './claims.js'
+import { classUpgrade, createVersionLog } from './descriptors.js'
 import { phaseOf } from './one-peer.js'
 import * as recount from './recount.js'
 import { Simulation, type SimulatedPeer } from './simulation.js'
 
 const minute = 60_000
-const log = versions(4, version => ({
+const log = createVersionLog(4, version => ({
   classes: [
     classUpgrade(version, {
       schedule: {
@@ -45,7 +45,7 @@ function waitingPeer(seed: number): SimulatedPeer {
   const config = {
     ...peer.config(),
     groups: ['a'],
-    namedPeers: new Set(['0', '1'].map(name => claim(peer, name, 3, 'known').peer))
+    namedPeers: new Set(['0', '1'].map(name => createAnnouncement(peer, name, 3, 'known').peer))
   }
   peer.config = () => config
   peer.boot()
@@ -59,9 +59,9 @@ function randomEvent(peer: SimulatedPeer, others: number, seq: number): void {
   const { simulation } = peer
   const pick = <const T>(...choices: T[]): T => choices[simulation.random(choices.length)]!
   const mostly = <T>(usual: T, ...rare: T[]): T => (simulation.random(6) > 0 ? usual : pick(...rare))
-  const ref = (version: number) => ({ version, chainId: mostly(chainIdPrefix(log, version)!, 'f'.repeat(16)) })
+  const ref = (version: number) => ({ version, chainId: mostly(chainIdPrefixOf(log, version)!, 'f'.repeat(16)) })
   const wallMs = simulation.wallMs()
-  const admission = mostly<Admission>(
+  const admission = mostly<PeerAdmission>(
     {
       by: 'certificate',
       fromMs: wallMs + mostly(-99, 0, 5) * minute,
@@ -70,13 +70,13 @@ function randomEvent(peer: SimulatedPeer, others: number, seq: number): void {
       groups: pick(['a', 'b'], ['b']),
       serial: '0'
     },
-    certificate,
-    certificate,
+    certifiedAdmission,
+    certifiedAdmission,
     { by: 'nothing', code: 'NotAdmitted', reason: 'it has presented no certificate' }
   )
   const running = mostly(2, 1, 3, 3, 4)
   const announcement: Announcement = {
-    ...claim(peer, String(simulation.random(others)), 3, 'known', mostly(seq, 1)),
+    ...createAnnouncement(peer, String(simulation.random(others)), 3, 'known', mostly(seq, 1)),
     class: mostly(`Counter${running}`, 'Other', 'Unknown'),
     groups: mostly([], ['a'], ['a', 'b']),
     running: ref(running),
@@ -84,11 +84,11 @@ function randomEvent(peer: SimulatedPeer, others: number, seq: number): void {
     served: [1, pick(2, 3)],
     versions: mostly([3], [], [4], [3, 4]).map(version => ({
       ...ref(version),
-      phase: pick('fetching', pick('failed', 'waiting'), pick(...phases))
+      phase: pick('fetching', pick('failed', 'waiting'), pick(...versionPhases))
     })),
     run: { id: '0', startedMs: mostly(0, wallMs), chosen: 0, refusesCommands: false },
-    ...defined({ labels: mostly(undefined, { region: 'eu' }, { region: 'us' }), load: mostly(undefined, 3) }),
-    ...defined({ hasStopped: mostly<true | undefined>(undefined, undefined, true) })
+    ...omitUndefined({ labels: mostly(undefined, { region: 'eu' }, { region: 'us' }), load: mostly(undefined, 3) }),
+    ...omitUndefined({ hasStopped: mostly<true | undefined>(undefined, undefined, true) })
   }
   mostly<() => unknown>(
     () =>
@@ -104,7 +104,7 @@ function randomEvent(peer: SimulatedPeer, others: number, seq: number): void {
     () => (simulation.nowMs += 5 * minute),
     () => (simulation.nowMs += pick(1, 15) * minute),
     () => (simulation.wallJumpMs += pick(-10, -5, 5) * minute),
-    () => noteWaits(peer.state, peer.state.versions.get(3)!.waited, [announcement.peer], simulation.nowMs),
+    () => recordAwaitedPeers(peer.state, peer.state.versions.get(3)!.waited, [announcement.peer], simulation.nowMs),
     () =>
       peer.input(
         pick(
@@ -143,24 +143,24 @@ it('the cached counts match a full recount for every rule, after every event', (
         randomEvent(peer, others, seq)
         const { state, now } = peer
         const progress = state.versions.get(3)!
-        const health = healthGate(state, 3, now)
-        const serving = othersServe(state, progress, now)
+        const health = evaluateHealthGate(state, 3, now)
+        const serving = evaluateOthersServingGate(state, progress, now)
         seen.add(`${health.open} ${serving.open}`)
         expect({
           failures: health.open
             ? undefined
             : { peers: [...health.waitsFor], tried: Number(/ of (\d+) /.exec(health.reason)?.[1]) },
           late: serving.open ? [] : [...serving.waitsFor],
-          isCommitted: isCommittedElsewhere(state, 3, now),
-          behind: servedOldVersions(state, now)[0]?.peers.map(each => each.peer),
-          guides: guides(state, now),
-          schedule: schedulePeers(state, progress, { self, isWholeClass }, now)
+          isCommitted: isCommittedByMajority(state, 3, now),
+          behind: listServedOldVersions(state, now)[0]?.peers.map(each => each.peer),
+          guides: listReachableMembers(state, now),
+          schedule: buildSchedulePeerInputs(state, progress, { self, isWholeClass }, now)
         }).toEqual({
-          failures: recount.failures(state, 3, now),
-          late: recount.late(state, progress, now),
+          failures: recount.findBlockingFailures(state, 3, now),
+          late: recount.listPeersNotYetServing(state, progress, now),
           isCommitted: recount.isCommittedElsewhere(state, 3, now),
-          behind: recount.behind(state, 1, now),
-          guides: recount.guides(state, now),
+          behind: recount.listPeersBlockingRetirement(state, 1, now),
+          guides: recount.listReachableMembers(state, now),
           schedule: recount.schedulePeers(state, progress, { self, isWholeClass }, now)
         })
       }
@@ -176,7 +176,7 @@ it('decides and announces the same as a peer that runs all rules after every inp
       const [lazy, eager] = [waitingPeer(seed), waitingPeer(seed)]
       const outcomeOf = ({ state, disk }: SimulatedPeer) => [state.announced, state.lastEffect, disk.journal.length]
       for (let seq = 1; seq <= events; seq++) {
-        eager.state.roster.dropTallies()
+        eager.state.roster.clearQueryCache()
         eager.state.idleUntilMonoMs = -Infinity
         for (const peer of [lazy, eager]) {
           randomEvent(peer, others, seq)

@@ -1,24 +1,24 @@
 import { describe, expect, it } from 'vitest'
 import {
-  compactEntries,
-  gatesOf,
-  type CallFigures,
+  buildCompactedJournal,
+  type CallStats,
   type ClassUpgrade,
+  createFailureReason,
   type Effect,
-  type Outcome,
-  toReason,
-  wholeWords
+  type EffectOutcome,
+  evaluateUpgradeGates,
+  fullTextOf
 } from '../src/index.js'
-import { certificate, claim, hear } from './claims.js'
-import { classUpgrade, repair, versions } from './descriptors.js'
-import { crashHost, onePeer, phaseOf } from './one-peer.js'
+import { certifiedAdmission, createAnnouncement, receiveAnnouncement } from './claims.js'
+import { classUpgrade, createVersionLog, repairDescriptor } from './descriptors.js'
+import { crashHost, phaseOf, simulateOnePeer } from './one-peer.js'
 import { Simulation, type SimulatedPeer } from './simulation.js'
 
-const none: CallFigures = { calls: 0, errors: 0 }
-const usual: CallFigures = { calls: 1000, errors: 0 }
-const bad: CallFigures = { calls: 90, errors: 27 }
+const none: CallStats = { calls: 0, errors: 0 }
+const usual: CallStats = { calls: 1000, errors: 0 }
+const bad: CallStats = { calls: 90, errors: 27 }
 
-function reportCalls(peer: SimulatedPeer, figures: CallFigures, before: CallFigures | null = usual): void {
+function reportCalls(peer: SimulatedPeer, figures: CallStats, before: CallStats | null = usual): void {
   const { running, versions } = peer.state
   const round = versions.get(running)?.trial?.round ?? 0
   const answered = figures.calls - figures.errors
@@ -26,7 +26,7 @@ function reportCalls(peer: SimulatedPeer, figures: CallFigures, before: CallFigu
 }
 
 function onTrial(over: Partial<ClassUpgrade> = {}, compact = false): [Simulation, SimulatedPeer] {
-  const [simulation, peer] = onePeer(2, () => ({ back: 'copy', ...over }), false, compact)
+  const [simulation, peer] = simulateOnePeer(2, () => ({ back: 'copy', ...over }), false, compact)
   simulation.run(() => phaseOf(peer, 2) === 'trial')
   return [simulation, peer]
 }
@@ -60,7 +60,7 @@ describe('a version that fails on trial', () => {
     const progress = peer.state.versions.get(2)!
     expect([peer.state.running, progress.phase]).toEqual([1, 'rolledBack'])
     const now = { wallMs: simulation.wallMs(), monoMs: simulation.nowMs }
-    const health = gatesOf(peer.state, progress, now).find(each => each.name === 'health')
+    const health = evaluateUpgradeGates(peer.state, progress, now).find(each => each.name === 'health')
     expect(health?.state).toMatchObject({
       open: false,
       reason: expect.stringMatching(/failed here \(rolled back\): 30 %/) as string
@@ -93,8 +93,12 @@ describe('a version that fails on trial', () => {
     const patch = { compatible: true, future: undefined, past: undefined, transform: 'none', back: 'exact' } as const
     const [simulation, peer] = onTrial(patch)
     const plan = peer.state.host.plan!.plan
-    peer.input({ fact: 'unreadable', plan: plan - 1, cause: toReason('unreadable', 'a report of an earlier host') })
-    peer.input({ fact: 'unreadable', plan, cause: toReason('unreadable', cause) })
+    peer.input({
+      fact: 'unreadable',
+      plan: plan - 1,
+      cause: createFailureReason('unreadable', 'a report of an earlier host')
+    })
+    peer.input({ fact: 'unreadable', plan, cause: createFailureReason('unreadable', cause) })
     reportCalls(peer, bad)
     later(simulation, 50_000)
     restart(peer)
@@ -113,8 +117,8 @@ describe('a version that fails on trial', () => {
     restart(peer)
     later(simulation, 7_200_000)
     expect(peer.announced).toMatchObject({ floor: 1, versions: [{ phase: 'trial' }] })
-    expect(wholeWords(peer.state.versions.get(2)?.reason)).toMatch(/held.*30 %.*cannot be rolled back/)
-    if (end === 'a repair') peer.learn(repair(peer.state.log, 1), 0)
+    expect(fullTextOf(peer.state.versions.get(2)?.reason)).toMatch(/held.*30 %.*cannot be rolled back/)
+    if (end === 'a repair') peer.learn(repairDescriptor(peer.state.log, 1), 0)
     else peer.input({ fact: 'operator', word: 'approve', version: 2 })
     simulation.run(() => peer.isCommittedAt(end === 'a repair' ? 3 : 2))
   })
@@ -158,7 +162,7 @@ describe('the number and duration of trials', () => {
     const [simulation, peer] = onTrial({})
     reportCalls(peer, bad)
     simulation.run(() => phaseOf(peer, 2) === 'rolledBack')
-    peer.disk.journal = [...compactEntries(peer.state, peer.now)]
+    peer.disk.journal = [...buildCompactedJournal(peer.state, peer.now)]
     restart(peer)
     later(simulation, 1_000_000)
     expect(phaseOf(peer, 2)).toBe('rolledBack')
@@ -243,7 +247,7 @@ it.each([
   [0, 'rolledBack'],
   [3, 'committed']
 ])('after %i crashes of the previous version, a trial that crashes before and after a restart is %s', (times, end) => {
-  const [simulation, peer] = onePeer(2, () => ({ back: 'copy', stableMs: 60_000 }), true, true)
+  const [simulation, peer] = simulateOnePeer(2, () => ({ back: 'copy', stableMs: 60_000 }), true, true)
   simulation.run(() => phaseOf(peer, 2) === 'waiting')
   for (let time = 0; time < times; time++) crashHost(peer, 1)
   peer.input({ fact: 'operator', word: 'resume' })
@@ -266,7 +270,7 @@ it('a version on trial rolls back if it is killed at every start, as when it nee
   })
   const peer = simulation.peers[0]!
   peer.boot()
-  for (const { descriptor } of versions(2, version => ({ classes: [classUpgrade(version, { back: 'copy' })] })))
+  for (const { descriptor } of createVersionLog(2, version => ({ classes: [classUpgrade(version, { back: 'copy' })] })))
     simulation.publish(descriptor)
   simulation.run(() => phaseOf(peer, 2) === 'trial')
   isKilled = true
@@ -277,7 +281,8 @@ it('a version on trial rolls back if it is killed at every start, as when it nee
 
 it('failures at other peers delay the commit, but never roll a trial back', () => {
   const [simulation, peer] = onTrial({ health: { timeoutMs: 30_000 } })
-  for (const name of ['first', 'second']) hear(peer, claim(peer, name, 2, 'rolledBack'), certificate)
+  for (const name of ['first', 'second'])
+    receiveAnnouncement(peer, createAnnouncement(peer, name, 2, 'rolledBack'), certifiedAdmission)
   later(simulation, 120_000)
   expect(phaseOf(peer, 2)).toBe('trial')
   peer.input({ fact: 'operator', word: 'approve', version: 2 })
@@ -285,7 +290,7 @@ it('failures at other peers delay the commit, but never roll a trial back', () =
 })
 
 describe('the outgoing calls of a version', () => {
-  function reportOutgoing(peer: SimulatedPeer, figures: CallFigures, before?: CallFigures): void {
+  function reportOutgoing(peer: SimulatedPeer, figures: CallStats, before?: CallStats): void {
     const outgoing = { figures, before, lastError: { receiver: 'peer-12345678', method: 'keep', code: 'InvalidInput' } }
     peer.input({ fact: 'health', version: 2, round: 0, figures: usual, answered: 1000, before: usual, outgoing })
   }
@@ -313,13 +318,13 @@ describe('the outgoing calls of a version', () => {
     restart(peer)
     reportOutgoing(peer, none)
     later(simulation, 400_000)
-    expect(wholeWords(peer.state.versions.get(2)?.reason)).toContain('outgoing calls have failed, but too few')
+    expect(fullTextOf(peer.state.versions.get(2)?.reason)).toContain('outgoing calls have failed, but too few')
     reportOutgoing(peer, usual)
     expect(phaseOf(peer, 2)).toBe('committed')
   })
 
   it('make the peer unload its simulation object', () => {
-    const [simulation, peer] = onePeer(2, undefined, true)
+    const [simulation, peer] = simulateOnePeer(2, undefined, true)
     simulation.run(() => phaseOf(peer, 2) === 'waiting')
     reportOutgoing(peer, bad, usual)
     expect(phaseOf(peer, 2)).toBe('introduceFailed')
@@ -328,14 +333,19 @@ describe('the outgoing calls of a version', () => {
 
 describe('the same judge unloads a simulation object', () => {
   it('whose calls fail', () => {
-    const [simulation, peer] = onePeer(2, undefined, true)
+    const [simulation, peer] = simulateOnePeer(2, undefined, true)
     simulation.run(() => phaseOf(peer, 2) === 'waiting')
     peer.input({ fact: 'health', version: 2, round: 0, figures: bad, answered: 63, before: usual })
     expect([phaseOf(peer, 2), peer.served()]).toEqual(['introduceFailed', [1, 1]])
   })
 
   it('that misses three probes', () => {
-    const missed = { of: 'probe', ok: false, code: 'OutOfContract', cause: toReason('probe', 'it threw') } as const
+    const missed = {
+      of: 'probe',
+      ok: false,
+      code: 'OutOfContract',
+      cause: createFailureReason('probe', 'it threw')
+    } as const
     const simulation = new Simulation({
       peers: 1,
       seed: 1,
@@ -344,7 +354,7 @@ describe('the same judge unloads a simulation object', () => {
     const peer = simulation.peers[0]!
     const probed = { probationMs: 6000, health: { probe: { method: 'size' } } }
     peer.boot()
-    for (const { descriptor } of versions(2, version => ({ classes: [classUpgrade(version, probed)] })))
+    for (const { descriptor } of createVersionLog(2, version => ({ classes: [classUpgrade(version, probed)] })))
       simulation.publish(descriptor)
     simulation.run(() => phaseOf(peer, 2) === 'introduceFailed')
     expect(peer.state.announcedWithOutput!.versions[0]?.reason).toBe('it missed 3 probes of size in a row: it threw')
@@ -352,10 +362,15 @@ describe('the same judge unloads a simulation object', () => {
 })
 
 describe('a probe', () => {
-  const missed: Outcome = { of: 'probe', ok: false, code: 'OutOfContract', cause: toReason('probe', 'it threw') }
+  const missed: EffectOutcome = {
+    of: 'probe',
+    ok: false,
+    code: 'OutOfContract',
+    cause: createFailureReason('probe', 'it threw')
+  }
   const probed = (version: number): Partial<ClassUpgrade> =>
     version === 1 ? {} : { back: 'copy', probationMs: 0, health: { probe: { method: 'size', everyMs: 500 } } }
-  type Answer = (probe: Extract<Effect, { effect: 'probe' }>) => Extract<Outcome, { of: 'probe' }> | undefined
+  type Answer = (probe: Extract<Effect, { effect: 'probe' }>) => Extract<EffectOutcome, { of: 'probe' }> | undefined
 
   function world(answer: Answer): [Simulation, SimulatedPeer, number[]] {
     const asked: number[] = []
@@ -367,7 +382,9 @@ describe('a probe', () => {
     const peer = simulation.peers[0]!
     peer.boot()
     peer.input({ fact: 'operator', word: 'hold' })
-    for (const { descriptor } of versions(2, version => ({ classes: [classUpgrade(version, probed(version))] })))
+    for (const { descriptor } of createVersionLog(2, version => ({
+      classes: [classUpgrade(version, probed(version))]
+    })))
       simulation.publish(descriptor)
     simulation.run(() => phaseOf(peer, 2) === 'waiting' && asked.length > 1)
     peer.input({ fact: 'operator', word: 'resume' })
@@ -396,7 +413,7 @@ describe('a probe', () => {
       const classes = (version: number) => [
         classUpgrade(version, version === 1 ? {} : { back: 'copy', probationMs, health })
       ]
-      for (const { descriptor } of versions(2, version => ({ classes: classes(version) }))) {
+      for (const { descriptor } of createVersionLog(2, version => ({ classes: classes(version) }))) {
         simulation.publish(descriptor)
         simulation.run(() => peer.state.host.status === 'up')
       }
@@ -409,7 +426,7 @@ describe('a probe', () => {
     const simulation = new Simulation({ peers: 1, seed: 1, probe: () => missed })
     const peer = simulation.peers[0]!
     peer.boot()
-    const all = versions(3, version => ({
+    const all = createVersionLog(3, version => ({
       classes: [classUpgrade(version, { ...probed(version), ...(version === 2 && { stableMs: 3_600_000 }) })],
       supersedes: version === 3 ? [2] : []
     }))
@@ -422,11 +439,11 @@ describe('a probe', () => {
   })
 
   it('that the previous version does not support still applies to the new version', () => {
-    const unknown: Outcome = {
+    const unknown: EffectOutcome = {
       of: 'probe',
       ok: false,
       code: 'UnknownMethod',
-      cause: toReason('probe', 'no such method')
+      cause: createFailureReason('probe', 'no such method')
     }
     const [simulation, peer] = world(({ version }) => (version === 2 ? missed : unknown))
     simulation.run(() => phaseOf(peer, 2) === 'rolledBack')
@@ -434,11 +451,11 @@ describe('a probe', () => {
   })
 
   it('that finds no running host does not count as missed', () => {
-    const down: Outcome = {
+    const down: EffectOutcome = {
       of: 'probe',
       ok: false,
       code: 'Upgrading',
-      cause: toReason('probe', 'no host process accepts calls now')
+      cause: createFailureReason('probe', 'no host process accepts calls now')
     }
     let times = 0
     const [simulation, peer] = world(({ version }) => (version === 2 && ++times < 9 ? down : undefined))
@@ -456,7 +473,7 @@ describe('the health gate of other peers', () => {
       const simulation = new Simulation({ peers: 4, seed: 3 })
       const [first, ...others] = simulation.peers
       first!.boot()
-      const log = versions(2, version => ({
+      const log = createVersionLog(2, version => ({
         classes: [
           classUpgrade(version, version === 1 ? {} : { back: 'copy', stableMs: 60_000, health: { abortPercent } })
         ]
@@ -473,7 +490,7 @@ describe('the health gate of other peers', () => {
       later(simulation, 5000)
       const last = others.at(-1)!
       const now = { wallMs: simulation.wallMs(), monoMs: simulation.nowMs }
-      const gates = gatesOf(last.state, last.state.versions.get(2)!, now)
+      const gates = evaluateUpgradeGates(last.state, last.state.versions.get(2)!, now)
       expect(gates.find(each => each.name === 'health')?.state.open).toBe(isOpen)
       if (isOpen) continue
       last.input({ fact: 'operator', word: 'resume' })

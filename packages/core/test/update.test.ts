@@ -1,15 +1,15 @@
 import { expect, it } from 'vitest'
 import { sha256Hex } from '../src/codec/hash.js'
 import { encodeDescriptor, parseDescriptor, type Descriptor, type InstarUpdate } from '../src/descriptor/descriptor.js'
-import { skipsSeries } from '../src/descriptor/runtime.js'
-import { committedRelease, neededReleases } from '../src/hosting/releases.js'
-import { toReason } from '../src/reason.js'
+import { skipsReleaseSeries } from '../src/descriptor/runtime.js'
+import { committedInstarRelease, listNeededInstarBundles } from '../src/hosting/releases.js'
+import { createFailureReason } from '../src/reason.js'
 import { appendVersion } from '../src/version-log/version-log.js'
-import { certificate, claim, hear } from './claims.js'
-import { classUpgrade, descriptor, versions } from './descriptors.js'
+import { certifiedAdmission, createAnnouncement, receiveAnnouncement } from './claims.js'
+import { classUpgrade, createVersionLog, descriptor } from './descriptors.js'
 import { crashHost } from './one-peer.js'
 import { Simulation, type SimulatedPeer, type SimulationOptions } from './simulation.js'
-import { wholeWords } from '../src/index.js'
+import { fullTextOf } from '../src/index.js'
 
 const { schedule } = classUpgrade(2)
 
@@ -25,7 +25,7 @@ function start(options: Partial<SimulationOptions> = {}) {
   const config = () => ({ updates: { platform: 'linux-x64' } })
   const simulation = new Simulation({ peers: 1, seed: 1, compact: true, asksOperators: true, config, ...options })
   const { peers } = simulation
-  let log = versions(1)
+  let log = createVersionLog(1)
   simulation.publish(log[0]!.descriptor)
   for (const each of peers) each.boot()
   simulation.run(() => peers.every(({ state }) => state.host.status === 'up' || state.isWithoutService))
@@ -50,7 +50,7 @@ it.each([
   ['1.1.0', '0.9.0', true],
   ['0.2.0', '0.9.0', false]
 ])('Instar %s skips a series after %s: %s', (release, other, skips) => {
-  expect(skipsSeries(release, other)).toBe(skips)
+  expect(skipsReleaseSeries(release, other)).toBe(skips)
 })
 
 it('updates a member without a service, which loads no code of the service and delays no other peer', () => {
@@ -61,7 +61,7 @@ it('updates a member without a service, which loads no code of the service and d
   const { peers, peer, publish, settle } = start({ peers: 3, config })
   publish(serviceRelease, update('0.1.0'))
   for (const _ of [1, 2]) settle()
-  expect(peers.map(({ state }) => [state.running, committedRelease(state)])).toEqual(
+  expect(peers.map(({ state }) => [state.running, committedInstarRelease(state)])).toEqual(
     [0, 3, 3].map(each => [each, '0.1.0'])
   )
   expect([peer.state.host.plan, peer.state.bundles.get(classUpgrade(2).bundle)?.status]).toEqual([undefined, 'ready'])
@@ -69,7 +69,7 @@ it('updates a member without a service, which loads no code of the service and d
 
 it('refuses an update that also changes a class', () => {
   const verdictOf = (over: Partial<Descriptor>) =>
-    parseDescriptor(encodeDescriptor(descriptor(versions(1), over))).verdict
+    parseDescriptor(encodeDescriptor(descriptor(createVersionLog(1), over))).verdict
   expect([update('0.1.0'), { ...update('0.1.0'), ...serviceRelease }].map(verdictOf)).toEqual(['accept', 'reject'])
 })
 
@@ -79,8 +79,8 @@ it('takes the newest release of each series, keeps these, and ignores a replay o
   settle()
   publish(update('0.1.0'))
   settle()
-  expect([committedRelease(peer.state), peer.disk.epoch]).toEqual(['0.2.0', 3])
-  expect(new Set(neededReleases(peer.state))).toEqual(new Set(['0.1.1', '0.2.0'].map(each => sha256Hex(each))))
+  expect([committedInstarRelease(peer.state), peer.disk.epoch]).toEqual(['0.2.0', 3])
+  expect(new Set(listNeededInstarBundles(peer.state))).toEqual(new Set(['0.1.1', '0.2.0'].map(each => sha256Hex(each))))
 })
 
 it.each<[string, Partial<InstarUpdate>, ((peer: SimulatedPeer) => void)?]>([
@@ -99,7 +99,7 @@ it.each<[string, Partial<InstarUpdate>, ((peer: SimulatedPeer) => void)?]>([
   publish(serviceRelease)
   settle()
   expect([peer.state.config.instar, peer.announced?.floor]).toEqual(['0.0.0', 3])
-  expect(wholeWords(progressAt(peer)?.reason)).toContain(words)
+  expect(fullTextOf(progressAt(peer)?.reason)).toContain(words)
 })
 
 it('waits for an approval and for a maintenance window, even after the deadline', () => {
@@ -117,7 +117,7 @@ it('waits for an approval and for a maintenance window, even after the deadline'
     unset: []
   })
   peer.input({ fact: 'operator', word: 'approve', version: 2 })
-  simulation.run(() => committedRelease(peer.state) === '0.1.0', 7_200_000)
+  simulation.run(() => committedInstarRelease(peer.state) === '0.1.0', 7_200_000)
   expect(simulation.nowMs).toBeGreaterThan(3_600_000)
 })
 
@@ -130,13 +130,13 @@ it.each<[string, (peer: SimulatedPeer) => void]>([
   simulation.run(() => progressAt(peer)?.phase === 'trial')
   act(peer)
   settle()
-  expect([peer.state.config.instar, wholeWords(progressAt(peer)?.cause)]).toEqual([
+  expect([peer.state.config.instar, fullTextOf(progressAt(peer)?.cause)]).toEqual([
     '0.0.0',
     expect.stringContaining(words)
   ])
   peer.trust({ fact: 'resume', version: 2, order: 'first' })
   settle()
-  expect(committedRelease(peer.state)).toBe('0.1.0')
+  expect(committedInstarRelease(peer.state)).toBe('0.1.0')
 })
 
 it.each([
@@ -157,7 +157,7 @@ it.each([
   expect(peer.disk.journal.findLast(each => each.type === 'update')).toMatchObject({ held: true })
   peer.input({ fact: 'operator', word: 'resume', version: 2 })
   settle()
-  expect(committedRelease(peer.state)).toBe('0.1.0')
+  expect(committedInstarRelease(peer.state)).toBe('0.1.0')
 })
 
 it('takes one member of a group down at a time, also beside an upgrade of the service', () => {
@@ -168,7 +168,7 @@ it('takes one member of a group down at a time, also beside an upgrade of the se
   simulation.run(() => {
     const trials = peers.flatMap(({ disk, state }) => [disk.launch?.trial, state.versions.get(3)?.trial])
     expect(trials.filter(Boolean).length).toBeLessThan(2)
-    return peers.every(each => each.announced?.floor === 3 && committedRelease(each.state) === '0.1.0')
+    return peers.every(each => each.announced?.floor === 3 && committedInstarRelease(each.state) === '0.1.0')
   })
 })
 
@@ -199,7 +199,7 @@ it.each<[string, (peer: SimulatedPeer) => void]>([
   const { peer, settle } = startInconclusive()
   act(peer)
   settle()
-  expect(committedRelease(peer.state)).toBe('0.1.0')
+  expect(committedInstarRelease(peer.state)).toBe('0.1.0')
 })
 
 it.each([
@@ -209,14 +209,14 @@ it.each([
   const { peer, publish, settle } = startInconclusive()
   publish(next)
   settle()
-  expect([committedRelease(peer.state), peer.announced?.floor]).toEqual([release, 3])
+  expect([committedInstarRelease(peer.state), peer.announced?.floor]).toEqual([release, 3])
 })
 
 it.each([
   ['rolls back if only the candidate misses', ['0.1.0'], '0.0.0'],
   ['commits if both releases miss', ['0.0.0', '0.1.0'], '0.1.0']
 ])("%s the service's probe", (_, missing, release) => {
-  const cause = toReason('probe', 'no answer')
+  const cause = createFailureReason('probe', 'no answer')
   const { peer, publish, settle } = start({
     probe: ({ state }) =>
       missing.includes(state.config.instar)
@@ -227,7 +227,7 @@ it.each([
   settle()
   publish(update('0.1.0'))
   settle()
-  expect([committedRelease(peer.state), peer.state.config.instar]).toEqual([release, release])
+  expect([committedInstarRelease(peer.state), peer.state.config.instar]).toEqual([release, release])
 })
 
 it('stops an update that has failed at two peers, also past its deadline, until a signed resume', () => {
@@ -245,7 +245,7 @@ it('stops an update that has failed at two peers, also past its deadline, until 
   expect(standings).toEqual([failed, failed, ['waiting', 'failures', 2]])
   isBroken = false
   for (const each of peers) each.trust({ fact: 'resume', version: 2, order: 'first' })
-  simulation.run(() => peers.every(each => committedRelease(each.state) === '0.1.0'))
+  simulation.run(() => peers.every(each => committedInstarRelease(each.state) === '0.1.0'))
 })
 
 it('takes the repair of a committed update that the launcher has given up', () => {
@@ -259,7 +259,7 @@ it('takes the repair of a committed update that the launcher has given up', () =
   expect(peer.announced?.updates).toMatchObject({ committed: '0.0.0', versions: [{ phase: 'rolledBack' }] })
   publish(update('0.1.1'))
   settle()
-  expect(committedRelease(peer.state)).toBe('0.1.1')
+  expect(committedInstarRelease(peer.state)).toBe('0.1.1')
 })
 
 it.each([
@@ -268,8 +268,8 @@ it.each([
 ])('a candidate whose only neighbour has committed version %i must fetch %i bundles from it', (version, count) => {
   const { simulation, peer, publish } = start()
   const meet = (): void => {
-    const announcement = { ...claim(peer, 'ahead', version, 'committed'), class: 'Counter1' }
-    hear(peer, announcement, certificate)
+    const announcement = { ...createAnnouncement(peer, 'ahead', version, 'committed'), class: 'Counter1' }
+    receiveAnnouncement(peer, announcement, certifiedAdmission)
     peer.input({ fact: 'neighbours', peers: [announcement.peer] })
     peer.state.asked.add(announcement.peer)
   }

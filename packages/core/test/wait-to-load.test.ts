@@ -1,6 +1,6 @@
 import { describe, expect, it } from 'vitest'
-import { compactEntries, comparePhases, sha256Hex, toReason, wholeWords } from '../src/index.js'
-import { classUpgrade, versions } from './descriptors.js'
+import { buildCompactedJournal, comparePhases, createFailureReason, fullTextOf, sha256Hex } from '../src/index.js'
+import { classUpgrade, createVersionLog } from './descriptors.js'
 import { crashHost, phaseOf } from './one-peer.js'
 import { Simulation, type SimulatedPeer } from './simulation.js'
 
@@ -10,7 +10,7 @@ const minute = 60_000
 function network(peers: number, seed = 1): [Simulation, SimulatedPeer, () => void] {
   const simulation = new Simulation({ peers, seed })
   for (const peer of simulation.peers) peer.boot()
-  const [one, two] = versions(2, version => ({
+  const [one, two] = createVersionLog(2, version => ({
     classes: [classUpgrade(version, { probationMs: minute })]
   }))
   simulation.publish(one!.descriptor)
@@ -37,7 +37,7 @@ function crash(peer: SimulatedPeer): void {
     peer.input({
       fact: 'hostExited',
       plan: plan!.plan,
-      cause: toReason('hostEnded', 'it exited'),
+      cause: createFailureReason('hostEnded', 'it exited'),
       crash: true,
       suspect: 1
     })
@@ -59,7 +59,7 @@ function failSimulationObject(peer: SimulatedPeer): void {
       fact: 'simulationFailed',
       plan: plan!.plan,
       revision: 2,
-      cause: toReason('simulation', 'its shadow threw'),
+      cause: createFailureReason('simulation', 'its shadow threw'),
       by
     })
 }
@@ -139,7 +139,12 @@ describe('the introduction of a version in waves (§2b)', () => {
         if (isTrying(peer) && !tried.has(peer.index)) tried.set(peer.index, simulation.nowMs)
         const plan = peer.state.host.plan?.plan
         if (phaseOf(peer, 2) === 'probation' && plan !== undefined)
-          peer.input({ fact: 'hostExited', plan, cause: toReason('hostEnded', 'it ran out of memory'), crash: true })
+          peer.input({
+            fact: 'hostExited',
+            plan,
+            cause: createFailureReason('hostEnded', 'it ran out of memory'),
+            crash: true
+          })
       }
       return simulation.nowMs > 60 * minute
     }, 90 * minute)
@@ -171,7 +176,7 @@ describe('the introduction of a version in waves (§2b)', () => {
     crashOften(simulation, [first])
     publish()
     simulation.run(() => phaseOf(first, 2) === 'waiting')
-    if (compact) first.disk.journal = [...compactEntries(first.state, first.now)]
+    if (compact) first.disk.journal = [...buildCompactedJournal(first.state, first.now)]
     first.kill()
     first.boot()
     expect(watchedMsBeforeOthers(simulation, first)).toBeGreaterThanOrEqual(minute)
@@ -209,7 +214,7 @@ describe('the introduction of a version in waves (§2b)', () => {
   it('does not count the crashes of a probation against the trial of a repair, if the old code was crashing already', () => {
     const [simulation, peer] = network(1)
     for (let times = 0; times < 3; times++) crashHost(peer)
-    const [, repair] = versions(2, version => ({
+    const [, repair] = createVersionLog(2, version => ({
       classes: [classUpgrade(version, { probationMs: version === 1 ? minute : 20 * minute })]
     }))
     simulation.publish(repair!.descriptor)
@@ -226,7 +231,7 @@ describe('the introduction of a version in waves (§2b)', () => {
     const simulation = new Simulation({ peers: 1, seed: 1 })
     const [peer] = simulation.peers
     peer!.boot()
-    for (const { descriptor } of versions(2, version => ({
+    for (const { descriptor } of createVersionLog(2, version => ({
       classes: [classUpgrade(version)]
     })))
       simulation.publish(descriptor)
@@ -235,5 +240,5 @@ describe('the introduction of a version in waves (§2b)', () => {
 })
 
 function reasonOf(peer: SimulatedPeer): string {
-  return wholeWords(peer.state.versions.get(2)?.reason) ?? ''
+  return fullTextOf(peer.state.versions.get(2)?.reason) ?? ''
 }

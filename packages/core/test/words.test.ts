@@ -1,8 +1,8 @@
 import { expect, test } from 'vitest'
-import { durationWords, sizeWords, toClause } from '../src/words.js'
+import { formatDuration, formatSize, stripFullStop } from '../src/words.js'
 
 test.each(['v1.2 failed.', 'v1.2 failed'])('turns "%s" into a clause without a full stop', text => {
-  expect(toClause(text)).toBe('v1.2 failed')
+  expect(stripFullStop(text)).toBe('v1.2 failed')
 })
 
 test.each([
@@ -12,7 +12,7 @@ test.each([
   [5_400_000, '2 h', '90 min'],
   [172_800_000, '2 d', '2 d']
 ])('writes %i ms as about %s, and exactly as %s', (ms, rounded, exact) => {
-  expect([durationWords(ms), durationWords(ms, 'exact')]).toEqual([rounded, exact])
+  expect([formatDuration(ms), formatDuration(ms, 'exact')]).toEqual([rounded, exact])
 })
 
 test.each([
@@ -22,5 +22,5 @@ test.each([
   [1010 * 2 ** 20, '1 GiB'],
   [2 ** 50, '1024 TiB']
 ])('writes %i bytes as %s', (bytes, words) => {
-  expect(sizeWords(bytes)).toBe(words)
+  expect(formatSize(bytes)).toBe(words)
 })

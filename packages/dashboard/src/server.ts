@@ -6,8 +6,8 @@ import { readFile } from 'node:fs/promises'
 import { createServer, request, type IncomingMessage, type ServerResponse } from 'node:http'
 import type { AddressInfo } from 'node:net'
 import { pipeline } from 'node:stream/promises'
-import { defined, InstarError, instarVersion, messageOf } from '@instar/core'
-import { readControlAccess, releaseHeader } from '@instar/node/control'
+import { InstarError, instarVersion, messageOf, omitUndefined } from '@instar/core'
+import { instarReleaseHeader, readControlAccess } from '@instar/node/control'
 
 export interface DashboardInit {
   /** The peer's data directory. The peer does not have to be running. */
@@ -23,7 +23,7 @@ export interface Dashboard {
 }
 
 /** The static files of the page, by URL path. They contain no data of the peer, so they are served without the secret. */
-const files = new Map([
+const staticFiles = new Map([
   ['/', { name: 'index.html', type: 'text/html' }],
   ['/main.js', { name: 'main.js', type: 'text/javascript' }],
   ['/style.css', { name: 'style.css', type: 'text/css' }],
@@ -34,12 +34,12 @@ const files = new Map([
  * The routes of the control API that the page may use. The other routes are blocked, because they call the service, change its
  * configuration or stop the peer.
  */
-const routes = new Set([
+const allowedRoutes = new Set([
   ...['overview', 'status', 'names', 'peers', 'roll-out', 'history', 'why', 'log'].map(name => `GET /v1/${name}`),
   ...['approve', 'hold', 'resume', 'roll-back'].map(name => `POST /v1/${name}`)
 ])
 
-const safetyHeaders = new Map([
+const securityHeaders = new Map([
   [
     'content-security-policy',
     "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; connect-src 'self'; base-uri 'none'; form-action 'none'; frame-ancestors 'none'; require-trusted-types-for 'script'"
@@ -56,10 +56,10 @@ const loopbackHost = /^(127\.0\.0\.1|localhost|\[::1\])(:\d+)?$/
 /** Serves the page of a peer on loopback, with a new secret. @throws InstarError `BadInput` if the port cannot be used */
 export async function serveDashboard({ dataDirectory, port = 0 }: DashboardInit): Promise<Dashboard> {
   const secret = randomBytes(24).toString('base64url')
-  const server = createServer((asked, response) => {
-    answer(asked, response, dataDirectory, secret).catch(() => {
+  const server = createServer((incoming, response) => {
+    handleRequest(incoming, response, dataDirectory, secret).catch(() => {
       if (response.headersSent) response.destroy()
-      else refuse(response, 503, 'The peer does not respond. Check that it runs.')
+      else sendError(response, 503, 'The peer does not respond. Check that it runs.')
     })
   })
   try {
@@ -77,51 +77,58 @@ export async function serveDashboard({ dataDirectory, port = 0 }: DashboardInit)
   }
 }
 
-async function answer(
-  asked: IncomingMessage,
+async function handleRequest(
+  incoming: IncomingMessage,
   response: ServerResponse,
   directory: string,
   secret: string
 ): Promise<void> {
-  const { host = '', origin = `http://${host}`, authorization = '' } = asked.headers
-  const [path = ''] = (asked.url ?? '').split('?')
-  response.setHeaders(safetyHeaders)
-  const file = asked.method === 'GET' ? files.get(path) : undefined
+  const { host = '', origin = `http://${host}`, authorization = '' } = incoming.headers
+  const [path = ''] = (incoming.url ?? '').split('?')
+  response.setHeaders(securityHeaders)
+  const file = incoming.method === 'GET' ? staticFiles.get(path) : undefined
   // The secret is sent in a header, not in a cookie. A browser sends cookies to all ports of a host, and so also to the programs of other users.
   const hasSecret = timingSafeEqual(
     hash('sha256', authorization, 'buffer'),
     hash('sha256', `Bearer ${secret}`, 'buffer')
   )
-  // Check `Host` and `Origin`, because another web site can send requests to loopback, or make its own name resolve to 127.0.0.1 (DNS rebinding).
+  // Check `Host` and `CommandOrigin`, because another web site can send requests to loopback, or make its own name resolve to 127.0.0.1 (DNS rebinding).
   if (!loopbackHost.test(host) || origin !== `http://${host}`)
-    refuse(response, 403, 'Only the page itself may send requests, and only to 127.0.0.1.')
+    sendError(response, 403, 'Only the page itself may send requests, and only to 127.0.0.1.')
   else if (file !== undefined) {
     const content = await readFile(new URL(`../dist/bundled/${file.name}`, import.meta.url))
     response.writeHead(200, { 'content-type': `${file.type}; charset=utf-8` }).end(content)
   } else if (!hasSecret)
-    refuse(response, 401, 'The secret is missing or outdated. Use the whole address that `instar open` prints.')
-  else if (routes.has(`${asked.method} ${path}`)) await forward(asked, response, directory)
-  else refuse(response, 404, 'The page has no such route.')
+    sendError(response, 401, 'The secret is missing or outdated. Use the whole address that `instar open` prints.')
+  else if (allowedRoutes.has(`${incoming.method} ${path}`)) await forwardToControlApi(incoming, response, directory)
+  else sendError(response, 404, 'The page has no such route.')
 }
 
-async function forward(asked: IncomingMessage, response: ServerResponse, directory: string): Promise<void> {
+async function forwardToControlApi(
+  incoming: IncomingMessage,
+  response: ServerResponse,
+  directory: string
+): Promise<void> {
   // Read the control secret for each request, because the peer creates a new one at each start.
   const { socketPath, authorization } = await readControlAccess(directory)
   const headers = {
     authorization,
-    [releaseHeader]: instarVersion,
-    ...defined({ 'content-type': asked.headers['content-type'] })
+    [instarReleaseHeader]: instarVersion,
+    ...omitUndefined({ 'content-type': incoming.headers['content-type'] })
   }
-  const answered = await new Promise<IncomingMessage>((resolve, fail) => {
-    const sent = request({ socketPath, method: asked.method, path: asked.url, headers, agent: false }, resolve)
+  const peerResponse = await new Promise<IncomingMessage>((resolve, fail) => {
+    const sent = request({ socketPath, method: incoming.method, path: incoming.url, headers, agent: false }, resolve)
     response.on('close', () => sent.destroy())
     // Never forward the body of a GET. It would be sent without a length, so the peer would read it as a second request.
-    if (asked.method === 'GET') sent.on('error', fail).end()
-    else asked.pipe(sent.on('error', fail))
+    if (incoming.method === 'GET') sent.on('error', fail).end()
+    else incoming.pipe(sent.on('error', fail))
   })
-  await pipeline(answered, response.writeHead(answered.statusCode ?? 502, { 'content-type': 'application/json' }))
+  await pipeline(
+    peerResponse,
+    response.writeHead(peerResponse.statusCode ?? 502, { 'content-type': 'application/json' })
+  )
 }
 
-function refuse(response: ServerResponse, status: number, message: string): void {
+function sendError(response: ServerResponse, status: number, message: string): void {
   response.writeHead(status, { 'content-type': 'application/json' }).end(JSON.stringify({ error: { message } }))
 }

@@ -1,6 +1,6 @@
 import type { OperatorAction } from '@instar/node/control'
 import { expect, it } from 'vitest'
-import { toControls } from '../src/page/controls.js'
+import { buildActionControls } from '../src/page/controls.js'
 
 const hold = { label: 'Hold', effect: 'It waits.', isRisky: false, path: '/v1/hold', body: {} }
 const rollBack = { label: 'Roll back', effect: 'It loses writes.', isRisky: true, path: '/v1/roll-back', body: {} }
@@ -10,7 +10,11 @@ function click(text: string, clicksCount = 1) {
   const sent: string[] = []
   let chosen: OperatorAction | undefined
   const render = (actions = [hold, rollBack]) =>
-    toControls(actions, { chosen, choose: action => (chosen = action), perform: ({ path }) => sent.push(path) })
+    buildActionControls(actions, {
+      chosen,
+      choose: action => (chosen = action),
+      perform: ({ path }) => sent.push(path)
+    })
   const button = render().buttons.find(each => each.text === text)
   expect(button).toBeDefined()
   for (let detail = 1; detail <= clicksCount; detail++) button?.onClick({ detail })

@@ -1,9 +1,9 @@
 import { expect, it } from 'vitest'
-import { findRows } from '../src/page/find-rows.js'
+import { filterAndPaginateRows } from '../src/page/find-rows.js'
 
 const rows = Array.from({ length: 120 }, (_, i) => i + 1)
 const find = (query: { search?: string; kind?: string; page?: number }) =>
-  findRows(
+  filterAndPaginateRows(
     rows,
     { search: '', kind: '', page: 0, ...query },
     row => `Peer-${row}`,

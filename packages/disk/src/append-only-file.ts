@@ -1,7 +1,7 @@
 import type { FileHandle } from 'node:fs/promises'
 import { InstarError } from '@instar/core'
 import pLimit from 'p-limit'
-import { onDisk, toDiskError } from './disk-errors.js'
+import { toDiskError, withDiskErrors } from './disk-errors.js'
 import { writeSynced } from './durable-file.js'
 
 /**
@@ -18,7 +18,7 @@ export class AppendOnlyFile {
   /** Whether a failed write may have left bytes at the end of the file. */
   #isTorn = false
   #isClosed = false
-  readonly #inTurn = pLimit(1)
+  readonly #serialize = pLimit(1)
 
   /** @param name - the name for error messages, such as "The journal" */
   constructor(name: string) {
@@ -26,8 +26,8 @@ export class AppendOnlyFile {
   }
 
   /** Runs an operation after all earlier ones. @throws InstarError if the file is closed, or if the disk or the operation fails */
-  inOrder(operation: () => Promise<void>): Promise<void> {
-    return this.#inTurn(async () => {
+  enqueue(operation: () => Promise<void>): Promise<void> {
+    return this.#serialize(async () => {
       if (this.#isClosed) throw new InstarError('Stopped', `${this.#name} is closed.`)
       await this.#removeFailedWrite()
       await operation()
@@ -35,7 +35,7 @@ export class AppendOnlyFile {
   }
 
   /**
-   * Appends bytes, and waits until they are on disk. Call it only inside {@link inOrder}. @throws InstarError DiskFull,
+   * Appends bytes, and waits until they are on disk. Call it only inside {@link enqueue}. @throws InstarError DiskFull,
    * DataDirectoryDamaged, Stopped
    */
   async append(bytes: Uint8Array): Promise<void> {
@@ -53,7 +53,7 @@ export class AppendOnlyFile {
 
   /**
    * Continues with another file. That file must be open for appending, and `bytes` is the size of its valid data. Call this only inside
-   * {@link inOrder}, or before the first operation.
+   * {@link enqueue}, or before the first operation.
    */
   async switchTo(path: string, handle: FileHandle, bytes: number): Promise<void> {
     const before = this.#handle
@@ -65,7 +65,7 @@ export class AppendOnlyFile {
 
   /** Waits for all earlier operations, and closes the file. Later operations are refused. */
   async close(): Promise<void> {
-    await this.#inTurn(() => undefined)
+    await this.#serialize(() => undefined)
     this.#isClosed = true
     await this.#handle?.close()
     this.#handle = undefined
@@ -78,7 +78,7 @@ export class AppendOnlyFile {
   async #removeFailedWrite(): Promise<void> {
     const handle = this.#handle
     if (!this.#isTorn || handle === undefined) return
-    await onDisk(this.path, () => writeSynced(handle, () => handle.truncate(this.bytes)))
+    await withDiskErrors(this.path, () => writeSynced(handle, () => handle.truncate(this.bytes)))
     this.#isTorn = false
   }
 }

@@ -9,7 +9,7 @@ export type DataPaths = Readonly<ReturnType<typeof dataPaths>>
  * links when it opens a service's files.
  */
 export function dataPaths(directory: string) {
-  const root = realPathOf(resolve(directory))
+  const root = resolveRealPath(resolve(directory))
   return {
     root,
     identityKey: join(root, 'identity.key'),
@@ -81,11 +81,11 @@ export function bundleFolderOf(dataDirectory: string, bundle: string): string {
 }
 
 /** The folder of all stored bundles. */
-export function bundlesFolderOf(dataDirectory: string): string {
+export function bundleStoreFolderOf(dataDirectory: string): string {
   return dataPaths(dataDirectory).bundles
 }
 
 /** Resolves the symbolic links in a path. The last components of the path do not need to exist. */
-export function realPathOf(path: string): string {
-  return existsSync(path) ? realpathSync.native(path) : join(realPathOf(dirname(path)), basename(path))
+export function resolveRealPath(path: string): string {
+  return existsSync(path) ? realpathSync.native(path) : join(resolveRealPath(dirname(path)), basename(path))
 }

@@ -2,7 +2,7 @@ import { errorCodeOf, InstarError, messageOf } from '@instar/core'
 import { toPathError } from './path-errors.js'
 
 /** Runs a file operation. If it fails, throws an `InstarError` that names the path. */
-export async function onDisk<T>(path: string, operation: () => Promise<T>): Promise<T> {
+export async function withDiskErrors<T>(path: string, operation: () => Promise<T>): Promise<T> {
   try {
     return await operation()
   } catch (thrown) {
@@ -27,6 +27,6 @@ export function toDiskError(path: string, thrown: unknown): InstarError {
 }
 
 /** Whether an error means that another process has the LevelDB database open. */
-export function isLocked(thrown: unknown): boolean {
+export function isDatabaseLockedError(thrown: unknown): boolean {
   return [thrown, (thrown as Error | undefined)?.cause].some(each => errorCodeOf(each) === 'LEVEL_LOCKED')
 }

@@ -3,27 +3,27 @@ import { execFile } from 'node:child_process'
 import { constants, open, readdir, rename, rm, type FileHandle } from 'node:fs/promises'
 import { dirname } from 'node:path'
 import { promisify } from 'node:util'
-import { closing } from '@instar/core'
+import { useAndClose } from '@instar/core'
 
 /** The data to write at the current position, or a function that changes the file. */
-type Content = string | Uint8Array | ((file: FileHandle) => Promise<void>)
+type FileContent = string | Uint8Array | ((file: FileHandle) => Promise<void>)
 
 /** Changes an open file, and waits until its data and its size are on disk. All synced writes of files pass through this function. */
-export async function writeSynced(file: FileHandle, content: Content): Promise<void> {
+export async function writeSynced(file: FileHandle, content: FileContent): Promise<void> {
   await (typeof content === 'function' ? content(file) : file.writeFile(content))
   await file.datasync()
 }
 
 /** Syncs an existing file or directory. Until a directory is synced, a power cut can undo the creation or renaming of a file in it. */
 export async function syncPath(path: string | Buffer): Promise<void> {
-  await closing(await open(path, 'r'), handle => handle.sync())
+  await useAndClose(await open(path, 'r'), handle => handle.sync())
 }
 
 /** Above this number of files, one sync of the whole file system is faster than a sync of each file. */
-const singleSyncsMax = 200
+const individualSyncsMax = 200
 
 /** Syncs a folder with all its files and folders. Does not follow links. */
-export async function syncTree(folder: string): Promise<void> {
+export async function syncFolderTree(folder: string): Promise<void> {
   // Use buffers for paths, because the names of a service's files may not be valid UTF-8.
   const [paths, folders] = [[Buffer.from(folder)], [Buffer.from(folder)]]
   let mayTryWhole = process.platform === 'linux'
@@ -33,7 +33,7 @@ export async function syncTree(folder: string): Promise<void> {
       if (entry.isDirectory()) folders.push(path)
       if (entry.isDirectory() || entry.isFile()) paths.push(path)
     }
-    if (!mayTryWhole || paths.length <= singleSyncsMax) continue
+    if (!mayTryWhole || paths.length <= individualSyncsMax) continue
     if (await maybeSyncFileSystem(folder)) return
     mayTryWhole = false
   }
@@ -52,15 +52,15 @@ export async function maybeSyncFileSystem(path: string): Promise<boolean> {
 }
 
 /** Writes a file in place, and waits until its content and its directory entry are on disk. A new file gets mode 0600. */
-export async function writeFileSynced(path: string, content: Content, flag: 'w' | 'wx' | 'a'): Promise<void> {
-  await closing(await open(path, flag, 0o600), file => writeSynced(file, content))
+export async function writeFileSynced(path: string, content: FileContent, flag: 'w' | 'wx' | 'a'): Promise<void> {
+  await useAndClose(await open(path, flag, 0o600), file => writeSynced(file, content))
   await syncPath(dirname(path))
 }
 
 /** Replaces a file in one atomic step. After a crash, the file has the old or the new content. A failed write keeps the old content. */
-export async function replaceFile(
+export async function replaceFileAtomically(
   path: string,
-  content: Content,
+  content: FileContent,
   mode: number,
   temporary = `${path}.new`
 ): Promise<void> {
@@ -68,7 +68,7 @@ export async function replaceFile(
   // Do not follow links or block on open, because a service may have put a symbolic link or a pipe at the temporary path.
   const file = await open(temporary, O_WRONLY | O_CREAT | O_TRUNC | O_NOFOLLOW | O_NONBLOCK, mode)
   try {
-    await closing(file, () => writeSynced(file, content))
+    await useAndClose(file, () => writeSynced(file, content))
     await rename(temporary, path)
   } catch (thrown) {
     // Ignore a failed cleanup, because the original error is more useful.

@@ -15,7 +15,7 @@ export interface FileHelper {
    * Runs a command in the containers' user namespace, and passes it an open folder as `/dev/fd/3`. Returns the command's output, or
    * undefined if it fails.
    */
-  runSync(folder: number, words: readonly string[]): string | undefined
+  runSync(folder: number, argv: readonly string[]): string | undefined
 }
 
 /**
@@ -33,7 +33,7 @@ export function setFileHelper(helper: FileHelper): void {
  * Returns the file helper, so that the caller can retry there after a permission error. Rethrows any other error, or if this process has no
  * helper.
  */
-export function helperFor(error: unknown): FileHelper {
+export function fileHelperOrRethrow(error: unknown): FileHelper {
   if (fileHelper === undefined || !['EACCES', 'EPERM'].includes(errorCodeOf(error))) throw error
   return fileHelper
 }

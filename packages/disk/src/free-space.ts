@@ -1,39 +1,39 @@
 import { statfsSync } from 'node:fs'
 import { statfs } from 'node:fs/promises'
-import { InstarError, sizeWords } from '@instar/core'
+import { formatSize, InstarError } from '@instar/core'
 
 /** Returns how many bytes this process can still write to the disk of a folder. */
-export type FreeSpace = (folder: string) => Promise<number>
+export type MeasureFreeSpace = (folder: string) => Promise<number>
 
-export interface FreeSpaceInit {
+export interface FreeSpaceMonitorInit {
   readonly folder: string
   readonly leaveFreeBytes: number
   /** Runs once, when less than `leaveFreeBytes` is free. */
   readonly onShort: (error: InstarError) => void
-  readonly freeSpace?: FreeSpace
+  readonly freeSpace?: MeasureFreeSpace
 }
 
-const checkEveryMs = { min: 5, max: 500 }
+const checkIntervalMs = { min: 5, max: 500 }
 /** An upper bound on how fast a task can write. The monitor uses it to schedule its next check before the free space can run out. */
 const bytesPerMsMax = 4_000_000
 const mebibyte = 1024 * 1024
 
 /** Monitors free disk space during an optional task, such as a rehearsal, so that the task can be stopped before the disk is full. */
-export class FreeSpaceWatch {
-  readonly #init: FreeSpaceInit
+export class FreeSpaceMonitor {
+  readonly #init: FreeSpaceMonitorInit
   #timer: NodeJS.Timeout | undefined
 
-  constructor(init: FreeSpaceInit) {
+  constructor(init: FreeSpaceMonitorInit) {
     this.#init = init
-    this.#timer = setTimeout(() => void this.#check(), checkEveryMs.min)
+    this.#timer = setTimeout(() => void this.#check(), checkIntervalMs.min)
   }
 
   /** Checks that enough space stays free after a write of this size. @throws InstarError DiskFull */
-  async assertRoomFor(bytes: number, what: string): Promise<void> {
-    const { freeSpace = freeBytes, folder, leaveFreeBytes } = this.#init
+  async assertFreeSpace(bytes: number, what: string): Promise<void> {
+    const { freeSpace = measureFreeDiskBytes, folder, leaveFreeBytes } = this.#init
     const free = await freeSpace(folder)
     if (free < bytes + leaveFreeBytes)
-      throw this.#shortage(`${what} needs ${sizeWords(bytes)} and ${sizeWords(free)} are free`)
+      throw this.#diskFullError(`${what} needs ${formatSize(bytes)} and ${formatSize(free)} are free`)
   }
 
   stop(): void {
@@ -42,33 +42,33 @@ export class FreeSpaceWatch {
   }
 
   async #check(): Promise<void> {
-    const { freeSpace = freeBytes, folder, leaveFreeBytes } = this.#init
+    const { freeSpace = measureFreeDiskBytes, folder, leaveFreeBytes } = this.#init
     // If the free space cannot be measured, the task continues. If the disk becomes full, the task's writes fail.
     const free = await freeSpace(folder).catch(() => Infinity)
     if (this.#timer === undefined) return
-    const safeMs = Math.min(checkEveryMs.max, checkEveryMs.min + (free - leaveFreeBytes) / bytesPerMsMax)
-    if (free < leaveFreeBytes) this.#init.onShort(this.#shortage(`only ${sizeWords(free)} are free`))
+    const safeMs = Math.min(checkIntervalMs.max, checkIntervalMs.min + (free - leaveFreeBytes) / bytesPerMsMax)
+    if (free < leaveFreeBytes) this.#init.onShort(this.#diskFullError(`only ${formatSize(free)} are free`))
     else this.#timer = setTimeout(() => void this.#check(), safeMs)
   }
 
-  #shortage(why: string): InstarError {
+  #diskFullError(why: string): InstarError {
     const { folder, leaveFreeBytes } = this.#init
     return new InstarError(
       'DiskFull',
-      `The disk that holds ${folder} is nearly full: ${why}, and ${sizeWords(leaveFreeBytes)} are reserved for the running service. Free some space.`,
+      `The disk that holds ${folder} is nearly full: ${why}, and ${formatSize(leaveFreeBytes)} are reserved for the running service. Free some space.`,
       { detail: { path: folder } }
     )
   }
 }
 
 /** Returns how much disk space to reserve for the running service: 64 MiB, or an eighth of a small disk. */
-export async function spareBytes(folder: string): Promise<number> {
+export async function computeDiskReserveBytes(folder: string): Promise<number> {
   const { blocks, bsize } = await statfs(folder)
   return Math.min(64 * mebibyte, Math.floor((blocks * bsize) / 8))
 }
 
 /** The free space on the disk of `folder`, without the space that is reserved for the superuser. */
-export async function freeBytes(folder: string): Promise<number> {
+export async function measureFreeDiskBytes(folder: string): Promise<number> {
   const { bavail, bsize } = await statfs(folder)
   return bavail * bsize
 }

@@ -1,12 +1,25 @@
 export { AppendOnlyFile } from './append-only-file.js'
-export { dataPaths, realPathOf, type DataPaths, bundleFolderOf, bundlesFolderOf } from './data-paths.js'
-export { onDisk, isLocked, toDiskError } from './disk-errors.js'
-export { maybeSyncFileSystem, syncPath, syncTree, replaceFile, writeFileSynced, writeSynced } from './durable-file.js'
-export { sizeOfFolder, sizeWithin } from './folder-size.js'
-export { spareBytes, FreeSpaceWatch, type FreeSpace, freeBytes, isDiskFull } from './free-space.js'
-export { isInside } from './is-inside.js'
-export { isThere, assertNotRootIn, toPathError } from './path-errors.js'
-export { noLinks, removeDirectory } from './no-links.js'
+export { bundleFolderOf, bundleStoreFolderOf, dataPaths, type DataPaths, resolveRealPath } from './data-paths.js'
+export { isDatabaseLockedError, toDiskError, withDiskErrors } from './disk-errors.js'
+export {
+  maybeSyncFileSystem,
+  replaceFileAtomically,
+  syncFolderTree,
+  syncPath,
+  writeFileSynced,
+  writeSynced
+} from './durable-file.js'
+export { measureFolderBytes, measureTreeBytes } from './folder-size.js'
+export {
+  computeDiskReserveBytes,
+  FreeSpaceMonitor,
+  isDiskFull,
+  measureFreeDiskBytes,
+  type MeasureFreeSpace
+} from './free-space.js'
+export { isInsideFolder } from './is-inside.js'
+export { assertNotRootInUserDirectory, pathExists, toPathError } from './path-errors.js'
+export { removeDirectory, symlinkSafeFs } from './no-links.js'
 export { ScratchFolder, scratchSuffix } from './scratch-folder.js'
 export { fileDescriptorsMax } from './file-descriptors.js'
 export { fileHelper, type FileHelper, setFileHelper } from './file-helper.js'

@@ -21,9 +21,9 @@ import {
 } from 'node:fs'
 import { chmod, mkdir, readdir, rename, rmdir, unlink, writeFile } from 'node:fs/promises'
 import { basename, dirname, resolve } from 'node:path'
-import { errorCodeOf, unlessMissing } from '@instar/core'
+import { errorCodeOf, ignoreMissingFile } from '@instar/core'
 import { syncPath } from './durable-file.js'
-import { helperFor } from './file-helper.js'
+import { fileHelperOrRethrow } from './file-helper.js'
 
 type Path = string | Buffer
 
@@ -35,44 +35,46 @@ const canPin = process.platform === 'linux' && !('permission' in process) && exi
 /** The octal constant is Linux's `O_PATH`. With this flag, opening needs no permission on the entry, and has no side effect on a pipe or a device. */
 const pinFlags = 0o10000000 | constants.O_NOFOLLOW
 const textBytesMax = 64 * 1024
-const unlinksAtOnce = 32
+const concurrentUnlinksMax = 32
 
 /** File operations that throw ELOOP instead of following a symbolic link in any part of a path. */
-export const noLinks = {
+export const symlinkSafeFs = {
   on,
   at,
   makeFolder,
   list,
   text,
-  sync: orInHelper('sync', (path: Path) => on(path, syncPath)),
-  rename: orInHelper('rename', (from: Path, to: Path) => at(from, source => at(to, target => rename(source, target)))),
+  sync: withHelperFallback('sync', (path: Path) => on(path, syncPath)),
+  rename: withHelperFallback('rename', (from: Path, to: Path) =>
+    at(from, source => at(to, target => rename(source, target)))
+  ),
   /** Creates a file that only its owner can access. Fails if the path already exists. */
   create: async (path: Path, content = ''): Promise<void> =>
     at(path, file => writeFile(file, content, { flag: 'wx', mode: 0o600 })),
   /** Deletes an entry with all its contents, if it exists. */
-  remove: orInHelper('remove', async (path: Path) => {
+  remove: withHelperFallback('remove', async (path: Path) => {
     try {
       await at(path, removeEntry)
     } catch (error) {
-      unlessMissing(error)
+      ignoreMissingFile(error)
     }
   })
 }
 
 /** Wraps a file operation, so that it is retried in the file helper process if it fails with a permission error. */
-function orInHelper<A extends Path[]>(name: string, work: (...paths: A) => Promise<void>): typeof work {
+function withHelperFallback<A extends Path[]>(name: string, work: (...paths: A) => Promise<void>): typeof work {
   return async (...paths) => {
     try {
       await work(...paths)
     } catch (error) {
-      await helperFor(error).call(name, ...paths)
+      await fileHelperOrRethrow(error).call(name, ...paths)
     }
   }
 }
 
 /** Runs a command through the file helper and returns its output. This reads from a container's folder that the peer's user may not access. */
-function outputOfHelper(error: unknown, folder: Path, words: readonly string[]): string | undefined {
-  const helper = helperFor(error)
+function runCommandInHelper(error: unknown, folder: Path, words: readonly string[]): string | undefined {
+  const helper = fileHelperOrRethrow(error)
   return on(folder, pinned => helper.runSync(Number(basename(pinned.toString())), words))
 }
 
@@ -82,10 +84,10 @@ function outputOfHelper(error: unknown, folder: Path, words: readonly string[]):
  */
 function on<T>(path: Path, work: (pinned: Buffer) => T): T {
   const wanted = toBytes(path)
-  return pin(wanted, pinned => {
+  return withPinnedEntry(wanted, pinned => {
     const name = wanted.toString('latin1')
     // Linux appends ` (deleted)` to the path if the entry has been deleted or replaced since it was opened.
-    if (canPin && ![name, `${name} (deleted)`].includes(readlinkSync(pinned, 'latin1'))) throw refusal(wanted)
+    if (canPin && ![name, `${name} (deleted)`].includes(readlinkSync(pinned, 'latin1'))) throw linkRefusedError(wanted)
     return work(pinned)
   })
 }
@@ -98,7 +100,7 @@ function at<T>(path: Path, work: (entry: Buffer) => T): T {
   const bytes = toBytes(path)
   const slash = bytes.lastIndexOf('/')
   const name = bytes.subarray(slash)
-  if (/^\/\.{0,2}$/.test(name.toString())) throw refusal(bytes)
+  if (/^\/\.{0,2}$/.test(name.toString())) throw linkRefusedError(bytes)
   return canPin ? on(bytes.subarray(0, slash || 1), folder => work(Buffer.concat([folder, name]))) : work(bytes)
 }
 
@@ -118,7 +120,7 @@ function list(path: Path): string[] {
     return on(path, folder => readdirSync(folder))
   } catch (error) {
     if (errorCodeOf(error) === 'ENOENT') return []
-    const names = outputOfHelper(error, path, ['find', '/dev/fd/3/', '-maxdepth', '1', '-printf', '%P/'])
+    const names = runCommandInHelper(error, path, ['find', '/dev/fd/3/', '-maxdepth', '1', '-printf', '%P/'])
     if (names === undefined) throw error
     return names.split('/').filter(Boolean)
   }
@@ -131,7 +133,7 @@ function text(path: Path): string | undefined {
   } catch (error) {
     if (['ENOENT', 'ENOTDIR', 'EISDIR', 'ELOOP'].includes(errorCodeOf(error))) return undefined
     const options = [`if=/dev/fd/3/${basename(String(path))}`, 'iflag=nofollow,nonblock', `bs=${textBytesMax}`]
-    return outputOfHelper(error, dirname(String(path)), ['dd', ...options, 'count=1'])
+    return runCommandInHelper(error, dirname(String(path)), ['dd', ...options, 'count=1'])
   }
 }
 
@@ -139,17 +141,17 @@ function text(path: Path): string | undefined {
  * Deletes a file or folder recursively, even if a service has write-protected its subfolders, or replaces them with links during the
  * deletion. The parent folders of the path are not checked for links.
  */
-export const removeDirectory = orInHelper('removeDirectory', removeEntry)
+export const removeDirectory = withHelperFallback('removeDirectory', removeEntry)
 
 async function removeEntry(path: Path): Promise<void> {
   try {
     await unlink(path).catch(async (error: unknown) => {
       if (errorCodeOf(error) !== (process.platform === 'linux' ? 'EISDIR' : 'EPERM')) throw error
-      await pin(path, removeEntries)
+      await withPinnedEntry(path, removeEntries)
       await rmdir(path)
     })
   } catch (error) {
-    unlessMissing(error)
+    ignoreMissingFile(error)
   }
 }
 
@@ -158,8 +160,8 @@ async function removeEntries(folder: Buffer): Promise<void> {
   const entries = await readdir(folder, { encoding: 'buffer', withFileTypes: true })
   const remove = ({ name }: { name: Buffer }) => removeEntry(Buffer.concat([folder, Buffer.from('/'), name]))
   const files = entries.filter(each => !each.isDirectory())
-  for (let start = 0; start < files.length; start += unlinksAtOnce) {
-    const running = files.slice(start, start + unlinksAtOnce).map(remove)
+  for (let start = 0; start < files.length; start += concurrentUnlinksMax) {
+    const running = files.slice(start, start + concurrentUnlinksMax).map(remove)
     // Wait for all deletions, even if one fails. The folder's descriptor is closed afterwards, and its number could then refer to another file.
     await Promise.allSettled(running)
     await Promise.all(running)
@@ -168,10 +170,10 @@ async function removeEntries(folder: Buffer): Promise<void> {
 }
 
 /**
- * Opens a file or folder without following a final link, and runs `work` on the pinned path. Unlike `noLinks.on`, it does not check the
+ * Opens a file or folder without following a final link, and runs `work` on the pinned path. Unlike `symlinkSafeFs.on`, it does not check the
  * parent folders, so use it only if no service can replace them.
  */
-export function pin<T>(path: Path, work: (pinned: Buffer) => T): T {
+export function withPinnedEntry<T>(path: Path, work: (pinned: Buffer) => T): T {
   if (!canPin) return work(Buffer.from(path))
   const descriptor = openSync(path, pinFlags)
   const pinned = `/proc/self/fd/${descriptor}`
@@ -190,7 +192,7 @@ export function pin<T>(path: Path, work: (pinned: Buffer) => T): T {
   let result: T | undefined
   try {
     const found = fstatSync(descriptor)
-    if (!found.isFile() && !found.isDirectory()) throw refusal(path)
+    if (!found.isFile() && !found.isDirectory()) throw linkRefusedError(path)
     result = work(Buffer.from(pinned))
     return result instanceof Promise ? (result.catch(explain).finally(() => closeSync(descriptor)) as T) : result
   } catch (error) {
@@ -204,7 +206,7 @@ function toBytes(path: Path): Buffer {
   return typeof path === 'string' ? Buffer.from(resolve(path)) : path
 }
 
-function refusal(path: Path): Error {
+function linkRefusedError(path: Path): Error {
   const message = `${path.toString()} or a folder above it is a link or a special file, which the peer does not follow`
   return Object.assign(new Error(message), { code: 'ELOOP' })
 }

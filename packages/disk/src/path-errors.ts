@@ -13,7 +13,7 @@ export function toPathError(path: string, thrown: unknown): InstarError | undefi
   const text = `${code ?? ''} ${messageOf(thrown)} ${messageOf((thrown as Error | undefined)?.cause)}`
   const options = { detail: { path: exact }, cause: thrown }
   if (/\b(EACCES|EPERM)\b|Permission denied|Operation not permitted/.test(text))
-    return new InstarError('AccessDenied', notAllowed(exact), options)
+    return new InstarError('AccessDenied', describeAccessDenied(exact), options)
   if (/\bEROFS\b|Read-only file system/.test(text)) {
     const message = `${exact} cannot be written, because its file system is read-only: mount it writable, or name another directory.`
     return new InstarError('AccessDenied', message, options)
@@ -23,7 +23,7 @@ export function toPathError(path: string, thrown: unknown): InstarError | undefi
     return new InstarError('AccessDenied', message, { detail: { path }, cause: thrown })
   }
   if (code === 'ENOTDIR' || (code === 'EEXIST' && syscall === 'mkdir'))
-    return new InstarError('BadInput', `${fileAbove(exact)} is a file, and a directory is needed there.`, options)
+    return new InstarError('BadInput', `${findFileInPath(exact)} is a file, and a directory is needed there.`, options)
   return undefined
 }
 
@@ -33,7 +33,7 @@ export function toPathError(path: string, thrown: unknown): InstarError | undefi
  * @param owned a path whose owner is the peer's user
  * @throws InstarError AccessDenied
  */
-export function assertNotRootIn(root: string, owned: string): void {
+export function assertNotRootInUserDirectory(root: string, owned: string): void {
   const owner = process.geteuid?.() === 0 ? statSync(owned, { throwIfNoEntry: false })?.uid : undefined
   if (owner === undefined || owner === 0) return
   const user = userName(owner)
@@ -45,7 +45,7 @@ export function assertNotRootIn(root: string, owned: string): void {
 }
 
 /** Whether a path exists. @throws InstarError AccessDenied, BadInput if this process may not check the path */
-export async function isThere(path: string): Promise<boolean> {
+export async function pathExists(path: string): Promise<boolean> {
   try {
     await access(path)
     return true
@@ -56,7 +56,7 @@ export async function isThere(path: string): Promise<boolean> {
 }
 
 /** Returns the path component that is a file where a directory was expected. */
-function fileAbove(path: string): string {
+function findFileInPath(path: string): string {
   for (let at = resolve(path); at !== dirname(at); at = dirname(at)) {
     try {
       if (!statSync(at).isDirectory()) return at
@@ -67,7 +67,7 @@ function fileAbove(path: string): string {
   return path
 }
 
-function notAllowed(path: string): string {
+function describeAccessDenied(path: string): string {
   const { at, owner } = ownerOf(resolve(path))
   const user = userName(process.geteuid?.())
   return owner === user

@@ -1,7 +1,7 @@
 import { randomBytes } from 'node:crypto'
 import { join } from 'node:path'
-import { onDisk } from './disk-errors.js'
-import { noLinks } from './no-links.js'
+import { withDiskErrors } from './disk-errors.js'
+import { symlinkSafeFs } from './no-links.js'
 
 /** The suffix of every temporary folder's name. The authors' code may write anywhere inside such a folder. */
 export const scratchSuffix = '.instar-scratch'
@@ -26,7 +26,7 @@ export class ScratchFolder {
     // Mark the folder as in use before creating it, so that a concurrent cleanup cannot delete it.
     this.#inUse.add(name)
     try {
-      await onDisk(this.directory, () => noLinks.makeFolder(path))
+      await withDiskErrors(this.directory, () => symlinkSafeFs.makeFolder(path))
       return path
     } catch (thrown) {
       this.#inUse.delete(name)
@@ -37,7 +37,7 @@ export class ScratchFolder {
   /** Removes a folder, and rejects if some files remain. Either way, the folder is no longer marked as in use. */
   async remove(path: string): Promise<void> {
     try {
-      await noLinks.remove(path)
+      await symlinkSafeFs.remove(path)
     } finally {
       this.#inUse.delete(path.slice(this.directory.length + 1))
     }

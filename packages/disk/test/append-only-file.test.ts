@@ -10,7 +10,7 @@ it('continues after disk errors, but never behind the bytes of a failed write', 
   onTestFinished(() => file.close().then(() => rm(folder, { recursive: true })))
   const handle = await open(path, 'a')
   await file.switchTo(path, handle, 0)
-  const append = (text: string) => file.inOrder(() => file.append(Buffer.from(text)))
+  const append = (text: string) => file.enqueue(() => file.append(Buffer.from(text)))
   await append('a')
 
   const error = Object.assign(new Error('i/o error'), { code: 'EIO' })

@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest'
-import { isInside } from '../src/is-inside.js'
+import { isInsideFolder } from '../src/is-inside.js'
 
 test.each([
   ['/a', '/a'],
@@ -7,7 +7,7 @@ test.each([
   ['/a', '/a/..b'],
   ['/', '/a']
 ])('%s contains %s', (folder, path) => {
-  expect(isInside(folder, path)).toBe(true)
+  expect(isInsideFolder(folder, path)).toBe(true)
 })
 
 test.each([
@@ -15,5 +15,5 @@ test.each([
   ['/a', '/ab'],
   ['/a', '/a/../b']
 ])('%s does not contain %s', (folder, path) => {
-  expect(isInside(folder, path)).toBe(false)
+  expect(isInsideFolder(folder, path)).toBe(false)
 })

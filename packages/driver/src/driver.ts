@@ -1,13 +1,21 @@
-import type { Effect, FailedCall, CodeFacts, HostPlan, OldState, ProbeOutcome, StateMeta } from '@instar/core'
+import type {
+  Effect,
+  FailedCall,
+  HostPlan,
+  OldState,
+  ProbeOutcome,
+  RehearsedCodeFeatures,
+  StateMeta
+} from '@instar/core'
 import type { CallHeader, Cancellation } from '@instar/rpc'
 import type { ConfigValues } from '@instar/simulator-runtime'
 import type { FacadeDescription } from '@instar/simulator-runtime/host'
-import type { StateRehearsal, StateRehearsalResult } from './state-rehearsal.js'
+import type { StateRehearsalRequest, StateRehearsalResult } from './state-rehearsal.js'
 import type { SwitchOptions, SwitchResult } from './switch.js'
 
 /**
  * Runs the service of one peer by carrying out the core's effects (§10). One driver runs classes, and one runs programs. Both store the
- * state's metadata in the same format, so `findState` works before the peer knows which driver it needs. A driver reports an unexpected
+ * state's metadata in the same format, so `loadStateVersion` works before the peer knows which driver it needs. A driver reports an unexpected
  * exit as a {@link ServiceExit}.
  */
 export interface Driver extends CallPort {
@@ -15,13 +23,13 @@ export interface Driver extends CallPort {
    * Loads the code of these plans in isolation, and runs it on an empty state (§2). Calls to the running service are not affected.
    * @throws InstarError
    */
-  rehearse(plans: readonly HostPlan[], signal: AbortSignal): Promise<CodeFacts>
+  rehearse(plans: readonly HostPlan[], signal: AbortSignal): Promise<RehearsedCodeFeatures>
   /** Tries an upgrade on a copy of the real state, while the service keeps running. Never rejects. */
-  rehearseState(rehearsal: StateRehearsal): Promise<StateRehearsalResult>
+  rehearseState(rehearsal: StateRehearsalRequest): Promise<StateRehearsalResult>
   /** Makes the service run this plan. If that fails, the previous plan is served again (P2). Only one switch may run at a time. */
   switchTo(plan: HostPlan, options?: SwitchOptions): Promise<SwitchResult>
   /** Runs a health probe. Never rejects. */
-  probe(probe: Probe, signal: AbortSignal): Promise<ProbeOutcome>
+  probe(probe: ProbeEffect, signal: AbortSignal): Promise<ProbeOutcome>
   /**
    * Deletes old states, except those whose generation numbers are in `stay`. Returns the remaining ones, or undefined if the service is
    * down.
@@ -43,7 +51,7 @@ export interface Driver extends CallPort {
   /** Lists the configuration values that the running code does not read. */
   unreadConfig(values: ConfigValues): Promise<readonly string[]>
   /** Returns the plan that the service runs. During a switch or a restart, returns the plan that it ran last. */
-  lastServed(): Served | undefined
+  lastServed(): ServedPlan | undefined
   /** Stops the service, and reports an exit that does not count as a crash of any version. Does nothing during a switch. */
   stopService(cause: string): Promise<void>
   /** Cancels a running switch, and stops the service permanently. */
@@ -77,17 +85,17 @@ export type HostCallHeader = CallHeader & {
 }
 
 /** The effect with which the core requests a health probe of the service. */
-export type Probe = Extract<Effect, { effect: 'probe' }>
+export type ProbeEffect = Extract<Effect, { effect: 'probe' }>
 
 /** A plan that a driver serves, with the methods of each version and the state's metadata. */
-export interface Served {
+export interface ServedPlan {
   readonly plan: HostPlan
   readonly facades: readonly FacadeDescription[]
   readonly meta: StateMeta
 }
 
 /** A host process that runs code apart from the real service, on an empty state or a copy. It accepts calls, for example during a rehearsal. */
-export interface Visited extends Pick<CallPort, 'call'>, Pick<Served, 'plan' | 'facades'> {}
+export interface IsolatedHost extends Pick<CallPort, 'call'>, Pick<ServedPlan, 'plan' | 'facades'> {}
 
 /** An unexpected exit of the service. The core decides whether to restart it. */
 export interface ServiceExit {

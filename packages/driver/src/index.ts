@@ -1,41 +1,41 @@
-export type { CallPort, Driver, HostCallHeader, Probe, Served, ServiceExit, Visited } from './driver.js'
-export { HealthWatch, type OutgoingTally } from './health-watch.js'
-export { LoadWatch } from './load-watch.js'
-export { askProbe, failedProbe } from './probe.js'
+export type { CallPort, Driver, HostCallHeader, IsolatedHost, ProbeEffect, ServedPlan, ServiceExit } from './driver.js'
+export { CallHealthMonitor, type OutgoingCallCounts } from './health-watch.js'
+export { CallRateMonitor } from './load-watch.js'
+export { callProbeMethod, toFailedProbeOutcome } from './probe.js'
 export {
-  type SampledRead,
+  hasSuccessStatus,
+  parseResponseBody,
+  type ReplayResponse as ReadAnswer,
   type ReplayTarget,
-  isSuccess,
-  parseContent,
-  type Answer as ReadAnswer
+  type SampledRead
 } from './replay/answer.js'
-export { type Baseline } from './replay/differences.js'
+export { type ReadBaseline } from './replay/differences.js'
 export {
-  defaultPace,
-  excuseExpiredTokens,
-  learnBaseline,
+  addLeftOutRoutes,
+  createReadSender,
+  createSkippedReplay,
+  defaultReplayTiming,
+  reclassifyExpiredTokens,
+  recordReplayBaselines,
   replayReads,
-  skippedReplay,
-  runPass,
-  senderOf,
-  withLeftOut
+  runReplayPass
 } from './replay/replay.js'
-export { RouteTable, toPattern } from './routes.js'
+export { RouteTable, toRoutePattern } from './routes.js'
 export {
-  isVerdict,
-  NotTried,
+  isUpgradeAtFault,
+  RehearsalNotRunError,
   rehearseOnCopy,
-  type StateRehearsal,
   type StateRehearsalProgress,
   type StateRehearsalReport,
+  type StateRehearsalRequest,
   type StateRehearsalResult
 } from './state-rehearsal.js'
-export { findState, StateTables } from './state-tables.js'
+export { loadStateVersion, StateTableChecker } from './state-tables.js'
 export {
-  type StageDetail,
-  SwitchClock,
+  isKilledProcessError,
   type SwitchOptions,
   type SwitchResult,
-  toDriverError,
-  wasKilled
+  type SwitchStageDetail,
+  SwitchStageTimer,
+  toDriverError
 } from './switch.js'

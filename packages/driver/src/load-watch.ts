@@ -1,7 +1,7 @@
 const reportEveryMs = 10_000
 
 /** Measures how many calls per second this peer serves, for schedules that wait for low load. */
-export class LoadWatch {
+export class CallRateMonitor {
   #last: { calls: number; atMs: number }
   #reported = 0
   readonly #timer: NodeJS.Timeout

@@ -1,22 +1,31 @@
-import { CallError, messageOf, raiseWords, toReason, unlessAborted, type Json, type ProbeOutcome } from '@instar/core'
+import {
+  CallError,
+  createFailureReason,
+  formatRaiseTimeoutHint,
+  messageOf,
+  unlessAborted,
+  type Json,
+  type ProbeOutcome
+} from '@instar/core'
 import { encodeValue } from '@instar/simulator-runtime/codec'
-import type { CallPort, Probe } from './driver.js'
+import type { CallPort, ProbeEffect } from './driver.js'
 
 /** Calls the probe method that the upgrade specifies. A timeout gives the code `DeadlineExceeded`. Never throws. */
-export async function askProbe(
+export async function callProbeMethod(
   host: CallPort,
   self: string,
-  { version, className, revision, method, args, timeoutMs }: Probe,
+  { version, className, revision, method, args, timeoutMs }: ProbeEffect,
   stopping: AbortSignal
 ): Promise<ProbeOutcome> {
-  if (!host.serving) return failedProbe(new CallError('Upgrading', { message: 'no host process accepts calls now' }))
+  if (!host.serving)
+    return toFailedProbeOutcome(new CallError('Upgrading', { message: 'no host process accepts calls now' }))
   // The arguments are a valid JSON array, because they were checked when the descriptor was validated.
   const body = encodeValue(JSON.parse(args) as Json[])
   const late = AbortSignal.timeout(timeoutMs)
   const signal = AbortSignal.any([stopping, late])
   const tooLate = () =>
     new CallError('DeadlineExceeded', {
-      message: `it did not answer within ${timeoutMs} ms ${raiseWords('limitFactor', 'health.probe.timeoutMs')}`
+      message: `it did not answer within ${timeoutMs} ms ${formatRaiseTimeoutHint('limitFactor', 'health.probe.timeoutMs')}`
     })
   const call = {
     version,
@@ -31,12 +40,12 @@ export async function askProbe(
     await unlessAborted(host.call({ ...call, revision, method }, body, signal), late, tooLate)
     return { of: 'probe', ok: true }
   } catch (thrown) {
-    return failedProbe(thrown)
+    return toFailedProbeOutcome(thrown)
   }
 }
 
 /** Converts the error that a probe has thrown into a failed outcome. */
-export function failedProbe(thrown: unknown): ProbeOutcome {
+export function toFailedProbeOutcome(thrown: unknown): ProbeOutcome {
   const code = thrown instanceof CallError ? thrown.code : 'Failed'
-  return { of: 'probe', ok: false, code, cause: toReason('probe', messageOf(thrown, 200)) }
+  return { of: 'probe', ok: false, code, cause: createFailureReason('probe', messageOf(thrown, 200)) }
 }

@@ -1,13 +1,13 @@
 // A *route* groups the requests that run the same code, such as `GET /invoices/<n>`. The trial and the replay both evaluate responses per route.
 
 /** Matches each part of a path that is more than a plain word. A long run of letters, or many capitals, may be a secret. */
-const unusualPart = /(?<![^/.])(?=[^/.]*?(?:[^/.A-Za-z_-]|[A-Za-z]{20})|(?=[^/.]{14})(?:[^/.A-Z]*[A-Z]){4})[^/.]+/g
+const variablePathPart = /(?<![^/.])(?=[^/.]*?(?:[^/.A-Za-z_-]|[A-Za-z]{20})|(?=[^/.]{14})(?:[^/.A-Z]*[A-Z]){4})[^/.]+/g
 const patternCharactersMax = 120
 
 /** Masks the numbers, hashes and tokens in a path. Short names such as `v1` and `oauth2` stay. */
-export function toPattern(path: string): string {
+export function toRoutePattern(path: string): string {
   return path
-    .replace(unusualPart, part => (/^\d+$/.test(part) ? '<n>' : /^[A-Za-z]\w{1,5}$/.test(part) ? part : '<id>'))
+    .replace(variablePathPart, part => (/^\d+$/.test(part) ? '<n>' : /^[A-Za-z]\w{1,5}$/.test(part) ? part : '<id>'))
     .slice(0, patternCharactersMax)
 }
 
@@ -68,7 +68,7 @@ export class RouteTable<Value> {
 
   /** Returns the values of all routes, round-robin across the branches, so that many similar routes do not push a rare one to the end. */
   values(): Value[] {
-    return routesInTurn(this.#root).map(route => this.get(route) as Value)
+    return listRoutesRoundRobin(this.#root).map(route => this.get(route) as Value)
   }
 
   #add(route: string, value: Value) {
@@ -88,7 +88,7 @@ export class RouteTable<Value> {
   #evict(): void {
     let branch = this.#root
     for (const fork of this.#forks) if (fork.children.size > branch.children.size) branch = fork
-    while (branch.route === undefined) branch = leastUsedChild(branch)
+    while (branch.route === undefined) branch = selectChildToEvict(branch)
     this.delete(branch.route)
   }
 }
@@ -97,17 +97,17 @@ function createBranch(parent: Branch | undefined, name: string): Branch {
   return { parent, name, children: new Map(), uses: 0, lastUse: 0 }
 }
 
-function routesInTurn({ route, children }: Branch): string[] {
+function listRoutesRoundRobin({ route, children }: Branch): string[] {
   if (route !== undefined) return [route]
   return [...children.values()]
     .sort((a, b) => b.uses - a.uses)
-    .flatMap(child => [...routesInTurn(child).entries()])
+    .flatMap(child => [...listRoutesRoundRobin(child).entries()])
     .sort(([turn], [otherTurn]) => turn - otherTurn)
     .map(([, each]) => each)
 }
 
 /** Returns the oldest child that was used only once, or else the one whose last use is the oldest. */
-function leastUsedChild({ children }: Branch): Branch {
+function selectChildToEvict({ children }: Branch): Branch {
   for (const child of children.values()) if (child.uses === 1) return child
   return [...children.values()].reduce((oldest, each) => (each.lastUse < oldest.lastUse ? each : oldest))
 }

@@ -1,10 +1,10 @@
-import { InstarError, messageOf, type ErrorCode, type RehearsedPlans, type RehearsedState } from '@instar/core'
-import { FreeSpaceWatch, spareBytes, type ScratchFolder } from '@instar/disk'
+import { InstarError, messageOf, type ErrorCode, type RehearsedPlans, type StateRehearsalSummary } from '@instar/core'
+import { computeDiskReserveBytes, FreeSpaceMonitor, type ScratchFolder } from '@instar/disk'
 import type { Logger } from 'pino'
 import { toDriverError } from './switch.js'
 
 /** A request to rehearse an upgrade on a copy of the state. */
-export interface StateRehearsal extends Omit<RehearsedPlans, 'stateVersion'> {
+export interface StateRehearsalRequest extends Omit<RehearsedPlans, 'stateVersion'> {
   readonly signal: AbortSignal
   readonly onProgress: (progress: StateRehearsalProgress) => void
 }
@@ -27,7 +27,7 @@ export type StateRehearsalResult =
   | { readonly ok: false; readonly error: InstarError; readonly transient: boolean }
 
 /** The measurements of a rehearsal. `diskBytes` is actual disk usage. All other sizes add up the lengths of keys, values and files. */
-export interface StateRehearsalReport extends Omit<RehearsedState, 'atMs'> {
+export interface StateRehearsalReport extends Omit<StateRehearsalSummary, 'atMs'> {
   readonly entriesAfter: number
   readonly copyMs: number
   readonly elapsedMs: number
@@ -37,7 +37,7 @@ export interface StateRehearsalReport extends Omit<RehearsedState, 'atMs'> {
   readonly back?: { readonly pauseMs: number; readonly entries: number; readonly differs: number }
 }
 
-interface CopyPlace {
+interface RehearsalStorage {
   readonly scratch: () => ScratchFolder
   /** Returns other folders to which the rehearsal writes. Their free space is monitored too. */
   readonly others?: () => readonly string[]
@@ -48,29 +48,33 @@ interface CopyPlace {
 
 /** Calls `run` with a temporary folder that has space for a copy of the state, and aborts `run` before the disk fills up. Never rejects. */
 export async function rehearseOnCopy(
-  { scratch: findScratch, others, measure, log }: CopyPlace,
-  rehearsal: StateRehearsal,
+  { scratch: findScratch, others, measure, log }: RehearsalStorage,
+  rehearsal: StateRehearsalRequest,
   run: (folder: string, signal: AbortSignal) => Promise<Omit<StateRehearsalReport, 'elapsedMs'>>
 ): Promise<StateRehearsalResult> {
   const begunMs = performance.now()
-  const isShort = new AbortController()
+  const lowDiskSpace = new AbortController()
   let scratch: ScratchFolder | undefined
   let folder: string | undefined
-  const watches: FreeSpaceWatch[] = []
+  const watches: FreeSpaceMonitor[] = []
   try {
     scratch = findScratch()
     folder = await scratch.make('copy-')
-    const onShort = (error: unknown): void => isShort.abort(error)
+    const onShort = (error: unknown): void => lowDiskSpace.abort(error)
     for (const each of [folder, ...(others?.() ?? [])])
-      watches.push(new FreeSpaceWatch({ folder: each, leaveFreeBytes: await spareBytes(each), onShort }))
-    if (measure) await watches[0]?.assertRoomFor(await measure(), 'a rehearsal on a copy of the state')
-    const report = await run(folder, AbortSignal.any([rehearsal.signal, isShort.signal]))
+      watches.push(new FreeSpaceMonitor({ folder: each, leaveFreeBytes: await computeDiskReserveBytes(each), onShort }))
+    if (measure) await watches[0]?.assertFreeSpace(await measure(), 'a rehearsal on a copy of the state')
+    const report = await run(folder, AbortSignal.any([rehearsal.signal, lowDiskSpace.signal]))
     return { ok: true, report: { ...report, elapsedMs: performance.now() - begunMs } }
   } catch (thrown) {
     // If the disk became too full, the thrown error is only a consequence.
-    const error: unknown = isShort.signal.aborted ? isShort.signal.reason : thrown
-    const cause = error instanceof NotTried ? error.cause : error
-    return { ok: false, error: toDriverError(cause, rehearsal.signal), transient: !isVerdict(error, rehearsal.signal) }
+    const error: unknown = lowDiskSpace.signal.aborted ? lowDiskSpace.signal.reason : thrown
+    const cause = error instanceof RehearsalNotRunError ? error.cause : error
+    return {
+      ok: false,
+      error: toDriverError(cause, rehearsal.signal),
+      transient: !isUpgradeAtFault(error, rehearsal.signal)
+    }
   } finally {
     for (const each of watches) each.stop()
     if (folder !== undefined)
@@ -83,13 +87,13 @@ export async function rehearseOnCopy(
 }
 
 /** Thrown when a rehearsal fails for a reason unrelated to the upgrade. `cause` holds that reason. */
-export class NotTried extends Error {
+export class RehearsalNotRunError extends Error {
   constructor(override readonly cause: unknown) {
     super(messageOf(cause))
   }
 }
 
-const verdicts: ReadonlySet<ErrorCode> = new Set([
+const upgradeFaultCodes: ReadonlySet<ErrorCode> = new Set([
   'TransformFailed',
   'TransformTimeout',
   'BundleLoadFailed',
@@ -97,6 +101,6 @@ const verdicts: ReadonlySet<ErrorCode> = new Set([
 ])
 
 /** Whether the upgrade is blamed for an error. After any other error, the rehearsal can be repeated. */
-export function isVerdict(thrown: unknown, signal: AbortSignal): boolean {
-  return thrown instanceof InstarError && !signal.aborted && verdicts.has(thrown.code)
+export function isUpgradeAtFault(thrown: unknown, signal: AbortSignal): boolean {
+  return thrown instanceof InstarError && !signal.aborted && upgradeFaultCodes.has(thrown.code)
 }

@@ -1,10 +1,10 @@
 import { setTimeout as wait } from 'node:timers/promises'
-import { InstarError, defined, type FoundState } from '@instar/core'
-import { damagedState, Pace, readStateMeta } from '@instar/simulator-runtime/host'
+import { InstarError, omitUndefined, type StoredStateVersion } from '@instar/core'
+import { BackgroundThrottle, createDamagedStateFileError, readStateMeta } from '@instar/simulator-runtime/host'
 import type { Logger } from 'pino'
 import { TableVerifier } from '@instar/disk/level'
 
-interface StateTablesInit {
+interface StateTableCheckerInit {
   readonly directory: string
   readonly log: Logger
   /** Returns monotonic milliseconds. */
@@ -15,12 +15,12 @@ interface StateTablesInit {
  * Checks the table files of the state database for damage, before a process opens the state. The peer checks all tables when it starts.
  * Before each switch to another host process, it checks the new tables while the old host still serves calls.
  */
-export class StateTables {
+export class StateTableChecker {
   /** The tables that were found undamaged since the peer started. */
   readonly whole = new TableVerifier()
-  readonly #init: StateTablesInit
+  readonly #init: StateTableCheckerInit
 
-  constructor(init: StateTablesInit) {
+  constructor(init: StateTableCheckerInit) {
     this.#init = init
   }
 
@@ -30,25 +30,27 @@ export class StateTables {
    * @param restFactor - the highest ratio of pause time to checking time. The pauses keep the running host responsive.
    * @throws InstarError StateDamaged, Stopped
    */
-  async look(signal: AbortSignal, restFactor: number): Promise<void> {
+  async checkNewTables(signal: AbortSignal, restFactor: number): Promise<void> {
     const { now, directory, log } = this.#init
     const begun = now()
-    const pace = new Pace({ signal })
-    const pause = (tookMs: number): Promise<void> => pace.rest(tookMs, restFactor)
-    const read = await this.whole.look({ directory, damaged: damagedState, signal, pause }).catch((thrown: unknown) => {
-      if (!signal.aborted) throw thrown
-      throw new InstarError(
-        'Stopped',
-        'The check of the state was interrupted, because the peer or the switch was stopped.'
-      )
-    })
+    const pace = new BackgroundThrottle({ signal })
+    const pause = (tookMs: number): Promise<void> => pace.pauseAfterStep(tookMs, restFactor)
+    const read = await this.whole
+      .verify({ directory, damaged: createDamagedStateFileError, signal, pause })
+      .catch((thrown: unknown) => {
+        if (!signal.aborted) throw thrown
+        throw new InstarError(
+          'Stopped',
+          'The check of the state was interrupted, because the peer or the switch was stopped.'
+        )
+      })
     if (read.tables > 0)
       log.info({ ...read, elapsedMs: Math.round(now() - begun) }, 'checked the tables of the state and found no damage')
   }
 }
 
-const tries = 100
-const pauseMs = 100
+const attemptsMax = 100
+const retryDelayMs = 100
 
 /**
  * Reads the version of the peer's state before the service starts (§10). Returns undefined if there is no state yet. Checks all table
@@ -56,17 +58,20 @@ const pauseMs = 100
  *
  * @throws InstarError StateDamaged, DataDirectoryInUse, DiskFull
  */
-export async function findState(directory: string, tables: TableVerifier): Promise<FoundState | undefined> {
+export async function loadStateVersion(
+  directory: string,
+  tables: TableVerifier
+): Promise<StoredStateVersion | undefined> {
   for (let attempt = 1; ; attempt++) {
     try {
       const meta = await readStateMeta(directory, tables)
       if (meta === undefined) return undefined
       const { current: version, chainId, walked, steps } = meta
-      return { version, chainId, ...defined({ walkedTo: walked?.meta.current, steps }) }
+      return { version, chainId, ...omitUndefined({ walkedTo: walked?.meta.current, steps }) }
     } catch (thrown) {
       const held = thrown instanceof InstarError && thrown.code === 'DataDirectoryInUse'
-      if (!held || attempt === tries) throw thrown
-      await wait(pauseMs)
+      if (!held || attempt === attemptsMax) throw thrown
+      await wait(retryDelayMs)
     }
   }
 }

@@ -1,11 +1,11 @@
 import { InstarError, messageOf, type StateMeta, type SwitchStage } from '@instar/core'
-import { machineFaultIn, type BuildProgress } from '@instar/simulator-runtime/host'
+import { findMachineFault, type TwinBuildProgress } from '@instar/simulator-runtime/host'
 
 export interface SwitchOptions {
   /** Cancels the switch. It has no effect once the state has the new version. */
   readonly signal?: AbortSignal | undefined
   /** Runs at each stage, and for progress within a stage. */
-  readonly onStage?: ((stage: SwitchStage, detail: StageDetail) => void) | undefined
+  readonly onStage?: ((stage: SwitchStage, detail: SwitchStageDetail) => void) | undefined
 }
 
 /** The result of a switch. An error is part of the result, and is not thrown. */
@@ -18,7 +18,7 @@ interface SwitchSuccess {
   /**
    * The simulation objects that are still building their own state. Their versions are not served yet. The map changes while the host runs.
    */
-  readonly building: ReadonlyMap<number, BuildProgress>
+  readonly building: ReadonlyMap<number, TwinBuildProgress>
   /**
    * Whether the new version's first start, which may include a migration, is still running after the switch. The driver reports its outcome
    * later (R25).
@@ -56,7 +56,7 @@ interface SwitchTimings {
 }
 
 /** Progress within a stage, for the status and the log. */
-export interface StageDetail {
+export interface SwitchStageDetail {
   /** How much of the snapshot has been copied while the old version still serves. */
   readonly snapshotBytes?: number
   /** Set when the switch begins to wait for requests whose bodies are still being transferred. */
@@ -67,7 +67,7 @@ export interface StageDetail {
 }
 
 /** Reports the stages of one switch, and measures them. */
-export class SwitchClock {
+export class SwitchStageTimer {
   /** The last stage that the switch has reached. */
   stage: SwitchStage | undefined
   readonly #onStage: SwitchOptions['onStage']
@@ -79,14 +79,14 @@ export class SwitchClock {
     this.#onStage = onStage
   }
 
-  readonly reached = (stage: SwitchStage, detail: StageDetail = {}): void => {
+  readonly reached = (stage: SwitchStage, detail: SwitchStageDetail = {}): void => {
     this.stage = stage
     this.#stagesMs[stage] ??= msSince(this.#begunMs)
     this.#onStage?.(stage, detail)
   }
 
   /** Records the start of the pause, during which calls wait. */
-  hold(): void {
+  markPauseStart(): void {
     this.#heldMs ??= performance.now()
   }
 
@@ -101,7 +101,7 @@ export class SwitchClock {
  */
 export function toDriverError(thrown: unknown, signal: AbortSignal): InstarError {
   if (thrown instanceof InstarError) return thrown
-  if (machineFaultIn(thrown) !== undefined)
+  if (findMachineFault(thrown) !== undefined)
     return new InstarError(
       'ProcessNotStarted',
       `A system call failed on this machine (${messageOf(thrown)}). If that repeats, check its disk and its limit of open files.`,
@@ -112,7 +112,7 @@ export function toDriverError(thrown: unknown, signal: AbortSignal): InstarError
 }
 
 /** Whether an error says that a process was killed from outside, for example by the kernel when memory ran low. */
-export function wasKilled({ detail }: InstarError): boolean {
+export function isKilledProcessError({ detail }: InstarError): boolean {
   return /^SIG(KILL|TERM)/.test(String(detail['how']))
 }
 

@@ -1,8 +1,8 @@
 import { expect, it } from 'vitest'
-import { CallWindow } from '../src/health-watch.js'
+import { CallStatsWindow } from '../src/health-watch.js'
 
 it('drops an error only after ten more minutes and a thousand more calls', () => {
-  const window = new CallWindow(0)
+  const window = new CallStatsWindow(0)
   const errorsAfter = (calls: number, minute: number): number => {
     for (let i = 0; i < calls; i++) window.count(1)
     window.rotate(minute * 60_000)

@@ -4,15 +4,15 @@ import {
   defaultTiming,
   findLineage,
   type ClassUpgrade,
+  type CoreEvent,
   type Descriptor,
-  type Fact,
   type HostPlan,
   type PeerState,
   type VersionProgress
 } from '@instar/core'
 import { afterEach, beforeEach, expect, it, vi } from 'vitest'
 import type { HostCallHeader } from '../src/driver.js'
-import { HealthWatch, type CallFailure } from '../src/health-watch.js'
+import { CallHealthMonitor, type CallFailure } from '../src/health-watch.js'
 
 const network = 'ab'.repeat(32)
 
@@ -70,21 +70,21 @@ const call = { revision: 1, method: 'add', caller: 'ada' }
 const threw = { code: 'OutOfContract' } as const
 
 let state: PeerState
-let facts: Fact[]
+let facts: CoreEvent[]
 let isDiskAtFault: boolean
-let watch: HealthWatch
+let watch: CallHealthMonitor
 beforeEach(() => {
   vi.useFakeTimers()
   state = stateOfNetwork()
   facts = []
   isDiskAtFault = false
-  watch = new HealthWatch({
+  watch = new CallHealthMonitor({
     state: () => state,
     input: fact => facts.push(fact),
     isDiskAtFault: () => isDiskAtFault,
     now: () => Date.now()
   })
-  watch.changed()
+  watch.onStateChanged()
 })
 afterEach(() => {
   watch.stop()
@@ -94,16 +94,16 @@ afterEach(() => {
 type TimedFailure = CallFailure & { readonly elapsedMs?: number }
 
 function answer(failure?: TimedFailure, over: Partial<HostCallHeader> = {}): void {
-  watch.answered(watch.windowOf({ ...call, ...over }), { ...call, ...over }, failure?.elapsedMs ?? 1, failure)
+  watch.recordResponse(watch.selectWindow({ ...call, ...over }), { ...call, ...over }, failure?.elapsedMs ?? 1, failure)
 }
 
 function beginTrial(version: number, round = 0): void {
   state.running = version
   state.versions.set(version, { version, phase: 'trial', trial: { round } } as VersionProgress)
-  watch.changed()
+  watch.onStateChanged()
 }
 
-function lastReport(): Fact | undefined {
+function lastReport(): CoreEvent | undefined {
   vi.advanceTimersByTime(1000)
   return facts.at(-1)
 }
@@ -112,9 +112,9 @@ it('reports a trial with the calls of the old version, and with the last failed 
   answer()
   answer(threw)
   expect(lastReport()).toBeUndefined()
-  const begunBefore = watch.windowOf(call)
+  const begunBefore = watch.selectWindow(call)
   beginTrial(2)
-  watch.answered(begunBefore, call, 1)
+  watch.recordResponse(begunBefore, call, 1)
   answer(threw)
   const before = { calls: 2, errors: 1 }
   expect(lastReport()).toMatchObject({ version: 2, figures: { calls: 1, errors: 1 }, before, lastError: call })
@@ -161,7 +161,7 @@ it.each([
   [[3, 1001, 60_000], 1091],
   [[3, 1e9, 1e9], 1_024_000]
 ])('reports the median of %j as %i ms, also for the old version', (times, medianMs) => {
-  for (const ms of times) watch.answered(watch.windowOf(call), call, ms)
+  for (const ms of times) watch.recordResponse(watch.selectWindow(call), call, ms)
   beginTrial(2)
   expect(lastReport()).toMatchObject({ answers: { timed: 0 }, answersBefore: { timed: 3, medianMs } })
 })
@@ -178,7 +178,7 @@ it('counts neither probes, nor built-in methods, nor errors on a full disk', () 
 
 it('compares the calls of a simulation object with those of the running version', () => {
   state.versions.set(2, { version: 2, phase: 'waiting' } as VersionProgress)
-  watch.changed()
+  watch.onStateChanged()
   answer()
   answer(threw, { revision: 2 })
   expect(lastReport()).toMatchObject({ version: 2, figures: { calls: 1, errors: 1 }, before: { calls: 1, errors: 0 } })
@@ -195,11 +195,11 @@ it("starts counting only after the policy's waiting time", () => {
 it('counts outgoing calls apart, for the version and the host that have made them', () => {
   const lastError = { receiver: 'bob', method: 'keep', code: 'InvalidInput' }
   const made = (plan: number, version: number, calls: number) =>
-    watch.callsEnded(plan, { version, calls, errors: 1, lastError })
+    watch.recordOutgoingCalls(plan, { version, calls, errors: 1, lastError })
   const before = { calls: 100, errors: 1 }
   state.host.plan = { plan: 7 } as HostPlan
   state.versions.set(2, { version: 2, phase: 'waiting' } as VersionProgress)
-  watch.changed()
+  watch.onStateChanged()
   made(7, 1, 100)
   made(7, 2, 3)
   expect(lastReport()).toMatchObject({ version: 2, outgoing: { figures: { calls: 3, errors: 1 }, before } })
@@ -235,7 +235,7 @@ it('reports a method that worked before the switch, and has five errors without 
 it('goes on with the failing route of an inconclusive result after a restart', () => {
   state.running = 2
   state.versions.set(2, { version: 2, phase: 'trial', trial: { round: 0, doubt: { route: 'add' } } } as VersionProgress)
-  watch.changed()
+  watch.onStateChanged()
   expect(lastReport()).toMatchObject({ failingRoutes: ['add'] })
   answer()
   expect(lastReport()).toMatchObject({ failingRoutes: [] })
@@ -249,7 +249,7 @@ it.for([
   beginTrial(2)
   fail('add')
   if (phase === 'committed') state.versions.set(2, { version: 2, phase } as VersionProgress)
-  watch.changed()
+  watch.onStateChanged()
   beginTrial(3)
   vi.advanceTimersByTime(5000)
   fail('add')

@@ -1,5 +1,5 @@
 import { afterEach, beforeEach, expect, it, vi } from 'vitest'
-import { LoadWatch } from '../src/load-watch.js'
+import { CallRateMonitor } from '../src/load-watch.js'
 
 beforeEach(() => vi.useFakeTimers())
 afterEach(() => vi.useRealTimers())
@@ -7,7 +7,7 @@ afterEach(() => vi.useRealTimers())
 it('reports the calls of each second, and only when their number has changed', () => {
   let calls = 0
   const reports: number[] = []
-  const watch = new LoadWatch({ calls: () => calls, now: () => Date.now(), report: load => reports.push(load) })
+  const watch = new CallRateMonitor({ calls: () => calls, now: () => Date.now(), report: load => reports.push(load) })
   calls += 500
   vi.advanceTimersByTime(10_000)
   calls += 500

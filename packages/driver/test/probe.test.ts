@@ -1,7 +1,7 @@
 import { CallError, type Effect } from '@instar/core'
 import { expect, it } from 'vitest'
 import type { CallPort } from '../src/driver.js'
-import { askProbe } from '../src/probe.js'
+import { callProbeMethod } from '../src/probe.js'
 
 const probe: Extract<Effect, { effect: 'probe' }> = {
   effect: 'probe',
@@ -22,7 +22,8 @@ function hostThat(answers: (method: string) => boolean): Pick<CallPort, 'call' |
   }
 }
 
-const ask = (host: Pick<CallPort, 'call' | 'serving'>) => askProbe(host, 'me', probe, new AbortController().signal)
+const ask = (host: Pick<CallPort, 'call' | 'serving'>) =>
+  callProbeMethod(host, 'me', probe, new AbortController().signal)
 
 it('reports a timeout if the object does not answer', async () => {
   expect(await ask(hostThat(() => true))).toMatchObject({ ok: true })

@@ -1,5 +1,5 @@
 import { expect, it } from 'vitest'
-import { RouteTable, toPattern } from '../src/routes.js'
+import { RouteTable, toRoutePattern } from '../src/routes.js'
 
 it.for([
   ['/api/v1/oauth2/query_range', '/api/v1/oauth2/query_range'],
@@ -10,7 +10,7 @@ it.for([
   ['/share/ABCp_xKqz-RtbWma/activeTargetsCount', '/share/<id>/activeTargetsCount'],
   ['/users/ada%40example/`advice`', '/users/<id>/<id>']
 ])('masks %s as %s', ([path, pattern]) => {
-  expect(toPattern(path!)).toBe(pattern)
+  expect(toRoutePattern(path!)).toBe(pattern)
 })
 
 const real = Array.from({ length: 120 }, (_, i) => `GET /part${i % 6}/group${i % 20}/page${i}`)

@@ -1,5 +1,5 @@
 import { expect, it } from 'vitest'
-import { isVerdict } from '../src/state-rehearsal.js'
+import { isUpgradeAtFault } from '../src/state-rehearsal.js'
 import { toDriverError } from '../src/switch.js'
 
 const { signal } = new AbortController()
@@ -7,10 +7,10 @@ const failedRead = (code: string) => Object.assign(new Error(`${code}: read`), {
 
 it.for(['EIO', 'EMFILE', 'ENOSPC'])('blames no version if a system call of the peer fails with %s', code => {
   const error = toDriverError(failedRead(code), signal)
-  expect(isVerdict(error, signal)).toBe(false)
+  expect(isUpgradeAtFault(error, signal)).toBe(false)
   expect(error.message).toContain(code)
 })
 
 it('blames the version for any other error', () => {
-  expect(isVerdict(toDriverError(failedRead('ENOEXEC'), signal), signal)).toBe(true)
+  expect(isUpgradeAtFault(toDriverError(failedRead('ENOEXEC'), signal), signal)).toBe(true)
 })

@@ -1,7 +1,7 @@
 import type { SimulationDefinition, UpgradeDefinition } from '@instar/simulator-runtime'
 import { checkUpgrade, describeReport, type CheckUpgradeInit } from '@instar/check'
 import { describe, expect, it } from 'vitest'
-import { randomOf } from '../../../test/draw.js'
+import { createSeededRandom } from '../../../test/draw.js'
 import { budget, propertyRuns, propertyTimeout } from '../../../test/property-budget.js'
 import fileAccessSpecification from '../src/file-access/v2.specification.js'
 import {
@@ -75,7 +75,7 @@ const examples: Readonly<Record<string, Checked>> = {
 }
 
 /** The main CI job uses a fixed seed, so that its result depends only on the commit. */
-const seed = budget(1, Math.floor(randomOf('upgrade check')() * 2 ** 31))
+const seed = budget(1, Math.floor(createSeededRandom('upgrade check')() * 2 ** 31))
 
 describe('upgrade check finds no mistake in', () => {
   it.each(Object.keys(examples))('%s', { timeout: propertyTimeout(120_000) }, async name => {

@@ -8,7 +8,7 @@ import { join } from 'node:path'
 export type Versions = readonly [ClassDefinition, ...UpgradeDefinition[]]
 
 /** A reference model that computes the expected result of any call at any version (R9). */
-export interface Reference {
+export interface ReferenceModel {
   /** Returns the correct result, or `'Failed'` if the call must fail with that error. */
   call(version: number, method: string, args: readonly unknown[]): unknown
   /**
@@ -20,7 +20,7 @@ export interface Reference {
 
 export interface Example {
   readonly versions: Versions
-  readonly reference: () => Reference
+  readonly reference: () => ReferenceModel
   readonly commands: (version: number) => fc.Arbitrary<Call>
   /** Returns queries that together show the complete state of a version. The test runs them after every step. */
   readonly queries: (version: number) => readonly Call[]
@@ -34,9 +34,12 @@ export type Event = (typeof events)[number]
  * One step of a random history: an event or a call. A call step contains one call for each version, because the generator cannot know which
  * versions the peer will be serving.
  */
-export type Step = { readonly event: Event } | { readonly at: number; readonly calls: readonly Call[] }
+export type HistoryStep = { readonly event: Event } | { readonly at: number; readonly calls: readonly Call[] }
 
-export function histories(example: Example, length: { minLength: number; maxLength: number }): fc.Arbitrary<Step[]> {
+export function arbitraryHistories(
+  example: Example,
+  length: { minLength: number; maxLength: number }
+): fc.Arbitrary<HistoryStep[]> {
   const calls = fc.tuple(...example.versions.map((_, i) => example.commands(i + 1)))
   const call = fc.record({ at: fc.nat(example.versions.length - 1), calls })
   // `introduce` is more frequent than other events, so that most calls happen while several versions are served.
@@ -45,7 +48,7 @@ export function histories(example: Example, length: { minLength: number; maxLeng
 }
 
 /** Creates a history from events such as `upgrade`, and from calls such as `[2, 'getColor', 1]`. */
-export function steps(...written: ReadonlyArray<Event | readonly [version: number, ...Call]>): Step[] {
+export function createHistory(...written: ReadonlyArray<Event | readonly [version: number, ...Call]>): HistoryStep[] {
   return written.map(each => {
     if (typeof each === 'string') return { event: each }
     const [version, ...call] = each
@@ -57,7 +60,7 @@ export function steps(...written: ReadonlyArray<Event | readonly [version: numbe
  * Runs a history, and compares every result with that of the reference model (R7, R8, R10).
  * @returns a transcript of the steps up to the first wrong result, or undefined if all results were correct
  */
-export async function flawOf(example: Example, history: readonly Step[]): Promise<string | undefined> {
+export async function validateHistory(example: Example, history: readonly HistoryStep[]): Promise<string | undefined> {
   const { versions } = example
   const directory = await mkdtemp(join(tmpdir(), 'instar-history-'))
   const failures: string[] = []
@@ -70,30 +73,30 @@ export async function flawOf(example: Example, history: readonly Step[]): Promis
   const served = { low: 1, high: 1 }
   const transcript: string[] = []
 
-  async function flawOfCall(version: number, [method, ...args]: Call): Promise<string | undefined> {
-    const answer = await object.call(version, method, args).catch((error: unknown) => (error as { code: unknown }).code)
-    const line = `v${version}.${method}(${args.map(show).join(', ')}) = ${show(answer)}`
+  async function validateCall(version: number, [method, ...args]: Call): Promise<string | undefined> {
+    const result = await object.call(version, method, args).catch((error: unknown) => (error as { code: unknown }).code)
+    const line = `v${version}.${method}(${args.map(formatValue).join(', ')}) = ${formatValue(result)}`
     if (failures.length > 0) return `${line}: ${failures.join(', ')}`
-    if (answer === 'Disallowed') return version === object.current ? `${line}, by the current object` : undefined
+    if (result === 'Disallowed') return version === object.current ? `${line}, by the current object` : undefined
     const expected = reference.call(version, method, args)
-    return show(answer) === show(expected) ? undefined : `${line}, not ${show(expected)}`
+    return formatValue(result) === formatValue(expected) ? undefined : `${line}, not ${formatValue(expected)}`
   }
 
-  async function flawOfStep(step: Step): Promise<string | undefined> {
+  async function validateStep(step: HistoryStep): Promise<string | undefined> {
     if ('event' in step) {
-      if (await happen(object, step.event, served, versions.length, reference)) transcript.push(step.event)
+      if (await triggerEvent(object, step.event, served, versions.length, reference)) transcript.push(step.event)
     } else {
       // Choose one of the versions that are served now.
       const version = served.low + (step.at % (served.high - served.low + 1))
       const [method, ...args] = step.calls[version - 1] ?? ['']
-      const flaw = await flawOfCall(version, [method, ...args])
-      if (flaw !== undefined) return flaw
-      transcript.push(`v${version}.${method}(${args.map(show).join(', ')})`)
+      const problem = await validateCall(version, [method, ...args])
+      if (problem !== undefined) return problem
+      transcript.push(`v${version}.${method}(${args.map(formatValue).join(', ')})`)
     }
     for (let version = served.low; version <= served.high; version++) {
       for (const query of example.queries(version)) {
-        const flaw = await flawOfCall(version, query)
-        if (flaw !== undefined) return flaw
+        const problem = await validateCall(version, query)
+        if (problem !== undefined) return problem
       }
     }
     return undefined
@@ -101,8 +104,8 @@ export async function flawOf(example: Example, history: readonly Step[]): Promis
 
   try {
     for (const step of history) {
-      const flaw = await flawOfStep(step)
-      if (flaw !== undefined) return [...transcript, flaw].join('\n')
+      const problem = await validateStep(step)
+      if (problem !== undefined) return [...transcript, problem].join('\n')
     }
     return undefined
   } finally {
@@ -111,7 +114,7 @@ export async function flawOf(example: Example, history: readonly Step[]): Promis
   }
 }
 
-function show(value: unknown): string {
+function formatValue(value: unknown): string {
   const sorted = (_: string, each: unknown): unknown =>
     typeof each === 'object' && each !== null && !Array.isArray(each)
       ? Object.fromEntries(Object.entries(each).sort(([a], [b]) => (a < b ? -1 : 1)))
@@ -120,12 +123,12 @@ function show(value: unknown): string {
 }
 
 /** Triggers an event. @returns false if the event is not possible now */
-async function happen(
+async function triggerEvent(
   object: TestObject,
   event: Event,
   served: { low: number; high: number },
   newest: number,
-  reference: Reference
+  reference: ReferenceModel
 ): Promise<boolean> {
   switch (event) {
     case 'introduce':

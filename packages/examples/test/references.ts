@@ -1,9 +1,9 @@
 import fc from 'fast-check'
 import { colours, defaultMode, everyone, type Acl, type Colour, type Mode } from '../src/index.js'
-import type { Call, Reference } from './histories.js'
+import type { Call, ReferenceModel } from './histories.js'
 
 /** Computes the expected results for the integer set (reference example A), by storing the colour of each element. */
-class ColouredIntegers implements Reference {
+class ColouredIntegers implements ReferenceModel {
   readonly #items = new Map<number, Colour>()
 
   call(_version: number, method: string, [x, color]: readonly [number, Colour]): unknown {
@@ -39,14 +39,14 @@ class ColouredIntegers implements Reference {
   }
 }
 
-export const integers = {
+export const integerSetExample = {
   reference: () => new ColouredIntegers(),
   commands(version: number): fc.Arbitrary<Call> {
     const x = fc.integer({ min: 1, max: 3 })
     const color = fc.constantFrom(...colours)
     return version === 1
-      ? fc.oneof(callOf('insert', x), callOf('delete', x))
-      : fc.oneof(callOf('insertColor', x, color), callOf('delete', x))
+      ? fc.oneof(arbitraryCall('insert', x), arbitraryCall('delete', x))
+      : fc.oneof(arbitraryCall('insertColor', x, color), arbitraryCall('delete', x))
   },
   queries(version: number): readonly Call[] {
     const each = [1, 2, 3]
@@ -59,7 +59,7 @@ export const integers = {
   }
 }
 
-function callOf(method: string, ...args: Array<fc.Arbitrary<unknown>>): fc.Arbitrary<Call> {
+function arbitraryCall(method: string, ...args: Array<fc.Arbitrary<unknown>>): fc.Arbitrary<Call> {
   return fc.tuple(...args).map((given): Call => [method, ...given])
 }
 
@@ -67,7 +67,7 @@ function callOf(method: string, ...args: Array<fc.Arbitrary<unknown>>): fc.Arbit
  * Computes the expected results for the file permissions (reference example B), by storing each file's access control list. Version 1 uses
  * only the entries of the owner and of `everyone`.
  */
-class FilesWithLists implements Reference {
+class FilesWithLists implements ReferenceModel {
   readonly #files = new Map<string, { owner: string; acl: Acl }>()
 
   call(version: number, method: string, [name, second]: readonly [string, unknown]): unknown {
@@ -121,7 +121,7 @@ class FilesWithLists implements Reference {
   }
 }
 
-export const files = {
+export const filePermissionsExample = {
   reference: () => new FilesWithLists(),
   commands(version: number): fc.Arbitrary<Call> {
     const file = fc.constantFrom('f', 'g')
@@ -129,9 +129,11 @@ export const files = {
     const access = fc.record({ read: fc.boolean(), write: fc.boolean() })
     const acl = fc.dictionary(fc.constantFrom('alice', 'bob', everyone), access, { noNullPrototype: true })
     return fc.oneof(
-      callOf('create', file, user),
-      callOf('remove', file),
-      version === 1 ? callOf('chmod', file, fc.record({ owner: access, world: access })) : callOf('setAcl', file, acl)
+      arbitraryCall('create', file, user),
+      arbitraryCall('remove', file),
+      version === 1
+        ? arbitraryCall('chmod', file, fc.record({ owner: access, world: access }))
+        : arbitraryCall('setAcl', file, acl)
     )
   },
   queries(version: number): readonly Call[] {

@@ -28,11 +28,11 @@ import {
   intSetV1,
   type Colour
 } from '../src/index.js'
-import { flawOf, histories, steps, type Example, type Versions } from './histories.js'
+import { arbitraryHistories, createHistory, validateHistory, type Example, type Versions } from './histories.js'
 import * as references from './references.js'
 
-const integers = (...versions: Versions): Example => ({ versions, ...references.integers })
-const files = (...versions: Versions): Example => ({ versions, ...references.files })
+const integers = (...versions: Versions): Example => ({ versions, ...references.integerSetExample })
+const files = (...versions: Versions): Example => ({ versions, ...references.filePermissionsExample })
 const lengths = { minLength: 5, maxLength: 40 }
 
 const right: Readonly<Record<string, Example>> = {
@@ -56,8 +56,8 @@ describe('every sequence of calls and events', () => {
     async name => {
       const example = right[name] as Example
       await fc.assert(
-        fc.asyncProperty(histories(example, lengths), async history => {
-          expect(await flawOf(example, history)).toBeUndefined()
+        fc.asyncProperty(arbitraryHistories(example, lengths), async history => {
+          expect(await validateHistory(example, history)).toBeUndefined()
         }),
         { numRuns: propertyRuns(15, 800) }
       )
@@ -234,8 +234,8 @@ describe('the same test detects', () => {
   it.each(Object.keys(mistakes))('%s', { timeout: 120_000 }, async name => {
     const example = mistakes[name] as Example
     const run = await fc.check(
-      fc.asyncProperty(histories(example, { minLength: 20, maxLength: 60 }), async history => {
-        expect(await flawOf(example, history)).toBeUndefined()
+      fc.asyncProperty(arbitraryHistories(example, { minLength: 20, maxLength: 60 }), async history => {
+        expect(await validateHistory(example, history)).toBeUndefined()
       }),
       { numRuns: 300, seed: 1, endOnFailure: true }
     )
@@ -244,8 +244,8 @@ describe('the same test detects', () => {
 
   it('a mistake and reports the calls that lead to it', async () => {
     const wrong = mistakes['a shadow that ignores a deletion'] as Example
-    const history = steps('introduce', [2, 'insertColor', 1, 'red'], [1, 'delete', 1], [1, 'insert', 1])
-    expect(await flawOf(wrong, history)).toBe(
+    const history = createHistory('introduce', [2, 'insertColor', 1, 'red'], [1, 'delete', 1], [1, 'insert', 1])
+    expect(await validateHistory(wrong, history)).toBe(
       'introduce\nv2.insertColor(1, "red")\nv1.delete(1)\nv1.insert(1)\nv2.getColor(1) = "red", not "blue"'
     )
   })

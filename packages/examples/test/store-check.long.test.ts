@@ -3,7 +3,7 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { checkUpgrade, describeReport, type CheckBudget, type CheckReport } from '@instar/check'
 import { describe, expect, it, onTestFinished } from 'vitest'
-import { draw } from '../../../test/draw.js'
+import { sampleCases } from '../../../test/draw.js'
 import upgrade from '../src/store/causal-store.js'
 import specification from '../src/store/causal-store.specification.js'
 import first from '../src/store/store.js'
@@ -28,12 +28,12 @@ async function check(folder: string, seed: number, budget: CheckBudget = {}): Pr
 
 describe('upgrade check', { timeout: 600_000 }, () => {
   const seeds = Array.from({ length: 20 }, (_, i) => i + 1)
-  it.each(draw('seeds of the store', seeds))('passes the store with seed %i', async seed => {
+  it.each(sampleCases('seeds of the store', seeds))('passes the store with seed %i', async seed => {
     const report = await check(source, seed, { histories: 40 })
     expect(report.passed, describeReport(report)).toBe(true)
   })
 
-  it.each(draw('mistakes in the store', mistakes, each => each.file))(
+  it.each(sampleCases('mistakes in the store', mistakes, each => each.file))(
     'finds that $name',
     async ({ file, from, to }) => {
       const folder = await mkdtemp(join(tmpdir(), 'instar-planted-'))

@@ -1,11 +1,11 @@
 import { CallError } from '@instar/core'
 import fc from 'fast-check'
 import { describe, expect, it } from 'vitest'
-import { CheckedLoad, type StoreClient } from '../src/demo/checked-load.js'
+import { type StoreClient, VerifiedClientLoad } from '../src/demo/checked-load.js'
 import type { Sibling } from '../src/store/contracts.js'
 import { majority } from '../src/store/replica.js'
 import { Ring } from '../src/store/ring.js'
-import { survivors, toSibling, vectorOf } from '../src/store/siblings.js'
+import { mergeVersionVectors, survivors, toSibling } from '../src/store/siblings.js'
 
 describe('the ring', () => {
   it('lets a read ask all former owners of a key after a store has joined', () => {
@@ -38,7 +38,7 @@ describe('version vectors', () => {
     value: `at ${time}`,
     time,
     writer,
-    seen: { ...vectorOf(read), [writer]: time }
+    seen: { ...mergeVersionVectors(read), [writer]: time }
   })
   const [ada, ben] = [write('ada', 1), write('ben', 2)]
 
@@ -67,7 +67,7 @@ describe('the load of the demo', () => {
       write: (key, value) => Promise.resolve(void stored.set(key, value))
     }
     const { promise, resolve } = Promise.withResolvers<Error>()
-    const load = new CheckedLoad(new Map([['page', 'text']]), resolve)
+    const load = new VerifiedClientLoad(new Map([['page', 'text']]), resolve)
     await load.fill(sound)
     load.start({ ...sound, ...fault(sound) })
     return (await promise).message

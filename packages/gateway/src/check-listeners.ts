@@ -8,24 +8,24 @@ import { type OutgoingHttpHeaders, get, type IncomingMessage, type RequestOption
 import { once } from 'node:events'
 import { connect } from 'node:net'
 import { setTimeout as pause } from 'node:timers/promises'
-import { defined, isErrorStatus, messageOf } from '@instar/core'
-import { httpStatusOfGrpc } from '@instar/simulator-runtime/codec'
-import { askGrpcHealth } from '@instar/simulator-runtime/host'
-import { ownCheckMark } from './http/headers.js'
+import { isServerErrorStatus, messageOf, omitUndefined } from '@instar/core'
+import { httpStatusByGrpcStatus } from '@instar/simulator-runtime/codec'
+import { requestGrpcHealth } from '@instar/simulator-runtime/host'
+import { selfCheckHeaderValue } from './http/headers.js'
 import type { HttpSettings } from './http/settings.js'
 
 /** A listener to test, and how to reach its upstream service directly. */
-export interface CheckedListener extends AccessRules {
+export interface CheckedListener extends ListenerAccessRules {
   /** The version that each check request sends in the header `instar-version`, if any. */
   readonly version?: number | undefined
   /** The address of the program, or a function that returns whether the class passes the check. */
   readonly service: { readonly host: string; readonly port: number } | (() => Promise<boolean>)
 }
 
-const triesMax = 3
-const answerMs = 5000
+const attemptsMax = 3
+const responseTimeoutMs = 5000
 /** If a TCP server has neither sent data nor closed the connection after this time, it is assumed to wait for the client to send first. */
-const greetingMs = 1000
+const greetingTimeoutMs = 1000
 
 /**
  * Checks a listener, with up to three attempts. Returns the last failure if all attempts fail. Returns undefined if the listener works, or
@@ -37,7 +37,7 @@ export async function checkListener(listener: CheckedListener, signal: AbortSign
   const check = protocol === 'tcp:' ? checkTcp : checkHttp
   for (let tries = 1; ; tries++) {
     const failure = await check(listener, { host, port: Number(port) })
-    if (failure === undefined || tries === triesMax) return failure
+    if (failure === undefined || tries === attemptsMax) return failure
     await pause(1000, undefined, { signal })
   }
 }
@@ -46,16 +46,16 @@ type Address = Exclude<CheckedListener['service'], () => unknown>
 
 async function checkHttp(listener: CheckedListener, address: Address): Promise<string | undefined> {
   const { path, service, isGrpc, version } = listener
-  const ask = isGrpc === true ? askGrpc : askHttp
-  const isServing = async ({ headers = {} }: KindOfAccess): Promise<boolean> =>
+  const send = isGrpc === true ? sendGrpcCheck : sendHttpCheck
+  const isServing = async ({ headers = {} }: AccessCase): Promise<boolean> =>
     typeof service === 'function'
       ? service()
-      : ask(service, { path, headers }).then(
-          ({ statusCode = 500 }) => !isErrorStatus(statusCode),
+      : send(service, { path, headers }).then(
+          ({ statusCode = 500 }) => !isServerErrorStatus(statusCode),
           () => false
         )
-  const own = defined({ 'instar-version': version, 'instar-check': ownCheckMark })
-  for (const kind of kindsOfAccess(listener)) {
+  const own = omitUndefined({ 'instar-version': version, 'instar-check': selfCheckHeaderValue })
+  for (const kind of listAccessCases(listener)) {
     // Check the service directly first. Through the listener, an error of the service would count as a failed call in the trial.
     if (!(await isServing(kind))) continue
     const request = {
@@ -63,18 +63,18 @@ async function checkHttp(listener: CheckedListener, address: Address): Promise<s
       path: kind.path ?? path,
       headers: { ...kind.headers, ...kind.credential, ...own }
     }
-    const failure = await ask(address, request).then(answer => flawOf(answer, kind), messageOf)
+    const failure = await send(address, request).then(response => validateResponse(response, kind), messageOf)
     if (failure !== undefined && (await isServing(kind))) return `${failure} (${kind.name})`
   }
   return undefined
 }
 
 type Request = Pick<RequestOptions, 'method' | 'path'> & { readonly headers: OutgoingHttpHeaders }
-type Answer = Pick<IncomingMessage, 'statusCode' | 'headers'>
+type ResponseHead = Pick<IncomingMessage, 'statusCode' | 'headers'>
 
-function flawOf(
-  { statusCode = 500, headers }: Answer,
-  { excused = [], headers: sent }: KindOfAccess
+function validateResponse(
+  { statusCode = 500, headers }: ResponseHead,
+  { excused = [], headers: sent }: AccessCase
 ): string | undefined {
   // The listener adds `instar-version` only to responses that come from the service, and not to its own errors.
   if (!('instar-version' in headers) && !excused.includes(statusCode)) return `it answered with status ${statusCode}`
@@ -82,16 +82,16 @@ function flawOf(
   return isAllowed ? undefined : 'its answer did not allow the origin'
 }
 
-async function askGrpc(address: Address, { headers }: Request): Promise<Answer> {
-  const answer = await askGrpcHealth(connect(address), headers, AbortSignal.timeout(answerMs))
-  return { statusCode: httpStatusOfGrpc[answer.status], headers: { ...answer.headers, ...answer.trailers } }
+async function sendGrpcCheck(address: Address, { headers }: Request): Promise<ResponseHead> {
+  const response = await requestGrpcHealth(connect(address), headers, AbortSignal.timeout(responseTimeoutMs))
+  return { statusCode: httpStatusByGrpcStatus[response.status], headers: { ...response.headers, ...response.trailers } }
 }
 
-async function askHttp(address: Address, options: Request): Promise<Answer> {
-  const request = get({ ...address, ...options, agent: false, signal: AbortSignal.timeout(answerMs) })
+async function sendHttpCheck(address: Address, options: Request): Promise<ResponseHead> {
+  const request = get({ ...address, ...options, agent: false, signal: AbortSignal.timeout(responseTimeoutMs) })
   try {
-    const [answer] = (await once(request, 'response')) as [IncomingMessage]
-    return answer
+    const [response] = (await once(request, 'response')) as [IncomingMessage]
+    return response
   } finally {
     // Destroying the request before the response has ended emits an error, which is ignored.
     request.on('error', () => undefined).destroy()
@@ -100,15 +100,16 @@ async function askHttp(address: Address, options: Request): Promise<Answer> {
 
 async function checkTcp({ service }: CheckedListener, address: Address): Promise<string | undefined> {
   if (typeof service === 'function') return undefined
-  const direct = await greet(service, greetingMs)
+  const direct = await waitForGreeting(service, greetingTimeoutMs)
   if (direct === 'closed') return undefined
-  const passed = await greet(address, direct === 'spoke' ? answerMs : greetingMs)
-  if (passed === 'spoke' || passed === direct || (await greet(service, greetingMs)) !== direct) return undefined
+  const passed = await waitForGreeting(address, direct === 'spoke' ? responseTimeoutMs : greetingTimeoutMs)
+  if (passed === 'spoke' || passed === direct || (await waitForGreeting(service, greetingTimeoutMs)) !== direct)
+    return undefined
   return passed === 'closed' ? 'it closed the connection' : "it did not pass on the program's greeting"
 }
 
 /** Connects and sends nothing, because the peer does not know the protocol. Returns what the other end did first. */
-function greet(address: Address, waitMs: number): Promise<'spoke' | 'silent' | 'closed'> {
+function waitForGreeting(address: Address, waitMs: number): Promise<'spoke' | 'silent' | 'closed'> {
   const socket = connect({ ...address, timeout: waitMs })
   return new Promise<'spoke' | 'silent' | 'closed'>(resolve => {
     socket.on('data', () => resolve('spoke')).on('timeout', () => resolve('silent'))
@@ -122,7 +123,7 @@ function greet(address: Address, waitMs: number): Promise<'spoke' | 'silent' | '
 // `http/access.ts` on purpose: with shared code, one bug would break both the listener and its check.
 
 /** A listener with the operator's rules for its callers. */
-interface AccessRules extends Pick<HttpSettings, 'public' | 'requireToken' | 'origins'> {
+interface ListenerAccessRules extends Pick<HttpSettings, 'public' | 'requireToken' | 'origins'> {
   /** The listener's URL: `http://host:port` or `tcp://host:port`. */
   readonly url: string
   /** The path of the check, for HTTP. */
@@ -134,7 +135,7 @@ interface AccessRules extends Pick<HttpSettings, 'public' | 'requireToken' | 'or
 }
 
 /** A test request that imitates one kind of caller, such as a local caller or a web page. */
-interface KindOfAccess {
+interface AccessCase {
   /** The name in failure messages. Other peers can read it, so it must not contain any of the operator's settings. */
   readonly name: string
   readonly method?: string
@@ -147,7 +148,7 @@ interface KindOfAccess {
 }
 
 /** Returns one request for each kind of caller that the rules admit. */
-export function kindsOfAccess({ url, path, isGrpc, secret, ...rules }: AccessRules): KindOfAccess[] {
+export function listAccessCases({ url, path, isGrpc, secret, ...rules }: ListenerAccessRules): AccessCase[] {
   const token = { name: 'a caller with Instar-Token', credential: { 'instar-token': secret } }
   const bearer = { name: 'a caller with a bearer token', credential: { authorization: `Bearer ${secret}` } }
   // The check shares its limits with real callers that have no token. They may have exhausted the limits, so 429 and 503 are accepted.

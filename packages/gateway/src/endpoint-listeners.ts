@@ -1,9 +1,17 @@
 import { isDeepStrictEqual } from 'node:util'
-import { defined, InstarError, isDirect, mainEndpoint, messageOf, processesOf, type ProgramPlan } from '@instar/core'
-import { hasSecondPorts, whyNotFree, type BoundEndpoint, type Ports } from '@instar/program'
+import {
+  InstarError,
+  isDirectEndpoint,
+  listProgramProcesses,
+  mainEndpointName,
+  messageOf,
+  omitUndefined,
+  type ProgramPlan
+} from '@instar/core'
+import { findBindError, hasSecondPorts, type BoundEndpoint, type PortAllocator } from '@instar/program'
 import type { ConfigValues } from '@instar/simulator-runtime'
 import pLimit from 'p-limit'
-import { isLoopbackHost, toAddressText } from './http/listen-address.js'
+import { formatListenAddress, isLoopbackHost } from './http/listen-address.js'
 import type { TcpSettings } from './tcp-listener.js'
 
 /** An HTTP or TCP listener that has started. */
@@ -15,7 +23,7 @@ export interface RunningListener {
 }
 
 export interface EndpointListenersInit {
-  readonly ports: Pick<Ports, 'bind'>
+  readonly ports: Pick<PortAllocator, 'bind'>
   readonly listen: (endpoint: BoundEndpoint, settings: TcpSettings) => Promise<RunningListener>
   /** Runs when the status or the problems may have changed. */
   readonly onChange: () => void
@@ -39,7 +47,7 @@ export class EndpointListeners {
   #endpoints: readonly BoundEndpoint[] = []
   /** One error message for each bound endpoint whose listener could not start. */
   problems: readonly string[] = []
-  readonly #inTurn = pLimit(1)
+  readonly #serialize = pLimit(1)
   #retry: NodeJS.Timeout | undefined
   #isStopped = false
 
@@ -48,16 +56,16 @@ export class EndpointListeners {
   }
 
   /** Opens and closes listeners so that they match the endpoints of the program that starts next. Never rejects. */
-  follow(program: ProgramPlan | undefined, endpoints: readonly BoundEndpoint[]): Promise<void> {
+  reconcile(program: ProgramPlan | undefined, endpoints: readonly BoundEndpoint[]): Promise<void> {
     this.#program = program
     this.#endpoints = endpoints
-    return this.#inTurn(() => this.#update())
+    return this.#serialize(() => this.#update())
   }
 
   /** Describes the endpoints for the status. Returns undefined if no program runs. */
   status() {
     if (this.#program === undefined) return undefined
-    const run = processesOf(this.#program)
+    const run = listProgramProcesses(this.#program)
       .flatMap(each => [...each.run, ...Object.values(each.env ?? {})])
       .join(' ')
     return this.#endpoints.map(({ name, kind, host, port }) => ({
@@ -65,8 +73,8 @@ export class EndpointListeners {
       kind,
       port,
       // If neither the command nor the environment uses the `{<endpoint>.host}` placeholder, the program chooses its own address.
-      ...defined({ host: run.includes(`{${name}.host}`) ? host : undefined }),
-      listeners: name === mainEndpoint ? [...this.mainUrls] : [this.#open.get(name)?.listener.url ?? []].flat()
+      ...omitUndefined({ host: run.includes(`{${name}.host}`) ? host : undefined }),
+      listeners: name === mainEndpointName ? [...this.mainUrls] : [this.#open.get(name)?.listener.url ?? []].flat()
     }))
   }
 
@@ -77,14 +85,14 @@ export class EndpointListeners {
     for (const endpoint of endpoints) {
       const before = this.#endpoints.find(each => each.name === endpoint.name)
       if (isDeepStrictEqual(endpoint, before)) continue
-      const flaw = flawOfBinding(endpoint, endpoints) ?? (await whyNotMovable(endpoint, before))
-      if (flaw !== undefined) throw new InstarError('BadInput', `Nothing was changed, because ${flaw}.`)
+      const problem = validateBinding(endpoint, endpoints) ?? (await findRebindBlocker(endpoint, before))
+      if (problem !== undefined) throw new InstarError('BadInput', `Nothing was changed, because ${problem}.`)
     }
   }
 
   async stop(): Promise<void> {
     this.#isStopped = true
-    await this.#inTurn(() => undefined)
+    await this.#serialize(() => undefined)
     clearTimeout(this.#retry)
     await Promise.all([...this.#open.values()].map(({ listener }) => listener.stop()))
   }
@@ -103,18 +111,21 @@ export class EndpointListeners {
     this.problems = problems.filter(each => each !== undefined)
     clearTimeout(this.#retry)
     if (this.problems.length > 0)
-      this.#retry = setTimeout(() => void this.follow(this.#program, this.#endpoints), retryMs)
+      this.#retry = setTimeout(() => void this.reconcile(this.#program, this.#endpoints), retryMs)
     this.#init.onChange()
   }
 
   /** Starts the endpoint's listener if it needs one. Returns an error message if the listener cannot start. */
   async #maybeListen(endpoint: BoundEndpoint): Promise<string | undefined> {
     const { name, binding } = endpoint
-    if (binding === undefined || isDirect(endpoint) || this.#open.has(name)) return undefined
-    const flaw = flawOfBinding(endpoint, this.#endpoints)
-    if (flaw !== undefined) return `The peer does not listen for the endpoint ${name}, because ${flaw}.`
+    if (binding === undefined || isDirectEndpoint(endpoint) || this.#open.has(name)) return undefined
+    const problem = validateBinding(endpoint, this.#endpoints)
+    if (problem !== undefined) return `The peer does not listen for the endpoint ${name}, because ${problem}.`
     try {
-      const listener = await this.#init.listen(endpoint, { address: toAddressText(binding), public: binding.isPublic })
+      const listener = await this.#init.listen(endpoint, {
+        address: formatListenAddress(binding),
+        public: binding.isPublic
+      })
       this.#open.set(name, { endpoint, listener })
       return undefined
     } catch (thrown) {
@@ -123,27 +134,30 @@ export class EndpointListeners {
   }
 }
 
-function flawOfBinding(endpoint: BoundEndpoint, all: readonly BoundEndpoint[]): string | undefined {
+function validateBinding(endpoint: BoundEndpoint, all: readonly BoundEndpoint[]): string | undefined {
   const { name, kind, binding } = endpoint
-  if (binding === undefined || isDirect(endpoint)) return undefined
-  if (name === mainEndpoint)
+  if (binding === undefined || isDirectEndpoint(endpoint)) return undefined
+  if (name === mainEndpointName)
     return `the main endpoint has an option of its own: stop the peer, and run \`instar peer start --${kind === 'tcp' ? kind : 'http'}\``
   if (kind === 'tcp' && !binding.isPublic && !isLoopbackHost(binding.host))
-    return `other machines would reach ${name} without a token: set a password in the service, then run \`instar service endpoint bind ${name} ${toAddressText(binding)} --public\``
+    return `other machines would reach ${name} without a token: set a password in the service, then run \`instar service endpoint bind ${name} ${formatListenAddress(binding)} --public\``
   const owner = all.find(each => each.kind !== 'udp' && each.port === binding.port)
   return owner !== undefined && hostsWithLoopback.includes(binding.host)
     ? `the program itself listens on port ${binding.port}: choose another port, or move the program with \`instar service endpoint pin ${owner.name} <port>\``
     : undefined
 }
 
-async function whyNotMovable(endpoint: BoundEndpoint, before: BoundEndpoint | undefined): Promise<string | undefined> {
+async function findRebindBlocker(
+  endpoint: BoundEndpoint,
+  before: BoundEndpoint | undefined
+): Promise<string | undefined> {
   const { name, kind, binding = endpoint } = endpoint
   for (const { host, port } of [endpoint, binding]) {
     // If the endpoint itself already occupies this port, test only the host, with port 0.
     const isOwn = port === before?.port || port === before?.binding?.port
-    const obstacle = await whyNotFree({ kind, host, port: isOwn ? 0 : port })
-    if (obstacle !== undefined)
-      return `the endpoint ${name} cannot get this address (${messageOf(obstacle)}): choose another one`
+    const bindError = await findBindError({ kind, host, port: isOwn ? 0 : port })
+    if (bindError !== undefined)
+      return `the endpoint ${name} cannot get this address (${messageOf(bindError)}): choose another one`
   }
   return undefined
 }

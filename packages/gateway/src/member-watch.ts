@@ -1,19 +1,19 @@
 import {
   findLineage,
-  groupsOf,
   isAdmitted,
   isLive,
-  noClass,
-  type Admission,
+  listPermittedGroups,
+  noServiceClassName,
   type Now,
+  type PeerAdmission,
   type PeerState,
   type VersionLog
 } from '@instar/core'
-import { encodeMembers, type ListedMember } from '@instar/simulator-runtime/host'
+import { encodeMembers, type MemberWithGroups } from '@instar/simulator-runtime/host'
 
 export interface MemberWatchInit {
   readonly state: () => Pick<PeerState, 'config' | 'log' | 'roster'> & { readonly isLoadingRoster?: boolean }
-  readonly ownAdmission: () => Admission
+  readonly ownAdmission: () => PeerAdmission
   readonly now: () => Now
   /** Runs when the result of `encodedMembers` has changed. */
   readonly onChange: () => void
@@ -24,22 +24,22 @@ export interface MemberWatchInit {
 /** Certificates expire without any event, so the watch also checks at this interval. */
 const scanEveryMs = 1000
 /** The delay before a scan grows with the size of the roster, so that scans use the same small share of CPU time in any network. */
-const pauseMsPerPeer = 3
+const scanDelayPerPeerMs = 3
 
 const noLabels = {}
 
 /** An admitted peer. */
-export interface FoundMember {
+export interface AdmittedMember {
   /** The name of the class in the member's certificate. */
   readonly className: string
   /** The member's name, as chosen by its operator. */
   readonly name: string | undefined
-  readonly member: ListedMember
+  readonly member: MemberWithGroups
 }
 
 /** The cached result of a scan for the other members. It is valid until the log or the roster changes, or a certificate begins or expires. */
-interface Scan {
-  readonly found: FoundMember[]
+interface RosterScan {
+  readonly found: AdmittedMember[]
   readonly log: VersionLog
   readonly membershipChanges: number
   readonly fromMs: number
@@ -50,9 +50,9 @@ interface Scan {
 export class MemberWatch {
   readonly #init: MemberWatchInit
   #log: VersionLog | undefined
-  #found: readonly FoundMember[] = []
+  #members: readonly AdmittedMember[] = []
   #encoded = ''
-  #lastScan: Scan | undefined
+  #lastScan: RosterScan | undefined
   #timeout: NodeJS.Timeout | undefined
   #scansAtMs = Infinity
 
@@ -61,7 +61,7 @@ export class MemberWatch {
   }
 
   /** Returns the encoded list for a host, or an empty string while the roster is being loaded. The first call starts the watch. */
-  current(): string {
+  encodedMembers(): string {
     if (this.#init.state().isLoadingRoster === true) {
       // Clear the cached log, so that the first call after the roster has loaded scans immediately.
       this.#log = undefined
@@ -74,18 +74,18 @@ export class MemberWatch {
   }
 
   /** Returns all members, whatever their class. The first call starts the watch. */
-  found(): readonly FoundMember[] {
-    this.current()
-    return this.#found
+  listMembers(): readonly AdmittedMember[] {
+    this.encodedMembers()
+    return this.#members
   }
 
   /** Schedules a scan, because the roster may have changed. */
-  changed(): void {
+  notifyRosterChanged(): void {
     if (this.#log !== undefined) this.#scanAfter(0)
   }
 
   #scanAfter(ms: number): void {
-    const waitMs = Math.max(ms, (this.#init.state().roster.size + 1) * pauseMsPerPeer)
+    const waitMs = Math.max(ms, (this.#init.state().roster.size + 1) * scanDelayPerPeerMs)
     const atMs = this.#init.now().monoMs + waitMs
     if (atMs >= this.#scansAtMs) return
     this.#scansAtMs = atMs
@@ -99,43 +99,44 @@ export class MemberWatch {
     if (!this.#init.signal.aborted) this.#scanAfter(scanEveryMs)
     const { log } = this.#init.state()
     const now = this.#init.now()
-    const [self, scanned] = [this.#self(now), this.#lastScan?.found]
-    const others = this.#others(now)
+    const [self, scanned] = [this.#listSelf(now), this.#lastScan?.found]
+    const others = this.#listOthers(now)
     const isSelfSame =
-      self.length + others.length === this.#found.length && self.every(each => isSame(each, this.#found[0]))
+      self.length + others.length === this.#members.length && self.every(each => isSameMember(each, this.#members[0]))
     if (log === this.#log && others === scanned && isSelfSame) return
     const found = [...self, ...others]
-    const before = this.#found
-    if (log === this.#log && found.length === before.length && found.every((each, i) => isSame(each, before[i]))) return
+    const before = this.#members
+    if (log === this.#log && found.length === before.length && found.every((each, i) => isSameMember(each, before[i])))
+      return
     this.#log = log
-    this.#found = found
+    this.#members = found
     this.#encoded = encodeByClass(log, found)
     this.#init.onChange()
   }
 
-  #self({ wallMs }: Now): FoundMember[] {
+  #listSelf({ wallMs }: Now): AdmittedMember[] {
     const admission = this.#init.ownAdmission()
     if (admission.by === 'nothing' || wallMs < admission.fromMs || wallMs >= admission.untilMs) return []
-    if (admission.class === noClass) return []
+    if (admission.class === noServiceClassName) return []
     const { peer: id, name, labels, groups } = this.#init.state().config
     const allowed = groups.filter(group => admission.groups.includes(group))
     return [{ className: admission.class, name, member: { id, labels, groups: allowed, isReachable: true } }]
   }
 
-  #others(now: Now): FoundMember[] {
+  #listOthers(now: Now): AdmittedMember[] {
     const state = this.#init.state()
     const [last, { membershipChanges }] = [this.#lastScan, state.roster]
     const isUnchanged = last?.log === state.log && last.membershipChanges === membershipChanges
     if (isUnchanged && last.fromMs <= now.wallMs && now.wallMs < last.untilMs) return last.found
-    const found: FoundMember[] = []
+    const found: AdmittedMember[] = []
     const scan = (this.#lastScan = { found, log: state.log, membershipChanges, fromMs: now.wallMs, untilMs: Infinity })
     for (const entry of state.roster.values()) {
-      if (entry.admission.by === 'nothing' || entry.admission.class === noClass) continue
+      if (entry.admission.by === 'nothing' || entry.admission.class === noServiceClassName) continue
       for (const ms of [entry.admission.fromMs, entry.admission.untilMs])
         if (ms > now.wallMs) scan.untilMs = Math.min(scan.untilMs, ms)
       if (!isAdmitted(state, entry, now)) continue
       const { peer: id, name, labels = noLabels } = entry.announcement
-      const member = { id, labels, groups: groupsOf(entry), isReachable: isLive(entry) }
+      const member = { id, labels, groups: listPermittedGroups(entry), isReachable: isLive(entry) }
       found.push({ className: entry.admission.class, name, member })
     }
     return found
@@ -146,14 +147,14 @@ export class MemberWatch {
  * Whether two entries describe a member identically. Labels are compared by identity, because the roster reuses their object while they
  * stay equal.
  */
-function isSame({ className, name, member }: FoundMember, other: FoundMember | undefined): boolean {
+function isSameMember({ className, name, member }: AdmittedMember, other: AdmittedMember | undefined): boolean {
   if (other?.className !== className || other.name !== name) return false
   const { id, labels, groups, isReachable } = other.member
   const hasSameGroups = member.groups === groups || member.groups.join() === groups.join()
   return member.id === id && member.labels === labels && member.isReachable === isReachable && hasSameGroups
 }
 
-function encodeByClass(log: VersionLog, found: readonly FoundMember[]): string {
+function encodeByClass(log: VersionLog, found: readonly AdmittedMember[]): string {
   const allNames = new Set(log.flatMap(({ descriptor }) => descriptor.classes.map(each => each.newClass)))
   const classes = Map.groupBy(allNames, name => JSON.stringify(findLineage(log, name)))
   return encodeMembers(

@@ -8,13 +8,13 @@ import { once } from 'node:events'
 import { connect, createServer, type Server, type Socket } from 'node:net'
 import { setTimeout as pause } from 'node:timers/promises'
 import { InstarError } from '@instar/core'
-import type { HealthWatch } from '@instar/driver'
+import type { CallHealthMonitor } from '@instar/driver'
 import type { ProgramGate, ProgramLease } from '@instar/program'
 import { joinSockets, resetSocket } from '@instar/program/sockets'
 import type { Logger } from 'pino'
 import * as z from 'zod'
-import { boundConnections, type BoundConnections } from './http/bound-connections.js'
-import { isLoopbackHost, listenAt, parseListenAddress } from './http/listen-address.js'
+import { limitConnections, type ServerConnectionLimiter } from './http/bound-connections.js'
+import { isLoopbackHost, parseListenAddress, startListening } from './http/listen-address.js'
 import type { MemberConnection } from './member-connection.js'
 
 /** The field `tcp` of `config.json`. */
@@ -29,7 +29,7 @@ export const tcpSettingsSchema = z.strictObject({
 export type TcpSettings = z.infer<typeof tcpSettingsSchema>
 
 /** Checks that the peer may start a listener with these settings. @throws InstarError BadConfig */
-export function assertTcp(settings: TcpSettings): void {
+export function assertValidTcpSettings(settings: TcpSettings): void {
   if (isLoopbackHost(parseListenAddress(settings.address, 'tcp').host) || settings.public === true) return
   throw new InstarError(
     'BadConfig',
@@ -41,7 +41,7 @@ export interface TcpListenerInit {
   readonly settings: TcpSettings
   /** Default: the program's main endpoint. */
   readonly endpoint?: string | undefined
-  readonly health: Pick<HealthWatch, 'connected'>
+  readonly health: Pick<CallHealthMonitor, 'trackConnection'>
   readonly gate: Pick<ProgramGate, 'enter' | 'opened'>
   /** How long a new connection may wait for the program. */
   readonly holdMs: number
@@ -57,29 +57,29 @@ const retryMs = 50
 /** During a switch, a connection is reset once it has been idle for this long after the program's last bytes. */
 const quietMs = 250
 /** During a switch, a connection that never becomes idle is reset after this time. */
-const closingMs = 1000
+const drainTimeoutMs = 1000
 const socketOptions = { allowHalfOpen: true, noDelay: true, keepAlive: true, keepAliveInitialDelay: 60_000 }
 
 /** The TCP server for callers of a program. */
 export class TcpListener {
   readonly #init: TcpListenerInit
   readonly #server: Server
-  readonly #bound: BoundConnections
+  readonly #connectionLimiter: ServerConnectionLimiter
   readonly #callers = new Set<Socket>()
-  #lastRefusal: string | undefined
+  #lastRejection: string | undefined
   /** The address as `tcp://host:port`, once the listener has started. */
   url: string | undefined
 
   constructor(init: TcpListenerInit) {
     this.#init = init
     this.#server = createServer(socketOptions, caller => void this.#accept(caller))
-    this.#bound = boundConnections(this.#server, init.connectionsMax ?? connectionsMax, resetSocket)
+    this.#connectionLimiter = limitConnections(this.#server, init.connectionsMax ?? connectionsMax, resetSocket)
   }
 
   /** Starts listening, and returns the URL of the listener. @throws InstarError PortInUse, BadConfig */
   async start(): Promise<string> {
     const at = parseListenAddress(this.#init.settings.address, 'tcp')
-    this.url = await listenAt(this.#server, at, 'tcp', this.#init.endpoint)
+    this.url = await startListening(this.#server, at, 'tcp', this.#init.endpoint)
     this.#server.on('error', error => this.#init.log.warn(`a TCP connection was not accepted: ${error.message}`))
     return this.url
   }
@@ -93,7 +93,7 @@ export class TcpListener {
   async stop(): Promise<void> {
     const timer = setTimeout(() => {
       for (const caller of this.#callers) resetSocket(caller)
-    }, closingMs)
+    }, drainTimeoutMs)
     await new Promise(resolve => this.#server.close(resolve))
     clearTimeout(timer)
   }
@@ -107,27 +107,27 @@ export class TcpListener {
       this.#callers.delete(caller)
       waiting.abort()
     })
-    const refusal = await this.#passOn(caller, waiting.signal)
+    const rejection = await this.#connectToProgram(caller, waiting.signal)
     clearTimeout(timer)
     if (caller.destroyed) return
     // Do not log the same reason twice in a row, so that callers cannot flood the log.
-    if (refusal !== undefined && refusal !== this.#lastRefusal)
-      this.#init.log.warn(`closing TCP connections: ${refusal}`)
-    this.#lastRefusal = refusal
-    if (refusal === undefined) caller.on('data', () => this.#bound.use(caller))
+    if (rejection !== undefined && rejection !== this.#lastRejection)
+      this.#init.log.warn(`closing TCP connections: ${rejection}`)
+    this.#lastRejection = rejection
+    if (rejection === undefined) caller.on('data', () => this.#connectionLimiter.use(caller))
     else resetSocket(caller)
   }
 
   /** Connects the caller with the program. Returns the reason if that has failed. */
-  async #passOn(caller: Socket, signal: AbortSignal): Promise<string | undefined> {
+  async #connectToProgram(caller: Socket, signal: AbortSignal): Promise<string | undefined> {
     const { gate, holdMs, endpoint, health } = this.#init
     while (!signal.aborted) {
-      const refusal = this.#init.refusal()
-      if (refusal !== undefined) return refusal
-      const relay = new Relay(caller, health.connected())
-      const lease = gate.enter('any', () => relay.cut(), { endpoint, onDrain: () => relay.closeWhenQuiet() })
+      const rejection = this.#init.refusal()
+      if (rejection !== undefined) return rejection
+      const proxied = new ProxiedConnection(caller, health.trackConnection())
+      const lease = gate.enter('any', () => proxied.cut(), { endpoint, onDrain: () => proxied.closeWhenQuiet() })
       if (lease === 'wait') await gate.opened(signal)
-      else if (lease !== undefined && (await relay.open(lease, signal))) return undefined
+      else if (lease !== undefined && (await proxied.open(lease, signal))) return undefined
       // The program has not started yet, or has just ended. No byte has been sent, so another attempt is safe.
       else await pause(retryMs)
     }
@@ -135,21 +135,21 @@ export class TcpListener {
   }
 }
 
-type Count = ReturnType<HealthWatch['connected']>
+type ConnectionRecorder = ReturnType<CallHealthMonitor['trackConnection']>
 
 /** One connection to the program on behalf of a caller. Backpressure, half-closing and resets work in both directions. */
-class Relay {
+class ProxiedConnection {
   readonly #caller: Socket
   #program: Socket | undefined
   /** When the program last sent bytes. Infinity if the caller has sent bytes since then, and may be waiting for a response. */
   #quietSinceMs = performance.now()
-  #closing: NodeJS.Timeout | undefined
+  #drainTimer: NodeJS.Timeout | undefined
   /** Records the connection's outcome for the trial. Undefined once that is done. */
-  #count: Count | undefined
-  #askedMs = performance.now()
+  #recorder: ConnectionRecorder | undefined
+  #lastRequestMs = performance.now()
 
-  constructor(caller: Socket, count: Count) {
-    this.#count = count
+  constructor(caller: Socket, count: ConnectionRecorder) {
+    this.#recorder = count
     this.#caller = caller
   }
 
@@ -159,7 +159,7 @@ class Relay {
     const program = (this.#program = connect({ host: '127.0.0.1', port: lease.port, ...socketOptions }))
     program.on('error', () => program.destroy())
     program.on('close', () => {
-      clearInterval(this.#closing)
+      clearInterval(this.#drainTimer)
       lease.release()
     })
     try {
@@ -172,34 +172,34 @@ class Relay {
     joinSockets(caller, program)
     caller.on('data', () => {
       this.#quietSinceMs = Infinity
-      this.#askedMs = performance.now()
+      this.#lastRequestMs = performance.now()
     })
     // If the program closes the connection before the caller does, and has sent nothing, that counts as a rejection.
-    for (const event of ['end', 'error']) program.on(event, () => caller.readable && this.#settle(false))
+    for (const event of ['end', 'error']) program.on(event, () => caller.readable && this.#recordOutcome(false))
     program.on('data', () => {
       this.#quietSinceMs = performance.now()
       lease.answered()
-      this.#settle(true)
+      this.#recordOutcome(true)
     })
     return true
   }
 
   closeWhenQuiet(): void {
-    const latestMs = performance.now() + closingMs
-    this.#closing ??= setInterval(() => {
+    const latestMs = performance.now() + drainTimeoutMs
+    this.#drainTimer ??= setInterval(() => {
       if (performance.now() >= Math.min(latestMs, this.#quietSinceMs + quietMs)) this.cut()
     }, quietMs / 10)
   }
 
   cut(): void {
-    this.#count = undefined
+    this.#recorder = undefined
     // This error makes `open` return false, so that the listener retries with the next program.
     if (this.#program?.connecting === true) this.#program.destroy(new Error('the program is being stopped'))
     else if (this.#program !== undefined) resetSocket(this.#program)
   }
 
-  #settle(isAnswered: boolean): void {
-    this.#count?.(performance.now() - this.#askedMs, isAnswered)
-    this.#count = undefined
+  #recordOutcome(hasResponded: boolean): void {
+    this.#recorder?.(performance.now() - this.#lastRequestMs, hasResponded)
+    this.#recorder = undefined
   }
 }

@@ -1,25 +1,25 @@
 import {
   CallError,
-  contractIdOf,
+  findCalledContractId,
   messageOf,
-  type Fact,
+  type CoreEvent,
   type PeerState,
-  type Routes,
+  type RoutingTable,
   type VersionRoute
 } from '@instar/core'
 import type { HostManager } from '@instar/host'
 import { encodeValue } from '@instar/simulator-runtime/codec'
-import { anyRevision, timerLimits, type TimerInfo } from '@instar/simulator-runtime/host'
+import { anyTimerRevision, timerLimits, type TimerInfo } from '@instar/simulator-runtime/host'
 import type { Logger } from 'pino'
 
 /** The parts of a peer's engine that say which versions the peer serves. */
-interface Routing {
+interface RouteSource {
   readonly state: Pick<PeerState, 'log' | 'running'>
-  routes(): Routes
+  routes(): RoutingTable
 }
 
 export interface TimerRunnerInit {
-  readonly engine: Routing & { input(fact: Fact): void }
+  readonly engine: RouteSource & { input(fact: CoreEvent): void }
   readonly host: Pick<HostManager, 'timers' | 'call' | 'serving' | 'broken' | 'lastServed'>
   /** Returns an error if the peer refuses commands at the moment. */
   readonly refuseCommands: () => CallError | undefined
@@ -53,7 +53,7 @@ export class TimerRunner {
   }
 
   /** Handles the host's report of which revisions (versions of the contract) have timers. */
-  changed(reported: readonly number[]): void {
+  onTimersReported(reported: readonly number[]): void {
     if (this.#init.signal.aborted) return
     if (reported.join() !== this.#revisions.join()) this.#init.engine.input({ fact: 'timers', revisions: reported })
     this.#revisions = reported
@@ -85,7 +85,7 @@ export class TimerRunner {
     const { host, engine } = this.#init
     if (!host.serving || host.broken() !== undefined || this.#init.refuseCommands() !== undefined) return Infinity
     const { due, nextMs } = await host.timers().takeDue(
-      this.#revisions.filter(each => routeOf(engine, each) !== undefined),
+      this.#revisions.filter(each => findTimerRoute(engine, each) !== undefined),
       [...this.#flows.keys()]
     )
     for (const timer of due) await this.#run(timer)
@@ -93,9 +93,9 @@ export class TimerRunner {
   }
 
   /** Runs one timer. Resolves when the next timer may start: after a command has finished, or when there is capacity for another flow. */
-  async #run({ name, method, caller, attempts, revision: asked }: TimerInfo): Promise<void> {
+  async #run({ name, method, caller, attempts, revision: requested }: TimerInfo): Promise<void> {
     const { engine, signal, host, log } = this.#init
-    const route = routeOf(engine, asked)
+    const route = findTimerRoute(engine, requested)
     if (route?.revision === undefined || signal.aborted) return
     const { version, className, revision } = route
     const header = { version, className, revision, method, caller, seq: 0, doneBelow: 0 }
@@ -119,14 +119,14 @@ export class TimerRunner {
 }
 
 /** Returns the route for the timers of a revision, or undefined if the peer does not serve that revision now. */
-export function routeOf(engine: Routing, revision: number): VersionRoute | undefined {
+export function findTimerRoute(engine: RouteSource, revision: number): VersionRoute | undefined {
   const { entries } = engine.routes()
   const { log, running } = engine.state
   const served = entries.filter(each => each.state === 'served')
-  if (revision === anyRevision) return served.find(each => each.version === running)
+  if (revision === anyTimerRevision) return served.find(each => each.version === running)
   const own = served.find(each => each.revision === revision)
   if (own !== undefined) return own
   // Fall back to a served version with the same contract. A repair can keep or restore a contract, and still have a different revision number.
   const first = entries.find(each => each.version === revision)
-  return first && served.findLast(each => contractIdOf(log, each) === contractIdOf(log, first))
+  return first && served.findLast(each => findCalledContractId(log, each) === findCalledContractId(log, first))
 }

@@ -1,9 +1,9 @@
 import type { Token } from '@instar/core'
 import { AdmissionChecker } from '@instar/network'
-import { createTokenSecret, tokenKeyOf } from '@instar/rpc/token'
+import { createTokenSecret, deriveTokenPublicKey } from '@instar/rpc/token'
 import { restoreTrust, type AdmissionChange } from '@instar/signer'
 import { makeNetwork } from '../../network/test/authors.js'
-import { Access } from '../src/access/access.js'
+import { CallerAuthenticator } from '../src/access/access.js'
 
 /** Creates the access control of a peer in a new network. It uses admission documents with real signatures, and a clock that the test can advance. */
 export async function createAccess(isPublic = false) {
@@ -12,9 +12,9 @@ export async function createAccess(isPublic = false) {
   let trusted = restoreTrust(network.network, documents)
   const clock = { aheadMs: 0 }
   const checker = new AdmissionChecker(() => trusted)
-  const access = new Access({
+  const access = new CallerAuthenticator({
     trusted: () => trusted,
-    judge: announcer => checker.judge(announcer),
+    verifyAdmission: announcer => checker.evaluateAdmission(announcer),
     isPublic,
     wallMs: () => Date.now() + clock.aheadMs
   })
@@ -28,7 +28,14 @@ export async function createAccess(isPublic = false) {
       const secret = createTokenSecret()
       const expires = new Date(Date.now() + 3_600_000).toISOString()
       await change({
-        tokens: [{ ...(terms.methods === undefined && { scope: 'write' }), ...terms, key: tokenKeyOf(secret), expires }]
+        tokens: [
+          {
+            ...(terms.methods === undefined && { scope: 'write' }),
+            ...terms,
+            key: deriveTokenPublicKey(secret),
+            expires
+          }
+        ]
       })
       return { secret }
     },

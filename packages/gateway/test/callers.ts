@@ -1,9 +1,9 @@
 // Test peers that only make and serve calls. They use real connections and a fake host, whose responses the test defines.
 
-import type { Routes, VersionLog } from '@instar/core'
+import type { RoutingTable, VersionLog } from '@instar/core'
 import type { HostCallHeader, CallPort } from '@instar/driver'
-import { connectionParts, type Hello } from '@instar/rpc'
-import { encodeValue, openSessionMethod } from '@instar/simulator-runtime/codec'
+import { createConnectionModules, type RpcHello } from '@instar/rpc'
+import { encodeValue, openSessionMethodName } from '@instar/simulator-runtime/codec'
 import { peerIdFromString } from '@libp2p/peer-id'
 import { createLibp2p, type Libp2p } from 'libp2p'
 import { Rpc, type RpcInit } from '../src/rpc/rpc.js'
@@ -18,7 +18,7 @@ export interface Caller {
   /** All calls that reached the host, except those that open sessions. */
   readonly seen: HostCallHeader[]
   readonly hellos: [peer: string, served: readonly number[] | undefined][]
-  routes: Routes
+  routes: RoutingTable
 }
 
 const started: Caller[] = []
@@ -35,13 +35,13 @@ export async function stopCallers(): Promise<void> {
 export async function startCaller(init: Partial<RpcInit> & { network?: string } = {}): Promise<Caller> {
   const node = await createLibp2p({
     addresses: { listen: ['/ip4/127.0.0.1/tcp/0'] },
-    ...connectionParts(),
+    ...createConnectionModules(),
     connectionMonitor: { enabled: false }
   })
   const id = node.peerId.toString()
   const seen: HostCallHeader[] = []
   const hellos: Caller['hellos'] = []
-  const hello = (): Hello => ({
+  const hello = (): RpcHello => ({
     format: { min: 1, max: 1 },
     network: init.network ?? network,
     role: 'peer',
@@ -50,13 +50,13 @@ export async function startCaller(init: Partial<RpcInit> & { network?: string } 
     ...(peer.routes.served && { served: [...peer.routes.served] })
   })
   const answer: CallPort['call'] = async (header, body, signal) => {
-    if (header.method === openSessionMethod) return encodeValue('ef'.repeat(16))
+    if (header.method === openSessionMethodName) return encodeValue('ef'.repeat(16))
     if (init.host !== undefined) return init.host.call(header, body, signal)
     seen.push(header)
     return body
   }
   const rpc = new Rpc({
-    access: { guard: caller => () => ({ caller, kind: 'member' }) },
+    access: { createChannelGuard: caller => () => ({ caller, kind: 'member' }) },
     versionLog: () => [{ version: 1, chainId } as VersionLog[number]],
     overlay: {
       peerId: id,
@@ -98,7 +98,7 @@ export async function startCaller(init: Partial<RpcInit> & { network?: string } 
   return peer
 }
 
-export const call = (peer: string, args: Uint8Array = Buffer.from('x'), remainingMs = 5_000) => ({
+export const createOutgoingCall = (peer: string, args: Uint8Array = Buffer.from('x'), remainingMs = 5_000) => ({
   peer,
   className: 'set',
   version: 1,

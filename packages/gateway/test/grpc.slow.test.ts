@@ -15,8 +15,8 @@ import { CallError } from '@instar/core'
 import { decodeValue, encodeValue, toGrpcBody } from '@instar/simulator-runtime/codec'
 import { expect, onTestFinished, test } from 'vitest'
 import { checkListener } from '../src/check-listeners.js'
-import { refuseGrpc } from '../src/grpc/grpc-connection.js'
-import type { Served } from '../src/http/route-request.js'
+import { rejectGrpcConnection } from '../src/grpc/grpc-connection.js'
+import type { ServedVersionsSnapshot } from '../src/http/route-request.js'
 import { startListener } from './http-listener.js'
 
 type Duplex = grpc.ServerDuplexStream<string, string>
@@ -276,7 +276,10 @@ test('the check of an update passes a listener that forwards, although the progr
 test('each call to an absent member gets UNAVAILABLE on a new connection', async () => {
   const error = new CallError('Unreachable', { message: 'The member is absent.' })
   const sockets: Socket[] = []
-  const server = createServer({ pauseOnConnect: true }, socket => sockets.push(socket) && refuseGrpc(socket, error))
+  const server = createServer(
+    { pauseOnConnect: true },
+    socket => sockets.push(socket) && rejectGrpcConnection(socket, error)
+  )
   await once(server.listen(0, '127.0.0.1'), 'listening')
   onTestFinished(() => void server.close())
   const { ask } = clientAt((server.address() as AddressInfo).port)
@@ -287,7 +290,7 @@ test('each call to an absent member gets UNAVAILABLE on a new connection', async
 })
 
 /** Version 1 runs. A future simulation object passes `Call` on, translates `New`, and disallows `Watch`. */
-function mixedMode(): Served {
+function mixedMode(): ServedVersionsSnapshot {
   const method = (name: string, isStream: boolean, isPassed: boolean, more = {}) =>
     ({
       name,

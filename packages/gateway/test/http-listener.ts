@@ -12,10 +12,10 @@ import { pino } from 'pino'
 import { expect, onTestFinished } from 'vitest'
 import { GrpcConnection } from '../src/grpc/grpc-connection.js'
 import type { ServedAssets } from '../src/http/assets.js'
-import { KeyStore } from '../src/http/key-store.js'
+import { IdempotencyKeyStore } from '../src/http/key-store.js'
 import { defaultHttpLimits, type HttpLimits } from '../src/http/limits.js'
-import { Listener } from '../src/http/listener.js'
-import type { Served } from '../src/http/route-request.js'
+import { HttpListener } from '../src/http/listener.js'
+import type { ServedVersionsSnapshot } from '../src/http/route-request.js'
 import type { HttpSettings } from '../src/http/settings.js'
 import type { ReadSample } from '../src/replay/read-sample.js'
 import type { Router } from '../src/rpc/router.js'
@@ -33,7 +33,7 @@ interface Options extends Partial<HttpLimits> {
   /** If set, a gRPC server on this port acts as the program, instead of the HTTP server. */
   readonly grpcPort?: number
   /** The versions and routes that the peer serves. Default: version 1, with two routes. */
-  readonly serving?: Served
+  readonly serving?: ServedVersionsSnapshot
   /** Handles the calls that would go to the host process. */
   readonly router?: Router
   /** Opens subscriptions. If this is set, the listener treats the service as a class, and otherwise as a program. */
@@ -44,7 +44,7 @@ const methods = [
   { name: 'read', kind: 'query', http: { verb: 'GET', path: '/notes/{id}' } },
   { name: 'secrets', kind: 'query', http: { verb: 'GET', path: '/notes/secrets' } }
 ] as const
-const served: Served = {
+const served: ServedVersionsSnapshot = {
   running: 1,
   contractIdOf: () => undefined,
   routes: {
@@ -75,7 +75,7 @@ export async function startListener({
   const root = await mkdtemp(join(tmpdir(), 'instar-http-'))
   const directory = await openDataDirectory(root)
   const limits = { ...defaultHttpLimits, stopMs: 0, ...given }
-  const keys = await KeyStore.open(directory.paths.httpKeys, limits.keysMax, () => 1)
+  const keys = await IdempotencyKeyStore.open(directory.paths.httpKeys, limits.keysMax, () => 1)
   const { access, tokens, clock } = await createAccess()
   const server = createServer(program).listen(0, '127.0.0.1')
   await once(server, 'listening')
@@ -84,7 +84,7 @@ export async function startListener({
     gate.open({ revision: 1, ports: new Map([['port', grpcPort ?? (server.address() as AddressInfo).port]]) })
   if (subscribe === undefined) open()
   const outcomes: string[] = []
-  const listener = new Listener({
+  const listener = new HttpListener({
     limits,
     holdMs,
     keys,
@@ -103,7 +103,7 @@ export async function startListener({
       subscribe: subscribe ?? (() => expect.unreachable('a program has no subscriptions')),
       received: { add: (_caller, _header, outcome) => void outcomes.push(outcome) }
     },
-    health: { windowOf: () => undefined, answered: () => undefined, abandoned: () => undefined },
+    health: { selectWindow: () => undefined, recordResponse: () => undefined, recordAbandonedCall: () => undefined },
     refuseCommands: () => refusal,
     now: () => performance.now()
   })
@@ -124,9 +124,9 @@ export async function startListener({
     )
   }
   async function ask(...args: Parameters<typeof begin>) {
-    const answer = await begin(...args)
-    const body = JSON.parse((await text(answer)) || 'null') as unknown
-    return { status: answer.statusCode, headers: answer.headers, body }
+    const response = await begin(...args)
+    const body = JSON.parse((await text(response)) || 'null') as unknown
+    return { status: response.statusCode, headers: response.headers, body }
   }
   function raw(bytes: string, localAddress = '127.0.0.1'): Socket {
     const socket = connect({ ...at, localAddress }).on('error', () => socket.destroy())

@@ -2,7 +2,7 @@ import { once } from 'node:events'
 import { connect, createServer, type AddressInfo, type Server, type Socket } from 'node:net'
 import { buffer } from 'node:stream/consumers'
 import { ProgramGate } from '@instar/program'
-import { relay } from '@instar/program/sockets'
+import { relayConnections } from '@instar/program/sockets'
 import { createTransportPair, Tunnel } from '@instar/rpc'
 import { describe, expect, onTestFinished, test } from 'vitest'
 import { OutgoingConnections } from '../src/members/outgoing.js'
@@ -30,7 +30,9 @@ async function open(way: string) {
   const server = createServer({ allowHalfOpen: true })
   const inner = await listen(server)
   const outer =
-    way === 'a private network' ? await listen(relay(createServer(), async () => connect(inner, host))) : inner
+    way === 'a private network'
+      ? await listen(relayConnections(createServer(), async () => connect(inner, host)))
+      : inner
   const gate = new ProgramGate()
   gate.open({ revision: 1, ports: new Map([['port', outer]]) })
   const ignore = () => undefined
@@ -38,7 +40,7 @@ async function open(way: string) {
     settings: { address: '0' },
     gate,
     holdMs: 60_000,
-    health: { connected: () => ignore },
+    health: { trackConnection: () => ignore },
     refusal: ignore,
     log: { warn: ignore }
   })

@@ -4,7 +4,7 @@ import { connect, createServer, type AddressInfo, type Socket } from 'node:net'
 import { buffer, text } from 'node:stream/consumers'
 import { ProgramGate } from '@instar/program'
 import { expect, onTestFinished, test, vi } from 'vitest'
-import { assertTcp, TcpListener, type TcpListenerInit } from '../src/tcp-listener.js'
+import { assertValidTcpSettings, TcpListener, type TcpListenerInit } from '../src/tcp-listener.js'
 
 async function start(init: Partial<TcpListenerInit> = {}) {
   const gate = new ProgramGate()
@@ -12,7 +12,7 @@ async function start(init: Partial<TcpListenerInit> = {}) {
   const listener = new TcpListener({
     settings: { address: '0' },
     gate,
-    health: { connected: () => () => undefined },
+    health: { trackConnection: () => () => undefined },
     holdMs: 60_000,
     refusal: () => undefined,
     log: { warn },
@@ -103,16 +103,18 @@ test('an address that fills the port loses its idle connections to other callers
 })
 
 test('an address beyond loopback needs --tcp-public', () => {
-  for (const address of ['1', 'localhost:1', '[::1]:1']) expect(() => assertTcp({ address })).not.toThrow()
+  for (const address of ['1', 'localhost:1', '[::1]:1']) expect(() => assertValidTcpSettings({ address })).not.toThrow()
   for (const address of ['0.0.0.0:1', '[::]:1', '127.example.org:1']) {
-    expect(() => assertTcp({ address })).toThrow('--tcp-public')
-    expect(() => assertTcp({ address, public: true })).not.toThrow()
+    expect(() => assertValidTcpSettings({ address })).toThrow('--tcp-public')
+    expect(() => assertValidTcpSettings({ address, public: true })).not.toThrow()
   }
 })
 
 test('a trial counts a connection that the program answers or refuses, but not one that its caller ends', async () => {
   const counted: boolean[] = []
-  const { run, call } = await start({ health: { connected: () => (_, isAnswered) => void counted.push(isAnswered) } })
+  const { run, call } = await start({
+    health: { trackConnection: () => (_, isAnswered) => void counted.push(isAnswered) }
+  })
   await run(echo)
   await text(call().end('question'))
   await text(call().end())

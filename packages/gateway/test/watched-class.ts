@@ -1,7 +1,7 @@
 import { CallError, type VersionRoute } from '@instar/core'
 import { encodeValue } from '@instar/simulator-runtime/codec'
 import { vi } from 'vitest'
-import type { Delivery, Subscribe, WatchRequest } from '../src/rpc/watch/subscription.js'
+import type { Subscribe, SubscriptionDelivery, WatchRequest } from '../src/rpc/watch/subscription.js'
 
 interface FakeSubscription {
   readonly request: WatchRequest
@@ -11,10 +11,10 @@ interface FakeSubscription {
 }
 
 /** Creates subscriptions whose deliveries the test chooses. `opened(n)` waits for the subscription with that index. */
-export function createSubscriptions() {
+export function createFakeSubscriptions() {
   const all: FakeSubscription[] = []
   const subscribe: Subscribe = (request, onReady) => {
-    const waiting: Array<Delivery | CallError> = []
+    const waiting: Array<SubscriptionDelivery | CallError> = []
     const fake: FakeSubscription = {
       request,
       isClosed: false,

@@ -2,7 +2,7 @@ import { mkdtemp, rm } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { isHttpCaller } from '@instar/core'
-import { answerInEnvelope } from '@instar/host'
+import { serveEnvelopedCall } from '@instar/host'
 import type { CallHeader } from '@instar/rpc'
 import { command, defineClass, defineContract, flow, query, type ObjectContext } from '@instar/simulator-runtime'
 import { createTestObject } from '@instar/simulator-runtime/testing'
@@ -32,7 +32,7 @@ export async function startWebClass(run: (ctx: ObjectContext) => unknown, header
   function call({ caller = '', ...header }: CallHeader, body: Uint8Array): Promise<Uint8Array> {
     const request = { ...header, caller, revision: 1, args: body, signal: new AbortController().signal }
     return isHttpCaller(caller)
-      ? answerInEnvelope(body, (args, http) => host.call({ ...request, args, http }))
+      ? serveEnvelopedCall(body, (args, http) => host.call({ ...request, args, http }))
       : host.call(request)
   }
   return { facades: host.describe(), call }

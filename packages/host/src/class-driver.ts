@@ -1,18 +1,25 @@
-import { defined, keepsState, unmeasured, type CodeFacts, type HostPlan, type ProbeOutcome } from '@instar/core'
 import {
-  askProbe,
+  omitUndefined,
+  planKeepsState,
+  sampleRehearsalDefaults,
+  type HostPlan,
+  type ProbeOutcome,
+  type RehearsedCodeFeatures
+} from '@instar/core'
+import {
+  callProbeMethod,
   type Driver,
-  type Probe,
-  type StateRehearsal,
-  type StateRehearsalResult,
-  type Visited
+  type IsolatedHost,
+  type ProbeEffect,
+  type StateRehearsalRequest,
+  type StateRehearsalResult
 } from '@instar/driver'
-import type { Namespaces } from '@instar/sandbox'
+import type { SharedNamespaces } from '@instar/sandbox'
 import {
-  rehearse,
-  type RehearsalInit,
-  rehearseState,
-  replaySample,
+  type HostRehearsalInit,
+  rehearseOnEmptyState,
+  rehearseOnStateCopy,
+  replaySampledEntries,
   type StateRehearsalInit
 } from './rehearsal/rehearsal.js'
 import { addQueryReplay } from './rehearsal/replay-queries.js'
@@ -28,44 +35,46 @@ export class ClassDriver extends HostManager implements Driver {
     this.#init = init
   }
 
-  async rehearse(plans: readonly HostPlan[], signal: AbortSignal): Promise<CodeFacts> {
+  async rehearse(plans: readonly HostPlan[], signal: AbortSignal): Promise<RehearsedCodeFeatures> {
     // Skip the rehearsal of a patch under `instar dev`, which has just loaded the same code while the author waits.
-    if (this.#init.dev !== undefined && plans.every(isOnlyCode)) return {}
+    if (this.#init.dev !== undefined && plans.every(isCodeOnlyPlan)) return {}
     const newest = Math.max(...plans.map(each => each.object.version))
-    const found = await rehearse(
-      this.#forRehearsal(signal),
+    const found = await rehearseOnEmptyState(
+      this.#buildRehearsalInit(signal),
       plans,
       ({ plan, facades }) => plan.object.version === newest && facades.some(each => each.hasReadEntry)
     )
     return found.includes(true) ? { hasReadEntry: true } : {}
   }
 
-  async rehearseState({ counts, ...rehearsal }: StateRehearsal): Promise<StateRehearsalResult> {
+  async rehearseState({ counts, ...rehearsal }: StateRehearsalRequest): Promise<StateRehearsalResult> {
     const { stateDirectory, watch, log, dev, sample, peer, members } = this.#init
     const { plan, replays, isSample, skipsEntries } = rehearsal
     const served = this.lastServed()
     const serving = served && { ...served.plan, steps: [], reverse: [] }
     const init: StateRehearsalInit = {
-      ...this.#forRehearsal(rehearsal.signal),
+      ...this.#buildRehearsalInit(rehearsal.signal),
       ...rehearsal,
       stateDirectory,
       ...(watch && { watch }),
       // Under `instar dev`, skip the check for lost data. That data is only for tests, so a loss must not block the author.
-      ...(dev === undefined && defined({ counts })),
-      running: keepsState(plan) ? serving : undefined,
+      ...(dev === undefined && omitUndefined({ counts })),
+      running: planKeepsState(plan) ? serving : undefined,
       log: log.child({ rehearsal: plan.object.version }),
       copyState: (to, options) => this.copyState(to, options)
     }
     const result =
-      skipsEntries && serving ? toEmptyResult(serving) : await (isSample ? replaySample : rehearseState)(init)
+      skipsEntries && serving
+        ? toEmptyResult(serving)
+        : await (isSample ? replaySampledEntries : rehearseOnStateCopy)(init)
     if (!result.ok || !replays || serving === undefined) return result
     // Skip the queries of later versions, because a fault in a later version's simulation object must not stop this version.
     const queries = sample?.reads().filter(each => each.revision <= plan.object.revision) ?? []
     return addQueryReplay({ ...init, peer, members, serving, queries }, result.report)
   }
 
-  probe(probe: Probe, signal: AbortSignal): Promise<ProbeOutcome> {
-    return askProbe(this, this.#init.peer ?? '', probe, signal)
+  probe(probe: ProbeEffect, signal: AbortSignal): Promise<ProbeOutcome> {
+    return callProbeMethod(this, this.#init.peer ?? '', probe, signal)
   }
 
   /**
@@ -76,16 +85,21 @@ export class ClassDriver extends HostManager implements Driver {
   async visit<T>(
     plan: HostPlan,
     signal: AbortSignal,
-    work: (code: Visited) => T | Promise<T>,
+    work: (code: IsolatedHost) => T | Promise<T>,
     isMuted = false,
-    network?: Namespaces
+    network?: SharedNamespaces
   ): Promise<T> {
     const muted = isMuted && { log: this.#init.log.child({}, { level: 'silent' }), onException: undefined }
-    const [result] = await rehearse({ ...this.#forRehearsal(signal), ...muted }, [plan], work, network)
+    const [result] = await rehearseOnEmptyState(
+      { ...this.#buildRehearsalInit(signal), ...muted },
+      [plan],
+      work,
+      network
+    )
     return result as T
   }
 
-  #forRehearsal(signal: AbortSignal): RehearsalInit {
+  #buildRehearsalInit(signal: AbortSignal): HostRehearsalInit {
     const { modulePath, network, scratch, log, now, onException, sandbox, record, config } = this.#init
     return {
       modulePath,
@@ -96,18 +110,25 @@ export class ClassDriver extends HostManager implements Driver {
       onException,
       sandbox,
       signal,
-      ...defined({ record, config: config?.() })
+      ...omitUndefined({ record, config: config?.() })
     }
   }
 }
 
 /** Whether a plan neither converts a state nor has a simulation object. */
-function isOnlyCode(plan: HostPlan): boolean {
-  return plan.past.length + plan.future.length === 0 && keepsState(plan)
+function isCodeOnlyPlan(plan: HostPlan): boolean {
+  return plan.past.length + plan.future.length === 0 && planKeepsState(plan)
 }
 
 /** Returns an empty, successful result for a rehearsal that consists only of the replay of queries. */
 function toEmptyResult({ object }: HostPlan): StateRehearsalResult {
-  const report = { ...unmeasured, stateVersion: object.version, entriesAfter: 0, copyMs: 0, elapsedMs: 0, unread: [] }
+  const report = {
+    ...sampleRehearsalDefaults,
+    stateVersion: object.version,
+    entriesAfter: 0,
+    copyMs: 0,
+    elapsedMs: 0,
+    unread: []
+  }
   return { ok: true, report }
 }

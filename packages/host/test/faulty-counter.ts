@@ -2,7 +2,7 @@
  * The source of a class with faulty methods. The tests start real processes, in which these methods block the main thread or fill the
  * memory.
  */
-export const faultyCounter = `
+export const faultyCounterSource = `
 import { pbkdf2Sync } from 'node:crypto'
 const any = { '~standard': { version: 1, vendor: 'test', validate: value => ({ value }) } }
 const query = { kind: 'query', input: any, output: any }

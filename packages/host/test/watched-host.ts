@@ -6,8 +6,8 @@ import { ScratchFolder } from '@instar/disk'
 import { encodeValue } from '@instar/simulator-runtime/codec'
 import { pino } from 'pino'
 import { afterEach, beforeEach, expect } from 'vitest'
-import { faultyCounter } from './faulty-counter.js'
-import type { Fault } from '../src/supervisor/fault-record.js'
+import { faultyCounterSource } from './faulty-counter.js'
+import type { MethodFault } from '../src/supervisor/fault-record.js'
 import type { ServiceExit } from '@instar/driver'
 import { HostManager } from '../src/supervisor/host-manager.js'
 
@@ -16,15 +16,15 @@ let folder: string
 export let manager: HostManager
 /** The exits and faults that the manager has reported in the current test. */
 export let exits: ServiceExit[]
-export let faults: Array<Omit<Fault, 'count' | 'lastWallMs'>>
+export let faults: Array<Omit<MethodFault, 'count' | 'lastWallMs'>>
 let plans = 0
 
-export const refOf = (entry: string): CodeRef => ({ bundle: 'b'.repeat(64), entry })
-export const planOf = (change: Partial<HostPlan> = {}): HostPlan => ({
+export const createCodeRef = (entry: string): CodeRef => ({ bundle: 'b'.repeat(64), entry })
+export const createHostPlan = (change: Partial<HostPlan> = {}): HostPlan => ({
   format: 1,
   plan: ++plans,
   className: 'Counter',
-  object: { ...refOf('counter'), version: 1, chainId: '0'.repeat(16), revision: 1 },
+  object: { ...createCodeRef('counter'), version: 1, chainId: '0'.repeat(16), revision: 1 },
   past: [],
   future: [],
   steps: [],
@@ -39,7 +39,7 @@ export function useWatchedHost(): void {
   beforeEach(async () => {
     folder = await mkdtemp(join(tmpdir(), 'instar-watch-'))
     await mkdir(join(folder, 'modules'))
-    await writeFile(join(folder, 'modules', 'counter.mjs'), faultyCounter)
+    await writeFile(join(folder, 'modules', 'counter.mjs'), faultyCounterSource)
     await writeFile(join(folder, 'modules', 'upgrade.mjs'), `export { upgrade as default } from './counter.mjs'`)
     exits = []
     faults = []
@@ -50,7 +50,10 @@ export function useWatchedHost(): void {
   })
 }
 
-export async function start(change: Partial<HostPlan> = {}, watch = { stallMs: 1000, memoryMiB: 400 }): Promise<void> {
+export async function startHost(
+  change: Partial<HostPlan> = {},
+  watch = { stallMs: 1000, memoryMiB: 400 }
+): Promise<void> {
   manager = new HostManager({
     stateDirectory: join(folder, 'state'),
     scratch: new ScratchFolder(folder),
@@ -64,10 +67,10 @@ export async function start(change: Partial<HostPlan> = {}, watch = { stallMs: 1
     onFault: fault => faults.push(fault),
     onExit: exit => exits.push(exit)
   })
-  expect(await manager.switchTo(planOf(change))).toMatchObject({ ok: true })
+  expect(await manager.switchTo(createHostPlan(change))).toMatchObject({ ok: true })
 }
 
-export const never = new AbortController().signal
+export const neverAbortedSignal = new AbortController().signal
 
 export function call(
   method: string,
@@ -87,7 +90,7 @@ export function call(
     caller
   }
   const whole = session === undefined ? header : { ...header, session, seq: 1, doneBelow: 1 }
-  return manager.call(whole, encodeValue(args), never).then(
+  return manager.call(whole, encodeValue(args), neverAbortedSignal).then(
     () => 'answered',
     (error: unknown) => error
   )

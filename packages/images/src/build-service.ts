@@ -1,47 +1,62 @@
 import { createHash } from 'node:crypto'
 import type { ProgramFiles } from '@instar/bundler'
-import { defined, InstarError, isSameJson, messageOf, type Container, type Program } from '@instar/core'
-import { contentAt, copyOf, nodeAt, put, realNames, type Content, type Folder } from './file-tree.js'
-import { bundleTree } from './image-bundle.js'
-import { processSettingsOf, type Overrides, type ProcessSettings } from './image-process.js'
-import { readImage, type Image } from './read-image.js'
-import type { Workplace } from './workplace.js'
+import {
+  InstarError,
+  isSameJson,
+  messageOf,
+  omitUndefined,
+  type ContainerDeclaration,
+  type Program
+} from '@instar/core'
+import {
+  cloneTree,
+  findTreeFile,
+  findTreeNode,
+  resolveTreePath,
+  setTreeNode,
+  type TreeFileContent,
+  type TreeFolder
+} from './file-tree.js'
+import { writeImageBundle } from './image-bundle.js'
+import { resolveProcessSettings, type ImageOverrides, type ImageProcessSettings } from './image-process.js'
+import { readImage, type UnpackedImage } from './read-image.js'
+import type { ImageBuildContext } from './workplace.js'
 
 type ImageFields = NonNullable<Program['image']>
 /** The mounts of an image, by their path inside the image. */
-export type Mounts = NonNullable<ImageFields['mounts']>
+export type ImageMounts = NonNullable<ImageFields['mounts']>
 
 /** A container image together with the author's settings for it. It becomes one process of the program. */
-export interface Service {
+export interface ImageService {
   /** The name of the service in the compose file. Absent if the release is a single image. */
   readonly name?: string
   readonly reference: string
   readonly platform?: string | undefined
-  readonly overrides: Overrides
-  readonly mounts?: Mounts
+  readonly overrides: ImageOverrides
+  readonly mounts?: ImageMounts
   /** The project's files that are added to the image, by target path. A folder replaces the image's folder at that path. */
-  readonly files?: ReadonlyMap<string, Content | Folder>
+  readonly files?: ReadonlyMap<string, TreeFileContent | TreeFolder>
   /** The paths at which the compose file bind-mounts a folder of the machine. Docker does not copy the image's files into such a mount. */
   readonly bound?: readonly string[]
-  readonly container?: Container
+  readonly container?: ContainerDeclaration
 }
 
 /** The process that was built from an image, and the ports that the image exposes. */
 export interface BuiltService {
-  readonly process: Omit<ProcessSettings, 'image'> & Pick<Program, 'files'> & { readonly image: ImageFields }
+  readonly process: Omit<ImageProcessSettings, 'image'> & Pick<Program, 'files'> & { readonly image: ImageFields }
   /** The ports that the image exposes, such as `80/tcp`. */
   readonly exposed: readonly string[]
 }
 
 /** Builds a process and its bundles from each image of one release. It reads each image only once. */
-export class ServiceBuilder {
+export class ImageServiceBuilder {
   readonly bundles = new Map<string, ProgramFiles>()
   readonly hints: string[] = []
-  readonly #workplace: Workplace
-  readonly #images = new Map<string, Image>()
-  readonly #unchanged = new Map<Folder, ProgramFiles>()
+  readonly #workplace: ImageBuildContext
+  readonly #images = new Map<string, UnpackedImage>()
+  readonly #unchanged = new Map<TreeFolder, ProgramFiles>()
 
-  constructor(workplace: Workplace) {
+  constructor(workplace: ImageBuildContext) {
     this.#workplace = workplace
   }
 
@@ -50,7 +65,7 @@ export class ServiceBuilder {
    * @param earlier the image fields of the same process in the last release, if it was an image
    * @throws InstarError BundleBuildFailed
    */
-  async build(service: Service, earlier: ImageFields | undefined): Promise<BuiltService> {
+  async build(service: ImageService, earlier: ImageFields | undefined): Promise<BuiltService> {
     try {
       return await this.#build(service, earlier)
     } catch (cause) {
@@ -59,16 +74,16 @@ export class ServiceBuilder {
     }
   }
 
-  async #build(service: Service, earlier: ImageFields | undefined): Promise<BuiltService> {
+  async #build(service: ImageService, earlier: ImageFields | undefined): Promise<BuiltService> {
     const { reference, platform, overrides } = service
     const key = `${reference} ${platform}`
     const { digest, variants } = this.#images.get(key) ?? (await readImage(reference, this.#workplace, platform))
     this.#images.set(key, { digest, variants })
     const [first, ...others] = variants
-    const settings = processSettingsOf(first.settings, overrides, first.root)
+    const settings = resolveProcessSettings(first.settings, overrides, first.root)
     // The platforms of the image must agree, because a descriptor has only one set of settings for all of them.
     for (const other of others) {
-      const { env, ...rest } = processSettingsOf(other.settings, overrides, other.root)
+      const { env, ...rest } = resolveProcessSettings(other.settings, overrides, other.root)
       const both = `${first.platform} and ${other.platform}`
       if (!isSameJson({ ...rest, env: settings.env }, settings))
         throw new Error(
@@ -78,14 +93,16 @@ export class ServiceBuilder {
       if (names.length > 0)
         this.hints.push(`${reference} sets ${names.join(', ')} differently for ${both}. All peers get the first.`)
     }
-    if (((contentAt(first.root, '/usr/bin/sudo')?.mode ?? 0) & 0o4000) !== 0)
+    if (((findTreeFile(first.root, '/usr/bin/sudo')?.mode ?? 0) & 0o4000) !== 0)
       this.hints.push(`In ${service.name ?? reference}, sudo works only for root: peers ignore the setuid bit.`)
     const files: Record<string, string> = {}
     for (const each of variants) files[each.platform] = await this.#bundle(each.root, service)
-    const mounts = this.#mountsOf(service, Object.keys(first.settings.Volumes ?? {}), first.root, earlier)
+    const mounts = this.#resolveMounts(service, Object.keys(first.settings.Volumes ?? {}), first.root, earlier)
     const fills = Object.keys(mounts).filter(path => {
-      const hidden = nodeAt(first.root, realNames(first.root, path))
-      const isBound = service.bound?.some(each => nodeAt(first.root, realNames(first.root, each)) === hidden)
+      const hidden = findTreeNode(first.root, resolveTreePath(first.root, path))
+      const isBound = service.bound?.some(
+        each => findTreeNode(first.root, resolveTreePath(first.root, each)) === hidden
+      )
       return mounts[path]?.volume !== undefined && hidden?.kind === 'folder' && hidden.entries.size > 0 && !isBound
     })
     const container = { ...settings.image.container, ...service.container, ...(fills.length > 0 && { fills }) }
@@ -93,15 +110,15 @@ export class ServiceBuilder {
     return { process: { ...settings, files, image }, exposed: Object.keys(first.settings.ExposedPorts ?? {}) }
   }
 
-  async #bundle(original: Folder, { reference, files = new Map<string, never>() }: Service): Promise<string> {
-    const root = files.size === 0 ? original : copyOf(original)
+  async #bundle(original: TreeFolder, { reference, files = new Map<string, never>() }: ImageService): Promise<string> {
+    const root = files.size === 0 ? original : cloneTree(original)
     for (const [path, each] of [...files].sort(([a], [b]) => a.length - b.length)) {
-      const names = realNames(root, path)
+      const names = resolveTreePath(root, path)
       if (names.length === 0) throw new Error(`a mount at ${path} would replace the whole image; choose a folder`)
-      put(root, names, 'file' in each ? { kind: 'file', content: each, layer: 0 } : copyOf(each))
+      setTreeNode(root, names, 'file' in each ? { kind: 'file', content: each, layer: 0 } : cloneTree(each))
     }
     if (!this.#unchanged.has(root)) this.#workplace.progress(`Bundling the files of ${reference}…`)
-    const bundled = this.#unchanged.get(root) ?? (await bundleTree(root, this.#workplace.newPath()))
+    const bundled = this.#unchanged.get(root) ?? (await writeImageBundle(root, this.#workplace.newPath()))
     this.#unchanged.set(root, bundled)
     this.bundles.set(bundled.bundle, bundled)
     return bundled.bundle
@@ -111,17 +128,22 @@ export class ServiceBuilder {
    * Adds a volume for each `VOLUME` path of the image that no mount covers. A path keeps its volume from the last release, so that its data
    * is preserved.
    */
-  #mountsOf(service: Service, asked: readonly string[], root: Folder, earlier: ImageFields | undefined): Mounts {
+  #resolveMounts(
+    service: ImageService,
+    asked: readonly string[],
+    root: TreeFolder,
+    earlier: ImageFields | undefined
+  ): ImageMounts {
     const { name, container } = service
-    const real = (path: string): string => `/${realNames(root, path).join('/')}`
+    const real = (path: string): string => `/${resolveTreePath(root, path).join('/')}`
     const mounts = Object.fromEntries(Object.entries(service.mounts ?? {}).map(([path, each]) => [real(path), each]))
     const covered = [...Object.keys(mounts), ...Object.keys(container?.tmpfs ?? {}).map(real)]
     const paths = [...new Set(asked.map(real))].filter(path => !covered.some(each => `${path}/`.startsWith(`${each}/`)))
     const isFirst = name === undefined && earlier === undefined
     for (const path of paths) {
       const isData = isFirst && (paths.length === 1 || path === '/data')
-      const volume = earlier?.mounts?.[path]?.volume ?? (isData ? 'data' : volumeName(`${name ?? ''}${path}`))
-      mounts[path] = { volume, ...defined({ subpath: earlier?.mounts?.[path]?.subpath }) }
+      const volume = earlier?.mounts?.[path]?.volume ?? (isData ? 'data' : toVolumeName(`${name ?? ''}${path}`))
+      mounts[path] = { volume, ...omitUndefined({ subpath: earlier?.mounts?.[path]?.subpath }) }
     }
     // A single image keeps volumes that it no longer declares. Without a compose file, the author would have no way to mount that data again.
     for (const [path, { volume }] of Object.entries((name === undefined && earlier?.mounts) || {})) {
@@ -136,7 +158,7 @@ export class ServiceBuilder {
 }
 
 /** Converts any text to a valid volume name. The result depends only on the text, so it is the same in each release. */
-export function volumeName(text: string): string {
+export function toVolumeName(text: string): string {
   const plain = text
     .toLowerCase()
     .replace(/[^a-z0-9]+/g, '_')

@@ -3,10 +3,10 @@ import { basename, dirname, posix, relative, resolve } from 'node:path'
 import { envFilesVariable, envLiteralsVariable } from '@instar/core'
 import * as z from 'zod'
 import { assignNetworks, type ServiceNetworks } from './compose-networks.js'
-import { findCompose, type ComposeService, type MergedFile } from './compose-tool.js'
-import { mapTexts, Variables } from './compose-variables.js'
-import { envFileSchema, namesInEnvFile } from './env-file.js'
-import type { Workplace } from './workplace.js'
+import { findDockerCompose, type ComposeService, type MergedComposeFile } from './compose-tool.js'
+import { ComposeVariables, mapJsonStrings } from './compose-variables.js'
+import { envFileSchema, loadEnvFileNames } from './env-file.js'
+import type { ImageBuildContext } from './workplace.js'
 
 const mountSchema = z.object({
   type: z.string(),
@@ -29,7 +29,7 @@ const secretSchema = z.preprocess(
 export type ComposeMount = z.infer<typeof mountSchema>
 
 /** A compose service whose variables have been replaced with placeholders or with their defaults. */
-export type ReadService = Omit<ComposeService, 'environment'> & {
+export type ResolvedComposeService = Omit<ComposeService, 'environment'> & {
   readonly name: string
   readonly env: Readonly<Record<string, string>>
   readonly volumes: readonly ComposeMount[]
@@ -43,7 +43,7 @@ export type ReadService = Omit<ComposeService, 'environment'> & {
 
 /** Everything that a release takes from a compose file. It contains no value from the author's environment. */
 export interface ComposeFile {
-  readonly services: readonly ReadService[]
+  readonly services: readonly ResolvedComposeService[]
   /** The names of the configuration values that operators must set. `optional` lists those that they may set. */
   readonly required: readonly string[]
   readonly optional: readonly string[]
@@ -61,20 +61,20 @@ type Fields = Readonly<Record<string, unknown>>
 type Deploy = Fields & { readonly resources?: Fields | null }
 
 /** Reads a compose file and its overrides through Docker Compose. @throws Error */
-export async function readComposeFile(paths: readonly string[], workplace: Workplace): Promise<ComposeFile> {
+export async function readComposeFile(paths: readonly string[], workplace: ImageBuildContext): Promise<ComposeFile> {
   const [file = ''] = paths
   if (!paths.every(existsSync)) throw new Error('there is no such file; correct the path')
-  const tool = await findCompose(workplace)
+  const tool = await findDockerCompose(workplace)
   const merged = await tool.merge(paths)
   const all = Object.entries(merged.services)
   // Skip services with `profiles`, as `docker compose up` does.
   const skipped = all.filter(([, { profiles }]) => Array.isArray(profiles) && profiles.length > 0).map(([name]) => name)
   const active = all.filter(([name]) => !skipped.includes(name))
-  const ignored = checkKeys({ ...merged, services: Object.fromEntries(active) })
-  const variables = new Variables()
-  const prepared = new Map(active.map(([name, fields]) => [name, prepare(name, fields, variables)]))
+  const ignored = classifyUnusedKeys({ ...merged, services: Object.fromEntries(active) })
+  const variables = new ComposeVariables()
+  const prepared = new Map(active.map(([name, fields]) => [name, prepareService(name, fields, variables)]))
   const assigned = assignNetworks(prepared, prepareNetworks(merged, variables))
-  const hints = [...prepared].flatMap(([name, fields]) => cutCommandHints(name, fields))
+  const hints = [...prepared].flatMap(([name, fields]) => listTruncatedCommandHints(name, fields))
   const expanded = await tool.expand({
     ...Object.fromEntries(skipped.map(name => [name, { image: 'none', profiles: ['none'] }])),
     ...Object.fromEntries(
@@ -84,26 +84,34 @@ export async function readComposeFile(paths: readonly string[], workplace: Workp
   const secretFiles = Object.values(merged.secrets ?? {}).flatMap(each => each?.file ?? [])
   const listedFiles = all.flatMap(([, fields]) => z.array(envFileSchema).parse(fields['env_file'] ?? []))
   const envFiles = ['.env', ...secretFiles, ...listedFiles.map(each => each.path)].flatMap(path => {
-    const usual = resolve(dirname(file), new Variables().fix(path, String))
+    const usual = resolve(dirname(file), new ComposeVariables().substituteDefaults(path, String))
     return path.includes('$') ? [usual, basename(usual)] : usual
   })
-  const services: ReadService[] = []
+  const services: ResolvedComposeService[] = []
   const filesByName = new Map<string, Set<string>>()
   for (const [name, fields] of prepared) {
-    const finish = <T>(value: T): T => mapTexts(value, text => variables.toPlaceholders(text)) as T
+    const finish = <T>(value: T): T => mapJsonStrings(value, text => variables.toPlaceholders(text)) as T
     const { environment, ...service } = finish(expanded[name] as ComposeService)
     const files = z.array(envFileSchema).parse(finish(fields['env_file'] ?? []))
     const { env, sources } = mergeEnvFiles(dirname(file), files, environment, variables)
     for (const [key, path] of sources) filesByName.set(key, new Set(filesByName.get(key)).add(path))
     const volumes = z.array(mountSchema).parse(finish(fields['volumes'] ?? []))
-    const secrets = secretsOf(finish(fields['secrets'] ?? []), variables)
+    const secrets = collectSecrets(finish(fields['secrets'] ?? []), variables)
     const { aliases = [], ...networks } = assigned.get(name) ?? {}
-    services.push({ ...service, name, env, volumes, secrets, ...networks, aliases: aliasesOf(name, aliases, expanded) })
+    services.push({
+      ...service,
+      name,
+      env,
+      volumes,
+      secrets,
+      ...networks,
+      aliases: collectAliases(name, aliases, expanded)
+    })
   }
   const listed = (names: Iterable<string>, before: string): string[] =>
     [...names].length === 0 ? [] : [`${before}: ${[...names].join(', ')}.`]
   hints.push(
-    ...overrideHints(paths),
+    ...listOverrideFileHints(paths),
     ...listed(ignored, 'These keys change nothing at peers'),
     ...listed(
       [...filesByName].flatMap(([name, files]) => (files.size > 1 ? name : [])),
@@ -136,14 +144,14 @@ function mergeEnvFiles(
   project: string,
   files: ReadonlyArray<z.infer<typeof envFileSchema>>,
   environment: ComposeService['environment'],
-  variables: Variables
+  variables: ComposeVariables
 ) {
   const env: Record<string, string> = {}
   const names = files
-    .flatMap(file => namesInEnvFile(file).map(each => ({ ...each, path: file.path })))
+    .flatMap(file => loadEnvFileNames(file).map(each => ({ ...each, path: file.path })))
     .filter(each => !(each.name in environment))
   for (const { name, isRequired } of names.toSorted((a, b) => (a.name < b.name ? -1 : 1)))
-    env[name] = variables.passed(name, isRequired)
+    env[name] = variables.createPlaceholder(name, isRequired)
   Object.assign(env, environment)
   if (files.length > 0) {
     env[envFilesVariable] = files.map(each => toPublicPath(project, each.path)).join(':')
@@ -153,7 +161,7 @@ function mergeEnvFiles(
 }
 
 /** Turns each secret of a service into a configuration value that operators must set. Returns the names of these values by file path. */
-function secretsOf(entries: unknown, variables: Variables): Record<string, string> {
+function collectSecrets(entries: unknown, variables: ComposeVariables): Record<string, string> {
   const secrets: Record<string, string> = {}
   for (const { source, target = source } of z.array(secretSchema).parse(entries)) {
     const name = source.replace(/\W/g, '_')
@@ -176,7 +184,7 @@ function toPublicPath(project: string, path: string): string {
  * Warns about override files, such as compose.override.yaml, that the release leaves out. Docker Compose loads them automatically, but they
  * often hold settings for the author's own machine.
  */
-function overrideHints([file = '', ...named]: readonly string[]): string[] {
+function listOverrideFileHints([file = '', ...named]: readonly string[]): string[] {
   return ['compose', 'docker-compose']
     .flatMap(name => ['yaml', 'yml'].map(ending => resolve(file, `../${name}.override.${ending}`)))
     .filter(path => existsSync(path) && !named.includes(path))
@@ -184,9 +192,9 @@ function overrideHints([file = '', ...named]: readonly string[]): string[] {
 }
 
 /** Replaces each variable with its default. @throws Error that names `place`, if a variable has no default */
-function withDefaults(place: string, value: unknown, variables: Variables): unknown {
-  return mapTexts(value, text =>
-    variables.fix(text, variable => {
+function withDefaults(place: string, value: unknown, variables: ComposeVariables): unknown {
+  return mapJsonStrings(value, text =>
+    variables.substituteDefaults(text, variable => {
       throw new Error(
         `${place} needs the value of ${variable}, but a release never reads your environment; write the value, or a default as in \${${variable}:-value}`
       )
@@ -195,7 +203,7 @@ function withDefaults(place: string, value: unknown, variables: Variables): unkn
 }
 
 /** Returns the value of `internal` for each network, with variables replaced by their defaults. */
-function prepareNetworks({ networks }: MergedFile, variables: Variables): Map<string, unknown> {
+function prepareNetworks({ networks }: MergedComposeFile, variables: ComposeVariables): Map<string, unknown> {
   const all = Object.entries(networks ?? {})
   return new Map(
     all.map(([name, keys]) => [name, withDefaults(`networks.${name}.internal`, keys?.['internal'], variables)])
@@ -203,13 +211,13 @@ function prepareNetworks({ networks }: MergedFile, variables: Variables): Map<st
 }
 
 /** Returns the keys of a service that a release uses, with each variable replaced by a marker or by its default. */
-function prepare(name: string, fields: Fields, variables: Variables): Fields {
+function prepareService(name: string, fields: Fields, variables: ComposeVariables): Fields {
   const fix = (key: string, value: unknown): unknown => withDefaults(`services.${name}.${key}`, value, variables)
-  const mark = (value: unknown): unknown => mapTexts(value, text => variables.mark(text))
+  const mark = (value: unknown): unknown => mapJsonStrings(value, text => variables.mark(text))
   const change = (key: string, value: unknown): unknown => {
     if (key === 'command' || key === 'entrypoint') return mark(value)
     // Give each bare name, such as `HOME`, a placeholder. Compose would otherwise take its value from its own environment.
-    if (key === 'environment') return mark(withValues(value, variables))
+    if (key === 'environment') return mark(fillMissingEnvValues(value, variables))
     if (key === 'ports')
       return fix(
         key,
@@ -221,7 +229,7 @@ function prepare(name: string, fields: Fields, variables: Variables): Fields {
         const { source, ...rest } = each as Fields
         return {
           ...(fix(key, rest) as Fields),
-          source: mapTexts(source, text => variables.fix(text, variable => `/$${variable}`))
+          source: mapJsonStrings(source, text => variables.substituteDefaults(text, variable => `/$${variable}`))
         }
       })
     if (key === 'deploy') return fix(key, { resources: { limits: (value as Deploy).resources?.['limits'] } })
@@ -236,9 +244,9 @@ function prepare(name: string, fields: Fields, variables: Variables): Fields {
 }
 
 /** Removes variables without a default from the host side of a port mapping. They need no value, because each operator binds the endpoints. */
-function withoutHostVariables(port: unknown, variables: Variables): unknown {
+function withoutHostVariables(port: unknown, variables: ComposeVariables): unknown {
   const lacksValue = (text: unknown): boolean =>
-    typeof text === 'string' && variables.fix(text, () => '$').includes('$')
+    typeof text === 'string' && variables.substituteDefaults(text, () => '$').includes('$')
   if (typeof port === 'string' && lacksValue(port))
     return `${port.startsWith('127.') ? '127.0.0.1::' : ''}${port.match(/(?:\$\{[^}]*\}|[^:])+/g)?.at(-1)}`
   if (typeof port !== 'object' || port === null) return port
@@ -246,17 +254,17 @@ function withoutHostVariables(port: unknown, variables: Variables): unknown {
 }
 
 /** Gives each entry of `environment` that has no value a placeholder of the same name. */
-function withValues(environment: unknown, variables: Variables): unknown {
+function fillMissingEnvValues(environment: unknown, variables: ComposeVariables): unknown {
   const entries = Array.isArray(environment)
     ? environment.map((each): [string, unknown] => {
         const [name = '', ...rest] = String(each).split('=')
         return [name, rest.length === 0 ? null : rest.join('=')]
       })
     : Object.entries(environment as Fields)
-  return Object.fromEntries(entries.map(([name, value]) => [name, value ?? variables.passed(name, false)]))
+  return Object.fromEntries(entries.map(([name, value]) => [name, value ?? variables.createPlaceholder(name, false)]))
 }
 
-function cutCommandHints(name: string, fields: Fields): string[] {
+function listTruncatedCommandHints(name: string, fields: Fields): string[] {
   return ['entrypoint', 'command'].flatMap(key => {
     const text = fields[key]
     const sign = typeof text === 'string' && /[&|;<>]/.exec(text.replace(/\\.|"(\\.|[^"\\])*"|'[^']*'/gs, ''))?.[0]
@@ -266,7 +274,7 @@ function cutCommandHints(name: string, fields: Fields): string[] {
   })
 }
 
-function aliasesOf(
+function collectAliases(
   name: string,
   ofNetworks: readonly string[],
   services: Readonly<Record<string, ComposeService>>
@@ -368,7 +376,7 @@ const ignoredKeys: Readonly<Record<string, (value: unknown) => boolean>> = {
 
 const noDevices = 'name the devices under `devices`'
 const runOnce = 'use a service on which others depend with `condition: service_completed_successfully`'
-const advice: Readonly<Record<string, string>> = {
+const adviceByKey: Readonly<Record<string, string>> = {
   configs: 'mount the file under `volumes`, with :ro',
   networks: 'remove the fixed addresses, and use the names of the services',
   dns: "remove it, because peers use their machine's resolver",
@@ -388,7 +396,7 @@ const advice: Readonly<Record<string, string>> = {
 }
 
 /** Returns the file's keys that peers ignore, without duplicates. @throws Error that names all keys that a release can neither use nor ignore */
-function checkKeys({ services, volumes, ...top }: MergedFile): string[] {
+function classifyUnusedKeys({ services, volumes, ...top }: MergedComposeFile): string[] {
   const [ignored, refused] = [new Set<string>(), new Array<string>()]
   const check = (prefix: string, fields: object | null, isIgnored: (key: string, value: unknown) => boolean): void => {
     for (const [key, value] of Object.entries(fields ?? {})) {
@@ -397,7 +405,7 @@ function checkKeys({ services, volumes, ...top }: MergedFile): string[] {
         .get(key)?.((value ?? {}) as Fields)
         .map(each => `${key}.${each}`)
       if (isIgnored(key, value)) for (const each of inner ?? [key]) ignored.add(each)
-      else refused.push(`${prefix}${key} (${advice[key] ?? 'remove it'})`)
+      else refused.push(`${prefix}${key} (${adviceByKey[key] ?? 'remove it'})`)
     }
   }
   // Skip `name`, because Compose adds the project's name to its output by itself.

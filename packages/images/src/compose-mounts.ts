@@ -5,30 +5,30 @@ import { copyFileSync, existsSync, readdirSync, realpathSync, statSync } from 'n
 import { basename, join, posix, relative, resolve } from 'node:path'
 import { isEnvironmentFile, readProgramFiles } from '@instar/bundler'
 import { invariant } from '@instar/core'
-import { isInside, realPathOf } from '@instar/disk'
-import { volumeName, type Mounts, type Service } from './build-service.js'
-import type { ComposeFile, ComposeMount, ReadService } from './compose-file.js'
-import { chooseVolumeRoots, isInTree } from './compose-trees.js'
-import { createFolder, makeFolder, put, type Content, type Folder } from './file-tree.js'
-import type { Workplace } from './workplace.js'
+import { isInsideFolder, resolveRealPath } from '@instar/disk'
+import { toVolumeName, type ImageMounts, type ImageService } from './build-service.js'
+import type { ComposeFile, ComposeMount, ResolvedComposeService } from './compose-file.js'
+import { chooseVolumeRoots, isInVolumeRoot } from './compose-trees.js'
+import { createTreeFolder, ensureTreeFolder, setTreeNode, type TreeFileContent, type TreeFolder } from './file-tree.js'
+import type { ImageBuildContext } from './workplace.js'
 
 interface MountsInit {
   /** The folder of the compose file. */
   readonly project: string
   readonly compose: ComposeFile
   readonly privateFolders: readonly string[]
-  readonly workplace: Workplace
+  readonly workplace: ImageBuildContext
   readonly earlierVolumes: readonly string[]
   /** Returns the mount that a service had at a path in the last release. */
-  readonly earlierMount: (service: string, path: string) => Mounts[string] | undefined
+  readonly earlierMount: (service: string, path: string) => ImageMounts[string] | undefined
 }
 
 /** Mounts of these files are ignored. Peers set the time zone with `TZ`, and keep the image's own files at these paths. */
-const clockFiles = /^\/etc\/(localtime|timezone)$/
-const ofMachine = /^\/($|(dev|proc|sys|run|var\/run|lib\/modules|var\/lib\/docker)(\/|$))|\.sock$/
+const timeZoneFiles = /^\/etc\/(localtime|timezone)$/
+const systemPathPattern = /^\/($|(dev|proc|sys|run|var\/run|lib\/modules|var\/lib\/docker)(\/|$))|\.sock$/
 
 /** Decides for each mount in a compose file whether it becomes a volume or published files. */
-export class ProjectMounts {
+export class ComposeMountResolver {
   /** The published paths that probably hold secrets, relative to the project. */
   readonly privatePaths: string[] = []
   /** The volumes to which no service writes. Operators provide their content, so a rollback needs no copy of them. */
@@ -56,7 +56,8 @@ export class ProjectMounts {
     const folders = init.compose.services.flatMap(({ name: service, volumes }) =>
       volumes.flatMap(mount => {
         const [path, target] = [this.#pathOf(mount), toTarget(mount)]
-        if (path === undefined || this.#isClockFile(path, target) || this.#isPublished(service, mount, path)) return []
+        if (path === undefined || this.#isTimeZoneFile(path, target) || this.#isPublished(service, mount, path))
+          return []
         return { path, service, target, earlier: init.earlierMount(service, target) }
       })
     )
@@ -67,12 +68,12 @@ export class ProjectMounts {
   get hints(): string[] {
     const { published, written, ignored } = this.#lists
     const folders = this.#roots
-      .filter(([root]) => isInside(this.#project, root))
+      .filter(([root]) => isInsideFolder(this.#project, root))
       .map(([root, volume]) => `${volume} (./${relative(this.#project, root)})`)
       .sort()
     const separate = this.#roots.flatMap(([inner, volume]) =>
       this.#roots
-        .filter(([outer]) => outer !== inner && isInTree(this.#project, outer, inner))
+        .filter(([outer]) => outer !== inner && isInVolumeRoot(this.#project, outer, inner))
         .map(([, other]) => `${volume} is not in ${other}`)
     )
     const lines = [
@@ -86,20 +87,23 @@ export class ProjectMounts {
   }
 
   /** Returns the mounts of a service, and the files that go into its image. */
-  async of({ name, volumes }: ReadService): Promise<Pick<Service, 'mounts' | 'files' | 'bound'>> {
-    const mounts: Mounts = {}
-    const files = new Map<string, Content | Folder>()
+  async resolveMounts({
+    name,
+    volumes
+  }: ResolvedComposeService): Promise<Pick<ImageService, 'mounts' | 'files' | 'bound'>> {
+    const mounts: ImageMounts = {}
+    const files = new Map<string, TreeFileContent | TreeFolder>()
     const bound: string[] = []
     const isInVolume = (target: string) => volumes.some(each => target.startsWith(posix.join(each.target, '/')))
     for (const mount of volumes) {
       const { type, source, read_only: isReadOnly = false } = mount
       const [path, target] = [this.#pathOf(mount), toTarget(mount)]
-      const refuse = (why: string): Error => toRefusal(name, mount, why)
+      const refuse = (why: string): Error => createMountError(name, mount, why)
       if (!target.startsWith('/') || target === '/') throw refuse('its target is not a folder of the image; correct it')
       if (!['bind', 'volume', 'tmpfs'].includes(type))
         throw refuse('they support only volumes and files of the project; use one of these')
       if (type === 'tmpfs') continue
-      if (path !== undefined && this.#isClockFile(path, target)) this.#lists.ignored.add(target)
+      if (path !== undefined && this.#isTimeZoneFile(path, target)) this.#lists.ignored.add(target)
       else if (path !== undefined && this.#isPublished(name, mount, path)) {
         files.set(target, await this.#publish(path, target, refuse))
         if (isReadOnly || isInVolume(target)) mounts[target] = { readOnly: true }
@@ -122,32 +126,32 @@ export class ProjectMounts {
   #pathOf({ type, source = '' }: ComposeMount): string | undefined {
     // Check the source as well as the type, because Compose mistakes a source that starts with a variable for the name of a volume.
     if (type !== 'bind' && !/^[./~]/.test(source)) return undefined
-    return realPathOf(source.startsWith('~') ? `/${source}` : resolve(this.#project, source))
+    return resolveRealPath(source.startsWith('~') ? `/${source}` : resolve(this.#project, source))
   }
 
-  #isClockFile(path: string, target: string): boolean {
-    return clockFiles.test(target) && !isInside(this.#project, path)
+  #isTimeZoneFile(path: string, target: string): boolean {
+    return timeZoneFiles.test(target) && !isInsideFolder(this.#project, path)
   }
 
   #isPublished(service: string, mount: ComposeMount, path: string): boolean {
     const { source = '', target, read_only } = mount
-    const refuse = (why: string): Error => toRefusal(service, mount, why)
-    const isOwn = isInside(this.#project, path)
-    if (!isOwn && [source, path].some(each => ofMachine.test(each)))
+    const refuse = (why: string): Error => createMountError(service, mount, why)
+    const isOwn = isInsideFolder(this.#project, path)
+    if (!isOwn && [source, path].some(each => systemPathPattern.test(each)))
       throw refuse('a release cannot mount the paths of their machines; remove the mount')
     if (isFile(path) && isOwn) return true
     if (isFile(path) || (!existsSync(path) && /[^/]\.[a-z]{2,5}$/.test(target)))
       throw refuse('it is not a file of the project; put the file beside the compose file')
     if (!isOwn || read_only !== true) return false
-    const trees = this.#sources.filter(each => isInTree(this.#project, each, path))
-    if (trees.some(tree => this.#writable.some(each => isInside(tree, each)))) return false
-    const data = this.#writable.find(each => isInside(each, path))
+    const trees = this.#sources.filter(each => isInVolumeRoot(this.#project, each, path))
+    if (trees.some(tree => this.#writable.some(each => isInsideFolder(tree, each)))) return false
+    const data = this.#writable.find(each => isInsideFolder(each, path))
     if (data !== undefined) throw refuse(`it would publish data from ${data}; use separate folders`)
     return existsSync(path) && readdirSync(path).length > 0
   }
 
-  #placeFolder(path: string): Mounts[string] {
-    const findRoot = (folder: string) => this.#roots.find(([root]) => isInTree(this.#project, root, folder))
+  #placeFolder(path: string): ImageMounts[string] {
+    const findRoot = (folder: string) => this.#roots.find(([root]) => isInVolumeRoot(this.#project, root, folder))
     const found = findRoot(path)
     invariant(found !== undefined, 'each bound folder lies in a volume')
     const [root, volume] = found
@@ -156,12 +160,12 @@ export class ProjectMounts {
   }
 
   /** Chooses the volume for a mount that is not a bind mount. An anonymous volume reuses the volume that its target had in the last release. */
-  #placeVolume(service: string, target: string, source: string | undefined): Mounts[string] {
+  #placeVolume(service: string, target: string, source: string | undefined): ImageMounts[string] {
     const [key, label] = [source ?? `${service}:${target}`, this.#labelOf(source)]
-    if (label !== undefined) return { volume: this.#claimName(key, volumeName(label)) }
+    if (label !== undefined) return { volume: this.#claimName(key, toVolumeName(label)) }
     const earlier = this.#init.earlierMount(service, target)
     if (earlier?.subpath !== undefined) return earlier
-    return { volume: this.#claimName(key, earlier?.volume ?? volumeName(service + target)) }
+    return { volume: this.#claimName(key, earlier?.volume ?? toVolumeName(service + target)) }
   }
 
   #claimName(key: string, name: string): string {
@@ -179,15 +183,17 @@ export class ProjectMounts {
   #labelOf(key: string | undefined): string | undefined {
     const { compose, earlierVolumes } = this.#init
     const labels = [compose.volumeNames.get(key ?? ''), key].filter(each => each !== undefined)
-    return labels.find(each => earlierVolumes.includes(volumeName(each))) ?? labels[0]
+    return labels.find(each => earlierVolumes.includes(toVolumeName(each))) ?? labels[0]
   }
 
-  async #publish(path: string, target: string, refuse: (why: string) => Error): Promise<Content | Folder> {
+  async #publish(path: string, target: string, refuse: (why: string) => Error): Promise<TreeFileContent | TreeFolder> {
     const { privateFolders, compose, workplace } = this.#init
-    const secret = privateFolders.map(realPathOf).find(each => isInside(path, each) || isInside(each, path))
+    const secret = privateFolders
+      .map(resolveRealPath)
+      .find(each => isInsideFolder(path, each) || isInsideFolder(each, path))
     if (secret !== undefined) throw refuse(`it would publish ${secret}; keep keys and data outside it`)
-    const envFiles = compose.envFiles.map(realPathOf)
-    const contentOf = (file: string): Content => {
+    const envFiles = compose.envFiles.map(resolveRealPath)
+    const contentOf = (file: string): TreeFileContent => {
       if (['.env', ...compose.envFiles].includes(basename(file)) || envFiles.includes(file))
         throw refuse(`it would publish your values in ${file}; pass them in \`environment\` as \${NAME}`)
       const copy = workplace.newPath()
@@ -196,20 +202,21 @@ export class ProjectMounts {
     }
     const shown = relative(this.#project, path)
     this.#lists.published.add(isFile(path) ? shown : `${shown || '.'}/`)
-    const isShut = (each: string): boolean => (statSync(each).mode & 0o044) === 0
+    const isOwnerOnly = (each: string): boolean => (statSync(each).mode & 0o044) === 0
     if (isFile(path)) {
-      if ([shown, target].some(mayHoldValues) || (isShut(path) && !isShut(this.#project))) this.privatePaths.push(shown)
+      if ([shown, target].some(looksLikeEnvFile) || (isOwnerOnly(path) && !isOwnerOnly(this.#project)))
+        this.privatePaths.push(shown)
       return contentOf(path)
     }
     const { manifest, privatePaths } = await readProgramFiles(path)
-    const doubtful = new Set([...privatePaths, ...manifest.files.map(each => each.path).filter(mayHoldValues)])
+    const doubtful = new Set([...privatePaths, ...manifest.files.map(each => each.path).filter(looksLikeEnvFile)])
     this.privatePaths.push(...[...doubtful].map(each => posix.join(shown, each)))
-    const folder = createFolder()
-    for (const each of manifest.folders ?? []) makeFolder(folder, each.split('/'))
+    const folder = createTreeFolder()
+    for (const each of manifest.folders ?? []) ensureTreeFolder(folder, each.split('/'))
     for (const { path: name } of manifest.files)
-      put(folder, name.split('/'), { kind: 'file', content: contentOf(join(path, name)), layer: 0 })
+      setTreeNode(folder, name.split('/'), { kind: 'file', content: contentOf(join(path, name)), layer: 0 })
     for (const link of manifest.links ?? [])
-      put(folder, link.path.split('/'), {
+      setTreeNode(folder, link.path.split('/'), {
         kind: 'symlink',
         target: posix.relative(`/${posix.dirname(link.path)}`, `/${link.target}`) || '.',
         layer: 0
@@ -222,12 +229,12 @@ function toTarget({ target }: ComposeMount): string {
   return posix.normalize(target).replace(/(?<=.)\/$/, '')
 }
 
-function toRefusal(service: string, { source, target }: ComposeMount, why: string): Error {
+function createMountError(service: string, { source, target }: ComposeMount, why: string): Error {
   return new Error(`peers cannot mount ${source ?? target} in ${service}, because ${why}`)
 }
 
 /** Whether a path looks like an env file. This includes names such as `db.env`, which are common in compose projects. */
-function mayHoldValues(path: string): boolean {
+function looksLikeEnvFile(path: string): boolean {
   return isEnvironmentFile(path.replace(/[^/]+(?=\.env$)/, ''))
 }
 

@@ -1,8 +1,8 @@
-import type { Container } from '@instar/core'
+import type { ContainerDeclaration } from '@instar/core'
 import * as z from 'zod'
 
 /** The settings of a service that are derived from its `networks` key. */
-export interface ServiceNetworks extends Pick<Container, 'networks' | 'internal'> {
+export interface ServiceNetworks extends Pick<ContainerDeclaration, 'networks' | 'internal'> {
   /** The host names that are valid in all networks of the service. */
   readonly aliases: readonly string[]
 }

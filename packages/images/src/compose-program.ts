@@ -1,26 +1,26 @@
 import { dirname, resolve } from 'node:path'
 import {
-  defined,
   envFilesVariable,
-  foldersOf,
-  getsDataFolder,
   InstarError,
-  mainEndpoint,
+  listFolderVolumes,
+  listProgramProcesses,
+  mainEndpointName,
   messageOf,
-  processesOf,
-  type Program
+  omitUndefined,
+  type Program,
+  usesDataFolder
 } from '@instar/core'
-import { ServiceBuilder, type BuiltService } from './build-service.js'
-import { containerHints, containerOf } from './compose-container.js'
-import { readComposeFile, type ReadService } from './compose-file.js'
-import { ProjectMounts } from './compose-mounts.js'
-import { endpointsFor, kindOf, type Endpoints, type Port } from './image-ports.js'
-import type { Overrides } from './image-process.js'
-import { completed, type ImageProgram, type ImageRelease } from './image-program.js'
+import { ImageServiceBuilder, type BuiltService } from './build-service.js'
+import { listContainerHints, toContainerSettings } from './compose-container.js'
+import { readComposeFile, type ResolvedComposeService } from './compose-file.js'
+import { ComposeMountResolver } from './compose-mounts.js'
+import { assignEndpointNames, guessEndpointKind, type ImagePort, type ProgramEndpoints } from './image-ports.js'
+import type { ImageOverrides } from './image-process.js'
+import { completeImageProgram, type ImageProgram, type ImageReleaseInit } from './image-program.js'
 import { registryPrefix } from './image-store.js'
 
 /** The inputs for releasing a compose file. The file can publish files of its project, but never those in `privateFolders`. */
-type ComposeRelease = ImageRelease & { readonly privateFolders: readonly string[] }
+type ComposeRelease = ImageReleaseInit & { readonly privateFolders: readonly string[] }
 
 /**
  * Builds a program from a compose file, with one process for each service.
@@ -28,7 +28,7 @@ type ComposeRelease = ImageRelease & { readonly privateFolders: readonly string[
  *   folder
  * @throws InstarError BundleBuildFailed
  */
-export async function buildCompose(file: string, release: ComposeRelease): Promise<ImageProgram> {
+export async function buildComposeProgram(file: string, release: ComposeRelease): Promise<ImageProgram> {
   try {
     return await build(file, release)
   } catch (cause) {
@@ -51,33 +51,36 @@ async function build(
   const once = services.flatMap(({ depends_on }) =>
     Object.keys(depends_on).filter(name => depends_on[name]?.condition === 'service_completed_successfully')
   )
-  const endpoints = endpointsFor(portsOf(services), earlier)
-  const main = mainOf(
+  const endpoints = assignEndpointNames(listPublishedPorts(services), earlier)
+  const main = chooseMainService(
     services.filter(each => !once.includes(each.name)),
     endpoints,
     earlier
   )
   // If the last release was a single image, the compose file's main service is its successor.
   const before = new Map(
-    (earlier ? processesOf(earlier) : []).map(each => [each.isMain ? (earlier?.name ?? main) : each.name, each.image])
+    (earlier ? listProgramProcesses(earlier) : []).map(each => [
+      each.isMain ? (earlier?.name ?? main) : each.name,
+      each.image
+    ])
   )
   const earlierMount = (name: string, path: string) => before.get(name)?.mounts?.[path]
-  const earlierVolumes = earlier ? [...foldersOf(earlier), ...(getsDataFolder(earlier) ? ['data'] : [])] : []
-  const mounts = new ProjectMounts({ project, compose, privateFolders, workplace, earlierMount, earlierVolumes })
+  const earlierVolumes = earlier ? [...listFolderVolumes(earlier), ...(usesDataFolder(earlier) ? ['data'] : [])] : []
+  const mounts = new ComposeMountResolver({ project, compose, privateFolders, workplace, earlierMount, earlierVolumes })
   // Check all mounts first, so that an error is reported before any image is downloaded.
   const mounted = []
   for (const service of services)
-    mounted.push({ service, container: containerOf(service), ...(await mounts.of(service)) })
-  const builder = new ServiceBuilder(workplace)
+    mounted.push({ service, container: toContainerSettings(service), ...(await mounts.resolveMounts(service)) })
+  const builder = new ImageServiceBuilder(workplace)
   const processes: NonNullable<Program['processes']> = {}
   for (const { service, ...rest } of mounted) {
     const { name, image, platform, aliases, depends_on, stop_grace_period: grace } = service
     const reference = /^\.{0,2}\//.test(image) ? resolve(project, image) : registryPrefix + image
     const own = await builder.build(
-      { name, reference, platform, overrides: overridesOf(service), ...rest },
+      { name, reference, platform, overrides: toImageOverrides(service), ...rest },
       before.get(name)
     )
-    builder.hints.push(...containerHints(name, rest.container))
+    builder.hints.push(...listContainerHints(name, rest.container))
     // Do not wait for the service whose network namespace this one shares. That service may become ready only when this one opens its ports.
     const isShared = (each: string) =>
       each === rest.container.networkOf && depends_on[each]?.condition === 'service_started'
@@ -85,19 +88,19 @@ async function build(
     const { ready, readyMs, ...process } = own.process
     processes[name] = {
       ...process,
-      ...(once.includes(name) ? { once: true } : defined({ ready, readyMs })),
+      ...(once.includes(name) ? { once: true } : omitUndefined({ ready, readyMs })),
       // The author's start timeout applies to all services, because any of them may be the one that migrates (R25).
       ...(chosen.readyMs !== undefined && { readyMs: Math.max(chosen.readyMs, readyMs ?? 0) }),
       ...(after.length > 0 && { after }),
       ...(aliases.length > 0 && { aliases: [...aliases] }),
-      ...(grace !== undefined && { stopMs: Math.max(1, Math.round(nanosecondsOf(grace) / 1e6)) })
+      ...(grace !== undefined && { stopMs: Math.max(1, Math.round(parseDurationNs(grace) / 1e6)) })
     }
   }
   const { [main]: first, ...others } = processes
-  builder.hints.push(...compose.hints, ...mounts.hints, ...portHints(endpoints))
+  builder.hints.push(...compose.hints, ...mounts.hints, ...listPortHints(endpoints))
   const program: Program = {
     ...(first as BuiltService['process']),
-    ...defined(chosen),
+    ...omitUndefined(chosen),
     name: main,
     env: { [envFilesVariable]: '', ...first?.env },
     config: [...required, ...optional],
@@ -108,13 +111,13 @@ async function build(
       volumes: Object.fromEntries([...mounts.kept].map(name => [name, { kind: 'folder', kept: true }]))
     })
   }
-  return { ...completed(program, builder, earlier), privatePaths: mounts.privatePaths }
+  return { ...completeImageProgram(program, builder, earlier), privatePaths: mounts.privatePaths }
 }
 
-function overridesOf(service: ReadService): Overrides {
+function toImageOverrides(service: ResolvedComposeService): ImageOverrides {
   const { test, disable, interval, timeout, start_period, retries } = service.healthcheck
   const [Interval, Timeout, StartPeriod] = [interval, timeout, start_period].map(each =>
-    each === undefined ? each : nanosecondsOf(each)
+    each === undefined ? each : parseDurationNs(each)
   )
   return {
     Entrypoint: service.entrypoint,
@@ -122,7 +125,7 @@ function overridesOf(service: ReadService): Overrides {
     User: service.user,
     WorkingDir: service.working_dir,
     StopSignal: service.stop_signal,
-    Healthcheck: defined({
+    Healthcheck: omitUndefined({
       Test: disable === true ? ['NONE'] : (test ?? undefined),
       Interval,
       Timeout,
@@ -133,29 +136,29 @@ function overridesOf(service: ReadService): Overrides {
   }
 }
 
-const nanoseconds: Readonly<Record<string, number>> = { h: 3600e9, m: 60e9, s: 1e9, ms: 1e6, µs: 1e3, ns: 1 }
+const nanosecondsPerUnit: Readonly<Record<string, number>> = { h: 3600e9, m: 60e9, s: 1e9, ms: 1e6, µs: 1e3, ns: 1 }
 
 /** Parses a duration in Go's format, such as `1m30s`, into nanoseconds. */
-function nanosecondsOf(text: string): number {
+function parseDurationNs(text: string): number {
   return [...text.matchAll(/([\d.]+)([^\d.]+)/g)].reduce(
-    (sum, [, count, unit = '']) => sum + Number(count) * (nanoseconds[unit] ?? 0),
+    (sum, [, count, unit = '']) => sum + Number(count) * (nanosecondsPerUnit[unit] ?? 0),
     0
   )
 }
 
 /** Returns each published port once, ordered by host port number. */
-function portsOf(services: readonly ReadService[]): Port[] {
-  const ports = new Map<string, Port & { readonly outer: number }>()
+function listPublishedPorts(services: readonly ResolvedComposeService[]): ImagePort[] {
+  const ports = new Map<string, ImagePort & { readonly outer: number }>()
   for (const { name: process, ports: published } of services.filter(each => each.network_mode !== 'host'))
     for (const { target: port, published: text = '', protocol = 'tcp', ...rest } of published) {
       const { host_ip: host = '', app_protocol: said, name } = rest
       const outer = Number.parseInt(text) || port
-      const guess = kindOf(outer, protocol) === 'tcp' ? 'tcp' : kindOf(port, protocol)
+      const guess = guessEndpointKind(outer, protocol) === 'tcp' ? 'tcp' : guessEndpointKind(port, protocol)
       const kind = said === undefined || protocol === 'udp' ? guess : said === 'http' || said === 'grpc' ? said : 'tcp'
       const key = `${process} ${port}/${protocol}`
       const isLocal = /^(127\.|::1$)/.test(host)
       if (ports.get(key)?.isLocal !== false)
-        ports.set(key, { port, kind, process, outer, isLocal, ...defined({ name }) })
+        ports.set(key, { port, kind, process, outer, isLocal, ...omitUndefined({ name }) })
     }
   return [...ports.values()].sort((a, b) => a.outer - b.outer).map(({ outer: _outer, ...port }) => port)
 }
@@ -164,16 +167,20 @@ function portsOf(services: readonly ReadService[]): Port[] {
  * Chooses the main service: the one with the main endpoint, or else the main service of the last release, or else one on which no other
  * service depends.
  */
-function mainOf(lasting: readonly ReadService[], endpoints: Endpoints, earlier: Program | undefined): string {
+function chooseMainService(
+  lasting: readonly ResolvedComposeService[],
+  endpoints: ProgramEndpoints,
+  earlier: Program | undefined
+): string {
   const names = lasting.map(each => each.name)
   const isNeeded = (name: string): boolean => lasting.some(each => name in each.depends_on)
-  const wanted = [endpoints[mainEndpoint]?.process, earlier?.name, ...names.filter(name => !isNeeded(name))]
+  const wanted = [endpoints[mainEndpointName]?.process, earlier?.name, ...names.filter(name => !isNeeded(name))]
   const main = wanted.find(name => names.includes(name ?? ''))
   if (main === undefined) throw new Error('it has no service that keeps running; add one')
   return main
 }
 
-function portHints(endpoints: Endpoints): string[] {
+function listPortHints(endpoints: ProgramEndpoints): string[] {
   return Object.keys(endpoints).length === 0 ? ['No service has `ports`, so the program has no endpoint.'] : []
 }
 
@@ -181,12 +188,15 @@ function portHints(endpoints: Endpoints): string[] {
  * Marks the endpoints that may stay closed. Many compose files publish a port that opens only with certain settings, such as 443 with a
  * certificate. So only the main endpoint is required. A service with neither that endpoint nor a health check must open its first TCP port.
  */
-function markOptionalPorts(endpoints: Endpoints, processes: NonNullable<Program['processes']>): Endpoints {
+function markOptionalPorts(
+  endpoints: ProgramEndpoints,
+  processes: NonNullable<Program['processes']>
+): ProgramEndpoints {
   const marked = { ...endpoints }
-  const proven = new Set([endpoints[mainEndpoint]?.process])
+  const proven = new Set([endpoints[mainEndpointName]?.process])
   for (const [name, endpoint] of Object.entries(endpoints)) {
     const { process = '', kind } = endpoint
-    if (name === mainEndpoint || kind === 'udp') continue
+    if (name === mainEndpointName || kind === 'udp') continue
     if (proven.has(process) || processes[process]?.ready !== undefined) marked[name] = { ...endpoint, optional: true }
     proven.add(process)
   }

@@ -4,10 +4,10 @@
 
 import { mkdirSync, readFileSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
-import { defined } from '@instar/core'
+import { omitUndefined } from '@instar/core'
 import * as z from 'zod'
-import { parseDocument } from './image-documents.js'
-import { runTool, type Workplace } from './workplace.js'
+import { parseImageDocument } from './image-documents.js'
+import { type ImageBuildContext, runExternalTool } from './workplace.js'
 
 const fields = z.record(z.string(), z.unknown())
 const mergedSchema = z.looseObject({
@@ -18,16 +18,16 @@ const mergedSchema = z.looseObject({
 })
 
 /** A compose file and its overrides, merged into one document. Its variables and most of its short syntax are unchanged. */
-export type MergedFile = z.infer<typeof mergedSchema>
+export type MergedComposeFile = z.infer<typeof mergedSchema>
 
-const words = z.array(z.string()).nullish()
+const argvSchema = z.array(z.string()).nullish()
 const amount = z.coerce.number().optional()
 const limitsSchema = z.object({ memory: amount, pids: amount, cpus: amount })
 const serviceSchema = z.object({
   image: z.string(),
   platform: z.string().optional(),
-  command: words,
-  entrypoint: words,
+  command: argvSchema,
+  entrypoint: argvSchema,
   environment: z.record(z.string(), z.string()).default({}),
   user: z.string().optional(),
   working_dir: z.string().optional(),
@@ -53,7 +53,7 @@ const serviceSchema = z.object({
   depends_on: z.record(z.string(), z.object({ condition: z.string() })).default({}),
   healthcheck: z
     .object({
-      test: words,
+      test: argvSchema,
       disable: z.boolean(),
       interval: z.string(),
       timeout: z.string(),
@@ -82,43 +82,43 @@ export type ComposeService = z.infer<typeof serviceSchema>
 /** The two ways in which Instar runs `docker compose config`. */
 export interface ComposeTool {
   /** Merges compose files without interpolating variables. Each file overrides those before it. */
-  readonly merge: (files: readonly string[]) => Promise<MergedFile>
+  readonly merge: (files: readonly string[]) => Promise<MergedComposeFile>
   /** Expands services to the long syntax. They must contain no variable. */
   readonly expand: (services: Readonly<Record<string, object>>) => Promise<Record<string, ComposeService>>
 }
 
-const trialValue = 'value-of-the-author'
+const canaryValue = 'value-of-the-author'
 /**
  * A test project that shows whether Docker Compose leaves all variables uninterpolated. A version check would not work, because some builds
  * do not report their version.
  */
-const trial = {
-  '.env': `A=${trialValue}\nB=${trialValue}`,
+const canaryProject = {
+  '.env': `A=${canaryValue}\nB=${canaryValue}`,
   'base.yaml': 'services: { base: { image: none, env_file: .env, environment: ["A=${A}", B] } }',
   'trial.yaml':
     'services: { own: { image: none, environment: [B] }, more: { extends: { file: base.yaml, service: base } } }'
 }
 
 /** Finds an installed Docker Compose that can leave variables uninterpolated. No container engine is needed. */
-export async function findCompose(workplace: Workplace): Promise<ComposeTool> {
+export async function findDockerCompose(workplace: ImageBuildContext): Promise<ComposeTool> {
   const cwd = workplace.newPath()
   mkdirSync(cwd)
-  for (const [name, text] of Object.entries(trial)) writeFileSync(join(cwd, name), text)
+  for (const [name, text] of Object.entries(canaryProject)) writeFileSync(join(cwd, name), text)
   const { PATH, HOME, DOCKER_CONFIG } = workplace.env
-  const options = { cwd, env: defined({ PATH, HOME, DOCKER_CONFIG }) }
+  const options = { cwd, env: omitUndefined({ PATH, HOME, DOCKER_CONFIG }) }
   for (const tool of [['docker-compose'], ['docker', 'compose']]) {
     const config = async <T>(schema: z.ZodType<T>, files: readonly string[], ...flags: string[]): Promise<T> => {
       const before = ['--env-file', '/dev/null', '--project-name', 'instar', ...files.flatMap(file => ['--file', file])]
-      const out = await runTool([...tool, ...before, 'config', '--format', 'json', ...flags], options)
-      return parseDocument(schema, out ?? Buffer.alloc(0), 'the output of Docker Compose')
+      const out = await runExternalTool([...tool, ...before, 'config', '--format', 'json', ...flags], options)
+      return parseImageDocument(schema, out ?? Buffer.alloc(0), 'the output of Docker Compose')
     }
-    const merge = async (files: readonly string[]): Promise<MergedFile> => {
+    const merge = async (files: readonly string[]): Promise<MergedComposeFile> => {
       for (const file of files) assertNoInclude(file)
       return config(mergedSchema, files, '--no-interpolate', '--no-env-resolution', '--no-normalize')
     }
     // This fails if the tool is missing, or too old for these options.
     const tried = await merge([join(cwd, 'trial.yaml')]).catch(() => undefined)
-    if (tried === undefined || JSON.stringify(tried).includes(trialValue)) continue
+    if (tried === undefined || JSON.stringify(tried).includes(canaryValue)) continue
     return {
       merge,
       async expand(services) {

@@ -3,25 +3,25 @@
 // one, even if a later release mounts its parent.
 
 import { relative } from 'node:path'
-import { isInside } from '@instar/disk'
-import { volumeName, type Mounts } from './build-service.js'
+import { isInsideFolder } from '@instar/disk'
+import { toVolumeName, type ImageMounts } from './build-service.js'
 
 /** A bind mount of a folder of the author's machine. It becomes a volume, and its files are not published. */
-export interface BoundFolder {
+export interface BindMountedFolder {
   /** The real path of the source. */
   readonly path: string
   readonly service: string
   readonly target: string
   /** The mount that the service had at this target in the last release. */
-  readonly earlier: Mounts[string] | undefined
+  readonly earlier: ImageMounts[string] | undefined
 }
 
 /**
  * Whether a path is `folder` or a subpath of its volume. A folder that contains the project has no subpaths, because the project's location
  * differs between authors.
  */
-export function isInTree(project: string, folder: string, path: string): boolean {
-  return folder === path || (isInside(folder, path) && (folder === project || !isInside(folder, project)))
+export function isInVolumeRoot(project: string, folder: string, path: string): boolean {
+  return folder === path || (isInsideFolder(folder, path) && (folder === project || !isInsideFolder(folder, project)))
 }
 
 /**
@@ -30,14 +30,14 @@ export function isInTree(project: string, folder: string, path: string): boolean
  */
 export function chooseVolumeRoots(
   project: string,
-  folders: readonly BoundFolder[],
+  folders: readonly BindMountedFolder[],
   earlierVolumes: readonly string[]
 ): Array<readonly [root: string, volume: string]> {
   // Only a path inside the project can name a volume. A path outside it differs between machines, and may reveal the author's user name.
   const toOwnName = (path: string): string | undefined =>
-    path !== project && isInside(project, path) ? volumeName(relative(project, path)) : undefined
-  const toName = ({ path, service, target, earlier }: BoundFolder): string =>
-    toOwnName(path) ?? (earlier?.subpath === undefined ? earlier?.volume : undefined) ?? volumeName(service + target)
+    path !== project && isInsideFolder(project, path) ? toVolumeName(relative(project, path)) : undefined
+  const toName = ({ path, service, target, earlier }: BindMountedFolder): string =>
+    toOwnName(path) ?? (earlier?.subpath === undefined ? earlier?.volume : undefined) ?? toVolumeName(service + target)
   const roots = new Map<string, string>()
   const add = (path: string, volume: string): void => void roots.set(path, roots.get(path) ?? volume)
 
@@ -49,6 +49,6 @@ export function chooseVolumeRoots(
     if ((toOwnName(root) ?? volume) === volume && ![...roots.values()].includes(volume)) add(root || '/', volume)
   }
   for (const each of folders.toSorted((a, b) => a.path.length - b.path.length))
-    if (![...roots.keys()].some(root => isInTree(project, root, each.path))) add(each.path, toName(each))
+    if (![...roots.keys()].some(root => isInVolumeRoot(project, root, each.path))) add(each.path, toName(each))
   return [...roots].sort(([a], [b]) => b.length - a.length)
 }

@@ -13,7 +13,7 @@ const dollar = '\uE000'
 const marked = /\uE001(\d+)\uE002/g
 
 /** Replaces the variables of one compose file, and records which of them operators must or may set. */
-export class Variables {
+export class ComposeVariables {
   /** The names of the configuration values that each operator must set. */
   readonly required = new Set<string>()
   /** The variables whose default has become part of the release. */
@@ -37,21 +37,21 @@ export class Variables {
   }
 
   /** Registers a variable that the file names without a value, and returns its placeholder. */
-  passed(name: string, isRequired: boolean): string {
+  createPlaceholder(name: string, isRequired: boolean): string {
     ;(isRequired ? this.required : this.#mayBeSet).add(name)
     return `{${name}}`
   }
 
   /** Replaces each variable with its default. @param missing returns the text for a variable without a default */
-  fix(text: string, missing: (name: string) => string): string {
+  substituteDefaults(text: string, missing: (name: string) => string): string {
     return replaceVariables(text, ({ name, operator, text: second }) => {
       if (operator === '' || operator.endsWith('?')) return missing(name)
       this.fixed.add(name)
-      return operator.endsWith('+') ? '' : this.fix(second, missing)
+      return operator.endsWith('+') ? '' : this.substituteDefaults(second, missing)
     })
   }
 
-  /** Converts the markers in a result of {@link mark} or {@link fix} to placeholders, and restores literal dollar signs. */
+  /** Converts the markers in a result of {@link mark} or {@link substituteDefaults} to placeholders, and restores literal dollar signs. */
   toPlaceholders(text: string): string {
     return text.replaceAll(dollar, '$').replace(marked, (_, index: string) => {
       const { name, operator, text: second } = this.#marked[Number(index)] as Variable
@@ -65,11 +65,11 @@ export class Variables {
 }
 
 /** Applies a function to all strings in a JSON value, but not to its keys. */
-export function mapTexts(value: unknown, change: (text: string) => string): unknown {
+export function mapJsonStrings(value: unknown, change: (text: string) => string): unknown {
   if (typeof value === 'string') return change(value)
-  if (Array.isArray(value)) return value.map(each => mapTexts(each, change))
+  if (Array.isArray(value)) return value.map(each => mapJsonStrings(each, change))
   if (typeof value !== 'object' || value === null) return value
-  return Object.fromEntries(Object.entries(value).map(([key, each]) => [key, mapTexts(each, change)]))
+  return Object.fromEntries(Object.entries(value).map(([key, each]) => [key, mapJsonStrings(each, change)]))
 }
 
 function replaceVariables(text: string, replace: (variable: Variable) => string): string {
@@ -81,7 +81,7 @@ function replaceVariables(text: string, replace: (variable: Variable) => string)
     if (bare !== undefined) result += replace({ name: bare, operator: '', text: '' })
     else if (!whole.startsWith('${')) result += dollar
     else {
-      const end = closingBrace(text, start.lastIndex)
+      const end = findClosingBrace(text, start.lastIndex)
       if (name === undefined || end < 0) throw new Error(`${text} has an invalid variable; write $$ for a dollar sign`)
       result += replace({ name, operator, text: text.slice(start.lastIndex, end) })
       start.lastIndex = end + 1
@@ -90,7 +90,7 @@ function replaceVariables(text: string, replace: (variable: Variable) => string)
   return result + text.slice(done)
 }
 
-function closingBrace(text: string, from: number): number {
+function findClosingBrace(text: string, from: number): number {
   for (let [at, depth] = [from, 1]; at < text.length; at++) {
     if (text[at] === '{') depth++
     if (text[at] === '}' && --depth === 0) return at

@@ -29,7 +29,7 @@ const rawEntryPattern = /[ \t]*(?:([A-Za-z_][\w.-]*)(?:(=)[^\n]*)?|#[^\n]*)?\n/g
  * Returns the names of the variables in an `env_file`.
  * @throws Error with the number of a malformed line, but without its text, which may be secret
  */
-export function namesInEnvFile({ path, required, format }: z.infer<typeof envFileSchema>): EnvFileName[] {
+export function loadEnvFileNames({ path, required, format }: z.infer<typeof envFileSchema>): EnvFileName[] {
   if (!existsSync(path)) {
     if (required) throw new Error(`its env_file ${path} is missing; create it with a line NAME= for each value`)
     return []
@@ -40,7 +40,7 @@ export function namesInEnvFile({ path, required, format }: z.infer<typeof envFil
   for (const [entry, name, sign] of text.matchAll(format === 'raw' ? rawEntryPattern : entryPattern)) {
     if (name !== undefined) {
       const isRequired = sign !== undefined
-      if (isRequired ? endsBase64(entry.trim()) : !isUsualName(name)) break
+      if (isRequired ? looksLikeBase64Tail(entry.trim()) : !looksLikeVariableName(name)) break
       names.push({ name, isRequired })
     }
     readLength += entry.length
@@ -56,7 +56,7 @@ export function namesInEnvFile({ path, required, format }: z.infer<typeof envFil
  * Whether a word looks like a variable name, such as `TZ`, `S3_BUCKET` or `no_proxy`. Secret keys and tokens are longer, mix cases, or have
  * digits in several places.
  */
-function isUsualName(name: string): boolean {
+function looksLikeVariableName(name: string): boolean {
   return (
     /^[a-z]{2,5}_proxy$/.test(name) ||
     name.split('_').every(word => word.length < 16 && /^(?:[A-Z]*\d{1,3})?[A-Z]*$/.test(word))
@@ -64,7 +64,7 @@ function isUsualName(name: string): boolean {
 }
 
 /** Whether a line is probably the padded end of a base64 text, which looks like `NAME=`. */
-function endsBase64(line: string): boolean {
+function looksLikeBase64Tail(line: string): boolean {
   if (line.length % 4 !== 0 || !/^[\w-]+==?$/.test(line)) return false
   // A variable with an empty value has this form too. But its name uses only one case, camel case as in `myToken`, or sections as in
   // `GITEA__mailer__USER`.

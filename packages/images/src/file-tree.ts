@@ -2,8 +2,8 @@
 // tree. So a malicious layer cannot write or delete anything through a link.
 
 import { closeSync, openSync, writeFileSync } from 'node:fs'
-import { entriesOf, namesOf, type TarEntry } from './tar-file.js'
-import type { Workplace } from './workplace.js'
+import { splitTarPath, streamTarEntries, type TarEntry } from './tar-file.js'
+import type { ImageBuildContext } from './workplace.js'
 
 /** The user and the group of an entry. Default: root. */
 interface Owned {
@@ -14,7 +14,7 @@ interface Owned {
  * A file of an image, whose content is stored on the author's disk. All hard links to the file share this object, and a later layer never
  * changes it.
  */
-export interface Content extends Owned {
+export interface TreeFileContent extends Owned {
   readonly file: string
   readonly bytes: number
   readonly mode: number
@@ -22,7 +22,7 @@ export interface Content extends Owned {
 }
 
 /** A folder in the in-memory file tree of an image. `layer` is the number of the last layer that has written the folder, or something in it. */
-export interface Folder extends Owned {
+export interface TreeFolder extends Owned {
   readonly kind: 'folder'
   readonly entries: Map<string, TreeNode>
   mode: number
@@ -31,31 +31,31 @@ export interface Folder extends Owned {
 
 /** A folder, file or symbolic link in the in-memory file tree of an image. */
 export type TreeNode =
-  | Folder
-  | { readonly kind: 'file'; readonly content: Content; readonly layer: number }
+  | TreeFolder
+  | { readonly kind: 'file'; readonly content: TreeFileContent; readonly layer: number }
   | ({ readonly kind: 'symlink'; readonly target: string; readonly layer: number } & Owned)
 
 /** Creates an empty folder. */
-export function createFolder(layer = 0): Folder {
+export function createTreeFolder(layer = 0): TreeFolder {
   return { kind: 'folder', entries: new Map(), mode: 0o755, layer }
 }
 
 /** Copies a tree. The copy shares the contents of the files. */
-export function copyOf(folder: Folder): Folder {
+export function cloneTree(folder: TreeFolder): TreeFolder {
   const entries = [...folder.entries].map(
-    ([name, node]) => [name, node.kind === 'folder' ? copyOf(node) : node] as const
+    ([name, node]) => [name, node.kind === 'folder' ? cloneTree(node) : node] as const
   )
   return { ...folder, entries: new Map(entries) }
 }
 
 /** Applies the tar file of an image layer to a tree. Each layer must have a higher number than the one before it. */
 export async function applyLayer(
-  root: Folder,
+  root: TreeFolder,
   { file, diffId }: { readonly file: string; readonly diffId?: string },
   layer: number,
-  { newPath }: Workplace
+  { newPath }: ImageBuildContext
 ): Promise<void> {
-  for await (const entry of entriesOf(file, diffId)) {
+  for await (const entry of streamTarEntries(file, diffId)) {
     const { header, names } = entry
     const [name, parent] = [names.at(-1), names.slice(0, -1)]
     // Skip the metadata of AUFS, which old layers keep in folders such as `.wh..wh.plnk`.
@@ -63,26 +63,26 @@ export async function applyLayer(
     if (name.startsWith('.wh.')) {
       // A whiteout does not follow links. If its parent has become a link, the parent's old entries are already gone, and those of the
       // link's target must stay.
-      const folder = nodeAt(root, parent)
-      if (folder?.kind === 'folder') hideLower(folder, name === '.wh..wh..opq' ? undefined : name.slice(4), layer)
+      const folder = findTreeNode(root, parent)
+      if (folder?.kind === 'folder') applyWhiteout(folder, name === '.wh..wh..opq' ? undefined : name.slice(4), layer)
     } else if (header.type === 'directory' || header.name.endsWith('/'))
-      Object.assign(makeFolder(root, names, layer), { mode: header.mode, owner: ownerOf(header) })
-    else put(root, names, await nodeOf(entry, root, layer, newPath))
+      Object.assign(ensureTreeFolder(root, names, layer), { mode: header.mode, owner: toOwner(header) })
+    else setTreeNode(root, names, await createNode(entry, root, layer, newPath))
   }
 }
 
 /** Creates the tree node for a tar entry. Returns undefined for devices and named pipes, because the sandbox has its own `/dev`. */
-async function nodeOf(
+async function createNode(
   { header, content }: TarEntry,
-  root: Folder,
+  root: TreeFolder,
   layer: number,
   newPath: () => string
 ): Promise<TreeNode | undefined> {
   const { name, type, linkname, mode, size, mtime, pax } = header
-  if (type === 'symlink') return { kind: 'symlink', target: linkname, layer, owner: ownerOf(header) }
+  if (type === 'symlink') return { kind: 'symlink', target: linkname, layer, owner: toOwner(header) }
   if (type === 'character-device' || type === 'block-device' || type === 'fifo') return undefined
   if (type === 'link') {
-    const first = nodeAt(root, namesOf(linkname))
+    const first = findTreeNode(root, splitTarPath(linkname))
     if (first?.kind === 'folder') throw new Error(`its hard link ${name} names a folder`)
     if (first === undefined) throw new Error(`its hard link ${name} names the missing file ${linkname}`)
     return { ...first, layer }
@@ -98,40 +98,40 @@ async function nodeOf(
     closeSync(descriptor)
   }
   const seconds = Math.min(Math.max(0, Math.floor(mtime.getTime() / 1000) || 0), 2 ** 32)
-  return { kind: 'file', content: { file, bytes: size, mode, mtime: seconds, owner: ownerOf(header) }, layer }
+  return { kind: 'file', content: { file, bytes: size, mode, mtime: seconds, owner: toOwner(header) }, layer }
 }
 
 /**
  * Returns the owner of a tar entry, or undefined for root. A container has 65,536 ids. Higher ones come from the machine that built the
  * image, and become `nobody`.
  */
-function ownerOf({ uid, gid }: TarEntry['header']): Owned['owner'] {
+function toOwner({ uid, gid }: TarEntry['header']): Owned['owner'] {
   const fit = (id: number): number => (id <= 65_535 ? id : 65_534)
   return uid === 0 && gid === 0 ? undefined : [fit(uid), fit(gid)]
 }
 
 /** Applies a whiteout: removes one entry, or all entries, that lower layers have put into a folder. A whiteout never affects its own layer. */
-function hideLower(folder: Folder, only: string | undefined, layer: number): void {
+function applyWhiteout(folder: TreeFolder, only: string | undefined, layer: number): void {
   for (const name of only === undefined ? [...folder.entries.keys()] : [only]) {
     const node = folder.entries.get(name)
     if (node === undefined || node.layer < layer) folder.entries.delete(name)
-    else if (node.kind === 'folder') hideLower(node, undefined, layer)
+    else if (node.kind === 'folder') applyWhiteout(node, undefined, layer)
   }
 }
 
 /** Sets the node at a path, or removes it if `node` is undefined. */
-export function put(root: Folder, names: readonly string[], node: TreeNode | undefined): void {
-  const { entries } = makeFolder(root, names.slice(0, -1), node?.layer ?? 0)
+export function setTreeNode(root: TreeFolder, names: readonly string[], node: TreeNode | undefined): void {
+  const { entries } = ensureTreeFolder(root, names.slice(0, -1), node?.layer ?? 0)
   if (node === undefined) entries.delete(names.at(-1) ?? '')
   // Copy the name, because V8 would otherwise keep the whole path string, of which the name is a slice, in memory.
   else entries.set(structuredClone(names.at(-1) ?? ''), node)
 }
 
 /** Returns the folder at a path, and creates it if necessary. As in an overlay file system, a file or link on that path is replaced with a folder. */
-export function makeFolder(root: Folder, names: readonly string[], layer = 0): Folder {
+export function ensureTreeFolder(root: TreeFolder, names: readonly string[], layer = 0): TreeFolder {
   return names.reduce((parent, name) => {
     const found = parent.entries.get(name)
-    const folder = found?.kind === 'folder' ? found : createFolder()
+    const folder = found?.kind === 'folder' ? found : createTreeFolder()
     folder.layer = Math.max(folder.layer, layer)
     parent.entries.set(name, folder)
     return folder
@@ -139,7 +139,7 @@ export function makeFolder(root: Folder, names: readonly string[], layer = 0): F
 }
 
 /** Returns the entry at a path, without following any link. */
-export function nodeAt(root: Folder, names: readonly string[]): TreeNode | undefined {
+export function findTreeNode(root: TreeFolder, names: readonly string[]): TreeNode | undefined {
   return names.reduce<TreeNode | undefined>(
     (node, name) => (node?.kind === 'folder' ? node.entries.get(name) : undefined),
     root
@@ -149,12 +149,12 @@ export function nodeAt(root: Folder, names: readonly string[]): TreeNode | undef
 const linksMax = 40
 
 /** Resolves the symbolic links in a path, as a process in the image would, and returns the path's segments. The path need not exist. */
-export function realNames(root: Folder, path: string): string[] {
+export function resolveTreePath(root: TreeFolder, path: string): string[] {
   const [real, left] = [new Array<string>(), path.split('/')]
   for (let links = 0, name; (name = left.shift()) !== undefined;) {
     if (name === '..') real.pop()
     else if (name !== '' && name !== '.') {
-      const node = nodeAt(root, [...real, name])
+      const node = findTreeNode(root, [...real, name])
       if (node?.kind !== 'symlink') real.push(name)
       else if (++links > linksMax) throw new Error(`the links in ${path} form a loop`)
       else {
@@ -167,15 +167,15 @@ export function realNames(root: Folder, path: string): string[] {
 }
 
 /** Returns the file at a path, following symbolic links. Undefined if the path does not lead to a file. */
-export function contentAt(root: Folder, path: string): Content | undefined {
-  const node = nodeAt(root, realNames(root, path))
+export function findTreeFile(root: TreeFolder, path: string): TreeFileContent | undefined {
+  const node = findTreeNode(root, resolveTreePath(root, path))
   return node?.kind === 'file' ? node.content : undefined
 }
 
 /** Yields all entries in the order of their names, each folder before its entries. */
-export function* walk(folder: Folder, prefix = ''): Generator<readonly [path: string, node: TreeNode]> {
+export function* walkTree(folder: TreeFolder, prefix = ''): Generator<readonly [path: string, node: TreeNode]> {
   for (const [name, node] of [...folder.entries].sort(([a], [b]) => (a < b ? -1 : 1))) {
     yield [prefix + name, node]
-    if (node.kind === 'folder') yield* walk(node, `${prefix}${name}/`)
+    if (node.kind === 'folder') yield* walkTree(node, `${prefix}${name}/`)
   }
 }

@@ -1,12 +1,12 @@
 import { readFileSync } from 'node:fs'
 import { constants } from 'node:os'
 import { posix } from 'node:path'
-import { defined, readyMsDefault, type Program } from '@instar/core'
-import { contentAt, type Folder } from './file-tree.js'
+import { defaultReadyTimeoutMs, omitUndefined, type Program } from '@instar/core'
+import { findTreeFile, type TreeFolder } from './file-tree.js'
 import type { ImageSettings } from './image-documents.js'
 
 /** The settings from the author or the compose file that override those of the image. Durations are in nanoseconds. */
-export interface Overrides extends Pick<
+export interface ImageOverrides extends Pick<
   ImageSettings,
   'Entrypoint' | 'Cmd' | 'WorkingDir' | 'User' | 'StopSignal' | 'Healthcheck'
 > {
@@ -14,7 +14,7 @@ export interface Overrides extends Pick<
 }
 
 /** The fields of a process that are derived from the settings of its image. */
-export interface ProcessSettings extends Pick<Program, 'run' | 'ready' | 'readyMs'> {
+export interface ImageProcessSettings extends Pick<Program, 'run' | 'ready' | 'readyMs'> {
   readonly env: Readonly<Record<string, string>>
   readonly image: Omit<NonNullable<Program['image']>, 'digest' | 'mounts'>
 }
@@ -22,22 +22,26 @@ export interface ProcessSettings extends Pick<Program, 'run' | 'ready' | 'readyM
 const pathDefault = '/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin'
 
 /** Combines the settings of an image with the overrides, by Docker's rules. */
-export function processSettingsOf(own: ImageSettings, given: Overrides, root: Folder): ProcessSettings {
+export function resolveProcessSettings(
+  own: ImageSettings,
+  given: ImageOverrides,
+  root: TreeFolder
+): ImageProcessSettings {
   // As under Docker, overriding the entrypoint also discards the image's command.
   const run = given.Entrypoint
     ? [...given.Entrypoint.filter((word, i) => i > 0 || word !== ''), ...(given.Cmd ?? [])]
     : [...(own.Entrypoint ?? []), ...(given.Cmd ?? own.Cmd ?? [])]
   if (run.length === 0) throw new Error('it has no command; give one')
-  const { uid, gid, groups, home } = userOf(given.User ?? own.User ?? '', root)
+  const { uid, gid, groups, home } = resolveUser(given.User ?? own.User ?? '', root)
   const variables = (own.Env ?? []).flatMap((text): Array<[string, string]> => {
     const at = text.indexOf('=')
     return at < 1 ? [] : [[text.slice(0, at), text.slice(at + 1)]]
   })
   const cwd = posix.resolve('/', given.WorkingDir ?? own.WorkingDir ?? '')
-  const stopSignal = signalOf(given.StopSignal ?? own.StopSignal ?? '')
+  const stopSignal = resolveStopSignal(given.StopSignal ?? own.StopSignal ?? '')
   const check = { ...own.Healthcheck, ...given.Healthcheck }
-  const checked = checkOf(check, own.Shell ?? ['/bin/sh', '-c'])
-  const container = defined({
+  const checked = toReadinessCheck(check, own.Shell ?? ['/bin/sh', '-c'])
+  const container = omitUndefined({
     exposes: Object.keys(own.ExposedPorts ?? {}).some(port => !port.endsWith('/udp')) || undefined,
     groups: groups.length === 0 ? undefined : groups,
     checkMs: checked.ready && check.Timeout ? Math.ceil(Math.min(check.Timeout / 1e6, 3_600_000)) : undefined
@@ -45,7 +49,7 @@ export function processSettingsOf(own: ImageSettings, given: Overrides, root: Fo
   return {
     run,
     env: { PATH: pathDefault, HOME: home, ...Object.fromEntries(variables), ...given.env },
-    image: defined({
+    image: omitUndefined({
       cwd: cwd === '/' ? undefined : cwd,
       uid: uid || undefined,
       gid: gid || undefined,
@@ -56,25 +60,25 @@ export function processSettingsOf(own: ImageSettings, given: Overrides, root: Fo
   }
 }
 
-function checkOf(
+function toReadinessCheck(
   { Test, Interval, StartPeriod, Retries }: NonNullable<ImageSettings['Healthcheck']>,
   shell: readonly string[]
 ): Pick<Program, 'ready' | 'readyMs'> {
   const [kind, ...words] = Test ?? []
   if (kind !== 'CMD' && kind !== 'CMD-SHELL') return {}
   // After this time, Docker would declare the container unhealthy. A value of zero means Docker's default.
-  const patienceMs = Math.round(((StartPeriod ?? 0) + (Retries || 3) * (Interval || 30e9)) / 1e6)
+  const startTimeoutMs = Math.round(((StartPeriod ?? 0) + (Retries || 3) * (Interval || 30e9)) / 1e6)
   return {
     ready: kind === 'CMD' ? words : [...shell, words.join(' ')],
-    ...(patienceMs > readyMsDefault && { readyMs: Math.min(patienceMs, 3_600_000) })
+    ...(startTimeoutMs > defaultReadyTimeoutMs && { readyMs: Math.min(startTimeoutMs, 3_600_000) })
   }
 }
 
 /** Resolves `user` or `user:group` with the image's /etc/passwd and /etc/group. Both can be names or numbers. */
-function userOf(text: string, root: Folder): { uid: number; gid: number; groups: number[]; home: string } {
+function resolveUser(text: string, root: TreeFolder): { uid: number; gid: number; groups: number[]; home: string } {
   const [user = '', group = ''] = text.split(':')
   const rowsOf = (file: string): string[][] => {
-    const content = contentAt(root, file)
+    const content = findTreeFile(root, file)
     const lines = content === undefined ? [] : readFileSync(content.file, 'utf8').split('\n')
     return lines.map(line => line.split(':'))
   }
@@ -91,7 +95,7 @@ function userOf(text: string, root: Folder): { uid: number; gid: number; groups:
   return { uid: Number(uid), gid: Number(gid), groups, home: home || (uid === '0' ? '/root' : '/') }
 }
 
-function signalOf(text: string): string | undefined {
+function resolveStopSignal(text: string): string | undefined {
   const named = Object.entries(constants.signals).find(
     ([name, number]) => String(number) === text || name === `SIG${text.toUpperCase().replace(/^SIG/, '')}`
   )?.[0]

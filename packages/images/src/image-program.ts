@@ -1,25 +1,25 @@
 import type { ProgramFiles } from '@instar/bundler'
 import {
-  defined,
+  compareVolumes,
   describeVolume,
-  mainEndpoint,
-  processesOf,
-  programWarnings,
-  volumeChangesOf,
+  listProgramChangeWarnings,
+  listProgramProcesses,
+  mainEndpointName,
+  omitUndefined,
   type Program
 } from '@instar/core'
-import { ServiceBuilder } from './build-service.js'
-import { endpointsFor, kindOf, mainPortOf, type Port } from './image-ports.js'
-import type { Workplace } from './workplace.js'
+import { ImageServiceBuilder } from './build-service.js'
+import { assignEndpointNames, chooseMainPort, guessEndpointKind, type ImagePort } from './image-ports.js'
+import type { ImageBuildContext } from './workplace.js'
 
 /** The author's options that override the settings of an image or a compose file. */
-export type Chosen = NonNullable<Program['chosen']>
+export type AuthorOverrides = NonNullable<Program['chosen']>
 
 /** The inputs for releasing an image or a compose file. `earlier` is the program of the last release. */
-export interface ImageRelease {
-  readonly chosen: Chosen
+export interface ImageReleaseInit {
+  readonly chosen: AuthorOverrides
   readonly earlier: Program | undefined
-  readonly workplace: Workplace
+  readonly workplace: ImageBuildContext
 }
 
 /** A program that was derived from container images, with its bundles. The program is not validated yet. */
@@ -32,36 +32,36 @@ export interface ImageProgram {
 }
 
 /** Builds a program from a single image. @throws InstarError BundleBuildFailed */
-export async function buildImage(
+export async function buildImageProgram(
   reference: string,
-  { chosen, earlier, workplace }: ImageRelease
+  { chosen, earlier, workplace }: ImageReleaseInit
 ): Promise<ImageProgram> {
   const { run, config = [], ...settings } = chosen
-  const builder = new ServiceBuilder(workplace)
+  const builder = new ImageServiceBuilder(workplace)
   // Each declared configuration value overrides the image's environment variable of the same name.
   const env = Object.fromEntries(config.map(name => [name, `{${name}}`]))
   const { process, exposed } = await builder.build({ reference, overrides: { Cmd: run, env } }, earlier?.image)
-  const endpoints = settings.endpoints ?? exposedEndpoint(exposed, earlier, builder.hints)
-  return completed({ ...process, config, endpoints, ...defined(settings) }, builder, earlier)
+  const endpoints = settings.endpoints ?? chooseExposedEndpoint(exposed, earlier, builder.hints)
+  return completeImageProgram({ ...process, config, endpoints, ...omitUndefined(settings) }, builder, earlier)
 }
 
 /**
  * Chooses one of the image's exposed ports as its only endpoint. Every endpoint must open at the start, but images often expose ports that
  * they open only with extra settings.
  */
-function exposedEndpoint(
+function chooseExposedEndpoint(
   exposed: readonly string[],
   earlier: Program | undefined,
   hints: string[]
 ): Program['endpoints'] {
   const ports = exposed
-    .flatMap((text): Port[] => {
+    .flatMap((text): ImagePort[] => {
       const [, port, protocol] = /^(\d+)(?:\/(tcp|udp))?$/.exec(text) ?? []
-      return port === undefined ? [] : [{ port: Number(port), kind: kindOf(Number(port), protocol) }]
+      return port === undefined ? [] : [{ port: Number(port), kind: guessEndpointKind(Number(port), protocol) }]
     })
     .sort((a, b) => a.port - b.port)
-  const before = earlier?.endpoints?.[mainEndpoint]?.port
-  const main = mainPortOf(ports.filter(each => each.port === before)) ?? mainPortOf(ports) ?? ports[0]
+  const before = earlier?.endpoints?.[mainEndpointName]?.port
+  const main = chooseMainPort(ports.filter(each => each.port === before)) ?? chooseMainPort(ports) ?? ports[0]
   if (main === undefined)
     hints.push(
       'The image exposes no port, so it runs as a worker. If it is a server, add --endpoint port:http:<number>.'
@@ -70,22 +70,26 @@ function exposedEndpoint(
     hints.push(
       `The image exposes ${exposed.join(', ')}, but only ${main.port} is an endpoint. For others, list all with --endpoint <name>:<kind>:<number>.`
     )
-  return endpointsFor(main === undefined ? [] : [main], undefined)
+  return assignEndpointNames(main === undefined ? [] : [main], undefined)
 }
 
 /** Adds declarations for the mounted volumes to a program, and collects the notes for the release plan. */
-export function completed(program: Program, builder: ServiceBuilder, earlier: Program | undefined): ImageProgram {
-  const processes = processesOf(program)
+export function completeImageProgram(
+  program: Program,
+  builder: ImageServiceBuilder,
+  earlier: Program | undefined
+): ImageProgram {
+  const processes = listProgramProcesses(program)
   const names = processes.flatMap(each => Object.values(each.image?.mounts ?? {}).flatMap(({ volume }) => volume ?? []))
   const volumes = names.filter(name => name !== 'data').map(name => [name, { kind: 'folder' }] as const)
   const digestsOf = (of: Program | undefined) =>
     of &&
-    processesOf(of)
+    listProgramProcesses(of)
       .map(each => each.image?.digest)
       .sort()
       .join()
-  const hints = [...builder.hints, ...programWarnings(earlier, program)]
-  const { empty } = volumeChangesOf(earlier, program)
+  const hints = [...builder.hints, ...listProgramChangeWarnings(earlier, program)]
+  const { empty } = compareVolumes(earlier, program)
   const lasting = [...new Set(names)].filter(name => !empty.includes(name)).map(name => describeVolume(program, name))
   if (lasting.length > 0) hints.push(`These volumes keep their data: ${lasting.join(', ')}.`)
   if (digestsOf(program) === digestsOf(earlier))

@@ -1,10 +1,10 @@
 import { existsSync, statSync } from 'node:fs'
 import { readFile } from 'node:fs/promises'
 import { join } from 'node:path'
-import { digestOf } from './image-documents.js'
-import { applyLayer, contentAt, createFolder } from './file-tree.js'
-import { entriesOf } from './tar-file.js'
-import { runTool, type Workplace } from './workplace.js'
+import { computeOciDigest } from './image-documents.js'
+import { applyLayer, createTreeFolder, findTreeFile } from './file-tree.js'
+import { streamTarEntries } from './tar-file.js'
+import { type ImageBuildContext, runExternalTool } from './workplace.js'
 
 /** A source of images: an OCI layout, an archive or a registry. The data that it returns is not verified yet. */
 export interface ImageStore {
@@ -15,7 +15,7 @@ export interface ImageStore {
 }
 
 /** An image source on the local disk: an OCI layout or an unpacked archive. */
-export interface LocalStore extends ImageStore {
+export interface LocalImageStore extends ImageStore {
   readonly fileAt: (path: string) => string | undefined
 }
 
@@ -23,7 +23,7 @@ export interface LocalStore extends ImageStore {
 export const registryPrefix = 'docker://'
 
 /** Splits `./layout:tag` or `./layout@sha256:…` into the path and the name of one image in it. */
-export function splitReference(reference: string): { readonly path: string; readonly name?: string } {
+export function splitImageReference(reference: string): { readonly path: string; readonly name?: string } {
   for (const { index } of existsSync(reference) ? [] : reference.matchAll(/[:@]/g))
     if (existsSync(reference.slice(0, index)))
       return { path: reference.slice(0, index), name: reference.slice(index + 1) }
@@ -31,14 +31,14 @@ export function splitReference(reference: string): { readonly path: string; read
 }
 
 /** Whether an absolute path or an address names an image, rather than a module or the files of a program. */
-export async function isImage(reference: string): Promise<boolean> {
+export async function isImageReference(reference: string): Promise<boolean> {
   if (reference.startsWith(registryPrefix)) return true
-  const { path } = splitReference(reference)
+  const { path } = splitImageReference(reference)
   if (existsSync(join(path, 'oci-layout')) || path.endsWith('.tar')) return true
   if (!/\.(tar\.gz|tgz|tar\.zst)$/.test(path)) return false
   // The output of `docker save | gzip` has the same suffix as the archive of a program. The name of the first file in the archive tells them apart.
   try {
-    for await (const { header, names } of entriesOf(path))
+    for await (const { header, names } of streamTarEntries(path))
       if (header.type !== 'directory' && !/^(index\.json|manifest\.json|repositories)$/.test(names.join('/')))
         return /^(oci-layout$|(blobs\/sha256\/|sha256:)?[0-9a-f]{64}\b)/.test(names.join('/'))
   } catch {
@@ -48,16 +48,16 @@ export async function isImage(reference: string): Promise<boolean> {
 }
 
 /** Opens an OCI layout folder, or unpacks an image archive. */
-export async function openLocalStore(path: string, workplace: Workplace): Promise<LocalStore> {
+export async function openLocalStore(path: string, workplace: ImageBuildContext): Promise<LocalImageStore> {
   const found = statSync(path, { throwIfNoEntry: false })
   if (found === undefined) throw new Error('there is no such file or folder; correct the path')
-  const tree = createFolder()
+  const tree = createTreeFolder()
   if (!found.isDirectory()) {
     workplace.progress(`Reading ${path}…`)
     await applyLayer(tree, { file: path }, 1, workplace)
   }
   const fileAt = (name: string): string | undefined => {
-    if (!found.isDirectory()) return contentAt(tree, name)?.file
+    if (!found.isDirectory()) return findTreeFile(tree, name)?.file
     return !name.split('/').includes('..') && existsSync(join(path, name)) ? join(path, name) : undefined
   }
   const blob = (digest: string): string | undefined => fileAt(`blobs/${digest.replace(':', '/')}`)
@@ -80,13 +80,13 @@ export function readDocument(file: string): Promise<Buffer> {
  */
 export async function openRegistry(
   reference: string,
-  { env, newPath, progress }: Workplace
+  { env, newPath, progress }: ImageBuildContext
 ): Promise<ImageStore & { readonly digest: string }> {
   const [, repository = '', tag = '', pinned] = /^(.*?)(:[\w.-]+)?(?:@(.*))?$/.exec(reference) ?? []
   // Like Docker, accept a registry without TLS on this machine.
   const isLocal = /^docker:\/\/(localhost|127(\.\d+){3}|\[::1\])[:/]/.test(reference)
-  const skopeo = async (...words: string[]): Promise<Buffer> => {
-    const out = await runTool(['skopeo', ...words], { env })
+  const skopeo = async (...args: string[]): Promise<Buffer> => {
+    const out = await runExternalTool(['skopeo', ...args], { env })
     if (out === undefined) throw new Error('skopeo is missing; install it, or release the archive of `docker save`')
     return out
   }
@@ -95,8 +95,8 @@ export async function openRegistry(
   // If the reference has both a tag and a digest, pass only the digest, because skopeo rejects the combination.
   const top = await inspect(repository + (pinned === undefined ? tag : `@${pinned}`))
   return {
-    digest: pinned ?? digestOf(top),
-    manifest: digest => (digest === digestOf(top) ? Promise.resolve(top) : inspect(`${repository}@${digest}`)),
+    digest: pinned ?? computeOciDigest(top),
+    manifest: digest => (digest === computeOciDigest(top) ? Promise.resolve(top) : inspect(`${repository}@${digest}`)),
     async blobs(manifest) {
       const folder = newPath()
       const flags = isLocal ? ['--src-tls-verify=false'] : []

@@ -1,4 +1,4 @@
-export { buildCompose } from './compose-program.js'
-export { buildImage, type Chosen, type ImageProgram } from './image-program.js'
-export { isImage } from './image-store.js'
-export type { Workplace } from './workplace.js'
+export { buildComposeProgram } from './compose-program.js'
+export { type AuthorOverrides, buildImageProgram, type ImageProgram } from './image-program.js'
+export { isImageReference } from './image-store.js'
+export type { ImageBuildContext } from './workplace.js'

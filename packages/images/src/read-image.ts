@@ -1,47 +1,47 @@
 import { createHash } from 'node:crypto'
 import { createReadStream, statSync } from 'node:fs'
 import { setFlagsFromString } from 'node:v8'
-import { messageOf, sizeWords } from '@instar/core'
-import { applyLayer, createFolder, type Folder } from './file-tree.js'
+import { formatSize, messageOf } from '@instar/core'
+import { applyLayer, createTreeFolder, type TreeFolder } from './file-tree.js'
 import {
-  configSchema,
-  digestOf,
+  computeOciDigest,
   dockerArchiveSchema,
-  indexSchema,
-  manifestSchema,
-  parseDocument,
+  imageConfigSchema,
+  imageIndexSchema,
+  imageManifestSchema,
+  parseImageDocument,
+  type ImagePlatform,
   type ImageSettings,
-  type Platform,
-  type Pointer
+  type OciDescriptor
 } from './image-documents.js'
 import {
   openLocalStore,
   openRegistry,
   readDocument,
   registryPrefix,
-  splitReference,
+  splitImageReference,
   type ImageStore,
-  type LocalStore
+  type LocalImageStore
 } from './image-store.js'
-import type { Workplace } from './workplace.js'
+import type { ImageBuildContext } from './workplace.js'
 
 /** An image whose layers are verified and applied. */
-export interface Image {
+export interface UnpackedImage {
   /** The digest of the image's index or manifest. An old Docker archive has neither, so its image id is used instead. */
   readonly digest: string
-  readonly variants: readonly [Variant, ...Variant[]]
+  readonly variants: readonly [PlatformImage, ...PlatformImage[]]
 }
 
 /** An image for one platform. */
-export interface Variant {
+export interface PlatformImage {
   /** The platform under the name that Node uses, such as `linux-x64`. */
   readonly platform: string
   readonly settings: ImageSettings
-  readonly root: Folder
+  readonly root: TreeFolder
 }
 
 /** The configuration and the layer files of one platform's image. */
-interface Parts {
+interface PlatformBlobs {
   readonly config: Buffer
   readonly layers: ReadonlyArray<{ readonly file: string; readonly digest?: string }>
 }
@@ -52,56 +52,60 @@ interface Parts {
  * @param reference an absolute path, perhaps with the name of one image in it, or `docker://name:tag`
  * @param only the single platform to read from an index, such as `linux/arm64`
  */
-export async function readImage(reference: string, workplace: Workplace, only?: string): Promise<Image> {
+export async function readImage(
+  reference: string,
+  workplace: ImageBuildContext,
+  only?: string
+): Promise<UnpackedImage> {
   // Limit the growth of the heap. While the file tree grows, V8 would otherwise enlarge its young generation to 128 MB, and let garbage
   // reach three times the size of the tree.
   setFlagsFromString('--semi-space-growth-factor=1 --heap-growing-percent=20')
-  const { digest, parts } = await findParts(reference, workplace, only)
-  const variants: Variant[] = []
+  const { digest, parts } = await findBlobs(reference, workplace, only)
+  const variants: PlatformImage[] = []
   for (const each of parts) variants.push(await unpack(each, workplace))
   const [first, ...others] = variants
   if (first === undefined) throw new Error(`it has no complete image for ${only ?? 'Linux'}; pull or save it again`)
   return { digest, variants: [first, ...others] }
 }
 
-async function findParts(
+async function findBlobs(
   reference: string,
-  workplace: Workplace,
+  workplace: ImageBuildContext,
   only: string | undefined
-): Promise<{ readonly digest: string; readonly parts: readonly Parts[] }> {
+): Promise<{ readonly digest: string; readonly parts: readonly PlatformBlobs[] }> {
   if (reference.startsWith(registryPrefix)) {
     const registry = await openRegistry(reference, workplace)
     const { digest } = registry
-    return { digest, parts: await partsOf(registry, [{ digest }], only, workplace.progress) }
+    return { digest, parts: await collectBlobs(registry, [{ digest }], only, workplace.progress) }
   }
-  const { path, name } = splitReference(reference)
+  const { path, name } = splitImageReference(reference)
   const store = await openLocalStore(path, workplace)
   const file = store.fileAt('index.json')
-  if (file === undefined) return dockerArchive(store, name)
+  if (file === undefined) return findDockerArchiveBlobs(store, name)
   const index = await readDocument(file)
-  const all = parseDocument(indexSchema, index, 'index.json').manifests.filter(each => !isAttestation(each))
-  const named = all.filter(each => name === undefined || [each.digest, ...namesOf(each)].includes(name))
-  const distinct = (key: (each: Pointer) => unknown): number => new Set(named.map(key)).size
+  const all = parseImageDocument(imageIndexSchema, index, 'index.json').manifests.filter(each => !isAttestation(each))
+  const named = all.filter(each => name === undefined || [each.digest, ...listImageNames(each)].includes(name))
+  const distinct = (key: (each: OciDescriptor) => unknown): number => new Set(named.map(key)).size
   // Some tools list the platforms of one image directly in `index.json`.
   const isOneImage =
-    distinct(each => namesOf(each).join()) === 1 &&
+    distinct(each => listImageNames(each).join()) === 1 &&
     named.every(each => each.platform !== undefined) &&
     distinct(each => JSON.stringify(each.platform)) === named.length
   const [first] = named
   const isSingle = distinct(each => each.digest) === 1
   if (first === undefined || !(isSingle || isOneImage))
-    throw notOneImage(
+    throw createAmbiguousImageError(
       name,
-      all.map(each => [...namesOf(each).slice(0, 1), each.digest].join(' '))
+      all.map(each => [...listImageNames(each).slice(0, 1), each.digest].join(' '))
     )
-  return { digest: isSingle ? first.digest : digestOf(index), parts: await partsOf(store, named, only) }
+  return { digest: isSingle ? first.digest : computeOciDigest(index), parts: await collectBlobs(store, named, only) }
 }
 
-function namesOf({ annotations }: Pointer): string[] {
+function listImageNames({ annotations }: OciDescriptor): string[] {
   return ['org.opencontainers.image.ref.name', 'io.containerd.image.name'].flatMap(key => annotations?.[key] ?? [])
 }
 
-function isAttestation({ annotations, platform }: Pointer): boolean {
+function isAttestation({ annotations, platform }: OciDescriptor): boolean {
   return platform?.os === 'unknown' || annotations?.['io.containerd.manifest.subject'] !== undefined
 }
 
@@ -109,12 +113,12 @@ function isAttestation({ annotations, platform }: Pointer): boolean {
  * Creates the error for a reference that does not select exactly one image. Taking the first entry would be wrong: after a second pull into
  * a layout, that is the old image.
  */
-function notOneImage(name: string | undefined, known: readonly string[]): Error {
+function createAmbiguousImageError(name: string | undefined, known: readonly string[]): Error {
   const problem = name === undefined ? 'it does not hold exactly one image' : `${name} does not name exactly one image`
   return new Error(`${problem}; add :<name> or @<digest> to its path, from this list: ${known.slice(0, 20).join(', ')}`)
 }
 
-async function dockerArchive(store: LocalStore, name: string | undefined): ReturnType<typeof findParts> {
+async function findDockerArchiveBlobs(store: LocalImageStore, name: string | undefined): ReturnType<typeof findBlobs> {
   const fileAt = (path: string): string => {
     const file = store.fileAt(path)
     if (file !== undefined) return file
@@ -122,15 +126,15 @@ async function dockerArchive(store: LocalStore, name: string | undefined): Retur
   }
   const all = []
   const listing = await readDocument(fileAt('manifest.json'))
-  for (const { Config, RepoTags, Layers } of parseDocument(dockerArchiveSchema, listing, 'manifest.json')) {
+  for (const { Config, RepoTags, Layers } of parseImageDocument(dockerArchiveSchema, listing, 'manifest.json')) {
     const config = await readDocument(fileAt(Config))
-    const digest = digestOf(config)
-    if (/[0-9a-f]{64}/.test(Config) && !Config.includes(digest.slice(-64))) throw damaged(Config)
+    const digest = computeOciDigest(config)
+    if (/[0-9a-f]{64}/.test(Config) && !Config.includes(digest.slice(-64))) throw createDamagedError(Config)
     all.push({ config, digest, names: [...(RepoTags ?? []), digest], Layers })
   }
   const [image, ...others] = all.filter(each => name === undefined || each.names.includes(name))
   if (image === undefined || others.length > 0)
-    throw notOneImage(
+    throw createAmbiguousImageError(
       name,
       all.map(each => each.names.join(' '))
     )
@@ -142,23 +146,23 @@ async function dockerArchive(store: LocalStore, name: string | undefined): Retur
  * Follows the entries of an index to the configuration and layers of each platform. It skips a platform whose blobs are missing, as they
  * can be in an archive.
  */
-async function partsOf(
+async function collectBlobs(
   store: ImageStore,
-  pointers: readonly Pointer[],
+  pointers: readonly OciDescriptor[],
   only: string | undefined,
   onDownload?: (text: string) => void
-): Promise<Parts[]> {
-  const parts: Parts[] = []
+): Promise<PlatformBlobs[]> {
+  const parts: PlatformBlobs[] = []
   for (const { digest, platform } of choosePlatforms(pointers, only)) {
     const bytes = await store.manifest(digest)
     if (bytes === undefined) continue
-    if (digestOf(bytes) !== digest) throw damaged(digest)
-    const document = parseDocument(indexSchema.or(manifestSchema), bytes, `the manifest ${digest}`)
+    if (computeOciDigest(bytes) !== digest) throw createDamagedError(digest)
+    const document = parseImageDocument(imageIndexSchema.or(imageManifestSchema), bytes, `the manifest ${digest}`)
     if ('manifests' in document) {
-      parts.push(...(await partsOf(store, document.manifests, only, onDownload)))
+      parts.push(...(await collectBlobs(store, document.manifests, only, onDownload)))
       continue
     }
-    const size = sizeWords(document.layers.reduce((sum, each) => sum + each.size, 0))
+    const size = formatSize(document.layers.reduce((sum, each) => sum + each.size, 0))
     onDownload?.(`Downloading ${size}${platform === undefined ? '' : ` for ${platform.architecture}`}…`)
     const fileOf = await store.blobs(digest)
     const [config, ...layers] = [document.config, ...document.layers].map(each => ({
@@ -167,13 +171,13 @@ async function partsOf(
     }))
     if (config === undefined || [config, ...layers].some(each => each.file === '')) continue
     const text = await readDocument(config.file)
-    if (digestOf(text) !== config.digest) throw damaged(config.digest)
+    if (computeOciDigest(text) !== config.digest) throw createDamagedError(config.digest)
     parts.push({ config: text, layers })
   }
   return parts
 }
 
-function damaged(name: string): Error {
+function createDamagedError(name: string): Error {
   return new Error(`its part ${name} is damaged; pull or save it again`)
 }
 
@@ -193,7 +197,7 @@ const architectures: Readonly<Record<string, string>> = {
  * Selects one index entry for each architecture. Official images have eight platforms, so by default the others are used only if both amd64
  * and arm64 are missing.
  */
-function choosePlatforms(pointers: readonly Pointer[], only: string | undefined): readonly Pointer[] {
+function choosePlatforms(pointers: readonly OciDescriptor[], only: string | undefined): readonly OciDescriptor[] {
   const [first] = pointers
   if (first !== undefined && pointers.every(each => each.digest === first.digest)) return [first]
   const [, architecture, variant] = only?.split('/') ?? []
@@ -206,8 +210,8 @@ function choosePlatforms(pointers: readonly Pointer[], only: string | undefined)
     usual.length > 0 || only !== undefined ? usual : fitting,
     each => each.platform.architecture
   )
-  const rank = ({ platform }: { platform: Platform }): number =>
-    variant !== undefined && platform.variant === variant ? 0 : levelOf(platform)
+  const rank = ({ platform }: { platform: ImagePlatform }): number =>
+    variant !== undefined && platform.variant === variant ? 0 : variantLevelOf(platform)
   return [...groups]
     .sort(([a], [b]) => (a < b ? -1 : 1))
     .flatMap(([, group]) => group.toSorted((a, b) => rank(a) - rank(b)).slice(0, 1))
@@ -217,23 +221,28 @@ function choosePlatforms(pointers: readonly Pointer[], only: string | undefined)
  * Returns the number in a CPU variant such as `v8`; the lowest level runs on all machines. A missing variant means the baseline: `amd64` is
  * `amd64/v1`, and `arm64` is `arm64/v8`.
  */
-function levelOf({ architecture, variant }: Platform): number {
+function variantLevelOf({ architecture, variant }: ImagePlatform): number {
   return Number(/[\d.]+/.exec(variant ?? '')?.[0] ?? (architecture === 'arm64' ? 8 : 1))
 }
 
-async function unpack({ config, layers }: Parts, workplace: Workplace): Promise<Variant> {
-  const { os, architecture, rootfs, config: settings } = parseDocument(configSchema, config, 'its configuration')
+async function unpack({ config, layers }: PlatformBlobs, workplace: ImageBuildContext): Promise<PlatformImage> {
+  const {
+    os,
+    architecture,
+    rootfs,
+    config: settings
+  } = parseImageDocument(imageConfigSchema, config, 'its configuration')
   if (os !== 'linux' || !Object.hasOwn(architectures, architecture))
     throw new Error(`it is for ${os}/${architecture}, but peers run only images for Linux`)
   if (rootfs.diff_ids.length !== layers.length)
     throw new Error('its configuration lists other layers than its manifest')
   const platform = `linux-${architectures[architecture]}`
-  const root = createFolder()
+  const root = createTreeFolder()
   for (const [i, { file, digest }] of layers.entries()) {
     const name = `layer ${i + 1} of ${layers.length} for ${platform}`
     const { size } = statSync(file)
-    if (size > 1024 ** 2) workplace.progress(`Unpacking ${name} (${sizeWords(size)})…`)
-    if (digest !== undefined && (await digestOfFile(file)) !== digest) throw damaged(digest)
+    if (size > 1024 ** 2) workplace.progress(`Unpacking ${name} (${formatSize(size)})…`)
+    if (digest !== undefined && (await digestOfFile(file)) !== digest) throw createDamagedError(digest)
     await applyLayer(root, { file, diffId: rootfs.diff_ids[i] ?? '' }, i + 1, workplace).catch((cause: unknown) => {
       throw new Error(`${name} cannot be unpacked: ${messageOf(cause)}`, { cause })
     })

@@ -25,11 +25,11 @@ const tarBytesMax = 4 * imageBytesMax
  *
  * @param diffId the expected digest of the uncompressed tar. On a mismatch, the generator throws after the last entry
  */
-export async function* entriesOf(file: string, diffId?: string): AsyncGenerator<TarEntry> {
+export async function* streamTarEntries(file: string, diffId?: string): AsyncGenerator<TarEntry> {
   const hash = createHash('sha256')
   let [bytes, count, contentEnd] = [0, 0, 0]
   async function* padded(): AsyncGenerator<Buffer> {
-    for await (const chunk of plainBytesOf(file)) {
+    for await (const chunk of streamDecompressed(file)) {
       if ((bytes += chunk.byteLength) > tarBytesMax) throw new Error(`it has more than ${tarBytesMax / 1024 ** 3} GiB`)
       if (diffId !== undefined) hash.update(chunk)
       yield chunk
@@ -45,7 +45,7 @@ export async function* entriesOf(file: string, diffId?: string): AsyncGenerator<
     const header = content.header as TarEntry['header'] & { readonly byteOffset: number }
     if (++count > 2 * imageEntriesMax) throw new Error(`it has more than ${imageEntriesMax} files`)
     if (header.type === 'file') contentEnd = header.byteOffset + header.size
-    yield { header, names: namesOf(header.name), content: content as AsyncIterable<Buffer> }
+    yield { header, names: splitTarPath(header.name), content: content as AsyncIterable<Buffer> }
     content.resume()
   }
   await reading
@@ -55,7 +55,7 @@ export async function* entriesOf(file: string, diffId?: string): AsyncGenerator<
 }
 
 /** Splits a path in a tar file into its segments. An absolute path starts at the root of the image. */
-export function namesOf(path: string): string[] {
+export function splitTarPath(path: string): string[] {
   const names = path.split('/').filter(name => name !== '' && name !== '.')
   if (names.includes('..')) throw new Error(`its entry ${path} lies outside the image`)
   return names
@@ -65,7 +65,7 @@ export function namesOf(path: string): string[] {
  * Yields the decompressed bytes of a file. It detects the compression from the first bytes, because media types are often wrong, and
  * Docker's archives have none.
  */
-async function* plainBytesOf(file: string): AsyncGenerator<Buffer> {
+async function* streamDecompressed(file: string): AsyncGenerator<Buffer> {
   const descriptor = openSync(file, 'r')
   try {
     const read = (position: number, bytes: number): number => {
@@ -75,10 +75,10 @@ async function* plainBytesOf(file: string): AsyncGenerator<Buffer> {
     }
     const magic = read(0, 4)
     if ((magic & 0xffff) === 0x8b1f) yield* createReadStream(file).compose(createGunzip())
-    else if (magic !== zstdMagic && !isSkippable(magic)) yield* createReadStream(file)
+    else if (magic !== zstdMagic && !isSkippableFrame(magic)) yield* createReadStream(file)
     // Decompress each frame separately, because Node silently returns only the first one. A zstd:chunked layer has a frame for each file.
     else
-      for (const range of zstdFrames(read, fstatSync(descriptor).size))
+      for (const range of findZstdFrames(read, fstatSync(descriptor).size))
         yield* createReadStream(file, range).compose(createZstdDecompress())
   } finally {
     closeSync(descriptor)
@@ -87,18 +87,18 @@ async function* plainBytesOf(file: string): AsyncGenerator<Buffer> {
 
 const zstdMagic = 0xfd2fb528
 
-function isSkippable(magic: number): boolean {
+function isSkippableFrame(magic: number): boolean {
   return magic >>> 4 === 0x184d2a5
 }
 
 /** Yields the byte range of each zstd frame that has content (RFC 8878, section 3.1). */
-function* zstdFrames(
+function* findZstdFrames(
   read: (position: number, bytes: number) => number,
   size: number
 ): Generator<{ start: number; end: number }> {
   for (let at = 0; at < size;) {
     const [start, magic] = [at, read(at, 4)]
-    if (isSkippable(magic)) {
+    if (isSkippableFrame(magic)) {
       at += 8 + read(at + 4, 4)
       continue
     }

@@ -2,7 +2,7 @@ import { execFile } from 'node:child_process'
 import { errorCodeOf } from '@instar/core'
 
 /** What the CLI command provides for building a release from images: temporary files, environment variables and progress output. */
-export interface Workplace {
+export interface ImageBuildContext {
   /** Returns a new path in a private temporary folder. The folder exists until the bundles are uploaded. */
   readonly newPath: () => string
   /** The environment variables for `skopeo`. Docker Compose gets only the few that it needs to start. */
@@ -12,20 +12,20 @@ export interface Workplace {
 }
 
 /** Runs a program, and returns its output. Returns undefined if it is not installed. @throws Error with the program's own message */
-export function runTool(
-  [tool = '', ...words]: readonly string[],
-  options: { readonly env: Workplace['env']; readonly cwd?: string }
+export function runExternalTool(
+  [tool = '', ...args]: readonly string[],
+  options: { readonly env: ImageBuildContext['env']; readonly cwd?: string }
 ): Promise<Buffer | undefined> {
   return new Promise((resolve, reject) => {
-    execFile(tool, words, { ...options, encoding: 'buffer', maxBuffer: 16 * 1024 ** 2 }, (error, out, err) => {
+    execFile(tool, args, { ...options, encoding: 'buffer', maxBuffer: 16 * 1024 ** 2 }, (error, out, err) => {
       if (error === null) resolve(out)
       else if (errorCodeOf(error) === 'ENOENT') resolve(undefined)
-      else reject(new Error(`${tool} says: ${lastWords(err.toString()) || error.message}`))
+      else reject(new Error(`${tool} says: ${summarizeStderr(err.toString()) || error.message}`))
     }).stdin?.end()
   })
 }
 
-function lastWords(text: string): string {
+function summarizeStderr(text: string): string {
   const lines = text.split('\n').filter(line => !line.includes('level=warning'))
   return lines
     .join(' ')

@@ -1,13 +1,13 @@
 import { mkdirSync, writeFileSync } from 'node:fs'
 import { expect, it } from 'vitest'
-import type { Mounts } from '../src/build-service.js'
-import { ProjectMounts } from '../src/compose-mounts.js'
+import type { ImageMounts } from '../src/build-service.js'
+import { ComposeMountResolver } from '../src/compose-mounts.js'
 import { createService } from './services.js'
-import { createWorkplace } from './workplace.js'
+import { createImageBuildContext } from './workplace.js'
 
 /** Takes mounts in their short form, for a project that has the file conf/app.ini. */
-async function collect(lines: string[], earlier: Mounts = {}) {
-  const workplace = createWorkplace()
+async function collect(lines: string[], earlier: ImageMounts = {}) {
+  const workplace = createImageBuildContext()
   const project = workplace.newPath()
   mkdirSync(`${project}/conf`, { recursive: true })
   writeFileSync(`${project}/conf/app.ini`, '')
@@ -17,7 +17,7 @@ async function collect(lines: string[], earlier: Mounts = {}) {
   })
   const service = createService({ volumes })
   const compose = { services: [service], required: [], optional: [], volumeNames: new Map(), envFiles: [], hints: [] }
-  const all = new ProjectMounts({
+  const all = new ComposeMountResolver({
     project,
     compose,
     workplace,
@@ -25,7 +25,7 @@ async function collect(lines: string[], earlier: Mounts = {}) {
     earlierVolumes: Object.values(earlier).flatMap(each => each.volume ?? []),
     earlierMount: (_, path) => earlier[path]
   })
-  const { mounts, files } = await all.of(service)
+  const { mounts, files } = await all.resolveMounts(service)
   return { mounts, published: [...(files?.keys() ?? [])], kept: [...all.kept], notes: all.hints.join() }
 }
 
@@ -72,7 +72,7 @@ it.each<[string, string[], object]>([
 })
 
 /** Takes `<target>=<volume>[/<subpath>]`, with spaces between the mounts. */
-const toMounts = (text: string): Mounts =>
+const toMounts = (text: string): ImageMounts =>
   Object.fromEntries(
     Array.from(text.matchAll(/(\S+)=(\w+)(?:\/(\S+))?/g), ([, to = '', volume, subpath]) => [to, { volume, subpath }])
   )

@@ -1,15 +1,15 @@
 import { mkdirSync, readFileSync, symlinkSync, writeFileSync } from 'node:fs'
 import { dirname, join } from 'node:path'
-import { flawOfProgram, getsImportedValue, processesOf, type Program } from '@instar/core'
+import { listProgramProcesses, type Program, receivesImportedEnvValue, validateProgram } from '@instar/core'
 import { describe, expect, it } from 'vitest'
 import { writeImage } from '../../../test/fixtures/images.js'
 import { needs } from '../../../test/fixtures/needs.js'
-import { buildCompose, type Workplace } from '../src/index.js'
-import { createWorkplace } from './workplace.js'
+import { buildComposeProgram, type ImageBuildContext } from '../src/index.js'
+import { createImageBuildContext } from './workplace.js'
 
 /** Writes a project with the image `./app`. Returns a function that writes its compose file, and builds it. */
-async function createProject(files: Record<string, string> = {}, env: Workplace['env'] = {}) {
-  const workplace = createWorkplace(env)
+async function createProject(files: Record<string, string> = {}, env: ImageBuildContext['env'] = {}) {
+  const workplace = createImageBuildContext(env)
   const folder = workplace.newPath()
   await writeImage(join(folder, 'app'), {
     layers: [
@@ -28,8 +28,13 @@ async function createProject(files: Record<string, string> = {}, env: Workplace[
   const build = async (text: string, earlier?: Program, chosen = {}) => {
     const file = join(folder, 'compose.yaml')
     writeFileSync(file, text)
-    const built = await buildCompose(file, { chosen, earlier, workplace, privateFolders: [join(folder, 'keys')] })
-    expect(flawOfProgram(built.program)).toBeUndefined()
+    const built = await buildComposeProgram(file, {
+      chosen,
+      earlier,
+      workplace,
+      privateFolders: [join(folder, 'keys')]
+    })
+    expect(validateProgram(built.program)).toBeUndefined()
     const contents = built.bundles.flatMap(({ manifest, source }) =>
       manifest.files.map(({ path }) => [path, readFileSync(join(source, path), 'utf8')] as const)
     )
@@ -104,7 +109,7 @@ describe('a compose file', needs('docker-compose'), () => {
     ])
     expect(notes).toContain('change nothing at peers: deploy.replicas, deploy.resources.reservations, networks.driver.')
     const endpoints = { ...program.endpoints, raw: { kind: 'direct', port: 9, process: 'db' } } as const
-    expect(flawOfProgram({ ...program, endpoints })).toContain('db has only internal networks')
+    expect(validateProgram({ ...program, endpoints })).toContain('db has only internal networks')
   })
 
   it("takes no value from the author's environment or from any of its files", async () => {
@@ -290,7 +295,7 @@ describe('a compose file', needs('docker-compose'), () => {
       db: { image: ./app, healthcheck: { start_period: 10m }`
     const text = web(`ports: [80], depends_on: { job: { condition: service_completed_successfully } } }, ${others}`)
     const { program } = await (await createProject())(text, undefined, { readyMs: 300_000 })
-    const limits = Object.fromEntries(processesOf(program).map(each => [each.name, each.readyMs]))
+    const limits = Object.fromEntries(listProgramProcesses(program).map(each => [each.name, each.readyMs]))
     expect(limits).toEqual({ web: 300_000, job: 300_000, backend: 300_000, db: 690_000 })
   })
 
@@ -301,7 +306,9 @@ describe('a compose file', needs('docker-compose'), () => {
         'ports: [80], env_file: [both.env, a.env], environment: [DIR=/data] }, db: { image: ./app, env_file: [both.env, b.env]'
       )
     )
-    expect(['MODE', 'DIR'].filter(name => getsImportedValue(program, program, name, '/shop/a.env'))).toEqual(['MODE'])
+    expect(['MODE', 'DIR'].filter(name => receivesImportedEnvValue(program, program, name, '/shop/a.env'))).toEqual([
+      'MODE'
+    ])
     expect(notes).toMatch(/stores ONE value for each.*: NAME\./)
   })
 
@@ -352,7 +359,7 @@ describe('a compose file', needs('docker-compose'), () => {
     expect(program.image?.mounts).toEqual({ '/a': { volume: 'm', subpath: 'x/y' } })
     for (const subpath of ['..', 'x/../..', '/x', 'x//y', '.'])
       expect(
-        flawOfProgram({ ...program, image: { ...program.image, mounts: { '/a': { volume: 'm', subpath } } } })
+        validateProgram({ ...program, image: { ...program.image, mounts: { '/a': { volume: 'm', subpath } } } })
       ).toContain('must be a folder inside the volume')
   })
 
@@ -369,7 +376,7 @@ it('a compose file is refused with advice if Docker Compose is missing', async (
 })
 
 it("a Docker Compose that fills in the author's values is not used", async () => {
-  const tools = createWorkplace().newPath()
+  const tools = createImageBuildContext().newPath()
   mkdirSync(tools)
   writeFileSync(
     join(tools, 'docker-compose'),

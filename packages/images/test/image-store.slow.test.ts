@@ -2,11 +2,11 @@ import { execFileSync, spawn } from 'node:child_process'
 import { once } from 'node:events'
 import { writeFileSync } from 'node:fs'
 import { expect, it, onTestFinished, vi } from 'vitest'
-import { freePort } from '../../../test/fixtures/free-port.js'
+import { reserveFreePort } from '../../../test/fixtures/free-port.js'
 import { writeImage, type ImageInit } from '../../../test/fixtures/images.js'
 import { needs } from '../../../test/fixtures/needs.js'
-import { buildImage, type Workplace } from '../src/index.js'
-import { createWorkplace } from './workplace.js'
+import { buildImageProgram, type ImageBuildContext } from '../src/index.js'
+import { createImageBuildContext } from './workplace.js'
 
 const image = (architecture: string): ImageInit => ({
   layers: [
@@ -16,12 +16,12 @@ const image = (architecture: string): ImageInit => ({
   config: { Cmd: ['serve'] },
   architecture
 })
-const programOf = async (reference: string, workplace: Workplace) =>
-  (await buildImage(reference, { chosen: {}, earlier: undefined, workplace })).program
+const programOf = async (reference: string, workplace: ImageBuildContext) =>
+  (await buildImageProgram(reference, { chosen: {}, earlier: undefined, workplace })).program
 const skopeo = (...words: string[]) => execFileSync('skopeo', ['copy', '--quiet', ...words])
 
 it("skopeo's archives and its zstd:chunked layers give the bundle of the layout", needs('skopeo'), async () => {
-  const workplace = createWorkplace()
+  const workplace = createImageBuildContext()
   const [layout, docker, oci] = [workplace.newPath(), `${workplace.newPath()}.tar`, `${workplace.newPath()}.tar`]
   await writeImage(layout, image('amd64'))
   skopeo(`oci:${layout}`, `docker-archive:${docker}:app:1`)
@@ -35,8 +35,8 @@ it(
   'a registry gives the digest and the bundles of the index that was pushed',
   needs('skopeo', 'docker-registry'),
   async () => {
-    const workplace = createWorkplace()
-    const [layout, config, address] = [workplace.newPath(), workplace.newPath(), `127.0.0.1:${await freePort()}`]
+    const workplace = createImageBuildContext()
+    const [layout, config, address] = [workplace.newPath(), workplace.newPath(), `127.0.0.1:${await reserveFreePort()}`]
     const storage = { filesystem: { rootdirectory: workplace.newPath() } }
     writeFileSync(config, JSON.stringify({ version: '0.1', storage, http: { addr: address } }))
     const registry = spawn('docker-registry', ['serve', config], { stdio: 'ignore' })

@@ -4,16 +4,16 @@ import { mkdirSync, readdirSync, readFileSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { constants, gzipSync, zstdCompressSync } from 'node:zlib'
 import { describe, expect, it } from 'vitest'
-import { tarOf, writeImage, type ImageInit, type Layer } from '../../../test/fixtures/images.js'
-import { walk } from '../src/file-tree.js'
-import { isImage } from '../src/index.js'
-import { readImage, type Variant } from '../src/read-image.js'
-import { createWorkplace } from './workplace.js'
+import { packLayer, writeImage, type ImageInit, type Layer } from '../../../test/fixtures/images.js'
+import { walkTree } from '../src/file-tree.js'
+import { isImageReference } from '../src/index.js'
+import { type PlatformImage, readImage } from '../src/read-image.js'
+import { createImageBuildContext } from './workplace.js'
 
 /** Shows each file as its text, and each link as an arrow. Folders are left out. */
-function filesOf({ root }: Variant): Record<string, string> {
+function filesOf({ root }: PlatformImage): Record<string, string> {
   return Object.fromEntries(
-    [...walk(root)].flatMap(([path, node]) => {
+    [...walkTree(root)].flatMap(([path, node]) => {
       if (node.kind === 'folder') return []
       return [[path, node.kind === 'file' ? readFileSync(node.content.file, 'utf8') : `→ ${node.target}`]]
     })
@@ -21,7 +21,7 @@ function filesOf({ root }: Variant): Record<string, string> {
 }
 
 async function read(image: ImageInit | ImageInit[]) {
-  const workplace = createWorkplace()
+  const workplace = createImageBuildContext()
   const path = workplace.newPath()
   await writeImage(path, image)
   return readImage(path, workplace)
@@ -50,7 +50,7 @@ describe('the layers of an image', () => {
   })
 
   it('write nothing through a link', async () => {
-    const outside = createWorkplace().newPath()
+    const outside = createImageBuildContext().newPath()
     mkdirSync(outside)
     const links = { folder: symlink(outside), file: symlink(join(outside, 'file')) }
     expect(await unpacked(links, { 'folder/x': '1', file: '2' })).toEqual({ 'folder/x': '1', file: '2' })
@@ -74,7 +74,7 @@ describe('the layers of an image', () => {
   })
 
   it('are accepted without the final padding', async () => {
-    expect(await unpacked((await tarOf({ a: 'text' })).subarray(0, 516))).toEqual({ a: 'text' })
+    expect(await unpacked((await packLayer({ a: 'text' })).subarray(0, 516))).toEqual({ a: 'text' })
   })
 
   it('have no devices and no pipes', async () => {
@@ -89,7 +89,7 @@ describe('the layers of an image', () => {
       () => ({ layers: [{ a: '1', b: '2' }], compress: tar => gzipSync(tar.subarray(0, 1024)) }),
       'does not match the diff_id'
     ],
-    ['ends inside a file', async () => ({ layers: [(await tarOf({ a: 'text' })).subarray(0, 514)] }), 'cut off'],
+    ['ends inside a file', async () => ({ layers: [(await packLayer({ a: 'text' })).subarray(0, 514)] }), 'cut off'],
     ['leads outside', () => ({ layers: [{ '../a': '1' }] }), 'lies outside the image'],
     [
       'has a hard link through a link',
@@ -101,18 +101,18 @@ describe('the layers of an image', () => {
   })
 
   it('are refused if one differs from its digest', async () => {
-    const workplace = createWorkplace()
+    const workplace = createImageBuildContext()
     const blobs = join(workplace.newPath(), 'blobs/sha256')
     await writeImage(join(blobs, '../..'), { layers: [{ a: '1' }] })
     const layer = readdirSync(blobs).find(name => readFileSync(join(blobs, name))[0] === 0x1f)!
-    writeFileSync(join(blobs, layer), await tarOf({ a: '1' }))
+    writeFileSync(join(blobs, layer), await packLayer({ a: '1' }))
     await expect(readImage(join(blobs, '../..'), workplace)).rejects.toThrow(`sha256:${layer} is damaged`)
   })
 })
 
 describe('a layout with several images', () => {
   it('is refused unless a name or a digest selects one', async () => {
-    const workplace = createWorkplace()
+    const workplace = createImageBuildContext()
     const path = workplace.newPath()
     const old = await writeImage(path, { layers: [{ v: 'old' }] })
     await writeImage(path, { layers: [{ v: 'new' }] }, 'latest')
@@ -150,11 +150,11 @@ describe('an index', () => {
 })
 
 it('a compressed archive counts as an image only if it holds one', async () => {
-  const workplace = createWorkplace()
+  const workplace = createImageBuildContext()
   const [image, program] = [`${workplace.newPath()}.tar`, `${workplace.newPath()}.tar.gz`]
   await writeImage(image, { layers: [{ a: '1' }] })
   execFileSync('gzip', [image])
-  writeFileSync(program, gzipSync(await tarOf({ 'manifest.json': '{}', serve: '' })))
-  expect([await isImage(`${image}.gz`), await isImage(program)]).toEqual([true, false])
+  writeFileSync(program, gzipSync(await packLayer({ 'manifest.json': '{}', serve: '' })))
+  expect([await isImageReference(`${image}.gz`), await isImageReference(program)]).toEqual([true, false])
   expect(filesOf((await readImage(`${image}.gz`, workplace)).variants[0])).toEqual({ a: '1' })
 })

@@ -1,7 +1,7 @@
-import type { ReadService } from '../src/compose-file.js'
+import type { ResolvedComposeService } from '../src/compose-file.js'
 
 /** Returns the service `web` as Docker Compose would expand it. */
-export function createService(fields: Partial<ReadService>): ReadService {
+export function createService(fields: Partial<ResolvedComposeService>): ResolvedComposeService {
   return {
     name: 'web',
     image: 'web',

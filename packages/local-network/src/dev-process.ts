@@ -2,7 +2,7 @@ import { spawn, type ChildProcessByStdio } from 'node:child_process'
 import { once } from 'node:events'
 import { createInterface } from 'node:readline'
 import type { Readable, Writable } from 'node:stream'
-import { instarPath } from '@instar/cli'
+import { instarExecutablePath } from '@instar/cli'
 
 /** One line of `instar dev --json`. Each type has only some of the fields. */
 export interface DevReport {
@@ -20,15 +20,15 @@ export class DevProcess {
   readonly reports: DevReport[] = []
   readonly #child: ChildProcessByStdio<Writable, Readable, null>
   readonly #lines: AsyncIterator<string, undefined>
-  readonly #ended: Promise<unknown>
+  readonly #closed: Promise<unknown>
 
-  constructor(words: readonly string[], cwd: string, env: Readonly<Record<string, string>> = {}) {
-    this.#child = spawn(process.execPath, [instarPath, 'dev', ...words, '--json'], {
+  constructor(args: readonly string[], cwd: string, env: Readonly<Record<string, string>> = {}) {
+    this.#child = spawn(process.execPath, [instarExecutablePath, 'dev', ...args, '--json'], {
       cwd,
       env: { ...process.env, ...env },
       stdio: ['pipe', 'pipe', 'inherit']
     })
-    this.#ended = once(this.#child, 'close')
+    this.#closed = once(this.#child, 'close')
     const lines = createInterface(this.#child.stdout)
     this.#lines = lines.on('line', line => this.reports.push(JSON.parse(line) as DevReport))[Symbol.asyncIterator]()
   }
@@ -56,7 +56,7 @@ export class DevProcess {
   /** Sends a signal, by default SIGINT as Ctrl-C does, and returns the exit code. */
   async stop(signal: NodeJS.Signals = 'SIGINT'): Promise<number | null> {
     this.#child.kill(signal)
-    await this.#ended
+    await this.#closed
     return this.#child.exitCode
   }
 }

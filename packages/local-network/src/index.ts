@@ -1,4 +1,4 @@
 export { DevProcess } from './dev-process.js'
 export { createLocalNetwork, LocalNetwork, type LocalNetworkInit, type PublishInit } from './local-network.js'
-export { instarPath, LocalPeer, runInstar, type StartOptions } from '@instar/cli'
+export { instarExecutablePath, LocalPeer, type LocalPeerStartOptions, runInstar } from '@instar/cli'
 export type { PeerStatus } from '@instar/node/control'

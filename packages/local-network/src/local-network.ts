@@ -1,9 +1,9 @@
 import { mkdtemp, rm } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
-import { LocalPeer, runCaptured, runInstar, type StartOptions } from '@instar/cli'
+import { LocalPeer, type LocalPeerStartOptions, runCliCaptured, runInstar } from '@instar/cli'
 import { connect, type Client } from '@instar/client'
-import { defined, encodeTicket, parseTicket, type TicketInvitation } from '@instar/core'
+import { encodeTicket, omitUndefined, parseTicket, type TicketInvitation } from '@instar/core'
 
 export interface LocalNetworkInit {
   /** Paths of the modules that define the classes of version 1. */
@@ -57,10 +57,10 @@ export async function createLocalNetwork(init: LocalNetworkInit): Promise<LocalN
   const directory = init.directory ?? (await mkdtemp(join(tmpdir(), 'instar-')))
   const { durability = 'os', adopt, copy, classes } = init
   const places = { data: join(directory, 'peer-1'), keys: join(directory, 'keys') }
-  const given = toOptions({ ...places, durability, adopt, copy, class: classes, token: 'client' })
+  const given = toCliArgs({ ...places, durability, adopt, copy, class: classes, token: 'client' })
   return new LocalNetwork(
     directory,
-    secretIn(await instar(['network', 'create', '--no-passphrase', '--json', ...given]))
+    extractTokenSecret(await runInstarOrThrow(['network', 'create', '--no-passphrase', '--json', ...given]))
   )
 }
 
@@ -86,7 +86,7 @@ export class LocalNetwork {
 
   /** Adds a peer without starting it. The first peer uses the data directory in which the network was created. */
   addPeer(name: string): LocalPeer {
-    const ticket = (options: StartOptions): Promise<string> => this.#admittingTicket(options)
+    const ticket = (options: LocalPeerStartOptions): Promise<string> => this.#createJoinTicket(options)
     const directory = join(this.directory, `peer-${this.peers.length + 1}`)
     const peer = new LocalPeer(name, directory, this.peers.length === 0 ? undefined : ticket)
     this.peers.push(peer)
@@ -94,7 +94,7 @@ export class LocalNetwork {
   }
 
   /** Adds and starts peers. The first one starts alone, so that the others can join through it. The others then start at the same time. */
-  async startPeers(names: readonly string[], options?: StartOptions): Promise<readonly LocalPeer[]> {
+  async startPeers(names: readonly string[], options?: LocalPeerStartOptions): Promise<readonly LocalPeer[]> {
     const [first, ...others] = names.map(name => this.addPeer(name))
     await first?.start(options)
     await Promise.all(others.map(peer => peer.start(options)))
@@ -110,18 +110,18 @@ export class LocalNetwork {
   /** Publishes a token and returns its secret. @param words further options of `instar service token create` */
   async createToken(name: string, ...words: readonly string[]): Promise<string> {
     const options = [
-      ...this.#dataAndKeys(this.#running()),
+      ...this.#dataAndKeysArgs(this.#requireRunningPeer()),
       '--out',
       join(this.directory, 'token.json'),
       '--yes',
       '--json'
     ]
-    return secretIn(await instar(['service', 'token', 'create', name, ...options, ...words]))
+    return extractTokenSecret(await runInstarOrThrow(['service', 'token', 'create', name, ...options, ...words]))
   }
 
   /** Creates a ticket without any secret. A peer that joins with it is not admitted. */
   async ticket(): Promise<string> {
-    return this.#running().control.ticket()
+    return this.#requireRunningPeer().control.ticket()
   }
 
   /** Builds and signs an upgrade. @returns the folder with proposal and bundles */
@@ -132,18 +132,23 @@ export class LocalNetwork {
     const { modules, from = {} } = upgrade
     const given = Object.fromEntries(upgradeOptions.map(name => [name, upgrade[name]]))
     const places = { data: via.dataDirectory, out: folder, from: Object.entries(from).map(each => each.join('=')) }
-    await instar(['upgrade', 'build', ...modules, ...toOptions({ ...upgradeDefaults, ...defined(given), ...places })])
+    await runInstarOrThrow([
+      'upgrade',
+      'build',
+      ...modules,
+      ...toCliArgs({ ...upgradeDefaults, ...omitUndefined(given), ...places })
+    ])
     const proposal = join(folder, 'proposal.json')
-    await instar(['proposal', 'sign', proposal, ...this.#dataAndKeys(via), '--yes', '--irreversible'])
+    await runInstarOrThrow(['proposal', 'sign', proposal, ...this.#dataAndKeysArgs(via), '--yes', '--irreversible'])
     return folder
   }
 
   async publish(via: LocalPeer, proposalFolder: string): Promise<void> {
     const proposal = join(proposalFolder, 'proposal.json')
     // Do not wait for other peers, because a test may have stopped some peers on purpose.
-    const words = ['proposal', 'publish', proposal, ...this.#dataAndKeys(via), '--wait', '0s']
+    const words = ['proposal', 'publish', proposal, ...this.#dataAndKeysArgs(via), '--wait', '0s']
     // `--irreversible` skips the confirmation prompt for upgrades that cannot be undone.
-    await instar([...words, '--irreversible'])
+    await runInstarOrThrow([...words, '--irreversible'])
   }
 
   /** Builds, signs and publishes an upgrade. */
@@ -165,32 +170,34 @@ export class LocalNetwork {
     if (!keep) await rm(this.directory, { recursive: true, force: true })
   }
 
-  #dataAndKeys(peer: LocalPeer): string[] {
+  #dataAndKeysArgs(peer: LocalPeer): string[] {
     return ['--data', peer.dataDirectory, '--keys', this.keysDirectory]
   }
 
-  #running(): LocalPeer {
+  #requireRunningPeer(): LocalPeer {
     const up = this.peers.find(peer => peer.running)
     if (up === undefined) throw new Error('a ticket needs a running peer, and none is running: start one first')
     return up
   }
 
-  async #admittingTicket({ className, groups = [] }: StartOptions): Promise<string> {
-    const words = toOptions({ class: className, group: groups })
+  async #createJoinTicket({ className, groups = [] }: LocalPeerStartOptions): Promise<string> {
+    const words = toCliArgs({ class: className, group: groups })
     const kind = words.join(' ')
-    const invitation = this.#invitations.get(kind) ?? this.#invite(words)
+    const invitation = this.#invitations.get(kind) ?? this.#createInvitation(words)
     this.#invitations.set(kind, invitation)
     // Cache only the invitation, because the addresses in a ticket change whenever a peer restarts.
     return encodeTicket({ ...parseTicket(await this.ticket()), invitation: await invitation })
   }
 
-  async #invite(words: readonly string[]): Promise<TicketInvitation | undefined> {
-    return parseTicket((await instar(['invite', ...this.#dataAndKeys(this.#running()), ...words])).trim()).invitation
+  async #createInvitation(words: readonly string[]): Promise<TicketInvitation | undefined> {
+    return parseTicket(
+      (await runInstarOrThrow(['invite', ...this.#dataAndKeysArgs(this.#requireRunningPeer()), ...words])).trim()
+    ).invitation
   }
 }
 
 /** Returns the secret of a token from the JSON lines that a command has printed. */
-function secretIn(out: string): string {
+function extractTokenSecret(out: string): string {
   const records = out
     .trim()
     .split('\n')
@@ -208,7 +215,7 @@ const upgradeDefaults = {
 }
 
 /** Turns values into command-line options: `retireBy` becomes `--retire-by`, `true` becomes a flag, and a list repeats its option. */
-function toOptions(values: Record<string, string | number | boolean | readonly string[] | undefined>): string[] {
+function toCliArgs(values: Record<string, string | number | boolean | readonly string[] | undefined>): string[] {
   return Object.entries(values).flatMap(([name, value = false]) => {
     const option = `--${name.replace(/[A-Z]/g, '-$&').toLowerCase()}`
     if (typeof value === 'boolean') return value ? [option] : []
@@ -220,9 +227,9 @@ function toOptions(values: Record<string, string | number | boolean | readonly s
  * Runs an `instar` command, and throws if it fails. With `INSTAR_SET_UP_IN_PROCESS=1`, the command runs in this process, which saves most
  * of its processor time. This is not the default, because the command would disturb the measurements of the demo and the benchmarks.
  */
-async function instar(args: readonly string[]): Promise<string> {
+async function runInstarOrThrow(args: readonly string[]): Promise<string> {
   const isInProcess = process.env['INSTAR_SET_UP_IN_PROCESS'] === '1'
-  const run = isInProcess ? runCaptured : runInstar
+  const run = isInProcess ? runCliCaptured : runInstar
   const { code, out, err } = await run(args)
   if (code !== 0) throw new Error(`instar ${args.join(' ')} ended with ${code}: ${err}${out}`)
   return out

@@ -1,13 +1,18 @@
-export { toAdmission, AdmissionChecker, countsAt, type Announcer } from './admission/admission-checker.js'
+export {
+  AdmissionChecker,
+  type AdmissionSubject,
+  isAdmissionValid,
+  toAdmission
+} from './admission/admission-checker.js'
 export { AdmissionService } from './admission/admission-service.js'
-export { Credentials } from './sync/credentials.js'
-export type { FetchProgress } from './bundles/download.js'
+export { SyncCredentials } from './sync/credentials.js'
+export type { BundleFetchProgress } from './bundles/download.js'
 export { BundleExchange } from './bundles/bundle-exchange.js'
-export { bundleSources, isStillSpreading } from './bundles/bundle-sources.js'
-export { Liveness } from './liveness/liveness.js'
+export { isBundleStillPropagating, listBundleSources } from './bundles/bundle-sources.js'
+export { LivenessTracker } from './liveness/liveness.js'
 export { LookupService } from './lookup/lookup-service.js'
-export { peerOf } from './overlay/address-book.js'
-export { assertAddresses, isBootstrapAddress } from './overlay/address-forms.js'
+export { peerIdOfAddress } from './overlay/address-book.js'
+export { assertUsableAddresses, isValidBootstrapAddress } from './overlay/address-forms.js'
 export {
   openAnnouncement,
   readStoredAnnouncement,
@@ -16,17 +21,17 @@ export {
 } from './overlay/announcement-envelope.js'
 export { Announcements } from './overlay/announcements.js'
 export type { BannedPeer } from './overlay/ban-list.js'
-export type { Contacts } from './overlay/contacts.js'
+export type { PeerConnectivity } from './overlay/contacts.js'
 export { HeadTopic } from './overlay/head-topic.js'
 export { Overlay } from './overlay/overlay.js'
-export { RunRecord } from './overlay/own-run.js'
-export { type Refusal, Refusals } from './overlay/refusals.js'
-export { catchUp } from './sync/catch-up.js'
-export { HistoryWatch } from './sync/history-watch.js'
-export { syncProtocol, type Details, type SharedOutput } from './sync/messages.js'
-export { clockProblem, NeighbourClocks } from './sync/neighbour-clocks.js'
-export { UnreadableData } from './sync/unreadable-data.js'
-export { Sync } from './sync/sync.js'
+export { DuplicatePeerGuard } from './overlay/own-run.js'
+export { type RejectionCount, RejectionCounter } from './overlay/refusals.js'
+export { pullFromAllNeighbours } from './sync/catch-up.js'
+export { HistoryMismatchDetector } from './sync/history-watch.js'
+export { syncProtocol, type PeerSupportDetails, type SharedFailureOutput } from './sync/messages.js'
+export { describeClockDifference, NeighbourClocks } from './sync/neighbour-clocks.js'
+export { UnreadableDataTracker } from './sync/unreadable-data.js'
+export { SyncService } from './sync/sync.js'
 export { type OnlineKeysOptions, type OnlineSigner, openOnlineSigner } from './trust/online-signer.js'
-export { type RenewalStatus, Renewal } from './trust/renewal.js'
+export { TrustRenewal, type TrustRenewalStatus } from './trust/renewal.js'
 export { TrustService } from './trust/trust-service.js'

@@ -1,10 +1,16 @@
 /** The exports of `@instar/network/store`: the documents and bundles on disk. Importing them does not load libp2p. */
-export { firstFlaw, pathInside, chunksOf, sha256, type ChunkRef } from './bundles/bundle-folder.js'
+export {
+  type ChunkRef,
+  hashBundleBytes,
+  listFileChunks,
+  resolveBundleFilePath,
+  validateBundleFolder
+} from './bundles/bundle-folder.js'
 export { BundleStore } from './bundles/bundle-store.js'
 export type { PartialBundle } from './bundles/partial-bundle.js'
 export type { AuditHead, AuditEntry } from './store/audit-line.js'
 export type { AuditLog } from './store/audit-log.js'
-export { auditTail, checkAudit } from './store/check-audit.js'
+export { checkPeerAuditLog, loadAuditLogTail } from './store/check-audit.js'
 export {
   assertNotRestoring,
   type DataDirectory,
@@ -12,6 +18,6 @@ export {
   openDataDirectory,
   ownCertificatesKey
 } from './store/data-directory.js'
-export { readOrMakeIdentity } from './store/identity.js'
-export { Store } from './store/store.js'
-export { assertKnownFormat, markRelease, toStartError } from './store/release-mark.js'
+export { readOrCreateIdentityKey } from './store/identity.js'
+export { PeerDatabase } from './store/store.js'
+export { assertSupportedDataFormat, toPeerStartError, writeReleaseMarker } from './store/release-mark.js'

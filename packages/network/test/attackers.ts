@@ -5,11 +5,11 @@ import type { PrivateKey } from '@libp2p/interface'
 import { multiaddr } from '@multiformats/multiaddr'
 import type { Json } from '@instar/core'
 import { onTestFinished } from 'vitest'
-import { createNode, type Node } from '../src/overlay/libp2p-node.js'
+import { createNode, type Libp2pNode } from '../src/overlay/libp2p-node.js'
 import { announcementTopicName, headTopicName } from '../src/overlay/topics.js'
 import { until, type TestPeer } from './peers.js'
 
-export async function startAttacker(network: string, victim: TestPeer, identity?: PrivateKey): Promise<Node> {
+export async function startAttacker(network: string, victim: TestPeer, identity?: PrivateKey): Promise<Libp2pNode> {
   const attacker = await createNode({
     identity: identity ?? (await generateKeyPair('Ed25519')),
     listen: [],
@@ -23,7 +23,7 @@ export async function startAttacker(network: string, victim: TestPeer, identity?
   return attacker
 }
 
-export async function follow(attacker: Node, topic: string): Promise<void> {
+export async function joinTopicMesh(attacker: Libp2pNode, topic: string): Promise<void> {
   const { pubsub } = attacker.services
   pubsub.subscribe(topic)
   const { mesh } = pubsub as unknown as { readonly mesh: ReadonlyMap<string, ReadonlySet<string>> }
@@ -31,13 +31,13 @@ export async function follow(attacker: Node, topic: string): Promise<void> {
 }
 
 /** Returns the gossipsub score that `peer` gives to `other`. If it is negative, `peer` stops sending gossip directly to `other`. */
-export function scoreOf(peer: TestPeer, other: string): number {
+export function gossipScoreOf(peer: TestPeer, other: string): number {
   return peer.overlay.gossipScore(other)
 }
 
-export const plain = (value: object): Json => JSON.parse(JSON.stringify(value)) as Json
+export const toPlainJson = (value: object): Json => JSON.parse(JSON.stringify(value)) as Json
 
-export const refusalsOf = (peer: TestPeer, kind: string): Readonly<Record<string, number>> =>
+export const countRejectionsByReason = (peer: TestPeer, kind: string): Readonly<Record<string, number>> =>
   Object.fromEntries(
     peer.refusals
       .all()

@@ -1,23 +1,30 @@
 // Creates networks and versions for tests, with the functions of the signer.
 
 import { join } from 'node:path'
-import { bundleId, sha256Hex, toCanonicalJson, type Descriptor, type Json, type Manifest } from '@instar/core'
 import {
+  computeBundleId,
+  sha256Hex,
+  toCanonicalJson,
+  type BundleManifest,
+  type Descriptor,
+  type Json
+} from '@instar/core'
+import {
+  type AdmissionChange,
+  createEmptyTrustState,
   createKeystore,
   createNetwork,
-  emptyTrust,
+  createProposal,
   finishProposals,
   issueCertificate,
-  openLedger,
-  refreshTimestamp,
-  propose,
-  signProposal,
-  trust,
-  type AdmissionChange,
   type Keystore,
   type MetadataRole,
+  openLedger,
+  refreshTimestamp,
   type Signer,
-  type TrustState
+  signProposal,
+  type TrustState,
+  verifyTrustDocument
 } from '@instar/signer'
 import { temporaryDirectory } from './peers.js'
 
@@ -55,11 +62,11 @@ export async function makeNetwork(genesis: Partial<Descriptor> = {}, nowMs = Dat
   const keystore = await createKeystore(join(directory, 'keys'), 'unencrypted')
   const created = await createNetwork({
     keystore,
-    descriptor: network => ({ ...descriptorOf(network, 1, network), ...genesis }),
+    descriptor: network => ({ ...createDescriptor(network, 1, network), ...genesis }),
     nowMs
   })
   const documents = [...Object.values(created.documents), created.descriptor]
-  let state = documents.reduce(fed, emptyTrust(created.network))
+  let state = documents.reduce(applyDocument, createEmptyTrustState(created.network))
   let moments = 0
   const onlineKeys = { snapshot: firstKey(keystore, 'snapshot'), timestamp: firstKey(keystore, 'timestamp') }
   const sign: TestNetwork['sign'] = async (role, body, signers = keystore.keysFor(role)) => {
@@ -72,7 +79,7 @@ export async function makeNetwork(genesis: Partial<Descriptor> = {}, nowMs = Dat
     )
     const sorted = signatures.sort((a, b) => (a.keyid < b.keyid ? -1 : 1))
     const document = toCanonicalJson({ signed: body, signatures: sorted })
-    state = fed(state, document)
+    state = applyDocument(state, document)
     return document
   }
   return {
@@ -83,9 +90,13 @@ export async function makeNetwork(genesis: Partial<Descriptor> = {}, nowMs = Dat
     sign,
     async next(more = {}) {
       const base = state.named.run.at(-1)!
-      const descriptor = { ...descriptorOf(created.network, base.version + 1, base.chainId), ...more }
+      const descriptor = { ...createDescriptor(created.network, base.version + 1, base.chainId), ...more }
       const momentMs = nowMs + ++moments * 1000
-      const proposal = propose('upgrade', { descriptor, manifests: [manifest] }, { trusted: state, nowMs: momentMs })
+      const proposal = createProposal(
+        'upgrade',
+        { descriptor, manifests: [manifest] },
+        { trusted: state, nowMs: momentMs }
+      )
       const ledger = openLedger(join(directory, 'ledger'))
       const signed = await signProposal(proposal, {
         trusted: state,
@@ -95,12 +106,12 @@ export async function makeNetwork(genesis: Partial<Descriptor> = {}, nowMs = Dat
       })
       const finished = await finishProposals([signed], state, onlineKeys, momentMs)
       const all = [...finished.documents, finished.descriptor!]
-      state = all.reduce(fed, state)
+      state = all.reduce(applyDocument, state)
       return all
     },
     async admission(change = {}) {
       const nextMs = nowMs + ++moments * 1000
-      const { body } = propose('admission', change, { trusted: state, nowMs: nextMs })
+      const { body } = createProposal('admission', change, { trusted: state, nowMs: nextMs })
       return sign('admission', body)
     },
     admit: (peer, more = {}) =>
@@ -110,7 +121,7 @@ export async function makeNetwork(genesis: Partial<Descriptor> = {}, nowMs = Dat
       ),
     async refresh() {
       const { documents: fresh } = await refreshTimestamp(state, onlineKeys, nowMs + ++moments * 1000)
-      state = fresh.reduce(fed, state)
+      state = fresh.reduce(applyDocument, state)
       return fresh
     },
     pass(ms) {
@@ -122,12 +133,12 @@ export async function makeNetwork(genesis: Partial<Descriptor> = {}, nowMs = Dat
 const code = 'export default {}'
 export const bundleFiles = new Map([['int-set.js', new TextEncoder().encode(code)]])
 const digest = sha256Hex(code)
-export const manifest: Manifest = {
+export const manifest: BundleManifest = {
   format: 1,
   files: [{ path: 'int-set.js', bytes: code.length, sha256: digest, chunks: [digest] }]
 }
 
-export function descriptorOf(network: string, version: number, previous: string): Descriptor {
+export function createDescriptor(network: string, version: number, previous: string): Descriptor {
   return {
     format: 1,
     network,
@@ -142,7 +153,7 @@ export function descriptorOf(network: string, version: number, previous: string)
       {
         ...(version === 1 ? {} : { oldClass: 'IntSet', past: 'direct' as const, future: 'direct' as const }),
         newClass: 'IntSet',
-        bundle: bundleId(manifest),
+        bundle: computeBundleId(manifest),
         entry: 'int-set.js',
         compatible: false,
         transform: 'none',
@@ -158,8 +169,8 @@ export function descriptorOf(network: string, version: number, previous: string)
   }
 }
 
-function fed(state: TrustState, document: Uint8Array): TrustState {
-  return trust(state, document, Date.now()).state
+function applyDocument(state: TrustState, document: Uint8Array): TrustState {
+  return verifyTrustDocument(state, document, Date.now()).state
 }
 
 function firstKey(keystore: Keystore, role: 'targets' | 'snapshot' | 'timestamp') {

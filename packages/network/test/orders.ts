@@ -2,17 +2,17 @@
 
 import { encodeDescriptor, sha256Hex, toCanonicalJson, type Json } from '@instar/core'
 import { createKeyPair, loadKeystore, type Signer } from '@instar/signer'
-import { descriptorOf, type TestNetwork } from './authors.js'
+import { createDescriptor, type TestNetwork } from './authors.js'
 
-const year = 365 * 86_400_000
+const yearMs = 365 * 86_400_000
 
 const expiresAt = (ms: number) => new Date(ms).toISOString().replace(/\.\d+Z$/, 'Z')
 
 /** Signs a halt document that halts one version. `revision` is the number of the document. */
-export async function haltOf(
+export async function signHaltDocument(
   network: TestNetwork,
   version: number,
-  { revision = 2, expiresMs = Date.now() + year, reason = 'it loses data' } = {}
+  { revision = 2, expiresMs = Date.now() + yearMs, reason = 'it loses data' } = {}
 ): Promise<Uint8Array> {
   const order = {
     format: 1,
@@ -36,11 +36,13 @@ export async function haltOf(
 }
 
 /** Forks the newest version (R20) by signing a second targets document with the same number but a different descriptor. */
-export async function twinOf(network: TestNetwork): Promise<{ targets: Uint8Array; descriptor: Uint8Array }> {
+export async function signForkedVersion(
+  network: TestNetwork
+): Promise<{ targets: Uint8Array; descriptor: Uint8Array }> {
   const { targets, named } = network.state()
   const newest = named.run.at(-1)!
   const previous = named.run.at(-2)?.chainId ?? network.network
-  const other = { ...descriptorOf(network.network, newest.version, previous), title: 'The other one' }
+  const other = { ...createDescriptor(network.network, newest.version, previous), title: 'The other one' }
   const descriptor = encodeDescriptor(other)
   const signed = targets!.signed as { readonly targets: { readonly [path: string]: Json } }
   const entry = { length: descriptor.length, hashes: { sha256: sha256Hex(descriptor) } }
@@ -49,7 +51,7 @@ export async function twinOf(network: TestNetwork): Promise<{ targets: Uint8Arra
 }
 
 /** Signs the next root document, which replaces all keys of some roles. Also returns the new keys, by role. */
-export async function rotationOf(
+export async function signKeyRotation(
   network: TestNetwork,
   roles: readonly ('root' | 'targets' | 'snapshot' | 'timestamp')[],
   oldRootKeys?: readonly Signer[]

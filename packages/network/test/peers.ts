@@ -9,47 +9,47 @@ import {
   createPeerState,
   defaultPolicy,
   defaultTiming,
-  defined,
+  omitUndefined,
   step,
-  type Admission,
   type Announcement,
   type AnnouncementContent,
+  type PeerAdmission,
   type Roster
 } from '@instar/core'
 import { pino } from 'pino'
 import { AdmissionService } from '../src/admission/admission-service.js'
-import { Liveness } from '../src/liveness/liveness.js'
+import { LivenessTracker } from '../src/liveness/liveness.js'
 import { LookupService } from '../src/lookup/lookup-service.js'
 import { Announcements } from '../src/overlay/announcements.js'
 import type { AnnouncementRates } from '../src/overlay/announcement-pace.js'
 import { HeadTopic } from '../src/overlay/head-topic.js'
 import type { connectionLimits, syncLimits } from '../src/overlay/limits.js'
 import { Overlay } from '../src/overlay/overlay.js'
-import { RunRecord } from '../src/overlay/own-run.js'
-import { Refusals } from '../src/overlay/refusals.js'
+import { DuplicatePeerGuard } from '../src/overlay/own-run.js'
+import { RejectionCounter } from '../src/overlay/refusals.js'
 import { openDataDirectory, type DataDirectory } from '../src/store/data-directory.js'
 import { syncProtocol } from '../src/sync/messages.js'
-import { Sync } from '../src/sync/sync.js'
-import type { TrustFact } from '../src/trust/trust-change-reporter.js'
+import { SyncService } from '../src/sync/sync.js'
+import type { TrustChangeFact } from '../src/trust/trust-change-reporter.js'
 import { TrustService } from '../src/trust/trust-service.js'
-import { certificate } from '../../core/test/claims.js'
+import { certifiedAdmission } from '../../core/test/claims.js'
 
 export interface TestPeer {
   readonly directory: DataDirectory
   readonly overlay: Overlay
   readonly announcements: Announcements
-  readonly run: RunRecord
+  readonly run: DuplicatePeerGuard
   readonly trust: TrustService
-  readonly sync: Sync
+  readonly sync: SyncService
   readonly heads: HeadTopic
-  readonly facts: TrustFact[]
+  readonly facts: TrustChangeFact[]
   /** Descriptions of the data that the peer could not read, because a newer release of Instar wrote it. */
   readonly unreadable: readonly string[]
   readonly statements: Map<string, Announcement>
   /** For each peer that has sent an announcement: whether it is admitted now, and why. */
-  readonly admissions: Map<string, Admission>
+  readonly admissions: Map<string, PeerAdmission>
   readonly admission: AdmissionService
-  readonly refusals: Refusals
+  readonly refusals: RejectionCounter
   readonly id: string
   readonly address: string
   readonly roster: Roster
@@ -105,22 +105,22 @@ export async function startPeer(init: TestPeerInit): Promise<TestPeer> {
   const directory = await openDataDirectory(root)
   const { identity, bootEpoch, store, audit } = directory
   const startedMs = (init.now ?? Date.now)()
-  const run = await RunRecord.open({
+  const run = await DuplicatePeerGuard.open({
     store,
     log,
     id: randomBytes(8).toString('hex'),
     startedMs: () => startedMs
   })
-  const facts: TrustFact[] = []
+  const facts: TrustChangeFact[] = []
   const statements = new Map<string, Announcement>()
-  const refusals = new Refusals({ log })
+  const refusals = new RejectionCounter({ log })
   const overlay = await Overlay.open({
-    ...defined({ sameMachine: init.sameMachine, connections: init.connections }),
+    ...omitUndefined({ sameMachine: init.sameMachine, connections: init.connections }),
     refusals,
     identity,
     network,
     listen: [init.listen ?? '/ip4/127.0.0.1/tcp/0'],
-    ...defined({ announce: init.announce }),
+    ...omitUndefined({ announce: init.announce }),
     bootstrap: init.bootstrap ?? [],
     peerProtocol: syncProtocol,
     pings: false,
@@ -132,14 +132,14 @@ export async function startPeer(init: TestPeerInit): Promise<TestPeer> {
   const trust = new TrustService({
     onUnreadable,
     network,
-    ...defined({ documents: init.documents }),
+    ...omitUndefined({ documents: init.documents }),
     store,
     audit,
-    ...defined({ now: init.now }),
+    ...omitUndefined({ now: init.now }),
     log,
     onFact: fact => facts.push(fact)
   })
-  const admissions = new Map<string, Admission>()
+  const admissions = new Map<string, PeerAdmission>()
   const admission = new AdmissionService({
     identity: directory.identity,
     peer: overlay.peerId,
@@ -169,14 +169,16 @@ export async function startPeer(init: TestPeerInit): Promise<TestPeer> {
     bootEpoch,
     keepEpoch: epoch => directory.keepEpoch(epoch),
     run,
-    onAnswer: () => sync.hurry(),
+    onAnswer: () => sync.startFastSync(),
     store,
-    ...defined({ rates: init.rates }),
+    ...omitUndefined({ rates: init.rates }),
     log,
     judge: announcer =>
-      init.judges === true || init.isStranger?.(announcer.peer) === true ? admission.judge(announcer) : certificate,
+      init.judges === true || init.isStranger?.(announcer.peer) === true
+        ? admission.evaluateAdmission(announcer)
+        : certifiedAdmission,
     namedPeers: init.namedPeers ?? new Set(),
-    ownCertificate: () => admission.own()?.text,
+    ownCertificate: () => admission.ownCertificate()?.text,
     monoMs: () => performance.now(),
     engine: {
       state,
@@ -188,12 +190,12 @@ export async function startPeer(init: TestPeerInit): Promise<TestPeer> {
     },
     onAnnouncement: statement => {
       statements.set(statement.peer, statement)
-      admission.heard(statement)
+      admission.handleAnnouncement(statement)
     }
   })
   // The default `lostAfterMs` is long, because many tests make up members that do not run. A roll call would mark those as silent.
-  const liveness = new Liveness({ overlay, announcements, lostAfterMs: init.lostAfterMs ?? 3_600_000, log })
-  const sync = new Sync({
+  const liveness = new LivenessTracker({ overlay, announcements, lostAfterMs: init.lostAfterMs ?? 3_600_000, log })
+  const sync = new SyncService({
     liveness,
     onUnreadable,
     overlay,
@@ -201,18 +203,18 @@ export async function startPeer(init: TestPeerInit): Promise<TestPeer> {
     trust,
     announcements,
     certificates: admission,
-    ...defined({
+    ...omitUndefined({
       everyMs: init.syncEveryMs,
       random: init.syncRandom,
-      limits: { ...init.syncLimits, ...defined({ messageMs: init.messageTimeoutMs }) }
+      limits: { ...init.syncLimits, ...omitUndefined({ messageMs: init.messageTimeoutMs }) }
     }),
     refusals,
-    ...defined({ now: init.now }),
+    ...omitUndefined({ now: init.now }),
     log
   })
-  admission.connect({
+  admission.setCallbacks({
     epoch: () => announcements.ownEpoch(),
-    onChange: () => announcements.rejudge(),
+    onChange: () => announcements.recheckAdmissions(),
     onOwnChange: () => announcements.certificateChanged(),
     reach: async peer => {
       await sync.pullFrom(peer)
@@ -281,7 +283,10 @@ export async function startPeer(init: TestPeerInit): Promise<TestPeer> {
   }
 }
 
-export function contentAt(version: number, more: Partial<AnnouncementContent> = {}): AnnouncementContent {
+export function createAnnouncementContent(
+  version: number,
+  more: Partial<AnnouncementContent> = {}
+): AnnouncementContent {
   return {
     class: 'IntSet',
     groups: [],

@@ -11,7 +11,7 @@ export interface SimulatedClock {
   readonly waiting: number
 }
 
-export function simulatedClock(startMs: number): SimulatedClock {
+export function createSimulatedClock(startMs: number): SimulatedClock {
   const timers = new Map<number, { readonly atMs: number; readonly callback: () => void }>()
   let monoMs = 0
   let offsetMs = startMs
@@ -26,14 +26,14 @@ export function simulatedClock(startMs: number): SimulatedClock {
     },
     async pass(ms) {
       const endMs = monoMs + ms
-      await settled()
+      await flushAsyncWork()
       for (;;) {
         const [next] = [...timers].filter(([, { atMs }]) => atMs <= endMs).sort(([, a], [, b]) => a.atMs - b.atMs)
         if (next === undefined) break
         timers.delete(next[0])
         monoMs = Math.max(monoMs, next[1].atMs)
         next[1].callback()
-        await settled()
+        await flushAsyncWork()
       }
       monoMs = endMs
     },
@@ -50,6 +50,6 @@ export function simulatedClock(startMs: number): SimulatedClock {
 }
 
 /** Waits for short asynchronous work to finish, such as pending promises and signing. */
-async function settled(): Promise<void> {
+async function flushAsyncWork(): Promise<void> {
   for (let i = 0; i < 10; i++) await new Promise(resolve => setImmediate(resolve))
 }

@@ -6,4 +6,4 @@ export const wallMs = (): number => Date.now()
 export const monoMs = (): number => performance.now()
 
 /** Returns the current wall clock time and monotonic time, in the form that the core's functions take. */
-export const readNow = (): Now => ({ wallMs: wallMs(), monoMs: monoMs() })
+export const sampleClocks = (): Now => ({ wallMs: wallMs(), monoMs: monoMs() })

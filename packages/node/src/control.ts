@@ -1,40 +1,40 @@
 /** The exports of `@instar/node/control`, for programs that control a running peer. Importing them does not load the peer itself. */
 export { fromBase64, toBase64 } from './operator/schema/base64.js'
 export {
+  instarReleaseHeader,
   readControlAccess,
-  releaseHeader,
-  releaseMismatch,
+  validateCliRelease,
   type ControlAccess
 } from './operator/control/control-access.js'
 export type {
   BundleCopy,
-  BundleState,
-  CallAnswer,
-  CallRequest,
-  CarriedAnnouncement,
-  CertificateAnswer,
+  BundleUploadStatus,
+  CertificateResponse,
+  ContractAtPeer,
   ContractRequest,
-  DescribedContract,
   DocumentVerdict,
-  Garbage,
+  ExportedAnnouncement,
+  GarbageItem,
   GarbageReport,
   HoldTarget,
   NeighbourHeads,
-  Submission,
+  OperatorCallRequest,
+  OperatorCallResponse,
   TrustDocuments,
+  TrustDocumentSubmission,
   WatchedResult,
   WatchQuery
 } from './operator/schema/control-types.js'
 export type { RehearsalReport } from './engine/state-rehearsals.js'
 export type { PeerControl } from './operator/control/peer-control.js'
 export { isTimeZone } from './operator/schema/policy-schema.js'
-export type { PolicyRule, ShownRule } from './operator/settings/shown-policy.js'
+export type { PolicyRuleName, PolicyRuleStatus } from './operator/settings/shown-policy.js'
 export type {
-  DeadLettersRetried,
+  DeadLetterRetryResponse,
+  DeadLetterSummary,
   DeadLetterTarget,
-  QueuedCallTarget,
-  ShownDeadLetter,
-  ShownQueuedCall
+  QueuedCallSummary,
+  QueuedCallTarget
 } from './operator/schema/outbox.js'
 export type { PolicyChange } from './operator/schema/policy.js'
 export {
@@ -44,38 +44,44 @@ export {
   type ConfigReport
 } from './operator/schema/service-config.js'
 export type {
+  NetworkOverview,
   OperatorAction,
-  Overview,
   RollOut,
   RollOutHistory,
   RollOutPeer,
-  StepKind,
-  SuggestedCommand
+  SuggestedCommand,
+  TimelineStepKind
 } from './operator/schema/roll-out.js'
-export { detailOf, reachWords, trialSummary, untestedWords, versionWords } from './operator/status/status-words.js'
-export type { ShownTimer, TimerTarget } from './operator/schema/timers.js'
-export { createTokenSecret, tokenKeyOf } from '@instar/rpc/token'
+export {
+  describeReachability,
+  describeStateDetail,
+  describeVersionProgress,
+  formatTrialCounts,
+  untestedVersionText
+} from './operator/status/status-words.js'
+export type { TimerSummary, TimerTarget } from './operator/schema/timers.js'
+export { createTokenSecret, deriveTokenPublicKey } from '@instar/rpc/token'
 export type { ControlEvent } from './operator/schema/events.js'
 export type {
   CertificateStatus,
-  NeededVersion,
+  NeededOldVersion,
   NeighbourStatus,
   PeerCounts,
   PeerPage,
   PeerStatus
 } from './operator/schema/status.js'
-export type { FaultReason, GateReason, Why } from './operator/schema/why.js'
-export { auditTail, checkAudit } from '@instar/network/store'
-export { createFirstIdentity } from './storage/first-peer.js'
+export type { FaultSummary, GateExplanation, WhyReport } from './operator/schema/why.js'
+export { checkPeerAuditLog, loadAuditLogTail } from '@instar/network/store'
+export { createFirstPeerIdentity } from './storage/first-peer.js'
 export { readGenesisSeed, writeGenesisSeed } from './storage/genesis-seed.js'
 export { storeProgramFiles } from './storage/store-program-files.js'
 export {
-  assertNotRootIn,
+  assertNotRootInUserDirectory,
   bundleFolderOf,
-  bundlesFolderOf,
+  bundleStoreFolderOf,
   dataPaths,
-  isInside,
-  isThere,
+  isInsideFolder,
+  pathExists,
   toPathError
 } from '@instar/disk'
 export { instarVersion } from '@instar/core'

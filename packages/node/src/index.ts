@@ -3,22 +3,22 @@ export { assertPeerOptions, createPeer, type Peer } from './peer/peer.js'
 export type { OwnObjectOptions } from './peer/own-object.js'
 export type { NetworkMember, PeerEventMap, VersionChange } from './peer/peer-event-target.js'
 export { resetPeer } from './peer/reset-peer.js'
-export { restorePeer, type RestoreOffer } from './peer/restore-peer.js'
+export { restorePeer, type RestorePreview } from './peer/restore-peer.js'
 export type { PeerOptions } from './operator/settings/options.js'
 export {
   adoptFolders,
-  configBeforeStart,
-  grantedPaths,
+  configureBeforeStart,
+  configureStoppedPeer,
+  listWritableFolders,
+  loadGrantedPaths,
   loadProgramSettings,
-  type ProgramSettings,
-  stoppedPeerConfig,
   type StoredMount,
-  writableFolders
+  type StoredProgramSettings
 } from './operator/settings/stopped-peer.js'
 // The published package bundles its own copy of these error classes. Callers must import them from here, or `instanceof` fails.
 export { CallError, InstarError } from '@instar/core'
 export { instarVersion } from '@instar/core'
-export { loadStoredReleases, type PeerPosition } from './peer/stored-releases.js'
-export { summariseData } from './peer/summarise-data.js'
-export { isOptedIn, maybeExcuseStart, needsLauncher } from './storage/launcher-files.js'
+export { loadStoredReleases, type PeerVersionPosition } from './peer/stored-releases.js'
+export { summarisePeerData } from './peer/summarise-data.js'
+export { isSelfUpdateEnabled, maybeClearStartMarker, needsLauncher } from './storage/launcher-files.js'
 export { setHeapGrowth } from '@instar/rpc'

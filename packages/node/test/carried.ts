@@ -1,16 +1,16 @@
 import { mkdir, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
-import { bundleId, encodeManifest } from '@instar/core'
+import { computeBundleId, encodeBundleManifest } from '@instar/core'
 import { dataPaths } from '@instar/disk'
 import { BundleStore } from '@instar/network/store'
-import { openStoppedPeer, type CarriedPeer } from '../src/transfer/carried-peer.js'
+import { openStoppedPeer, type MirrorTransferPeer } from '../src/transfer/carried-peer.js'
 import { bundleFiles, manifest } from '../../network/test/authors.js'
 import { temporaryDirectory } from '../../network/test/peers.js'
 
-export const theBundle = bundleId(manifest)
+export const testBundleId = computeBundleId(manifest)
 
 /** Creates the data directory of a stopped peer with these trust documents. */
-export async function stoppedPeer(
+export async function createStoppedPeer(
   network: string,
   documents: readonly Uint8Array[] = [],
   withBundle = false
@@ -21,13 +21,13 @@ export async function stoppedPeer(
   if (withBundle) {
     const store = new BundleStore({ directory: dataPaths(directory).bundles })
     await store.start()
-    await store.put(encodeManifest(manifest), bundleFiles)
+    await store.put(encodeBundleManifest(manifest), bundleFiles)
   }
-  await within(directory, peer => peer.submit({ documents }))
+  await withStoppedPeer(directory, peer => peer.submit({ documents }))
   return directory
 }
 
-export async function within<T>(directory: string, use: (peer: CarriedPeer) => Promise<T>): Promise<T> {
+export async function withStoppedPeer<T>(directory: string, use: (peer: MirrorTransferPeer) => Promise<T>): Promise<T> {
   const peer = await openStoppedPeer(directory)
   try {
     return await use(peer)
@@ -37,8 +37,8 @@ export async function within<T>(directory: string, use: (peer: CarriedPeer) => P
 }
 
 /** Returns how many trust documents and descriptors a stopped peer has. */
-export function knows(directory: string): Promise<{ documents: number; descriptors: number }> {
-  return within(directory, async peer => {
+export function countStoredDocuments(directory: string): Promise<{ documents: number; descriptors: number }> {
+  return withStoppedPeer(directory, async peer => {
     const { documents, descriptors } = await peer.trustDocuments()
     return { documents: documents.length, descriptors: descriptors.length }
   })

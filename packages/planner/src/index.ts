@@ -1,40 +1,62 @@
-export { assertCallsServed, callerWarnings } from './draft/affected-callers.js'
-export { assertNotBlocked } from './draft/channel-checks.js'
-export { assertStillSupported } from './draft/class-change.js'
+export { assertCalledContractsServed, listCallerWarnings } from './draft/affected-callers.js'
+export { assertReleaseNotBlocked } from './draft/channel-checks.js'
+export { assertNoRemovedFeature } from './draft/class-change.js'
 export { draftPromotion } from './draft/draft-promotion.js'
-export { draftRelease, type Source } from './draft/draft-release.js'
-export { channelsToRevert, draftRevert, revertData, revertTargetOf, type RevertData } from './draft/draft-revert.js'
-export { draftUpgrade, type Draft } from './draft/draft-upgrade.js'
+export { draftRelease, type ReleaseSource } from './draft/draft-release.js'
 export {
-  otherSteps,
-  routelessClass,
-  withoutUpgrade,
+  draftRevert,
+  findRevertTarget,
+  listChannelsToRevert,
+  revertDataDescriptions,
+  type RevertDataChoice
+} from './draft/draft-revert.js'
+export { draftUpgrade, type ReleaseDraft } from './draft/draft-upgrade.js'
+export {
+  allOtherStepsKey,
+  generatedProgramClassName,
+  stripUpgradeCode,
   type BuiltClass,
   type BuiltProgram,
   type BuiltSchedule,
-  type Knowledge,
   type NamedSourceVersion,
-  type ReleaseTerms,
-  type RepairOptions,
-  type UpgradeTerms
+  type PlannerContext,
+  type ReleaseSettings,
+  type SourceVersionOptions,
+  type UpgradeSettings
 } from './draft/inputs.js'
-export { contractHash, unknownContract } from './draft/link-contracts.js'
-export { channelsNamed, choosePlace, parentsOfPlace, placeAfter } from './draft/place-on-path.js'
-export { planPaths, type PathPlan } from './draft/place-on-path.js'
-export { OpenQuestions } from './draft/questions.js'
-export { rollbackModeOf } from './draft/rollback-mode.js'
-export { assertNotForked, isFork, obstacleOf, pendingPeersOf, type Obstacle } from './roll-out/obstacle.js'
-export { assertPublishable, neededUpdates, pendingCopiesOf, stepPlansOf } from './roll-out/predictions.js'
+export { createUnknownContractError, hashContract } from './draft/link-contracts.js'
 export {
-  admittedPeersOf,
-  allMembersOf,
-  awaitsConsent,
-  haltOf,
+  chooseReleasePosition,
+  computeReleasePosition,
+  listReleaseParents,
+  resolveChannelNames
+} from './draft/place-on-path.js'
+export { planChannelUpgradePaths, type ChannelUpgradePath } from './draft/place-on-path.js'
+export { OpenQuestionsError } from './draft/questions.js'
+export { chooseRollbackMode } from './draft/rollback-mode.js'
+export {
+  assertNotForked,
+  findRollOutBlocker,
+  isForkError,
+  listPendingPeers,
+  type RollOutBlocker
+} from './roll-out/obstacle.js'
+export {
+  assertPublishable,
+  describeNeededInstarUpdates,
+  findVersionsRelatedToHalt,
+  planStepsPerMember
+} from './roll-out/predictions.js'
+export {
+  describeVersionHalt,
+  findLastServiceVersion,
+  isAwaitingOperatorApproval,
+  isLocalPeerServing,
   isReverted,
-  livePeersOf,
-  peersGetting,
-  runsService,
-  serviceVersionAt,
+  listAllMembers,
+  listLivePeersForVersion,
+  listLiveServiceMembers,
+  listServiceMembers,
   type PeerProgress
 } from './roll-out/roll-out.js'
 export { assertStepOrder } from './draft/step-order.js'

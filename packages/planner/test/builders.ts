@@ -1,34 +1,34 @@
 // Builders for the inputs of the planner. The test service has the class `Shop`. Each contract has a single query, and the tests identify
 // the contract by that query's name, such as `a`.
-import type { BuiltBundle, ContractFacts, ModuleFacts } from '@instar/bundler'
+import type { BuiltBundle, ContractSummary, ModuleMetadata } from '@instar/bundler'
 import {
   appendVersion,
-  baseOf,
-  classesAt,
-  defined,
+  baseVersionInChannel,
+  classesAtVersion,
   encodeDescriptor,
-  parentsOf,
+  listParentVersions,
+  omitUndefined,
   parseDescriptor,
-  revertMark,
+  revertHaltReasonPrefix,
   sha256Hex,
   sourceVersionOf,
   toCanonicalJson,
   type ClassUpgrade,
   type Descriptor,
+  type MigrationSteps,
   type Program,
-  type Steps,
   type VersionLog
 } from '@instar/core'
 import type { NeighbourStatus, PeerStatus } from '@instar/node/control'
 import { expect } from 'vitest'
-import type { Draft } from '../src/draft/draft-upgrade.js'
-import type { BuiltClass, Knowledge, ReleaseTerms } from '../src/draft/inputs.js'
+import type { ReleaseDraft } from '../src/draft/draft-upgrade.js'
+import type { BuiltClass, PlannerContext, ReleaseSettings } from '../src/draft/inputs.js'
 
 /**
  * How a version changes one class. The default is a patch of `Shop`. If the class is a program in the base version, it stays a program with
  * the same settings.
  */
-interface Change extends Partial<Omit<ClassUpgrade, 'program'>> {
+interface ClassChange extends Partial<Omit<ClassUpgrade, 'program'>> {
   /** The name of the contract. Default: the contract of the base version, or else `a`. */
   readonly contract?: string
   /** A label for the code, from which the bundle's hash and the entry file's name are derived. Default: `v1` in version 1, and so on. */
@@ -37,9 +37,9 @@ interface Change extends Partial<Omit<ClassUpgrade, 'program'>> {
 }
 
 /** A published version. It has an upgrade from each parent and each superseded version, apart from those in `withoutUpgradeFrom`. */
-export interface Version extends Change, Partial<Omit<Descriptor, 'classes' | 'steps'>> {
-  readonly classes?: readonly Change[]
-  readonly steps?: Partial<Steps>
+export interface VersionSpec extends ClassChange, Partial<Omit<Descriptor, 'classes' | 'steps'>> {
+  readonly classes?: readonly ClassChange[]
+  readonly steps?: Partial<MigrationSteps>
 }
 
 const network = '0'.repeat(64)
@@ -47,21 +47,21 @@ const createdAt = '2029-01-01T00:00:00.000Z'
 const schedule = { strategy: { type: 'eager' }, deadline: createdAt, deadlineSpreadMs: 0 } as const
 
 /** Version 1 of a class. */
-export const first: Version = {}
+export const firstVersion: VersionSpec = {}
 /** Version 1 of a service with the two classes `Shop` and `Mail`. */
-export const shopAndMail: Version = { classes: [{}, { newClass: 'Mail' }] }
+export const shopAndMail: VersionSpec = { classes: [{}, { newClass: 'Mail' }] }
 /** A release of a program. */
-export const folder: Version = { program: {} }
+export const programRelease: VersionSpec = { program: {} }
 /** A patch: new code with the same contract. */
-export const patch: Version = {}
+export const patch: VersionSpec = {}
 /** An upgrade that keeps the contract, and converts the state. */
 export const transform = { transform: 'whole' } as const
 /** A release of a program that migrates its data with a single command, as the option `--migrate` of Instar 0.3.0 declared it. */
-export const migrate: Version = { ...transform, program: { migrate: ['convert'] } }
+export const legacyMigration: VersionSpec = { ...transform, program: { migrate: ['convert'] } }
 /** An upgrade with direct simulation objects. */
-export const direct = (contract: string): Version => ({ contract, future: 'direct', past: 'direct', ...transform })
+export const direct = (contract: string): VersionSpec => ({ contract, future: 'direct', past: 'direct', ...transform })
 /** An upgrade with a twin. */
-export const twin = (contract: string): Version => ({
+export const twin = (contract: string): VersionSpec => ({
   contract,
   future: 'twin',
   past: 'twin',
@@ -69,25 +69,25 @@ export const twin = (contract: string): Version => ({
   back: 'exact'
 })
 /** A release that follows `base` in the channel `beta`. */
-export const beta = (base: number, more?: Version): Version => ({ channels: { beta: base }, ...more })
+export const beta = (base: number, more?: VersionSpec): VersionSpec => ({ channels: { beta: base }, ...more })
 /** A release that follows `base` in the channel `stable`, in a network with channels. */
-export const stable = (base: number, more?: Version): Version => ({ channels: { stable: base }, ...more })
+export const stable = (base: number, more?: VersionSpec): VersionSpec => ({ channels: { stable: base }, ...more })
 /** A release of a program whose folder contains migration steps with these names. */
-export const withSteps = (...names: string[]): Version => ({ steps: { files: stepFiles(...names) } })
+export const withSteps = (...names: string[]): VersionSpec => ({ steps: { files: stepFiles(...names) } })
 /** An update of Instar. */
-export const update = (release = '0.5.0'): Version => ({
+export const update = (release = '0.5.0'): VersionSpec => ({
   classes: [],
   instar: { release, files: {}, schedule, stableMs: 0 }
 })
 
 /** Maps the names of migration steps to their hashes. A hash depends only on the part after the hyphen, so `1-a` and `2-a` count as the same code. */
-export function stepFiles(...names: string[]): Steps['files'] {
+export function stepFiles(...names: string[]): MigrationSteps['files'] {
   return Object.fromEntries(names.map(name => [name, sha256Hex(name.replace(/.*-/, '')).slice(0, 8)]))
 }
 
 /** Returns the contract whose only method is this query. */
 export function contractWith(query: string, name = 'Shop') {
-  return { name, methods: [{ name: query, kind: 'query', input: 'in', output: 'out' }] } satisfies ContractFacts
+  return { name, methods: [{ name: query, kind: 'query', input: 'in', output: 'out' }] } satisfies ContractSummary
 }
 
 const hashContract = (query: string, name: string) => sha256Hex(toCanonicalJson(contractWith(query, name)))
@@ -100,15 +100,18 @@ export function createProgram(code: string, settings?: Partial<Program>): Progra
 }
 
 /** Creates a version log from these versions, the first of which is version 1. It uses no function of the planner. */
-export function createLog(...versions: Version[]): VersionLog {
+export function createLog(...versions: VersionSpec[]): VersionLog {
   return versions.reduce(publish, [])
 }
 
-function publish(log: VersionLog, { steps, classes, notes = '', runtime = '>=0.0.0', ...fields }: Version): VersionLog {
+function publish(
+  log: VersionLog,
+  { steps, classes, notes = '', runtime = '>=0.0.0', ...fields }: VersionSpec
+): VersionLog {
   const { channels, includes, supersedes = [], withoutUpgradeFrom, reverts, instar, ...change } = fields
   const [version, previous] = [log.length + 1, log.at(-1)?.chainId ?? network]
-  const place = { version, supersedes, ...defined({ channels, includes, withoutUpgradeFrom, reverts, instar }) }
-  const sources = [...parentsOf(place), ...supersedes].filter(each => !withoutUpgradeFrom?.includes(each))
+  const place = { version, supersedes, ...omitUndefined({ channels, includes, withoutUpgradeFrom, reverts, instar }) }
+  const sources = [...listParentVersions(place), ...supersedes].filter(each => !withoutUpgradeFrom?.includes(each))
   return appendVersion(log, {
     format: 1,
     network,
@@ -119,17 +122,19 @@ function publish(log: VersionLog, { steps, classes, notes = '', runtime = '>=0.0
     runtime,
     ...place,
     ...(steps && { steps: [{ className: 'Shop', files: {}, gone: [], accepted: [], had: {}, ...steps }] }),
-    classes: sources.flatMap(from => (classes ?? [change]).map(each => toUpgrade(each, log, from, baseOf(place))))
+    classes: sources.flatMap(from =>
+      (classes ?? [change]).map(each => toUpgrade(each, log, from, baseVersionInChannel(place)))
+    )
   })
 }
 
-function toUpgrade(change: Change, log: VersionLog, from: number, base: number): ClassUpgrade {
+function toUpgrade(change: ClassChange, log: VersionLog, from: number, base: number): ClassUpgrade {
   const { newClass = 'Shop', code = `v${log.length + 1}`, contract: query, program: settings, ...fields } = change
-  const [before, inherited] = [from, base].map(each => classesAt(log, each).get(newClass))
+  const [before, inherited] = [from, base].map(each => classesAtVersion(log, each).get(newClass))
   const contract = hashContract(query ?? (inherited ? findContract(inherited) : 'a'), newClass)
   const program =
     (settings ?? inherited?.program) &&
-    createProgram(code, defined({ ...inherited?.program, migrate: undefined, ...settings }))
+    createProgram(code, omitUndefined({ ...inherited?.program, migrate: undefined, ...settings }))
   const compatible = before?.contract === contract
   return {
     transform: 'none',
@@ -138,7 +143,7 @@ function toUpgrade(change: Change, log: VersionLog, from: number, base: number):
     probationMs: 0,
     stableMs: 0,
     retirement: { quietMs: 0 },
-    ...defined({ from: from === log.length ? undefined : from, oldClass: before?.newClass, program }),
+    ...omitUndefined({ from: from === log.length ? undefined : from, oldClass: before?.newClass, program }),
     newClass,
     contract,
     compatible,
@@ -152,7 +157,7 @@ function toUpgrade(change: Change, log: VersionLog, from: number, base: number):
 }
 
 /** Returns the module `<code>.ts`. By default, it defines the class `Shop` with the contract `a`. */
-export function classModule(code = 'new', facts: Partial<ModuleFacts> = {}): BuiltClass {
+export function classModule(code = 'new', facts: Partial<ModuleMetadata> = {}): BuiltClass {
   const { newClass = 'Shop' } = facts
   return {
     built: { bundle: sha256Hex(newClass + code), entry: `${code}.mjs` } as BuiltBundle,
@@ -171,19 +176,19 @@ export function classModule(code = 'new', facts: Partial<ModuleFacts> = {}): Bui
 }
 
 /** Returns the module `<from>-to-<to>.ts`, which upgrades `Shop` between these contracts with a transform. */
-export function upgradeModule(from: string, to: string, facts?: Partial<ModuleFacts>): BuiltClass {
+export function upgradeModule(from: string, to: string, facts?: Partial<ModuleMetadata>): BuiltClass {
   const contracts = { oldContract: contractWith(from), contract: contractWith(to), compatible: from === to }
   return classModule(`${from}-to-${to}`, { kind: 'upgrade', oldClass: 'Shop', ...contracts, ...transform, ...facts })
 }
 
 /** Returns the module `<code>.ts`, which defines `Shop` as a program. */
-export function programModule(code = 'new', settings?: Partial<Program>, steps?: Steps['files']): BuiltClass {
+export function programModule(code = 'new', settings?: Partial<Program>, steps?: MigrationSteps['files']): BuiltClass {
   const builtProgram = { program: createProgram(code, settings), steps, bundles: [], hints: [] }
   return { ...classModule(code, { state: 'directory' }), builtProgram }
 }
 
 /** What a peer announces about one version. */
-export type Progress = NeighbourStatus['versions'][number]
+export type AnnouncedProgress = NeighbourStatus['versions'][number]
 
 /** Returns the status of a live member named `ada`, which runs this version and has committed it. */
 export function peerAt(running: number, more?: Partial<NeighbourStatus>): NeighbourStatus {
@@ -192,13 +197,13 @@ export function peerAt(running: number, more?: Partial<NeighbourStatus>): Neighb
 }
 
 /** Like {@link peerAt}, in the channel `beta`. */
-export const testerAt = (running: number, more?: Partial<NeighbourStatus>) =>
+export const betaPeerAt = (running: number, more?: Partial<NeighbourStatus>) =>
   peerAt(running, { channel: 'beta', ...more })
 /** Returns a member at which this version has failed, so that it still runs the previous version. */
-export const failedAt = (version: number, more?: Partial<Progress>) =>
+export const failedAt = (version: number, more?: Partial<AnnouncedProgress>) =>
   peerAt(version - 1, { versions: [{ version, phase: 'failed', reason: 'it crashed', ...more }] })
 /** A member that runs this version on trial. */
-export const onTrial = (version: number, more?: Partial<Progress>) =>
+export const onTrial = (version: number, more?: Partial<AnnouncedProgress>) =>
   peerAt(version, { floor: version - 1, versions: [{ version, phase: 'trial', ...more }] })
 /** Returns a copy of the member that is unreachable. */
 export const silent = (peer: NeighbourStatus) => ({ ...peer, reachable: false })
@@ -206,7 +211,7 @@ export const silent = (peer: NeighbourStatus) => ({ ...peer, reachable: false })
 export const inBeta = (peer: NeighbourStatus) => ({ ...peer, channel: 'beta' })
 
 /** The contents of the status of the author's peer: other peers, halts, forks and its own version. */
-export interface Situation {
+export interface StatusOptions {
   /** The other peers. They get the names ada, ben, cy and dan, in this order. */
   readonly peers?: readonly NeighbourStatus[]
   readonly halted?: readonly number[]
@@ -226,10 +231,10 @@ export function createStatus({
   forks = [],
   localVersion,
   local
-}: Situation = {}): PeerStatus {
+}: StatusOptions = {}): PeerStatus {
   const halts = [
     ...halted.map(version => ({ version, reason: 'too slow' })),
-    ...reverted.map(version => ({ version, reason: revertMark }))
+    ...reverted.map(version => ({ version, reason: revertHaltReasonPrefix }))
   ]
   return {
     ...peerAt(localVersion ?? 0, { peer: 'me' }),
@@ -243,10 +248,10 @@ export function createStatus({
 }
 
 /** Creates the planner's context for a peer that has the code of all these versions. */
-export function createKnowledge(versions: Version[], situation?: Situation): Knowledge {
+export function createPlannerContext(versions: VersionSpec[], situation?: StatusOptions): PlannerContext {
   const log = createLog(...versions)
   const at = async (newClass: string, version: number): Promise<BuiltClass> => {
-    const upgrade = classesAt(log, version).get(newClass)!
+    const upgrade = classesAtVersion(log, version).get(newClass)!
     const { bundle, entry, state, program } = upgrade
     return {
       ...classModule(`${newClass}-${version}`, {
@@ -262,7 +267,7 @@ export function createKnowledge(versions: Version[], situation?: Situation): Kno
 }
 
 /** The settings of a test release. All durations differ, so that a test fails if the code confuses two of them. */
-export const terms: ReleaseTerms = {
+export const releaseSettings: ReleaseSettings = {
   title: 'Next',
   notes: '',
   nowMs: Date.parse('2030-01-01T00:00:00Z'),
@@ -275,19 +280,22 @@ export const terms: ReleaseTerms = {
 }
 
 /** Checks that peers would accept a draft, and returns the entry module for each source version, as in `2 new.mjs`. */
-export function listUpgrades({ descriptor }: Draft): string[] {
+export function listUpgrades({ descriptor }: ReleaseDraft): string[] {
   expect(parseDescriptor(encodeDescriptor(descriptor))).toMatchObject({ verdict: 'accept' })
   return descriptor.classes.map(each => `${sourceVersionOf(each, descriptor.version)} ${each.entry}`)
 }
 
 /** Returns the hints of a draft, except the hint about the contract comparison, which every patch has. */
-export const listHints = ({ hints }: Draft) => hints.filter(each => !each.startsWith('The contract of'))
+export const listHints = ({ hints }: ReleaseDraft) => hints.filter(each => !each.startsWith('The contract of'))
 
 /** Matches any string that contains this text. */
-export const containing = (words: string): unknown => expect.stringContaining(words)
+export const containing = (text: string): unknown => expect.stringContaining(text)
 
 /**
  * Matches the error with which the planner asks the author to confirm something. Its message must contain the given text, and it must
  * suggest exactly these command-line options.
  */
-export const asking = (words: string, options: string) => ({ message: containing(words), options: options.split(' ') })
+export const confirmationError = (text: string, options: string) => ({
+  message: containing(text),
+  options: options.split(' ')
+})

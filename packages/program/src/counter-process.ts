@@ -1,7 +1,9 @@
 // The process that counts the files of a rehearsal's copy in a sandbox. It reads its request from stdin, and prints one line for each result.
 
 import { readFileSync, writeFileSync } from 'node:fs'
-import { countFiles, type CounterOrder } from './count/count-files.js'
+import { countFilesAndRows, type CounterRequest } from './count/count-files.js'
 
 // Write synchronously, because a stream would buffer its lines during a long query.
-countFiles(JSON.parse(readFileSync(0, 'utf8')) as CounterOrder, line => writeFileSync(1, `${JSON.stringify(line)}\n`))
+countFilesAndRows(JSON.parse(readFileSync(0, 'utf8')) as CounterRequest, line =>
+  writeFileSync(1, `${JSON.stringify(line)}\n`)
+)

@@ -3,14 +3,21 @@
 
 import { addAbortListener } from 'node:events'
 import { constants } from 'node:os'
-import { closing, InstarError, processesOf, type HostPlan, type ProcessPlan, type ProgramPlan } from '@instar/core'
+import {
+  InstarError,
+  listProgramProcesses,
+  useAndClose,
+  type HostPlan,
+  type ProcessPlan,
+  type ProgramPlan
+} from '@instar/core'
 import { resizeTerminal, type RunningCommand, type TerminalSize } from '@instar/sandbox'
 import type { ProgramJob } from './launch/environment.js'
 import { listDependencies } from './launch/job.js'
 import { ProgramProcesses } from './processes/program-processes.js'
 import type { ProgramRunner } from './processes/program-runner.js'
-import { StateRecord, type RecordPlace } from './switch/state-record.js'
-import { jobOf } from './switch/switch-steps.js'
+import { StateRecord, type StateRecordLocation } from './switch/state-record.js'
+import { createVersionJob } from './switch/switch-steps.js'
 
 /** The operator's request to run a command with `instar exec`. */
 export interface ExecRequest {
@@ -21,13 +28,13 @@ export interface ExecRequest {
 }
 
 /** A running command of `instar exec`. The caller must read both output streams to their end, or destroy them. */
-export interface Exec extends Pick<RunningCommand, 'streams'> {
+export interface RunningExec extends Pick<RunningCommand, 'streams'> {
   readonly resize: (size: TerminalSize) => void
   /** `message` is set if the peer has terminated the command. Never rejects. */
   readonly exited: Promise<{ readonly code: number; readonly message?: string | undefined }>
 }
 
-interface Surroundings extends Omit<RecordPlace, 'stateDirectory'> {
+interface ExecContext extends Omit<StateRecordLocation, 'stateDirectory'> {
   readonly runner: ProgramRunner
   readonly host: { readonly close: () => Promise<void> }
   readonly config: () => ProgramJob['values']
@@ -35,31 +42,31 @@ interface Surroundings extends Omit<RecordPlace, 'stateDirectory'> {
 }
 
 /** How long an interrupted command may clean up. */
-const cleanUpMs = 2000
+const cleanUpGraceMs = 2000
 
 /** Prepares the files and databases of a program that is down, so that `instar exec` can run a command on them. @throws InstarError */
-export async function enterForExec(
-  { runner, host, config, dataProblem, network, tables }: Surroundings,
+export async function prepareStateForExec(
+  { runner, host, config, dataProblem, network, tables }: ExecContext,
   plan: HostPlan | undefined,
   signal: AbortSignal
 ): Promise<ProgramJob> {
   const problem = dataProblem?.()
   if (plan === undefined || problem !== undefined)
     throw new InstarError('BadInput', problem ?? 'This peer has no program that takes commands: see `instar status`.')
-  const job = jobOf({ runner, plan, values: config(), signal }, plan.object)
+  const job = createVersionJob({ runner, plan, values: config(), signal }, plan.object)
   await host.close()
   const record = await StateRecord.open({ stateDirectory: job.stateDirectory, network, tables, plan, signal })
-  const { current, spaces } = await closing(record, ({ meta }) => Promise.resolve(meta))
+  const { current, spaces } = await useAndClose(record, ({ meta }) => Promise.resolve(meta))
   if (current !== job.version)
     throw new InstarError('Stopped', 'The data is between two versions: see `instar status`.')
   await runner.prepare(plan, job)
-  await runner.enterWithDatabases(job, spaces.object)
+  await runner.prepareStateAndDatabases(job, spaces.object)
   return job
 }
 
 /** Returns the process with this name, or else the main one. @throws InstarError BadInput */
-export function findProcess(program: ProgramPlan, name: string | undefined): ProcessPlan {
-  const all = processesOf(program)
+export function selectProcessPlan(program: ProgramPlan, name: string | undefined): ProcessPlan {
+  const all = listProgramProcesses(program)
   const found = all.find(each => (name === undefined ? each.isMain : each.name === name))
   if (found !== undefined) return found
   throw new InstarError(
@@ -69,7 +76,7 @@ export function findProcess(program: ProgramPlan, name: string | undefined): Pro
 }
 
 /** Runs the operator's commands for one runner. Call one method at a time, and none during a switch. */
-export class Execs {
+export class ExecManager {
   readonly #runner: ProgramRunner
   #own: { readonly job: ProgramJob; readonly processes: ProgramProcesses } | undefined
 
@@ -88,15 +95,18 @@ export class Execs {
   }
 
   /** Starts a command, which is stopped when `signal` aborts. @param enter prepares the files of a program that is down @throws InstarError */
-  async start(request: ExecRequest, signal: AbortSignal, enter: () => Promise<ProgramJob>): Promise<Exec> {
+  async start(request: ExecRequest, signal: AbortSignal, enter: () => Promise<ProgramJob>): Promise<RunningExec> {
     const { started } = this.#runner
-    const { job, processes } = started ?? (this.#own ??= await openFor(await enter()))
-    const process = findProcess(job.program, request.process)
+    const { job, processes } = started ?? (this.#own ??= await openProcesses(await enter()))
+    const process = selectProcessPlan(job.program, request.process)
     if (started === undefined) await processes.start(job, listDependencies({ ...job, process }))
     signal.throwIfAborted()
     const end = new AbortController()
     const command = await processes.exec({ ...job, process }, request.command, request.terminal, end)
-    const killing = addAbortListener(signal, () => void (request.terminal ? command.kill() : command.stop(cleanUpMs)))
+    const killing = addAbortListener(
+      signal,
+      () => void (request.terminal ? command.kill() : command.stop(cleanUpGraceMs))
+    )
     const exited = command.exited.then(exit => {
       killing[Symbol.dispose]()
       const message = end.signal.aborted
@@ -109,12 +119,12 @@ export class Execs {
 
   /** Kills all commands, and frees the files for the program. */
   async end(why: string): Promise<void> {
-    await (this.#own ?? this.#runner.started)?.processes.endExecs(why)
+    await (this.#own ?? this.#runner.started)?.processes.killExecs(why)
     await this.#own?.processes.close()
     this.#own = undefined
   }
 }
 
-async function openFor(job: ProgramJob) {
+async function openProcesses(job: ProgramJob) {
   return { job, processes: await ProgramProcesses.open(job) }
 }

@@ -1,21 +1,21 @@
 // The file helper: a process that works on files as root of the containers' user namespace. It runs the same functions as the peer, but
 // with more privileges. The peer calls these functions by name over IPC.
 
-import { noLinks, removeDirectory, sizeWithin } from '@instar/disk'
+import { measureTreeBytes, removeDirectory, symlinkSafeFs } from '@instar/disk'
 import { findRootDatabases } from './count/root-databases.js'
 import { adoptDirectory } from './files/adopted.js'
-import { sizeOfChanges } from './files/aside.js'
+import { estimateChangedBytes } from './files/aside.js'
 import { countDifferences, hasSameFiles } from './files/compare-folders.js'
 import { DirectoryCopy, type DirectoryCopyInit } from './files/copy-directory.js'
 import * as dataFolder from './files/data-folder.js'
 import { deduplicateAside } from './files/deduplicate-aside.js'
-import { syncTree } from './files/directories.js'
+import { syncChangedEntries } from './files/directories.js'
 import * as imageFiles from './files/image-files.js'
 import * as owners from './files/owners.js'
-import { writtenFilesIn } from './files/roots.js'
+import { listFilesWrittenToRoot } from './files/roots.js'
 import { loadFingerprints, saveFingerprints } from './files/snapshot-base.js'
 import { writeClaim } from './files/stamp.js'
-import { Channel, type Message } from './helper/channel.js'
+import { IpcChannel, type IpcMessage } from './helper/channel.js'
 
 const copies = new Map<string, DirectoryCopy>()
 
@@ -26,8 +26,8 @@ async function continueCopy(id: string, init: DirectoryCopyInit, step: 'catchUp'
   return copy[step](init)
 }
 
-const channel = new Channel(message => process.send?.(message), {
-  ...noLinks,
+const channel = new IpcChannel(message => process.send?.(message), {
+  ...symlinkSafeFs,
   ...dataFolder,
   ...imageFiles,
   ...owners,
@@ -35,19 +35,19 @@ const channel = new Channel(message => process.send?.(message), {
   adoptDirectory,
   countDifferences,
   removeDirectory,
-  sizeWithin,
-  syncTree,
+  measureTreeBytes,
+  syncChangedEntries,
   writeClaim,
-  writtenFilesIn,
+  listFilesWrittenToRoot,
   findRootDatabases,
   hasSameFiles,
-  sizeOfChanges,
+  estimateChangedBytes,
   loadFingerprints,
   saveFingerprints,
   continueCopy,
   forgetCopy: (id: string) => copies.delete(id)
 })
-process.on('message', (message: Message) => channel.receive(message))
+process.on('message', (message: IpcMessage) => channel.receive(message))
 // A service manager may signal all processes at once. The helper ignores that, because the peer needs it during its own shutdown.
 for (const signal of ['SIGTERM', 'SIGINT']) process.on(signal, () => undefined)
 // The helper exits as soon as its peer is gone, because a new peer may start at once and needs exclusive access to the files.

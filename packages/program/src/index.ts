@@ -1,40 +1,52 @@
-export { checkProgram } from './processes/ask-checks.js'
-export { ContainerFiles } from './files/containers.js'
-export { isShifted, moveOwnersToList, shiftOwners } from './files/owners.js'
-export type { Exec, ExecRequest } from './exec.js'
-export { flawOfMount, ownMountsOf, ownVariablesOf, processNamedBy } from './launch/own-settings.js'
+export { runProgramCheck } from './processes/ask-checks.js'
+export { ContainerFileOwnership } from './files/containers.js'
+export { hasShiftedOwnerIds, moveOwnersToList, shiftOwnerIds } from './files/owners.js'
+export type { ExecRequest, RunningExec } from './exec.js'
+export {
+  collectOperatorVariables,
+  extractProcessName,
+  listOperatorMounts,
+  validateOperatorMount
+} from './launch/own-settings.js'
 export { ProcessHistory } from './launch/process-history.js'
 export { DatabaseWatch } from './network/database-watch.js'
-export { choicesFor, endpointBoundBy } from './network/endpoint-binding.js'
-export { extendedAttributesOf, loadNativeCode, setExtendedAttributes, setOwner } from './files/attributes.js'
+export { extractEndpointName, resolveEndpointSettings } from './network/endpoint-binding.js'
+export { loadExtendedAttributes, preloadXattrAddon, setExtendedAttributes, setOwner } from './files/attributes.js'
 export {
   bindingFileOf,
-  boundFolders,
-  claimName,
+  claimFileName,
   dataFolderOf,
-  findBinding,
-  snapshotsName,
-  storeOf
+  findFolderBinding,
+  listBoundFolders,
+  snapshotsFolderName,
+  snapshotStoreOf
 } from './files/binding.js'
 export { DirectoryCopy } from './files/copy-directory.js'
-export { isClosed, syncTree } from './files/directories.js'
+export { isFolderUnreadable, syncChangedEntries } from './files/directories.js'
 export { FolderVolumes } from './files/folder-volumes.js'
-export { assertNotMixed, dataFolderProblem, findStamp, identityOf, isStampCurrent, writeStamp } from './files/stamp.js'
-export { adoptDirectory, assertUnused } from './files/adopted.js'
 export {
-  assertReplaceable,
+  assertNotOverwrittenByOlderCopy,
+  computeFolderIdentity,
+  findDataFolderProblem,
+  findStamp,
+  isStampCurrent,
+  writeStamp
+} from './files/stamp.js'
+export { adoptDirectory, assertFolderUnused } from './files/adopted.js'
+export {
+  assertStateReplaceable,
   type BackedUpFolder,
   beginStateBackup,
   emptyAdoptedFolder,
-  fillDataFolder
+  restoreDataFolder
 } from './files/state-backup.js'
 export { isWhiteout, makeWhiteout } from './files/roots.js'
-export { assertParts } from './files/state-parts.js'
+export { assertStateComplete } from './files/state-parts.js'
 export { membersFileName, type MemberSource, type ProgramMember } from './network/member-view.js'
-export { type BoundEndpoint, hasPrivateNetwork, hasSecondPorts, Ports, whyNotFree } from './network/ports.js'
+export { type BoundEndpoint, findBindError, hasPrivateNetwork, hasSecondPorts, PortAllocator } from './network/ports.js'
 export { createLiveEnvironment, type ProgramOutput } from './launch/environment.js'
 export { ProgramDriver, type ProgramDriverInit } from './program-driver.js'
 export { ProgramGate, type ProgramLease } from './network/program-gate.js'
 export { ProgramRunner } from './processes/program-runner.js'
-export { Watchdog } from './processes/program-watchdog.js'
-export { fallbackProblems, fallbackReason } from './rehearsal/round-trip.js'
+export { ProgramWatchdog } from './processes/program-watchdog.js'
+export { explainRollbackFallback, listRollbackFallbackWarnings } from './rehearsal/round-trip.js'

@@ -7,57 +7,57 @@
 import { setImmediate as nextTurn } from 'node:timers/promises'
 import {
   CallError,
-  closing,
-  defined,
   InstarError,
   invariant,
+  listProgramProcesses,
   messageOf,
-  processesOf,
+  omitUndefined,
   readyProbeMethod,
   unlessAborted,
-  type CodeFacts,
+  useAndClose,
   type HostPlan,
   type OldState,
   type ProbeOutcome,
   type ProcessPlan,
+  type RehearsedCodeFeatures,
   type StateMeta
 } from '@instar/core'
 import type { ScratchFolder } from '@instar/disk'
 import {
-  SwitchClock,
-  toDriverError,
   type Driver,
-  type Probe,
-  type Served,
+  type ProbeEffect,
+  type SampledRead,
+  type ServedPlan,
   type ServiceExit,
-  type StateRehearsal,
+  type StateRehearsalRequest,
   type StateRehearsalResult,
   type SwitchOptions,
   type SwitchResult,
-  type SampledRead
+  SwitchStageTimer,
+  toDriverError
 } from '@instar/driver'
 import type { ConfigValues } from '@instar/simulator-runtime'
-import { configOfProgram, Configs } from '@instar/simulator-runtime/host'
+import { collectProgramConfigs, ConfigResolver } from '@instar/simulator-runtime/host'
 import pLimit from 'p-limit'
 import type { Logger } from 'pino'
-import { enterForExec, Execs, findProcess, type Exec, type ExecRequest } from './exec.js'
+import { ExecManager, prepareStateForExec, selectProcessPlan, type ExecRequest, type RunningExec } from './exec.js'
 import { assertLaunchable } from './launch/launch.js'
-import { assertMountsFit } from './launch/own-settings.js'
-import { askReady } from './processes/ask-checks.js'
-import { databasesOf, type ProgramRunner, type RunningProgram } from './processes/program-runner.js'
+import { assertMountsCompatible } from './launch/own-settings.js'
+import { runReadinessProbe } from './processes/ask-checks.js'
+import { createJobDatabases, type ProgramRunner, type RunningProgram } from './processes/program-runner.js'
 import { ProgramModule, type ModuleHost } from './program-module.js'
 import { rehearseProgram } from './rehearsal/rehearse-program.js'
-import { decideBackup } from './supervisor/queries.js'
-import { shouldStopFirst, type Failure } from './supervisor/rollback-rules.js'
+import { decideStopForBackup } from './supervisor/queries.js'
+import { shouldStopBeforeRollbackRetry, type ProgramSwitchFailure } from './supervisor/rollback-rules.js'
 import type { FirstStartOutcome } from './supervisor/state.js'
 import { canWriteOutsideState } from './switch/attempts.js'
 import { BackgroundCleanup } from './switch/background-cleanup.js'
 import * as oldStates from './switch/old-states.js'
-import { hasTranslators, StateRecord, type RecordPlace } from './switch/state-record.js'
+import { hasTranslators, StateRecord, type StateRecordLocation } from './switch/state-record.js'
 import { switchProgram } from './switch/switch-program.js'
-import { assertSwitchable, jobOf, type ProgramSwitch } from './switch/switch-steps.js'
+import { assertSwitchPreconditions, createVersionJob, type ProgramSwitchInit } from './switch/switch-steps.js'
 
-export interface ProgramDriverInit extends Omit<RecordPlace, 'stateDirectory'> {
+export interface ProgramDriverInit extends Omit<StateRecordLocation, 'stateDirectory'> {
   readonly runner: ProgramRunner
   readonly host: ModuleHost
   readonly scratch: ScratchFolder
@@ -73,48 +73,48 @@ export interface ProgramDriverInit extends Omit<RecordPlace, 'stateDirectory'> {
   readonly log: Logger
 }
 
-type Order = Pick<ProgramSwitch, 'plan' | 'clock' | 'signal' | 'whileClosed' | 'onRecord'>
+type SwitchRequest = Pick<ProgramSwitchInit, 'plan' | 'clock' | 'signal' | 'whileClosed' | 'onRecord'>
 
-interface Closed<T> {
+interface WhileClosedResult<T> {
   readonly result: T
   readonly pauseMs: number
 }
 
-interface Serving extends Served {
+interface ServedProgram extends ServedPlan {
   readonly program: RunningProgram
 }
 
 /** Runs a program as the service of a peer. */
 export class ProgramDriver implements Driver {
   readonly #init: ProgramDriverInit
-  readonly #inTurn = pLimit(1)
+  readonly #serialize = pLimit(1)
   readonly #stopping = new AbortController()
   readonly #module: ProgramModule
-  readonly #execs: Execs
+  readonly #execs: ExecManager
   readonly #cleanup: BackgroundCleanup
   /** The last plan whose version matches the version of the data, even if its program never started. */
-  #tried: HostPlan | undefined
-  #last: Serving | undefined
+  #lastTriedPlan: HostPlan | undefined
+  #last: ServedProgram | undefined
   /** Whether the core considers the service to be running. */
   #isUp = false
   #switches = 0
   #calls = 0
   /** A warning that explains why the last switch did not overlap the releases, although the authors allow an overlap. */
-  #noOverlap: string | undefined
+  #noOverlapWarning: string | undefined
   #firstStart: Promise<FirstStartOutcome> | undefined
   #firstStartReported = Promise.resolve()
   /** The last failure of a rollback that persisted even after the bad release was stopped. */
-  #lastingFailure: Failure | undefined
+  #lastingFailure: ProgramSwitchFailure | undefined
   #hostStart: Promise<void> | undefined
 
   constructor(init: ProgramDriverInit) {
     this.#init = init
     this.#cleanup = new BackgroundCleanup(init.runner.gate, init.log)
     this.#module = new ProgramModule(init.host)
-    this.#execs = new Execs(init.runner)
-    init.runner.onEnded = (exit, isMissing) => void this.#inTurn(() => this.#crashed(exit, isMissing))
+    this.#execs = new ExecManager(init.runner)
+    init.runner.onEnded = (exit, isMissing) => void this.#serialize(() => this.#handleCrash(exit, isMissing))
     init.runner.onLeft = () =>
-      void this.#inTurn(
+      void this.#serialize(
         () => this.serving && this.#last && this.#cleanup.begin(this.#last.program.job, this.#last.meta)
       )
   }
@@ -132,12 +132,17 @@ export class ProgramDriver implements Driver {
 
   /** Warnings for `instar status` about the running program, and about the files that earlier images have left behind. */
   get warnings(): readonly string[] {
-    const { leavingWords, started } = this.#init.runner
-    const all = [leavingWords, this.#noOverlap, ...(started?.processes.warnings ?? []), ...this.#cleanup.warnings]
+    const { leavingStatus, started } = this.#init.runner
+    const all = [
+      leavingStatus,
+      this.#noOverlapWarning,
+      ...(started?.processes.warnings ?? []),
+      ...this.#cleanup.warnings
+    ]
     return all.filter(each => each !== undefined)
   }
 
-  lastServed(): Served | undefined {
+  lastServed(): ServedPlan | undefined {
     return this.#last
   }
 
@@ -145,11 +150,11 @@ export class ProgramDriver implements Driver {
     return this.#asSwitch(() => this.#switch(plan, options))
   }
 
-  async whileClosed<T>(work: () => Promise<T>, signal?: AbortSignal): Promise<Closed<T>> {
+  async whileClosed<T>(work: () => Promise<T>, signal?: AbortSignal): Promise<WhileClosedResult<T>> {
     for (;;) {
       // Wait outside the driver's queue, so that a halt or a repair is not blocked meanwhile.
       await this.awaitFirstStart(signal)
-      const closed = await this.#asSwitch(() => this.#maybeClose(work))
+      const closed = await this.#asSwitch(() => this.#maybeRunWhileStopped(work))
       if (closed !== undefined) return closed
     }
   }
@@ -161,8 +166,9 @@ export class ProgramDriver implements Driver {
 
   /** Lists the processes of the program, or only the one with this name. @throws InstarError BadInput if there is none */
   processes(name?: string): ProcessPlan[] {
-    const program = (this.#tried ?? this.#last?.plan)?.object.program
-    if (program !== undefined) return name === undefined ? processesOf(program) : [findProcess(program, name)]
+    const program = (this.#lastTriedPlan ?? this.#last?.plan)?.object.program
+    if (program !== undefined)
+      return name === undefined ? listProgramProcesses(program) : [selectProcessPlan(program, name)]
     if (name === undefined) return []
     throw new InstarError(
       'BadInput',
@@ -178,11 +184,11 @@ export class ProgramDriver implements Driver {
   }
 
   /** Runs a command of `instar exec`, after any switch that is in progress. @throws InstarError */
-  async exec(request: ExecRequest, signal: AbortSignal): Promise<Exec> {
-    const tidy = () => this.#inTurn(async () => this.#execs.isIdle && this.#execs.end(''))
+  async exec(request: ExecRequest, signal: AbortSignal): Promise<RunningExec> {
+    const tidy = () => this.#serialize(async () => this.#execs.isIdle && this.#execs.end(''))
     try {
-      const enter = () => enterForExec(this.#init, this.#tried, this.#stopping.signal)
-      const exec = await this.#inTurn(() => this.#execs.start(request, signal, enter))
+      const enter = () => prepareStateForExec(this.#init, this.#lastTriedPlan, this.#stopping.signal)
+      const exec = await this.#serialize(() => this.#execs.start(request, signal, enter))
       return { ...exec, exited: exec.exited.finally(() => void tidy()) }
     } catch (thrown) {
       await tidy()
@@ -195,22 +201,22 @@ export class ProgramDriver implements Driver {
    * @throws InstarError DatabaseFailed
    */
   async backUpDatabases(to: string, signal: AbortSignal): Promise<string[] | undefined> {
-    return this.#last && databasesOf({ ...this.#last.program.job, signal })?.backUp(to)
+    return this.#last && createJobDatabases({ ...this.#last.program.job, signal })?.backUp(to)
   }
 
-  async rehearse(plans: readonly HostPlan[], signal: AbortSignal): Promise<CodeFacts> {
+  async rehearse(plans: readonly HostPlan[], signal: AbortSignal): Promise<RehearsedCodeFeatures> {
     for (const plan of plans) {
-      new Configs(this.#init.config()).assertFits(configOfProgram(plan))
+      new ConfigResolver(this.#init.config()).assertValid(collectProgramConfigs(plan))
       await this.#module.rehearse(plan, signal)
     }
     return {}
   }
 
-  async rehearseState(rehearsal: StateRehearsal): Promise<StateRehearsalResult> {
+  async rehearseState(rehearsal: StateRehearsalRequest): Promise<StateRehearsalResult> {
     const { config, host, ...shared } = this.#init
     const init = { ...shared, ...rehearsal, visit: host.visit.bind(host) }
     // A rehearsal uses the snapshots of the next switch, so it must begin between two switches. It then runs outside the queue, and blocks no switch.
-    const [result] = await this.#inTurn(
+    const [result] = await this.#serialize(
       () => [rehearseProgram({ ...init, values: config(), serving: this.#last })] as const
     )
     await Promise.all([result, this.#last && this.#cleanup.checkOwners(this.#last.program.job, rehearsal.signal)])
@@ -226,9 +232,9 @@ export class ProgramDriver implements Driver {
     return host.call(...call).finally(() => this.#calls--)
   }
 
-  async probe(probe: Probe, signal: AbortSignal): Promise<ProbeOutcome> {
+  async probe(probe: ProbeEffect, signal: AbortSignal): Promise<ProbeOutcome> {
     const { runner, host } = this.#init
-    if (probe.method === readyProbeMethod) return askReady(runner, probe)
+    if (probe.method === readyProbeMethod) return runReadinessProbe(runner, probe)
     // Start the host process first, so that its start does not count against the probe's timeout.
     if (this.serving && !host.serving) await this.#startHost()
     return host.probe(probe, signal)
@@ -240,11 +246,11 @@ export class ProgramDriver implements Driver {
       log.warn({ err }, 'could not clean up old states; the next cleanup tries again')
     }
     // Do not wait for a running switch, which can take minutes. The next cleanup then deletes the states.
-    if (this.#switches === 0) await this.#inTurn(() => this.#releaseStates(stay)).catch(warn)
+    if (this.#switches === 0) await this.#serialize(() => this.#releaseStates(stay)).catch(warn)
     if (isAsked) await this.#cleanup.done
     if (this.#switches === 0 && stay !== 'all')
-      await this.#inTurn(
-        async () => runner.rehearsal ?? oldStates.deleteSpareCopies(runner.environment, isAsked)
+      await this.#serialize(
+        async () => runner.rehearsal ?? oldStates.deleteCachedCopies(runner.environment, isAsked)
       ).catch(warn)
     return this.#isUp && this.#last
       ? oldStates.listOldStates(runner.environment, this.#last.meta).catch(warn)
@@ -253,8 +259,11 @@ export class ProgramDriver implements Driver {
 
   async checkConfig(values: ConfigValues): Promise<string | undefined> {
     if (!this.#isUp || this.#last === undefined) return undefined
-    await assertMountsFit(this.#last.program.job, values)
-    return new Configs(values).flawIn(configOfProgram(this.#last.plan)) ?? this.#init.host.checkConfig(values)
+    await assertMountsCompatible(this.#last.program.job, values)
+    return (
+      new ConfigResolver(values).validateAll(collectProgramConfigs(this.#last.plan)) ??
+      this.#init.host.checkConfig(values)
+    )
   }
 
   async unreadConfig(values: ConfigValues): Promise<readonly string[]> {
@@ -262,17 +271,17 @@ export class ProgramDriver implements Driver {
     const { plan } = this.#last
     return hasTranslators(plan)
       ? this.#init.host.unreadConfig(values)
-      : new Configs(values).unreadBy(configOfProgram(plan))
+      : new ConfigResolver(values).listUnusedKeys(collectProgramConfigs(plan))
   }
 
   async stopService(cause: string): Promise<void> {
-    if (this.#switches === 0) await this.#inTurn(() => this.#end({ cause }))
+    if (this.#switches === 0) await this.#serialize(() => this.#markServiceDown({ cause }))
   }
 
   async stop(): Promise<void> {
     const { runner, host } = this.#init
     this.#stopping.abort()
-    await this.#inTurn(async () => {
+    await this.#serialize(async () => {
       this.#isUp = false
       await this.#execs.end('the peer stops')
       await host.stop()
@@ -285,7 +294,7 @@ export class ProgramDriver implements Driver {
 
   #asSwitch<T>(work: () => Promise<T>): Promise<T> {
     this.#switches++
-    return this.#inTurn(work).finally(() => {
+    return this.#serialize(work).finally(() => {
       this.#switches--
       // Calls may have been queued for a host process, which the new plan did not start. Start one for them.
       if (this.#calls > 0) void this.#startHost()
@@ -293,11 +302,11 @@ export class ProgramDriver implements Driver {
   }
 
   /** Stops the program, runs `work`, and starts the program again. Returns undefined if another first start has begun in the meantime. */
-  async #maybeClose<T>(work: () => Promise<T>): Promise<Closed<T> | undefined> {
+  async #maybeRunWhileStopped<T>(work: () => Promise<T>): Promise<WhileClosedResult<T> | undefined> {
     if (!this.#isUp || this.#last === undefined)
       throw new InstarError('Stopped', 'The program is not running at this peer: see `instar status`.')
     const { plan, program } = this.#last
-    const decision = decideBackup(program.processes.state)
+    const decision = decideStopForBackup(program.processes.state)
     if (decision === 'wait') return undefined
     if (decision === 'refuse')
       throw new InstarError(
@@ -311,7 +320,7 @@ export class ProgramDriver implements Driver {
       await Promise.allSettled([working])
     })
     // The core did not request this switch, so only this report tells it that the program is down.
-    if (!switched.ok && !switched.restored) this.#report({ plan, cause: switched.error.message })
+    if (!switched.ok && !switched.restored) this.#reportExit({ plan, cause: switched.error.message })
     if (!switched.ok) throw switched.error
     invariant(working !== undefined, 'a successful switch has closed the state')
     return { result: await working, pauseMs: switched.timings.pauseMs }
@@ -323,7 +332,7 @@ export class ProgramDriver implements Driver {
     if (firstStart === undefined || firstStart === this.#firstStart) return undefined
     this.#firstStart = firstStart
     this.#firstStartReported = firstStart.then(outcome =>
-      this.#inTurn(async () => {
+      this.#serialize(async () => {
         // Yield to the event loop, so that the core receives the result of the last switch first.
         await nextTurn()
         if (!this.#stopping.signal.aborted) this.#init.onFirstStart?.(job.version, outcome)
@@ -335,12 +344,12 @@ export class ProgramDriver implements Driver {
   async #switch(plan: HostPlan, options: SwitchOptions, whileClosed?: () => Promise<void>): Promise<SwitchResult> {
     const { log } = this.#init
     const signal = AbortSignal.any([this.#stopping.signal, ...(options.signal ? [options.signal] : [])])
-    const clock = new SwitchClock(options.onStage)
+    const clock = new SwitchStageTimer(options.onStage)
     const previous = this.#isUp ? this.#last?.plan : undefined
     let recorded: StateMeta | undefined
     const onRecord = (meta: StateMeta): void => {
       recorded = meta
-      if (meta.current === plan.object.version) this.#tried = plan
+      if (meta.current === plan.object.version) this.#lastTriedPlan = plan
     }
     try {
       const meta = await this.#serve({ plan, clock, signal, whileClosed, onRecord })
@@ -358,7 +367,7 @@ export class ProgramDriver implements Driver {
         previous !== undefined && (recorded?.current ?? previous.object.version) === previous.object.version
       if (!this.serving) this.#isUp = canReturn && (await this.#serveAgain(previous, onRecord))
       const meta = this.#isUp ? this.#last?.meta : undefined
-      const found = defined({ stage: clock.stage, meta, stateVersion: recorded?.current, steps: recorded?.steps })
+      const found = omitUndefined({ stage: clock.stage, meta, stateVersion: recorded?.current, steps: recorded?.steps })
       return { ok: false, error, restored: this.#isUp, ...found, timings: clock.timings() }
     }
   }
@@ -367,7 +376,7 @@ export class ProgramDriver implements Driver {
     // Remove the steps and the rollback from the plan, so that this restart cannot repeat either.
     const plan = { ...last, steps: [], rollBack: undefined }
     try {
-      await this.#serve({ plan, clock: new SwitchClock(), signal: this.#stopping.signal, onRecord })
+      await this.#serve({ plan, clock: new SwitchStageTimer(), signal: this.#stopping.signal, onRecord })
       return true
     } catch (err) {
       if (!this.#stopping.signal.aborted)
@@ -377,27 +386,27 @@ export class ProgramDriver implements Driver {
   }
 
   /** Makes the program and its translators run a plan. The program restarts only if necessary. */
-  async #serve(order: Order): Promise<StateMeta> {
+  async #serve(order: SwitchRequest): Promise<StateMeta> {
     const { runner, host, config, dataProblem } = this.#init
     const { plan, clock, signal, whileClosed } = order
     signal.throwIfAborted()
     const problem = dataProblem?.()
     if (problem !== undefined) throw new InstarError('StateDamaged', problem)
-    const init = { ...this.#place(), ...order, runner, values: config() }
-    new Configs(init.values).assertFits(configOfProgram(plan))
+    const init = { ...this.#recordLocation(), ...order, runner, values: config() }
+    new ConfigResolver(init.values).assertValid(collectProgramConfigs(plan))
     const [last, { version }] = [this.#last, plan.object]
     if (this.#execs.blockedVersion === version)
       throw new InstarError('ProcessNotStarted', 'The program starts when the command of `instar exec` has ended.')
     if (runner.started?.job.version !== version) await this.#execs.end(`it switches to version ${version}`)
-    const reconcile = () => runner.reconcile(jobOf(init, plan.object), () => host.close())
+    const reconcile = () => runner.reconcile(createVersionJob(init, plan.object), () => host.close())
     if (whileClosed === undefined && (await reconcile()) && last !== undefined) {
       // The translators' host process updates the state record itself.
       if (hasTranslators(plan)) return this.#release(plan, last.meta, { signal, onStage: clock.reached })
       await this.#module.loadRoutes(plan, signal)
       await host.close()
-      return this.#release(plan, await closing(await StateRecord.open(init), record => record.settle()))
+      return this.#release(plan, await useAndClose(await StateRecord.open(init), record => record.settle()))
     }
-    await assertSwitchable({ ...init, meta: runner.hasSurvivors ? last?.meta : undefined })
+    await assertSwitchPreconditions({ ...init, meta: runner.hasSurvivors ? last?.meta : undefined })
     return this.#replace(init).catch((thrown: unknown) => this.#maybeStopAndReplace(init, thrown))
   }
 
@@ -405,13 +414,14 @@ export class ProgramDriver implements Driver {
    * Stops the bad release, and retries a rollback whose preparation has failed. That release may have held a resource that the rollback
    * needs, such as a port or all available processes (R27).
    */
-  async #maybeStopAndReplace(init: ProgramSwitch, thrown: unknown): Promise<StateMeta> {
+  async #maybeStopAndReplace(init: ProgramSwitchInit, thrown: unknown): Promise<StateMeta> {
     const { runner, host, log } = this.#init
     const failure = toDriverError(thrown, init.signal)
     const isRollback = init.plan.rollBack !== undefined && runner.started?.job.version !== init.plan.object.version
-    if (!isRollback || !runner.hasSurvivors || !shouldStopFirst(failure, this.#lastingFailure)) throw thrown
+    if (!isRollback || !runner.hasSurvivors || !shouldStopBeforeRollbackRetry(failure, this.#lastingFailure))
+      throw thrown
     log.warn(`stopping the program before its rollback is prepared: ${failure.message}`)
-    init.clock.hold()
+    init.clock.markPauseStart()
     await host.close()
     await runner.stop()
     return this.#replace(init).catch((again: unknown) => {
@@ -421,21 +431,21 @@ export class ProgramDriver implements Driver {
   }
 
   /** Stops the running program, if any, and starts the program of the plan. */
-  async #replace(init: ProgramSwitch): Promise<StateMeta> {
+  async #replace(init: ProgramSwitchInit): Promise<StateMeta> {
     const [{ host }, last] = [this.#init, this.#last]
     const { plan, clock, signal, whileClosed } = init
     await this.#module.loadRoutes(plan, signal)
-    if (!this.serving) clock.hold()
+    if (!this.serving) clock.markPauseStart()
     clock.reached('spawned')
     if (plan.object.version !== last?.meta.current || whileClosed !== undefined) await this.#cleanup.cancel()
-    if (plan.object.version !== last?.meta.current) this.#noOverlap = undefined
+    if (plan.object.version !== last?.meta.current) this.#noOverlapWarning = undefined
     const meta = await switchProgram({
       ...init,
       meta: this.serving ? last?.meta : undefined,
       closeHost: () => host.close(),
       onNoOverlap: why => {
-        this.#noOverlap = `The switch to version ${plan.object.version} did not overlap the releases, because ${why}.`
-        this.#init.log.warn(this.#noOverlap)
+        this.#noOverlapWarning = `The switch to version ${plan.object.version} did not overlap the releases, because ${why}.`
+        this.#init.log.warn(this.#noOverlapWarning)
       },
       release: recorded => this.#release(plan, recorded)
     })
@@ -460,57 +470,59 @@ export class ProgramDriver implements Driver {
   /** Starts a host process on demand, for calls to a program without translators. Never rejects. */
   #startHost(): Promise<void> {
     const { host, log } = this.#init
-    const isUnhosted = (last: Serving | undefined): last is Serving =>
+    const isUnhosted = (last: ServedProgram | undefined): last is ServedProgram =>
       this.#isUp && last !== undefined && !hasTranslators(last.plan)
     if (this.#switches > 0 || isUnhosted(this.#last)) host.hold()
-    return (this.#hostStart ??= this.#inTurn(async () => {
+    return (this.#hostStart ??= this.#serialize(async () => {
       if (isUnhosted(this.#last) && !host.serving) await this.#module.startHost(this.#last.plan, this.#last.program)
     })
       .catch((err: unknown) => log.warn({ err }, 'no host could be started for a call'))
       .finally(() => (this.#hostStart = undefined)))
   }
 
-  async #crashed(exit: Pick<ServiceExit, 'cause' | 'process' | 'crash'>, isMissing: () => boolean): Promise<void> {
+  async #handleCrash(exit: Pick<ServiceExit, 'cause' | 'process' | 'crash'>, isMissing: () => boolean): Promise<void> {
     // Yield to the event loop, so that the core receives the result of the last switch first.
     await nextTurn()
     const plan = this.#last?.plan
     if (plan === undefined || !isMissing()) return
     const crash = { ...exit.crash, suspect: plan.object.revision }
     // Report the crash although the service is already down. The core may be in a long restart backoff for another process.
-    if (!this.#isUp && exit.process !== undefined) this.#report({ ...exit, plan, crash })
-    await this.#end({ ...exit, crash })
+    if (!this.#isUp && exit.process !== undefined) this.#reportExit({ ...exit, plan, crash })
+    await this.#markServiceDown({ ...exit, crash })
   }
 
-  async #end(exit: Omit<ServiceExit, 'plan'>): Promise<void> {
+  async #markServiceDown(exit: Omit<ServiceExit, 'plan'>): Promise<void> {
     const { runner, host } = this.#init
-    if (this.#isUp && this.#last !== undefined) this.#report({ ...exit, plan: this.#last.plan })
+    if (this.#isUp && this.#last !== undefined) this.#reportExit({ ...exit, plan: this.#last.plan })
     this.#isUp = false
     if (exit.crash === undefined || !runner.hasSurvivors) await Promise.all([host.close(), runner.stop()])
     else if (!runner.takesCalls) await host.close()
   }
 
-  #report(exit: ServiceExit): void {
+  #reportExit(exit: ServiceExit): void {
     if (!this.#stopping.signal.aborted) this.#init.onExit(exit)
   }
 
   async #releaseStates(stay: readonly number[] | 'all'): Promise<void> {
     const { host } = this.#init
     const last = this.#last
-    if (!this.serving || last === undefined || !oldStates.hasStatesToRelease(last.meta, stay)) return
+    if (!this.serving || last === undefined || !oldStates.hasStatesToPrune(last.meta, stay)) return
     await this.#cleanup.cancel()
     const onRecord = (meta: StateMeta): void => void (this.#last = { ...last, meta })
-    const place = { ...this.#place(), plan: last.plan, signal: this.#stopping.signal, onRecord }
+    const place = { ...this.#recordLocation(), plan: last.plan, signal: this.#stopping.signal, onRecord }
     await host.close()
     try {
-      await closing(await StateRecord.open(place), record => oldStates.releaseStates(last.program.job, record, stay))
+      await useAndClose(await StateRecord.open(place), record =>
+        oldStates.pruneOldStates(last.program.job, record, stay)
+      )
     } finally {
       await this.#release(last.plan, (this.#last ?? last).meta).catch((thrown: unknown) =>
-        this.#end({ cause: messageOf(thrown) })
+        this.#markServiceDown({ cause: messageOf(thrown) })
       )
     }
   }
 
-  #place(): RecordPlace {
+  #recordLocation(): StateRecordLocation {
     const { runner, network, tables } = this.#init
     return { stateDirectory: runner.environment.stateDirectory, network, tables }
   }

@@ -5,10 +5,10 @@
 // - A call that is not HTTP, such as `instar call`, starts a host. That host ends with the next switch.
 
 import { routelessBundleId, type HostPlan, type StateMeta } from '@instar/core'
-import type { Driver, Served, SwitchOptions } from '@instar/driver'
+import type { Driver, ServedPlan, SwitchOptions } from '@instar/driver'
 import type { FacadeDescription } from '@instar/simulator-runtime/host'
-import { withPort, type RunningProgram } from './processes/program-runner.js'
-import type { Visit } from './rehearsal/replay-target.js'
+import { withProgramPort, type RunningProgram } from './processes/program-runner.js'
+import type { WithIsolatedHost } from './rehearsal/replay-target.js'
 import { hasTranslators } from './switch/state-record.js'
 
 /**
@@ -20,7 +20,7 @@ export interface ModuleHost extends Driver {
   close(): Promise<void>
   /** Queues calls while no host process serves them. */
   hold(): void
-  readonly visit: Visit
+  readonly visit: WithIsolatedHost
 }
 
 /** Loads the routes of a program, and runs its translators. The methods throw the errors of the host process. */
@@ -55,7 +55,7 @@ export class ProgramModule {
     program: RunningProgram,
     meta: StateMeta,
     options?: SwitchOptions
-  ): Promise<Pick<Served, 'meta' | 'facades'>> {
+  ): Promise<Pick<ServedPlan, 'meta' | 'facades'>> {
     const hosted = hasTranslators(plan) ? await this.startHost(plan, program, options) : undefined
     const { bundle, revision } = plan.object
     const methods = this.#routes.get(bundle) ?? []
@@ -68,8 +68,8 @@ export class ProgramModule {
   }
 
   /** Starts a host process that forwards its calls to the running program. */
-  async startHost(plan: HostPlan, program: RunningProgram, options?: SwitchOptions): Promise<Served | undefined> {
-    const switched = await this.#host.switchTo(withPort(plan, program), options)
+  async startHost(plan: HostPlan, program: RunningProgram, options?: SwitchOptions): Promise<ServedPlan | undefined> {
+    const switched = await this.#host.switchTo(withProgramPort(plan, program), options)
     if (!switched.ok) throw switched.error
     return this.#host.lastServed()
   }

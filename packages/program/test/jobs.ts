@@ -2,18 +2,18 @@ import { mkdirSync, realpathSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { mainProcessOf, type ProgramPlan } from '@instar/core'
-import type { Sandbox } from '@instar/sandbox'
+import type { SandboxConfig } from '@instar/sandbox'
 import type { FolderVolumes, VolumeMount } from '../src/files/folder-volumes.js'
-import { temporary } from './files/folders.js'
+import { createTemporaryFolder } from './files/folders.js'
 
 /** A program with only the required fields. */
-export const plainProgram: ProgramPlan = { bundle: 'new', run: ['serve'], config: [] }
+export const minimalProgram: ProgramPlan = { bundle: 'new', run: ['serve'], config: [] }
 /** An image with only the required fields. */
-export const image = { digest: `sha256:${'0'.repeat(64)}` }
+export const minimalImage = { digest: `sha256:${'0'.repeat(64)}` }
 
 /** Creates these folders in a temporary root folder, which is removed when the test ends. Returns that root. */
 export function createTree(...folders: string[]): string {
-  const root = realpathSync(temporary(tmpdir()))
+  const root = realpathSync(createTemporaryFolder(tmpdir()))
   for (const folder of folders) mkdirSync(join(root, folder), { recursive: true })
   return root
 }
@@ -23,16 +23,16 @@ export function createTree(...folders: string[]): string {
  * all in `root`.
  */
 export function createJob(root: string, fields: Partial<ProgramPlan> = {}, folders: VolumeMount[] = []) {
-  const program = { ...plainProgram, ...fields }
+  const program = { ...minimalProgram, ...fields }
   const volumes: Partial<FolderVolumes> = {
     mountsOf: () => folders,
     directoryOf: name => join(root, 'volumes', name),
-    closedFolders: () => [join(root, 'keys')]
+    listPrivateFolders: () => [join(root, 'keys')]
   }
   return {
     program,
     process: mainProcessOf(program),
-    launcher: { sandbox: {} as Sandbox },
+    launcher: { sandbox: {} as SandboxConfig },
     folderOf: (bundle: string) => Promise.resolve(join(root, bundle)),
     stateDirectory: join(root, 'state'),
     shownDirectory: join(root, 'state'),

@@ -8,15 +8,15 @@ export interface MemoryTransport extends FrameTransport {
 }
 
 /** Creates both ends of a stream within one process. Like a socket, it delivers data in a later turn of the event loop. `windowBytes` limits each direction. */
-export function memoryTransportPair(windowBytes = 256 * 1024): [MemoryTransport, MemoryTransport] {
-  const ends: [End, End] = [new End(windowBytes), new End(windowBytes)]
+export function createMemoryTransportPair(windowBytes = 256 * 1024): [MemoryTransport, MemoryTransport] {
+  const ends: [TransportEnd, TransportEnd] = [new TransportEnd(windowBytes), new TransportEnd(windowBytes)]
   ends[0].other = ends[1]
   ends[1].other = ends[0]
   return ends
 }
 
-class End implements MemoryTransport {
-  other!: End
+class TransportEnd implements MemoryTransport {
+  other!: TransportEnd
   #events: TransportEvents | undefined
   #paused = false
   #ended = false

@@ -24,14 +24,14 @@ export function toBridgeCommands(address: string, members: readonly RunningMembe
   return [
     ...bridges.flatMap(bridge => [
       `link add bridge${bridge} address 02:00:00:00:00:02 type bridge`,
-      ...bringUp(`bridge${bridge}`, address, bridge === 0),
+      ...toInterfaceUpCommands(`bridge${bridge}`, address, bridge === 0),
       // A namespace inherits `ip_forward` from the machine, and would then route between the bridges.
       ...(bridges.length > 1 ? [`rule add iif bridge${bridge} prohibit`] : [])
     ]),
     ...members.flatMap((member, i) => [
       ...member.bridges.map(
         bridge =>
-          `link add veth${i}-${bridge} up master bridge${bridge} type veth peer ${nameInterface(member, bridge)} netns ${member.pid}`
+          `link add veth${i}-${bridge} up master bridge${bridge} type veth peer ${formatInterfaceName(member, bridge)} netns ${member.pid}`
       ),
       ...(member.bridges[0] === 0 ? [] : [`route add ${member.address} dev bridge${member.bridges[0]}`])
     ])
@@ -39,20 +39,23 @@ export function toBridgeCommands(address: string, members: readonly RunningMembe
 }
 
 /** Returns the `ip` commands that set up the addresses and routes in one container's network namespace. */
-export function toMemberCommands(member: RunningMember, all: readonly BridgeMember[]): string[] {
+export function toBridgeMemberCommands(member: RunningMember, all: readonly BridgeMember[]): string[] {
   const { address, bridges } = member
   const routes = all.flatMap(other => {
     const common = bridges.find(each => other.bridges.includes(each))
     if (common === undefined || common === bridges[0]) return []
-    return `route add ${other.address} dev ${nameInterface(member, common)}`
+    return `route add ${other.address} dev ${formatInterfaceName(member, common)}`
   })
-  return [...bridges.flatMap((bridge, i) => bringUp(nameInterface(member, bridge), address, i === 0)), ...routes]
+  return [
+    ...bridges.flatMap((bridge, i) => toInterfaceUpCommands(formatInterfaceName(member, bridge), address, i === 0)),
+    ...routes
+  ]
 }
 
-function bringUp(name: string, address: string, isFirst: boolean): string[] {
+function toInterfaceUpCommands(name: string, address: string, isFirst: boolean): string[] {
   return [`address add ${address}/${isFirst ? 27 : 32} dev ${name}`, `link set ${name} up`]
 }
 
-function nameInterface({ bridges, hasPasta }: RunningMember, bridge: number): string {
+function formatInterfaceName({ bridges, hasPasta }: RunningMember, bridge: number): string {
   return `eth${bridges.indexOf(bridge) + Number(hasPasta)}`
 }

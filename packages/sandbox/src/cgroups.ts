@@ -11,12 +11,18 @@ import { existsSync, mkdirSync, readdirSync, readFileSync, rmdirSync, writeFileS
 import { writeFile } from 'node:fs/promises'
 import { dirname, join } from 'node:path'
 import { errorCodeOf, messageOf } from '@instar/core'
-import { hasLimits, planCgroups, type CgroupRequest, type Controller, type ProgramLimits } from './limits.js'
-import { findProcess, readProc } from './process-table.js'
+import {
+  hasCgroupLimits,
+  planCgroups,
+  type CgroupController,
+  type CgroupRequest,
+  type ProgramLimits
+} from './limits.js'
+import { findProcessEntry, readProc } from './process-table.js'
 import type { ServiceCommand } from './service-command.js'
 
 /** The cgroup of one command. */
-interface Placement {
+interface CommandCgroup {
   /** The cgroup's position and limits. All commands in one container share the same request object. */
   readonly request: CgroupRequest
   readonly folder: string
@@ -32,19 +38,19 @@ interface PlacedCommand extends Pick<ServiceCommand, 'reach'> {
   readonly insideId: string | undefined
 }
 
-const controllers: readonly Controller[] = ['pids', 'memory', 'cpu']
+const controllers: readonly CgroupController[] = ['pids', 'memory', 'cpu']
 /** The most rounds of moving processes into a cgroup. Each round moves the children that were forked during the previous round. */
 const moveRoundsMax = 8
 /** A container younger than this counts as starting, so callers may be waiting for its readiness checks. */
-const startingMs = 60_000
+const containerStartupMs = 60_000
 
 /** The cgroups of one peer's commands. */
 export class Cgroups {
   /** For each controller whose limits cannot be enforced, the reason why. */
-  readonly failures = new Map<Controller, string>()
+  readonly failures = new Map<CgroupController, string>()
   readonly #limits: ProgramLimits
-  readonly #usable: Controller[] = []
-  readonly #placed = new Map<string, Placement>()
+  readonly #usable: CgroupController[] = []
+  readonly #placed = new Map<string, CommandCgroup>()
   #mount = ''
   #base = ''
 
@@ -71,11 +77,12 @@ export class Cgroups {
     const sinceMs = performance.now()
     // Skip the slow cgroup move for a check without limits, unless its container is past its start. A check's processes exit with it. They
     // can pile up only in a container, as zombies, and only over a long time.
-    if (isCheck && !hasLimits(request) && sinceMs - (outer?.sinceMs ?? sinceMs) < startingMs) return undefined
+    if (isCheck && !hasCgroupLimits(request) && sinceMs - (outer?.sinceMs ?? sinceMs) < containerStartupMs)
+      return undefined
     return this.#attempt(controllers, () => {
       const folder = this.#apply(request, this.#countCommands(request) + 1)
       this.#placed.set(id, { request, folder, sinceMs, earlier: countMemoryEvents(folder) })
-      const entersItself = outer !== undefined || (reach?.container !== undefined && hasLimits(request))
+      const entersItself = outer !== undefined || (reach?.container !== undefined && hasCgroupLimits(request))
       return entersItself ? { folder, mount: this.#mount } : undefined
     })
   }
@@ -91,15 +98,15 @@ export class Cgroups {
     try {
       for (let round = 0, left = [pid]; round < moveRoundsMax && left.length > 0; round++) {
         for (const each of left) {
-          if (hasLimits(request)) move(each, folder)
-          else await writeFile(join(folder, 'cgroup.procs'), String(each)).catch(ignoreEnded)
+          if (hasCgroupLimits(request)) moveProcess(each, folder)
+          else await writeFile(join(folder, 'cgroup.procs'), String(each)).catch(ignoreExitedProcess)
           moved.add(each)
         }
         left = members().filter(each => !moved.has(each))
       }
     } catch (thrown) {
       // Record the failure only if the command has limits. Otherwise the status has no limit to report, and the next start retries the move.
-      if (hasLimits(request)) this.#fail(controllers, thrown)
+      if (hasCgroupLimits(request)) this.#fail(controllers, thrown)
     }
   }
 
@@ -118,7 +125,7 @@ export class Cgroups {
   remove(id: string): void {
     const placed = this.#placed.get(id)
     this.#placed.delete(id)
-    if (placed === undefined || !hasLimits(placed.request)) return
+    if (placed === undefined || !hasCgroupLimits(placed.request)) return
     const commandCount = this.#countCommands(placed.request)
     if (commandCount > 0) this.#apply(placed.request, commandCount)
     else this.#removeUnused(dirname(dirname(placed.folder)))
@@ -127,17 +134,18 @@ export class Cgroups {
   #prepare(): void {
     const [mount, path] = findOwnCgroup()
     const base = join(mount, path).replace(/\/peer$/, '')
-    const offered = wordsIn(join(base, 'cgroup.controllers'))
+    const offered = readFileTokens(join(base, 'cgroup.controllers'))
     const usable = controllers.filter(each => offered.includes(each))
     if (usable.length === 0) throw new Error('the cgroup of the peer has no controllers of version 2')
     for (const each of controllers)
       if (!usable.includes(each))
         this.failures.set(each, `the cgroup of the peer has no ${each} controller of version 2`)
-    const listProcesses = () => wordsIn(join(base, 'cgroup.procs')).map(Number)
-    if (!listProcesses().every(isOfPeer)) throw new Error('the peer shares its cgroup with other processes')
+    const listProcesses = () => readFileTokens(join(base, 'cgroup.procs')).map(Number)
+    if (!listProcesses().every(isPeerProcess)) throw new Error('the peer shares its cgroup with other processes')
     if (!existsSync(join(base, 'peer'))) mkdirSync(join(base, 'peer'))
-    for (let round = 0; round < moveRoundsMax; round++) for (const pid of listProcesses()) move(pid, join(base, 'peer'))
-    if (usable.includes('pids')) enable('pids', base)
+    for (let round = 0; round < moveRoundsMax; round++)
+      for (const pid of listProcesses()) moveProcess(pid, join(base, 'peer'))
+    if (usable.includes('pids')) enableController('pids', base)
     this.#mount = mount
     this.#base = base
     this.#usable.push(...usable)
@@ -145,7 +153,7 @@ export class Cgroups {
 
   /** Creates the cgroups of a request, and sets their limits. Returns the innermost one. */
   #apply(request: CgroupRequest, commandCount: number): string {
-    const loadCount = (file: string): number => Number(maybeLoad(join(this.#base, file)))
+    const loadCount = (file: string): number => Number(readFileOrEmpty(join(this.#base, file)))
     const tasks = { max: loadCount('pids.max') || Infinity, ofPeer: loadCount('peer/pids.current') }
     const parents: string[] = []
     let folder = this.#base
@@ -157,11 +165,11 @@ export class Cgroups {
         const [controller, path] = [this.#usable.find(each => file.startsWith(each)), join(folder, file)]
         if (controller === undefined) continue
         this.#attempt([controller], () => {
-          if (!existsSync(path)) for (const parent of parents) enable(controller, parent)
+          if (!existsSync(path)) for (const parent of parents) enableController(controller, parent)
           // This file is missing if the kernel has no swap accounting.
           if (file === 'memory.swap.max' && !existsSync(path)) return
           // Write only a changed value, because each write to `cpu.max` resets the CPU quota of the current period.
-          if (maybeLoad(path).trim() !== text) writeFileSync(path, text)
+          if (readFileOrEmpty(path).trim() !== text) writeFileSync(path, text)
         })
       }
     }
@@ -178,11 +186,11 @@ export class Cgroups {
       this.#removeUnused(folder)
       const isUsed = [...this.#placed.values()].some(each => each.folder.startsWith(folder))
       // A cgroup whose last process is still exiting cannot be removed yet, so a later call removes it.
-      if (!isUsed && maybeLoad(join(folder, 'cgroup.events')).includes('populated 0')) rmdirSync(folder)
+      if (!isUsed && readFileOrEmpty(join(folder, 'cgroup.events')).includes('populated 0')) rmdirSync(folder)
     }
   }
 
-  #attempt<T>(affected: readonly Controller[], work: () => T): T | undefined {
+  #attempt<T>(affected: readonly CgroupController[], work: () => T): T | undefined {
     try {
       return work()
     } catch (thrown) {
@@ -191,7 +199,7 @@ export class Cgroups {
     }
   }
 
-  #fail(affected: readonly Controller[], thrown: unknown): void {
+  #fail(affected: readonly CgroupController[], thrown: unknown): void {
     const isDenied = ['EACCES', 'EPERM', 'EROFS'].includes(errorCodeOf(thrown))
     for (const each of affected)
       this.failures.set(each, isDenied ? 'the peer may not change its cgroup' : messageOf(thrown))
@@ -199,10 +207,10 @@ export class Cgroups {
 }
 
 /** Whether a process is the peer, the peer's launcher, or one of their descendants. A process that has just exited also counts. */
-function isOfPeer(pid: number): boolean {
-  const parent = findProcess(pid)?.parent
+function isPeerProcess(pid: number): boolean {
+  const parent = findProcessEntry(pid)?.parent
   const isLauncher = pid === process.ppid && String(pid) === process.env['INSTAR_LAUNCHER']
-  return pid === process.pid || isLauncher || (pid > 1 && (parent === undefined || isOfPeer(parent)))
+  return pid === process.pid || isLauncher || (pid > 1 && (parent === undefined || isPeerProcess(parent)))
 }
 
 function findOwnCgroup(): [mount: string, path: string] {
@@ -212,25 +220,25 @@ function findOwnCgroup(): [mount: string, path: string] {
   return [mount, path]
 }
 
-function enable(controller: Controller, parent: string): void {
+function enableController(controller: CgroupController, parent: string): void {
   writeFileSync(join(parent, 'cgroup.subtree_control'), `+${controller}`)
 }
 
-function move(pid: number, folder: string): void {
+function moveProcess(pid: number, folder: string): void {
   try {
     writeFileSync(join(folder, 'cgroup.procs'), String(pid))
   } catch (thrown) {
-    ignoreEnded(thrown)
+    ignoreExitedProcess(thrown)
   }
 }
 
-function ignoreEnded(thrown: unknown): void {
+function ignoreExitedProcess(thrown: unknown): void {
   if (errorCodeOf(thrown) !== 'ESRCH') throw thrown
 }
 
 /** Counts the OOM kills in a command's cgroup, and how often the parent cgroup has exceeded the operator's memory limit. */
 function countMemoryEvents(folder: string) {
-  const count = (file: string, line: RegExp): number => Number(line.exec(maybeLoad(join(folder, file)))?.[1] ?? 0)
+  const count = (file: string, line: RegExp): number => Number(line.exec(readFileOrEmpty(join(folder, file)))?.[1] ?? 0)
   return {
     kills: count('memory.events', /^oom_kill (\d+)/m),
     shortagesOfGroup: count('../memory.events.local', /^oom (\d+)/m)
@@ -238,10 +246,10 @@ function countMemoryEvents(folder: string) {
 }
 
 /** Returns an empty string for a missing file, because a cgroup has only the files of its enabled controllers. */
-function maybeLoad(file: string): string {
+function readFileOrEmpty(file: string): string {
   return existsSync(file) ? readFileSync(file, 'utf8') : ''
 }
 
-function wordsIn(file: string): string[] {
+function readFileTokens(file: string): string[] {
   return readFileSync(file, 'utf8').match(/\S+/g) ?? []
 }

@@ -1,9 +1,9 @@
 import { existsSync, mkdirSync, readdirSync, renameSync, rmSync, statSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { bootId } from './process-table.js'
-import type { TreeRoot } from './process-tree.js'
+import type { ProcessTreeRoot } from './process-tree.js'
 
-interface Recorded extends TreeRoot {
+interface RecordedCommand extends ProcessTreeRoot {
   /** How long the command may take to save its data after SIGTERM. */
   readonly stopMs?: number | undefined
 }
@@ -27,7 +27,7 @@ export class CommandRecord {
     writeFileSync(this.#pathOf({ id }), '', { mode: 0o600 })
   }
 
-  started(root: Recorded): void {
+  recordStart(root: RecordedCommand): void {
     renameSync(this.#pathOf({ id: root.id }), this.#pathOf(root))
   }
 
@@ -36,10 +36,10 @@ export class CommandRecord {
   }
 
   /** Returns the commands that may still run. */
-  list(): Recorded[] {
+  list(): RecordedCommand[] {
     return this.#names().flatMap(name => {
       const [, id, owner, pid, startTicks, stopMs] = /^([0-9a-f]{32})_([^_]+)(?:_(\d+)_(\d+)_(\d+))?$/.exec(name) ?? []
-      if (id === undefined || owner !== this.#owner()) return []
+      if (id === undefined || owner !== this.#ownerId()) return []
       return pid === undefined
         ? { id }
         : { id, pid: Number(pid), startTicks: Number(startTicks), stopMs: Number(stopMs) }
@@ -54,10 +54,10 @@ export class CommandRecord {
     return existsSync(this.#directory) ? readdirSync(this.#directory) : []
   }
 
-  #pathOf({ id, pid, startTicks, stopMs = 0 }: Recorded): string {
+  #pathOf({ id, pid, startTicks, stopMs = 0 }: RecordedCommand): string {
     return join(
       this.#directory,
-      [id, this.#owner(), ...(startTicks === undefined ? [] : [pid, startTicks, stopMs])].join('_')
+      [id, this.#ownerId(), ...(startTicks === undefined ? [] : [pid, startTicks, stopMs])].join('_')
     )
   }
 
@@ -65,7 +65,7 @@ export class CommandRecord {
    * Returns an id that is unique to this folder and the machine's current boot. If a data directory is copied, the id keeps the copy from
    * killing the original peer's programs.
    */
-  #owner(): string {
+  #ownerId(): string {
     const { dev, ino } = statSync(this.#directory, { bigint: true })
     return `${bootId()}.${dev}.${ino}`
   }

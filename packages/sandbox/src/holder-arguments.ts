@@ -2,7 +2,7 @@
 // that keeps these namespaces alive.
 
 import { join } from 'node:path'
-import type { DirectPort } from './pasta-arguments.js'
+import type { ForwardedPort } from './pasta-arguments.js'
 
 /** The layers of an overlay root file system: the files of an image, and the folder that receives all changes. */
 export interface RootLayers {
@@ -29,7 +29,7 @@ export interface NamespacesInit {
   /** Whether the overlays are mounted as `volatile`, so that their changes need not survive a power cut. */
   readonly isVolatile?: boolean
   /** The ports that are forwarded into the network namespace. If this list is set, the namespace also gets outbound network access. */
-  readonly ports?: readonly DirectPort[] | undefined
+  readonly ports?: readonly ForwardedPort[] | undefined
 }
 
 /**
@@ -37,9 +37,9 @@ export interface NamespacesInit {
  * links, and pass them as file descriptors from 4 on.
  * @param holder the holder's command. Its arguments are the folder of the roots, the options of their overlays, and their names
  */
-export function toHolderLaunch(init: NamespacesInit, holder: readonly string[], isRoot: boolean) {
+export function buildNamespaceHolderCommand(init: NamespacesInit, holder: readonly string[], isRoot: boolean) {
   const { bubblewrap, users, folder, roots, isVolatile } = init
-  const words = [...(users ?? []), ...bubblewrap]
+  const launcherArgv = [...(users ?? []), ...bubblewrap]
   // Root needs no user namespace. Without one, root's programs can still use the files of other users.
   const user = isRoot || users ? [] : ['--unshare-user', '--uid', '0', '--gid', '0']
   const [top, mounted] = [join(folder, 'roots'), new Array<string>()]
@@ -50,7 +50,19 @@ export function toHolderLaunch(init: NamespacesInit, holder: readonly string[], 
   ])
   const options = `userxattr,index=off,upperdir=own/data,workdir=own/work${isVolatile ? ',volatile' : ''}`
   const argv = [
-    ...[...words, ...user, '--unshare-net', '--cap-add', 'ALL', '--dev-bind', '/', '/', '--tmpfs', folder, ...mounts],
+    ...[
+      ...launcherArgv,
+      ...user,
+      '--unshare-net',
+      '--cap-add',
+      'ALL',
+      '--dev-bind',
+      '/',
+      '/',
+      '--tmpfs',
+      folder,
+      ...mounts
+    ],
     ...['--', ...holder, top, options, ...roots.keys()]
   ]
   return { argv, mounted }
@@ -60,7 +72,7 @@ export function toHolderLaunch(init: NamespacesInit, holder: readonly string[], 
  * Returns the `nsenter` options that enter the mount namespace of `pid` and the network namespace of `networkPid`. Without `networkPid`,
  * the command keeps the machine's network.
  */
-export function toEnterOptions(
+export function toNsenterOptions(
   { users }: NamespacesInit,
   pid: number,
   networkPid: number | undefined,

@@ -41,7 +41,7 @@ export class HostOutput {
   }
 
   /** Logs advice if this text shows a failure on a path outside the sandbox. Many services go on running after such a failure. */
-  maybeHint(text: string): void {
+  maybeLogHint(text: string): void {
     const hint = this.#hints.size < hintsMax ? this.#started.hintFor(text.slice(0, lineCharactersMax)) : undefined
     if (hint === undefined || this.#hints.has(hint)) return
     this.#hints.add(hint)
@@ -64,7 +64,7 @@ export class HostOutput {
     )
   }
 
-  #admit(): boolean {
+  #isWithinRateLimit(): boolean {
     const at = Math.floor(this.#now() / 1000)
     if (at !== this.#second) {
       if (this.#dropped > 0)
@@ -79,12 +79,12 @@ export class HostOutput {
   }
 
   #follow(stream: Readable, name: 'stdout' | 'stderr'): void {
-    followLines(stream, line => {
+    forEachStreamLine(stream, line => {
       if (this.#isMuted) return
       if (line.trim() !== '' && this.#lastLines.push(line) > lastLinesMax) this.#lastLines.shift()
-      if (line === '' || !this.#admit()) return
+      if (line === '' || !this.#isWithinRateLimit()) return
       this.#log.info({ stream: name }, this.#redact(line).slice(0, lineCharactersMax))
-      this.maybeHint(this.#redact(line))
+      this.maybeLogHint(this.#redact(line))
     })
     if (name === 'stderr')
       stream.on('data', (text: string) => {
@@ -96,7 +96,7 @@ export class HostOutput {
 const restCharactersMax = 16 * 1024
 
 /** Calls `onLine` for each line of a stream. Very long lines are cut off. */
-export function followLines(stream: Readable, onLine: (line: string) => void): void {
+export function forEachStreamLine(stream: Readable, onLine: (line: string) => void): void {
   let rest = ''
   stream.setEncoding('utf8')
   stream.on('data', (text: string) => {

@@ -1,7 +1,7 @@
 // Maps the ids of a container to the subordinate ids of a user.
 
 /** A user of the machine. */
-export interface User {
+export interface LinuxUser {
   readonly username: string
   readonly uid: number
   readonly gid: number
@@ -17,15 +17,18 @@ export interface IdMap {
 }
 
 /** The texts of /etc/subuid and /etc/subgid. */
-export type IdTexts = readonly [users: string, groups: string]
+export type SubordinateIdFiles = readonly [users: string, groups: string]
 
 /** The highest user id or group id in a container. */
-export const idMax = 65_535
+export const containerIdMax = 65_535
 
 /** Returns the uid map and the gid map for a user's containers. Undefined if the user has too few subordinate ids. */
-export function toIdMaps({ username, uid, gid }: User, texts: IdTexts): readonly [IdMap, IdMap] | undefined {
+export function toIdMaps(
+  { username, uid, gid }: LinuxUser,
+  texts: SubordinateIdFiles
+): readonly [IdMap, IdMap] | undefined {
   const [users, groups] = texts.map(text =>
-    rangesIn(text).find(({ owner, count }) => [username, `${uid}`].includes(owner) && count >= idMax)
+    parseIdRanges(text).find(({ owner, count }) => [username, `${uid}`].includes(owner) && count >= containerIdMax)
   )
   return (
     users &&
@@ -37,17 +40,21 @@ export function toIdMaps({ username, uid, gid }: User, texts: IdTexts): readonly
 }
 
 /** Returns the lines of a map, in the form of `/proc/<pid>/uid_map`. */
-export function idMapLines({ own, first }: IdMap): string[] {
-  return [`0 ${own} 1`, `1 ${first} ${idMax}`]
+export function formatIdMap({ own, first }: IdMap): string[] {
+  return [`0 ${own} 1`, `1 ${first} ${containerIdMax}`]
 }
 
 /** Returns the command with which root gives unused subordinate ids to a user. */
-export function toUsermodCommand(username: string, texts: IdTexts): string[] {
-  const first = Math.max(100_000, ...texts.flatMap(rangesIn).map(each => each.first + each.count))
-  return ['usermod', ...['uids', 'gids'].flatMap(kind => [`--add-sub${kind}`, `${first}-${first + idMax}`]), username]
+export function toUsermodCommand(username: string, texts: SubordinateIdFiles): string[] {
+  const first = Math.max(100_000, ...texts.flatMap(parseIdRanges).map(each => each.first + each.count))
+  return [
+    'usermod',
+    ...['uids', 'gids'].flatMap(kind => [`--add-sub${kind}`, `${first}-${first + containerIdMax}`]),
+    username
+  ]
 }
 
-function rangesIn(text: string): Array<{ owner: string; first: number; count: number }> {
+function parseIdRanges(text: string): Array<{ owner: string; first: number; count: number }> {
   const lines = text.matchAll(/^([^:\n]+):(\d+):(\d+)$/gm)
   return Array.from(lines, ([, owner = '', first, count]) => ({ owner, first: Number(first), count: Number(count) }))
 }

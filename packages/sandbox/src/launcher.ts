@@ -3,23 +3,23 @@ import { randomBytes } from 'node:crypto'
 import { closeSync, existsSync, mkdirSync, openSync, readFileSync, realpathSync, rmSync } from 'node:fs'
 import { join } from 'node:path'
 import { promisify } from 'node:util'
-import { defined, InstarError, messageOf } from '@instar/core'
+import { InstarError, messageOf, omitUndefined } from '@instar/core'
 import type { Logger } from 'pino'
 import { HostOutput } from './host-output.js'
 import { Cgroups } from './cgroups.js'
 import { CommandRecord } from './command-record.js'
 import { systemPath } from './executables.js'
-import type { Controller, ProgramLimits } from './limits.js'
+import type { CgroupController, ProgramLimits } from './limits.js'
 import type { NamespacesInit } from './holder-arguments.js'
-import { Namespaces } from './namespaces.js'
-import { findPrivileges, type Privileges } from './privileges.js'
+import { SharedNamespaces } from './namespaces.js'
+import { detectPrivilegeRestriction, type PrivilegeRestriction } from './privileges.js'
 import type { ProcessExit } from './process-exit.js'
-import { descendantsOf, findProcess, hasProcessTable, findOpenInodes } from './process-table.js'
-import { idVariable, ProcessTree } from './process-tree.js'
+import { findProcessEntry, findWritableInodes, hasProcessTable, listDescendantPids } from './process-table.js'
+import { commandIdVariable, ProcessTree } from './process-tree.js'
 import { RunningCommand } from './running-command.js'
-import { lacksNamespaces } from './sandbox-arguments.js'
-import { describeSandbox, prepareService, startService } from './sandbox.js'
-import type { Sandbox, ServiceCommand } from './service-command.js'
+import { needsRehearsalNamespaces } from './sandbox-arguments.js'
+import { computeSandboxFingerprint, prepareServiceProcess, startServiceProcess } from './sandbox.js'
+import type { SandboxConfig, ServiceCommand } from './service-command.js'
 import type { ServiceProcess } from './service-process.js'
 
 /** Whether the kernel enforces a restriction, and if it does not, why. */
@@ -40,11 +40,11 @@ export interface LauncherInit {
   readonly directory: string
   readonly log: Logger
   readonly limits?: ProgramLimits
-  readonly sandbox?: Sandbox | undefined
+  readonly sandbox?: SandboxConfig | undefined
   readonly whyNoSandbox?: string | undefined
 }
 
-export interface Command extends Omit<ServiceCommand, 'stdio' | 'cgroup'> {
+export interface LaunchCommand extends Omit<ServiceCommand, 'stdio' | 'cgroup'> {
   /** The version and the source appear in the log with each line of output. The output of a `check` is not logged. The caller of an `exec` uses its streams. */
   readonly version: number
   readonly source: 'program' | 'migration' | 'rehearsal' | 'check' | 'exec'
@@ -59,7 +59,7 @@ export interface Command extends Omit<ServiceCommand, 'stdio' | 'cgroup'> {
 }
 
 /** A sandbox that has been set up, but whose command has not started yet. */
-interface Prepared extends ReturnType<typeof prepareService> {
+interface PreparedSandbox extends ReturnType<typeof prepareServiceProcess> {
   readonly id: string
   readonly description: string
   readonly pipe: number
@@ -72,15 +72,15 @@ const linesPerSecondMax = 500
 
 /** Starts programs and migrations without a shell, each in its own process group and within the operator's limits. */
 export class Launcher {
-  readonly sandbox: Sandbox | undefined
+  readonly sandbox: SandboxConfig | undefined
   readonly #whyNoSandbox: string
   readonly #directory: string
   readonly #log: Logger
   readonly #limits: ProgramLimits
   readonly #record: CommandRecord
   readonly #running = new Map<string, { readonly command: RunningCommand; readonly tree: ProcessTree }>()
-  readonly #prepared = new Set<Prepared>()
-  #found: (Privileges & { readonly cgroups: Cgroups }) | undefined
+  readonly #prepared = new Set<PreparedSandbox>()
+  #found: (PrivilegeRestriction & { readonly cgroups: Cgroups }) | undefined
 
   constructor({ directory, log, limits = {}, sandbox, whyNoSandbox = 'it is switched off' }: LauncherInit) {
     this.#whyNoSandbox = whyNoSandbox
@@ -96,22 +96,25 @@ export class Launcher {
    *
    * @throws InstarError ProcessNotStarted
    */
-  async start(command: Command): Promise<RunningCommand> {
-    if (this.sandbox && lacksNamespaces(this.sandbox, command.reach)) return this.#startInNamespaces(command)
-    const prepared = this.#tolerate('use the prepared sandbox', () => this.#beginPrepared(command))
+  async start(command: LaunchCommand): Promise<RunningCommand> {
+    if (this.sandbox && needsRehearsalNamespaces(this.sandbox, command.reach)) return this.#startInNamespaces(command)
+    const prepared = this.#runLoggingErrors('use the prepared sandbox', () => this.#beginPrepared(command))
     if (prepared !== undefined) return prepared
     const id = randomBytes(16).toString('hex')
     try {
       const argv = [...this.#machine.prefix, ...command.argv]
       this.#record.add(id)
-      const env = { ...command.env, [idVariable]: id }
+      const env = { ...command.env, [commandIdVariable]: id }
       const input = command.source === 'exec' ? 'pipe' : 'ignore'
       const cgroup = this.#addCgroup(id, command)
-      const started = startService({ ...command, argv, env, cgroup, stdio: [input, 'pipe', 'pipe'] }, this.sandbox)
-      return this.#follow(id, started, command, cgroup !== undefined)
+      const started = startServiceProcess(
+        { ...command, argv, env, cgroup, stdio: [input, 'pipe', 'pipe'] },
+        this.sandbox
+      )
+      return this.#supervise(id, started, command, cgroup !== undefined)
     } catch (cause) {
       this.#cleanUp(id)
-      throw notStarted(command, cause)
+      throw createNotStartedError(command, cause)
     }
   }
 
@@ -120,7 +123,7 @@ export class Launcher {
    * shared namespaces. No code of the authors runs before `start`. Call `discardPrepared` afterwards. Never rejects, because `start` also
    * works without a prepared sandbox.
    */
-  async prepare(command: Command): Promise<void> {
+  async prepare(command: LaunchCommand): Promise<void> {
     const { sandbox } = this
     if (sandbox === undefined) return
     const id = randomBytes(16).toString('hex')
@@ -128,9 +131,9 @@ export class Launcher {
     try {
       this.#record.add(id)
       pipe = await openNamedPipe(join(this.#directory, `${id}.pipe`))
-      const description = describeSandbox(command, sandbox)
-      const env = { ...command.env, [idVariable]: id }
-      const waiting = prepareService({ ...command, env, stdio: ['ignore', 'pipe', 'pipe'] }, sandbox, pipe)
+      const description = computeSandboxFingerprint(command, sandbox)
+      const env = { ...command.env, [commandIdVariable]: id }
+      const waiting = prepareServiceProcess({ ...command, env, stdio: ['ignore', 'pipe', 'pipe'] }, sandbox, pipe)
       this.#prepared.add({ ...waiting, id, description, pipe })
     } catch (err) {
       if (pipe !== undefined) closeSync(pipe)
@@ -152,28 +155,32 @@ export class Launcher {
   /** Returns the inode numbers of all files that the running commands have open or mapped for writing. Undefined if they are unknown. */
   async openFiles(): Promise<ReadonlySet<number> | undefined> {
     if (!hasProcessTable) return undefined
-    const pids = this.#tolerate('list the processes', () =>
+    const pids = this.#runLoggingErrors('list the processes', () =>
       [...this.#running.values()].flatMap(each => each.tree.members())
     )
-    return pids && findOpenInodes(pids)
+    return pids && findWritableInodes(pids)
   }
 
   /** Creates namespaces for several commands. The caller must close them. @throws with advice for the operator */
-  async openNamespaces(init: Omit<NamespacesInit, 'bubblewrap' | 'folder'>): Promise<Namespaces> {
+  async openNamespaces(init: Omit<NamespacesInit, 'bubblewrap' | 'folder'>): Promise<SharedNamespaces> {
     if (this.sandbox === undefined) throw new Error(`this peer has no sandbox, because ${this.#whyNoSandbox}`)
     mkdirSync(this.#directory, { recursive: true, mode: 0o700 })
-    return Namespaces.open({ ...init, bubblewrap: this.sandbox.bubblewrap, folder: realpathSync(this.#directory) })
+    return SharedNamespaces.open({
+      ...init,
+      bubblewrap: this.sandbox.bubblewrap,
+      folder: realpathSync(this.#directory)
+    })
   }
 
   /** Stops processes left over from a crash of this peer, and waits for them to exit. Call it before the first `start`. */
-  async endLeftOvers(graceMs = leftOverGraceMs): Promise<void> {
+  async stopLeftoverProcesses(graceMs = leftOverGraceMs): Promise<void> {
     const ending = this.#record.list().map(async root => {
       const killAt = performance.now() + Math.max(graceMs, root.stopMs ?? 0)
       const tree = new ProcessTree(root, 'recorded')
       // The peer may have crashed while it had suspended the program.
       const processes = tree.signal(['SIGTERM', 'SIGCONT'])
       if (processes > 0) this.#log.warn({ processes }, 'stopping a program that is left over from an earlier start')
-      await tree.gone(() => performance.now() >= killAt)
+      await tree.waitUntilEmpty(() => performance.now() >= killAt)
     })
     await Promise.all(ending)
     this.#record.clear()
@@ -188,11 +195,14 @@ export class Launcher {
   /** Reports which restrictions the kernel enforces. */
   status(): ProgramLimitsStatus {
     const { cgroups, noNewPrivileges } = this.#machine
-    const enforcement = (reason: string | undefined) => ({ enforced: reason === undefined, ...defined({ reason }) })
+    const enforcement = (reason: string | undefined) => ({
+      enforced: reason === undefined,
+      ...omitUndefined({ reason })
+    })
     const limit = (max: number | undefined, reason: string | undefined) =>
       max === undefined ? undefined : { max, ...enforcement(reason) }
     return {
-      ...defined({
+      ...omitUndefined({
         memoryMiB: limit(this.#limits.memoryMiB, cgroups.failures.get('memory')),
         cpus: limit(this.#limits.cpus, cgroups.failures.get('cpu'))
       }),
@@ -201,18 +211,21 @@ export class Launcher {
   }
 
   /** Returns the reason why the kernel does not enforce the limits of a cgroup controller. Undefined if it enforces them. */
-  whyUnenforced(controller: Controller): string | undefined {
+  whyUnenforced(controller: CgroupController): string | undefined {
     return this.#machine.cgroups.failures.get(controller)
   }
 
   /** Detects `setpriv` and sets up cgroups on first use, so that peers that run no programs skip this cost. */
-  get #machine(): Privileges & { readonly cgroups: Cgroups } {
-    return (this.#found ??= { ...findPrivileges(this.sandbox !== undefined), cgroups: new Cgroups(this.#limits) })
+  get #machine(): PrivilegeRestriction & { readonly cgroups: Cgroups } {
+    return (this.#found ??= {
+      ...detectPrivilegeRestriction(this.sandbox !== undefined),
+      cgroups: new Cgroups(this.#limits)
+    })
   }
 
   /** Starts a command in new namespaces, which are closed when the command exits. */
-  async #startInNamespaces(command: Command): Promise<RunningCommand> {
-    let namespaces: Namespaces | undefined
+  async #startInNamespaces(command: LaunchCommand): Promise<RunningCommand> {
+    let namespaces: SharedNamespaces | undefined
     const afterwards = async (): Promise<void> => {
       await namespaces?.close()
       await command.afterwards?.()
@@ -223,14 +236,14 @@ export class Launcher {
       return await this.start({ ...command, reach: { ...command.reach, namespaces }, afterwards })
     } catch (thrown) {
       await namespaces?.close()
-      throw thrown instanceof InstarError ? thrown : notStarted(command, thrown)
+      throw thrown instanceof InstarError ? thrown : createNotStartedError(command, thrown)
     }
   }
 
-  #beginPrepared(command: Command): RunningCommand | undefined {
+  #beginPrepared(command: LaunchCommand): RunningCommand | undefined {
     if (this.#prepared.size === 0 || this.sandbox === undefined || command.reach?.namespaces !== undefined)
       return undefined
-    const description = describeSandbox(command, this.sandbox)
+    const description = computeSandboxFingerprint(command, this.sandbox)
     const prepared = [...this.#prepared].find(
       ({ description: own, process }) => own === description && isWaiting(process)
     )
@@ -238,7 +251,7 @@ export class Launcher {
     this.#prepared.delete(prepared)
     // Add the cgroup and the on-disk record first, so that the command is limited and recorded from its start.
     this.#addCgroup(prepared.id, command)
-    const running = this.#follow(prepared.id, prepared.process, command)
+    const running = this.#supervise(prepared.id, prepared.process, command)
     try {
       prepared.begin()
       return running
@@ -246,35 +259,39 @@ export class Launcher {
       void running.kill()
       throw thrown
     } finally {
-      this.#tolerate('close the pipe', () => closeSync(prepared.pipe))
+      this.#runLoggingErrors('close the pipe', () => closeSync(prepared.pipe))
     }
   }
 
-  #addCgroup(id: string, { group = id, reach = {}, source, inside }: Command): ServiceCommand['cgroup'] {
+  #addCgroup(id: string, { group = id, reach = {}, source, inside }: LaunchCommand): ServiceCommand['cgroup'] {
     const [insideId] = [...this.#running].find(([, each]) => each.command === inside) ?? []
     return this.#machine.cgroups.add(id, { group, reach, isCheck: source === 'check', insideId })
   }
 
-  #follow(id: string, started: ServiceProcess, command: Command, entersCgroup = false): RunningCommand {
+  #supervise(id: string, started: ServiceProcess, command: LaunchCommand, entersCgroup = false): RunningCommand {
     const { version, source, process, redact, stopMs, afterwards } = command
     const { cgroups } = this.#machine
     const { pid = 0 } = started.child
-    const root = { id, pid, startTicks: this.#tolerate('read the start time', () => findProcess(pid)?.startTicks) }
+    const root = {
+      id,
+      pid,
+      startTicks: this.#runLoggingErrors('read the start time', () => findProcessEntry(pid)?.startTicks)
+    }
     const tree = new ProcessTree(root, 'child')
     // In a sandbox, even an orphan stays below bubblewrap. That saves a scan of all processes.
-    const members = () => (this.sandbox === undefined ? tree.members() : descendantsOf(pid))
+    const members = () => (this.sandbox === undefined ? tree.members() : listDescendantPids(pid))
     if (!entersCgroup) void cgroups.moveInto(id, pid, members)
-    this.#tolerate('record the process id', () => this.#record.started({ ...root, stopMs }))
+    this.#runLoggingErrors('record the process id', () => this.#record.recordStart({ ...root, stopMs }))
     const log = this.#log.child(
-      { version, source, ...defined({ process }) },
-      defined({ level: source === 'check' ? 'silent' : undefined, msgPrefix: process && `${process}: ` })
+      { version, source, ...omitUndefined({ process }) },
+      omitUndefined({ level: source === 'check' ? 'silent' : undefined, msgPrefix: process && `${process}: ` })
     )
     const streams = { stdin: started.child.stdin, stdout: started.child.stdout, stderr: started.child.stderr }
     // Detach the streams from the child, so that only the caller of the `exec` can read or close them.
     if (source === 'exec') Object.assign(started.child, { stdout: null, stderr: null })
     const output = new HostOutput(started, log, () => performance.now(), redact ?? (text => text), linesPerSecondMax)
     const onGone = ({ signal }: ProcessExit): string | undefined => {
-      const limitMiB = this.#tolerate('read the cgroup', () => cgroups.findExceededMemoryMiB(id))
+      const limitMiB = this.#runLoggingErrors('read the cgroup', () => cgroups.findExceededMemoryMiB(id))
       this.#cleanUp(id)
       // Blame the memory limit only after SIGKILL. A container can survive the OOM kill of one process, and exit later for another reason.
       return limitMiB !== undefined && signal === 'SIGKILL'
@@ -288,12 +305,12 @@ export class Launcher {
 
   #cleanUp(id: string): void {
     this.#running.delete(id)
-    this.#tolerate('remove the record', () => this.#record.remove(id))
-    this.#tolerate('remove the cgroup', () => this.#found?.cgroups.remove(id))
+    this.#runLoggingErrors('remove the record', () => this.#record.remove(id))
+    this.#runLoggingErrors('remove the cgroup', () => this.#found?.cgroups.remove(id))
   }
 
   /** Runs a bookkeeping step. Errors are only logged, because the process has already started and the peer must keep supervising it. */
-  #tolerate<T>(action: string, work: () => T): T | undefined {
+  #runLoggingErrors<T>(action: string, work: () => T): T | undefined {
     try {
       return work()
     } catch (thrown) {
@@ -303,7 +320,7 @@ export class Launcher {
   }
 }
 
-function notStarted({ argv, version, redact }: Command, cause: unknown): InstarError {
+function createNotStartedError({ argv, version, redact }: LaunchCommand, cause: unknown): InstarError {
   const what = `The command ${argv[0] ?? ''} of version ${version} could not be started: ${messageOf(cause)}.`
   return new InstarError('ProcessNotStarted', redact?.(what) ?? what, { cause })
 }

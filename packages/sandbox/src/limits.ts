@@ -7,23 +7,23 @@
 //   instar.service/commands/live/<group>/<leaf>  one command, with the limits of its container
 //   instar.service/commands/rehearsal/…          the same, with half of the tasks
 
-import type { Container } from '@instar/core'
+import type { ContainerDeclaration } from '@instar/core'
 import * as z from 'zod'
 
-export const limitsSchema = z.strictObject({
+export const cgroupLimitsSchema = z.strictObject({
   memoryMiB: z.int().min(1).optional(),
   /** The processor time, as a number of processors. 0.5 is half of one processor. */
   cpus: z.number().min(0.01).optional()
 })
 
 /** The limits of each program and each migration, including its child processes. */
-export type ProgramLimits = Readonly<z.infer<typeof limitsSchema>>
+export type ProgramLimits = Readonly<z.infer<typeof cgroupLimitsSchema>>
 
 /** The limits of one container, including its checks and the operator's commands in it. */
-type ContainerLimits = NonNullable<Container['limits']>
+type ContainerLimits = NonNullable<ContainerDeclaration['limits']>
 
 /** A cgroup controller. Each controller enforces one kind of limit. */
-export type Controller = 'memory' | 'cpu' | 'pids'
+export type CgroupController = 'memory' | 'cpu' | 'pids'
 
 /** The contents of a cgroup's limit files, by file name. Each name begins with the name of its controller, as in `memory.max`. */
 type CgroupFiles = Readonly<Record<string, string>>
@@ -38,7 +38,7 @@ export interface CgroupRequest {
 }
 
 /** The task limit and the peer's current task count. A task is a process or a thread. */
-interface Tasks {
+interface TaskCounts {
   /** The unit's TasksMax, or Infinity. */
   readonly max: number
   readonly ofPeer: number
@@ -46,7 +46,7 @@ interface Tasks {
 
 const cpuPeriodMicroseconds = 100_000
 /** How many additional tasks are reserved for the peer. Commands still get at least half of the systemd unit's `TasksMax`. */
-const spareTasks = 256
+const peerReservedTasks = 256
 /**
  * Each command in a container runs under three wrapper processes: bubblewrap, nsenter and crun. These must not count against the
  * container's `pids_limit`.
@@ -56,7 +56,7 @@ const wrappersPerCommand = 3
 const tasksMax = 2 ** 22
 
 /** Whether the operator or the authors have set a limit. */
-export function hasLimits({ ofProgram, ofContainer }: CgroupRequest): boolean {
+export function hasCgroupLimits({ ofProgram, ofContainer }: CgroupRequest): boolean {
   return [ofProgram, ofContainer].some(limits => Object.values(limits).some(each => each !== undefined))
 }
 
@@ -66,24 +66,24 @@ export function hasLimits({ ofProgram, ofContainer }: CgroupRequest): boolean {
  */
 export function planCgroups(
   request: CgroupRequest,
-  tasks: Tasks,
+  tasks: TaskCounts,
   commandCount: number
 ): Array<{ readonly name: string; readonly files: CgroupFiles }> {
   const { isRehearsal, group, leaf, ofProgram, ofContainer } = request
   // Reserve tasks for the peer, so that it can still roll back a release that leaks processes (R27).
-  const share = Math.max(tasks.max / 2, tasks.max - tasks.ofPeer - spareTasks)
+  const share = Math.max(tasks.max / 2, tasks.max - tasks.ofPeer - peerReservedTasks)
   const own = [
-    { name: group, files: toProgramFiles(ofProgram) },
-    { name: leaf, files: toContainerFiles(ofContainer, commandCount) }
+    { name: group, files: toProgramLimitFiles(ofProgram) },
+    { name: leaf, files: toContainerLimitFiles(ofContainer, commandCount) }
   ]
   return [
     { name: 'commands', files: toTaskFiles(share) },
     isRehearsal ? { name: 'rehearsal', files: toTaskFiles(share / 2) } : { name: 'live', files: {} },
-    ...(hasLimits(request) ? own : [{ name: 'shared', files: {} }])
+    ...(hasCgroupLimits(request) ? own : [{ name: 'shared', files: {} }])
   ]
 }
 
-function toProgramFiles({ memoryMiB, cpus }: ProgramLimits): CgroupFiles {
+function toProgramLimitFiles({ memoryMiB, cpus }: ProgramLimits): CgroupFiles {
   if (memoryMiB === undefined) return toCpuFiles(cpus)
   // If memory runs out, kill the whole cgroup, so that a program never continues with some workers missing.
   return {
@@ -94,7 +94,7 @@ function toProgramFiles({ memoryMiB, cpus }: ProgramLimits): CgroupFiles {
   }
 }
 
-function toContainerFiles(
+function toContainerLimitFiles(
   { memoryBytes, milliCpus, pids = Infinity }: ContainerLimits,
   commandCount: number
 ): CgroupFiles {

@@ -7,46 +7,46 @@
 // An overlay cannot show a folder that has a mount below it. Such a folder is rebuilt on a tmpfs, with one mount for each entry.
 
 import { join } from 'node:path'
-import { isInside } from '@instar/disk'
-import type { Machine } from './machine.js'
+import { isInsideFolder } from '@instar/disk'
+import type { MachineInfo } from './machine.js'
 
-interface Place {
+interface MountPaths {
   readonly from: string
   readonly to: string
 }
 
 /** One part of a folder that live processes use, and how it is mounted for a rehearsal. For a `link`, `from` is the link's target. */
-export interface LivePart extends Place {
+export interface LiveMountPart extends MountPaths {
   readonly kind: 'overlay' | 'bind' | 'cover' | 'link' | 'rebuilt'
 }
 
 /** These file systems cannot have sockets or pipes, and most of them allow no overlay. */
-const plainTypes = /^(vfat|msdos|exfat|proc|sysfs|cgroup2?|autofs|devpts|mqueue)$/
+const socketlessFileSystems = /^(vfat|msdos|exfat|proc|sysfs|cgroup2?|autofs|devpts|mqueue)$/
 /** The most parts into which one mount is split. Each part delays the start of every command by a few milliseconds. */
 const partsMax = 500
-const refusal = 'the peer cannot isolate the folder'
+const isolationErrorPrefix = 'the peer cannot isolate the folder'
 
 /**
  * Splits the mount of a folder that live processes use into separately mounted parts. Parent folders come first.
  * @param taken the paths in the sandbox that other mounts cover
  * @throws if the mount has too many parts
  */
-export function toLiveParts(mount: Place, taken: ReadonlySet<string>, machine: Machine): LivePart[] {
+export function splitLiveMount(mount: MountPaths, taken: ReadonlySet<string>, machine: MachineInfo): LiveMountPart[] {
   const mounts = machine.listMounts()
-  const split = ({ from, to }: Place): LivePart[] => {
+  const split = ({ from, to }: MountPaths): LiveMountPart[] => {
     const kind = machine.kindOf(from)
     if (kind === undefined) return []
     if (kind === 'link') return [{ kind, from: machine.targetOf(from), to }]
     if (kind !== 'folder') return [{ kind: kind === 'file' ? 'bind' : 'cover', from, to }]
-    if (!mounts.some(({ at }) => at !== from && isInside(from, at))) {
-      const type = mounts.findLast(({ at }) => isInside(at, from))?.type ?? ''
-      return [{ kind: plainTypes.test(type) ? 'bind' : 'overlay', from, to }]
+    if (!mounts.some(({ at }) => at !== from && isInsideFolder(from, at))) {
+      const type = mounts.findLast(({ at }) => isInsideFolder(at, from))?.type ?? ''
+      return [{ kind: socketlessFileSystems.test(type) ? 'bind' : 'overlay', from, to }]
     }
-    const parts: LivePart[] = [{ kind: 'rebuilt', from, to }]
+    const parts: LiveMountPart[] = [{ kind: 'rebuilt', from, to }]
     for (const name of machine.listNames(from)) {
       if (!taken.has(join(to, name))) parts.push(...split({ from: join(from, name), to: join(to, name) }))
       if (parts.length > partsMax)
-        throw new Error(`${refusal} ${from}, which has a mount and more than ${partsMax} other entries`)
+        throw new Error(`${isolationErrorPrefix} ${from}, which has a mount and more than ${partsMax} other entries`)
     }
     return parts
   }
@@ -62,17 +62,17 @@ while [ "$1" != -- ]; do
   [ -d "$0/$i" ] || mkdir -p "$0/empty" "$0/$i" || exit
   ( cd -P "$1" && [ "$PWD" = "$1" ] || exit 0
     exec mount -n -t overlay -o ro,lowerdir=.:/proc/self/fd/0 overlay "$0/$i" < "$0/empty"
-  ) 2> /dev/null || { echo "${refusal} $1, whose file system allows no overlay" >&2; exit 1; }
+  ) 2> /dev/null || { echo "${isolationErrorPrefix} $1, whose file system allows no overlay" >&2; exit 1; }
   i=$((i + 1)); shift
 done
 shift; exec "$@"`
 
 /** Returns a command prefix that mounts an overlay of each folder at `<stage>/<index>`. Only the prefixed command sees these mounts. */
-export function toOverlayPrefix(stage: string, folders: readonly string[]): string[] {
+export function toOverlayCommandPrefix(stage: string, folders: readonly string[]): string[] {
   return folders.length === 0 ? [] : ['unshare', '--mount', '/bin/sh', '-c', overlayScript, stage, ...folders, '--']
 }
 
 /** Extracts the clause about a folder that cannot be isolated from an error message. Undefined if the message has no such clause. */
 export function findIsolationFailure(error: string): string | undefined {
-  return new RegExp(`${refusal} .*\\w`).exec(error)?.[0]
+  return new RegExp(`${isolationErrorPrefix} .*\\w`).exec(error)?.[0]
 }

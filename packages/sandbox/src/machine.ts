@@ -15,13 +15,13 @@ import {
 import { userInfo } from 'node:os'
 import { dirname, isAbsolute, join, relative, resolve } from 'node:path'
 import { errorCodeOf } from '@instar/core'
-import { isInside, realPathOf } from '@instar/disk'
+import { isInsideFolder, resolveRealPath } from '@instar/disk'
 import { findExecutable, systemPath } from './executables.js'
 import { listMounts } from './mount-table.js'
 import { readProc } from './process-table.js'
 
 /** The machine on which the peer runs. Each function reads the current state, and changes nothing. */
-export const thisMachine = {
+export const localMachineInfo = {
   uid: () => process.getuid?.(),
   gid: () => process.getgid?.(),
   exists: (path: string) => existsSync(path),
@@ -34,7 +34,7 @@ export const thisMachine = {
   listMounts,
   libraryPaths,
   maybeFind,
-  allPathsOf,
+  allPathsOf: listPathAliases,
   homesOfUser,
   privatePaths,
   resolverPaths,
@@ -43,7 +43,7 @@ export const thisMachine = {
 }
 
 /** Read-only queries about a machine's paths, mounts and tools. */
-export type Machine = Readonly<typeof thisMachine>
+export type MachineInfo = Readonly<typeof localMachineInfo>
 
 const systemFolders = ['/usr', '/bin', '/sbin', '/lib', '/lib32', '/lib64', '/etc', '/sys']
 /** Some distributions keep their programs or TLS certificates here. */
@@ -95,7 +95,7 @@ function listEntries(folder: string): Dirent[] {
 
 /** Returns the file type of a path, without following a symbolic link. Sockets, named pipes and devices are `special`. */
 function kindOf(path: string): 'folder' | 'file' | 'link' | 'special' | undefined {
-  const found = unlessUnreachable(() => lstatSync(path))
+  const found = unlessInaccessible(() => lstatSync(path))
   if (found?.isSymbolicLink() === true) return 'link'
   return found && (found.isDirectory() ? 'folder' : found.isFile() ? 'file' : 'special')
 }
@@ -116,12 +116,12 @@ function privatePaths(folder: string, depth = 3): string[] {
 }
 
 /** Lists the real path of a file or folder, and every other path at which a bind mount exposes it. */
-export function allPathsOf(path: string): string[] {
-  const real = realPathOf(resolve(path))
+export function listPathAliases(path: string): string[] {
+  const real = resolveRealPath(resolve(path))
   const mounts = listMounts()
-  const own = mounts.findLast(each => isInside(each.at, real))
+  const own = mounts.findLast(each => isInsideFolder(each.at, real))
   const onDisk = own ? join(own.root, relative(own.at, real)) : real
-  const others = mounts.filter(each => each.disk === own?.disk && isInside(each.root, onDisk))
+  const others = mounts.filter(each => each.disk === own?.disk && isInsideFolder(each.root, onDisk))
   return [...new Set([real, ...others.map(each => join(each.at, relative(each.root, onDisk)))])]
 }
 
@@ -146,12 +146,12 @@ function findBubblewrap(): string[] {
 }
 
 function maybeFind(path: string): Array<{ path: string; isFolder: boolean }> {
-  return unlessUnreachable(() => [{ path: realpathSync.native(path), isFolder: statSync(path).isDirectory() }]) ?? []
+  return unlessInaccessible(() => [{ path: realpathSync.native(path), isFolder: statSync(path).isDirectory() }]) ?? []
 }
 
-function unlessUnreachable<T>(look: () => T): T | undefined {
+function unlessInaccessible<T>(inspect: () => T): T | undefined {
   try {
-    return look()
+    return inspect()
   } catch (thrown) {
     // A path that the peer cannot access needs to be neither mounted nor hidden.
     if (['ENOENT', 'ENOTDIR', 'EACCES', 'ELOOP'].includes(errorCodeOf(thrown))) return undefined
@@ -160,14 +160,14 @@ function unlessUnreachable<T>(look: () => T): T | undefined {
 }
 
 /** Linux's `O_PATH`, which opens any kind of file without reading it. */
-const pathOnly = 0o10000000
+const oPathFlag = 0o10000000
 
 /**
  * Opens a path, and throws if it leads through a symbolic link. Bubblewrap then mounts the open descriptor, so a running service cannot
  * swap in a link after this check.
  */
-export function openWithoutLinks(path: string): number {
-  const descriptor = openSync(path, pathOnly)
+export function openWithoutSymlinks(path: string): number {
+  const descriptor = openSync(path, oPathFlag)
   if (readlinkSync(`/proc/self/fd/${descriptor}`) === path) return descriptor
   closeSync(descriptor)
   throw new Error(`${path} leads through a link that the service may have made; remove the link`)

@@ -2,11 +2,11 @@
 
 import { existsSync, readdirSync } from 'node:fs'
 import { join, relative, resolve } from 'node:path'
-import { isInside, realPathOf } from '@instar/disk'
-import { descendantsOf, readProc } from './process-table.js'
+import { isInsideFolder, resolveRealPath } from '@instar/disk'
+import { listDescendantPids, readProc } from './process-table.js'
 
 /** One line of `/proc/<pid>/mountinfo`. */
-interface Mount {
+interface MountInfoEntry {
   readonly disk: string
   /** The path within the file system that is mounted at `at`. */
   readonly root: string
@@ -23,22 +23,22 @@ interface Mount {
 
 /** Lists the mounts of this process, shortest mount point first. So the last mount that contains a path is the one that provides its files. */
 export function listMounts(): Array<Record<'disk' | 'root' | 'at' | 'type', string>> {
-  return toMounts(readProc('self/mountinfo', 'utf8')).sort((a, b) => a.at.length - b.at.length)
+  return parseMountTable(readProc('self/mountinfo', 'utf8')).sort((a, b) => a.at.length - b.at.length)
 }
 
 /**
  * Returns a message with advice if a container has mounted this folder (R27). The sandboxes of this process are ignored.
  * @param which with `writers`, read-only mounts are ignored too
  */
-export function findContainerUse(folder: string, which: 'all' | 'writers'): string | undefined {
+export function describeContainerUsingFolder(folder: string, which: 'all' | 'writers'): string | undefined {
   if (!existsSync('/proc/self/mountinfo')) return undefined
-  const [real, own] = [realPathOf(resolve(folder)), readProc('self/mountinfo', 'utf8')]
-  const seen = new Set([own, ...descendantsOf(process.pid).map(loadTable)])
+  const [real, own] = [resolveRealPath(resolve(folder)), readProc('self/mountinfo', 'utf8')]
+  const seen = new Set([own, ...listDescendantPids(process.pid).map(loadMountTable)])
   for (const pid of readdirSync('/proc').map(Number).filter(Number.isInteger)) {
-    const table = loadTable(pid)
+    const table = loadMountTable(pid)
     if (seen.has(table)) continue
     seen.add(table)
-    const mount = listMountsOfFolder(real, own, table).find(each => which === 'all' || each.isWritable)
+    const mount = listForeignMountsOfFolder(real, own, table).find(each => which === 'all' || each.isWritable)
     if (mount !== undefined)
       return `process ${pid} uses ${folder} through its mount at ${mount.at}, so stop its container first`
   }
@@ -46,23 +46,25 @@ export function findContainerUse(folder: string, which: 'all' | 'writers'): stri
 }
 
 /** Lists the mounts in the table `other` that expose a folder, and that the table `own` lacks. Both tables are contents of `mountinfo` files. */
-export function listMountsOfFolder(folder: string, own: string, other: string): Mount[] {
-  const known = toMounts(own)
-  const holder = known.toSorted((a, b) => a.at.length - b.at.length).findLast(each => isInside(each.at, folder))
+export function listForeignMountsOfFolder(folder: string, own: string, other: string): MountInfoEntry[] {
+  const known = parseMountTable(own)
+  const holder = known.toSorted((a, b) => a.at.length - b.at.length).findLast(each => isInsideFolder(each.at, folder))
   if (holder === undefined) return []
   const onDisk = join(holder.root, relative(holder.at, folder))
-  return toMounts(other).filter(({ disk, root, at, isWritable, identity }) => {
+  return parseMountTable(other).filter(({ disk, root, at, isWritable, identity }) => {
     if (disk !== holder.disk || root.endsWith('//deleted') || known.some(each => each.identity === identity))
       return false
-    if (isInside(onDisk, root)) return true
+    if (isInsideFolder(onDisk, root)) return true
     // Ignore two harmless cases: monitoring tools mount the machine's whole root, and systemd mounts folders such as /home over themselves.
     // Neither uses the folder's data.
     const source = join(holder.at, relative(holder.root, root))
-    return isWritable && isInside(holder.root, root) && isInside(root, onDisk) && source !== '/' && source !== at
+    return (
+      isWritable && isInsideFolder(holder.root, root) && isInsideFolder(root, onDisk) && source !== '/' && source !== at
+    )
   })
 }
 
-function loadTable(pid: number): string {
+function loadMountTable(pid: number): string {
   try {
     return readProc(`${pid}/mountinfo`, 'utf8')
   } catch (error) {
@@ -72,7 +74,7 @@ function loadTable(pid: number): string {
   }
 }
 
-function toMounts(table: string): Mount[] {
+function parseMountTable(table: string): MountInfoEntry[] {
   const decode = (text: string) => text.replace(/\\(\d{3})/g, (_, code) => String.fromCharCode(Number(`0o${code}`)))
   const mounts = new Map(
     Array.from(table.matchAll(/^(\d+) (\d+) (\S+) (\S+) (\S+) (r[ow]).*? - (\S+)/gm), line => {

@@ -18,26 +18,26 @@ import { Socket, type Server } from 'node:net'
 import { join } from 'node:path'
 import { promisify } from 'node:util'
 import { removeDirectory } from '@instar/disk'
-import { hideDescriptors } from '@instar/simulator-runtime/confinement'
-import { toBridgeCommands, toMemberCommands, type BridgeMember } from './bridge-commands.js'
+import { maskInheritedFileDescriptors } from '@instar/simulator-runtime/confinement'
+import { toBridgeCommands, toBridgeMemberCommands, type BridgeMember } from './bridge-commands.js'
 import { findExecutable, systemPath } from './executables.js'
-import { toEnterOptions, toHolderLaunch, type NamespacesInit } from './holder-arguments.js'
-import { openWithoutLinks } from './machine.js'
+import { buildNamespaceHolderCommand, toNsenterOptions, type NamespacesInit } from './holder-arguments.js'
+import { openWithoutSymlinks } from './machine.js'
 import { Pasta } from './pasta.js'
-import { ownAddress } from './pasta-arguments.js'
+import { privateNetworkAddress } from './pasta-arguments.js'
 import { assertSpawned, type ServiceProcess } from './service-process.js'
 
 /** The files in /etc that describe the network. */
-export const networkFiles = ['hosts', 'resolv.conf'] as const
-type NetworkFile = (typeof networkFiles)[number]
+export const networkConfigFiles = ['hosts', 'resolv.conf'] as const
+type NetworkFile = (typeof networkConfigFiles)[number]
 
-interface Answer {
+interface HolderResponse {
   readonly id: number
   readonly pid?: number
   readonly error?: { readonly message: string; readonly code?: string }
 }
 
-const closed = { message: 'the network of the program is closed', code: 'ECONNREFUSED' }
+const networkClosedError = { message: 'the network of the program is closed', code: 'ECONNREFUSED' }
 
 const holderScript = `
 const net = require('node:net')
@@ -64,13 +64,13 @@ process.on('message', ({ id, kind, ...place }) => {
 process.send({ id: 0, pid: process.pid })`
 
 /** The Linux namespaces that the commands of one program share, with their network and their root file systems. */
-export class Namespaces {
+export class SharedNamespaces {
   readonly #init: NamespacesInit
   readonly #holder: ChildProcess
   readonly #exited: Promise<unknown>
-  readonly #waiting = new Map<number, (answer: Answer, made?: unknown) => void>()
+  readonly #waiting = new Map<number, (response: HolderResponse, made?: unknown) => void>()
   readonly #commands = new Set<ServiceProcess>()
-  readonly #attached: Namespaces[] = []
+  readonly #attached: SharedNamespaces[] = []
   #lastId = 0
   #pid = 0
   #pasta: Pasta | undefined
@@ -80,9 +80,9 @@ export class Namespaces {
     this.#init = init
     this.#holder = startHolder(init)
     this.#exited = new Promise(resolve => this.#holder.once('exit', resolve))
-    this.#holder.on('message', (answer: Answer, made: unknown) => {
-      const settle = this.#waiting.get(answer.id)
-      if (settle !== undefined) settle(answer, made)
+    this.#holder.on('message', (response: HolderResponse, made: unknown) => {
+      const settle = this.#waiting.get(response.id)
+      if (settle !== undefined) settle(response, made)
       else if (made instanceof Socket) made.destroy()
       else (made as Server | UdpSocket | undefined)?.close()
     })
@@ -91,7 +91,7 @@ export class Namespaces {
   }
 
   /** Creates the namespaces. A failure leaves nothing behind. @throws if the machine does not allow them, with advice for the operator */
-  static async open(init: NamespacesInit): Promise<Namespaces> {
+  static async open(init: NamespacesInit): Promise<SharedNamespaces> {
     if (findExecutable('nsenter', systemPath()) === undefined)
       throw new Error('`nsenter` is not installed: install the package util-linux')
     for (const { directory, owned } of init.roots.values()) {
@@ -102,7 +102,7 @@ export class Namespaces {
       if (init.isVolatile) await removeDirectory(join(directory, 'work'))
       mkdirSync(join(directory, 'work'), { recursive: true, mode: 0o700 })
     }
-    const namespaces = new Namespaces(init)
+    const namespaces = new SharedNamespaces(init)
     try {
       await namespaces.#start()
       return namespaces
@@ -116,18 +116,18 @@ export class Namespaces {
    * Returns the `nsenter` prefix that runs a command in these namespaces. If the peer is an ordinary user, the command then has root's id
    * and capabilities there.
    */
-  prefix(network: Namespaces | 'machine' = this): string[] {
+  toEnterPrefix(network: SharedNamespaces | 'machine' = this): string[] {
     if (this.#closing !== undefined) throw new Error('its network is closed')
     const networkPid = network === 'machine' ? undefined : network.#pid
     const nsenter = findExecutable('nsenter', systemPath()) ?? 'nsenter'
-    return [nsenter, ...toEnterOptions(this.#init, this.#pid, networkPid, process.getuid?.() === 0)]
+    return [nsenter, ...toNsenterOptions(this.#init, this.#pid, networkPid, process.getuid?.() === 0)]
   }
 
   /**
    * Connects other network namespaces through bridges in this one, which has `address` on each bridge. If one of the namespaces closes, all
    * of them close.
    */
-  async bridge(address: string, others: ReadonlyMap<BridgeMember, Namespaces>): Promise<void> {
+  async bridge(address: string, others: ReadonlyMap<BridgeMember, SharedNamespaces>): Promise<void> {
     this.#attached.push(...others.values())
     for (const other of others.values()) void other.#exited.then(() => this.close())
     const members = [...others].map(([each, other]) => ({
@@ -137,11 +137,13 @@ export class Namespaces {
       hasPasta: other.#pasta !== undefined
     }))
     await this.#configure(toBridgeCommands(address, members))
-    await Promise.all(members.map(each => each.other.#configure(toMemberCommands(each, members))))
+    await Promise.all(members.map(each => each.other.#configure(toBridgeMemberCommands(each, members))))
   }
 
   async #configure(lines: readonly string[]): Promise<void> {
-    const running = promisify(execFile)('env', [...this.prefix(), 'ip', '-batch', '-'], { env: { PATH: systemPath() } })
+    const running = promisify(execFile)('env', [...this.toEnterPrefix(), 'ip', '-batch', '-'], {
+      env: { PATH: systemPath() }
+    })
     // Ignore errors of stdin, because the exit code reports any failure.
     running.child.stdin?.on('error', () => undefined).end(`${lines.join('\n')}\n`)
     await running
@@ -158,23 +160,23 @@ export class Namespaces {
   }
 
   /** Returns a folder in which a command inside the namespaces can create mount points. */
-  pathOfStage(): string {
+  pathOfStagingFolder(): string {
     return join(this.#init.folder, 'stage')
   }
 
   /** Converts a path inside the namespaces to the path under /proc through which the peer can access it. */
-  fromOutside(path: string): string {
+  toOutsidePath(path: string): string {
     return `/proc/${this.#pid}/root${path}`
   }
 
   /** Overwrites a network file in place, so that running commands see the new content. */
   write(name: NetworkFile, text: string): void {
-    if (this.#closing === undefined) writeFileSync(this.fromOutside(this.pathOfFile(name)), text, { mode: 0o644 })
+    if (this.#closing === undefined) writeFileSync(this.toOutsidePath(this.pathOfFile(name)), text, { mode: 0o644 })
   }
 
   /** Opens an unnamed in-memory file that contains this text. The caller must close the descriptor. */
   openText(text: string): number {
-    const path = this.fromOutside(join(this.#init.folder, 'text'))
+    const path = this.toOutsidePath(join(this.#init.folder, 'text'))
     try {
       writeFileSync(path, text, { mode: 0o600 })
       return openSync(path, 'r')
@@ -185,7 +187,7 @@ export class Namespaces {
 
   /** Opens real pipes for stdout and stderr, because Node has no function that creates a pipe. The caller must close the write ends. */
   openPipes(): { readonly writers: readonly number[]; readonly readers: readonly Socket[] } {
-    const paths = ['stdout', 'stderr'].map(name => this.fromOutside(join(this.#init.folder, name)))
+    const paths = ['stdout', 'stderr'].map(name => this.toOutsidePath(join(this.#init.folder, name)))
     const ends: number[] = []
     try {
       // Use mode 666, so that every user of a container can open /dev/stdout.
@@ -210,18 +212,18 @@ export class Namespaces {
   /** Connects to a TCP port inside the network namespace. The caller must attach an error listener immediately. */
   connect(host: string, port: number): Promise<Socket> {
     // Avoid 127.0.0.1 as the source address, because many images trust local callers. The PostgreSQL image requires no password from them.
-    const localAddress = this.#pasta && ownAddress
-    return this.#ask({ kind: 'connect', host, port, localAddress })
+    const localAddress = this.#pasta && privateNetworkAddress
+    return this.#requestSocket({ kind: 'connect', host, port, localAddress })
   }
 
   /** Listens on a TCP port inside the network namespace. */
   listen(host: string, port: number): Promise<Server> {
-    return this.#ask({ kind: 'listen', host, port })
+    return this.#requestSocket({ kind: 'listen', host, port })
   }
 
   /** Binds a UDP port inside the network namespace. */
   bind(host: string, port: number): Promise<UdpSocket> {
-    return this.#ask({ kind: 'bind', host, port })
+    return this.#requestSocket({ kind: 'bind', host, port })
   }
 
   /** Kills the commands that still run, and waits until the ports are free and the roots are unmounted. Never rejects. */
@@ -230,7 +232,7 @@ export class Namespaces {
   }
 
   async #close(): Promise<void> {
-    for (const [id, settle] of this.#waiting) settle({ id, error: closed })
+    for (const [id, settle] of this.#waiting) settle({ id, error: networkClosedError })
     await Promise.all([...this.#commands].flatMap(each => [each.kill(), each.ended]))
     await Promise.all([this.#pasta?.stop(), ...this.#attached.map(each => each.close())])
     if (this.#holder.connected) this.#holder.disconnect()
@@ -243,8 +245,8 @@ export class Namespaces {
     const stderr = this.#holder.stderr as Socket
     stderr.on('data', (chunk: Buffer) => (output ||= chunk.toString().split('\n')[0] ?? ''))
     this.#pid = await new Promise<number>((resolve, reject) => {
-      this.#holder.once('message', ({ pid = 0 }: Answer) => resolve(pid))
-      stderr.once('close', () => reject(failureOf(output)))
+      this.#holder.once('message', ({ pid = 0 }: HolderResponse) => resolve(pid))
+      stderr.once('close', () => reject(toHolderError(output)))
     })
     // Linux creates these overlay work folders with no permissions, even for their owner. That would break tools that measure or copy the
     // peer's directory.
@@ -253,16 +255,16 @@ export class Namespaces {
     if (ports !== undefined) this.#pasta = await Pasta.start(this.#pid, ports)
   }
 
-  #ask<T>(request: object): Promise<T> {
+  #requestSocket<T>(request: object): Promise<T> {
     const id = ++this.#lastId
     return new Promise<T>((resolve, reject) => {
-      const settle = ({ error }: Answer, made?: unknown): void => {
+      const settle = ({ error }: HolderResponse, made?: unknown): void => {
         this.#waiting.delete(id)
         if (made !== undefined) resolve(made as T)
         // A response with neither a socket nor an error means that Linux dropped the socket, because the peer has too many open files.
         else reject(Object.assign(new Error(error?.message ?? 'too many files are open'), error ?? { code: 'EMFILE' }))
       }
-      if (this.#closing !== undefined) return settle({ id, error: closed })
+      if (this.#closing !== undefined) return settle({ id, error: networkClosedError })
       this.#waiting.set(id, settle)
       this.#holder.send({ id, ...request }, error => error && settle({ id, error: { message: error.message } }))
     })
@@ -270,12 +272,23 @@ export class Namespaces {
 }
 
 function startHolder(init: NamespacesInit): ChildProcess {
-  const { argv, mounted } = toHolderLaunch(init, [process.execPath, '-e', holderScript], process.getuid?.() === 0)
+  const { argv, mounted } = buildNamespaceHolderCommand(
+    init,
+    [process.execPath, '-e', holderScript],
+    process.getuid?.() === 0
+  )
   const [file = '', ...args] = argv
   const opened: number[] = []
   try {
-    for (const path of mounted) opened.push(openWithoutLinks(path))
-    const stdio = ['ignore', 'ignore', 'pipe', 'ipc', ...opened, ...hideDescriptors(4 + opened.length)] as const
+    for (const path of mounted) opened.push(openWithoutSymlinks(path))
+    const stdio = [
+      'ignore',
+      'ignore',
+      'pipe',
+      'ipc',
+      ...opened,
+      ...maskInheritedFileDescriptors(4 + opened.length)
+    ] as const
     return assertSpawned(
       spawn(file, args, { cwd: '/', env: { PATH: systemPath() }, stdio: [...stdio], detached: true })
     )
@@ -284,7 +297,7 @@ function startHolder(init: NamespacesInit): ChildProcess {
   }
 }
 
-function failureOf(output: string): Error {
+function toHolderError(output: string): Error {
   const [, ofMount] = /^overlay: (.*?)\.?$/.exec(output) ?? []
   return new Error(
     ofMount === undefined

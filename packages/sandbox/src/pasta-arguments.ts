@@ -2,7 +2,7 @@
 // also starts on an offline machine, and its sockets use whichever route exists later.
 
 /** A port of the machine that pasta forwards to a port in the private network. The program sees the real address of each caller. */
-export interface DirectPort {
+export interface ForwardedPort {
   readonly protocol: 'tcp' | 'udp'
   /** An IPv4 address of the machine. */
   readonly host: string
@@ -11,17 +11,17 @@ export interface DirectPort {
 }
 
 /** The address of a program in its private network. */
-export const ownAddress = '10.0.2.100'
+export const privateNetworkAddress = '10.0.2.100'
 
-const addresses = [
+const addressOptions = [
   ...['--config-net', '--ipv4-only', '--interface', 'lo', '--ns-ifname', 'eth0', '--mac-addr', '02:00:00:00:00:01'],
-  ...['--address', ownAddress, '--netmask', '24', '--gateway', '10.0.2.2', '--no-dhcp']
+  ...['--address', privateNetworkAddress, '--netmask', '24', '--gateway', '10.0.2.2', '--no-dhcp']
 ]
 /** Without these options, pasta would open the machine's loopback to the program. */
-const closed = ['--no-map-gw', '--tcp-ns', 'none', '--udp-ns', 'none']
+const loopbackIsolationOptions = ['--no-map-gw', '--tcp-ns', 'none', '--udp-ns', 'none']
 
 /** Returns the options of pasta for the network namespace of a process. Only `ports` are forwarded into it. */
-export function toPastaOptions(pid: number, ports: readonly DirectPort[], isRoot: boolean): string[] {
+export function toPastaOptions(pid: number, ports: readonly ForwardedPort[], isRoot: boolean): string[] {
   const forwards = (['tcp', 'udp'] as const).flatMap(protocol => {
     const own = ports.filter(each => each.protocol === protocol)
     const specs = own.map(({ host, port, inner }) => `${host}/${port}:${inner}`)
@@ -30,5 +30,5 @@ export function toPastaOptions(pid: number, ports: readonly DirectPort[], isRoot
   // Started as root, pasta would switch to user 65534, which cannot enter the network namespace. Pasta may not even inspect the holder
   // process, so it receives the namespace as its standard input.
   const target = isRoot ? ['--runas', '0', '--no-netns-quit', '--netns', '/proc/self/fd/0'] : [`${pid}`]
-  return ['--foreground', '--quiet', ...addresses, ...closed, ...forwards, ...target]
+  return ['--foreground', '--quiet', ...addressOptions, ...loopbackIsolationOptions, ...forwards, ...target]
 }

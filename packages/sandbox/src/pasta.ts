@@ -4,40 +4,42 @@ import { spawn, type ChildProcess } from 'node:child_process'
 import { closeSync, openSync } from 'node:fs'
 import { setTimeout as delay } from 'node:timers/promises'
 import { errorCodeOf } from '@instar/core'
-import { hideDescriptors } from '@instar/simulator-runtime/confinement'
+import { maskInheritedFileDescriptors } from '@instar/simulator-runtime/confinement'
 import { findExecutable } from './executables.js'
-import { toPastaOptions, type DirectPort } from './pasta-arguments.js'
+import { toPastaOptions, type ForwardedPort } from './pasta-arguments.js'
 import { readProc } from './process-table.js'
 import { assertSpawned } from './service-process.js'
 
 /** A shell wrapper that kills pasta's process group when its stdin closes. Otherwise pasta would outlive a crashed peer, and keep its ports. */
-const leash = 'exec 3<&0; (trap "" TERM; read -r _ <&3; kill -KILL 0) > /dev/null 2>&1 & exec "$@" 3<&- < "$0"'
-const restartMs = 1000
+const killWithPeerScript =
+  'exec 3<&0; (trap "" TERM; read -r _ <&3; kill -KILL 0) > /dev/null 2>&1 & exec "$@" 3<&- < "$0"'
+const restartDelayMs = 1000
 const startMsMax = 30_000
 
 /** Keeps pasta running for one network. */
 export class Pasta {
-  readonly #words: readonly string[]
+  readonly #arguments: readonly string[]
   #child: ChildProcess | undefined
   #ended: Promise<unknown> = Promise.resolve()
   #output = ''
   #restart: NodeJS.Timeout | undefined
   #isWanted = false
 
-  private constructor(words: readonly string[]) {
-    this.#words = words
+  private constructor(args: readonly string[]) {
+    this.#arguments = args
   }
 
   /** Starts pasta for the network namespace of a process, and waits until the default route exists. @throws with advice for the operator */
-  static async start(pid: number, ports: readonly DirectPort[]): Promise<Pasta> {
+  static async start(pid: number, ports: readonly ForwardedPort[]): Promise<Pasta> {
     const options = toPastaOptions(pid, ports, process.getuid?.() === 0)
     const pasta = new Pasta([`/proc/${pid}/ns/net`, findPasta(), ...options])
     pasta.#spawn()
     for (const lateAt = performance.now() + startMsMax; !/^eth0\t0{8}\t/m.test(readProc(`${pid}/net/route`));) {
       if (pasta.#child === undefined || performance.now() > lateAt) {
         await pasta.stop()
-        const said = pasta.#output.split('\n').findLast(line => line !== '' && !line.includes('syslog')) ?? 'no message'
-        throw new Error(`pasta does not start (${said}): update the package passt`)
+        const lastLine =
+          pasta.#output.split('\n').findLast(line => line !== '' && !line.includes('syslog')) ?? 'no message'
+        throw new Error(`pasta does not start (${lastLine}): update the package passt`)
       }
       await delay(5)
     }
@@ -54,9 +56,9 @@ export class Pasta {
   }
 
   #spawn(): void {
-    const stdio = ['pipe', 'ignore', 'pipe', ...hideDescriptors(3)] as const
+    const stdio = ['pipe', 'ignore', 'pipe', ...maskInheritedFileDescriptors(3)] as const
     const options = { cwd: '/', env: {}, stdio: [...stdio], detached: true }
-    const child = assertSpawned(spawn('/bin/sh', ['-c', leash, ...this.#words], options))
+    const child = assertSpawned(spawn('/bin/sh', ['-c', killWithPeerScript, ...this.#arguments], options))
     this.#child = child
     child.stderr?.on('data', (chunk: Buffer) => (this.#output = (this.#output + chunk.toString()).slice(-2000)))
     this.#ended = new Promise(resolve => child.once('close', resolve)).then(() => {
@@ -74,7 +76,7 @@ export class Pasta {
         // The machine cannot start another process at the moment, so retry later.
         this.#maybeRestart()
       }
-    }, restartMs)
+    }, restartDelayMs)
   }
 }
 

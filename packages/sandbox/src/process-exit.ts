@@ -1,4 +1,4 @@
-import { explainingLine } from '@instar/core'
+import { extractErrorLine } from '@instar/core'
 
 /** How a process ended. */
 export interface ProcessExit {
@@ -19,6 +19,6 @@ export function describeProcessExit(exit: ProcessExit): string {
   const how = exit.signal ?? (exit.code === null ? 'it could not be started' : `exit code ${exit.code}`)
   // After a signal, the last lines of stdout are usually ordinary log lines.
   const printed = exit.signal === null ? exit.lastLines?.join('\n') : undefined
-  const message = exit.reported ?? (explainingLine(exit.lastStderr) || explainingLine(printed ?? ''))
+  const message = exit.reported ?? (extractErrorLine(exit.lastStderr) || extractErrorLine(printed ?? ''))
   return `${how}${message === '' ? '' : `, ${message}`}${exit.hint === undefined ? '' : ` (${exit.hint})`}`
 }

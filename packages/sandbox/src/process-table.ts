@@ -13,19 +13,19 @@ export interface ProcessEntry {
 }
 
 export const hasProcessTable = process.platform === 'linux'
-const descriptorsPerTurn = 200
+const descriptorsPerBatch = 200
 
 export function listProcesses(): ProcessEntry[] {
   if (!hasProcessTable) return []
-  return readdirSync('/proc').flatMap(name => (/^\d+$/.test(name) ? (findProcess(Number(name)) ?? []) : []))
+  return readdirSync('/proc').flatMap(name => (/^\d+$/.test(name) ? (findProcessEntry(Number(name)) ?? []) : []))
 }
 
 /** Returns `undefined` if the process does not exist or has ended. */
-export function findProcess(pid: number): ProcessEntry | undefined {
+export function findProcessEntry(pid: number): ProcessEntry | undefined {
   // Read as UTF-8, which Node does twice as fast. Speed matters, because stopping a program waits for the list of all processes.
   const stat = readProc(`${pid}/stat`, 'utf8')
   if (stat === '') return undefined
-  const fields = statFields(stat)
+  const fields = splitProcStatFields(stat)
   // The zombie state applies only to the main thread. Check the thread count too, because other threads may still hold file locks.
   const hasEnded = (fields[0] === 'Z' || fields[0] === 'X') && Number(fields[17]) <= 1
   if (hasEnded) return undefined
@@ -33,23 +33,23 @@ export function findProcess(pid: number): ProcessEntry | undefined {
 }
 
 /** Lists the processes that the main thread of a process has started, oldest first. */
-export function childrenOf(pid: number): number[] {
+export function listChildPids(pid: number): number[] {
   return readProc(`${pid}/task/${pid}/children`).split(' ').filter(Boolean).map(Number)
 }
 
 /** Lists the children of a process, their children, and so on. */
-export function descendantsOf(pid: number): number[] {
-  return childrenOf(pid).flatMap(child => [child, ...descendantsOf(child)])
+export function listDescendantPids(pid: number): number[] {
+  return listChildPids(pid).flatMap(child => [child, ...listDescendantPids(child)])
 }
 
 /** Returns the inode numbers of all files that these processes can write to. Undefined if the system hides some of them. */
-export async function findOpenInodes(pids: readonly number[]): Promise<Set<number> | undefined> {
+export async function findWritableInodes(pids: readonly number[]): Promise<Set<number> | undefined> {
   const inodes = new Set<number>()
   try {
     for (const pid of pids) {
-      for (const [i, descriptor] of (unlessEnded(() => readdirSync(`/proc/${pid}/fdinfo`)) ?? []).entries()) {
-        if (i % descriptorsPerTurn === 0) await nextTurn()
-        const info = unlessEnded(() => readFileSync(`/proc/${pid}/fdinfo/${descriptor}`, 'utf8'))
+      for (const [i, descriptor] of (unlessProcessExited(() => readdirSync(`/proc/${pid}/fdinfo`)) ?? []).entries()) {
+        if (i % descriptorsPerBatch === 0) await nextTurn()
+        const info = unlessProcessExited(() => readFileSync(`/proc/${pid}/fdinfo/${descriptor}`, 'utf8'))
         if (info === undefined) continue
         // Give up if the inode is missing, as before Linux 5.14, or if an io_uring has registered files, which have no descriptor.
         const [, inode] = /^ino:\s+(\d+)$/m.exec(info) ?? []
@@ -58,7 +58,7 @@ export async function findOpenInodes(pids: readonly number[]): Promise<Set<numbe
       }
       const maps = readProc(`${pid}/maps`, 'utf8')
       // The descriptor list and the memory map are also empty if only the main thread has exited. The open files are then unknown.
-      if (maps === '' && findProcess(pid) !== undefined) return undefined
+      if (maps === '' && findProcessEntry(pid) !== undefined) return undefined
       for (const [, inode] of maps.matchAll(/^\S+ .w.s \S+ \S+ (\d+)/gm)) inodes.add(Number(inode))
     }
     return inodes
@@ -69,7 +69,7 @@ export async function findOpenInodes(pids: readonly number[]): Promise<Set<numbe
 }
 
 /** Lists the listening TCP sockets in the network namespace of a process. */
-export function listenersOf(pid: number): Array<{ port: number; inode: number; isLoopback: boolean }> {
+export function listTcpListeners(pid: number): Array<{ port: number; inode: number; isLoopback: boolean }> {
   const table = readProc(`${pid}/net/tcp`) + readProc(`${pid}/net/tcp6`)
   return Array.from(table.matchAll(/: (\w+):(\w+) \S+ 0A(?: +\S+){5} +(\d+)/g), ([, address = '', port, inode]) => ({
     port: Number(`0x${port}`),
@@ -79,13 +79,13 @@ export function listenersOf(pid: number): Array<{ port: number; inode: number; i
 }
 
 /** Whether a process has a handler for a signal, or waits for it. Linux does not deliver any other signal to PID 1 of a container. */
-export function takesSignal(pid: number, signal: NodeJS.Signals): boolean {
+export function isSignalHandled(pid: number, signal: NodeJS.Signals): boolean {
   const masks = readProc(`${pid}/status`).match(/(?<=^Sig(Cgt|Blk):\t)\w+/gm) ?? []
   const bit = 1n << BigInt(constants.signals[signal] - 1)
   return masks.some(mask => (BigInt(`0x${mask}`) & bit) !== 0n) || readProc(`${pid}/wchan`).includes('sigtimedwait')
 }
 
-function unlessEnded<T>(read: () => T): T | undefined {
+function unlessProcessExited<T>(read: () => T): T | undefined {
   try {
     return read()
   } catch (thrown) {
@@ -113,7 +113,7 @@ export function readProc(path: string, encoding: 'latin1' | 'utf8' = 'latin1'): 
  * Splits the text of a `/proc/<pid>/stat` file. The result begins with the third field, the state of the process. The second field is the
  * program's name in parentheses, which can contain any characters.
  */
-export function statFields(stat: string): readonly string[] {
+export function splitProcStatFields(stat: string): readonly string[] {
   return stat.slice(stat.lastIndexOf(')') + 2).split(' ')
 }
 
@@ -125,7 +125,7 @@ export function killHostAndHelpers(hostPid: number): void {
   // `kill` would interpret -0 as the caller's own process group, and -1 as all processes.
   if (hostPid <= 1) return
   // The host's group comes last, because the host itself may be the caller.
-  for (const target of [...helpersOf(hostPid), -hostPid])
+  for (const target of [...listHelperPids(hostPid), -hostPid])
     try {
       process.kill(target, 'SIGKILL')
     } catch {
@@ -134,7 +134,7 @@ export function killHostAndHelpers(hostPid: number): void {
 }
 
 /** Lists the other processes of the host's session. Some of them, such as those under `timeout`, have left the host's process group. */
-function helpersOf(hostPid: number): number[] {
+function listHelperPids(hostPid: number): number[] {
   try {
     return listProcesses().flatMap(({ pid, session }) => (session === hostPid && pid !== hostPid ? [pid] : []))
   } catch {

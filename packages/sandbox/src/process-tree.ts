@@ -5,24 +5,24 @@
 // - The process's parent, or another process in the same session, belongs to the command.
 
 import { setTimeout } from 'node:timers/promises'
-import { backoffMs } from '@instar/core'
+import { computeBackoffMs } from '@instar/core'
 import { hasProcessTable, listProcesses, readProc, type ProcessEntry } from './process-table.js'
 
 /** The environment variable with the id of a command. Child processes inherit it. */
-export const idVariable = 'INSTAR_COMMAND_ID'
+export const commandIdVariable = 'INSTAR_COMMAND_ID'
 
-export interface TreeRoot {
+export interface ProcessTreeRoot {
   readonly id: string
   /** The id of the command's root process. Unknown if the peer crashed while starting the command. */
   readonly pid?: number | undefined
   readonly startTicks?: number | undefined
 }
 
-const polls = { retryMinMs: 2, retryMaxMs: 100 }
+const pollBackoff = { retryMinMs: 2, retryMaxMs: 100 }
 
 /** All processes that one command has started, directly or not. */
 export class ProcessTree {
-  readonly #root: TreeRoot
+  readonly #root: ProcessTreeRoot
   /** Maps each process id in the tree to its start time, so that a process is still recognized after its parent exits. */
   readonly #known = new Map<number, number | undefined>()
   readonly #isOwnChild: boolean
@@ -31,7 +31,7 @@ export class ProcessTree {
    * @param origin - `child` if this process spawned the command, `recorded` if the command's record was read from disk. A recorded process
    *   id may have been reused by an unrelated process.
    */
-  constructor(root: TreeRoot, origin: 'child' | 'recorded') {
+  constructor(root: ProcessTreeRoot, origin: 'child' | 'recorded') {
     this.#root = root
     this.#isOwnChild = origin === 'child'
     if (root.pid !== undefined) this.#known.set(root.pid, root.startTicks)
@@ -41,7 +41,7 @@ export class ProcessTree {
   members(): number[] {
     const { pid, startTicks = 0 } = this.#root
     const ownSessions = this.#isOwnChild && pid !== undefined ? [pid] : []
-    if (!hasProcessTable) return ownSessions.map(each => -each).filter(group => send(group, 0))
+    if (!hasProcessTable) return ownSessions.map(each => -each).filter(group => sendSignal(group, 0))
     const others = new Set(listProcesses().filter(each => each.startTicks >= startTicks && each.pid !== process.pid))
     const sessions = new Set(ownSessions)
     const members = new Set<number>()
@@ -59,13 +59,14 @@ export class ProcessTree {
   }
 
   /** Sends signals to every process that the predicate selects, and returns the number of those processes. */
-  signal(signals: ReadonlyArray<NodeJS.Signals | 0>, isMeant = (_pid: number) => true): number {
-    return this.members().filter(pid => isMeant(pid) && signals.every(signal => send(pid, signal))).length
+  signal(signals: ReadonlyArray<NodeJS.Signals | 0>, isSelected = (_pid: number) => true): number {
+    return this.members().filter(pid => isSelected(pid) && signals.every(signal => sendSignal(pid, signal))).length
   }
 
   /** Waits until no process is left. Kills the processes as soon as `mustKill` returns true. */
-  async gone(mustKill: () => boolean): Promise<void> {
-    for (let poll = 1; this.#hasMembers(mustKill() ? 'SIGKILL' : 0); poll++) await setTimeout(backoffMs(polls, poll))
+  async waitUntilEmpty(mustKill: () => boolean): Promise<void> {
+    for (let poll = 1; this.#hasMembers(mustKill() ? 'SIGKILL' : 0); poll++)
+      await setTimeout(computeBackoffMs(pollBackoff, poll))
   }
 
   #hasMembers(signal: NodeJS.Signals | 0): boolean {
@@ -82,13 +83,13 @@ export class ProcessTree {
     const { id } = this.#root
     return (
       this.#known.get(pid) === startTicks ||
-      readProc(`${pid}/environ`).split('\0').includes(`${idVariable}=${id}`) ||
+      readProc(`${pid}/environ`).split('\0').includes(`${commandIdVariable}=${id}`) ||
       readProc(`${pid}/cgroup`).includes(id)
     )
   }
 }
 
-function send(pid: number, signal: NodeJS.Signals | 0): boolean {
+function sendSignal(pid: number, signal: NodeJS.Signals | 0): boolean {
   try {
     return process.kill(pid, signal)
   } catch {

@@ -13,15 +13,17 @@ export type Redact = <T>(data: T) => T
  * Creates a function that redacts configuration values, in case the service prints a secret by accident. It cannot find a value that the
  * code has encoded or split.
  */
-export function createRedaction(values: ConfigValues = {}): Redact {
+export function createRedactor(values: ConfigValues = {}): Redact {
   const secrets = Object.entries(values)
     // The address of an endpoint and the path of a folder are not secret, and messages must show them.
     .filter(([name]) => !/^(endpoint|folder)\./.test(name))
-    .flatMap(([name, value]) => [...new Set(formsOf(value))].map(text => ({ name, text })))
+    .flatMap(([name, value]) => [...new Set(listPrintedForms(value))].map(text => ({ name, text })))
     .filter(({ text }) => text.length >= lengthMin)
 
   function redactText(text: string): string {
-    const found = secrets.flatMap(secret => placesOf(secret.text, text).map(place => ({ ...place, name: secret.name })))
+    const found = secrets.flatMap(secret =>
+      findOccurrences(secret.text, text).map(place => ({ ...place, name: secret.name }))
+    )
     let redacted = ''
     let done = 0
     // Values can overlap, such as two URLs for one server. The placeholder is named after the longest match.
@@ -43,9 +45,9 @@ export function createRedaction(values: ConfigValues = {}): Redact {
 }
 
 /** Returns the forms in which a value may appear in output: its individual lines, its JSON encoding and, for a URL, its password. */
-function formsOf(value: string): string[] {
+function listPrintedForms(value: string): string[] {
   const database = toDatabaseBinding(value)
-  if (database !== undefined) return database.password ? [...formsOf(database.url), database.password] : []
+  if (database !== undefined) return database.password ? [...listPrintedForms(database.url), database.password] : []
   return [
     ...value.split('\n').map(line => line.trim()),
     JSON.stringify(value).slice(1, -1),
@@ -53,7 +55,7 @@ function formsOf(value: string): string[] {
   ]
 }
 
-function placesOf(secret: string, text: string): Array<{ readonly start: number; readonly end: number }> {
+function findOccurrences(secret: string, text: string): Array<{ readonly start: number; readonly end: number }> {
   const prefix = secret.slice(0, prefixLength)
   const places = []
   for (let start = text.indexOf(prefix); start !== -1; start = text.indexOf(prefix, start + 1)) {

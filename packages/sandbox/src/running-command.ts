@@ -1,10 +1,17 @@
 import { addAbortListener } from 'node:events'
 import { setTimeout as delay } from 'node:timers/promises'
-import { defined, raiseWords } from '@instar/core'
+import { formatRaiseTimeoutHint, omitUndefined } from '@instar/core'
 import type { Logger } from 'pino'
 import type { HostOutput } from './host-output.js'
 import type { ProcessExit } from './process-exit.js'
-import { descendantsOf, findOpenInodes, findProcess, listenersOf, readProc, takesSignal } from './process-table.js'
+import {
+  findProcessEntry,
+  findWritableInodes,
+  isSignalHandled,
+  listDescendantPids,
+  listTcpListeners,
+  readProc
+} from './process-table.js'
 import type { ProcessTree } from './process-tree.js'
 import { findServerProcesses, type ServerProcess } from './server-processes.js'
 import type { ServiceProcess } from './service-process.js'
@@ -23,7 +30,7 @@ interface RunningCommandInit {
 }
 
 /** How long to wait for remaining output after the exit. An untracked child process could keep the pipes open forever. */
-const lastOutputMs = 1000
+const lastOutputTimeoutMs = 1000
 const wakeAfterMs = 1000
 
 /** A program or a migration, together with all processes that it has started. */
@@ -50,7 +57,7 @@ export class RunningCommand {
     this.#started = init.started
     this.#tree = init.tree
     this.#log = init.log
-    this.exited = this.#follow(init)
+    this.exited = this.#waitForExit(init)
   }
 
   /**
@@ -60,12 +67,12 @@ export class RunningCommand {
   async stop(graceMs: number): Promise<ProcessExit> {
     if (this.#phase === 'running') {
       this.#phase = 'stopping'
-      this.#askToEnd()
+      this.#sendStopSignal()
     }
     const timer = setTimeout(() => {
       this.#log.warn(
         { graceMs },
-        `killing a program that has not ended in time, and may still be saving ${raiseWords('limitFactor', '--stop-timeout')}`
+        `killing a program that has not ended in time, and may still be saving ${formatRaiseTimeoutHint('limitFactor', '--stop-timeout')}`
       )
       void this.kill()
     }, graceMs)
@@ -120,10 +127,10 @@ export class RunningCommand {
   /** Lists the TCP ports on which the processes listen. A container's loopback ports are left out, because no other container can reach them. */
   async ports(): Promise<number[]> {
     const pid = this.#started.pid()
-    const listeners = listenersOf(pid).filter(each => !each.isLoopback || this.runtimePid() === undefined)
+    const listeners = listTcpListeners(pid).filter(each => !each.isLoopback || this.runtimePid() === undefined)
     // Until the command begins, its wrapper may still be in the machine's network.
     if (listeners.length === 0 || pid === this.#started.wrapper) return []
-    const open = await findOpenInodes(this.#tree.members())
+    const open = await findWritableInodes(this.#tree.members())
     return listeners.filter(each => open?.has(each.inode) !== false).map(each => each.port)
   }
 
@@ -132,16 +139,16 @@ export class RunningCommand {
     return findServerProcesses(this.#tree.members(), names)
   }
 
-  #askToEnd(): void {
+  #sendStopSignal(): void {
     const { stopSignal } = this.#started
     // A stopped process handles SIGTERM only after it continues. It can then still save its data.
     if (stopSignal === undefined) return this.#signal('SIGTERM', 'SIGCONT')
     try {
       const pid = this.#started.pid()
-      const isDeaf = this.runtimePid() !== undefined && !takesSignal(pid, stopSignal)
+      const ignoresSignal = this.runtimePid() !== undefined && !isSignalHandled(pid, stopSignal)
       process.kill(pid, stopSignal)
       // Ignore errors, because the container is killed anyway when the grace period ends.
-      if (isDeaf) return void this.#endBelow(pid).catch(() => undefined)
+      if (ignoresSignal) return void this.#terminateDescendants(pid).catch(() => undefined)
     } catch {
       // The command has just ended.
     }
@@ -152,12 +159,12 @@ export class RunningCommand {
    * Terminates the descendants of a PID 1 that ignores the stop signal, as a shell does. Docker would instead make callers wait for the
    * whole timeout, and then kill the server below that shell.
    */
-  async #endBelow(first: number): Promise<void> {
-    const others = descendantsOf(first)
+  async #terminateDescendants(first: number): Promise<void> {
+    const others = listDescendantPids(first)
     // Suspend the shell first. If it exited with its child, Linux would kill the other processes while they save their data.
     process.kill(first, 'SIGSTOP')
     this.#tree.signal(['SIGTERM', 'SIGCONT'], pid => others.includes(pid))
-    while (this.#phase === 'stopping' && others.some(findProcess)) await delay(5)
+    while (this.#phase === 'stopping' && others.some(findProcessEntry)) await delay(5)
     await this.kill()
   }
 
@@ -166,34 +173,34 @@ export class RunningCommand {
       // Spare bubblewrap, except with SIGKILL, because it must report the command's exit status.
       this.#tree.signal(signals, pid => signals.includes('SIGKILL') || pid !== this.#started.wrapper)
     } catch {
-      // Listing the process tree fails while too many files are open. Signal only the root process; `#follow` kills the rest later.
+      // Listing the process tree fails while too many files are open. Signal only the root process; `#waitForExit` kills the rest later.
       for (const signal of signals) this.#started.child.kill(signal)
     }
   }
 
-  async #follow({ started, tree, output, onGone, afterwards }: RunningCommandInit): Promise<ProcessExit> {
+  async #waitForExit({ started, tree, output, onGone, afterwards }: RunningCommandInit): Promise<ProcessExit> {
     const { child } = started
     const begun = performance.now()
     const closed = Promise.all(
       [child.stdout, child.stderr].map(async each => each && new Promise(resolve => each.once('close', resolve)))
     )
-    const ending = await started.ended
+    const status = await started.ended
     const uptimeMs = performance.now() - begun
     // A shell that is an image's main process exits without forwarding the stop signal, so signal the remaining processes.
     if (this.#phase === 'stopping' && started.stopSignal !== undefined) this.#signal('SIGTERM')
-    if (started.isEnding?.() !== true) await tree.gone(() => this.#phase !== 'stopping')
+    if (started.isEnding?.() !== true) await tree.waitUntilEmpty(() => this.#phase !== 'stopping')
     await started.kill()
     this.#phase = 'gone'
-    await Promise.race([closed, delay(lastOutputMs, undefined, { ref: false })])
+    await Promise.race([closed, delay(lastOutputTimeoutMs, undefined, { ref: false })])
     child.stdout?.destroy()
     child.stderr?.destroy()
     await afterwards?.()
     const exit = {
-      ...ending,
+      ...status,
       lastStderr: output.lastStderr(),
       lastLines: output.lastLines(),
       uptimeMs
     }
-    return { ...exit, ...defined({ reported: onGone(exit), hint: started.hintFor(exit.lastLines.join('\n')) }) }
+    return { ...exit, ...omitUndefined({ reported: onGone(exit), hint: started.hintFor(exit.lastLines.join('\n')) }) }
   }
 }

@@ -2,25 +2,25 @@
 
 import { resolve } from 'node:path'
 import { invariant } from '@instar/core'
-import { isInside, type DataPaths } from '@instar/disk'
+import { isInsideFolder, type DataPaths } from '@instar/disk'
 import { systemPath } from './executables.js'
-import { runtimeFolder, toProcess, toRuntimeFiles } from './images/container-spec.js'
-import { rootPath, type ImageRoot } from './images/image-root.js'
-import { pinSubpaths } from './images/subpaths.js'
-import { toOverlayPrefix } from './live-mounts.js'
-import type { Machine } from './machine.js'
-import { networkFiles } from './namespaces.js'
-import { oneUserFilter, toImageOptions } from './one-user/faked-root.js'
-import { idVariable } from './process-tree.js'
-import { placeOf, sourceOf, toMountOptions, type View } from './sandbox-view.js'
-import type { Reach, Sandbox, ServiceCommand } from './service-command.js'
-import { inTerminal } from './terminal.js'
+import { buildOciRuntimeFiles, crunRuntimeFolder, toOciProcess } from './images/container-spec.js'
+import { imageRootMountPoint, type ImageRoot } from './images/image-root.js'
+import { prepareSubpathMounts } from './images/subpaths.js'
+import { toOverlayCommandPrefix } from './live-mounts.js'
+import type { MachineInfo } from './machine.js'
+import { networkConfigFiles } from './namespaces.js'
+import { buildSingleUserSeccompFilter, toSingleUserImageOptions } from './one-user/faked-root.js'
+import { commandIdVariable } from './process-tree.js'
+import { mountSourceOf, mountTargetOf, type SandboxView, toBubblewrapMountOptions } from './sandbox-view.js'
+import type { SandboxAccess, SandboxConfig, ServiceCommand } from './service-command.js'
+import { wrapInTerminal } from './terminal.js'
 
 /** The paths of the operator's setting, the folders with keys, and the folders of Instar itself. */
 type NamedPaths = Partial<Record<'read' | 'write' | 'hide' | 'keys' | 'installed', readonly string[] | undefined>>
 
 /** Decides which paths all sandboxes of a peer mount, and which they hide. */
-export function toSandbox(peer: DataPaths, named: NamedPaths, machine: Machine): Sandbox {
+export function buildSandboxConfig(peer: DataPaths, named: NamedPaths, machine: MachineInfo): SandboxConfig {
   const { hide = [], keys = [], installed = [] } = named
   const [read = [], write = []] = [named.read, named.write].map(each => each?.map(path => resolve(path)))
   const secrets = [...machine.privatePaths('/etc'), ...machine.privatePaths('/usr/local')]
@@ -33,7 +33,7 @@ export function toSandbox(peer: DataPaths, named: NamedPaths, machine: Machine):
     home: peer.home,
     hide: [
       ...[peer.root, ...machine.homesOfUser(), ...keys, ...hide].flatMap(each => [each, ...machine.allPathsOf(each)]),
-      ...secrets.filter(path => ![...read, ...write].some(granted => isInside(granted, path)))
+      ...secrets.filter(path => ![...read, ...write].some(granted => isInsideFolder(granted, path)))
     ],
     hostile: [peer.state, peer.scratch, peer.home, ...write]
   }
@@ -45,36 +45,41 @@ export function toSandbox(peer: DataPaths, named: NamedPaths, machine: Machine):
  * @param isBlocked whether the command waits for a byte from one more pipe
  * @throws if a path is missing, or a variable contains a null character
  */
-export function toLaunch(command: ServiceCommand, sandbox: Sandbox, machine: Machine, isBlocked: boolean) {
+export function buildSandboxLaunch(
+  command: ServiceCommand,
+  sandbox: SandboxConfig,
+  machine: MachineInfo,
+  isBlocked: boolean
+) {
   const { env } = command
-  const reach = showCgroups(command)
+  const reach = addCgroupMount(command)
   const { namespaces, container } = reach
   const [argsAt, infoAt, statusAt] = [command.stdio.length, command.stdio.length + 1, command.stdio.length + 2]
   const mounted: string[] = []
-  const view = toView(sandbox, reach, machine)
-  const inner = enterImage({ ...command, reach }, sandbox, machine, view, statusAt + 1)
+  const view = buildSandboxView(sandbox, reach, machine)
+  const inner = buildInnerCommand({ ...command, reach }, sandbox, machine, view, statusAt + 1)
   const overlaid: string[] = []
   const overlay = (folder: string): string => {
     invariant(namespaces !== undefined, 'a rehearsal reads live folders only in namespaces')
-    return `${namespaces.pathOfStage()}/${overlaid.push(folder) - 1}`
+    return `${namespaces.pathOfStagingFolder()}/${overlaid.push(folder) - 1}`
   }
-  const options = toArgs([
-    ...toMountOptions(view, machine, path => statusAt + inner.inputs.length + mounted.push(path), overlay),
-    ...processOptions(command, sandbox, machine),
+  const options = encodeBubblewrapArgs([
+    ...toBubblewrapMountOptions(view, machine, path => statusAt + inner.inputs.length + mounted.push(path), overlay),
+    ...toProcessOptions(command, sandbox, machine),
     ...inner.options,
     ...['--info-fd', `${infoAt}`, '--json-status-fd', `${statusAt}`],
     ...(isBlocked ? ['--block-fd', `${statusAt + inner.inputs.length + mounted.length + 1}`] : [])
   ])
   const enter = namespaces && [
-    ...namespaces.prefix(container?.network),
-    ...toOverlayPrefix(namespaces.pathOfStage(), overlaid)
+    ...namespaces.toEnterPrefix(container?.network),
+    ...toOverlayCommandPrefix(namespaces.pathOfStagingFolder(), overlaid)
   ]
   // Pass the environment through a pipe. On the command line, its secrets would be visible. As bubblewrap's own environment, `LD_PRELOAD`
   // would affect bubblewrap itself.
-  const bubblewrap = [...enterCgroup(command), ...(enter ?? []), ...sandbox.bubblewrap]
-  const words = [...bubblewrap, '--args', `${argsAt}`, '--', ...inTerminal(inner.words, command.terminal)]
+  const bubblewrap = [...toCgroupPrefix(command), ...(enter ?? []), ...sandbox.bubblewrap]
+  const words = [...bubblewrap, '--args', `${argsAt}`, '--', ...wrapInTerminal(inner.words, command.terminal)]
   const path = overlaid.length > 0 && { PATH: systemPath() }
-  const outer = { argv: words, cwd: '/', env: { ...path, [idVariable]: env[idVariable] } }
+  const outer = { argv: words, cwd: '/', env: { ...path, [commandIdVariable]: env[commandIdVariable] } }
   return { outer, view, options, inputs: inner.inputs, mounted, argsAt, statusAt }
 }
 
@@ -82,7 +87,7 @@ export function toLaunch(command: ServiceCommand, sandbox: Sandbox, machine: Mac
  * Builds the command line that starts a command in a running container. After the command's own file descriptors, crun expects a file that
  * contains `processText`.
  */
-export function toExecLaunch(command: ServiceCommand, machine: Machine) {
+export function buildContainerExecLaunch(command: ServiceCommand, machine: MachineInfo) {
   const { env, stdio, inside, reach: { namespaces, image, container } = {} } = command
   invariant(
     namespaces !== undefined && image !== undefined && container !== undefined,
@@ -90,28 +95,28 @@ export function toExecLaunch(command: ServiceCommand, machine: Machine) {
   )
   // If the container does not run, `nsenter` fails.
   const enter = [
-    ...namespaces.prefix(container.network),
+    ...namespaces.toEnterPrefix(container.network),
     'nsenter',
     `--target=${inside?.runtimePid?.() ?? 0}`,
     '--mount',
     '--pid'
   ]
-  const exec = [...crun(machine), 'exec', '--process', `/dev/fd/${stdio.length}`, containerName]
+  const exec = [...toCrunCommand(machine), 'exec', '--process', `/dev/fd/${stdio.length}`, containerName]
   // Feed stdin through a real pipe. The command can open /dev/stdin and /dev/stdout only if they are pipes, and Node would use sockets.
   const needsPipes = stdio[0] === 'pipe' && command.terminal === undefined
   const input = needsPipes ? ['/bin/sh', '-c', '{ cat <&9 2>&- & } 9<&0 | "$@"', 'sh'] : []
-  const argv = [...input, ...enterCgroup(command), ...enter, '--', ...inTerminal(exec, command.terminal)]
-  const outer = { argv, cwd: '/', env: { PATH: systemPath(), [idVariable]: env[idVariable] } }
-  return { outer, processText: JSON.stringify(toProcess(command, image, container)), needsPipes, namespaces }
+  const argv = [...input, ...toCgroupPrefix(command), ...enter, '--', ...wrapInTerminal(exec, command.terminal)]
+  const outer = { argv, cwd: '/', env: { PATH: systemPath(), [commandIdVariable]: env[commandIdVariable] } }
+  return { outer, processText: JSON.stringify(toOciProcess(command, image, container)), needsPipes, namespaces }
 }
 
 /** Returns a command prefix that moves the command into its cgroup before it forks. */
-function enterCgroup({ cgroup }: ServiceCommand): string[] {
+function toCgroupPrefix({ cgroup }: ServiceCommand): string[] {
   return cgroup === undefined ? [] : ['/bin/sh', '-c', 'echo 0 > "$0" && exec "$@"', `${cgroup.folder}/cgroup.procs`]
 }
 
 /** Mounts the cgroup files into a container, because runtimes such as Java and Node choose their heap size from the limits there. */
-function showCgroups({ cgroup, reach = {} }: ServiceCommand): Reach {
+function addCgroupMount({ cgroup, reach = {} }: ServiceCommand): SandboxAccess {
   const { read = [], image, container } = reach
   // With SYS_ADMIN, the container could make the mount writable, and change the cgroup of the peer.
   if (!cgroup || !image || !container?.limits || container.capabilities?.includes('SYS_ADMIN')) return reach
@@ -124,35 +129,45 @@ function showCgroups({ cgroup, reach = {} }: ServiceCommand): Reach {
  * Returns the command line to run inside the sandbox, extra options for bubblewrap, and the contents of the input pipes. The file
  * descriptors of these pipes start at `at`.
  */
-function enterImage(command: ServiceCommand, sandbox: Sandbox, machine: Machine, view: View, at: number) {
+function buildInnerCommand(
+  command: ServiceCommand,
+  sandbox: SandboxConfig,
+  machine: MachineInfo,
+  view: SandboxView,
+  at: number
+) {
   const { argv, cwd = '/', env, reach: { namespaces, image, container } = {} } = command
   if (namespaces === undefined || image === undefined) return { words: argv, options: [], inputs: [] }
-  const shown = [...view.read, ...view.write].map(placeOf)
+  const shown = [...view.read, ...view.write].map(mountTargetOf)
   const paths = sandbox.granted.filter(path => shown.includes(path)).map(path => ({ from: path, to: path }))
   if (container !== undefined) {
     // Mark read-only sources as read-only again. Unlike bubblewrap, crun could make a read-only mount of the sandbox writable.
-    const writable = [...view.write, ...overlaysOf(command.reach)].map(placeOf)
+    const writable = [...view.write, ...listOverlayMounts(command.reach)].map(mountTargetOf)
     const limit = (each: ImageRoot['mounts'][number]) =>
       writable.includes(each.from) ? each : { ...each, isReadOnly: true }
-    const { image: root, prefix } = pinSubpaths({ ...image, mounts: [...paths, ...image.mounts].map(limit) })
-    const texts = toRuntimeFiles(command, root, container, container.network !== 'machine')
+    const { image: root, prefix } = prepareSubpathMounts({ ...image, mounts: [...paths, ...image.mounts].map(limit) })
+    const texts = buildOciRuntimeFiles(command, root, container, container.network !== 'machine')
     return {
-      words: [...prefix, ...crun(machine), 'run', '--bundle', runtimeFolder, containerName],
+      words: [...prefix, ...toCrunCommand(machine), 'run', '--bundle', crunRuntimeFolder, containerName],
       options: [
-        ...texts.flatMap(([name], i) => ['--perms', '644', '--file', `${at + i}`, `${runtimeFolder}/${name}`]),
+        ...texts.flatMap(([name], i) => ['--perms', '644', '--file', `${at + i}`, `${crunRuntimeFolder}/${name}`]),
         ...Object.values(container.devices ?? {}).flatMap(path => ['--dev-bind', path, path])
       ],
       inputs: texts.map(([, content]) => Buffer.from(content))
     }
   }
-  const files = networkFiles.map(name => ({ from: `/instar/${name}`, to: `/etc/${name}` }))
+  const files = networkConfigFiles.map(name => ({ from: `/instar/${name}`, to: `/etc/${name}` }))
   // A file that the authors have mounted replaces the peer's file.
   const mounts = [...files, ...paths, ...image.mounts]
-  const options = toImageOptions({ ...image, mounts }, namespaces.fromOutside(namespaces.pathOfRoot(image.name)), cwd)
+  const options = toSingleUserImageOptions(
+    { ...image, mounts },
+    namespaces.toOutsidePath(namespaces.pathOfRoot(image.name)),
+    cwd
+  )
   return {
-    words: [bubblewrapOf(sandbox, machine), '--args', `${at}`, '--seccomp', `${at + 1}`, '--', ...argv],
+    words: [resolveBubblewrapPath(sandbox, machine), '--args', `${at}`, '--seccomp', `${at + 1}`, '--', ...argv],
     options: [],
-    inputs: [toArgs([...options, ...toEnvironmentOptions(env)]), oneUserFilter()]
+    inputs: [encodeBubblewrapArgs([...options, ...toEnvironmentOptions(env)]), buildSingleUserSeccompFilter()]
   }
 }
 
@@ -160,25 +175,27 @@ function enterImage(command: ServiceCommand, sandbox: Sandbox, machine: Machine,
 const containerName = 'service'
 
 /** Returns the base command line of crun. Its cgroup manager is disabled, because the launcher already limits the whole sandbox. */
-function crun(machine: Machine): string[] {
-  return [machine.findCrun(), '--root', `${runtimeFolder}/state`, '--cgroup-manager=disabled']
+function toCrunCommand(machine: MachineInfo): string[] {
+  return [machine.findCrun(), '--root', `${crunRuntimeFolder}/state`, '--cgroup-manager=disabled']
 }
 
-function toArgs(options: readonly string[]): Buffer {
+function encodeBubblewrapArgs(options: readonly string[]): Buffer {
   if (options.some(each => each.includes('\0'))) throw new Error('its environment contains a null character')
   return Buffer.from(`${options.join('\0')}\0`)
 }
 
-function bubblewrapOf({ bubblewrap }: Sandbox, machine: Machine): string {
+function resolveBubblewrapPath({ bubblewrap }: SandboxConfig, machine: MachineInfo): string {
   return machine.realPath(bubblewrap.at(-1) ?? '')
 }
 
 /** Decides which paths one command can read and write. */
-export function toView(sandbox: Sandbox, reach: Reach, machine: Machine): View {
+export function buildSandboxView(sandbox: SandboxConfig, reach: SandboxAccess, machine: MachineInfo): SandboxView {
   const { write = [], temporary = [], hide = [], isRehearsal } = reach
   const read = [
     ...(reach.read ?? []),
-    ...(reach.image === undefined ? [] : [reach.container ? machine.findCrun() : bubblewrapOf(sandbox, machine)])
+    ...(reach.image === undefined
+      ? []
+      : [reach.container ? machine.findCrun() : resolveBubblewrapPath(sandbox, machine)])
   ]
   const { home, hostile } = sandbox
   const present = (list: readonly string[]): string[] => list.filter(machine.exists)
@@ -187,17 +204,17 @@ export function toView(sandbox: Sandbox, reach: Reach, machine: Machine): View {
     // Use the mount form that follows no symbolic link, because an earlier process of the service could have replaced any of these paths with one.
     write: write.map(each => (typeof each === 'string' ? { from: each, to: each } : each)),
     // Hide /sys/fs/cgroup from crun, which refuses to run on a machine with both cgroups v1 and v2, even if it uses neither.
-    temporary: ['/tmp', '/var/tmp', ...temporary, ...(reach.container ? [runtimeFolder, '/sys/fs/cgroup'] : [])],
+    temporary: ['/tmp', '/var/tmp', ...temporary, ...(reach.container ? [crunRuntimeFolder, '/sys/fs/cgroup'] : [])],
     hide: [...sandbox.hide, ...hide],
-    shared: [...sharedOf(reach, machine), ...overlaysOf(reach)],
+    shared: [...listNamespaceMounts(reach, machine), ...listOverlayMounts(reach)],
     hostile
   }
   if (isRehearsal === true) {
     // Do not hide the sockets in the rehearsal's own folders, because the peer connects to the rehearsal through them.
-    const sockets = machine.socketPaths().filter(path => !write.some(each => isInside(placeOf(each), path)))
+    const sockets = machine.socketPaths().filter(path => !write.some(each => isInsideFolder(mountTargetOf(each), path)))
     // A granted path can be isolated only with shared namespaces. Most hosts have none, and Node's permission model blocks those paths
     // anyway. So such a host gets only the granted paths that contain Node's own libraries.
-    const hasNode = (path: string) => machine.libraryPaths().some(each => isInside(machine.realPath(path), each))
+    const hasNode = (path: string) => machine.libraryPaths().some(each => isInsideFolder(machine.realPath(path), each))
     const grants = present(sandbox.granted).filter(path => reach.namespaces !== undefined || hasNode(path))
     return {
       ...view,
@@ -215,11 +232,11 @@ export function toView(sandbox: Sandbox, reach: Reach, machine: Machine): View {
 }
 
 /** Whether a command is a rehearsal that reads paths of the live service, but does not yet have the namespaces that isolate those paths. */
-export function lacksNamespaces(
-  { granted }: Sandbox,
-  { isRehearsal, namespaces, read = [], live = [] }: Reach = {}
+export function needsRehearsalNamespaces(
+  { granted }: SandboxConfig,
+  { isRehearsal, namespaces, read = [], live = [] }: SandboxAccess = {}
 ): boolean {
-  const hasLivePaths = granted.length > 0 || read.some(each => live.includes(sourceOf(each)))
+  const hasLivePaths = granted.length > 0 || read.some(each => live.includes(mountSourceOf(each)))
   return isRehearsal === true && namespaces === undefined && hasLivePaths
 }
 
@@ -229,7 +246,11 @@ export function lacksNamespaces(
  */
 const capabilitiesOfRoot = ['CHOWN', 'DAC_OVERRIDE', 'FOWNER', 'FSETID', 'KILL', 'SETGID', 'SETUID', 'NET_BIND_SERVICE']
 
-function processOptions({ cwd = '/', env, reach = {} }: ServiceCommand, { home }: Sandbox, machine: Machine): string[] {
+function toProcessOptions(
+  { cwd = '/', env, reach = {} }: ServiceCommand,
+  { home }: SandboxConfig,
+  machine: MachineInfo
+): string[] {
   const { namespaces, image } = reach
   const hasNetwork = reach.isRehearsal !== true || namespaces !== undefined
   const common = ['--unshare-pid', '--unshare-ipc', ...(hasNetwork ? [] : ['--unshare-net']), '--cap-drop', 'ALL']
@@ -249,7 +270,7 @@ function toEnvironmentOptions(env: ServiceCommand['env']): string[] {
   return Object.entries(env).flatMap(([name, value]) => (value === undefined ? [] : ['--setenv', name, value]))
 }
 
-function overlaysOf({ namespaces, overlays = [] }: Reach = {}): View['shared'] {
+function listOverlayMounts({ namespaces, overlays = [] }: SandboxAccess = {}): SandboxView['shared'] {
   return overlays.map(({ name, path, isReadOnly }) => {
     invariant(namespaces !== undefined, 'an overlay lies in namespaces')
     return { from: namespaces.pathOfRoot(name), to: path, option: isReadOnly ? '--ro-bind' : '--bind' }
@@ -257,12 +278,12 @@ function overlaysOf({ namespaces, overlays = [] }: Reach = {}): View['shared'] {
 }
 
 /** Lists the mounts whose sources are in the command's shared namespaces: the image's root and the network files. */
-function sharedOf({ namespaces, image }: Reach, machine: Machine): View['shared'] {
+function listNamespaceMounts({ namespaces, image }: SandboxAccess, machine: MachineInfo): SandboxView['shared'] {
   if (namespaces === undefined) return []
   if (image !== undefined)
     return [
-      { from: namespaces.pathOfRoot(image.name), to: rootPath, option: '--bind' },
-      ...networkFiles.map(
+      { from: namespaces.pathOfRoot(image.name), to: imageRootMountPoint, option: '--bind' },
+      ...networkConfigFiles.map(
         name => ({ from: namespaces.pathOfFile(name), to: `/instar/${name}`, option: '--ro-bind' }) as const
       )
     ]

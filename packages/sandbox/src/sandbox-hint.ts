@@ -1,17 +1,17 @@
 import { existsSync } from 'node:fs'
 import { dirname } from 'node:path'
-import { isInside } from '@instar/disk'
-import { placeOf, type View } from './sandbox-view.js'
+import { isInsideFolder } from '@instar/disk'
+import { mountTargetOf, type SandboxView } from './sandbox-view.js'
 
 /** Returns advice for the operator if a service's output shows a failure that the sandbox has caused. */
-export function hintFor(output: string, view: View): string | undefined {
+export function findSandboxHint(output: string, view: SandboxView): string | undefined {
   for (const line of output.split('\n')) {
     const isWrite = /read-only file system/i.test(line)
     if (!isWrite && !/no such file|not found|nonexistent|ENOENT|permission denied/i.test(line)) continue
-    const own = ['/instar', '/proc', '/dev', ...view.write.map(placeOf)]
+    const own = ['/instar', '/proc', '/dev', ...view.write.map(mountTargetOf)]
     const path = (line.match(/(?<![\w./:])\/[\w.@+-][\w./@+-]*/g) ?? [])
-      .filter(each => !own.some(folder => isInside(folder, each)))
-      .findLast(each => isWrite || isWithheld(each, view))
+      .filter(each => !own.some(folder => isInsideFolder(folder, each)))
+      .findLast(each => isWrite || isHiddenBySandbox(each, view))
     const setting = isWrite ? 'sandbox.write=<folder>' : 'sandbox.read=<folder> or sandbox.write=<folder>'
     if (path !== undefined)
       return `the sandbox protects ${path}: if the service needs it, restart the peer with --set ${setting}`
@@ -33,8 +33,9 @@ export function hintForExec(output: string): string | undefined {
  * Whether this path or its parent folder exists on the machine, but not in the sandbox. This check keeps typos and most URL paths from
  * causing a hint.
  */
-function isWithheld(path: string, { read, hide, temporary }: View): boolean {
-  const isCovered = (mount: string): boolean => hide.some(each => isInside(each, path) && isInside(mount, each))
-  if (read.map(placeOf).some(mount => isInside(mount, path) && !isCovered(mount))) return false
+function isHiddenBySandbox(path: string, { read, hide, temporary }: SandboxView): boolean {
+  const isCovered = (mount: string): boolean =>
+    hide.some(each => isInsideFolder(each, path) && isInsideFolder(mount, each))
+  if (read.map(mountTargetOf).some(mount => isInsideFolder(mount, path) && !isCovered(mount))) return false
   return existsSync(path) || (!['/', ...temporary].includes(dirname(path)) && existsSync(dirname(path)))
 }

@@ -2,19 +2,19 @@
 // private path that such a mount would expose is masked again.
 
 import { dirname, join, relative, resolve } from 'node:path'
-import { isInside } from '@instar/disk'
-import { toLiveParts, type LivePart } from './live-mounts.js'
-import type { Machine } from './machine.js'
+import { isInsideFolder } from '@instar/disk'
+import { splitLiveMount, type LiveMountPart } from './live-mounts.js'
+import type { MachineInfo } from './machine.js'
 
 /** A bind mount of a machine's path into the sandbox, at the same path or at `to`. `from` must not lead through a symbolic link. */
-export type Mount = string | { readonly from: string; readonly to: string }
+export type SandboxMount = string | { readonly from: string; readonly to: string }
 
 /** The file system that one sandbox sees: its mounts, its temporary folders and its hidden paths. */
-export interface View {
-  readonly read: readonly Mount[]
-  readonly write: readonly Mount[]
+export interface SandboxView {
+  readonly read: readonly SandboxMount[]
+  readonly write: readonly SandboxMount[]
   /** Mounts whose sources exist only in the command's shared namespaces, so that only bubblewrap can open them. */
-  readonly shared: readonly Bind[]
+  readonly shared: readonly BindMount[]
   /** Empty, writable folders (tmpfs) that disappear with the sandbox. */
   readonly temporary: readonly string[]
   /** Paths that stay hidden, even inside a mounted folder. */
@@ -28,16 +28,16 @@ export interface View {
 }
 
 /** Returns the path at which a mount appears in the sandbox. */
-export function placeOf(mount: Mount): string {
+export function mountTargetOf(mount: SandboxMount): string {
   return resolve(typeof mount === 'string' ? mount : mount.to)
 }
 
 /** Returns the path of a mount on the machine. */
-export function sourceOf(mount: Mount): string {
+export function mountSourceOf(mount: SandboxMount): string {
   return typeof mount === 'string' ? mount : mount.from
 }
 
-interface Bind {
+interface BindMount {
   readonly from: string
   readonly to: string
   readonly option: '--bind' | '--ro-bind'
@@ -50,17 +50,17 @@ interface Bind {
  * @param overlay takes a folder that live processes use, and returns the path at which bubblewrap finds its overlay
  * @throws if a path is missing
  */
-export function toMountOptions(
-  view: View,
-  machine: Machine,
+export function toBubblewrapMountOptions(
+  view: SandboxView,
+  machine: MachineInfo,
   handOver: (path: string) => number,
   overlay: (folder: string) => string
 ): string[] {
-  const binds = bindsOf(view, machine)
-  const covers = coversOf(view, binds, machine)
+  const binds = listBindMounts(view, machine)
+  const covers = listMaskedPaths(view, binds, machine)
   const taken = new Set([...view.temporary, ...[...covers, ...binds, ...view.shared].map(each => each.to)])
-  const parts = binds.flatMap(each => (each.isLive ? toLiveParts(each, taken, machine) : []))
-  const toWords: Record<LivePart['kind'], (from: string) => string[]> = {
+  const parts = binds.flatMap(each => (each.isLive ? splitLiveMount(each, taken, machine) : []))
+  const toArguments: Record<LiveMountPart['kind'], (from: string) => string[]> = {
     overlay: from => ['--ro-bind', overlay(from)],
     bind: from => ['--ro-bind-fd', `${handOver(from)}`],
     cover: () => ['--ro-bind', '/dev/null'],
@@ -71,7 +71,7 @@ export function toMountOptions(
   const steps = [
     ...view.temporary.map(to => ({ to, words: ['--perms', '1777', '--tmpfs'] })),
     ...covers.map(({ to, isFolder }) => ({ to, words: isFolder ? ['--tmpfs'] : ['--ro-bind', '/dev/null'] })),
-    ...parts.map(({ kind, from, to }) => ({ to, words: toWords[kind](from) })),
+    ...parts.map(({ kind, from, to }) => ({ to, words: toArguments[kind](from) })),
     ...binds
       .filter(each => !each.isLive)
       .map(({ from, to, option }) => ({ to, words: [`${option}-fd`, `${handOver(from)}`] })),
@@ -86,39 +86,40 @@ export function toMountOptions(
   ]
 }
 
-function bindsOf({ read, write, hostile, live = [] }: View, machine: Machine): Bind[] {
+function listBindMounts({ read, write, hostile, live = [] }: SandboxView, machine: MachineInfo): BindMount[] {
   const roots = hostile.filter(machine.exists).flatMap(each => [resolve(each), machine.realPath(each)])
   roots.sort((a, b) => a.length - b.length)
-  const places = [...read, ...write].map(placeOf)
-  const bind = (mount: Mount, option: Bind['option']): Bind[] => {
-    const isLive = option === '--ro-bind' && live.includes(sourceOf(mount))
+  const places = [...read, ...write].map(mountTargetOf)
+  const bind = (mount: SandboxMount, option: BindMount['option']): BindMount[] => {
+    const isLive = option === '--ro-bind' && live.includes(mountSourceOf(mount))
     if (typeof mount !== 'string') return [{ ...mount, option, isLive }]
     const path = resolve(mount)
-    const trusted = roots.find(root => isInside(root, path)) ?? path
+    const trusted = roots.find(root => isInsideFolder(root, path)) ?? path
     const from = join(machine.realPath(trusted), relative(trusted, path))
     if (from === path) return [{ from, to: path, option, isLive }]
     // The path leads through a symbolic link of the operator. If the link is visible in the sandbox, only its target needs a mount.
-    const isShown = places.some(each => isInside(each, dirname(path)))
+    const isShown = places.some(each => isInsideFolder(each, dirname(path)))
     return (isShown ? [from] : [from, path]).map(to => ({ from, to, option, isLive }))
   }
   const all = [...read.flatMap(each => bind(each, '--ro-bind')), ...write.flatMap(each => bind(each, '--bind'))]
   return [...new Map(all.map(each => [each.to, each])).values()]
 }
 
-function coversOf(
-  { hide, temporary, sockets = [] }: View,
-  binds: readonly Bind[],
-  machine: Machine
+function listMaskedPaths(
+  { hide, temporary, sockets = [] }: SandboxView,
+  binds: readonly BindMount[],
+  machine: MachineInfo
 ): Array<{ to: string; isFolder: boolean }> {
   const covers = new Map<string, boolean>()
   for (const { path, isFolder } of hide.flatMap(machine.maybeFind)) {
-    for (const { from, to } of binds) if (isInside(from, path)) covers.set(join(to, relative(from, path)), isFolder)
+    for (const { from, to } of binds)
+      if (isInsideFolder(from, path)) covers.set(join(to, relative(from, path)), isFolder)
     // Mask a hidden folder inside a temporary folder too. Otherwise a stray write next to the data would succeed, and then be lost.
-    if (isFolder && temporary.some(each => isInside(each, path))) covers.set(path, true)
+    if (isFolder && temporary.some(each => isInsideFolder(each, path))) covers.set(path, true)
   }
   for (const { path } of sockets.flatMap(machine.maybeFind).filter(each => !each.isFolder))
     for (const { from, to, isLive } of binds)
-      if (!isLive && isInside(from, path)) covers.set(join(to, relative(from, path)), false)
+      if (!isLive && isInsideFolder(from, path)) covers.set(join(to, relative(from, path)), false)
   for (const to of [...temporary, ...binds.map(each => each.to)]) covers.delete(to)
   return [...covers].map(([to, isFolder]) => ({ to, isFolder }))
 }

@@ -1,4 +1,4 @@
-// All code of the authors starts through `startService`: hosts, programs, migrations, checks and rehearsals. With bubblewrap, each of them
+// All code of the authors starts through `startServiceProcess`: hosts, programs, migrations, checks and rehearsals. With bubblewrap, each of them
 // gets its own files (sandbox-view.ts) and its own process table (service-process.ts). The arguments come from sandbox-arguments.ts.
 
 import { spawn, type ChildProcess } from 'node:child_process'
@@ -7,36 +7,50 @@ import { mkdir, writeFile } from 'node:fs/promises'
 import type { Socket } from 'node:net'
 import { text } from 'node:stream/consumers'
 import { InstarError, messageOf } from '@instar/core'
-import { onDisk, type DataPaths } from '@instar/disk'
-import { hideDescriptors } from '@instar/simulator-runtime/confinement'
+import { withDiskErrors, type DataPaths } from '@instar/disk'
+import { maskInheritedFileDescriptors } from '@instar/simulator-runtime/confinement'
 import * as z from 'zod'
-import { openWithoutLinks, thisMachine } from './machine.js'
-import type { Namespaces } from './namespaces.js'
-import { hintForImage } from './one-user/faked-root.js'
-import { toExecLaunch, toLaunch, toSandbox, toView } from './sandbox-arguments.js'
-import { hintFor, hintForExec } from './sandbox-hint.js'
-import type { Sandbox, ServiceCommand } from './service-command.js'
+import { localMachineInfo, openWithoutSymlinks } from './machine.js'
+import type { SharedNamespaces } from './namespaces.js'
+import { findSingleUserHint } from './one-user/faked-root.js'
+import {
+  buildContainerExecLaunch,
+  buildSandboxConfig,
+  buildSandboxLaunch,
+  buildSandboxView
+} from './sandbox-arguments.js'
+import { findSandboxHint, hintForExec } from './sandbox-hint.js'
+import type { SandboxConfig, ServiceCommand } from './service-command.js'
 import {
   assertSpawned,
-  followPlain,
-  followSandbox,
-  setStopMs,
-  startKeeper,
+  setKeeperGraceMs,
+  startSandboxKeeper,
+  trackSandboxedProcess,
+  trackUnsandboxedProcess,
   type ServiceProcess
 } from './service-process.js'
-import { inTerminal } from './terminal.js'
+import { wrapInTerminal } from './terminal.js'
 
-const paths = z.array(z.string().regex(/^\/[^/]/, 'expected absolute paths below /, with commas between them'))
+const absolutePathsSchema = z.array(
+  z.string().regex(/^\/[^/]/, 'expected absolute paths below /, with commas between them')
+)
 
 /** The operator's setting `sandbox`. */
 export const sandboxSchema = z.union(
-  [z.literal(false), z.strictObject({ read: paths.optional(), write: paths.optional(), hide: paths.optional() })],
+  [
+    z.literal(false),
+    z.strictObject({
+      read: absolutePathsSchema.optional(),
+      write: absolutePathsSchema.optional(),
+      hide: absolutePathsSchema.optional()
+    })
+  ],
   'expected false, or paths in sandbox.read, sandbox.write and sandbox.hide'
 )
 
 /** The sandbox of a peer, or the reason why the peer has none. */
-export interface FoundSandbox {
-  readonly sandbox?: Sandbox
+export interface SandboxAvailability {
+  readonly sandbox?: SandboxConfig
   readonly whyNoSandbox?: string
 }
 
@@ -45,19 +59,19 @@ export interface FoundSandbox {
  * @param keys the known folders with keys, which the sandbox hides
  * @throws InstarError BadConfig if the peer has had a sandbox before and cannot have one now, DiskFull
  */
-export async function findSandbox(
+export async function detectSandbox(
   peer: DataPaths,
   setting: z.infer<typeof sandboxSchema> = {},
   keys: readonly string[] = [],
   installed: readonly string[] = []
-): Promise<FoundSandbox> {
+): Promise<SandboxAvailability> {
   if (setting === false) return { whyNoSandbox: 'it is switched off: restart the peer with --set sandbox= to use it' }
-  const sandbox = toSandbox(peer, { ...setting, keys, installed }, thisMachine)
-  const whyNoSandbox = await obstacleTo(sandbox)
+  const sandbox = buildSandboxConfig(peer, { ...setting, keys, installed }, localMachineInfo)
+  const whyNoSandbox = await findSandboxBlocker(sandbox)
   const hasHadOne = existsSync(peer.sandboxed)
   if (whyNoSandbox === undefined) {
-    if (!hasHadOne) await onDisk(peer.sandboxed, () => writeFile(peer.sandboxed, '', { mode: 0o600 }))
-    await onDisk(peer.home, () => mkdir(peer.home, { recursive: true, mode: 0o700 }))
+    if (!hasHadOne) await withDiskErrors(peer.sandboxed, () => writeFile(peer.sandboxed, '', { mode: 0o600 }))
+    await withDiskErrors(peer.home, () => mkdir(peer.home, { recursive: true, mode: 0o700 }))
     return { sandbox }
   }
   if (!hasHadOne) return { whyNoSandbox }
@@ -68,11 +82,14 @@ export async function findSandbox(
 }
 
 /** Starts the authors' code in its own process session, and in the sandbox if there is one. Throws if no process can be created. */
-export function startService(command: ServiceCommand, sandbox: Sandbox | undefined): ServiceProcess {
+export function startServiceProcess(command: ServiceCommand, sandbox: SandboxConfig | undefined): ServiceProcess {
   if (sandbox === undefined)
-    return followPlain(spawnDetached({ ...command, argv: inTerminal(command.argv, command.terminal) }, command.stdio))
-  if (command.inside !== undefined) return { ...followPlain(spawnInside(command)), hintFor: hintForExec }
-  return startSandbox(command, sandbox, startKeeper(command.stopMs ?? 0, command.reach?.image?.stopSignal))
+    return trackUnsandboxedProcess(
+      spawnDetached({ ...command, argv: wrapInTerminal(command.argv, command.terminal) }, command.stdio)
+    )
+  if (command.inside !== undefined)
+    return { ...trackUnsandboxedProcess(spawnInContainer(command)), hintFor: hintForExec }
+  return startSandbox(command, sandbox, startSandboxKeeper(command.stopMs ?? 0, command.reach?.image?.stopSignal))
 }
 
 /**
@@ -80,15 +97,15 @@ export function startService(command: ServiceCommand, sandbox: Sandbox | undefin
  * @param pipe a named pipe that is open for reading and writing. Bubblewrap would also start the command if an ordinary pipe closed, as it
  *   does when the peer crashes. This pipe never closes, because bubblewrap itself holds a write end.
  */
-export function prepareService(
+export function prepareServiceProcess(
   command: ServiceCommand,
-  sandbox: Sandbox,
+  sandbox: SandboxConfig,
   pipe: number
 ): { readonly process: ServiceProcess; readonly begin: () => void } {
   // Allow no grace period yet, because a command that has not started has no data to save.
-  const keeper = startKeeper(0)
+  const keeper = startSandboxKeeper(0)
   const begin = (): void => {
-    setStopMs(keeper, command.stopMs ?? 0)
+    setKeeperGraceMs(keeper, command.stopMs ?? 0)
     writeSync(pipe, '\n')
   }
   return { process: startSandbox(command, sandbox, keeper, pipe), begin }
@@ -98,11 +115,11 @@ export function prepareService(
  * Returns a string that identifies the whole sandbox setup of a command without an image. The string also changes if a mounted or hidden
  * path is replaced.
  */
-export function describeSandbox(
+export function computeSandboxFingerprint(
   { argv, cwd, env, reach = {}, stopMs }: Omit<ServiceCommand, 'stdio'>,
-  sandbox: Sandbox
+  sandbox: SandboxConfig
 ): string {
-  const view = toView(sandbox, reach, thisMachine)
+  const view = buildSandboxView(sandbox, reach, localMachineInfo)
   const inodes = [...view.read, ...view.write, ...view.hide].map(each => {
     const path = typeof each === 'string' ? each : each.from
     const found = existsSync(path) ? statSync(path) : undefined
@@ -111,15 +128,20 @@ export function describeSandbox(
   return JSON.stringify([argv, cwd, env, stopMs, reach, view, inodes])
 }
 
-function startSandbox(command: ServiceCommand, sandbox: Sandbox, keeper: ChildProcess, pipe?: number): ServiceProcess {
+function startSandbox(
+  command: ServiceCommand,
+  sandbox: SandboxConfig,
+  keeper: ChildProcess,
+  pipe?: number
+): ServiceProcess {
   const { namespaces, image, container } = command.reach ?? {}
   const opened: number[] = []
-  let output: ReturnType<Namespaces['openPipes']> | undefined
+  let output: ReturnType<SharedNamespaces['openPipes']> | undefined
   const info = keeper.stdio[3] as Socket
   try {
-    const launch = toLaunch(command, sandbox, thisMachine, pipe !== undefined)
+    const launch = buildSandboxLaunch(command, sandbox, localMachineInfo, pipe !== undefined)
     const { outer, view, options, inputs, argsAt, statusAt } = launch
-    for (const path of launch.mounted) opened.push(openWithoutLinks(path))
+    for (const path of launch.mounted) opened.push(openWithoutSymlinks(path))
     const pipes = inputs.map(() => 'pipe' as const)
     // Use real pipes, because images often log to /dev/stdout. That path cannot be opened if it is a socket, which Node would use.
     output = image && namespaces?.openPipes()
@@ -134,11 +156,18 @@ function startSandbox(command: ServiceCommand, sandbox: Sandbox, keeper: ChildPr
       ...(pipe === undefined ? [] : [pipe])
     ])
     if (output !== undefined) Object.assign(child, { stdout: output.readers[0], stderr: output.readers[1] })
-    fill(child.stdio[argsAt] as Socket, options)
-    for (const [i, bytes] of inputs.entries()) fill(child.stdio[statusAt + 1 + i] as Socket, bytes)
+    writeAndClose(child.stdio[argsAt] as Socket, options)
+    for (const [i, bytes] of inputs.entries()) writeAndClose(child.stdio[statusAt + 1 + i] as Socket, bytes)
     const started: ServiceProcess = {
-      ...followSandbox(child, keeper, child.stdio[statusAt] as Socket, image?.stopSignal, container !== undefined),
-      hintFor: each => (image === undefined ? hintFor(each, view) : container ? undefined : hintForImage(each, image))
+      ...trackSandboxedProcess(
+        child,
+        keeper,
+        child.stdio[statusAt] as Socket,
+        image?.stopSignal,
+        container !== undefined
+      ),
+      hintFor: each =>
+        image === undefined ? findSandboxHint(each, view) : container ? undefined : findSingleUserHint(each, image)
     }
     namespaces?.add(started)
     return started
@@ -149,11 +178,11 @@ function startSandbox(command: ServiceCommand, sandbox: Sandbox, keeper: ChildPr
   }
 }
 
-function spawnInside(command: ServiceCommand): ChildProcess {
+function spawnInContainer(command: ServiceCommand): ChildProcess {
   const { stdio } = command
-  const { outer, processText, needsPipes, namespaces } = toExecLaunch(command, thisMachine)
+  const { outer, processText, needsPipes, namespaces } = buildContainerExecLaunch(command, localMachineInfo)
   const file = namespaces.openText(processText)
-  let output: ReturnType<Namespaces['openPipes']> | undefined
+  let output: ReturnType<SharedNamespaces['openPipes']> | undefined
   try {
     if (needsPipes) output = namespaces.openPipes()
     const child = spawnDetached(outer, [...stdio.map((each, i) => output?.writers[i - 1] ?? each), file])
@@ -163,7 +192,7 @@ function spawnInside(command: ServiceCommand): ChildProcess {
   }
 }
 
-function fill(pipe: Socket, bytes: Buffer): void {
+function writeAndClose(pipe: Socket, bytes: Buffer): void {
   // The write fails only if bubblewrap has ended, which its exit reports.
   pipe.on('error', () => undefined).end(bytes, () => pipe.destroy())
 }
@@ -172,12 +201,12 @@ function spawnDetached(
   { argv: [file = '', ...args], cwd, env }: Pick<ServiceCommand, 'argv' | 'cwd' | 'env'>,
   given: ReadonlyArray<ServiceCommand['stdio'][number] | Socket | number>
 ) {
-  const stdio = [...given, ...hideDescriptors(given.length)]
+  const stdio = [...given, ...maskInheritedFileDescriptors(given.length)]
   return assertSpawned(spawn(file, args, { cwd, env, stdio, detached: true, serialization: 'advanced' }))
 }
 
 /** Tests the sandbox by starting Node in it. Returns the reason and a remedy if that fails, and undefined otherwise. */
-async function obstacleTo(sandbox: Sandbox): Promise<string | undefined> {
+async function findSandboxBlocker(sandbox: SandboxConfig): Promise<string | undefined> {
   if (process.platform !== 'linux') return 'bubblewrap needs Linux: move the peer there'
   if (sandbox.bubblewrap.length === 0) return 'bubblewrap (`bwrap`) is not installed: install the package bubblewrap'
   const [argv, stdio] = [
@@ -185,7 +214,7 @@ async function obstacleTo(sandbox: Sandbox): Promise<string | undefined> {
     ['ignore', 'ignore', 'pipe']
   ] as const
   try {
-    const probe = startService({ argv, stdio, env: {}, reach: { isRehearsal: true } }, sandbox)
+    const probe = startServiceProcess({ argv, stdio, env: {}, reach: { isRehearsal: true } }, sandbox)
     const [output, { code }] = await Promise.all([
       text(probe.child.stderr as Socket),
       probe.ended.finally(() => probe.kill())

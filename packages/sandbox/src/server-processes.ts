@@ -1,7 +1,7 @@
 // Finds the servers among the processes of a command, by their names.
 
 import { readlink } from 'node:fs/promises'
-import { findOpenInodes, findProcess, listenersOf, readProc } from './process-table.js'
+import { findProcessEntry, findWritableInodes, listTcpListeners, readProc } from './process-table.js'
 
 /** A process with the addresses at which it listens. Its paths and its user are those inside its sandbox. */
 export interface ServerProcess {
@@ -24,26 +24,26 @@ export async function findServerProcesses(pids: readonly number[], names: readon
     const executable = await readlink(`/proc/${pid}/exe`).catch(() => undefined)
     found.push({ pid, name, executable, uid: findInnerUid(pid), ...(await listAddresses(pid)) })
   }
-  const listening = found.filter(hasAddress).map(each => each.pid)
+  const listening = found.filter(isServerListening).map(each => each.pid)
   return found.filter(({ pid }) => {
-    const parent = findProcess(pid)?.parent
+    const parent = findProcessEntry(pid)?.parent
     return parent !== undefined && !listening.includes(parent)
   })
 }
 
 /** Whether a server listens on a port or a socket. */
-export function hasAddress({ ports, sockets }: ServerProcess): boolean {
+export function isServerListening({ ports, sockets }: ServerProcess): boolean {
   return ports.length + sockets.length > 0
 }
 
 /** Lists the ports and Unix sockets on which a process listens. If its open files cannot be read, lists all listeners of its network namespace. */
 async function listAddresses(pid: number): Promise<Pick<ServerProcess, 'ports' | 'sockets'>> {
-  const open = await findOpenInodes([pid])
+  const open = await findWritableInodes([pid])
   const isOwn = (inode: number): boolean => open?.has(inode) !== false
   // The flag 00010000 marks a socket that listens.
   const sockets = readProc(`${pid}/net/unix`, 'utf8').matchAll(/ 00010000 \w+ \w+ +(\d+) (\/.*)/g)
   return {
-    ports: [...new Set(listenersOf(pid).flatMap(({ inode, port }) => (isOwn(inode) ? port : [])))],
+    ports: [...new Set(listTcpListeners(pid).flatMap(({ inode, port }) => (isOwn(inode) ? port : [])))],
     sockets: [...sockets].flatMap(([, inode, path = '']) => (isOwn(Number(inode)) ? path : []))
   }
 }

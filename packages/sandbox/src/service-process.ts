@@ -12,12 +12,12 @@ import { spawn, type ChildProcess } from 'node:child_process'
 import { constants } from 'node:os'
 import type { Readable } from 'node:stream'
 import { setTimeout as delay } from 'node:timers/promises'
-import { hideDescriptors } from '@instar/simulator-runtime/confinement'
+import { maskInheritedFileDescriptors } from '@instar/simulator-runtime/confinement'
 import { systemPath } from './executables.js'
 import type { ProcessExit } from './process-exit.js'
-import { childrenOf, findProcess, readProc, type ProcessEntry } from './process-table.js'
+import { findProcessEntry, listChildPids, readProc, type ProcessEntry } from './process-table.js'
 
-type Ending = Pick<ProcessExit, 'code' | 'signal'>
+type ExitStatus = Pick<ProcessExit, 'code' | 'signal'>
 
 /** A process that runs code of the authors, in a sandbox or without one. */
 export interface ServiceProcess {
@@ -28,7 +28,7 @@ export interface ServiceProcess {
   /** If set, a stop sends this signal to the command alone, and not to its children. */
   readonly stopSignal?: NodeJS.Signals | undefined
   /** Resolves when the command itself has ended. */
-  readonly ended: Promise<Ending>
+  readonly ended: Promise<ExitStatus>
   /** Resolves when `kill` has finished, and no process of the sandbox is left. */
   readonly emptied?: Promise<void>
   /**
@@ -47,10 +47,10 @@ export interface ServiceProcess {
 }
 
 /** Wraps a child process that runs without a sandbox as a `ServiceProcess`. */
-export function followPlain(child: ChildProcess): ServiceProcess {
+export function trackUnsandboxedProcess(child: ChildProcess): ServiceProcess {
   return {
     child,
-    ended: endingOf(child),
+    ended: waitForExit(child),
     pid: () => child.pid ?? 0,
     kill: () => Promise.resolve(void child.kill('SIGKILL')),
     hintFor: () => undefined
@@ -62,7 +62,7 @@ export function followPlain(child: ChildProcess): ServiceProcess {
  * @param status receives the reports of bubblewrap's `--json-status-fd`
  * @param stopSignal is set if the command runs in an image
  */
-export function followSandbox(
+export function trackSandboxedProcess(
   child: ChildProcess,
   keeper: ChildProcess,
   status: Readable,
@@ -74,15 +74,15 @@ export function followSandbox(
     status.on('error', resolve).once('close', resolve)
     status.once('data', (report: Buffer) => {
       const pid = Number(/"child-pid": (\d+)/.exec(report.toString())?.[1] ?? 0)
-      first = tolerate(() => findProcess(pid) ?? { pid: 0 }) ?? { pid }
+      first = ignoreErrors(() => findProcessEntry(pid) ?? { pid: 0 }) ?? { pid }
       resolve(undefined)
     })
     // A sandbox that is killed before its first report has not started its command.
     child.once('exit', () => setImmediate(resolve))
   })
   const isAlive = (): boolean =>
-    tolerate(() => {
-      const found = findProcess(first.pid)
+    ignoreErrors(() => {
+      const found = findProcessEntry(first.pid)
       return found !== undefined && found.startTicks === (first.startTicks ?? found.startTicks)
     }) ?? true
   // Identify the command by its id in the sandbox's PID namespace, which numbers its processes from 1.
@@ -90,9 +90,9 @@ export function followSandbox(
     Number(/^NSpid:.*\t(\d+)$/m.exec(readProc(`${pid}/status`))?.[1]) ===
     (isContainer ? 1 : stopSignal === undefined ? 2 : 3)
   const command = (): number | undefined =>
-    tolerate(() =>
-      childrenOf(first.pid)
-        .flatMap(pid => [pid, ...childrenOf(pid)])
+    ignoreErrors(() =>
+      listChildPids(first.pid)
+        .flatMap(pid => [pid, ...listChildPids(pid)])
         .find(isCommand)
     )
   let onEmptied = (): void => undefined
@@ -102,11 +102,12 @@ export function followSandbox(
     stopSignal,
     emptied: new Promise(resolve => (onEmptied = resolve)),
     // PID 1 of the sandbox exits after all other processes, and an exiting process has an empty command line.
-    isEnding: () => first.pid > 0 && tolerate(() => readProc(`${first.pid}/cmdline`)) === '',
+    isEnding: () => first.pid > 0 && ignoreErrors(() => readProc(`${first.pid}/cmdline`)) === '',
     pid: () => command() ?? child.pid ?? 0,
-    runtimePid: () => (isContainer && isAlive() && command() ? tolerate(() => childrenOf(first.pid)[0]) : undefined),
-    ended: endingOf(child)
-      .then(withSignal)
+    runtimePid: () =>
+      isContainer && isAlive() && command() ? ignoreErrors(() => listChildPids(first.pid)[0]) : undefined,
+    ended: waitForExit(child)
+      .then(decodeSignalExitCode)
       .then(async ending => {
         // A service manager may signal all processes. Bubblewrap then exits at once, so wait for the command, which may still be serving
         // calls or saving its data.
@@ -117,7 +118,7 @@ export function followSandbox(
     async kill() {
       await reported
       for (let pollMs = 1; first.pid > 0 && isAlive(); pollMs = Math.min(pollMs + 1, 100)) {
-        if (tolerate(() => process.kill(first.pid, 'SIGKILL')) === undefined) break
+        if (ignoreErrors(() => process.kill(first.pid, 'SIGKILL')) === undefined) break
         await delay(pollMs)
       }
       // The service may have suspended bubblewrap, which is in its process group.
@@ -156,19 +157,19 @@ done
  * Starts the keeper, a process that stops the sandbox if the peer dies. It reads bubblewrap's `--info-fd` from file descriptor 3. When its
  * stdin closes, it sends `signal` to all processes of the sandbox, and kills them after `stopMs`.
  */
-export function startKeeper(stopMs: number, signal: NodeJS.Signals = 'SIGTERM'): ChildProcess {
+export function startSandboxKeeper(stopMs: number, signal: NodeJS.Signals = 'SIGTERM'): ChildProcess {
   return assertSpawned(
     spawn('/bin/sh', ['-c', keeperScript, 'instar-keeper', `${Math.ceil(stopMs / 100)}`, signal.slice(3)], {
       cwd: '/',
       env: { PATH: systemPath() },
       detached: true,
-      stdio: ['pipe', 'ignore', 'ignore', 'pipe', ...hideDescriptors(4)]
+      stdio: ['pipe', 'ignore', 'ignore', 'pipe', ...maskInheritedFileDescriptors(4)]
     })
   )
 }
 
 /** Changes how long a running keeper waits between the stop signal and SIGKILL. */
-export function setStopMs({ stdin }: ChildProcess, stopMs: number): void {
+export function setKeeperGraceMs({ stdin }: ChildProcess, stopMs: number): void {
   // The write fails only if the keeper was killed.
   stdin?.on('error', () => undefined).write(`${Math.ceil(stopMs / 100)}\n`)
 }
@@ -183,17 +184,17 @@ export function assertSpawned(child: ChildProcess): ChildProcess {
   throw new Error(`${child.spawnfile} cannot be run, or the machine allows no further process`)
 }
 
-function endingOf(child: ChildProcess): Promise<Ending> {
+function waitForExit(child: ChildProcess): Promise<ExitStatus> {
   return new Promise(resolve => child.once('exit', (code, signal) => resolve({ code, signal })))
 }
 
 /** Converts an exit code of 128 plus a signal's number back to that signal. Like a shell, bubblewrap reports a killed command in this way. */
-function withSignal(ending: Ending): Ending {
-  const [name] = Object.entries(constants.signals).find(([, number]) => 128 + number === ending.code) ?? []
-  return name === undefined ? ending : { code: null, signal: name as NodeJS.Signals }
+function decodeSignalExitCode(status: ExitStatus): ExitStatus {
+  const [name] = Object.entries(constants.signals).find(([, number]) => 128 + number === status.code) ?? []
+  return name === undefined ? status : { code: null, signal: name as NodeJS.Signals }
 }
 
-function tolerate<T>(work: () => T): T | undefined {
+function ignoreErrors<T>(work: () => T): T | undefined {
   try {
     return work()
   } catch {

@@ -3,7 +3,7 @@
 
 import { execFile } from 'node:child_process'
 import { findExecutable, systemPath } from './executables.js'
-import { descendantsOf, readProc, statFields } from './process-table.js'
+import { listDescendantPids, readProc, splitProcStatFields } from './process-table.js'
 
 /** The size of a terminal, in characters. */
 export interface TerminalSize {
@@ -12,22 +12,22 @@ export interface TerminalSize {
 }
 
 /** Wraps a command line so that it runs in a new terminal of this size. Without a size, returns it unchanged. @throws with advice */
-export function inTerminal(words: readonly string[], size: TerminalSize | undefined): readonly string[] {
-  if (size === undefined) return words
+export function wrapInTerminal(args: readonly string[], size: TerminalSize | undefined): readonly string[] {
+  if (size === undefined) return args
   const [script, stty] = ['script', 'stty'].map(name => findExecutable(name, systemPath()))
   if (script === undefined) throw new Error('a terminal needs the tool `script`, so install util-linux')
-  const quoted = words.map(word => `'${word.replaceAll("'", String.raw`'\''`)}'`).join(' ')
+  const quoted = args.map(word => `'${word.replaceAll("'", String.raw`'\''`)}'`).join(' ')
   const line = `${stty} rows ${size.rows} cols ${size.columns}; exec ${quoted}`
   return ['/usr/bin/env', 'SHELL=/bin/sh', script, '--quiet', '--return', '--command', line, '/dev/null']
 }
 
 /** Resizes the terminals of all descendants of a process. A container has a second terminal, nested in the one that `script` creates. */
 export function resizeTerminal(root: number, { columns, rows }: TerminalSize): void {
-  for (const pid of descendantsOf(root)) {
-    const [, , , session, terminal = 0] = statFields(readProc(`${pid}/stat`)).map(Number)
-    const words = ['-F', `/proc/${pid}/fd/0`, 'rows', `${rows}`, 'cols', `${columns}`]
+  for (const pid of listDescendantPids(root)) {
+    const [, , , session, terminal = 0] = splitProcStatFields(readProc(`${pid}/stat`)).map(Number)
+    const args = ['-F', `/proc/${pid}/fd/0`, 'rows', `${rows}`, 'cols', `${columns}`]
     // Ignore errors, because the command may have exited.
-    if (session === pid && terminal > 0) execFile('stty', words, { env: { PATH: systemPath() } }, () => undefined)
+    if (session === pid && terminal > 0) execFile('stty', args, { env: { PATH: systemPath() } }, () => undefined)
   }
 }
 
@@ -35,7 +35,7 @@ export function resizeTerminal(root: number, { columns, rows }: TerminalSize): v
  * Removes the colour and timestamp that crun adds to leftover output. If a command exits before crun has read its terminal, crun prints the
  * rest as error messages of 255 bytes.
  */
-export function withoutErrorMarks(output: Buffer): Buffer {
+export function stripCrunErrorFormatting(output: Buffer): Buffer {
   const marked = /\x1b\[1;31m[\d-]{10}T[\d:.]{15}Z: ([^]{1,510}?)\x1b\[0m\r?\n/g
   const unmark = (all: string, text: string): string => (text.length >= 255 || text.endsWith('\n') ? text : all)
   return Buffer.from(output.toString('latin1').replace(marked, unmark), 'latin1')

@@ -8,9 +8,17 @@ import type { Socket } from 'node:net'
 import { userInfo } from 'node:os'
 import { promisify } from 'node:util'
 import { messageOf } from '@instar/core'
-import { hideDescriptors } from '@instar/simulator-runtime/confinement'
+import { maskInheritedFileDescriptors } from '@instar/simulator-runtime/confinement'
 import { findExecutable, systemPath } from './executables.js'
-import { idMapLines, idMax, toIdMaps, toUsermodCommand, type IdMap, type IdTexts, type User } from './id-maps.js'
+import {
+  containerIdMax,
+  formatIdMap,
+  toIdMaps,
+  toUsermodCommand,
+  type IdMap,
+  type LinuxUser,
+  type SubordinateIdFiles
+} from './id-maps.js'
 import { readProc } from './process-table.js'
 import { assertSpawned } from './service-process.js'
 
@@ -18,32 +26,32 @@ import { assertSpawned } from './service-process.js'
  * The path of the user namespace that a step of the systemd unit creates in advance. The peer cannot create it, because the unit's
  * `NoNewPrivileges` blocks `newuidmap`.
  */
-export const preparedNamespace = '/run/instar-users'
+export const preparedUserNamespacePath = '/run/instar-users'
 
-const packages = { bwrap: 'bubblewrap', crun: 'crun', ip: 'iproute2', pasta: 'passt', newuidmap: 'uidmap' }
+const packageByTool = { bwrap: 'bubblewrap', crun: 'crun', ip: 'iproute2', pasta: 'passt', newuidmap: 'uidmap' }
 const env = { PATH: systemPath() }
 let entering: Promise<string[]> | undefined
 
 /** Lists the Debian packages that containers need and this machine lacks. */
-export function missingPackages(): string[] {
-  const missing = Object.entries(packages).filter(([tool]) => findExecutable(tool, env.PATH) === undefined)
+export function listMissingContainerPackages(): string[] {
+  const missing = Object.entries(packageByTool).filter(([tool]) => findExecutable(tool, env.PATH) === undefined)
   return missing.map(([, name]) => name)
 }
 
 /** Returns a user's uid map and gid map, from this machine's subordinate ids. Undefined if the user has too few of them. */
-export function findIdMaps(user: User): readonly [IdMap, IdMap] | undefined {
-  return toIdMaps(user, loadIdTexts())
+export function findIdMaps(user: LinuxUser): readonly [IdMap, IdMap] | undefined {
+  return toIdMaps(user, loadSubordinateIdFiles())
 }
 
 /** Whether a user id is one of the current user's subordinate ids, and so belongs to a non-root user of a container. */
 export function isSubordinateId(uid: number): boolean {
   const first = findIdMaps(currentUser())?.[0].first ?? Infinity
-  return uid >= first && uid < first + idMax
+  return uid >= first && uid < first + containerIdMax
 }
 
 /** Returns the command with which root gives unused subordinate ids of this machine to a user. */
-export function addIdsCommand(username: string): string[] {
-  return toUsermodCommand(username, loadIdTexts())
+export function buildAddSubordinateIdsCommand(username: string): string[] {
+  return toUsermodCommand(username, loadSubordinateIdFiles())
 }
 
 /**
@@ -51,7 +59,7 @@ export function addIdsCommand(username: string): string[] {
  * as long as this process.
  * @throws with advice
  */
-export function enterUserNamespace(): Promise<string[]> {
+export function ensureUserNamespacePrefix(): Promise<string[]> {
   return (entering ??= openNamespace().catch((thrown: unknown) => {
     entering = undefined
     throw thrown
@@ -65,24 +73,30 @@ async function openNamespace(): Promise<string[]> {
   const asUser =
     process.getuid?.() === user.uid ? [] : ['setpriv', `--reuid=${user.uid}`, `--regid=${user.gid}`, '--keep-groups']
   const entry = (path: string): string[] => [...asUser, 'nsenter', `--user=${path}`, '--preserve-credentials', '--']
-  const run = (words: readonly string[]) => promisify(execFile)('env', words, { env, cwd: '/' })
-  const missing = missingPackages()
+  const run = (args: readonly string[]) => promisify(execFile)('env', args, { env, cwd: '/' })
+  const missing = listMissingContainerPackages()
   const remedies = [
     ...(missing.length > 0 ? [`sudo apt install ${missing.join(' ')}`] : []),
-    ...(user.uid === 0 || maps ? [] : [`sudo ${addIdsCommand(user.username).join(' ')}`])
+    ...(user.uid === 0 || maps ? [] : [`sudo ${buildAddSubordinateIdsCommand(user.username).join(' ')}`])
   ]
   // Only its owner can enter the prepared namespace.
-  const isPrepared = user.uid !== 0 && (await run([...entry(preparedNamespace), 'true']).then(Boolean, () => false))
+  const isPrepared =
+    user.uid !== 0 && (await run([...entry(preparedUserNamespacePath), 'true']).then(Boolean, () => false))
   if (user.uid !== 0 && !isPrepared && /^NoNewPrivs:\s+1$/m.test(readProc('self/status')))
     throw new Error(
       'its unit prepares no subordinate ids: run `sudo instar peer start --install` with Instar 0.4.0 or newer'
     )
   if (remedies.length > 0)
     throw new Error(`this machine is not set up for containers: run \`${remedies.join(' && ')}\``)
-  if (isPrepared) return entry(preparedNamespace)
-  const words = [...asUser, 'unshare', '--user', 'sh', '-c', 'trap "" INT TERM; echo; read -r _']
+  if (isPrepared) return entry(preparedUserNamespacePath)
+  const args = [...asUser, 'unshare', '--user', 'sh', '-c', 'trap "" INT TERM; echo; read -r _']
   const holder = assertSpawned(
-    spawn('env', words, { env, cwd: '/', detached: true, stdio: ['pipe', 'pipe', 'ignore', ...hideDescriptors(3)] })
+    spawn('env', args, {
+      env,
+      cwd: '/',
+      detached: true,
+      stdio: ['pipe', 'pipe', 'ignore', ...maskInheritedFileDescriptors(3)]
+    })
   )
   try {
     await once(holder.stdout as Socket, 'readable')
@@ -90,7 +104,7 @@ async function openNamespace(): Promise<string[]> {
       const map = user.uid === 0 ? undefined : maps?.[i]
       // Map one id fewer than the maximum. With all 2³² − 1 ids, crun would not notice that it runs in a user namespace.
       if (map === undefined) writeFileSync(`/proc/${holder.pid}/${kind}_map`, `0 0 ${2 ** 32 - 2}`)
-      else await run([...asUser, `new${kind}map`, `${holder.pid}`, ...idMapLines(map).join(' ').split(' ')])
+      else await run([...asUser, `new${kind}map`, `${holder.pid}`, ...formatIdMap(map).join(' ').split(' ')])
     }
   } catch (cause) {
     holder.kill('SIGKILL')
@@ -102,7 +116,7 @@ async function openNamespace(): Promise<string[]> {
 }
 
 /** Returns the effective user of this process. */
-export function currentUser(): User {
+export function currentUser(): LinuxUser {
   const [uid = 0, gid = 0] = [process.geteuid?.(), process.getegid?.()]
   try {
     return { username: userInfo().username, uid, gid }
@@ -112,7 +126,7 @@ export function currentUser(): User {
   }
 }
 
-function loadIdTexts(): IdTexts {
+function loadSubordinateIdFiles(): SubordinateIdFiles {
   const load = (file: string): string => (existsSync(file) ? readFileSync(file, 'utf8') : '')
   return [load('/etc/subuid'), load('/etc/subgid')]
 }

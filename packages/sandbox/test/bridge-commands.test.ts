@@ -1,5 +1,5 @@
 import { expect, it } from 'vitest'
-import { toBridgeCommands, toMemberCommands } from '../src/bridge-commands.js'
+import { toBridgeCommands, toBridgeMemberCommands } from '../src/bridge-commands.js'
 
 const proxy = { address: 'proxy', bridges: [0], pid: 1, hasPasta: true }
 const web = { address: 'web', bridges: [0, 1], pid: 2, hasPasta: true }
@@ -7,7 +7,9 @@ const db = { address: 'db', bridges: [1], pid: 3, hasPasta: false }
 const all = [proxy, web, db]
 
 it('one network needs neither routes nor rules', () => {
-  expect([...toBridgeCommands('peer', [proxy]), ...toMemberCommands(proxy, [proxy])].join()).not.toMatch(/route|rule/)
+  expect([...toBridgeCommands('peer', [proxy]), ...toBridgeMemberCommands(proxy, [proxy])].join()).not.toMatch(
+    /route|rule/
+  )
 })
 
 it('the peer reaches each container on its first bridge, and forwards nothing between bridges', () => {
@@ -21,8 +23,8 @@ it('the peer reaches each container on its first bridge, and forwards nothing be
 })
 
 it('a container has a route to each neighbour that is only on a later bridge', () => {
-  expect(toMemberCommands(db, all)).toEqual(['address add db/27 dev eth0', 'link set eth0 up'])
-  expect(toMemberCommands(web, all)).toEqual([
+  expect(toBridgeMemberCommands(db, all)).toEqual(['address add db/27 dev eth0', 'link set eth0 up'])
+  expect(toBridgeMemberCommands(web, all)).toEqual([
     'address add web/27 dev eth1',
     'link set eth1 up',
     'address add web/32 dev eth2',

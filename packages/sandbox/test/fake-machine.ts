@@ -1,11 +1,11 @@
 import type { ImageRoot } from '../src/images/image-root.js'
-import type { Machine } from '../src/machine.js'
+import type { MachineInfo } from '../src/machine.js'
 
 /**
  * Creates a fake machine with an unprivileged user. The name of a path decides its kind: `missing` does not exist, a name with a dot is a
  * file, and `.sock` is a socket. `link` is a symbolic link to `target` in the same folder.
  */
-export function createMachine(facts: Partial<Machine> = {}): Machine {
+export function createMachine(facts: Partial<MachineInfo> = {}): MachineInfo {
   const exists = (path: string) => path.startsWith('/') && !path.includes('missing')
   const realPath = (path: string) => {
     if (!exists(path)) throw new Error(`ENOENT: ${path}`)
@@ -39,9 +39,9 @@ export function createMachine(facts: Partial<Machine> = {}): Machine {
 }
 
 /** An image that runs as root, without mounts. */
-export const image: ImageRoot = { name: 'web', uid: 0, gid: 0, mounts: [], stopSignal: 'SIGTERM' }
+export const rootUserImage: ImageRoot = { name: 'web', uid: 0, gid: 0, mounts: [], stopSignal: 'SIGTERM' }
 
 /** Splits command-line arguments into lines, each with one long option and its values. */
-export function toLines(words: readonly string[]): string[] {
-  return words.join(' ').split(/ (?=--)/)
+export function groupArgumentsByOption(args: readonly string[]): string[] {
+  return args.join(' ').split(/ (?=--)/)
 }

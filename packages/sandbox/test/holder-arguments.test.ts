@@ -1,6 +1,11 @@
 import { expect, it } from 'vitest'
-import { toEnterOptions, toHolderLaunch, type NamespacesInit, type RootLayers } from '../src/holder-arguments.js'
-import { toLines } from './fake-machine.js'
+import {
+  buildNamespaceHolderCommand,
+  toNsenterOptions,
+  type NamespacesInit,
+  type RootLayers
+} from '../src/holder-arguments.js'
+import { groupArgumentsByOption } from './fake-machine.js'
 
 const init: NamespacesInit = { bubblewrap: ['bwrap'], folder: '/ns', roots: new Map(), isVolatile: false }
 const overlay = 'userxattr,index=off,upperdir=own/data,workdir=own/work'
@@ -11,16 +16,16 @@ it.each([
   ["a user's containers share their user namespace", false, ['enter'], 'enter bwrap', true],
   ["root's containers share their user namespace", true, ['enter'], 'enter bwrap', true]
 ])('%s', (_, isRoot, users, start, entersUsers) => {
-  expect(toHolderLaunch({ ...init, users }, ['hold'], isRoot).argv.join(' ')).toBe(
+  expect(buildNamespaceHolderCommand({ ...init, users }, ['hold'], isRoot).argv.join(' ')).toBe(
     `${start} --unshare-net --cap-add ALL --dev-bind / / --tmpfs /ns -- hold /ns/roots ${overlay}`
   )
-  expect(toEnterOptions({ ...init, users }, 7, 8, isRoot).join(' ')).toBe(
+  expect(toNsenterOptions({ ...init, users }, 7, 8, isRoot).join(' ')).toBe(
     `--target=7 ${entersUsers ? '--user --preserve-credentials ' : ''}--net=/proc/8/ns/net --mount --`
   )
 })
 
 it("a command in the machine's network enters only the mounts", () => {
-  expect(toEnterOptions(init, 7, undefined, true)).toEqual(['--target=7', '--mount', '--'])
+  expect(toNsenterOptions(init, 7, undefined, true)).toEqual(['--target=7', '--mount', '--'])
 })
 
 it.each<[string, Partial<RootLayers>, string[], string[]]>([
@@ -39,12 +44,19 @@ it.each<[string, Partial<RootLayers>, string[], string[]]>([
   ]
 ])('%s', (_, layers, lower, opened) => {
   const roots = new Map([['a', { image: '/lower', directory: '/changes', ...layers }]])
-  const { argv, mounted } = toHolderLaunch({ ...init, roots }, ['hold'], true)
+  const { argv, mounted } = buildNamespaceHolderCommand({ ...init, roots }, ['hold'], true)
   const upper = ['--bind /changes /ns/roots/a/own', '--dir /ns/roots/a/root']
-  expect(toLines(argv).slice(4)).toEqual(['--tmpfs /ns', ...lower, ...upper, `-- hold /ns/roots ${overlay} a`])
+  expect(groupArgumentsByOption(argv).slice(4)).toEqual([
+    '--tmpfs /ns',
+    ...lower,
+    ...upper,
+    `-- hold /ns/roots ${overlay} a`
+  ])
   expect(mounted).toEqual(opened)
 })
 
 it('a volatile overlay skips its syncs', () => {
-  expect(toHolderLaunch({ ...init, isVolatile: true }, ['hold'], true).argv.at(-1)).toBe(`${overlay},volatile`)
+  expect(buildNamespaceHolderCommand({ ...init, isVolatile: true }, ['hold'], true).argv.at(-1)).toBe(
+    `${overlay},volatile`
+  )
 })

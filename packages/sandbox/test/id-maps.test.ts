@@ -1,11 +1,11 @@
 import { expect, it } from 'vitest'
-import { idMapLines, toIdMaps, toUsermodCommand } from '../src/id-maps.js'
+import { formatIdMap, toIdMaps, toUsermodCommand } from '../src/id-maps.js'
 
 const user = { username: 'ada', uid: 1000, gid: 100 }
 
 it('maps root to the user, and the other ids to the first large range with its name or its id', () => {
   const maps = toIdMaps(user, ['bob:100000:65536\nada:170000:10\nada:200000:65536\n', '1000:300000:65535\n'])
-  expect(maps?.map(idMapLines)).toEqual([
+  expect(maps?.map(formatIdMap)).toEqual([
     ['0 1000 1', '1 200000 65535'],
     ['0 100 1', '1 300000 65535']
   ])

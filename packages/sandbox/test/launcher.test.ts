@@ -6,8 +6,8 @@ import { pino } from 'pino'
 import { afterEach, beforeEach, describe, expect, it } from 'vitest'
 import { describeProcessExit } from '../src/process-exit.js'
 import { CommandRecord } from '../src/command-record.js'
-import { Launcher, type Command } from '../src/launcher.js'
-import { findProcess, readProc } from '../src/process-table.js'
+import { Launcher, type LaunchCommand } from '../src/launcher.js'
+import { findProcessEntry, readProc } from '../src/process-table.js'
 import { needs } from '../../../test/fixtures/needs.js'
 
 describe('the launcher', needs('Linux'), () => {
@@ -30,7 +30,7 @@ describe('the launcher', needs('Linux'), () => {
     await rm(folder, { recursive: true })
   })
 
-  const start = (argv: string[], more: Partial<Command> = {}) =>
+  const start = (argv: string[], more: Partial<LaunchCommand> = {}) =>
     launcher.start({ argv, cwd: folder, env: { PATH: '/usr/bin:/bin' }, version: 7, source: 'program', ...more })
   const script = (text: string) => start(['sh', '-c', text])
   const nextLine = async () => ((await lines.next()).value as [{ msg: string }])[0]
@@ -46,7 +46,7 @@ describe('the launcher', needs('Linux'), () => {
   it("gives a command its own session, none of the peer's environment variables, and the privileges that the status shows", async () => {
     const { pid } = await script('echo "home=$HOME"; sleep 600')
     expect((await nextLine()).msg).toBe('home=')
-    expect(findProcess(pid)?.session).toBe(pid)
+    expect(findProcessEntry(pid)?.session).toBe(pid)
     expect(readProc(`${pid}/status`)).toContain(`NoNewPrivs:\t${Number(launcher.status().noNewPrivileges.enforced)}`)
   })
 
@@ -74,7 +74,7 @@ describe('the launcher', needs('Linux'), () => {
     const command = await script(text)
     const pid = await nextPid()
     await command.stop(20)
-    expect(findProcess(pid)).toBeUndefined()
+    expect(findProcessEntry(pid)).toBeUndefined()
     expect(await readdir(directory)).toEqual([])
   })
 
@@ -84,18 +84,18 @@ describe('the launcher', needs('Linux'), () => {
     const other = await start(['sleep', '600'])
     process.kill(command.pid, 'SIGKILL')
     await command.exited
-    expect(findProcess(child)).toBeUndefined()
-    expect(findProcess(other.pid)).toBeDefined()
+    expect(findProcessEntry(child)).toBeUndefined()
+    expect(findProcessEntry(other.pid)).toBeDefined()
   })
 
   it('kills the commands of an earlier run, but not when started from a copy of the data directory', async () => {
     await script(`exec ${stubborn}`)
     const pid = await nextPid()
     await cp(directory, join(folder, 'copy'), { recursive: true })
-    await new Launcher({ directory: join(folder, 'copy'), log }).endLeftOvers(0)
-    expect(findProcess(pid)).toBeDefined()
-    await new Launcher({ directory, log }).endLeftOvers(0)
-    expect(findProcess(pid)).toBeUndefined()
+    await new Launcher({ directory: join(folder, 'copy'), log }).stopLeftoverProcesses(0)
+    expect(findProcessEntry(pid)).toBeDefined()
+    await new Launcher({ directory, log }).stopLeftoverProcesses(0)
+    expect(findProcessEntry(pid)).toBeUndefined()
   })
 
   it('does not kill a process that merely reuses a recorded process id', async () => {
@@ -103,10 +103,10 @@ describe('the launcher', needs('Linux'), () => {
     const record = new CommandRecord(join(folder, 'old'))
     const id = 'a'.repeat(32)
     record.add(id)
-    record.started({ id, pid, startTicks: 1 })
+    record.recordStart({ id, pid, startTicks: 1 })
     expect(record.list()).toHaveLength(1)
-    await new Launcher({ directory: join(folder, 'old'), log }).endLeftOvers(0)
-    expect(findProcess(pid)).toBeDefined()
+    await new Launcher({ directory: join(folder, 'old'), log }).stopLeftoverProcesses(0)
+    expect(findProcessEntry(pid)).toBeDefined()
   })
 
   it('runs commands in a cgroup that is not delegated, and reports that the limits are not enforced', async () => {

@@ -1,5 +1,5 @@
 import { expect, it } from 'vitest'
-import { limitsSchema, planCgroups, type CgroupRequest } from '../src/limits.js'
+import { cgroupLimitsSchema, planCgroups, type CgroupRequest } from '../src/limits.js'
 
 /** Returns the files of each cgroup, by its name. */
 function plan(fields: Partial<CgroupRequest>, tasks = { max: Infinity, ofPeer: 0 }, commandCount = 1) {
@@ -55,5 +55,5 @@ it('a rehearsal leaves half of the tasks to the live program', () => {
 it('accepts only whole mebibytes, and at least a hundredth of a processor', () => {
   const valid = [{}, { memoryMiB: 1, cpus: 0.01 }, { memoryMiB: 2048, cpus: 4 }]
   const invalid = [{ memoryMiB: 0 }, { memoryMiB: 1.5 }, { cpus: 0.009 }, { memory: 64 }]
-  expect([...valid, ...invalid].filter(each => limitsSchema.safeParse(each).success)).toEqual(valid)
+  expect([...valid, ...invalid].filter(each => cgroupLimitsSchema.safeParse(each).success)).toEqual(valid)
 })

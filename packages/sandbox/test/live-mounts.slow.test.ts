@@ -35,7 +35,7 @@ import { resolve } from 'node:path'
 import { text } from 'node:stream/consumers'
 import { pino } from 'pino'
 import { dataPaths } from '@instar/disk'
-import { findSandbox, Launcher } from '../dist/index.js'
+import { detectSandbox, Launcher } from '../dist/index.js'
 process.chdir(process.argv[1])
 const { early, late, command } = ${JSON.stringify({ early, late, command })}
 function serve(folder) {
@@ -45,7 +45,7 @@ function serve(folder) {
 }
 early.forEach(serve)
 const paths = dataPaths(resolve('peer'))
-const found = await findSandbox(paths, { write: [resolve('grant')] }, [resolve('mount/keys')])
+const found = await detectSandbox(paths, { write: [resolve('grant')] }, [resolve('mount/keys')])
 const live = ['mount', 'single/socket', 'single/pipe'].map(each => resolve(each))
 const { streams, exited } = await new Launcher({ directory: paths.commands, log: pino({ level: 'silent' }), ...found }).start({
   argv: [process.execPath, '-e', command, 'own', ...early, ...late], cwd: process.cwd(), env: {}, version: 1, source: 'exec',

@@ -1,12 +1,12 @@
 import { expect, it } from 'vitest'
-import { findIsolationFailure, toLiveParts } from '../src/live-mounts.js'
+import { findIsolationFailure, splitLiveMount } from '../src/live-mounts.js'
 import { createMachine } from './fake-machine.js'
 
 /** Splits a mount at /to. The folder /mnt has these entries, and two disks below it. */
 function split(from: string, names: string[] = []): string[] {
   const types = { '/': 'ext4', '/mnt/disk': 'xfs', '/mnt/stick': 'vfat' }
   const listMounts = () => Object.entries(types).map(([at, type]) => ({ at, type, disk: '', root: '/' }))
-  const parts = toLiveParts(
+  const parts = splitLiveMount(
     { from, to: '/to' },
     new Set(['/to/keys']),
     createMachine({ listMounts, listNames: () => names })

@@ -1,10 +1,10 @@
 import { expect, it } from 'vitest'
-import { listMountsOfFolder } from '../src/mount-table.js'
+import { listForeignMountsOfFolder } from '../src/mount-table.js'
 
 const own = '1 0 8:1 /@ / rw\n2 1 8:2 / /mnt/disk rw'
 const withTypes = (table: string) => table.replace(/$/gm, ' - btrfs')
 const find = (folder: string, lines: string) =>
-  listMountsOfFolder(folder, withTypes(own), withTypes(`10 9 0:50 / / rw\n${lines}`))
+  listForeignMountsOfFolder(folder, withTypes(own), withTypes(`10 9 0:50 / / rw\n${lines}`))
 
 it.each([
   ['the folder', '/srv/my db', String.raw`11 10 8:1 /@/srv/my\040db /data ro`],

@@ -1,7 +1,7 @@
 import { expect, it } from 'vitest'
-import { createRedaction } from '../src/redaction.js'
+import { createRedactor } from '../src/redaction.js'
 
-const redact = createRedaction({
+const redact = createRedactor({
   READ_URL: 'https://example.org/read?token=abc',
   WRITE_URL: 'https://example.org/write?token=def',
   DATABASE: 'postgres://ada:open-sesame@db',

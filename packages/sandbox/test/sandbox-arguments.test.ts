@@ -1,14 +1,19 @@
 import { dataPaths } from '@instar/disk'
 import { describe, expect, it } from 'vitest'
 import { systemPath } from '../src/executables.js'
-import type { Machine } from '../src/machine.js'
-import type { Namespaces } from '../src/namespaces.js'
-import { oneUserFilter } from '../src/one-user/faked-root.js'
-import { toExecLaunch, toLaunch, toSandbox, toView } from '../src/sandbox-arguments.js'
-import type { Reach, Sandbox, ServiceCommand } from '../src/service-command.js'
-import { createMachine, image, toLines } from './fake-machine.js'
+import type { MachineInfo } from '../src/machine.js'
+import type { SharedNamespaces } from '../src/namespaces.js'
+import { buildSingleUserSeccompFilter } from '../src/one-user/faked-root.js'
+import {
+  buildContainerExecLaunch,
+  buildSandboxConfig,
+  buildSandboxLaunch,
+  buildSandboxView
+} from '../src/sandbox-arguments.js'
+import type { SandboxAccess, SandboxConfig, ServiceCommand } from '../src/service-command.js'
+import { createMachine, groupArgumentsByOption, rootUserImage } from './fake-machine.js'
 
-const sandbox: Sandbox = {
+const sandbox: SandboxConfig = {
   bubblewrap: ['setpriv', '--', '/bin/bwrap'],
   system: ['/usr'],
   read: ['/photos', '/missing'],
@@ -19,19 +24,19 @@ const sandbox: Sandbox = {
   hostile: ['/uploads']
 }
 const namespaces = {
-  prefix: network => [network === 'machine' ? 'enter-mounts' : 'enter-all'],
+  toEnterPrefix: network => [network === 'machine' ? 'enter-mounts' : 'enter-all'],
   pathOfRoot: name => `/ns/${name}`,
   pathOfFile: name => `/ns/${name}`,
-  pathOfStage: () => '/ns/stage',
-  fromOutside: path => `/proc/0/root${path}`
-} as Namespaces
+  pathOfStagingFolder: () => '/ns/stage',
+  toOutsidePath: path => `/proc/0/root${path}`
+} as SharedNamespaces
 const container = { network: namespaces, files: {} }
 const command: ServiceCommand = { argv: ['serve'], env: {}, stdio: ['ignore', 'pipe', 'pipe'] }
 
-const decode = (bytes?: Buffer) => toLines(String(bytes).split('\0').slice(0, -1))
+const decode = (bytes?: Buffer) => groupArgumentsByOption(String(bytes).split('\0').slice(0, -1))
 
-function launch(parts: Partial<ServiceCommand>, facts: Partial<Machine> = {}, isBlocked = false) {
-  const built = toLaunch({ ...command, ...parts }, sandbox, createMachine(facts), isBlocked)
+function launch(parts: Partial<ServiceCommand>, facts: Partial<MachineInfo> = {}, isBlocked = false) {
+  const built = buildSandboxLaunch({ ...command, ...parts }, sandbox, createMachine(facts), isBlocked)
   const lines = decode(built.options)
   const behindMounts = lines.slice(lines.indexOf('--remount-ro /') + 1, lines.indexOf('--info-fd 4'))
   return { ...built, lines, behindMounts, words: built.outer.argv.join(' ') }
@@ -41,7 +46,7 @@ describe('the sandbox of a peer', () => {
   const peer = dataPaths('/peer')
 
   it('shows only the system by default, and hides the peer, the home and private files', () => {
-    expect(toSandbox(peer, {}, createMachine())).toEqual({
+    expect(buildSandboxConfig(peer, {}, createMachine())).toEqual({
       bubblewrap: ['/bin/bwrap'],
       system: ['/usr'],
       read: [],
@@ -54,7 +59,9 @@ describe('the sandbox of a peer', () => {
   })
 
   it('lets a service write only to the paths of sandbox.write, and distrusts their links', () => {
-    expect(toSandbox(peer, { read: ['/a/'], write: ['/b'], installed: ['/instar'] }, createMachine())).toMatchObject({
+    expect(
+      buildSandboxConfig(peer, { read: ['/a/'], write: ['/b'], installed: ['/instar'] }, createMachine())
+    ).toMatchObject({
       system: ['/usr', '/instar'],
       read: ['/a'],
       write: ['/b'],
@@ -65,7 +72,7 @@ describe('the sandbox of a peer', () => {
 
   it('shows a private file that is granted, but hides keys at all their paths', () => {
     const machine = createMachine({ allPathsOf: path => (path === '/keys' ? ['/mnt/keys'] : []) })
-    const { hide } = toSandbox(peer, { read: ['/etc', '/mnt'], keys: ['/keys'], hide: ['/a'] }, machine)
+    const { hide } = buildSandboxConfig(peer, { read: ['/etc', '/mnt'], keys: ['/keys'], hide: ['/a'] }, machine)
     expect(hide).toEqual(['/peer', '/home/ada', '/keys', '/mnt/keys', '/a', '/usr/local/private'])
   })
 })
@@ -73,7 +80,7 @@ describe('the sandbox of a peer', () => {
 describe('the view of a command', () => {
   it('adds its own paths to the grants that exist', () => {
     const reach = { read: ['/code'], write: ['/data'], temporary: ['/cache'], hide: ['/data/old'] }
-    expect(toView(sandbox, reach, createMachine())).toEqual({
+    expect(buildSandboxView(sandbox, reach, createMachine())).toEqual({
       read: ['/run/resolver', '/usr', '/photos', '/code'],
       write: ['/uploads', '/peer/home', { from: '/data', to: '/data' }],
       temporary: ['/tmp', '/var/tmp', '/cache'],
@@ -92,7 +99,7 @@ describe('the view of a command', () => {
       live: ['/kept'],
       write: [{ from: '/copy', to: '/data' }, '/work']
     }
-    expect(toView(sandbox, reach, machine)).toMatchObject({
+    expect(buildSandboxView(sandbox, reach, machine)).toMatchObject({
       read: ['/usr', '/photos', '/uploads', '/code', '/kept'],
       write: [
         { from: '/copy', to: '/data' },
@@ -106,15 +113,15 @@ describe('the view of a command', () => {
 
   it('R23: has only the grants with libraries of Node in a rehearsal without namespaces', () => {
     const machine = createMachine({ libraryPaths: () => ['/photos/libuv.so'] })
-    expect(toView(sandbox, { isRehearsal: true }, machine).read).toEqual(['/usr', '/photos'])
+    expect(buildSandboxView(sandbox, { isRehearsal: true }, machine).read).toEqual(['/usr', '/photos'])
   })
 
-  it.each<[string, Reach, Partial<Machine>, string[]]>([
+  it.each<[string, SandboxAccess, Partial<MachineInfo>, string[]]>([
     ['has the read-only hosts of its network', {}, {}, ['--ro-bind /ns/hosts /etc/hosts']],
     ['has no hosts if the machine has none', {}, { exists: () => false }, []],
     [
       'has a writable root and overlays, and read-only network files',
-      { image, overlays: [{ name: 'data', path: '/data' }] },
+      { image: rootUserImage, overlays: [{ name: 'data', path: '/data' }] },
       {},
       [
         '--bind /ns/web /instar/root',
@@ -124,7 +131,7 @@ describe('the view of a command', () => {
       ]
     ]
   ])('%s', (_, reach, facts, expected) => {
-    const { shared } = toView(sandbox, { ...reach, namespaces }, createMachine(facts))
+    const { shared } = buildSandboxView(sandbox, { ...reach, namespaces }, createMachine(facts))
     expect(shared.map(({ option, from, to }) => `${option} ${from} ${to}`)).toEqual(expected)
   })
 })
@@ -164,7 +171,7 @@ describe('a command without an image', () => {
     expect(launch({}, {}, true).lines.at(-1)).toBe('--block-fd 11')
   })
 
-  it.each<[string, Reach, boolean]>([
+  it.each<[string, SandboxAccess, boolean]>([
     ['has a network by default', {}, true],
     ['has no network in a rehearsal', { isRehearsal: true }, false],
     ['keeps its private network in a rehearsal', { isRehearsal: true, namespaces }, true]
@@ -173,7 +180,7 @@ describe('a command without an image', () => {
   })
 
   const ofRoot = 'CHOWN DAC_OVERRIDE FOWNER FSETID KILL SETGID SETUID NET_BIND_SERVICE'.split(' ')
-  it.each<[string, number, Reach, string[]]>([
+  it.each<[string, number, SandboxAccess, string[]]>([
     ['has no capability as an ordinary user', 1000, {}, []],
     ["gets the user's own ids back in namespaces", 1000, { namespaces }, ['--unshare-user', '--uid 1000', '--gid 100']],
     ['cannot change a mount as root', 0, {}, ofRoot.map(name => `--cap-add CAP_${name}`)],
@@ -187,7 +194,7 @@ describe('a command without an image', () => {
 describe('an image with one user', () => {
   const reach = {
     namespaces,
-    image: { ...image, mounts: [{ from: '/code/hosts', to: '/etc/hosts', isReadOnly: true }] }
+    image: { ...rootUserImage, mounts: [{ from: '/code/hosts', to: '/etc/hosts', isReadOnly: true }] }
   }
 
   it('starts under a second bubblewrap, which alone gets the environment and the filter', () => {
@@ -198,7 +205,7 @@ describe('an image with one user', () => {
     )
     expect(lines).toContain('--ro-bind-fd 11 /bin/bwrap')
     expect(decode(inputs[0]).slice(-2)).toEqual(['--chdir /', '--setenv KEY secret'])
-    expect(inputs[1]).toEqual(oneUserFilter())
+    expect(inputs[1]).toEqual(buildSingleUserSeccompFilter())
   })
 
   it("gets the grants and the network files, which the authors' mounts cover", () => {
@@ -213,7 +220,7 @@ const crun = '/bin/crun --root /instar/runtime/state --cgroup-manager=disabled'
 const cgroup = { folder: '/cgroups/web', mount: '/cgroups' }
 
 describe('a container', () => {
-  const start = (reach: Reach) => launch({ reach: { namespaces, image, container, ...reach } })
+  const start = (reach: SandboxAccess) => launch({ reach: { namespaces, image: rootUserImage, container, ...reach } })
 
   it('starts under crun, which gets its files through pipes, and its devices', () => {
     const own = { ...container, files: { '/run/key': 'secret' }, devices: { '/dev/gpu': '/dev/dri' } }
@@ -228,7 +235,7 @@ describe('a container', () => {
     expect(view.temporary).toEqual(['/tmp', '/var/tmp', '/instar/runtime', '/sys/fs/cgroup'])
   })
 
-  it.each<[string, Reach, boolean, string[]]>([
+  it.each<[string, SandboxAccess, boolean, string[]]>([
     ['writes to a writable volume', { write: ['/data'] }, false, ['/data rw', '/photos ro', '/uploads rw']],
     [
       'cannot write to a read-only mount of that volume',
@@ -249,7 +256,10 @@ describe('a container', () => {
       ['/data rw', '/photos ro', '/uploads ro']
     ]
   ])('%s', (_, reach, isReadOnly, expected) => {
-    const { inputs } = start({ ...reach, image: { ...image, mounts: [{ from: '/data', to: '/db', isReadOnly }] } })
+    const { inputs } = start({
+      ...reach,
+      image: { ...rootUserImage, mounts: [{ from: '/data', to: '/db', isReadOnly }] }
+    })
     const { mounts } = JSON.parse(String(inputs[0])) as {
       mounts: Array<{ type: string; source: string; options: string[] }>
     }
@@ -260,7 +270,10 @@ describe('a container', () => {
 
   it('enters its cgroup first, and can read its limits unless it could also change them', () => {
     const startWith = (...capabilities: string[]) =>
-      launch({ cgroup, reach: { namespaces, image, container: { ...container, capabilities, limits: { pids: 9 } } } })
+      launch({
+        cgroup,
+        reach: { namespaces, image: rootUserImage, container: { ...container, capabilities, limits: { pids: 9 } } }
+      })
     const { words, inputs } = startWith()
     expect(words).toContain(' /cgroups/web/cgroup.procs enter-all ')
     expect(String(inputs[0])).toContain('"destination":"/sys/fs/cgroup","options":["rbind","ro"]')
@@ -276,9 +289,9 @@ describe('a container', () => {
 })
 
 describe('a further command', () => {
-  const reach = { namespaces, image, container }
+  const reach = { namespaces, image: rootUserImage, container }
   const exec = (parts: Partial<ServiceCommand>) =>
-    toExecLaunch({ ...command, reach, inside: { runtimePid: () => 42 }, ...parts }, createMachine())
+    buildContainerExecLaunch({ ...command, reach, inside: { runtimePid: () => 42 }, ...parts }, createMachine())
 
   it('enters the running container, and passes its environment in a file', () => {
     const { outer, processText, needsPipes } = exec({ env: { INSTAR_COMMAND_ID: '7', KEY: 'secret' } })

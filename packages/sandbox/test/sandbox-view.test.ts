@@ -1,18 +1,20 @@
 import { expect, it } from 'vitest'
-import { toMountOptions, type View } from '../src/sandbox-view.js'
-import { createMachine, toLines } from './fake-machine.js'
+import { type SandboxView, toBubblewrapMountOptions } from '../src/sandbox-view.js'
+import { createMachine, groupArgumentsByOption } from './fake-machine.js'
 
 /** Returns the options for a view, with the path of each descriptor in place of its number. */
-function build(parts: Partial<View>): string[] {
+function build(parts: Partial<SandboxView>): string[] {
   const view = { read: [], write: [], shared: [], temporary: [], hide: [], hostile: [], ...parts }
   const paths: string[] = []
-  const words = toMountOptions(
+  const words = toBubblewrapMountOptions(
     view,
     createMachine(),
     path => paths.push(path),
     folder => `overlay:${folder}`
   )
-  return toLines(words.map((word, i) => (words[i - 1]?.endsWith('-fd') ? `${paths[Number(word) - 1]}` : word)))
+  return groupArgumentsByOption(
+    words.map((word, i) => (words[i - 1]?.endsWith('-fd') ? `${paths[Number(word) - 1]}` : word))
+  )
 }
 
 it('creates the parent of each mount, and makes the root and the settings of the kernel read-only', () => {
@@ -22,7 +24,7 @@ it('creates the parent of each mount, and makes the root and the settings of the
   ])
 })
 
-it.each<[string, Partial<View>, string[]]>([
+it.each<[string, Partial<SandboxView>, string[]]>([
   ['a readable path is read-only', { read: ['/a'] }, ['--ro-bind-fd /a /a']],
   ['a readable path stays read-only at another place', { read: [{ from: '/a', to: '/b' }] }, ['--ro-bind-fd /a /b']],
   ['a path in both lists is mounted once, and writable', { read: ['/a'], write: ['/a/'] }, ['--bind-fd /a /a']],

@@ -10,11 +10,11 @@ import { pino } from 'pino'
 import { beforeEach, describe, expect, it, onTestFinished, vi } from 'vitest'
 import { needs } from '../../../test/fixtures/needs.js'
 import { asOrdinaryUser, giveToOrdinaryUser } from '../../../test/fixtures/ordinary-user.js'
-import { Launcher, type Command } from '../src/launcher.js'
-import { findSandbox, startService } from '../src/sandbox.js'
-import type { Reach } from '../src/service-command.js'
+import { Launcher, type LaunchCommand } from '../src/launcher.js'
+import { detectSandbox, startServiceProcess } from '../src/sandbox.js'
+import type { SandboxAccess } from '../src/service-command.js'
 import { describeProcessExit } from '../src/process-exit.js'
-import { childrenOf, descendantsOf, findProcess, readProc } from '../src/process-table.js'
+import { findProcessEntry, listChildPids, listDescendantPids, readProc } from '../src/process-table.js'
 
 let folder: string
 let paths: DataPaths
@@ -28,8 +28,8 @@ beforeEach(async () => {
   return () => rm(folder, { recursive: true })
 })
 
-async function run(script: string, setting: Parameters<typeof findSandbox>[1] = {}, reach: Reach = {}) {
-  const { sandbox } = await findSandbox(paths, setting, [join(folder, 'keys')])
+async function run(script: string, setting: Parameters<typeof detectSandbox>[1] = {}, reach: SandboxAccess = {}) {
+  const { sandbox } = await detectSandbox(paths, setting, [join(folder, 'keys')])
   const launcher = new Launcher({ directory: paths.commands, log: pino({ level: 'silent' }), sandbox })
   const argv = ['sh', '-c', script, folder]
   const exit = await (await launcher.start({ argv, env: {}, reach, version: 1, source: 'migration' })).exited
@@ -74,7 +74,10 @@ describe('the sandbox', needs('bubblewrap'), () => {
   it('keeps the environment from bubblewrap, and outlasts a SIGTERM to all processes', async () => {
     const argv = ['sh', '-c', 'echo; read -r line <&3; echo $SECRET > ~/saved']
     const stdio = ['ignore', 'pipe', 'ignore', 'pipe'] as const
-    const started = startService({ argv, env: { SECRET: 'a-password' }, stdio }, (await findSandbox(paths)).sandbox)
+    const started = startServiceProcess(
+      { argv, env: { SECRET: 'a-password' }, stdio },
+      (await detectSandbox(paths)).sandbox
+    )
     const { child } = started
     const over = started.ended.then(() => started.kill())
     await once(child.stdout!, 'data')
@@ -94,10 +97,10 @@ describe('the sandbox', needs('bubblewrap'), () => {
       const inside = `cat /etc/resolv.conf /etc/ssl/marker /etc/keys/marker /usr/local/*/marker; getent hosts localhost`
       const peer = `
       import { dataPaths } from '${import.meta.dirname}/../../disk/dist/index.js'
-      import { findSandbox, startService } from '${import.meta.dirname}/../dist/sandbox.js'
-      const { sandbox, whyNoSandbox } = await findSandbox(dataPaths('/usr/local/peer'))
+      import { detectSandbox, startServiceProcess } from '${import.meta.dirname}/../dist/sandbox.js'
+      const { sandbox, whyNoSandbox } = await detectSandbox(dataPaths('/usr/local/peer'))
       if (sandbox === undefined) throw new Error(whyNoSandbox)
-      const started = startService({ argv: ['sh', '-c', '${inside}'], env: {}, stdio: ['ignore', 1, 'ignore'] }, sandbox)
+      const started = startServiceProcess({ argv: ['sh', '-c', '${inside}'], env: {}, stdio: ['ignore', 1, 'ignore'] }, sandbox)
       await started.ended.then(started.kill)`
       // All these mounts exist only in the namespace of this script.
       const machine = `cd $0
@@ -120,12 +123,12 @@ describe('a launcher with a sandbox', needs('bubblewrap'), () => {
   let launcher: Launcher
   let media: string
   beforeEach(async () => {
-    const { sandbox } = await findSandbox(paths)
+    const { sandbox } = await detectSandbox(paths)
     launcher = new Launcher({ directory: paths.commands, log: pino({ level: 'silent' }), sandbox })
     media = join(folder, 'media')
     return () => launcher.killAll()
   })
-  const commandOf = (script: string): Command => ({
+  const commandOf = (script: string): LaunchCommand => ({
     argv: ['sh', '-c', script],
     cwd: media,
     env: {},
@@ -135,12 +138,13 @@ describe('a launcher with a sandbox', needs('bubblewrap'), () => {
     stopMs: 600_000
   })
   const wrapperOf = (peer: number): number =>
-    childrenOf(peer).find(pid => readProc(`${pid}/cmdline`).includes('bwrap\0')) ?? 0
+    listChildPids(peer).find(pid => readProc(`${pid}/cmdline`).includes('bwrap\0')) ?? 0
   /** Returns the process id of a prepared sandbox, once it has dropped its rights and waits. */
   const untilWaiting = (peer: number): Promise<number> =>
     vi.waitUntil(
       () =>
-        childrenOf(wrapperOf(peer)).some(pid => /^CapEff:\s+0{12}/m.test(readProc(`${pid}/status`))) && wrapperOf(peer),
+        listChildPids(wrapperOf(peer)).some(pid => /^CapEff:\s+0{12}/m.test(readProc(`${pid}/status`))) &&
+        wrapperOf(peer),
       30_000
     )
 
@@ -163,23 +167,23 @@ describe('a launcher with a sandbox', needs('bubblewrap'), () => {
   ])('does not use a prepared sandbox if %s', async ([, change, script]) => {
     await launcher.prepare(commandOf('echo > ran'))
     const pid = await untilWaiting(process.pid)
-    const waiting = [pid, ...descendantsOf(pid)]
+    const waiting = [pid, ...listDescendantPids(pid)]
     await change(pid)
     const started = await launcher.start(commandOf(script))
     expect([started.pid === pid, (await started.exited).code]).toEqual([false, 0])
     await rm(join(media, 'ran'))
     await launcher.discardPrepared()
-    await vi.waitUntil(() => waiting.every(each => findProcess(each) === undefined), 30_000)
+    await vi.waitUntil(() => waiting.every(each => findProcessEntry(each) === undefined), 30_000)
     expect([existsSync(join(media, 'ran')), await readdir(paths.commands)]).toEqual([false, []])
   })
 
   async function startPeer(script: string, then: string) {
     const code = `
       import { dataPaths } from '${import.meta.dirname}/../../disk/dist/index.js'
-      import { findSandbox, Launcher } from '${import.meta.dirname}/../dist/index.js'
+      import { detectSandbox, Launcher } from '${import.meta.dirname}/../dist/index.js'
       import { pino } from 'pino'
       const [paths, command] = [dataPaths('${paths.root}'), ${JSON.stringify(commandOf(script))}]
-      const launcher = new Launcher({ directory: paths.commands, log: pino({ level: 'silent' }), ...(await findSandbox(paths)) })
+      const launcher = new Launcher({ directory: paths.commands, log: pino({ level: 'silent' }), ...(await detectSandbox(paths)) })
       await launcher.prepare(command)
       ${then}
       console.log()`
@@ -189,9 +193,9 @@ describe('a launcher with a sandbox', needs('bubblewrap'), () => {
     return {
       pid: peer.pid!,
       async crash() {
-        const others = descendantsOf(peer.pid!)
+        const others = listDescendantPids(peer.pid!)
         peer.kill('SIGKILL')
-        await vi.waitUntil(() => others.every(each => findProcess(each) === undefined), 30_000)
+        await vi.waitUntil(() => others.every(each => findProcessEntry(each) === undefined), 30_000)
       }
     }
   }

@@ -1,5 +1,5 @@
 import type { FunctionStrategy, ScheduleDecision, ScheduleInputs, SimpleStrategy, Strategy } from '@instar/core'
-import { isInStage, upgradeOrderOf } from '@instar/core/for-schedules'
+import { buildUpgradeWaveOrder, isInStage } from '@instar/core/for-schedules'
 import { factsOf, type ScheduleFunction, type TimeIn } from './facts.js'
 import { afterClass, at, bigFlip, eager, gradual, manual, whenIdle, window } from './strategies/conditions.js'
 import { all, any } from './strategies/combined.js'
@@ -20,18 +20,18 @@ export function evaluate(
   strategy: Strategy,
   inputs: ScheduleInputs,
   timeIn: TimeIn,
-  answerOf: AnswerOf = noAnswer
+  answerOf: AnswerOf = throwNeedsSandbox
 ): ScheduleDecision {
-  return functionOf(strategy, answerOf)(factsOf(inputs, timeIn))
+  return toScheduleFunction(strategy, answerOf)(factsOf(inputs, timeIn))
 }
 
-function noAnswer({ entry }: FunctionStrategy): never {
+function throwNeedsSandbox({ entry }: FunctionStrategy): never {
   throw new Error(`the scheduling function ${entry} needs a sandbox: pass answerOf`)
 }
 
-function functionOf(strategy: Strategy, answerOf: AnswerOf): ScheduleFunction {
-  if (strategy.type === 'any') return any(...strategy.of.map(part => functionOf(part, answerOf)))
-  const [order, conditions] = [upgradeOrderOf(strategy), conditionsOf(strategy, answerOf)]
+function toScheduleFunction(strategy: Strategy, answerOf: AnswerOf): ScheduleFunction {
+  if (strategy.type === 'any') return any(...strategy.of.map(part => toScheduleFunction(part, answerOf)))
+  const [order, conditions] = [buildUpgradeWaveOrder(strategy), compileConditions(strategy, answerOf)]
   if (order.length === 0) return conditions
   return facts => {
     const wave = inWaves(order)(facts)
@@ -44,8 +44,8 @@ function functionOf(strategy: Strategy, answerOf: AnswerOf): ScheduleFunction {
 }
 
 /** Builds a scheduling function that checks all of a strategy's conditions except its waves. */
-function conditionsOf(strategy: Exclude<Strategy, { type: 'any' }>, answerOf: AnswerOf): ScheduleFunction {
-  const partOf = (part: SimpleStrategy): ScheduleFunction => conditionsOf(part, answerOf)
+function compileConditions(strategy: Exclude<Strategy, { type: 'any' }>, answerOf: AnswerOf): ScheduleFunction {
+  const compilePart = (part: SimpleStrategy): ScheduleFunction => compileConditions(part, answerOf)
   switch (strategy.type) {
     case 'eager':
     case 'waves':
@@ -69,8 +69,8 @@ function conditionsOf(strategy: Exclude<Strategy, { type: 'any' }>, answerOf: An
     case 'function':
       return () => answerOf(strategy)
     case 'all':
-      return all(...strategy.of.map(partOf))
+      return all(...strategy.of.map(compilePart))
     case 'firstThen':
-      return facts => partOf(isInStage(strategy.peers, facts.self) ? strategy.first : strategy.others)(facts)
+      return facts => compilePart(isInStage(strategy.peers, facts.self) ? strategy.first : strategy.others)(facts)
   }
 }

@@ -1,4 +1,4 @@
-import type { LocalTime, ScheduleDecision, ScheduleInputs, SelfFacts, Stage } from '@instar/core'
+import type { LocalPeerAttributes, LocalTime, RollOutStage, ScheduleDecision, ScheduleInputs } from '@instar/core'
 import { createPeers, type Peers } from './peers.js'
 
 /** The only inputs of a scheduling function. It cannot access files, the network or the system clock (R15). */
@@ -8,7 +8,7 @@ export interface ScheduleFacts {
   readonly now: number
   /** Whether the operator of this peer has approved the version (`instar peer approve`). */
   readonly approved: boolean
-  readonly self: SelfFacts
+  readonly self: LocalPeerAttributes
   /** Counts and filters the other peers, for example by their upgrade status. */
   readonly peers: Peers
   /** Returns the current local time in a zone of the IANA time zone database, for example `Europe/Berlin`. */
@@ -19,14 +19,14 @@ export interface ScheduleFacts {
    * The roll-out stages of the enclosing strategy. `all` and `firstThen` set this field, so that a nested `rolling` lets peers in earlier
    * stages go first.
    */
-  readonly stages?: readonly Stage[]
+  readonly stages?: readonly RollOutStage[]
 }
 
 /** Decides whether a peer should upgrade now. The same inputs must always give the same decision. */
 export interface ScheduleFunction {
   (facts: ScheduleFacts): ScheduleDecision
   /** The stages in which a built-in strategy lets peers upgrade, if it has any. */
-  readonly stages?: readonly Stage[]
+  readonly stages?: readonly RollOutStage[]
 }
 
 /**

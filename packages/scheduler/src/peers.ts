@@ -1,4 +1,4 @@
-import type { Labels, PeerCount, ScheduleInputs } from '@instar/core'
+import type { Labels, PeerCountRow, ScheduleInputs } from '@instar/core'
 import { hasLabels } from '@instar/core/for-schedules'
 import { standingOf, type UpgradeStanding } from './standing.js'
 
@@ -30,7 +30,7 @@ export interface Peers {
 }
 
 /** One row stands for all peers with identical attributes. Exception: each member of this peer's groups has its own row. */
-export type PeerRow = Omit<PeerCount, 'count' | 'named'> & { readonly peer?: string }
+export type PeerRow = Omit<PeerCountRow, 'count' | 'named'> & { readonly peer?: string }
 
 interface Row {
   readonly facts: PeerRow
@@ -45,7 +45,7 @@ export function createPeers({ self, members, counts }: Pick<ScheduleInputs, 'sel
     ...members.map((each): Row => ({ facts: each, standing: standingOf(each), count: 1, named: [each.peer] })),
     ...counts.map((each): Row => ({ facts: each, standing: standingOf(each), count: each.count, named: each.named }))
   ]
-  return peersOf(rows, ({ class: name }) => name === self.class, false)
+  return createPeerSelection(rows, ({ class: name }) => name === self.class, false)
 }
 
 function isSilent({ facts, standing }: Row): boolean {
@@ -60,13 +60,13 @@ function hasStanding(row: Row, standing: UpgradeStanding): boolean {
   return row.standing === standing || (standing === 'failed' && row.facts.hasFailed === true)
 }
 
-function peersOf(all: readonly Row[], matches: (peer: PeerRow) => boolean, ofSilent: boolean): Peers {
+function createPeerSelection(all: readonly Row[], matches: (peer: PeerRow) => boolean, ofSilent: boolean): Peers {
   const selected = all.filter(({ facts }) => matches(facts))
   const rows = selected.filter(row => isSilent(row) === ofSilent)
   const counted = (standing: UpgradeStanding, labels?: Labels): readonly Row[] =>
     rows.filter(row => hasStanding(row, standing) && hasLabels(row.facts, labels))
-  const count = (standing: UpgradeStanding, labels?: Labels): number => sum(counted(standing, labels))
-  const admitted = (labels?: Labels): number => sum(rows.filter(({ facts }) => hasLabels(facts, labels)))
+  const count = (standing: UpgradeStanding, labels?: Labels): number => sumCounts(counted(standing, labels))
+  const admitted = (labels?: Labels): number => sumCounts(rows.filter(({ facts }) => hasLabels(facts, labels)))
   return {
     count,
     admitted,
@@ -75,13 +75,13 @@ function peersOf(all: readonly Row[], matches: (peer: PeerRow) => boolean, ofSil
       return total === 0 ? 0 : count(standing, labels) / total
     },
     some: (standing, labels) => counted(standing, labels).flatMap(({ named }) => named),
-    inGroup: group => peersOf(selected, ({ groups }) => groups.includes(group), ofSilent),
-    ofClass: name => peersOf(all, facts => facts.class === name, ofSilent),
-    silent: () => peersOf(selected, () => true, true),
-    only: matchesToo => peersOf(selected, matchesToo, ofSilent)
+    inGroup: group => createPeerSelection(selected, ({ groups }) => groups.includes(group), ofSilent),
+    ofClass: name => createPeerSelection(all, facts => facts.class === name, ofSilent),
+    silent: () => createPeerSelection(selected, () => true, true),
+    only: matchesToo => createPeerSelection(selected, matchesToo, ofSilent)
   }
 }
 
-function sum(rows: readonly Row[]): number {
+function sumCounts(rows: readonly Row[]): number {
   return rows.reduce((total, { count }) => total + count, 0)
 }

@@ -1,4 +1,4 @@
-import type { PeerFacts, Phase } from '@instar/core'
+import type { Phase, RemotePeerAttributes } from '@instar/core'
 
 /**
  * A peer's progress with a version:
@@ -10,7 +10,7 @@ import type { PeerFacts, Phase } from '@instar/core'
  */
 export type UpgradeStanding = 'behind' | 'ready' | 'upgrading' | 'committed' | 'failed'
 
-const standings: Readonly<Record<Phase, UpgradeStanding>> = {
+const statusByPhase: Readonly<Record<Phase, UpgradeStanding>> = {
   known: 'behind',
   fetching: 'behind',
   rehearsing: 'behind',
@@ -36,7 +36,7 @@ const standings: Readonly<Record<Phase, UpgradeStanding>> = {
 }
 
 /** Returns a peer's progress with the version being scheduled. */
-export function standingOf({ phase, hasFailed }: Pick<PeerFacts, 'phase' | 'hasFailed'>): UpgradeStanding {
+export function standingOf({ phase, hasFailed }: Pick<RemotePeerAttributes, 'phase' | 'hasFailed'>): UpgradeStanding {
   if (phase === 'committed' && hasFailed === true) return 'failed'
-  return phase === undefined ? 'behind' : standings[phase]
+  return phase === undefined ? 'behind' : statusByPhase[phase]
 }

@@ -1,10 +1,10 @@
 import {
-  timeIn,
-  type PeerFacts,
+  toLocalTime,
+  type LocalPeerAttributes,
   type Phase,
+  type RemotePeerAttributes,
   type ScheduleDecision,
-  type ScheduleInputs,
-  type SelfFacts
+  type ScheduleInputs
 } from '@instar/core'
 import { factsOf, type ScheduleFunction } from '../src/index.js'
 
@@ -12,7 +12,11 @@ import { factsOf, type ScheduleFunction } from '../src/index.js'
 export const version = 2
 
 /** Creates another peer of the same class, trusted and reachable. */
-export function other(peer: string, phase: Phase = 'introduced', over: Partial<PeerFacts> = {}): PeerFacts {
+export function otherPeer(
+  peer: string,
+  phase: Phase = 'introduced',
+  over: Partial<RemotePeerAttributes> = {}
+): RemotePeerAttributes {
   return {
     peer,
     class: 'Set',
@@ -29,16 +33,16 @@ export function other(peer: string, phase: Phase = 'introduced', over: Partial<P
 }
 
 /** Creates the local peer, which evaluates the schedule. */
-export function self(peer = 'm', over: Partial<SelfFacts> = {}): SelfFacts {
+export function localPeer(peer = 'm', over: Partial<LocalPeerAttributes> = {}): LocalPeerAttributes {
   const facts = { peer, class: 'Set', groups: [], labels: {}, running: 1, phase: 'introduced', place: 0.5 } as const
   return { ...facts, callsPerSecond: 0, readyMs: 0, ...over }
 }
 
 /** Evaluates a schedule. By default, all other peers are members of this peer's groups; `over` overrides the defaults. */
-export function ask(
+export function runSchedule(
   schedule: ScheduleFunction,
-  me: SelfFacts,
-  members: readonly PeerFacts[] = [],
+  me: LocalPeerAttributes,
+  members: readonly RemotePeerAttributes[] = [],
   over: Partial<ScheduleInputs> = {}
 ): ScheduleDecision {
   const sorted = members.toSorted((a, b) => (a.peer < b.peer ? -1 : 1))
@@ -55,7 +59,7 @@ export function ask(
         counts: [],
         ...over
       },
-      timeIn
+      toLocalTime
     )
   )
 }

@@ -15,7 +15,7 @@ import {
   window
 } from '../src/index.js'
 import { inWaves } from '../src/strategies/waves.js'
-import { rollOut, type Member, type RollOutInit } from './roll-out.js'
+import { simulateRollOut, type RollOutInit, type SimulatedMember } from './roll-out.js'
 
 const hourMs = 3_600_000
 const steps = 48
@@ -23,7 +23,7 @@ const noon = new Date(12 * hourMs).toISOString()
 const night = window({ days: ['thu'], from: '02:00', to: '05:00', zone: 'UTC' })
 const isServer = (index: number): boolean => index % 4 === 0
 /** Operators approve between 08:00 and 18:00. */
-const isApproved = ({ place }: Member, nowMs: number): boolean => nowMs >= (8 + 10 * place) * hourMs
+const isApproved = ({ place }: SimulatedMember, nowMs: number): boolean => nowMs >= (8 + 10 * place) * hourMs
 
 const pictures: ReadonlyArray<readonly [string, Pick<RollOutInit, 'schedule'> & Partial<RollOutInit>]> = [
   ['waves', { schedule: inWaves([{ type: 'waves' }]), isWholeClass: true }],
@@ -75,7 +75,7 @@ function draw(progress: readonly number[]): string {
 it('docs/reference/schedules.md shows how the strategies roll out', async () => {
   const common = { seed: 1, peersCount: 200, stepMs: hourMs / 2, trialMs: hourMs, endMs: 24 * hourMs }
   const lines = pictures.map(([title, init]) => {
-    const { progress } = rollOut({ ...common, churn: 0, hasLiars: false, ...init })
+    const { progress } = simulateRollOut({ ...common, churn: 0, hasLiars: false, ...init })
     return `${title.padEnd(28)}${draw(progress)}`.trimEnd()
   })
   const page = await readFile(new URL('../../../docs/reference/schedules.md', import.meta.url), 'utf8')

@@ -1,4 +1,12 @@
-import { placeSteps, sha256Hex, timeIn, type Labels, type PeerCount, type PeerFacts, type Phase } from '@instar/core'
+import {
+  rollOutPositionBuckets,
+  sha256Hex,
+  toLocalTime,
+  type Labels,
+  type PeerCountRow,
+  type Phase,
+  type RemotePeerAttributes
+} from '@instar/core'
 import { factsOf, type ScheduleFunction } from '../src/index.js'
 import { version } from './facts.js'
 
@@ -6,7 +14,7 @@ import { version } from './facts.js'
 // every upgrade takes the same time. Peers join and disappear all the time, and two of them announce a false phase.
 
 /** One peer of the simulation. */
-export interface Member {
+export interface SimulatedMember {
   readonly peer: string
   readonly class: string
   readonly groups: readonly string[]
@@ -36,29 +44,29 @@ export interface RollOutInit {
   /** Whether the schedule's inputs list every peer of the class individually. */
   readonly isWholeClass?: boolean
   readonly classOf?: (index: number) => string
-  readonly callsPerSecond?: (peer: Member, nowMs: number) => number
+  readonly callsPerSecond?: (peer: SimulatedMember, nowMs: number) => number
   /** Whether the operator of a peer has approved the version. Default: never. */
-  readonly isApproved?: (peer: Member, nowMs: number) => boolean
+  readonly isApproved?: (peer: SimulatedMember, nowMs: number) => boolean
   /**
    * Peers that joined within this period are ignored when deciding whether the roll-out is done. Default: two hours plus four trial
    * periods.
    */
   readonly patienceMs?: number
   /** Whether the upgrade fails at a peer. */
-  readonly fails?: (peer: Member) => boolean
+  readonly fails?: (peer: SimulatedMember) => boolean
   /** The share of peers that join per hour. The same share is lost per hour. */
   readonly churn?: number
   /** Whether two peers announce a false phase. Default: true. */
   readonly hasLiars?: boolean
   /** Called after each simulation step, to check invariants. */
-  readonly look?: (nowMs: number, peers: readonly Member[]) => void
+  readonly look?: (nowMs: number, peers: readonly SimulatedMember[]) => void
 }
 
-export interface RollOut {
+export interface RollOutResult {
   /** Whether all peers have committed, except those that joined recently. */
   readonly isDone: boolean
   readonly endedMs: number
-  readonly peers: readonly Member[]
+  readonly peers: readonly SimulatedMember[]
   /** The share of the peers that had committed, after each step. */
   readonly progress: readonly number[]
 }
@@ -67,11 +75,11 @@ const hourMs = 3_600_000
 /** A peer is considered unreachable after this much silence. */
 const silentMs = 25 * 60_000
 
-export function rollOut(init: RollOutInit): RollOut {
+export function simulateRollOut(init: RollOutInit): RollOutResult {
   const { stepMs, trialMs, endMs, peersCount = 2000, churn = 0.01, look = () => undefined } = init
   const { patienceMs = 2 * hourMs + 4 * trialMs } = init
   const random = createRandom(init.seed)
-  const peers: Member[] = []
+  const peers: SimulatedMember[] = []
   const join = (nowMs: number): void => {
     peers.push(createMember(init, peers.length, nowMs))
   }
@@ -86,8 +94,8 @@ export function rollOut(init: RollOutInit): RollOut {
       if (lost !== undefined) lost.lostMs ??= nowMs
     }
     const alive = peers.filter(each => each.lostMs === undefined)
-    for (const each of alive) advance(each, nowMs, trialMs, init.fails?.(each) === true)
-    decideAll(init, peers, alive, nowMs)
+    for (const each of alive) advancePhase(each, nowMs, trialMs, init.fails?.(each) === true)
+    evaluateAllSchedules(init, peers, alive, nowMs)
     look(nowMs, peers)
     const done = alive.filter(each => each.phase === 'committed').length
     progress.push(done / alive.length)
@@ -98,7 +106,7 @@ export function rollOut(init: RollOutInit): RollOut {
   return { isDone: false, endedMs: nowMs, peers, progress }
 }
 
-function createMember(init: RollOutInit, index: number, nowMs: number): Member {
+function createMember(init: RollOutInit, index: number, nowMs: number): SimulatedMember {
   const peer = sha256Hex(`${init.seed} ${index}`).slice(0, 16)
   const { hasLiars = true } = init
   return {
@@ -117,7 +125,7 @@ function createMember(init: RollOutInit, index: number, nowMs: number): Member {
   }
 }
 
-function advance(peer: Member, nowMs: number, trialMs: number, fails: boolean): void {
+function advancePhase(peer: SimulatedMember, nowMs: number, trialMs: number, fails: boolean): void {
   if (peer.phase === 'rehearsing' && nowMs > peer.joinedMs) {
     peer.phase = 'introduced'
     peer.readyMs = nowMs
@@ -127,13 +135,18 @@ function advance(peer: Member, nowMs: number, trialMs: number, fails: boolean): 
   }
 }
 
-function decideAll(init: RollOutInit, peers: readonly Member[], alive: readonly Member[], nowMs: number): void {
-  const facts = peers.map(each => factsAbout(each, nowMs)).sort((a, b) => (a.peer < b.peer ? -1 : 1))
-  const firstOf = new Map<string, PeerFacts>()
+function evaluateAllSchedules(
+  init: RollOutInit,
+  peers: readonly SimulatedMember[],
+  alive: readonly SimulatedMember[],
+  nowMs: number
+): void {
+  const facts = peers.map(each => toPeerAttributes(each, nowMs)).sort((a, b) => (a.peer < b.peer ? -1 : 1))
+  const firstOf = new Map<string, RemotePeerAttributes>()
   for (const each of facts)
     if (each.reachable && each.place < (firstOf.get(each.class)?.place ?? 1)) firstOf.set(each.class, each)
   const placed = facts.map(each => (firstOf.get(each.class) === each ? { ...each, place: 0 } : each))
-  const rows = countAlike(placed)
+  const rows = groupIdenticalPeers(placed)
   const going = alive.filter(each => {
     if (each.phase !== 'introduced' || each.lie !== undefined) return false
     const { isWholeClass = false } = init
@@ -162,9 +175,9 @@ function decideAll(init: RollOutInit, peers: readonly Member[], alive: readonly 
             },
             members: members.filter(other => other.peer !== peer),
             isWholeClass,
-            counts: isWholeClass ? [] : withoutOne(rows, keyOf({ ...factsAbout(each, nowMs), place }))
+            counts: isWholeClass ? [] : subtractOnePeer(rows, keyOf({ ...toPeerAttributes(each, nowMs), place }))
           },
-          timeIn
+          toLocalTime
         )
       ).decision === 'upgrade'
     )
@@ -176,7 +189,7 @@ function decideAll(init: RollOutInit, peers: readonly Member[], alive: readonly 
   }
 }
 
-function factsAbout(member: Member, nowMs: number): PeerFacts {
+function toPeerAttributes(member: SimulatedMember, nowMs: number): RemotePeerAttributes {
   const phase = member.lie ?? member.phase
   return {
     peer: member.peer,
@@ -192,30 +205,30 @@ function factsAbout(member: Member, nowMs: number): PeerFacts {
   }
 }
 
-function countAlike(facts: readonly PeerFacts[]): ReadonlyMap<string, PeerCount> {
-  const rows = new Map<string, PeerCount>()
+function groupIdenticalPeers(facts: readonly RemotePeerAttributes[]): ReadonlyMap<string, PeerCountRow> {
+  const rows = new Map<string, PeerCountRow>()
   for (const each of facts) {
     const key = keyOf(each)
     const row = rows.get(key)
     const { peer, load: _load, overstays: _overstays, ...rest } = each
-    if (row === undefined) rows.set(key, { ...rest, place: stepOf(each.place), count: 1, named: [peer] })
+    if (row === undefined) rows.set(key, { ...rest, place: roundRollOutPosition(each.place), count: 1, named: [peer] })
     else rows.set(key, { ...row, count: row.count + 1 })
   }
   return rows
 }
 
-function keyOf({ class: name, labels, place, phase, reachable }: PeerFacts): string {
-  return [name, labels['region'], stepOf(place), phase, reachable].join(' ')
+function keyOf({ class: name, labels, place, phase, reachable }: RemotePeerAttributes): string {
+  return [name, labels['region'], roundRollOutPosition(place), phase, reachable].join(' ')
 }
 
-function withoutOne(rows: ReadonlyMap<string, PeerCount>, key: string): readonly PeerCount[] {
+function subtractOnePeer(rows: ReadonlyMap<string, PeerCountRow>, key: string): readonly PeerCountRow[] {
   return [...rows].flatMap(([each, row]) =>
     each !== key ? [row] : row.count === 1 ? [] : [{ ...row, count: row.count - 1 }]
   )
 }
 
-function stepOf(place: number): number {
-  return place === 0 ? 0 : (placeSteps.find(step => place < step) ?? 1)
+function roundRollOutPosition(place: number): number {
+  return place === 0 ? 0 : (rollOutPositionBuckets.find(step => place < step) ?? 1)
 }
 
 /** Random numbers from 0 to 1 that depend only on the seed (mulberry32). */

@@ -1,19 +1,19 @@
-import { placeOf, type PeerFacts, type Phase } from '@instar/core'
+import { computeRollOutPosition, type Phase, type RemotePeerAttributes } from '@instar/core'
 import { describe, expect, it } from 'vitest'
 import { inWaves } from '../src/strategies/waves.js'
-import { ask, other, self } from './facts.js'
+import { localPeer, otherPeer, runSchedule } from './facts.js'
 
 describe('among 1,000 peers', () => {
   /** Returns the sizes of the waves. Each peer runs only the schedule, because a thousand cores would exchange millions of messages. */
   function sizesOfWaves(end: Phase): number[] {
-    let peers: PeerFacts[] = Array.from({ length: 1000 }, (_, i) =>
-      other(`${1000 + i}`, 'waiting', { place: placeOf(`${i}`, '') })
+    let peers: RemotePeerAttributes[] = Array.from({ length: 1000 }, (_, i) =>
+      otherPeer(`${1000 + i}`, 'waiting', { place: computeRollOutPosition(`${i}`, '') })
     )
-    const mayGo = ({ peer, place, phase }: PeerFacts): boolean =>
+    const mayGo = ({ peer, place, phase }: RemotePeerAttributes): boolean =>
       phase === 'waiting' &&
-      ask(
+      runSchedule(
         inWaves([{ type: 'waves' }]),
-        self(peer, { place, freeSinceMs: 0 }),
+        localPeer(peer, { place, freeSinceMs: 0 }),
         peers.filter(each => each.peer !== peer)
       ).decision === 'upgrade'
     const sizes = []

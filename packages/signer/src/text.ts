@@ -1,7 +1,7 @@
-export function listOf(items: readonly string[]): string {
+export function formatParenthesizedList(items: readonly string[]): string {
   return items.length === 0 ? '' : ` (${items.join(', ')})`
 }
 
-export function short(hex: string): string {
+export function shortenHex(hex: string): string {
   return hex.slice(0, 8)
 }

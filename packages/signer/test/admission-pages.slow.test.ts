@@ -1,38 +1,38 @@
 import { beforeAll, describe, expect, test } from 'vitest'
 import { signDocument } from '../src/authoring/bodies.js'
 import {
-  admissionOf,
   createKeyPair,
+  createProposal,
   describeProposal,
   documentBytesMax,
-  documentsMissingFrom,
-  documentsOf,
+  effectiveAdmissionRules,
   encodeProposal,
   finishProposals,
-  freshUntilMs,
-  headsOf,
-  isBehind,
-  missingPages,
+  isTrustBehindPeer,
+  listDocumentsPeerLacks,
+  listDocumentsToStore,
+  missingAdmissionPages,
   parseProposal,
-  propose,
   restoreTrust,
   signProposal,
+  summariseTrustHeads,
+  trustFreshUntilMs,
   type AdmissionChange,
-  type Exclusion,
+  type PeerExclusion,
   type TrustState
 } from '../src/index.js'
-import { admissionPageEntriesMax, createPage, toExclusionJson } from '../src/metadata/admission-page.js'
-import { excludedPath, toLinkEntry } from '../src/metadata/admission.js'
+import { admissionPageEntriesMax, createAdmissionPage, toExclusionJson } from '../src/metadata/admission-page.js'
+import { excludedTargetPath, pageLinkToExclusion } from '../src/metadata/admission.js'
 import { encodeDocument } from '../src/metadata/document.js'
-import { includesRemoval, listRemovals, unpagedAdmission } from '../src/trust/admission-pages.js'
+import { admissionWithoutPages, includesRemoval, listRemovals } from '../src/trust/admission-pages.js'
 import {
+  applyDocuments,
   createPeerIds,
-  feed,
+  createTestNetwork,
+  formatVerdict,
   memoryLedger,
   nowMs,
-  outcome,
   signAdmission,
-  testNetwork,
   type TestNetwork
 } from './network-kit.js'
 
@@ -47,43 +47,44 @@ let net: TestNetwork
 /** 3,500 peers are revoked. */
 let full: TrustState
 beforeAll(async () => {
-  net = await testNetwork()
+  net = await createTestNetwork()
   full = await change(net.state, revoke(3500))
 })
 
 async function change(trusted: TrustState, given: AdmissionChange, signer = net.key('admission')) {
-  const proposal = parseProposal(encodeProposal(propose('admission', given, { trusted, nowMs })))
+  const proposal = parseProposal(encodeProposal(createProposal('admission', given, { trusted, nowMs })))
   const signed = await signProposal(proposal, { trusted, signer, ledger: memoryLedger(), nowMs })
   const online = { snapshot: net.key('snapshot'), timestamp: net.key('timestamp') }
-  return feed(trusted, (await finishProposals([signed], trusted, online, nowMs)).documents)
+  return applyDocuments(trusted, (await finishProposals([signed], trusted, online, nowMs)).documents)
 }
 
 /** The first response of a sync has no pages, like every response of 0.4.0. */
-const pull = (state: TrustState, from: TrustState) => feed(state, documentsMissingFrom(from, headsOf(state), nowMs))
+const pull = (state: TrustState, from: TrustState) =>
+  applyDocuments(state, listDocumentsPeerLacks(from, summariseTrustHeads(state), nowMs))
 const sync = (state: TrustState, from: TrustState): TrustState =>
-  isBehind(state, headsOf(from), nowMs) ? sync(pull(state, from), from) : state
+  isTrustBehindPeer(state, summariseTrustHeads(from), nowMs) ? sync(pull(state, from), from) : state
 const restart = (state: TrustState) =>
   restoreTrust(
     state.network,
-    documentsOf(state).map(each => each.bytes)
+    listDocumentsToStore(state).map(each => each.bytes)
   )
-const countExcluded = (state: TrustState) => admissionOf(state).excluded.size
+const countExcluded = (state: TrustState) => effectiveAdmissionRules(state).excluded.size
 
 test('a document that fits has no link, also after it had pages', async () => {
   const plain = await signAdmission(
     2,
     [net.key('admission')],
-    [[excludedPath, { format: 1, peers: sort(gone(783).exclude) }]]
+    [[excludedTargetPath, { format: 1, peers: sort(gone(783).exclude) }]]
   )
   const fitting = await change(net.state, gone(783))
   const undone = await change(await change(fitting, revokeThief), { readmit: [thief] })
   for (const state of [fitting, undone]) {
-    expect(state.admission!.signed['targets']).toEqual(feed(net.state, [plain]).admission!.signed['targets'])
-    expect(headsOf(state)).not.toHaveProperty('missingPages')
+    expect(state.admission!.signed['targets']).toEqual(applyDocuments(net.state, [plain]).admission!.signed['targets'])
+    expect(summariseTrustHeads(state)).not.toHaveProperty('missingPages')
   }
 })
 
-function sort(entries: readonly Exclusion[]) {
+function sort(entries: readonly PeerExclusion[]) {
   return entries.toSorted((a, b) => (a.peer < b.peer ? -1 : 1)).map(toExclusionJson)
 }
 
@@ -91,9 +92,9 @@ test('revocations get into the document before 10,000 gone members, and a furthe
   const lost = await change(net.state, gone(10_000))
   expect(lost.paged!.listed).toHaveLength(10_000 / admissionPageEntriesMax)
   const state = await change(lost, revoke(100, 20_000))
-  expect(revoke(100, 20_000).exclude.every(each => includesRemoval(unpagedAdmission(state), each))).toBe(true)
+  expect(revoke(100, 20_000).exclude.every(each => includesRemoval(admissionWithoutPages(state), each))).toBe(true)
   expect(countExcluded(restart(sync(net.state, state)))).toBe(10_100)
-  expect(missingPages(pull(pull(lost, state), state))).toEqual([])
+  expect(missingAdmissionPages(pull(pull(lost, state), state))).toEqual([])
 })
 
 test.each<[string, (count: number) => AdmissionChange]>([
@@ -119,16 +120,18 @@ test.each<[string, (count: number) => AdmissionChange]>([
   let [count, before] = [0, net.state]
   for (let step = 1024; step >= 1; step /= 2) {
     const sign = async () =>
-      signDocument(propose('admission', fill(count + step), { trusted: net.state, nowMs }).body, [net.key('admission')])
+      signDocument(createProposal('admission', fill(count + step), { trusted: net.state, nowMs }).body, [
+        net.key('admission')
+      ])
     const state = await sign().then(
-      document => feed(net.state, [document]),
+      document => applyDocuments(net.state, [document]),
       () => undefined
     )
     if (state !== undefined && state.paged === undefined) [count, before] = [count + step, state]
   }
   const after = await change(before, revokeThief)
-  expect([admissionOf(after).excluded.has(thief), after.paged?.listed.length]).toEqual([true, 1])
-  expect(listRemovals(unpagedAdmission(after))).toEqual(listRemovals(unpagedAdmission(before)))
+  expect([effectiveAdmissionRules(after).excluded.has(thief), after.paged?.listed.length]).toEqual([true, 1])
+  expect(listRemovals(admissionWithoutPages(after))).toEqual(listRemovals(admissionWithoutPages(before)))
   const signatures = Array.from({ length: 16 }, () => ({ keyId: '0'.repeat(64), sig: '0'.repeat(144) }))
   expect(encodeDocument(after.admission!.body, signatures).length).toBeLessThanOrEqual(documentBytesMax.admission)
 })
@@ -138,21 +141,21 @@ describe('a peer that lacks a page', () => {
     // The support members push revocations from the document to a page.
     const next = await change(full, { ...revokeThief, mark: createPeerIds(30, 5000) })
     const partial = restart(pull(full, next))
-    expect([countExcluded(partial), freshUntilMs(partial)]).toEqual([3500, 0])
-    expect(isBehind(partial, { ...headsOf(next), missingPages: undefined }, nowMs)).toBe(false)
-    expect(documentsOf(sync(partial, next))).toEqual(documentsOf(next))
-    expect(freshUntilMs(sync(partial, next))).toBeGreaterThan(nowMs)
+    expect([countExcluded(partial), trustFreshUntilMs(partial)]).toEqual([3500, 0])
+    expect(isTrustBehindPeer(partial, { ...summariseTrustHeads(next), missingPages: undefined }, nowMs)).toBe(false)
+    expect(listDocumentsToStore(sync(partial, next))).toEqual(listDocumentsToStore(next))
+    expect(trustFreshUntilMs(sync(partial, next))).toBeGreaterThan(nowMs)
   })
 
   test('stays fresh if the pages have only gone members', async () => {
     const partial = pull(net.state, await change(net.state, gone(900)))
-    expect([missingPages(partial).length, freshUntilMs(partial) > nowMs]).toEqual([1, true])
+    expect([missingAdmissionPages(partial).length, trustFreshUntilMs(partial) > nowMs]).toEqual([1, true])
   })
 
   test('takes neither a forged page nor that of an older document', async () => {
     const partial = pull(net.state, await change(full, revokeThief))
-    for (const { bytes } of [createPage([]), full.paged!.listed[0]!])
-      expect(outcome(partial, bytes)).toBe('ignore NeedsNewerTrust')
+    for (const { bytes } of [createAdmissionPage([]), full.paged!.listed[0]!])
+      expect(formatVerdict(partial, bytes)).toBe('ignore NeedsNewerTrust')
   })
 
   test('can revoke without ending another revocation, but cannot undo', async () => {
@@ -163,17 +166,19 @@ describe('a peer that lacks a page', () => {
 })
 
 test('a command that sees no pages ends none of their revocations, even if it declares such a peer gone', async () => {
-  const { excluded, links = [] } = unpagedAdmission(full)
+  const { excluded, links = [] } = admissionWithoutPages(full)
   const [paged] = gone(1, 3000).exclude
-  const peers = sort([...excluded.values(), ...links.map(toLinkEntry), paged!])
-  const edited = feed(full, [await signAdmission(3, [net.key('admission')], [[excludedPath, { format: 1, peers }]])])
-  const { excluded: after } = admissionOf(sync(net.state, edited))
+  const peers = sort([...excluded.values(), ...links.map(pageLinkToExclusion), paged!])
+  const edited = applyDocuments(full, [
+    await signAdmission(3, [net.key('admission')], [[excludedTargetPath, { format: 1, peers }]])
+  ])
+  const { excluded: after } = effectiveAdmissionRules(sync(net.state, edited))
   expect([edited.admission!.version, after.size, after.get(paged!.peer)]).toEqual([3, 3500, { peer: paged!.peer }])
 })
 
 test('signers see what changes in a page, and refuse an undeclared change', () => {
   const [peer] = createPeerIds(1, 3000) as [string]
-  const proposal = propose('admission', { ...revokeThief, readmit: [peer] }, { trusted: full, nowMs })
+  const proposal = createProposal('admission', { ...revokeThief, readmit: [peer] }, { trusted: full, nowMs })
   expect(describeProposal(proposal, full).slice(0, 3)).toEqual([
     `revokes: ${thief}; all peers ignore its announcements`,
     `no longer excludes: ${peer}`,
@@ -185,9 +190,9 @@ test('signers see what changes in a page, and refuse an undeclared change', () =
 test('pages stay in force when the admission keys are replaced, and the new holders read them before they sign', async () => {
   const signer = createKeyPair()
   const admission = { add: [signer.key], remove: [net.key('admission').key.keyId] }
-  const { body } = propose('targets', { roles: { admission } }, { trusted: full, nowMs })
-  const trusted = restart(feed(full, [await signDocument(body, [net.key('targets')])]))
-  const shown = describeProposal(propose('admission', {}, { trusted, nowMs }), trusted)
+  const { body } = createProposal('targets', { roles: { admission } }, { trusted: full, nowMs })
+  const trusted = restart(applyDocuments(full, [await signDocument(body, [net.key('targets')])]))
+  const shown = describeProposal(createProposal('admission', {}, { trusted, nowMs }), trusted)
   expect([countExcluded(trusted), shown.filter(each => each.startsWith('revokes')).length]).toEqual([3500, 3500])
   expect(countExcluded(sync(net.state, await change(trusted, {}, signer)))).toBe(3500)
 })

@@ -1,23 +1,31 @@
 import fc from 'fast-check'
 import { beforeAll, describe, expect, it } from 'vitest'
 import { propertyRuns } from '../../../test/property-budget.js'
-import { revokedPath } from '../src/metadata/admission.js'
-import { canonicalBytes } from '../src/metadata/canonical.js'
+import { revokedTargetPath } from '../src/metadata/admission.js'
+import { encodeCanonicalJson } from '../src/metadata/canonical.js'
 import {
   acceptInvitation,
-  addSignature,
+  addCertificateSignature,
+  countCertificateSignatures,
+  createEmptyTrustState,
   createInvitation,
   createKeyPair,
-  emptyTrust,
   issueCertificate,
-  judgeCertificate,
   parseCertificate,
-  signatureCount,
+  verifyCurrentCertificate,
   type BearerInvitation,
   type Signer,
   type TrustState
 } from '../src/index.js'
-import { dayMs, feed, nowMs, signAdmission, tamper, testNetwork, type TestNetwork } from './network-kit.js'
+import {
+  applyDocuments,
+  createTestNetwork,
+  dayMs,
+  nowMs,
+  signAdmission,
+  tamper,
+  type TestNetwork
+} from './network-kit.js'
 
 const peer = '12D3KooWEyoppNCUx8Yx66oV9fJnriXwCcXwDDUA2kj6vnc6iDEp'
 const terms = { class: 'Set1', groups: ['north'], nowMs, lifeMs: 30 * dayMs, peer }
@@ -28,24 +36,24 @@ let home: TestNetwork
 let trusted: TrustState
 
 beforeAll(async () => {
-  home = await testNetwork({ admission: 1 })
-  trusted = feed(home.state, [await signAdmission(2, home.keystore.keysFor('admission'))])
+  home = await createTestNetwork({ admission: 1 })
+  trusted = applyDocuments(home.state, [await signAdmission(2, home.keystore.keysFor('admission'))])
 })
 
 const revoking = (...serials: string[]) =>
-  signAdmission(3, home.keystore.keysFor('admission'), [[revokedPath, { format: 1, serials }]])
+  signAdmission(3, home.keystore.keysFor('admission'), [[revokedTargetPath, { format: 1, serials }]])
 const issue = (over: Partial<typeof terms> = {}, signers = home.keystore.keysFor('admission')) =>
   issueCertificate({ network: home.network, ...terms, ...over }, signers)
 
 function outcome(state: TrustState, bytes: Uint8Array, at = nowMs): string {
-  const verdict = judgeCertificate(state, bytes, at)
+  const verdict = verifyCurrentCertificate(state, bytes, at)
   return verdict.verdict === 'accept' ? 'accept' : `${verdict.verdict} ${verdict.code}`
 }
 
 /** Changes the body of a certificate and signs the result with this key. */
 async function resigned(change: Record<string, unknown>, signer: Signer): Promise<Uint8Array> {
   const { signed } = JSON.parse(Buffer.from(await issue()).toString()) as { signed: Record<string, never> }
-  const body = canonicalBytes({ ...signed, ...change } as never)
+  const body = encodeCanonicalJson({ ...signed, ...change } as never)
   const sig = Buffer.from(await signer.sign(body)).toString('hex')
   return Buffer.from(
     `{"signatures":[{"keyid":"${signer.key.keyId}","sig":"${sig}"}],"signed":${Buffer.from(body).toString()}}`
@@ -54,7 +62,7 @@ async function resigned(change: Record<string, unknown>, signer: Signer): Promis
 
 describe('a certificate', () => {
   it('names the peer, its class and its validity period if the admission keys signed it', async () => {
-    const verdict = judgeCertificate(trusted, await issue(), nowMs)
+    const verdict = verifyCurrentCertificate(trusted, await issue(), nowMs)
     expect(verdict).toMatchObject({
       verdict: 'accept',
       value: { network: home.network, peer, class: 'Set1', groups: ['north'], expiresMs: inAMonth }
@@ -75,13 +83,13 @@ describe('a certificate', () => {
   it('can be revoked by its serial', async () => {
     const [kept, lost] = [await issue(), await issue()]
     const { serial } = parseCertificate(lost, home.network)
-    const after = feed(trusted, [await revoking(serial)])
+    const after = applyDocuments(trusted, [await revoking(serial)])
     expect([outcome(after, kept), outcome(after, lost)]).toEqual(['accept', 'ignore CertificateRevoked'])
   })
 
   it('is ignored if unknown keys or too few keys signed it, because newer trust documents may list more keys', async () => {
     expect(outcome(trusted, await issue({}, [createKeyPair()]))).toBe('ignore NeedsNewerTrust')
-    expect(outcome(emptyTrust(home.network), await issue())).toBe('ignore NeedsNewerTrust')
+    expect(outcome(createEmptyTrustState(home.network), await issue())).toBe('ignore NeedsNewerTrust')
     expect(outcome(trusted, await issue({}, [home.key('targets')]))).toBe('ignore NeedsNewerTrust')
   })
 
@@ -135,7 +143,7 @@ describe('a certificate', () => {
     )
     fc.assert(
       fc.property(fc.oneof(mutated, garbage), bytes => {
-        const verdict = judgeCertificate(trusted, bytes, nowMs)
+        const verdict = verifyCurrentCertificate(trusted, bytes, nowMs)
         if (Buffer.from(bytes).equals(good)) return
         // If a mutated certificate is still accepted, its parsed content must be unchanged.
         if (verdict.verdict === 'accept') expect(verdict.value).toEqual(parseCertificate(good, home.network))
@@ -148,18 +156,20 @@ describe('a certificate', () => {
 describe('a certificate that needs two signatures', () => {
   let two: TestNetwork
   beforeAll(async () => {
-    two = await testNetwork({ admission: 2 }, 'ed25519', { admission: 2 })
+    two = await createTestNetwork({ admission: 2 }, 'ed25519', { admission: 2 })
   })
 
   it('is complete once both key holders have signed', async () => {
     const [first, second] = two.keystore.keysFor('admission')
     const begun = await issueCertificate({ network: two.network, ...terms }, [first!])
     expect(outcome(two.state, begun)).toBe('ignore NeedsNewerTrust')
-    expect(signatureCount(two.state, begun)).toEqual({ signed: 1, threshold: 2 })
-    expect(outcome(two.state, await addSignature(two.state, begun, first!))).toBe('ignore NeedsNewerTrust')
-    const complete = await addSignature(two.state, begun, second!)
+    expect(countCertificateSignatures(two.state, begun)).toEqual({ signed: 1, threshold: 2 })
+    expect(outcome(two.state, await addCertificateSignature(two.state, begun, first!))).toBe('ignore NeedsNewerTrust')
+    const complete = await addCertificateSignature(two.state, begun, second!)
     expect(outcome(two.state, complete)).toBe('accept')
-    await expect(addSignature(two.state, begun, createKeyPair())).rejects.toMatchObject({ code: 'KeyNotAuthorized' })
+    await expect(addCertificateSignature(two.state, begun, createKeyPair())).rejects.toMatchObject({
+      code: 'KeyNotAuthorized'
+    })
   })
 
   it('is not complete if one key signed twice', async () => {
@@ -186,7 +196,7 @@ describe('an invitation', () => {
 
   it('admits any peer that has it, until it expires', async () => {
     const certificate = await join(nowMs + dayMs)
-    expect(judgeCertificate(trusted, certificate, nowMs + dayMs)).toMatchObject({
+    expect(verifyCurrentCertificate(trusted, certificate, nowMs + dayMs)).toMatchObject({
       verdict: 'accept',
       value: { peer, class: 'Set1', groups: ['north'], invitation: serial, expiresMs: nowMs + 7 * dayMs }
     })
@@ -196,7 +206,7 @@ describe('an invitation', () => {
 
   it('revokes all certificates that were made with it when it is revoked', async () => {
     const certificates = [await join(), await join()]
-    const after = feed(trusted, [await revoking(serial)])
+    const after = applyDocuments(trusted, [await revoking(serial)])
     expect(certificates.map(each => outcome(after, each))).toEqual(Array(2).fill('ignore CertificateRevoked'))
   })
 
@@ -217,12 +227,12 @@ describe('an invitation', () => {
     ['longer than its own life', { expires: '2030-01-20T00:00:00Z' }],
     ['a time before its own start', { notBefore: '2029-12-01T00:00:00Z' }]
   ])('cannot admit a peer for %s', async (_what, change) => {
-    const { bearerKey } = await import('../src/admission/invitation.js')
+    const { importInvitationKey } = await import('../src/admission/invitation.js')
     const certificate = tamper(await join(), () => {})
     const parsed = JSON.parse(Buffer.from(certificate).toString()) as { signed: object; invitation: never }
     const signed = { ...parsed.signed, ...change }
-    const key = bearerKey(bearer.secret)
-    const sig = Buffer.from(await key.sign(canonicalBytes(signed as never))).toString('hex')
+    const key = importInvitationKey(bearer.secret)
+    const sig = Buffer.from(await key.sign(encodeCanonicalJson(signed as never))).toString('hex')
     const bytes = JSON.stringify({ ...parsed, signed, signatures: [{ keyid: key.key.keyId, sig }] })
     expect(outcome(trusted, Buffer.from(bytes))).toBe('reject NotACertificate')
   })

@@ -1,47 +1,47 @@
 import { descriptorHash, encodeDescriptor, InstarError, parseDescriptor, type Descriptor } from '@instar/core'
 import { beforeAll, describe, expect, it } from 'vitest'
-import { nextNumber } from '../src/authoring/online.js'
+import { nextNumberForSigner } from '../src/authoring/online.js'
 import {
+  createEmptyTrustState,
   createKeyPair,
   createNetwork,
   describeProposal,
-  emptyTrust,
   encodeProposal,
   finishProposals,
-  freshUntilMs,
-  headsOf,
-  isComplete,
+  hasEnoughSignatures,
+  listTrustedUpgrades,
   nextVersionFields,
   parseProposal,
-  propose as proposeChange,
+  createProposal as proposeChange,
   rebaseProposal,
   refreshTimestamp,
   signProposal,
-  trustedUpgrades,
+  summariseTrustHeads,
+  trustFreshUntilMs,
   type OnlineKeys,
   type Proposal,
   type ProposalOf,
   type TrustState
 } from '../src/index.js'
 import {
+  applyDocuments,
+  createTestNetwork,
   dayMs,
   descriptorAt,
-  feed,
-  keysOf,
+  formatVerdict,
   manifest,
   memoryKeystore,
   memoryLedger,
   nowMs,
-  outcome,
+  signersByRole,
   signTargets,
-  testNetwork,
   type TestNetwork
 } from './network-kit.js'
 
 let net: TestNetwork
 let online: OnlineKeys
 beforeAll(async () => {
-  net = await testNetwork({ targets: 3 })
+  net = await createTestNetwork({ targets: 3 })
   online = { snapshot: net.key('snapshot'), timestamp: net.key('timestamp') }
 })
 
@@ -66,9 +66,9 @@ const codeOf = async (run: () => unknown): Promise<string> => {
 describe('creating a network', () => {
   it('creates documents that any peer can verify with the network id alone', () => {
     const { documents, descriptor } = net.created
-    const state = feed(emptyTrust(net.network), [...Object.values(documents), descriptor])
-    expect(trustedUpgrades(state)).toHaveLength(1)
-    expect(freshUntilMs(state)).toBe(nowMs + 7 * dayMs)
+    const state = applyDocuments(createEmptyTrustState(net.network), [...Object.values(documents), descriptor])
+    expect(listTrustedUpgrades(state)).toHaveLength(1)
+    expect(trustFreshUntilMs(state)).toBe(nowMs + 7 * dayMs)
   })
 
   it('requires signatures by more than half of the authors and of the root keys', () => {
@@ -96,53 +96,55 @@ describe('from proposal to publication', () => {
   it('is signed by one author after the other, and published at the threshold', async () => {
     const proposed = propose(net.state)
     const first = parseProposal(encodeProposal(await sign(proposed, 0)))
-    expect(isComplete(first, net.state)).toBe(false)
+    expect(hasEnoughSignatures(first, net.state)).toBe(false)
     expect(await codeOf(() => finishProposals([first], net.state, online, nowMs))).toBe('NotTrusted')
     const second = parseProposal(encodeProposal(await sign(first, 2)))
-    expect(isComplete(second, net.state)).toBe(true)
+    expect(hasEnoughSignatures(second, net.state)).toBe(true)
 
     const { documents, descriptor } = await finishProposals([second], net.state, online, nowMs + 1000)
-    const state = feed(net.state, [...documents, descriptor!])
-    expect(trustedUpgrades(state).map(each => each.version)).toEqual([1, 2])
-    expect(headsOf(state)).toMatchObject({
+    const state = applyDocuments(net.state, [...documents, descriptor!])
+    expect(listTrustedUpgrades(state).map(each => each.version)).toEqual([1, 2])
+    expect(summariseTrustHeads(state)).toMatchObject({
       targets: { version: 2 },
       snapshot: { version: 2 },
       timestamp: { version: 2 }
     })
-    expect(freshUntilMs(state)).toBe(nowMs + 1000 + 7 * dayMs)
+    expect(trustFreshUntilMs(state)).toBe(nowMs + 1000 + 7 * dayMs)
 
     // `publish` can be repeated safely.
     const again = await finishProposals([second], state, online, nowMs + 2000)
-    expect(outcome(state, again.documents[0]!)).toBe('ignore Known')
-    expect(trustedUpgrades(feed(state, again.documents))).toHaveLength(2)
+    expect(formatVerdict(state, again.documents[0]!)).toBe('ignore Known')
+    expect(listTrustedUpgrades(applyDocuments(state, again.documents))).toHaveLength(2)
   })
 
   it('counts an author who signs twice once', async () => {
-    expect(isComplete(await sign(await sign(propose(net.state), 0), 0), net.state)).toBe(false)
+    expect(hasEnoughSignatures(await sign(await sign(propose(net.state), 0), 0), net.state)).toBe(false)
   })
 
   it('does not count unknown keys or signatures on another document', async () => {
     const complete = await sign(await sign(propose(net.state), 0), 1)
     const other = propose(net.state, 'other')
-    expect(isComplete({ ...other, signatures: complete.signatures }, net.state)).toBe(false)
+    expect(hasEnoughSignatures({ ...other, signatures: complete.signatures }, net.state)).toBe(false)
     const stranger = { trusted: net.state, signer: createKeyPair(), ledger: memoryLedger(), nowMs }
     expect(await codeOf(() => signProposal(other, stranger))).toBe('KeyNotAuthorized')
   })
 
   it('is outdated once another document was published, and loses its signatures when it is rebased', async () => {
     const proposal = await sign(await sign(propose(net.state), 0), 1)
-    const renewed = feed(net.state, [await signTargets(2, [net.created.descriptor], keysOf(net).targets)])
+    const renewed = applyDocuments(net.state, [
+      await signTargets(2, [net.created.descriptor], signersByRole(net).targets)
+    ])
     expect(await codeOf(() => finishProposals([proposal], renewed, online, nowMs))).toBe('ProposalOutdated')
     expect(await codeOf(() => sign(proposal, 2, renewed))).toBe('ProposalOutdated')
     const rebased = rebaseProposal(proposal, { trusted: renewed, nowMs })
     expect(rebased).toMatchObject({ base: { version: 2 }, signatures: [] })
     const signed = await sign(await sign(rebased, 0, renewed), 1, renewed)
     const { documents, descriptor } = await finishProposals([signed], renewed, online, nowMs)
-    expect(trustedUpgrades(feed(renewed, [...documents, descriptor!]))).toHaveLength(2)
+    expect(listTrustedUpgrades(applyDocuments(renewed, [...documents, descriptor!]))).toHaveLength(2)
 
     const first = await sign(await sign(propose(net.state, 'first'), 0), 1)
     const published = await finishProposals([first], net.state, online, nowMs)
-    const taken = feed(net.state, [...published.documents, published.descriptor!])
+    const taken = applyDocuments(net.state, [...published.documents, published.descriptor!])
     expect(await codeOf(() => rebaseProposal(proposal, { trusted: taken, nowMs }))).toBe('ProposalConflict')
   })
 
@@ -183,7 +185,7 @@ describe('from proposal to publication', () => {
     expect(await make({ ...good, classes: [{ ...good.classes[0]!, entry: 'other.js' }] })).toBe('BadInput')
     const { oldClass: _, ...brought } = good.classes[0]!
     expect(await make({ ...good, classes: [{ ...brought, newClass: 'Set1' }] })).toBe('BadInput')
-    expect(await codeOf(() => propose(emptyTrust(net.network)))).toBe('NotTrusted')
+    expect(await codeOf(() => propose(createEmptyTrustState(net.network)))).toBe('NotTrusted')
   })
 
   it('refuses a file whose parts do not match', async () => {
@@ -236,15 +238,17 @@ describe('refreshing the timestamp', () => {
   it('extends freshness without the authors', async () => {
     const { documents } = await refreshTimestamp(net.state, online, nowMs + dayMs / 2)
     expect(documents).toHaveLength(1)
-    expect(freshUntilMs(feed(net.state, documents))).toBe(nowMs + 7.5 * dayMs)
+    expect(trustFreshUntilMs(applyDocuments(net.state, documents))).toBe(nowMs + 7.5 * dayMs)
   })
 
   it('renews the snapshot at half its life, or if it does not name the newest targets', async () => {
     expect((await refreshTimestamp(net.state, online, nowMs + 200 * dayMs)).documents).toHaveLength(2)
-    const behind = feed(net.state, [await signTargets(2, [net.created.descriptor], keysOf(net).targets)])
-    expect(freshUntilMs(behind)).toBe(0)
+    const behind = applyDocuments(net.state, [
+      await signTargets(2, [net.created.descriptor], signersByRole(net).targets)
+    ])
+    expect(trustFreshUntilMs(behind)).toBe(0)
     const { documents } = await refreshTimestamp(behind, online, nowMs)
-    expect(freshUntilMs(feed(behind, documents))).toBe(nowMs + 7 * dayMs)
+    expect(trustFreshUntilMs(applyDocuments(behind, documents))).toBe(nowMs + 7 * dayMs)
   })
 
   it('can be done by two key holders at the same time', async () => {
@@ -254,25 +258,25 @@ describe('refreshing the timestamp', () => {
       [one, two],
       [two, one]
     ].map(order =>
-      feed(
+      applyDocuments(
         net.state,
         order.flatMap(each => each.documents)
       )
     )
-    expect(headsOf(states[0]!)).toEqual(headsOf(states[1]!))
-    expect(freshUntilMs(states[0]!)).toBe(nowMs + 7.5 * dayMs)
+    expect(summariseTrustHeads(states[0]!)).toEqual(summariseTrustHeads(states[1]!))
+    expect(trustFreshUntilMs(states[0]!)).toBe(nowMs + 7.5 * dayMs)
   })
 
   it('needs a key that the root lists, and documents that the snapshot can list', async () => {
     const stranger = { ...online, timestamp: createKeyPair() }
     expect(await codeOf(() => refreshTimestamp(net.state, stranger, nowMs))).toBe('KeyNotAuthorized')
-    const rootOnly = feed(emptyTrust(net.network), [net.created.documents.root])
+    const rootOnly = applyDocuments(createEmptyTrustState(net.network), [net.created.documents.root])
     expect(await codeOf(() => refreshTimestamp(rootOnly, online, nowMs))).toBe('NotTrusted')
   })
 
   it('uses only the document numbers that are reserved for its signer', () => {
     const numbers = (index: number, signers: number) =>
-      [0, 1, 2, 3, 4].map(after => nextNumber(after, { index, signers }))
+      [0, 1, 2, 3, 4].map(after => nextNumberForSigner(after, { index, signers }))
     expect(numbers(0, 1)).toEqual([1, 2, 3, 4, 5])
     expect(numbers(0, 3)).toEqual([3, 3, 3, 6, 6])
     expect(numbers(1, 3)).toEqual([1, 4, 4, 4, 7])

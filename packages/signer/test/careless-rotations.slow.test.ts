@@ -2,41 +2,41 @@ import fc from 'fast-check'
 import { InstarError } from '@instar/core'
 import { beforeAll, describe, expect, it } from 'vitest'
 import { propertyRuns } from '../../../test/property-budget.js'
-import { revokedPath } from '../src/metadata/admission.js'
+import { revokedTargetPath } from '../src/metadata/admission.js'
 import { metadataRoles, type MetadataRole } from '../src/metadata/document.js'
 import {
-  admissionOf,
-  authorizedKeys,
+  authorizedKeyIds,
+  createEmptyTrustState,
+  createHaltOrder,
   createKeyPair,
-  documentsMissingFrom,
-  documentsOf,
-  emptyTrust,
+  createProposal,
+  effectiveAdmissionRules,
+  effectiveHaltOrders,
   finishProposals,
-  freshUntilMs,
-  haltsOf,
-  headsOf,
-  orderFor,
-  propose,
+  listAuthorizedKeyIds,
+  listDocumentsPeerLacks,
+  listDocumentsToStore,
+  listTrustedUpgrades,
   refreshTimestamp,
   restoreTrust,
-  signersOf,
   signProposal,
-  trustedUpgrades,
+  summariseTrustHeads,
+  trustFreshUntilMs,
   type OnlineKeys,
   type Proposal,
   type Signer,
   type TrustState
 } from '../src/index.js'
 import {
-  feed,
+  applyDocuments,
+  createTestHaltOrder,
+  createTestNetwork,
   memoryLedger,
   nextDescriptor,
   nowMs,
-  orderAt,
   signAdmission,
   signHalt,
-  signTargets,
-  testNetwork
+  signTargets
 } from './network-kit.js'
 
 // Simulates careless operators who rotate keys and renew documents in any order, and publish only some of the changes. Throughout, version
@@ -89,18 +89,21 @@ let founders: readonly Signer[]
 let past: readonly Uint8Array[]
 
 beforeAll(async () => {
-  const net = await testNetwork({ root: 2, targets: 3, halt: 2, admission: 2 })
+  const net = await createTestNetwork({ root: 2, targets: 3, halt: 2, admission: 2 })
   founders = metadataRoles.flatMap(role => net.keystore.keysFor(role))
   const two = nextDescriptor(net.state)
   const { delegations } = net.state.targets!.signed as never
   const targets = [0, 1].map(i => net.key('targets', i))
-  begun = feed(net.state, [await signTargets(2, [net.created.descriptor, two], targets, undefined, delegations), two])
-  const resume = await signHalt(2, [orderAt(begun, 2, { order: 'resume' })], [net.key('halt', 1)])
+  begun = applyDocuments(net.state, [
+    await signTargets(2, [net.created.descriptor, two], targets, undefined, delegations),
+    two
+  ])
+  const resume = await signHalt(2, [createTestHaltOrder(begun, 2, { order: 'resume' })], [net.key('halt', 1)])
   past = [...Object.values(net.created.documents), resume]
-  begun = feed(begun, [
+  begun = applyDocuments(begun, [
     resume,
-    await signHalt(3, [orderAt(begun, 2)], [net.key('halt')]),
-    await signAdmission(2, [net.key('admission')], [[revokedPath, { format: 1, serials: [serial] }]])
+    await signHalt(3, [createTestHaltOrder(begun, 2)], [net.key('halt')]),
+    await signAdmission(2, [net.key('admission')], [[revokedTargetPath, { format: 1, serials: [serial] }]])
   ])
 })
 
@@ -112,7 +115,7 @@ class Simulation {
   away = begun
   readonly #keys = new Map(founders.map(each => [each.key.keyId, each]))
   readonly #written: Proposal[] = []
-  readonly #published = new Set([...past, ...documentsOf(begun).map(each => each.bytes)])
+  readonly #published = new Set([...past, ...listDocumentsToStore(begun).map(each => each.bytes)])
 
   async take(step: Step): Promise<void> {
     switch (step.do) {
@@ -127,11 +130,11 @@ class Simulation {
       case 'join':
         return this.join()
       case 'meet':
-        this.away = feed(this.away, documentsMissingFrom(this.here, headsOf(this.away), nowMs))
+        this.away = applyDocuments(this.away, listDocumentsPeerLacks(this.here, summariseTrustHeads(this.away), nowMs))
         return
       case 'offer':
-        for (const { bytes } of documentsOf(this.here)) this.#published.add(bytes)
-        this.here = feed(this.here, [...this.#published])
+        for (const { bytes } of listDocumentsToStore(this.here)) this.#published.add(bytes)
+        this.here = applyDocuments(this.here, [...this.#published])
     }
   }
 
@@ -144,14 +147,14 @@ class Simulation {
 
   async join(): Promise<void> {
     const { documents } = await refreshTimestamp(this.here, this.#onlineKeys(), nowMs)
-    this.here = feed(this.here, documents)
+    this.here = applyDocuments(this.here, documents)
   }
 
   /** Writes a proposal and signs it with every key that is allowed to sign it. */
   async write(after: boolean, make: (trusted: TrustState) => Proposal): Promise<void> {
     const trusted = after ? (await finishProposals(this.#written, this.here, undefined, nowMs)).state : this.here
     let proposal = make(trusted)
-    for (const keyId of signersOf(proposal, trusted)) {
+    for (const keyId of listAuthorizedKeyIds(proposal, trusted)) {
       const signer = this.#keys.get(keyId)!
       proposal = await signProposal(proposal, { trusted, signer, ledger: memoryLedger(), nowMs })
     }
@@ -167,17 +170,17 @@ class Simulation {
   #rotation(trusted: TrustState, { role, adds }: Step & { do: 'rotate' }): Proposal {
     const fresh = createKeyPair()
     this.#keys.set(fresh.key.keyId, fresh)
-    const held = authorizedKeys(trusted, role)
+    const held = authorizedKeyIds(trusted, role)
     const remove = adds && held.length > 1 ? [] : held.slice(0, 1)
     const roles = { [role]: { add: adds || held.length === 1 ? [fresh.key] : [], remove } }
     const init = { trusted, nowMs }
     return role === 'halt' || role === 'admission'
-      ? propose('targets', { roles }, init)
-      : propose('root', { roles, decisions: [] }, init)
+      ? createProposal('targets', { roles }, init)
+      : createProposal('root', { roles, decisions: [] }, init)
   }
 
   #onlineKeys(): OnlineKeys {
-    const keyOf = (role: 'snapshot' | 'timestamp') => this.#keys.get(authorizedKeys(this.here, role).at(-1)!)!
+    const keyOf = (role: 'snapshot' | 'timestamp') => this.#keys.get(authorizedKeyIds(this.here, role).at(-1)!)!
     return { snapshot: keyOf('snapshot'), timestamp: keyOf('timestamp') }
   }
 }
@@ -186,22 +189,22 @@ function renewal(trusted: TrustState, role: Renewed): Proposal {
   const init = { trusted, nowMs }
   switch (role) {
     case 'root':
-      return propose('root', { roles: {}, decisions: [] }, init)
+      return createProposal('root', { roles: {}, decisions: [] }, init)
     case 'targets':
-      return propose('targets', { roles: {} }, init)
+      return createProposal('targets', { roles: {} }, init)
     case 'halt':
-      return propose('halt', { orders: [] }, init)
+      return createProposal('halt', { orders: [] }, init)
     case 'admission':
-      return propose('admission', {}, init)
+      return createProposal('admission', {}, init)
   }
 }
 
 /** Checks what must hold after any mistake: a peer with this trust state refuses version 2, and refuses peers without a certificate. */
 function expectShut(state: TrustState): void {
-  const isHalted = haltsOf(state).get(2)?.order === 'halt'
-  const isFresh = freshUntilMs(state) > nowMs
+  const isHalted = effectiveHaltOrders(state).get(2)?.order === 'halt'
+  const isFresh = trustFreshUntilMs(state) > nowMs
   expect(isHalted || !isFresh, 'version 2 may start').toBe(true)
-  if (isFresh) expect(admissionOf(state).revoked).toContain(serial)
+  if (isFresh) expect(effectiveAdmissionRules(state).revoked).toContain(serial)
 }
 
 /** Returns whether an action succeeded. An `InstarError` is an expected failure; any other error is rethrown. */
@@ -225,13 +228,14 @@ describe('rotations and renewals, written and published in any order', () => {
           const before = simulation.here
           if ((await tolerant(simulation.take(step))) && step.do === 'publish' && simulation.here !== before)
             published++
-          const newcomer = feed(
-            emptyTrust(begun.network),
-            documentsMissingFrom(simulation.here, headsOf(emptyTrust(begun.network)), nowMs)
+          const newcomer = applyDocuments(
+            createEmptyTrustState(begun.network),
+            listDocumentsPeerLacks(simulation.here, summariseTrustHeads(createEmptyTrustState(begun.network)), nowMs)
           )
           for (const state of [simulation.here, simulation.away, newcomer]) expectShut(state)
           // Every peer that received the halt must report it from then on.
-          for (const state of [simulation.here, simulation.away]) expect(haltsOf(state).get(2)?.order).toBe('halt')
+          for (const state of [simulation.here, simulation.away])
+            expect(effectiveHaltOrders(state).get(2)?.order).toBe('halt')
         }
         for (const role of ['targets', 'halt', 'admission'] as const) {
           if (simulation.here[role] === undefined) await simulation.writeAndPublish(trusted => renewal(trusted, role))
@@ -240,22 +244,22 @@ describe('rotations and renewals, written and published in any order', () => {
         await simulation.take({ do: 'meet' })
         const restored = restoreTrust(
           begun.network,
-          documentsOf(simulation.here).map(each => each.bytes)
+          listDocumentsToStore(simulation.here).map(each => each.bytes)
         )
         for (const state of [simulation.here, simulation.away, restored]) {
-          expect(freshUntilMs(state)).toBeGreaterThan(nowMs)
-          expect(trustedUpgrades(state)).toHaveLength(2)
+          expect(trustFreshUntilMs(state)).toBeGreaterThan(nowMs)
+          expect(listTrustedUpgrades(state)).toHaveLength(2)
           expectShut(state)
         }
         await simulation.writeAndPublish(trusted => {
-          const order = orderFor(trusted, { version: 2, order: 'resume', reason: 'it is well', nowMs })
-          return propose('halt', { orders: [order] }, { trusted, nowMs })
+          const order = createHaltOrder(trusted, { version: 2, order: 'resume', reason: 'it is well', nowMs })
+          return createProposal('halt', { orders: [order] }, { trusted, nowMs })
         })
         await simulation.writeAndPublish(trusted =>
-          propose('admission', { revoke: ['0c'.repeat(16)] }, { trusted, nowMs })
+          createProposal('admission', { revoke: ['0c'.repeat(16)] }, { trusted, nowMs })
         )
-        expect(haltsOf(simulation.here).get(2)?.order).toBe('resume')
-        expect(admissionOf(simulation.here).revoked).toContain('0c'.repeat(16))
+        expect(effectiveHaltOrders(simulation.here).get(2)?.order).toBe('resume')
+        expect(effectiveAdmissionRules(simulation.here).revoked).toContain('0c'.repeat(16))
       }),
       { numRuns: propertyRuns(40) }
     )

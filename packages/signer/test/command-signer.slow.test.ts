@@ -3,8 +3,16 @@ import { mkdtemp, rm, writeFile } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { afterEach, beforeEach, describe, expect, it, vi } from 'vitest'
-import { verifies } from '../src/metadata/public-key.js'
-import { addKeys, createKeyPair, loadKeystore, schemes, type KeyPair, type Scheme, type Signer } from '../src/index.js'
+import { isValidSignature } from '../src/metadata/public-key.js'
+import {
+  addKeysToKeystore,
+  createKeyPair,
+  loadKeystore,
+  signatureSchemes,
+  type KeyPair,
+  type SignatureScheme,
+  type Signer
+} from '../src/index.js'
 
 let directory: string
 beforeEach(async () => {
@@ -21,7 +29,7 @@ const bytes = Buffer.from('what is signed')
 /** Creates a signing program and a keystore that uses it. `script` is the part of the program that writes the signature. */
 async function keyOfProgram(
   script: string,
-  { scheme = 'ed25519', timeoutMs }: { scheme?: Scheme; timeoutMs?: number } = {}
+  { scheme = 'ed25519', timeoutMs }: { scheme?: SignatureScheme; timeoutMs?: number } = {}
 ): Promise<{ readonly pair: KeyPair; readonly signer: Signer }> {
   const pair = createKeyPair(scheme)
   await writeFile(join(directory, 'held.pem'), pair.exportPrivate(), { mode: 0o600 })
@@ -35,7 +43,7 @@ async function keyOfProgram(
   )
   const command = [process.execPath, './program.mjs', 'an argument; rm -rf $HOME']
   const times = timeoutMs === undefined ? {} : { timeoutMs }
-  await addKeys(directory, [{ role: 'targets', key: pair.key, command, ...times }], 'unencrypted')
+  await addKeysToKeystore(directory, [{ role: 'targets', key: pair.key, command, ...times }], 'unencrypted')
   return { pair, signer: (await loadKeystore(directory)).keysFor('targets')[0]! }
 }
 
@@ -52,9 +60,9 @@ describe('a signing command', () => {
     expect(await signer.sign(bytes)).toEqual(await pair.sign(bytes))
   })
 
-  it.each(schemes)('signs with %s', async scheme => {
+  it.each(signatureSchemes)('signs with %s', async scheme => {
     const { signer } = await keyOfProgram('process.stdout.write(signature())', { scheme })
-    expect(verifies(signer.key, bytes, Buffer.from(await signer.sign(bytes)).toString('hex'))).toBe(true)
+    expect(isValidSignature(signer.key, bytes, Buffer.from(await signer.sign(bytes)).toString('hex'))).toBe(true)
   })
 
   it('gets the role, the key id and unchanged arguments, but not the passphrase of other keys', async () => {
@@ -106,7 +114,7 @@ describe('a signing command', () => {
 
   it('is reported if its program does not exist', async () => {
     const { key } = createKeyPair()
-    await addKeys(directory, [{ role: 'targets', key, command: ['./no-such-program'] }], 'unencrypted')
+    await addKeysToKeystore(directory, [{ role: 'targets', key, command: ['./no-such-program'] }], 'unencrypted')
     const [signer] = (await loadKeystore(directory)).keysFor('targets')
     await expect(signer!.sign(bytes)).rejects.toMatchObject(refused('cannot be started'))
   })

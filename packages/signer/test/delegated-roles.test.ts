@@ -1,161 +1,182 @@
 import { beforeAll, describe, expect, it } from 'vitest'
 import {
-  admissionOf,
-  authorizedKeys,
+  authorizedKeyIds,
+  computeNextTimestampRenewal,
+  createEmptyTrustState,
   createKeyPair,
   createNetwork,
+  createProposal,
   describeProposal,
-  documentsMissingFrom,
-  documentsOf,
-  emptyTrust,
+  effectiveAdmissionRules,
+  effectiveHaltOrders,
   explainTrust,
-  freshUntilMs,
-  haltsOf,
-  headsOf,
-  keyOf,
+  findAuthorizedKey,
+  listDocumentsPeerLacks,
+  listDocumentsToStore,
   nextVersionFields,
-  propose,
   refreshTimestamp,
-  renewalDue,
   restoreTrust,
-  thresholdOf,
-  trust,
-  type TrustState
+  signatureThresholdOf,
+  summariseTrustHeads,
+  trustFreshUntilMs,
+  type TrustState,
+  verifyTrustDocument
 } from '../src/index.js'
 import { signDocument } from '../src/authoring/bodies.js'
-import { excludedPath, groupPath, revokedPath } from '../src/metadata/admission.js'
+import { excludedTargetPath, groupTargetPath, revokedTargetPath } from '../src/metadata/admission.js'
 import {
+  applyDocuments,
+  buildDelegations,
+  buildRootWithSigners,
+  collectTrustFacts,
+  createTestHaltOrder,
+  createTestNetwork,
   dayMs,
-  delegationsOf,
   descriptorAt,
-  factsOf,
-  feed,
-  keysOf,
-  later,
+  expiresAfter,
+  formatVerdict,
   memoryKeystore,
-  nextRoot,
   nowMs,
-  orderAt,
-  outcome,
   signAdmission,
+  signersByRole,
   signHalt,
   signSnapshot,
   signTargets,
   signTimestamp,
-  testNetwork,
   type TestNetwork
 } from './network-kit.js'
 
 let net: TestNetwork
 beforeAll(async () => {
-  net = await testNetwork({ halt: 2, admission: 1 })
+  net = await createTestNetwork({ halt: 2, admission: 1 })
 })
 
-const orders = (state: TrustState) => [...haltsOf(state).values()].map(({ version, order }) => `${order} ${version}`)
+const orders = (state: TrustState) =>
+  [...effectiveHaltOrders(state).values()].map(({ version, order }) => `${order} ${version}`)
 const restored = (state: TrustState) =>
   restoreTrust(
     state.network,
-    documentsOf(state).map(each => each.bytes)
+    listDocumentsToStore(state).map(each => each.bytes)
   )
 
 describe('a new network', () => {
   it('delegates halt and admission to their keys, halts nothing, and admits by certificate', () => {
-    expect(authorizedKeys(net.state, 'halt')).toEqual(keysOf(net).halt.map(each => each.key.keyId))
-    expect(thresholdOf(net.state, 'halt')).toBe(1)
+    expect(authorizedKeyIds(net.state, 'halt')).toEqual(signersByRole(net).halt.map(each => each.key.keyId))
+    expect(signatureThresholdOf(net.state, 'halt')).toBe(1)
     const { key } = net.key('admission')
-    expect(keyOf(net.state, 'admission', key.keyId)).toEqual(key)
-    expect(keyOf(net.state, 'halt', key.keyId)).toBeUndefined()
+    expect(findAuthorizedKey(net.state, 'admission', key.keyId)).toEqual(key)
+    expect(findAuthorizedKey(net.state, 'halt', key.keyId)).toBeUndefined()
     expect(orders(net.state)).toEqual([])
-    expect(freshUntilMs(net.state)).toBe(nowMs + 7 * dayMs)
+    expect(trustFreshUntilMs(net.state)).toBe(nowMs + 7 * dayMs)
   })
 
   it.each(['halt', 'admission'] as const)('needs a key for %s', async role => {
-    await expect(testNetwork({ [role]: 0 })).rejects.toMatchObject({ code: 'KeyNotFound' })
+    await expect(createTestNetwork({ [role]: 0 })).rejects.toMatchObject({ code: 'KeyNotFound' })
   })
 
   it('uses the given thresholds', async () => {
     const keystore = memoryKeystore({ halt: 3 })
     const descriptor = (network: string) => descriptorAt({ network, version: 1, previous: network })
     const made = await createNetwork({ keystore, nowMs, descriptor, thresholds: { halt: 2 } })
-    const state = feed(emptyTrust(made.network), Object.values(made.documents))
-    expect(thresholdOf(state, 'halt')).toBe(2)
+    const state = applyDocuments(createEmptyTrustState(made.network), Object.values(made.documents))
+    expect(signatureThresholdOf(state, 'halt')).toBe(2)
     const [a, b] = keystore.keysFor('halt')
-    expect(outcome(state, await signHalt(2, [orderAt(state, 1)], [a!]))).toBe('ignore NeedsNewerTrust')
-    expect(outcome(state, await signHalt(2, [orderAt(state, 1)], [a!, b!]))).toBe('accept')
+    expect(formatVerdict(state, await signHalt(2, [createTestHaltOrder(state, 1)], [a!]))).toBe(
+      'ignore NeedsNewerTrust'
+    )
+    expect(formatVerdict(state, await signHalt(2, [createTestHaltOrder(state, 1)], [a!, b!]))).toBe('accept')
   })
 })
 
 describe('a halt', () => {
   it('takes effect at once, even if it is expired or no snapshot names it', async () => {
-    const halt = await signHalt(2, [orderAt(net.state, 1, { unload: true })], [net.key('halt')], later(-dayMs))
-    const { verdict, state, facts } = trust(net.state, halt, nowMs)
+    const halt = await signHalt(
+      2,
+      [createTestHaltOrder(net.state, 1, { unload: true })],
+      [net.key('halt')],
+      expiresAfter(-dayMs)
+    )
+    const { verdict, state, facts } = verifyTrustDocument(net.state, halt, nowMs)
     expect(verdict).toMatchObject({ value: { role: 'halt', version: 2, as: 'trusted', expired: true } })
     expect(facts).toContainEqual({ fact: 'halted', version: 1, unload: true, reason: 'it hurts' })
-    expect(freshUntilMs(state)).toBe(0)
-    expect(renewalDue(state, nowMs)).toEqual({ why: 'join', atMs: 0 })
+    expect(trustFreshUntilMs(state)).toBe(0)
+    expect(computeNextTimestampRenewal(state, nowMs)).toEqual({ why: 'join', atMs: 0 })
   })
 
   it('is lifted by a later resume, but not by a later document that leaves it out', async () => {
-    const [a] = keysOf(net).halt
-    const first = await signHalt(2, [orderAt(net.state, 1)], [a!])
-    const silent = await signHalt(3, [orderAt(net.state, 2)], [a!])
-    const resume = await signHalt(4, [orderAt(net.state, 1, { order: 'resume' })], [a!])
+    const [a] = signersByRole(net).halt
+    const first = await signHalt(2, [createTestHaltOrder(net.state, 1)], [a!])
+    const silent = await signHalt(3, [createTestHaltOrder(net.state, 2)], [a!])
+    const resume = await signHalt(4, [createTestHaltOrder(net.state, 1, { order: 'resume' })], [a!])
     for (const order of [
       [first, silent],
       [silent, first]
     ]) {
-      expect(orders(feed(net.state, order))).toEqual(['halt 1', 'halt 2'])
+      expect(orders(applyDocuments(net.state, order))).toEqual(['halt 1', 'halt 2'])
     }
-    const state = feed(net.state, [first, silent])
+    const state = applyDocuments(net.state, [first, silent])
     expect(state.haltEvidence.map(each => each.version)).toEqual([2])
-    expect(factsOf(state, resume)).toContainEqual({ fact: 'resumed', version: 1 })
-    const lifted = feed(state, [resume])
+    expect(collectTrustFacts(state, resume)).toContainEqual({ fact: 'resumed', version: 1 })
+    const lifted = applyDocuments(state, [resume])
     expect(orders(lifted)).toEqual(['resume 1', 'halt 2'])
-    expect(outcome(lifted, first)).toBe('ignore Older')
+    expect(formatVerdict(lifted, first)).toBe('ignore Older')
     expect(orders(restored(lifted))).toEqual(orders(lifted))
   })
 
   it('wins over a resume with the same number, and both are kept as evidence', async () => {
-    const [a, b] = keysOf(net).halt
-    const halt = await signHalt(2, [orderAt(net.state, 1)], [a!])
+    const [a, b] = signersByRole(net).halt
+    const halt = await signHalt(2, [createTestHaltOrder(net.state, 1)], [a!])
     // Give the `resume` document the later expiry. Between two documents with the same number, the later expiry normally wins.
-    const resume = await signHalt(2, [orderAt(net.state, 1, { order: 'resume' })], [b!], later(400 * dayMs))
+    const resume = await signHalt(
+      2,
+      [createTestHaltOrder(net.state, 1, { order: 'resume' })],
+      [b!],
+      expiresAfter(400 * dayMs)
+    )
     for (const order of [
       [halt, resume],
       [resume, halt]
     ]) {
-      const state = feed(net.state, order)
+      const state = applyDocuments(net.state, order)
       expect(orders(state)).toEqual(['halt 1'])
-      expect(documentsOf(state).filter(each => each.info.role === 'halt')).toHaveLength(2)
+      expect(listDocumentsToStore(state).filter(each => each.info.role === 'halt')).toHaveLength(2)
     }
   })
 
   it('applies only to the version history that it names', async () => {
-    const [a] = keysOf(net).halt
-    const other = orderAt(net.state, 1, { chainId: 'cd'.repeat(32) })
-    const state = feed(net.state, [await signHalt(2, [other], [a!])])
+    const [a] = signersByRole(net).halt
+    const other = createTestHaltOrder(net.state, 1, { chainId: 'cd'.repeat(32) })
+    const state = applyDocuments(net.state, [await signHalt(2, [other], [a!])])
     expect(orders(state)).toEqual([])
-    const both = feed(net.state, [await signHalt(2, [orderAt(net.state, 1)], [a!]), await signHalt(3, [other], [a!])])
+    const both = applyDocuments(net.state, [
+      await signHalt(2, [createTestHaltOrder(net.state, 1)], [a!]),
+      await signHalt(3, [other], [a!])
+    ])
     expect(orders(both)).toEqual(['halt 1'])
-    expect(orders(feed(net.state, [await signHalt(2, [{ ...other, version: 9 }], [a!])]))).toEqual(['halt 9'])
+    expect(orders(applyDocuments(net.state, [await signHalt(2, [{ ...other, version: 9 }], [a!])]))).toEqual(['halt 9'])
   })
 
   it('stays in force, and can be signed, after a key rotation has invalidated the targets document', async () => {
-    const [a, b] = keysOf(net).halt
-    const halted = feed(net.state, [await signHalt(2, [orderAt(net.state, 1)], [a!])])
+    const [a, b] = signersByRole(net).halt
+    const halted = applyDocuments(net.state, [await signHalt(2, [createTestHaltOrder(net.state, 1)], [a!])])
     const authors = [createKeyPair()]
-    const root = await signDocument(nextRoot(2, { ...keysOf(net), targets: authors }), keysOf(net).root)
-    const between = feed(halted, [root])
+    const root = await signDocument(
+      buildRootWithSigners(2, { ...signersByRole(net), targets: authors }),
+      signersByRole(net).root
+    )
+    const between = applyDocuments(halted, [root])
     expect(between.targets).toBeUndefined()
     expect(orders(between)).toEqual(['halt 1'])
-    const more = feed(between, [await signHalt(3, [orderAt(net.state, 1), orderAt(net.state, 2)], [b!])])
+    const more = applyDocuments(between, [
+      await signHalt(3, [createTestHaltOrder(net.state, 1), createTestHaltOrder(net.state, 2)], [b!])
+    ])
     expect(orders(more)).toEqual(['halt 1', 'halt 2'])
-    expect(documentsOf(restored(more))).toEqual(documentsOf(more))
-    const targets = (delegations: ReturnType<typeof delegationsOf>) =>
-      signTargets(2, [net.created.descriptor], authors, later(dayMs), delegations)
+    expect(listDocumentsToStore(restored(more))).toEqual(listDocumentsToStore(more))
+    const targets = (delegations: ReturnType<typeof buildDelegations>) =>
+      signTargets(2, [net.created.descriptor], authors, expiresAfter(dayMs), delegations)
     // The halts stay in force whether or not the next targets document replaces the halt keys.
-    for (const halt of [keysOf(net).halt, [createKeyPair()]]) {
-      const after = trust(restored(more), await targets(delegationsOf({ halt })), nowMs)
+    for (const halt of [signersByRole(net).halt, [createKeyPair()]]) {
+      const after = verifyTrustDocument(restored(more), await targets(buildDelegations({ halt })), nowMs)
       expect(orders(after.state)).toEqual(['halt 1', 'halt 2'])
       expect(after.facts.filter(each => each.fact === 'resumed')).toEqual([])
     }
@@ -176,14 +197,14 @@ describe('admission', () => {
       members: [member],
       limit: 1
     }
-    const document = await signAdmission(2, keysOf(net).admission, [
-      [revokedPath, { format: 1, serials }],
-      [excludedPath, { format: 1, peers: [{ peer: gone, upToEpoch: 7 }, { peer: member }] }],
-      [groupPath('eu'), group]
+    const document = await signAdmission(2, signersByRole(net).admission, [
+      [revokedTargetPath, { format: 1, serials }],
+      [excludedTargetPath, { format: 1, peers: [{ peer: gone, upToEpoch: 7 }, { peer: member }] }],
+      [groupTargetPath('eu'), group]
     ])
-    expect(factsOf(net.state, document)).toContainEqual({ fact: 'admissionChanged' })
-    const state = feed(net.state, [document])
-    expect(admissionOf(state)).toEqual({
+    expect(collectTrustFacts(net.state, document)).toContainEqual({ fact: 'admissionChanged' })
+    const state = applyDocuments(net.state, [document])
+    expect(effectiveAdmissionRules(state)).toEqual({
       revoked: new Set(serials),
       tokens: new Map(),
       support: new Set(),
@@ -203,71 +224,90 @@ describe('admission', () => {
   })
 
   it('is missing if it is withheld, or if its keys are replaced', async () => {
-    const withheld = feed(
-      emptyTrust(net.network),
+    const withheld = applyDocuments(
+      createEmptyTrustState(net.network),
       Object.entries(net.created.documents).flatMap(([name, bytes]) => (name === 'admission' ? [] : [bytes]))
     )
     expect(withheld.admission).toBeUndefined()
-    expect(freshUntilMs(withheld)).toBe(0)
+    expect(trustFreshUntilMs(withheld)).toBe(0)
     const keys = [createKeyPair()]
-    const delegations = delegationsOf({ admission: keys })
-    const targets = await signTargets(2, [net.created.descriptor], [net.key('targets')], later(dayMs), delegations)
-    expect(factsOf(net.state, targets)).toContainEqual({ fact: 'admissionChanged' })
-    const rotated = feed(net.state, [targets])
+    const delegations = buildDelegations({ admission: keys })
+    const targets = await signTargets(
+      2,
+      [net.created.descriptor],
+      [net.key('targets')],
+      expiresAfter(dayMs),
+      delegations
+    )
+    expect(collectTrustFacts(net.state, targets)).toContainEqual({ fact: 'admissionChanged' })
+    const rotated = applyDocuments(net.state, [targets])
     expect(rotated.admission).toBeUndefined()
-    expect(feed(rotated, [await signAdmission(2, keys)]).admission?.version).toBe(2)
+    expect(applyDocuments(rotated, [await signAdmission(2, keys)]).admission?.version).toBe(2)
   })
 
   it.each<[string, Parameters<typeof signAdmission>[2]]>([
-    ['serials out of order', [[revokedPath, { format: 1, serials: ['ab'.repeat(16), '0f'.repeat(16)] }]]],
-    ['excluded peers out of order', [[excludedPath, { format: 1, peers: [{ peer: member }, { peer: gone }] }]]],
-    ['one peer excluded twice', [[excludedPath, { format: 1, peers: [{ peer: gone }, { peer: gone }] }]]],
+    ['serials out of order', [[revokedTargetPath, { format: 1, serials: ['ab'.repeat(16), '0f'.repeat(16)] }]]],
+    ['excluded peers out of order', [[excludedTargetPath, { format: 1, peers: [{ peer: member }, { peer: gone }] }]]],
+    ['one peer excluded twice', [[excludedTargetPath, { format: 1, peers: [{ peer: gone }, { peer: gone }] }]]],
     ['a path of another role', [['upgrades/2', { format: 1 }]]],
-    ['a value of a newer format', [[revokedPath, { format: 2, serials: [] }]]]
+    ['a value of a newer format', [[revokedTargetPath, { format: 2, serials: [] }]]]
   ])('is refused with %s', async (_name, more) => {
-    expect(outcome(net.state, await signAdmission(2, keysOf(net).admission, more))).toBe('reject BadMetadata')
+    expect(formatVerdict(net.state, await signAdmission(2, signersByRole(net).admission, more))).toBe(
+      'reject BadMetadata'
+    )
   })
 })
 
 describe('the snapshot', () => {
   it('names the newest document of each role', async () => {
     const online = { snapshot: net.key('snapshot'), timestamp: net.key('timestamp') }
-    const state = feed(net.state, [
-      await signHalt(4, [orderAt(net.state, 1)], [net.key('halt')]),
-      await signAdmission(7, keysOf(net).admission),
-      await signTargets(2, [net.created.descriptor], [net.key('targets')], later(dayMs * 400), delegations())
+    const state = applyDocuments(net.state, [
+      await signHalt(4, [createTestHaltOrder(net.state, 1)], [net.key('halt')]),
+      await signAdmission(7, signersByRole(net).admission),
+      await signTargets(2, [net.created.descriptor], [net.key('targets')], expiresAfter(dayMs * 400), delegations())
     ])
     const { documents } = await refreshTimestamp(state, online, nowMs)
-    const joined = feed(state, documents)
+    const joined = applyDocuments(state, documents)
     expect(joined.snapshot?.signed['meta']).toEqual({
       'targets.json': { version: 2 },
       'halt.json': { version: 4 },
       'admission.json': { version: 7 }
     })
-    expect(freshUntilMs(joined)).toBe(nowMs + 7 * dayMs)
-    expect(renewalDue(joined, nowMs)?.why).toBe('halfLife')
+    expect(trustFreshUntilMs(joined)).toBe(nowMs + 7 * dayMs)
+    expect(computeNextTimestampRenewal(joined, nowMs)?.why).toBe('halfLife')
   })
 
   it('still lists a document that a key rotation has invalidated, and signers at a new peer are warned', async () => {
     const halt = [createKeyPair()]
-    const rotated = feed(net.state, [
-      await signHalt(5, [orderAt(net.state, 1)], [net.key('halt')]),
-      await signTargets(2, [net.created.descriptor], [net.key('targets')], later(dayMs), delegationsOf({ halt }))
+    const rotated = applyDocuments(net.state, [
+      await signHalt(5, [createTestHaltOrder(net.state, 1)], [net.key('halt')]),
+      await signTargets(
+        2,
+        [net.created.descriptor],
+        [net.key('targets')],
+        expiresAfter(dayMs),
+        buildDelegations({ halt })
+      )
     ])
     const online = { snapshot: net.key('snapshot'), timestamp: net.key('timestamp') }
-    const state = feed(rotated, (await refreshTimestamp(rotated, online, nowMs)).documents)
+    const state = applyDocuments(rotated, (await refreshTimestamp(rotated, online, nowMs)).documents)
     expect(state.snapshot?.model.halt.version).toBe(5)
-    expect(freshUntilMs(state)).toBe(0)
-    const newcomer = feed(emptyTrust(net.network), documentsMissingFrom(state, headsOf(emptyTrust(net.network)), nowMs))
-    expect([freshUntilMs(newcomer), orders(newcomer)]).toEqual([0, []])
+    expect(trustFreshUntilMs(state)).toBe(0)
+    const newcomer = applyDocuments(
+      createEmptyTrustState(net.network),
+      listDocumentsPeerLacks(state, summariseTrustHeads(createEmptyTrustState(net.network)), nowMs)
+    )
+    expect([trustFreshUntilMs(newcomer), orders(newcomer)]).toEqual([0, []])
     const wordsAt = (trusted: TrustState) =>
-      describeProposal(propose('halt', { orders: [] }, { trusted, nowMs }), trusted).join('\n')
+      describeProposal(createProposal('halt', { orders: [] }, { trusted, nowMs }), trusted).join('\n')
     expect(wordsAt(newcomer)).toContain('WARNING: this peer never saw the last halt document')
     expect(wordsAt(state)).toMatch(/^renews the halt document.*\nkeeps: version 1 halted/)
   })
 
   it('is outdated if it lists any older document', async () => {
-    const halted = feed(net.state, [await signHalt(2, [orderAt(net.state, 1)], [net.key('halt')])])
+    const halted = applyDocuments(net.state, [
+      await signHalt(2, [createTestHaltOrder(net.state, 1)], [net.key('halt')])
+    ])
     const behind = await signSnapshot(9, 1, net.key('snapshot'))
     const joined = await signSnapshot(3, { halt: 2 }, net.key('snapshot'))
     const timestamp = await signTimestamp(3, 3, net.key('timestamp'))
@@ -275,31 +315,34 @@ describe('the snapshot', () => {
       [behind, joined, timestamp],
       [joined, timestamp, behind]
     ]) {
-      expect(freshUntilMs(feed(halted, order))).toBe(nowMs + 7 * dayMs)
+      expect(trustFreshUntilMs(applyDocuments(halted, order))).toBe(nowMs + 7 * dayMs)
     }
   })
 
   it('is renewed at half its lifetime, and no earlier, if it lists a halt that this peer lacks', async () => {
     const ahead = await signSnapshot(2, { halt: 9 }, net.key('snapshot'))
-    const due = renewalDue(feed(net.state, [ahead, await signTimestamp(2, 2, net.key('timestamp'))]), nowMs)
+    const due = computeNextTimestampRenewal(
+      applyDocuments(net.state, [ahead, await signTimestamp(2, 2, net.key('timestamp'))]),
+      nowMs
+    )
     expect(due).toEqual({ why: 'halfLife', atMs: nowMs + 3.5 * dayMs })
   })
 
   it('is fresh only until the first of its documents expires', async () => {
-    const halt = await signHalt(2, [orderAt(net.state, 1)], [net.key('halt')], later(dayMs))
-    const state = feed(net.state, [
+    const halt = await signHalt(2, [createTestHaltOrder(net.state, 1)], [net.key('halt')], expiresAfter(dayMs))
+    const state = applyDocuments(net.state, [
       halt,
       await signSnapshot(2, { halt: 2 }, net.key('snapshot')),
       await signTimestamp(2, 2, net.key('timestamp'))
     ])
-    expect(freshUntilMs(state)).toBe(nowMs + dayMs)
+    expect(trustFreshUntilMs(state)).toBe(nowMs + dayMs)
   })
 })
 
-const delegations = () => delegationsOf({ halt: keysOf(net).halt, admission: keysOf(net).admission })
+const delegations = () => buildDelegations({ halt: signersByRole(net).halt, admission: signersByRole(net).admission })
 
 it('describes halts and the keys of each role', async () => {
-  const state = feed(net.state, [await signHalt(2, [orderAt(net.state, 1)], [net.key('halt')])])
+  const state = applyDocuments(net.state, [await signHalt(2, [createTestHaltOrder(net.state, 1)], [net.key('halt')])])
   const text = explainTrust(state, nowMs).join('\n')
   expect(text).toContain('version 1 is HALTED since 2030-01-01T00:00:00Z: it hurts')
   expect(text).toContain('  halt: 1 of 2 keys')

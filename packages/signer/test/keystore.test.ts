@@ -3,7 +3,7 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { inspect } from 'node:util'
 import { afterEach, beforeEach, describe, expect, it } from 'vitest'
-import { verifies } from '../src/metadata/public-key.js'
+import { isValidSignature } from '../src/metadata/public-key.js'
 import { createKeyPair, createKeystore, loadKeystore, openLedger, type LedgerEntry } from '../src/index.js'
 
 let directory: string
@@ -30,7 +30,7 @@ describe('a keystore', () => {
     ])
     const [pair] = loaded.keysFor('root')
     const sig = Buffer.from(await pair!.sign(Buffer.from('x'))).toString('hex')
-    expect(verifies(made.keysFor('root')[0]!.key, Buffer.from('x'), sig)).toBe(true)
+    expect(isValidSignature(made.keysFor('root')[0]!.key, Buffer.from('x'), sig)).toBe(true)
   })
 
   it.each([0o640, 0o604, 0o622])('is refused if a key file has mode %o', async mode => {
@@ -109,7 +109,7 @@ describe('a ledger', () => {
     await ledger.record(signed('a'))
     await ledger.record([entry({ kind: 'targets', number: 6, hash: 'renewed' })])
     await ledger.discard('n', 2, 7)
-    expect(await ledger.signedFor('n', 2)).toMatchObject({ signed: [], discarded: [{ hash: 'a' }] })
+    expect(await ledger.listSignedUpgrades('n', 2)).toMatchObject({ signed: [], discarded: [{ hash: 'a' }] })
     await ledger.record(signed('b'))
     await expect(ledger.record(signed('a'))).rejects.toMatchObject({
       code: 'ProposalConflict',
@@ -118,7 +118,10 @@ describe('a ledger', () => {
     await expect(ledger.record([entry({ kind: 'targets', number: 6 })])).rejects.toThrow(/Use the next number/)
     await ledger.discard('n', 2, 8)
     await ledger.record(signed('a'))
-    expect(await ledger.signedFor('n', 2)).toMatchObject({ signed: [{ hash: 'a' }], discarded: [{ hash: 'b' }] })
+    expect(await ledger.listSignedUpgrades('n', 2)).toMatchObject({
+      signed: [{ hash: 'a' }],
+      discarded: [{ hash: 'b' }]
+    })
   })
 
   it('records either all entries or none', async () => {

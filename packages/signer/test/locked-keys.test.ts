@@ -3,14 +3,14 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { inspect } from 'node:util'
 import { afterEach, beforeEach, describe, expect, it } from 'vitest'
-import { verifies } from '../src/metadata/public-key.js'
+import { isValidSignature } from '../src/metadata/public-key.js'
 import {
-  addKeys,
+  addKeysToKeystore,
   createKeyPair,
   createKeystore,
   loadKeystore,
   readPassphraseFile,
-  type KeyCounts,
+  type KeyCountsByRole,
   type PassphraseSource
 } from '../src/index.js'
 
@@ -35,7 +35,7 @@ function answers(...all: string[]): { readonly source: PassphraseSource; readonl
   return { source, questions }
 }
 
-const onlyTimestamp: KeyCounts = { root: 0, targets: 0, snapshot: 0, halt: 0, admission: 0 }
+const onlyTimestamp: KeyCountsByRole = { root: 0, targets: 0, snapshot: 0, halt: 0, admission: 0 }
 
 describe('an encrypted key', () => {
   it('asks for its passphrase once, at the first signature', async () => {
@@ -49,7 +49,7 @@ describe('an encrypted key', () => {
     expect(questions).toHaveLength(1)
     all.forEach((signature, i) => {
       const { key } = signers[Math.floor(i / 2)]!
-      expect(verifies(key, bytes, Buffer.from(signature).toString('hex'))).toBe(true)
+      expect(isValidSignature(key, bytes, Buffer.from(signature).toString('hex'))).toBe(true)
     })
   })
 
@@ -89,8 +89,8 @@ describe('an encrypted key', () => {
   })
 
   it('asks for its own passphrase if other keys in the folder have another one', async () => {
-    await addKeys(directory, [{ role: 'root', pair: createKeyPair() }], sealed)
-    await addKeys(directory, [{ role: 'root', pair: createKeyPair() }], {
+    await addKeysToKeystore(directory, [{ role: 'root', pair: createKeyPair() }], sealed)
+    await addKeysToKeystore(directory, [{ role: 'root', pair: createKeyPair() }], {
       passphrase: 'another one of mine',
       logN: 10
     })
@@ -127,7 +127,7 @@ describe('an encrypted key', () => {
     const pair = createKeyPair()
     const secret = pair.exportPrivate().split('\n')[1]!
     const inside = Buffer.from(secret, 'base64').subarray(-32)
-    const [file] = await addKeys(directory, [{ role: 'root', pair }], sealed)
+    const [file] = await addKeysToKeystore(directory, [{ role: 'root', pair }], sealed)
     const store = await loadKeystore(directory, { passphrase: answers(passphrase).source })
     await store.keysFor('root')[0]!.sign(bytes)
     const failed: unknown = await (
@@ -155,14 +155,14 @@ describe('a keystore', () => {
   it('never replaces a key, and is private if adding a key creates it', async () => {
     const path = join(directory, 'new')
     const added = { role: 'root' as const, pair: createKeyPair() }
-    const [file] = await addKeys(path, [added], 'unencrypted')
+    const [file] = await addKeysToKeystore(path, [added], 'unencrypted')
     expect([(await stat(path)).mode & 0o777, (await stat(file!)).mode & 0o777]).toEqual([0o700, 0o600])
-    await expect(addKeys(path, [added], 'unencrypted')).rejects.toMatchObject({ code: 'BadInput' })
+    await expect(addKeysToKeystore(path, [added], 'unencrypted')).rejects.toMatchObject({ code: 'BadInput' })
   })
 
   it('can contain the public key of another person, and does not sign with it', async () => {
     const { key } = createKeyPair()
-    await addKeys(directory, [{ role: 'targets', key, elsewhere: true }], 'unencrypted')
+    await addKeysToKeystore(directory, [{ role: 'targets', key, elsewhere: true }], 'unencrypted')
     const store = await loadKeystore(directory)
     expect(store.keys).toMatchObject([{ role: 'targets', key, protection: 'elsewhere' }])
     expect(store.keysFor('targets')).toEqual([])

@@ -1,60 +1,60 @@
 import fc from 'fast-check'
 import {
-  bundleId,
+  computeBundleId,
   encodeDescriptor,
   sha256Hex,
+  type BundleManifest,
   type ClassUpgrade,
   type Descriptor,
-  type Json,
-  type Manifest
+  type Json
 } from '@instar/core'
 import {
-  delegatedBody,
-  delegationsJson,
-  rootBody,
+  buildDelegatedRoleBody,
+  buildDelegationsJson,
+  buildRootBody,
+  buildSnapshotBody,
+  buildTargetsBody,
+  buildTimestampBody,
+  formatTufTime,
   signDocument,
-  snapshotBody,
-  targetsBody,
-  timestampBody,
-  toExpires,
-  type SnapshotNumbers
+  type SnapshotDocumentNumbers
 } from '../src/authoring/bodies.js'
 import type { JsonObject } from '../src/metadata/canonical.js'
 import {
-  isDelegated,
+  isDelegatedRole,
   metadataRoles,
   type DelegatedRole,
   type MetadataRole,
   type TopLevelRole
 } from '../src/metadata/document.js'
-import { haltPath } from '../src/metadata/halt.js'
+import { haltTargetPath } from '../src/metadata/halt.js'
 import {
+  createEmptyTrustState,
   createKeyPair,
   createNetwork,
-  emptyTrust,
   nextVersionFields,
-  trust,
+  verifyTrustDocument,
   type CreatedNetwork,
   type HaltOrder,
   type Keystore,
-  type Ledger,
-  type Scheme,
+  type SignatureScheme,
   type Signer,
-  type TrustFact,
-  type TrustState
+  type SigningLedger,
+  type TrustState,
+  type TrustStateEvent
 } from '../src/index.js'
 
 export const nowMs = Date.parse('2030-01-01T00:00:00Z')
 export const dayMs = 86_400_000
 
 /** All test networks share the same halt and admission keys, so that test helpers can list these keys in any targets document. */
-const holders: Readonly<Record<DelegatedRole, Signer[]>> = { halt: [], admission: [] }
-const holder = (role: DelegatedRole, i = 0): Signer => (holders[role][i] ??= createKeyPair())
+const sharedSigners: Readonly<Record<DelegatedRole, Signer[]>> = { halt: [], admission: [] }
+const sharedSigner = (role: DelegatedRole, i = 0): Signer => (sharedSigners[role][i] ??= createKeyPair())
 
-export function memoryKeystore(counts: Partial<Record<MetadataRole, number>> = {}, scheme?: Scheme): Keystore {
+export function memoryKeystore(counts: Partial<Record<MetadataRole, number>> = {}, scheme?: SignatureScheme): Keystore {
   const keys = metadataRoles.flatMap(role =>
     Array.from({ length: counts[role] ?? 1 }, (_, i) => {
-      const signer = scheme === undefined && isDelegated(role) ? holder(role, i) : createKeyPair(scheme)
+      const signer = scheme === undefined && isDelegatedRole(role) ? sharedSigner(role, i) : createKeyPair(scheme)
       return { role, key: signer.key, signer, protection: 'none' as const, file: 'memory' }
     })
   )
@@ -65,14 +65,14 @@ export function memoryKeystore(counts: Partial<Record<MetadataRole, number>> = {
   }
 }
 
-export const manifest: Manifest = {
+export const manifest: BundleManifest = {
   format: 1,
   files: [{ path: 'set.js', bytes: 3, sha256: sha256Hex('abc'), chunks: [sha256Hex('abc')] }]
 }
 
 const classUpgrade: ClassUpgrade = {
   newClass: 'Set1',
-  bundle: bundleId(manifest),
+  bundle: computeBundleId(manifest),
   entry: 'set.js',
   compatible: false,
   transform: 'none',
@@ -114,9 +114,9 @@ export interface TestNetwork {
   key(role: MetadataRole, index?: number): Signer
 }
 
-export async function testNetwork(
+export async function createTestNetwork(
   counts: Partial<Record<MetadataRole, number>> = {},
-  scheme?: Scheme,
+  scheme?: SignatureScheme,
   thresholds: Partial<Record<MetadataRole, number>> = {}
 ): Promise<TestNetwork> {
   const keystore = memoryKeystore(counts, scheme)
@@ -126,7 +126,10 @@ export async function testNetwork(
     thresholds,
     descriptor: network => descriptorAt({ network, version: 1, previous: network })
   })
-  const state = feed(emptyTrust(created.network), [...Object.values(created.documents), created.descriptor])
+  const state = applyDocuments(createEmptyTrustState(created.network), [
+    ...Object.values(created.documents),
+    created.descriptor
+  ])
   return {
     keystore,
     created,
@@ -137,23 +140,23 @@ export async function testNetwork(
 }
 
 /** Applies documents to a trust state in order, ignoring the verdicts, and returns the final state. */
-export function feed(state: TrustState, documents: readonly Uint8Array[]): TrustState {
-  return documents.reduce((each, document) => trust(each, document, nowMs).state, state)
+export function applyDocuments(state: TrustState, documents: readonly Uint8Array[]): TrustState {
+  return documents.reduce((each, document) => verifyTrustDocument(each, document, nowMs).state, state)
 }
 
 /** Verifies a document, and returns the verdict and its code as a short text, such as `accept`, `ignore Known` or `reject TooLarge`. */
-export function outcome(state: TrustState, document: Uint8Array): string {
-  const { verdict } = trust(state, document, nowMs)
+export function formatVerdict(state: TrustState, document: Uint8Array): string {
+  const { verdict } = verifyTrustDocument(state, document, nowMs)
   return verdict.verdict === 'accept' ? 'accept' : `${verdict.verdict} ${verdict.code}`
 }
 
-export function factsOf(state: TrustState, document: Uint8Array): readonly TrustFact[] {
-  return trust(state, document, nowMs).facts
+export function collectTrustFacts(state: TrustState, document: Uint8Array): readonly TrustStateEvent[] {
+  return verifyTrustDocument(state, document, nowMs).facts
 }
 
-export const later = (ms: number): string => toExpires(nowMs + ms)
+export const expiresAfter = (ms: number): string => formatTufTime(nowMs + ms)
 
-export function target(descriptor: Uint8Array): { hash: string; byteLength: number } {
+export function toTargetEntry(descriptor: Uint8Array): { hash: string; byteLength: number } {
   return { hash: sha256Hex(descriptor), byteLength: descriptor.byteLength }
 }
 
@@ -165,41 +168,41 @@ export function signTargets(
   revision: number,
   descriptors: readonly (Uint8Array | undefined)[],
   signers: readonly Signer[],
-  expires = later(365 * dayMs),
-  delegations = delegationsOf({})
+  expires = expiresAfter(365 * dayMs),
+  delegations = buildDelegations({})
 ): Promise<Uint8Array> {
-  const entries = descriptors.flatMap((each, i) => (each === undefined ? [] : [[i + 1, target(each)] as const]))
-  return signDocument(targetsBody(revision, entries, expires, delegations), signers)
+  const entries = descriptors.flatMap((each, i) => (each === undefined ? [] : [[i + 1, toTargetEntry(each)] as const]))
+  return signDocument(buildTargetsBody(revision, entries, expires, delegations), signers)
 }
 
 /** Signs a snapshot for the targets document with the given number. The halt and admission document numbers default to 1. */
 export function signSnapshot(
   version: number,
-  numbers: number | Partial<SnapshotNumbers>,
+  numbers: number | Partial<SnapshotDocumentNumbers>,
   signer: Signer,
   ms = 365 * dayMs
 ): Promise<Uint8Array> {
   const first = { targets: 1, halt: 1, admission: 1 }
   const named = { ...first, ...(typeof numbers === 'number' ? { targets: numbers } : numbers) }
-  return signDocument(snapshotBody(version, named, later(ms)), [signer])
+  return signDocument(buildSnapshotBody(version, named, expiresAfter(ms)), [signer])
 }
 
 export function signTimestamp(version: number, snapshot: number, signer: Signer, ms = 7 * dayMs): Promise<Uint8Array> {
-  return signDocument(timestampBody(version, snapshot, later(ms)), [signer])
+  return signDocument(buildTimestampBody(version, snapshot, expiresAfter(ms)), [signer])
 }
 
 /** Builds the unsigned body of a root document that assigns the given keys to each role. Thresholds default to 1. */
-export function nextRoot(
+export function buildRootWithSigners(
   version: number,
   keys: Readonly<Record<TopLevelRole, readonly Signer[]>>,
   thresholds: Partial<Record<MetadataRole, number>> = {}
 ): JsonObject {
   const of = (role: TopLevelRole) => ({ keys: keys[role].map(each => each.key), threshold: thresholds[role] ?? 1 })
   const roles = { root: of('root'), targets: of('targets'), snapshot: of('snapshot'), timestamp: of('timestamp') }
-  return rootBody(version, roles, later(1000 * dayMs))
+  return buildRootBody(version, roles, expiresAfter(1000 * dayMs))
 }
 
-export function keysOf({ keystore }: TestNetwork): Record<MetadataRole, readonly Signer[]> {
+export function signersByRole({ keystore }: TestNetwork): Record<MetadataRole, readonly Signer[]> {
   return Object.fromEntries(metadataRoles.map(role => [role, keystore.keysFor(role)])) as Record<
     MetadataRole,
     readonly Signer[]
@@ -210,21 +213,21 @@ export function keysOf({ keystore }: TestNetwork): Record<MetadataRole, readonly
  * Builds the part of a targets document that lists the halt and admission keys. Thresholds default to 1, and an omitted role gets the
  * shared test key.
  */
-export function delegationsOf(
+export function buildDelegations(
   keys: Readonly<Partial<Record<DelegatedRole, readonly Signer[]>>>,
   thresholds: Partial<Record<DelegatedRole, number>> = {}
 ): JsonObject {
   const of = (role: DelegatedRole) => ({
-    keys: (keys[role] ?? [holder(role)]).map(each => each.key),
+    keys: (keys[role] ?? [sharedSigner(role)]).map(each => each.key),
     threshold: thresholds[role] ?? 1
   })
-  return delegationsJson({ halt: of('halt'), admission: of('admission') })
+  return buildDelegationsJson({ halt: of('halt'), admission: of('admission') })
 }
 
 /**
  * Creates a halt or resume order for a version. If the version is unknown, the order refers to the hash of an unrelated upgrade history.
  */
-export function orderAt(state: TrustState, version: number, more: Partial<HaltOrder> = {}): HaltOrder {
+export function createTestHaltOrder(state: TrustState, version: number, more: Partial<HaltOrder> = {}): HaltOrder {
   const chainId = state.named.run[version - 1]?.chainId ?? 'ab'.repeat(32)
   const at = '2030-01-01T00:00:00Z'
   return { format: 1, version, chainId, order: 'halt', unload: false, reason: 'it hurts', at, ...more }
@@ -234,19 +237,19 @@ export function signHalt(
   number: number,
   orders: readonly HaltOrder[],
   signers: readonly Signer[],
-  expires = later(365 * dayMs)
+  expires = expiresAfter(365 * dayMs)
 ): Promise<Uint8Array> {
-  const values = orders.map(order => [haltPath(order.version), { ...order }] as const)
-  return signDocument(delegatedBody('halt', number, values, expires), signers)
+  const values = orders.map(order => [haltTargetPath(order.version), { ...order }] as const)
+  return signDocument(buildDelegatedRoleBody('halt', number, values, expires), signers)
 }
 
 export function signAdmission(
   number: number,
   signers: readonly Signer[],
   values: readonly (readonly [path: string, value: JsonObject])[] = [],
-  expires = later(365 * dayMs)
+  expires = expiresAfter(365 * dayMs)
 ): Promise<Uint8Array> {
-  return signDocument(delegatedBody('admission', number, values, expires), signers)
+  return signDocument(buildDelegatedRoleBody('admission', number, values, expires), signers)
 }
 
 export function nextDescriptor(state: TrustState, title?: string): Uint8Array {
@@ -263,14 +266,14 @@ export function tamper(
   return Buffer.from(JSON.stringify(parsed))
 }
 
-export function memoryLedger(): Pick<Ledger, 'record'> {
+export function memoryLedger(): Pick<SigningLedger, 'record'> {
   return { record: async () => {} }
 }
 
 /** Applies documents to a trust state repeatedly until nothing changes, so that documents that arrive too early are retried. */
-export function settled(state: TrustState, documents: readonly Uint8Array[]): TrustState {
+export function applyUntilStable(state: TrustState, documents: readonly Uint8Array[]): TrustState {
   for (let round = 0; round < 20; round++) {
-    const next = feed(state, documents)
+    const next = applyDocuments(state, documents)
     if (next === state) return state
     state = next
   }
@@ -278,7 +281,7 @@ export function settled(state: TrustState, documents: readonly Uint8Array[]): Tr
 }
 
 /** Generates a list that contains every index below `length`, in random order and with repetitions. */
-export const shuffled = (length: number) => {
+export const arbitraryDeliveryOrder = (length: number) => {
   const indices = Array.from({ length }, (_, i) => i)
   const duplicates = fc.array(fc.nat(length - 1), { maxLength: 5 })
   return fc

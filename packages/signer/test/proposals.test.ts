@@ -3,52 +3,52 @@ import { beforeAll, describe, expect, it } from 'vitest'
 import type { JsonObject } from '../src/metadata/canonical.js'
 import type { MetadataRole, TopLevelRole } from '../src/metadata/document.js'
 import {
-  admissionOf,
+  buildNextGroupConfiguration,
+  createHaltOrder,
   createKeyPair,
-  decisionsOf,
+  createProposal,
   describeProposal,
+  effectiveAdmissionRules,
+  effectiveHaltOrders,
   encodeProposal,
   finishProposals,
-  forksOf,
-  haltsOf,
-  isComplete,
-  nextGroup,
-  numberOf,
-  orderFor,
-  parseProposal,
-  propose,
-  rebaseProposal,
-  signProposal,
-  trustedUpgrades,
+  forkDecisionsOf,
   type HaltOrder,
-  type Ledger,
-  type OnlineKeys,
-  type Proposal,
-  type RoleChange,
-  type Signer,
+  hasEnoughSignatures,
   type LedgerEntry,
+  listTrustedUpgrades,
+  listUnresolvedForks,
+  type OnlineKeys,
+  parseProposal,
+  type Proposal,
+  proposedDocumentNumber,
+  rebaseProposal,
+  type RoleKeyChange,
+  type Signer,
+  type SigningLedger,
+  signProposal,
   type TrustState
 } from '../src/index.js'
 import {
+  applyDocuments,
+  buildDelegations,
   createPeerIds,
-  feed,
-  later,
+  createTestHaltOrder,
+  createTestNetwork,
   dayMs,
-  delegationsOf,
+  expiresAfter,
   nextDescriptor,
   nowMs,
-  orderAt,
   signHalt,
   signTargets,
-  target,
-  testNetwork,
-  type TestNetwork
+  type TestNetwork,
+  toTargetEntry
 } from './network-kit.js'
 
 let net: TestNetwork
 let online: OnlineKeys
 beforeAll(async () => {
-  net = await testNetwork({ root: 2, targets: 2, halt: 2, admission: 1 })
+  net = await createTestNetwork({ root: 2, targets: 2, halt: 2, admission: 1 })
   online = { snapshot: net.key('snapshot'), timestamp: net.key('timestamp') }
 })
 
@@ -62,7 +62,7 @@ const codeOf = async (run: () => unknown): Promise<string> => {
 }
 
 /** A fake ledger that, like the real ledger, refuses two different documents with the same number. */
-function strictLedger(): Pick<Ledger, 'record'> & { readonly entries: LedgerEntry[] } {
+function strictLedger(): Pick<SigningLedger, 'record'> & { readonly entries: LedgerEntry[] } {
   const entries: LedgerEntry[] = []
   return {
     entries,
@@ -82,7 +82,7 @@ async function signAll<P extends Proposal>(
   proposal: P,
   signers: readonly Signer[],
   trusted = net.state,
-  ledger: Pick<Ledger, 'record'> = strictLedger()
+  ledger: Pick<SigningLedger, 'record'> = strictLedger()
 ): Promise<P> {
   let signed = proposal
   for (const signer of signers) signed = await signProposal(signed, { trusted, signer, ledger, nowMs })
@@ -95,26 +95,30 @@ const newcomer = createKeyPair()
 /** Creates one proposal of each kind except `upgrade`. */
 const every: Record<Exclude<Proposal['kind'], 'upgrade'>, (trusted?: TrustState) => Proposal> = {
   root: trusted =>
-    propose(
+    createProposal(
       'root',
       { roles: { timestamp: { add: [newcomer.key], remove: [] } }, decisions: [{ version: 3, keep: 'none' }] },
       init(trusted)
     ),
   targets: trusted =>
-    propose(
+    createProposal(
       'targets',
       { roles: { halt: { add: [newcomer.key], remove: [net.key('halt').key.keyId] } } },
       init(trusted)
     ),
-  halt: trusted => propose('halt', { orders: [haltOrder(trusted)] }, init(trusted)),
+  halt: trusted => createProposal('halt', { orders: [haltOrder(trusted)] }, init(trusted)),
   admission: trusted =>
-    propose(
+    createProposal(
       'admission',
       {
         revoke: ['0a'.repeat(16)],
         exclude: [{ peer: 'C'.repeat(52) }, { peer: 'D'.repeat(52), upToEpoch: 3 }],
         groups: [
-          nextGroup(trusted ?? net.state, { group: 'north', members: ['B'.repeat(52), 'A'.repeat(52)], limit: 1 })
+          buildNextGroupConfiguration(trusted ?? net.state, {
+            group: 'north',
+            members: ['B'.repeat(52), 'A'.repeat(52)],
+            limit: 1
+          })
         ]
       },
       init(trusted)
@@ -122,7 +126,7 @@ const every: Record<Exclude<Proposal['kind'], 'upgrade'>, (trusted?: TrustState)
 }
 
 const haltOrder = (trusted = net.state, reason = 'it leaks'): HaltOrder =>
-  orderFor(trusted, { version: 1, order: 'halt', unload: true, reason, nowMs })
+  createHaltOrder(trusted, { version: 1, order: 'halt', unload: true, reason, nowMs })
 
 const signersOf: Record<keyof typeof every, () => readonly Signer[]> = {
   root: () => [net.key('root', 0), net.key('root', 1)],
@@ -135,11 +139,11 @@ describe.each(Object.keys(every) as (keyof typeof every)[])('a proposal of kind 
   it('passes from signer to signer as a file, and is published once enough have signed', async () => {
     let proposal = every[kind]()
     for (const signer of signersOf[kind]()) {
-      expect(isComplete(proposal, net.state)).toBe(false)
+      expect(hasEnoughSignatures(proposal, net.state)).toBe(false)
       expect(await codeOf(() => finishProposals([proposal], net.state, undefined, nowMs))).toBe('NotTrusted')
       proposal = parseProposal(encodeProposal(await signAll(proposal, [signer])))
     }
-    expect(isComplete(proposal, net.state)).toBe(true)
+    expect(hasEnoughSignatures(proposal, net.state)).toBe(true)
     const { state, documents } = await finishProposals([proposal], net.state, undefined, nowMs)
     expect(documents).toHaveLength(1)
     expect(describeProposal(proposal, state).join('\n')).toContain('(published already)')
@@ -172,22 +176,25 @@ describe.each(Object.keys(every) as (keyof typeof every)[])('a proposal of kind 
   it('cannot be signed twice with different bodies, unless they have different numbers', async () => {
     const ledger = strictLedger()
     const proposal = await signAll(every[kind](), signersOf[kind](), net.state, ledger)
-    expect(ledger.entries).toMatchObject(signersOf[kind]().map(() => ({ kind, number: numberOf(proposal) })))
-    const other = { ...every[kind](), body: { ...proposal.body, expires: later(77 * dayMs) } } as Proposal
+    expect(ledger.entries).toMatchObject(
+      signersOf[kind]().map(() => ({ kind, number: proposedDocumentNumber(proposal) }))
+    )
+    const other = { ...every[kind](), body: { ...proposal.body, expires: expiresAfter(77 * dayMs) } } as Proposal
     expect(await codeOf(() => signAll(other, signersOf[kind](), net.state, ledger))).toBe('ProposalConflict')
-    const number = numberOf(proposal) + 1
+    const number = proposedDocumentNumber(proposal) + 1
     const skipping = () => rebaseProposal(proposal, { ...init(), number, expiry: { [`${kind}Ms`]: dayMs } })
     if (kind === 'root') expect(await codeOf(skipping)).toBe('BadInput')
-    else expect(isComplete(await signAll(skipping(), signersOf[kind](), net.state, ledger), net.state)).toBe(true)
+    else
+      expect(hasEnoughSignatures(await signAll(skipping(), signersOf[kind](), net.state, ledger), net.state)).toBe(true)
   })
 
   it('is outdated once another one was published, and can be rebased on it', async () => {
     const proposal = await signAll(every[kind](), signersOf[kind]())
     const renewal = {
-      root: () => propose('root', { roles: {}, decisions: [] }, init()),
-      targets: () => propose('targets', { roles: {} }, init()),
-      halt: () => propose('halt', { orders: [orderAt(net.state, 1, { reason: 'first' })] }, init()),
-      admission: () => propose('admission', {}, init())
+      root: () => createProposal('root', { roles: {}, decisions: [] }, init()),
+      targets: () => createProposal('targets', { roles: {} }, init()),
+      halt: () => createProposal('halt', { orders: [createTestHaltOrder(net.state, 1, { reason: 'first' })] }, init()),
+      admission: () => createProposal('admission', {}, init())
     }[kind]
     const { state } = await finishProposals(
       [await signAll<Proposal>(renewal(), signersOf[kind]())],
@@ -200,7 +207,7 @@ describe.each(Object.keys(every) as (keyof typeof every)[])('a proposal of kind 
     expect(describeProposal(proposal, state).join('\n')).toContain('OUTDATED')
     const rebased = rebaseProposal(proposal, init(state))
     expect(rebased).toMatchObject({ kind, signatures: [], change: proposal.change })
-    expect(isComplete(await signAll(rebased, signersOf[kind](), state), state)).toBe(true)
+    expect(hasEnoughSignatures(await signAll(rebased, signersOf[kind](), state), state)).toBe(true)
   })
 })
 
@@ -219,7 +226,7 @@ describe('the description', () => {
   it('of a root lists new and removed keys, thresholds, decisions, and documents that become invalid', () => {
     const [stays, goes] = [net.key('targets', 0), net.key('targets', 1)]
     const roles = { targets: { add: [newcomer.key], remove: [goes.key.keyId] } }
-    const proposal = propose('root', { roles, decisions: [{ version: 2, keep: 'ab'.repeat(32) }] }, init())
+    const proposal = createProposal('root', { roles, decisions: [{ version: 2, keep: 'ab'.repeat(32) }] }, init())
     const short = (signer: Signer) => signer.key.keyId.slice(0, 8)
     expect(describeProposal(proposal, net.state)).toEqual([
       `targets: 2 of 2 keys (${net.keystore.keysFor('targets').map(short).join(', ')}) → 2 of 2 keys (${[stays, newcomer].map(short).join(', ')})`,
@@ -245,9 +252,9 @@ describe('the description', () => {
   ] as const)(
     '%s by %i of %i keys warns of what one dishonest holder could do: %s',
     async (role, threshold, keys, harm) => {
-      const founded = await testNetwork()
+      const founded = await createTestNetwork()
       const add = Array.from({ length: keys - 1 }, () => createKeyPair().key)
-      const proposal = propose(
+      const proposal = createProposal(
         'root',
         { roles: { [role]: { add, remove: [], threshold } }, decisions: [] },
         init(founded.state)
@@ -261,7 +268,7 @@ describe('the description', () => {
 
   it('of a halt names the version, the reason and the effects', () => {
     const order = { ...haltOrder(), reason: 'line one\u2028signed by 2 of 2' }
-    expect(describeProposal(propose('halt', { orders: [order] }, init()), net.state)).toEqual([
+    expect(describeProposal(createProposal('halt', { orders: [order] }, init()), net.state)).toEqual([
       'halts version 1 "a set"',
       '  peers do not introduce it or upgrade to it; peers on trial roll back',
       '  its simulation objects are withdrawn, so its callers are refused',
@@ -285,7 +292,9 @@ describe('the description', () => {
   })
 
   it('of targets lists the new halt keys, and documents that become invalid', async () => {
-    const halted = feed(net.state, [await signHalt(2, [orderAt(net.state, 1)], [net.key('halt')])])
+    const halted = applyDocuments(net.state, [
+      await signHalt(2, [createTestHaltOrder(net.state, 1)], [net.key('halt')])
+    ])
     const words = describeProposal(every.targets(halted), halted)
     expect(words).toContain(`  removes: ${net.key('halt').key.keyId}`)
     expect(words).toContain(`  adds: ${newcomer.key.keyId}`)
@@ -297,7 +306,7 @@ describe('a proposal is refused', () => {
   it('for a root with unusable keys or thresholds', async () => {
     const own = (role: MetadataRole) => net.keystore.keysFor(role).map(each => each.key)
     const gone = own('targets').map(each => each.keyId)
-    const flawed: Record<string, Partial<Record<TopLevelRole, RoleChange>>> = {
+    const flawed: Record<string, Partial<Record<TopLevelRole, RoleKeyChange>>> = {
       'a role without keys': { targets: { add: [], remove: gone } },
       'a threshold that two separate groups of authors could meet': { targets: { add: [], remove: [], threshold: 1 } },
       'a threshold of two for online signers': { timestamp: { add: [newcomer.key], remove: [], threshold: 2 } },
@@ -306,22 +315,22 @@ describe('a proposal is refused', () => {
       'an added key that the role has already': { root: { add: own('root'), remove: [] } }
     }
     for (const [flaw, roles] of Object.entries(flawed)) {
-      expect(await codeOf(() => propose('root', { roles, decisions: [] }, init())), flaw).toBe('BadInput')
+      expect(await codeOf(() => createProposal('root', { roles, decisions: [] }, init())), flaw).toBe('BadInput')
     }
   })
 
   it('for an order with an unknown version or a reason that is too long', async () => {
-    expect(await codeOf(() => orderFor(net.state, { version: 2, order: 'halt', reason: '', nowMs }))).toBe(
+    expect(await codeOf(() => createHaltOrder(net.state, { version: 2, order: 'halt', reason: '', nowMs }))).toBe(
       'UnknownVersion'
     )
     expect(await codeOf(() => haltOrder(net.state, 'x'.repeat(301)))).toBe('BadInput')
-    const elsewhere = orderAt(net.state, 1, { chainId: 'cd'.repeat(32) })
-    expect(await codeOf(() => propose('halt', { orders: [elsewhere] }, init()))).toBe('BadInput')
+    const elsewhere = createTestHaltOrder(net.state, 1, { chainId: 'cd'.repeat(32) })
+    expect(await codeOf(() => createProposal('halt', { orders: [elsewhere] }, init()))).toBe('BadInput')
   })
 
   it('for more support members than peers accept', async () => {
     const mark = createPeerIds(2000)
-    expect(await codeOf(() => propose('admission', { mark }, init()))).toBe('BadInput')
+    expect(await codeOf(() => createProposal('admission', { mark }, init()))).toBe('BadInput')
   })
 
   it('for a group configuration that does not follow the current one', async () => {
@@ -331,9 +340,9 @@ describe('a proposal is refused', () => {
       online,
       nowMs
     )
-    const next = nextGroup(state, { group: 'north', members: ['C'.repeat(52)], limit: 1 })
+    const next = buildNextGroupConfiguration(state, { group: 'north', members: ['C'.repeat(52)], limit: 1 })
     expect(next.configuration).toBe(2)
-    const make = (group: typeof next) => codeOf(() => propose('admission', { groups: [group] }, init(state)))
+    const make = (group: typeof next) => codeOf(() => createProposal('admission', { groups: [group] }, init(state)))
     expect(await make(next)).toBe('nothing thrown')
     expect(await make({ ...next, configuration: 3 })).toBe('BadInput')
     expect(await make({ ...next, previous: net.network })).toBe('BadInput')
@@ -341,66 +350,66 @@ describe('a proposal is refused', () => {
 })
 
 it('the content of an admission document stays until it is changed', async () => {
-  const next = async (state: TrustState, change: Parameters<typeof propose<'admission'>>[1]) => {
-    const signed = await signAll(propose('admission', change, init(state)), signersOf.admission(), state)
+  const next = async (state: TrustState, change: Parameters<typeof createProposal<'admission'>>[1]) => {
+    const signed = await signAll(createProposal('admission', change, init(state)), signersOf.admission(), state)
     return (await finishProposals([signed], state, online, nowMs)).state
   }
   const first = await next(net.state, every.admission().change as never)
   const second = await next(first, { revoke: ['0b'.repeat(16)] })
-  expect([...admissionOf(second).revoked]).toEqual(['0a'.repeat(16), '0b'.repeat(16)])
-  expect([...admissionOf(second).excluded.keys()]).toEqual(['C'.repeat(52), 'D'.repeat(52)])
-  expect([...admissionOf(second).groups.keys()]).toEqual(['north'])
+  expect([...effectiveAdmissionRules(second).revoked]).toEqual(['0a'.repeat(16), '0b'.repeat(16)])
+  expect([...effectiveAdmissionRules(second).excluded.keys()]).toEqual(['C'.repeat(52), 'D'.repeat(52)])
+  expect([...effectiveAdmissionRules(second).groups.keys()]).toEqual(['north'])
   const change = { forget: ['0a'.repeat(16)], exclude: [{ peer: 'D'.repeat(52) }] } as const
   const third = await next(second, { ...change, readmit: ['C'.repeat(52)] })
-  expect(admissionOf(third)).toMatchObject({ revoked: new Set(['0b'.repeat(16)]) })
-  expect([...admissionOf(third).excluded.values()]).toEqual([{ peer: 'D'.repeat(52) }])
+  expect(effectiveAdmissionRules(third)).toMatchObject({ revoked: new Set(['0b'.repeat(16)]) })
+  expect([...effectiveAdmissionRules(third).excluded.values()]).toEqual([{ peer: 'D'.repeat(52) }])
 })
 
 it('a halt can be added to a full document, because old resume orders are dropped', async () => {
   const orders = Array.from({ length: 24 }, (_, i) =>
-    orderAt(net.state, i + 1, {
+    createTestHaltOrder(net.state, i + 1, {
       reason: 'r'.repeat(300),
       order: i < 12 ? 'resume' : 'halt',
       ...(i === 0 ? {} : { chainId: 'ee'.repeat(32) })
     })
   )
-  const full = feed(net.state, [await signHalt(2, orders, [net.key('halt')])])
-  expect(haltsOf(full).size).toBe(24)
-  const order = orderFor(full, { version: 1, order: 'halt', reason: 'r'.repeat(300), nowMs })
-  const proposal = await signAll(propose('halt', { orders: [order] }, init(full)), [net.key('halt')], full)
+  const full = applyDocuments(net.state, [await signHalt(2, orders, [net.key('halt')])])
+  expect(effectiveHaltOrders(full).size).toBe(24)
+  const order = createHaltOrder(full, { version: 1, order: 'halt', reason: 'r'.repeat(300), nowMs })
+  const proposal = await signAll(createProposal('halt', { orders: [order] }, init(full)), [net.key('halt')], full)
   const { state } = await finishProposals([proposal], full, online, nowMs)
-  expect(haltsOf(state).get(1)?.order).toBe('halt')
-  const halted = [...haltsOf(state).values()].filter(each => each.order === 'halt')
+  expect(effectiveHaltOrders(state).get(1)?.order).toBe('halt')
+  const halted = [...effectiveHaltOrders(state).values()].filter(each => each.order === 'halt')
   expect(halted).toHaveLength(13)
 })
 
 it('a fork ends with the decision of a root, and later roots repeat it', async () => {
   const [one, two] = [nextDescriptor(net.state, 'one'), nextDescriptor(net.state, 'two')]
-  const delegations = delegationsOf({
+  const delegations = buildDelegations({
     halt: net.keystore.keysFor('halt'),
     admission: net.keystore.keysFor('admission')
   })
   const revision = (descriptor: Uint8Array) =>
-    signTargets(2, [net.created.descriptor, descriptor], signersOf.targets(), later(dayMs), delegations)
-  const forked = feed(net.state, [await revision(one), one, await revision(two), two])
-  expect(forksOf(forked)).toHaveLength(1)
+    signTargets(2, [net.created.descriptor, descriptor], signersOf.targets(), expiresAfter(dayMs), delegations)
+  const forked = applyDocuments(net.state, [await revision(one), one, await revision(two), two])
+  expect(listUnresolvedForks(forked)).toHaveLength(1)
   const decide = async (state: TrustState, keep: string) => {
-    const proposal = propose('root', { roles: {}, decisions: [{ version: 2, keep }] }, init(state))
+    const proposal = createProposal('root', { roles: {}, decisions: [{ version: 2, keep }] }, init(state))
     expect(describeProposal(proposal, state)[0]).toMatch(/^decides: version 2 /)
     const decided = await finishProposals([await signAll(proposal, signersOf.root(), state)], state, online, nowMs)
     // Offer the descriptors again. The winning descriptor was not trusted until the root key holders chose it.
-    return feed(decided.state, [one, two])
+    return applyDocuments(decided.state, [one, two])
   }
-  const kept = await decide(forked, target(two).hash)
-  expect(forksOf(kept)).toEqual([])
-  expect(trustedUpgrades(kept).at(-1)?.descriptorHash).toBe(target(two).hash)
+  const kept = await decide(forked, toTargetEntry(two).hash)
+  expect(listUnresolvedForks(kept)).toEqual([])
+  expect(listTrustedUpgrades(kept).at(-1)?.descriptorHash).toBe(toTargetEntry(two).hash)
   const renewed = await finishProposals(
-    [await signAll(propose('root', { roles: {}, decisions: [] }, init(kept)), signersOf.root(), kept)],
+    [await signAll(createProposal('root', { roles: {}, decisions: [] }, init(kept)), signersOf.root(), kept)],
     kept,
     online,
     nowMs
   )
-  expect([...decisionsOf(renewed.state)]).toEqual([[2, target(two).hash]])
+  expect([...forkDecisionsOf(renewed.state)]).toEqual([[2, toTargetEntry(two).hash]])
   const none = await decide(renewed.state, 'none')
-  expect(trustedUpgrades(none)).toHaveLength(1)
+  expect(listTrustedUpgrades(none)).toHaveLength(1)
 })

@@ -1,14 +1,20 @@
 import { createPublicKey, generateKeyPairSync } from 'node:crypto'
 import type { Json } from '@instar/core'
 import { describe, expect, it } from 'vitest'
-import { canonicalHash, type JsonObject } from '../src/metadata/canonical.js'
-import { createPublicKeyOf, publicKeyOf, readKeyJson, toKeyJson, verifies } from '../src/metadata/public-key.js'
-import { createKeyPair, schemes } from '../src/index.js'
+import { hashCanonicalJson, type JsonObject } from '../src/metadata/canonical.js'
+import {
+  createPublicKeyFromText,
+  isValidSignature,
+  readKeyJson,
+  toCanonicalPublicKey,
+  toKeyJson
+} from '../src/metadata/public-key.js'
+import { createKeyPair, signatureSchemes } from '../src/index.js'
 
 const bytes = Buffer.from('what is signed')
-const read = (json: Json) => readKeyJson(canonicalHash(json), json)
+const read = (json: Json) => readKeyJson(hashCanonicalJson(json), json)
 
-describe.each(schemes)('a key for %s', scheme => {
+describe.each(signatureSchemes)('a key for %s', scheme => {
   it('is the same after it was written to metadata and read again', () => {
     const { key } = createKeyPair(scheme)
     expect(read(toKeyJson(key))).toEqual(key)
@@ -17,11 +23,11 @@ describe.each(schemes)('a key for %s', scheme => {
   it('verifies only signatures by its private key', async () => {
     const pair = createKeyPair(scheme)
     const sig = Buffer.from(await pair.sign(bytes)).toString('hex')
-    expect(verifies(pair.key, bytes, sig)).toBe(true)
-    expect(verifies(pair.key, Buffer.from('other'), sig)).toBe(false)
-    expect(verifies(createKeyPair(scheme).key, bytes, sig)).toBe(false)
+    expect(isValidSignature(pair.key, bytes, sig)).toBe(true)
+    expect(isValidSignature(pair.key, Buffer.from('other'), sig)).toBe(false)
+    expect(isValidSignature(createKeyPair(scheme).key, bytes, sig)).toBe(false)
     for (const other of [sig.toUpperCase(), `${sig}00`, `${sig}zz`, sig.slice(2), ''])
-      expect(verifies(pair.key, bytes, other)).toBe(false)
+      expect(isValidSignature(pair.key, bytes, other)).toBe(false)
   })
 
   it('is refused with another id or an additional field', () => {
@@ -34,7 +40,7 @@ describe.each(schemes)('a key for %s', scheme => {
 
 describe('one key has one id', () => {
   const { publicKey } = generateKeyPairSync('ec', { namedCurve: 'prime256v1' })
-  const key = publicKeyOf(publicKey)
+  const key = toCanonicalPublicKey(publicKey)
   const der = publicKey.export({ format: 'der', type: 'spki' })
   const lines = (bytes: Buffer) => bytes.toString('base64').replace(/(.{64})/g, '$1\n')
   const pemOf = (bytes: Buffer) => `-----BEGIN PUBLIC KEY-----\n${lines(bytes)}\n-----END PUBLIC KEY-----\n`
@@ -51,7 +57,7 @@ describe('one key has one id', () => {
   })
 
   it('gives an imported compressed point the same id', () => {
-    expect(publicKeyOf(createPublicKey(pemOf(compressed)))).toEqual(key)
+    expect(toCanonicalPublicKey(createPublicKey(pemOf(compressed)))).toEqual(key)
   })
 
   it.each([
@@ -98,10 +104,10 @@ it.each([
   '26e8958fc2b227b045c3f489f2ef98f0d5dfac05d3c63339b13802886d53fc05',
   'c7176a703d4dd84fba3c0b760d10670f2a2053fa2c39ccc64ec7fd7792ac03fa'
 ])('refuses a point of small order, for which anyone can forge signatures: %s', hex => {
-  expect(() => createPublicKeyOf('ed25519', hex)).toThrow(TypeError)
+  expect(() => createPublicKeyFromText('ed25519', hex)).toThrow(TypeError)
 })
 
 it('a key whose point is not on the curve verifies nothing', () => {
-  const key = createPublicKeyOf('ed25519', `02${'00'.repeat(31)}`)
-  expect(verifies(key, bytes, '00'.repeat(64))).toBe(false)
+  const key = createPublicKeyFromText('ed25519', `02${'00'.repeat(31)}`)
+  expect(isValidSignature(key, bytes, '00'.repeat(64))).toBe(false)
 })

@@ -1,22 +1,22 @@
 import { beforeEach, describe, expect, it } from 'vitest'
-import { numberLimit } from '../src/metadata/numbers.js'
+import { documentNumberLimit } from '../src/metadata/numbers.js'
 import {
-  admissionOf,
-  authorizedKeys,
+  authorizedKeyIds,
+  createEmptyTrustState,
+  createHaltOrder,
   createKeyPair,
+  createProposal,
   describeProposal,
-  documentsMissingFrom,
-  documentsOf,
-  emptyTrust,
+  effectiveAdmissionRules,
+  effectiveHaltOrders,
   finishProposals,
-  freshUntilMs,
-  haltsOf,
-  headsOf,
-  orderFor,
-  propose,
+  listDocumentsPeerLacks,
+  listDocumentsToStore,
+  listTrustedUpgrades,
   restoreTrust,
   signProposal,
-  trustedUpgrades,
+  summariseTrustHeads,
+  trustFreshUntilMs,
   type MetadataRole,
   type OnlineKeys,
   type Proposal,
@@ -25,22 +25,22 @@ import {
   type Signer,
   type TrustState
 } from '../src/index.js'
-import { excludedPath } from '../src/metadata/admission.js'
+import { excludedTargetPath } from '../src/metadata/admission.js'
 import {
+  applyDocuments,
+  createTestHaltOrder,
+  createTestNetwork,
   dayMs,
-  feed,
-  later,
+  expiresAfter,
+  formatVerdict,
   memoryLedger,
   nextDescriptor,
   nowMs,
-  orderAt,
-  outcome,
   signAdmission,
   signHalt,
   signSnapshot,
   signTargets,
   signTimestamp,
-  testNetwork,
   type TestNetwork
 } from './network-kit.js'
 
@@ -48,7 +48,7 @@ import {
 let net: TestNetwork
 let online: OnlineKeys
 beforeEach(async () => {
-  net = await testNetwork({ root: 3, targets: 3, halt: 1, admission: 1 })
+  net = await createTestNetwork({ root: 3, targets: 3, halt: 1, admission: 1 })
   online = { snapshot: net.key('snapshot'), timestamp: net.key('timestamp') }
 })
 
@@ -67,7 +67,7 @@ async function rotate(
   signers = [net.key('root', 1), net.key('root', 2)]
 ): Promise<ProposalOf<'root'>> {
   const roles = { [role]: { add: [fresh.key], remove: [out.key.keyId] } }
-  return signAll(propose('root', { roles, decisions: [] }, { trusted, nowMs }), signers, trusted)
+  return signAll(createProposal('root', { roles, decisions: [] }, { trusted, nowMs }), signers, trusted)
 }
 
 async function rotateDelegated(
@@ -76,12 +76,12 @@ async function rotateDelegated(
   fresh: Signer
 ): Promise<ProposalOf<'targets'>> {
   const roles = { [role]: { add: [fresh.key], remove: [net.key(role).key.keyId] } }
-  const proposal = propose('targets', { roles }, { trusted, nowMs })
+  const proposal = createProposal('targets', { roles }, { trusted, nowMs })
   return signAll(proposal, [net.key('targets', 0), net.key('targets', 1)], trusted)
 }
 
 /** Returns the highest document number that an attacker with a stolen key can sign. */
-const highest = (role: MetadataRole) => numberLimit(role, 1) - 1
+const highest = (role: MetadataRole) => documentNumberLimit(role, 1) - 1
 
 const publish = async (trusted: TrustState, proposals: readonly Proposal[], keys: OnlineKeys | undefined = online) =>
   finishProposals(proposals, trusted, keys, nowMs + 1000)
@@ -89,37 +89,39 @@ const publish = async (trusted: TrustState, proposals: readonly Proposal[], keys
 /** Checks that all peers end in the same state, whatever the order of the documents, and even if they hold the thief's documents. */
 function expectAgreed(states: readonly TrustState[], documents: readonly Uint8Array[], expected: TrustState): void {
   for (const state of states) {
-    const twice = feed(feed(state, documents), documents)
-    expect(headsOf(twice)).toEqual(headsOf(expected))
-    expect(headsOf(feed(feed(state, [...documents].reverse()), documents))).toEqual(headsOf(expected))
-    const stored = documentsOf(twice).map(each => each.bytes)
-    expect(headsOf(restoreTrust(net.network, stored))).toEqual(headsOf(expected))
+    const twice = applyDocuments(applyDocuments(state, documents), documents)
+    expect(summariseTrustHeads(twice)).toEqual(summariseTrustHeads(expected))
+    expect(summariseTrustHeads(applyDocuments(applyDocuments(state, [...documents].reverse()), documents))).toEqual(
+      summariseTrustHeads(expected)
+    )
+    const stored = listDocumentsToStore(twice).map(each => each.bytes)
+    expect(summariseTrustHeads(restoreTrust(net.network, stored))).toEqual(summariseTrustHeads(expected))
   }
 }
 
 describe('a stolen key that signed the highest possible number', () => {
   it('for the timestamp is repaired by the next root', async () => {
     const stolen = await signTimestamp(highest('timestamp'), 1, online.timestamp, 7.5 * dayMs)
-    const driven = feed(net.state, [stolen])
+    const driven = applyDocuments(net.state, [stolen])
     expect(driven.timestamp?.version).toBe(highest('timestamp'))
     const fresh = createKeyPair()
     const rotation = await rotate(driven, 'timestamp', online.timestamp, fresh)
     const { documents, state } = await publish(driven, [rotation], { ...online, timestamp: fresh })
-    expect(freshUntilMs(state)).toBe(nowMs + 1000 + 7 * dayMs)
-    expect(outcome(state, stolen)).toBe('ignore NeedsNewerTrust')
+    expect(trustFreshUntilMs(state)).toBe(nowMs + 1000 + 7 * dayMs)
+    expect(formatVerdict(state, stolen)).toBe('ignore NeedsNewerTrust')
     expectAgreed([net.state, driven], documents, state)
   })
 
   it('for the snapshot is repaired by the next root', async () => {
     const stolen = await signSnapshot(highest('snapshot'), 1, online.snapshot)
-    const driven = feed(net.state, [stolen, await signTimestamp(7, highest('snapshot'), online.timestamp)])
+    const driven = applyDocuments(net.state, [stolen, await signTimestamp(7, highest('snapshot'), online.timestamp)])
     expect(driven.snapshot?.version).toBe(highest('snapshot'))
     const fresh = createKeyPair()
     const rotation = await rotate(driven, 'snapshot', online.snapshot, fresh)
     const { documents, state } = await publish(driven, [rotation], { ...online, snapshot: fresh })
     expect(state.snapshot?.version).toBe(highest('snapshot') + 1)
-    expect(freshUntilMs(state)).toBe(nowMs + 1000 + 7 * dayMs)
-    expect(outcome(state, stolen)).toBe('ignore NeedsNewerTrust')
+    expect(trustFreshUntilMs(state)).toBe(nowMs + 1000 + 7 * dayMs)
+    expect(formatVerdict(state, stolen)).toBe('ignore NeedsNewerTrust')
     expectAgreed([net.state, driven], documents, state)
   })
 
@@ -127,13 +129,13 @@ describe('a stolen key that signed the highest possible number', () => {
     const thieves = [net.key('targets', 0), net.key('targets', 1)]
     const evil = nextDescriptor(net.state, 'evil')
     const stolen = await signTargets(highest('targets'), [net.created.descriptor, evil], thieves)
-    const driven = feed(net.state, [stolen, evil])
-    expect(trustedUpgrades(driven)).toHaveLength(2)
+    const driven = applyDocuments(net.state, [stolen, evil])
+    expect(listTrustedUpgrades(driven)).toHaveLength(2)
     // A single new root removes the stolen keys, keeps the remaining author and adds two new authors.
     const fresh = [createKeyPair(), createKeyPair()] as const
     const roles = { targets: { add: fresh.map(each => each.key), remove: thieves.map(each => each.key.keyId) } }
     const rotation = await signAll(
-      propose('root', { roles, decisions: [] }, { trusted: driven, nowMs }),
+      createProposal('root', { roles, decisions: [] }, { trusted: driven, nowMs }),
       [net.key('root', 0), net.key('root', 1)],
       driven
     )
@@ -142,11 +144,11 @@ describe('a stolen key that signed the highest possible number', () => {
     // The invalidated targets document must survive a restart, because the next targets document is based on its content.
     const stored = restoreTrust(
       net.network,
-      documentsOf(rotated).map(each => each.bytes)
+      listDocumentsToStore(rotated).map(each => each.bytes)
     )
-    expect(headsOf(stored)).toEqual(headsOf(rotated))
-    expect(documentsOf(stored)).toEqual(documentsOf(rotated))
-    const again = propose('targets', { roles: {}, upTo: 1 }, { trusted: stored, nowMs })
+    expect(summariseTrustHeads(stored)).toEqual(summariseTrustHeads(rotated))
+    expect(listDocumentsToStore(stored)).toEqual(listDocumentsToStore(rotated))
+    const again = createProposal('targets', { roles: {}, upTo: 1 }, { trusted: stored, nowMs })
     const words = describeProposal(again, stored)
     expect(words).toContainEqual(expect.stringMatching(/^names again: version 1, descriptor [0-9a-f]{64} "a set"$/))
     expect(words).toContainEqual(expect.stringMatching(/^leaves out: version 2, descriptor [0-9a-f]{64} "evil"$/))
@@ -154,57 +156,61 @@ describe('a stolen key that signed the highest possible number', () => {
     expect(words).toContain(`  keeps: ${net.key('admission').key.keyId}`)
     const signed = await signAll(again, [fresh[0], net.key('targets', 2)], rotated)
     const { documents, state } = await publish(driven, [rotation, signed])
-    expect(trustedUpgrades(state).map(each => each.version)).toEqual([1])
-    expect(authorizedKeys(state, 'halt')).toEqual(authorizedKeys(net.state, 'halt'))
-    expect(admissionOf(state)).toEqual(admissionOf(net.state))
-    expect(freshUntilMs(state)).toBe(nowMs + 1000 + 7 * dayMs)
-    expect(outcome(state, stolen)).toBe('ignore NeedsNewerTrust')
+    expect(listTrustedUpgrades(state).map(each => each.version)).toEqual([1])
+    expect(authorizedKeyIds(state, 'halt')).toEqual(authorizedKeyIds(net.state, 'halt'))
+    expect(effectiveAdmissionRules(state)).toEqual(effectiveAdmissionRules(net.state))
+    expect(trustFreshUntilMs(state)).toBe(nowMs + 1000 + 7 * dayMs)
+    expect(formatVerdict(state, stolen)).toBe('ignore NeedsNewerTrust')
     expectAgreed([net.state, driven], documents, state)
   })
 
   it('for halt is repaired by the next targets: halts stay in force, and the new key can halt what the thief resumed', async () => {
-    const halts = await signHalt(2, [orderAt(net.state, 1), orderAt(net.state, 2)], [net.key('halt')])
-    const genuine = feed(net.state, [halts])
-    const resume = orderAt(net.state, 1, { order: 'resume' })
+    const halts = await signHalt(
+      2,
+      [createTestHaltOrder(net.state, 1), createTestHaltOrder(net.state, 2)],
+      [net.key('halt')]
+    )
+    const genuine = applyDocuments(net.state, [halts])
+    const resume = createTestHaltOrder(net.state, 1, { order: 'resume' })
     const stolen = await signHalt(highest('halt'), [resume], [net.key('halt')])
-    const driven = feed(genuine, [stolen])
-    expect(haltsOf(driven).get(1)?.order).toBe('resume')
+    const driven = applyDocuments(genuine, [stolen])
+    expect(effectiveHaltOrders(driven).get(1)?.order).toBe('resume')
     const fresh = createKeyPair()
     const rotation = await rotateDelegated(driven, 'halt', fresh)
     expect(describeProposal(rotation, driven).join('\n')).toContain(`invalidates: halt document ${highest('halt')}`)
     const { state: rotated } = await publish(driven, [rotation], undefined)
-    expect([...haltsOf(rotated)]).toEqual([...haltsOf(driven)])
-    const order = orderFor(rotated, { version: 1, order: 'halt', reason: 'it burns', nowMs })
-    const again = propose('halt', { orders: [order] }, { trusted: rotated, nowMs })
+    expect([...effectiveHaltOrders(rotated)]).toEqual([...effectiveHaltOrders(driven)])
+    const order = createHaltOrder(rotated, { version: 1, order: 'halt', reason: 'it burns', nowMs })
+    const again = createProposal('halt', { orders: [order] }, { trusted: rotated, nowMs })
     const { documents, state } = await publish(driven, [rotation, await signAll(again, [fresh], rotated)])
-    expect([...haltsOf(state).values()]).toMatchObject([
+    expect([...effectiveHaltOrders(state).values()]).toMatchObject([
       { version: 1, order: 'halt', reason: 'it burns' },
       { version: 2, order: 'halt' }
     ])
-    expect(outcome(state, stolen)).toBe('ignore NeedsNewerTrust')
+    expect(formatVerdict(state, stolen)).toBe('ignore NeedsNewerTrust')
     expectAgreed([net.state, genuine, driven], documents, state)
   })
 
   it('for admission is repaired by the next targets, and admission is closed again', async () => {
     const liar = { peer: '12D3KooWEyoppNCUx8Yx66oV9fJnriXwCcXwDDUA2kj6vnc6iDEp' }
     const stolen = await signAdmission(highest('admission'), [net.key('admission')])
-    const genuine = feed(net.state, [
-      await signAdmission(2, [net.key('admission')], [[excludedPath, { format: 1, peers: [liar] }]])
+    const genuine = applyDocuments(net.state, [
+      await signAdmission(2, [net.key('admission')], [[excludedTargetPath, { format: 1, peers: [liar] }]])
     ])
-    const driven = feed(genuine, [stolen])
-    expect(admissionOf(driven).excluded.size).toBe(0)
+    const driven = applyDocuments(genuine, [stolen])
+    expect(effectiveAdmissionRules(driven).excluded.size).toBe(0)
     const fresh = createKeyPair()
     const rotation = await rotateDelegated(driven, 'admission', fresh)
     const { state: rotated } = await publish(driven, [rotation], undefined)
     // Until the new key signs an admission document, peers need a certificate. Otherwise an attacker could open the network to all peers by
     // withholding that document.
     expect(rotated.admission).toBeUndefined()
-    const again = propose('admission', { exclude: [liar] }, { trusted: rotated, nowMs })
+    const again = createProposal('admission', { exclude: [liar] }, { trusted: rotated, nowMs })
     expect(describeProposal(again, rotated)[0]).toBe('0 certificates will be revoked in total')
     const { documents, state } = await publish(driven, [rotation, await signAll(again, [fresh], rotated)])
-    expect(admissionOf(state)).toEqual(admissionOf(genuine))
-    expect([...admissionOf(state).excluded.values()]).toEqual([liar])
-    expect(outcome(state, stolen)).toBe('ignore NeedsNewerTrust')
+    expect(effectiveAdmissionRules(state)).toEqual(effectiveAdmissionRules(genuine))
+    expect([...effectiveAdmissionRules(state).excluded.values()]).toEqual([liar])
+    expect(formatVerdict(state, stolen)).toBe('ignore NeedsNewerTrust')
     expectAgreed([net.state, driven], documents, state)
   })
 })
@@ -215,14 +221,14 @@ describe('a stolen root key below the threshold', () => {
     const fresh = createKeyPair()
     const rotation = await rotate(net.state, 'root', stolen, fresh)
     const { state } = await publish(net.state, [rotation])
-    expect(authorizedKeys(state, 'root')).toContain(fresh.key.keyId)
-    expect(authorizedKeys(state, 'root')).not.toContain(stolen.key.keyId)
-    expect(trustedUpgrades(state)).toHaveLength(1)
+    expect(authorizedKeyIds(state, 'root')).toContain(fresh.key.keyId)
+    expect(authorizedKeyIds(state, 'root')).not.toContain(stolen.key.keyId)
+    expect(listTrustedUpgrades(state)).toHaveLength(1)
   })
 
   it('cannot publish a root alone, nor sign one after it was removed', async () => {
     const stolen = net.key('root', 0)
-    const coup = propose(
+    const coup = createProposal(
       'root',
       {
         roles: {
@@ -235,7 +241,7 @@ describe('a stolen root key below the threshold', () => {
     const alone = await signAll(coup, [stolen], net.state)
     await expect(publish(net.state, [alone])).rejects.toMatchObject({ code: 'NotTrusted' })
     const { state } = await publish(net.state, [await rotate(net.state, 'root', stolen, createKeyPair())])
-    const next = propose('root', { roles: {}, decisions: [] }, { trusted: state, nowMs })
+    const next = createProposal('root', { roles: {}, decisions: [] }, { trusted: state, nowMs })
     await expect(signAll(next, [stolen], state)).rejects.toMatchObject({ code: 'KeyNotAuthorized' })
   })
 
@@ -243,7 +249,7 @@ describe('a stolen root key below the threshold', () => {
     const [a, b, c] = [createKeyPair(), createKeyPair(), createKeyPair()]
     const old = [0, 1, 2].map(i => net.key('root', i))
     const roles = { root: { add: [a.key, b.key, c.key], remove: old.map(each => each.key.keyId) } }
-    const proposal = propose('root', { roles, decisions: [] }, { trusted: net.state, nowMs })
+    const proposal = createProposal('root', { roles, decisions: [] }, { trusted: net.state, nowMs })
     const byOld = await signAll(proposal, [old[0]!, old[1]!], net.state)
     await expect(publish(net.state, [byOld])).rejects.toMatchObject({ code: 'NotTrusted' })
     const byNew = await signAll(proposal, [a, b], net.state)
@@ -260,41 +266,43 @@ describe('a stolen root key below the threshold', () => {
 describe('one stolen key of an author, below the threshold', () => {
   it('invalidates a targets document that too few other authors signed, and a new one lists the same versions again', async () => {
     const { documents } = await publishVersion('colours')
-    const before = feed(net.state, documents)
-    expect(trustedUpgrades(before)).toHaveLength(2)
+    const before = applyDocuments(net.state, documents)
+    expect(listTrustedUpgrades(before)).toHaveLength(2)
     const [stolen, fresh] = [net.key('targets', 0), createKeyPair()]
     const rotation = await rotate(before, 'targets', stolen, fresh)
     const { state: rotated } = await publish(before, [rotation], undefined)
-    const again = propose('targets', { roles: {} }, { trusted: rotated, nowMs })
+    const again = createProposal('targets', { roles: {} }, { trusted: rotated, nowMs })
     // After the key rotation, document numbers continue above all numbers that the old keys could sign. So the new document cannot conflict
     // with an earlier one.
     expect(again.body['version']).toBe(highest('targets') + 1)
     const signed = await signAll(again, [net.key('targets', 1), fresh], rotated)
     const all = await publish(before, [rotation, signed])
-    expect(trustedUpgrades(all.state).map(each => each.descriptorHash)).toEqual(
-      trustedUpgrades(before).map(each => each.descriptorHash)
+    expect(listTrustedUpgrades(all.state).map(each => each.descriptorHash)).toEqual(
+      listTrustedUpgrades(before).map(each => each.descriptorHash)
     )
     expectAgreed([net.state, before], [...all.documents, nextDescriptor(net.state, 'colours')], all.state)
   })
 
   it('requires that the next targets document is signed at a peer that has the previous one', async () => {
-    const before = feed(net.state, (await publishVersion('colours')).documents)
+    const before = applyDocuments(net.state, (await publishVersion('colours')).documents)
     const rotation = await rotate(before, 'targets', net.key('targets', 0), createKeyPair())
     const { state: rotated } = await publish(before, [rotation], undefined)
-    const newcomer = feed(
-      emptyTrust(net.network),
-      documentsMissingFrom(rotated, headsOf(emptyTrust(net.network)), nowMs)
+    const newcomer = applyDocuments(
+      createEmptyTrustState(net.network),
+      listDocumentsPeerLacks(rotated, summariseTrustHeads(createEmptyTrustState(net.network)), nowMs)
     )
     expect(newcomer.roots).toHaveLength(2)
-    expect(() => propose('targets', { roles: {} }, { trusted: newcomer, nowMs })).toThrow('holds no trusted targets')
-    const renewal = propose('targets', { roles: {} }, { trusted: rotated, nowMs })
+    expect(() => createProposal('targets', { roles: {} }, { trusted: newcomer, nowMs })).toThrow(
+      'holds no trusted targets'
+    )
+    const renewal = createProposal('targets', { roles: {} }, { trusted: rotated, nowMs })
     await expect(signAll(renewal, [net.key('targets', 1)], newcomer)).rejects.toThrow('never saw')
   })
 
   async function publishVersion(title: string): Promise<{ documents: readonly Uint8Array[] }> {
     const descriptor = nextDescriptor(net.state, title)
     const signers = [net.key('targets', 0), net.key('targets', 1)]
-    const targets = await signTargets(2, [net.created.descriptor, descriptor], signers, later(9 * dayMs))
+    const targets = await signTargets(2, [net.created.descriptor, descriptor], signers, expiresAfter(9 * dayMs))
     return { documents: [targets, descriptor] }
   }
 })
@@ -303,24 +311,26 @@ describe('renewal', () => {
   it.each(['root', 'targets', 'halt', 'admission'] as const)(
     'of %s keeps the content and extends the expiry',
     async role => {
-      const state = feed(net.state, [await signHalt(2, [orderAt(net.state, 1)], [net.key('halt')])])
+      const state = applyDocuments(net.state, [
+        await signHalt(2, [createTestHaltOrder(net.state, 1)], [net.key('halt')])
+      ])
       const change = {
         root: { roles: {}, decisions: [] },
         targets: { roles: {} },
         halt: { orders: [] },
         admission: {}
       }[role]
-      const proposal = propose<ProposalKind>(role, change as never, {
+      const proposal = createProposal<ProposalKind>(role, change as never, {
         trusted: state,
         nowMs: nowMs + 100 * dayMs
       }) as Proposal
       const signers = [0, 1].flatMap(i => net.keystore.keysFor(role)[i] ?? [])
       const { state: renewed } = await publish(state, [await signAll(proposal, signers, state)])
-      expect(headsOf(renewed)[role]?.version).toBe((headsOf(state)[role]?.version ?? 0) + 1)
-      expect(authorizedKeys(renewed, role)).toEqual(authorizedKeys(state, role))
-      expect([...haltsOf(renewed)]).toEqual([...haltsOf(state)])
-      expect(admissionOf(renewed)).toEqual(admissionOf(state))
-      expect(trustedUpgrades(renewed)).toEqual(trustedUpgrades(state))
+      expect(summariseTrustHeads(renewed)[role]?.version).toBe((summariseTrustHeads(state)[role]?.version ?? 0) + 1)
+      expect(authorizedKeyIds(renewed, role)).toEqual(authorizedKeyIds(state, role))
+      expect([...effectiveHaltOrders(renewed)]).toEqual([...effectiveHaltOrders(state)])
+      expect(effectiveAdmissionRules(renewed)).toEqual(effectiveAdmissionRules(state))
+      expect(listTrustedUpgrades(renewed)).toEqual(listTrustedUpgrades(state))
       expect(describeProposal(proposal, state)[0]).toMatch(/^renews the /)
     }
   )

@@ -1,7 +1,7 @@
 import { Metadata, MetadataKind } from '@tufjs/models'
 import { beforeAll, describe, expect, it } from 'vitest'
-import { schemes } from '../src/index.js'
-import { testNetwork, type TestNetwork } from './network-kit.js'
+import { signatureSchemes } from '../src/index.js'
+import { createTestNetwork, type TestNetwork } from './network-kit.js'
 
 type ModelJson = Parameters<typeof Metadata.fromJSON>[1]
 
@@ -9,9 +9,9 @@ let net: TestNetwork
 
 const parse = (document: Uint8Array) => JSON.parse(Buffer.from(document).toString()) as ModelJson
 
-describe.each(schemes)('documents with %s keys are standard TUF', scheme => {
+describe.each(signatureSchemes)('documents with %s keys are standard TUF', scheme => {
   beforeAll(async () => {
-    net = await testNetwork({ root: 2, targets: 3 }, scheme)
+    net = await createTestNetwork({ root: 2, targets: 3 }, scheme)
   })
 
   it("verify with the models of npm's own client", () => {

@@ -1,27 +1,27 @@
 import { expect, test } from 'vitest'
 import { signDocument } from '../src/authoring/bodies.js'
 import {
-  admissionOf,
   createKeyPair,
+  createProposal,
   describeProposal,
-  propose,
+  effectiveAdmissionRules,
   type AdmissionChange,
   type TrustState
 } from '../src/index.js'
-import { feed, nowMs, testNetwork } from './network-kit.js'
+import { applyDocuments, createTestNetwork, nowMs } from './network-kit.js'
 
 const [anna, ben] = ['a', 'b'].map(letter => `12D3KooW${letter.repeat(44)}`) as [string, string]
 
 async function start() {
-  const { state, keystore } = await testNetwork()
+  const { state, keystore } = await createTestNetwork()
   const change = async (trusted: TrustState, given: AdmissionChange) => {
-    const { body } = propose('admission', given, { trusted, nowMs })
-    return feed(trusted, [await signDocument(body, keystore.keysFor('admission'))])
+    const { body } = createProposal('admission', given, { trusted, nowMs })
+    return applyDocuments(trusted, [await signDocument(body, keystore.keysFor('admission'))])
   }
   return { keystore, change, marked: await change(state, { mark: [ben, anna] }) }
 }
 
-const marksOf = (state: TrustState) => [...admissionOf(state).support]
+const marksOf = (state: TrustState) => [...effectiveAdmissionRules(state).support]
 
 test('a mark lasts until it is taken away, or its peer is revoked', async () => {
   const { change, marked } = await start()
@@ -34,9 +34,9 @@ test('a mark lasts until it is taken away, or its peer is revoked', async () => 
 test('no mark counts after the admission keys were replaced, and the new holders read all marks before they sign', async () => {
   const { keystore, marked } = await start()
   const admission = { add: [createKeyPair().key], remove: keystore.keysFor('admission').map(each => each.key.keyId) }
-  const { body } = propose('targets', { roles: { admission } }, { trusted: marked, nowMs })
-  const rotated = feed(marked, [await signDocument(body, keystore.keysFor('targets'))])
+  const { body } = createProposal('targets', { roles: { admission } }, { trusted: marked, nowMs })
+  const rotated = applyDocuments(marked, [await signDocument(body, keystore.keysFor('targets'))])
   expect(marksOf(rotated)).toEqual([])
-  const renewal = propose('admission', {}, { trusted: rotated, nowMs })
+  const renewal = createProposal('admission', {}, { trusted: rotated, nowMs })
   expect(describeProposal(renewal, rotated).join()).toContain(`adds the support member: ${anna}`)
 })

@@ -1,8 +1,15 @@
 import fc from 'fast-check'
 import { describe, expect, it } from 'vitest'
-import { soundQuorum, toleranceOf } from '../src/metadata/tolerance.js'
-import { forksOf } from '../src/index.js'
-import { feed, keysOf, nextDescriptor, nextRoot, signTargets, testNetwork } from './network-kit.js'
+import { computeFaultTolerance, smallestFaultTolerantQuorum } from '../src/metadata/tolerance.js'
+import { listUnresolvedForks } from '../src/index.js'
+import {
+  applyDocuments,
+  buildRootWithSigners,
+  createTestNetwork,
+  nextDescriptor,
+  signersByRole,
+  signTargets
+} from './network-kit.js'
 import { signDocument } from '../src/authoring/bodies.js'
 
 /**
@@ -27,16 +34,17 @@ describe('the fault tolerance of a threshold', () => {
       fc.property(quorum, ({ keys, threshold }) => {
         const withstands = (dishonest: number) =>
           !canSignTwo(keys, threshold, dishonest) && keys - dishonest >= threshold
-        const { dishonest, absent } = toleranceOf('targets', { keys, threshold })
+        const { dishonest, absent } = computeFaultTolerance('targets', { keys, threshold })
         expect(dishonest).toBe(Math.max(0, [...Array(keys + 1).keys()].findLastIndex(withstands)))
-        expect(toleranceOf('root', { keys, threshold })).toEqual({ dishonest, absent })
+        expect(computeFaultTolerance('root', { keys, threshold })).toEqual({ dishonest, absent })
         expect(keys - absent).toBe(threshold)
       })
     )
   })
 
   it('is one dishonest holder for 3 of 4 keys, and none for 2 of 3, 3 of 3 and 3 of 5', () => {
-    const dishonest = (threshold: number, keys: number) => toleranceOf('targets', { keys, threshold }).dishonest
+    const dishonest = (threshold: number, keys: number) =>
+      computeFaultTolerance('targets', { keys, threshold }).dishonest
     expect([dishonest(3, 4), dishonest(2, 3), dishonest(3, 3), dishonest(3, 5), dishonest(5, 7)]).toEqual([
       1, 0, 0, 0, 2
     ])
@@ -44,24 +52,27 @@ describe('the fault tolerance of a threshold', () => {
 
   it('is one less than the threshold for halt and admission', () => {
     for (const role of ['halt', 'admission'] as const) {
-      expect(toleranceOf(role, { keys: 3, threshold: 1 })).toEqual({ dishonest: 0, absent: 2 })
-      expect(toleranceOf(role, { keys: 3, threshold: 2 })).toEqual({ dishonest: 1, absent: 1 })
+      expect(computeFaultTolerance(role, { keys: 3, threshold: 1 })).toEqual({ dishonest: 0, absent: 2 })
+      expect(computeFaultTolerance(role, { keys: 3, threshold: 2 })).toEqual({ dishonest: 1, absent: 1 })
     }
   })
 
   it('is one dishonest holder for the recommended threshold, and none for a lower one', () => {
     for (let keys = 1; keys <= 16; keys++) {
-      const { keys: enough, threshold } = soundQuorum(keys)
-      expect(toleranceOf('root', { keys: enough, threshold }).dishonest).toBeGreaterThanOrEqual(1)
-      expect(toleranceOf('root', { keys: enough, threshold: threshold - 1 }).dishonest).toBe(0)
+      const { keys: enough, threshold } = smallestFaultTolerantQuorum(keys)
+      expect(computeFaultTolerance('root', { keys: enough, threshold }).dishonest).toBeGreaterThanOrEqual(1)
+      expect(computeFaultTolerance('root', { keys: enough, threshold: threshold - 1 }).dishonest).toBe(0)
     }
   })
 })
 
 /** One key holder signs both conflicting documents. The other holders are split as evenly as possible between the two documents. */
 async function twoBodies(keys: number, threshold: number) {
-  const network = await testNetwork({ root: keys, targets: keys }, undefined, { root: threshold, targets: threshold })
-  const { root, targets } = keysOf(network)
+  const network = await createTestNetwork({ root: keys, targets: keys }, undefined, {
+    root: threshold,
+    targets: threshold
+  })
+  const { root, targets } = signersByRole(network)
   const sides = <T>([bad, ...honest]: readonly T[]) =>
     [0, 1].map(side => [bad!, ...honest.filter((_, i) => i % 2 === side)])
   return { network, root: sides(root), targets: sides(targets) }
@@ -77,7 +88,7 @@ describe('one dishonest holder', () => {
       const bodies = targets.map((signers, i) =>
         signTargets(2, [network.created.descriptor, nextDescriptor(network.state, `side ${i}`)], signers)
       )
-      expect(forksOf(feed(network.state, await Promise.all(bodies)))).toHaveLength(forks)
+      expect(listUnresolvedForks(applyDocuments(network.state, await Promise.all(bodies)))).toHaveLength(forks)
     }
   })
 
@@ -88,11 +99,11 @@ describe('one dishonest holder', () => {
     ] as const) {
       const { network, root } = await twoBodies(keys, threshold)
       const bodies = root.map((signers, i) =>
-        signDocument(nextRoot(2, keysOf(network), { root: threshold, targets: i + 1 }), signers)
+        signDocument(buildRootWithSigners(2, signersByRole(network), { root: threshold, targets: i + 1 }), signers)
       )
       const [one, other] = await Promise.all(bodies)
       // Simulate two halves of a network that receive the conflicting roots in opposite order. Each half keeps the first valid root.
-      const halves = [feed(network.state, [one!, other!]), feed(network.state, [other!, one!])]
+      const halves = [applyDocuments(network.state, [one!, other!]), applyDocuments(network.state, [other!, one!])]
       expect(new Set(halves.map(each => each.roots.at(-1)?.bodyHash)).size).toBe(roots)
     }
   })

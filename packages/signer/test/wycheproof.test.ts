@@ -1,11 +1,11 @@
 import { readFileSync } from 'node:fs'
 import { describe, expect, it } from 'vitest'
-import { createPublicKeyOf, verifies, type Scheme } from '../src/metadata/public-key.js'
-import { maybeLoadSodium, verifiedBeforeSodium, verifyEd25519 } from '../src/metadata/ed25519.js'
+import { createPublicKeyFromText, isValidSignature, type SignatureScheme } from '../src/metadata/public-key.js'
+import { maybeLoadSodium, sodiumLoadThreshold, verifyEd25519 } from '../src/metadata/ed25519.js'
 import { parseSignatures } from '../src/metadata/document.js'
 
 interface Vectors {
-  readonly scheme: Scheme
+  readonly scheme: SignatureScheme
   readonly numberOfTests: number
   readonly groups: ReadonlyArray<{
     readonly key: string
@@ -16,10 +16,10 @@ interface Vectors {
 const files = ['wycheproof-ed25519.json', 'wycheproof-ecdsa-p256-sha256.json']
 
 /** Handles a signature as a peer does: it parses the text in a document, then verifies it. */
-function isTaken(scheme: Scheme, key: string, msg: string, sig: string): boolean {
+function isTaken(scheme: SignatureScheme, key: string, msg: string, sig: string): boolean {
   const signatures = parseSignatures([{ keyid: '0'.repeat(64), sig }])
   if (signatures.verdict !== 'accept') return false
-  return verifies(createPublicKeyOf(scheme, key), Buffer.from(msg, 'hex'), sig)
+  return isValidSignature(createPublicKeyFromText(scheme, key), Buffer.from(msg, 'hex'), sig)
 }
 
 // The test vectors of Project Wycheproof, which cover known mistakes in signature implementations.
@@ -37,7 +37,7 @@ describe.each(files)('%s', file => {
   it.each(['without', 'with'])('gives the expected results %s libsodium', mode => {
     if (mode === 'with') {
       expect(maybeLoadSodium()).toBeDefined()
-      for (let i = 0; i <= verifiedBeforeSodium; i++)
+      for (let i = 0; i <= sodiumLoadThreshold; i++)
         verifyEd25519(Buffer.alloc(32, 9), Buffer.of(i), Buffer.alloc(64, 255))
     }
     const wrong = tests.filter(

@@ -2,7 +2,7 @@ const granularityMs = 10
 /** How many extra iterations of the event loop an author's function gets after its time limit, if the host was busy. */
 const extraTurnsMax = 32
 
-export interface Deadline {
+export interface DeadlineHandle {
   cancel(): void
 }
 
@@ -10,14 +10,14 @@ export interface Deadline {
  * Handles many deadlines with one timer, because a timer for each call would cost more than a short call. A deadline fires up to 10 ms
  * late, but never early. It does not depend on the system time, which can jump.
  */
-export class Deadlines {
+export class DeadlineScheduler {
   readonly #buckets = new Map<number, Set<() => void>>()
   #timer: ReturnType<typeof setTimeout> | undefined
   #armedFor = Infinity
 
   constructor(readonly monotonicMs: () => number) {}
 
-  add(remainingMs: number, overrun: () => void): Deadline {
+  add(remainingMs: number, onExpired: () => void): DeadlineHandle {
     const bucket = Math.ceil((this.monotonicMs() + remainingMs) / granularityMs)
     let members = this.#buckets.get(bucket)
     if (members === undefined) {
@@ -25,12 +25,12 @@ export class Deadlines {
       this.#buckets.set(bucket, members)
       if (bucket < this.#armedFor) this.#arm(bucket)
     }
-    members.add(overrun)
+    members.add(onExpired)
     const joined = members
     return {
       cancel: () => {
         // Delete an empty bucket. Most calls end long before their deadline, so the timer would otherwise visit many empty buckets.
-        if (joined.delete(overrun) && joined.size === 0 && this.#buckets.get(bucket) === joined) {
+        if (joined.delete(onExpired) && joined.size === 0 && this.#buckets.get(bucket) === joined) {
           this.#buckets.delete(bucket)
         }
       }
@@ -43,15 +43,15 @@ export class Deadlines {
    * @param createTimeoutError creates the error for a timeout. If it returns undefined, it is called again in a later iteration of the
    *   event loop
    */
-  limit<T>(answer: Promise<T>, remainingMs: number, late: () => Error | undefined): Promise<T> {
+  withTimeout<T>(promise: Promise<T>, remainingMs: number, createTimeoutError: () => Error | undefined): Promise<T> {
     return new Promise((resolve, reject) => {
-      const overrun = (): void => {
-        const error = late()
-        if (error === undefined) deadline = this.add(granularityMs, overrun)
+      const onExpired = (): void => {
+        const error = createTimeoutError()
+        if (error === undefined) deadline = this.add(granularityMs, onExpired)
         else reject(error)
       }
-      let deadline = this.add(remainingMs, overrun)
-      answer.then(
+      let deadline = this.add(remainingMs, onExpired)
+      promise.then(
         value => {
           deadline.cancel()
           resolve(value)
@@ -66,15 +66,15 @@ export class Deadlines {
   }
 
   /**
-   * Like {@link limit}, for code whose timeout takes a version out of service. Any caller could cause that timeout by keeping the host busy
+   * Like {@link withTimeout}, for code whose timeout takes a version out of service. Any caller could cause that timeout by keeping the host busy
    * with a slow call. So on a busy host, the code gets some extra iterations of the event loop.
    */
-  limitFairly<T>(answer: Promise<T>, allowedMs: number, late: () => Error): Promise<T> {
+  withLoadTolerantTimeout<T>(promise: Promise<T>, allowedMs: number, createTimeoutError: () => Error): Promise<T> {
     const before = performance.eventLoopUtilization()
     let extraTurns = 0
-    return this.limit(answer, allowedMs, () => {
+    return this.withTimeout(promise, allowedMs, () => {
       const wasHostBusy = performance.eventLoopUtilization(before).utilization > 0.5
-      return wasHostBusy && extraTurns++ < extraTurnsMax ? undefined : late()
+      return wasHostBusy && extraTurns++ < extraTurnsMax ? undefined : createTimeoutError()
     })
   }
 
@@ -97,7 +97,7 @@ export class Deadlines {
     for (const [bucket, members] of this.#buckets) {
       if (bucket > reached) continue
       this.#buckets.delete(bucket)
-      for (const overrun of members) overrun()
+      for (const onExpired of members) onExpired()
     }
     let next = Infinity
     for (const bucket of this.#buckets.keys()) if (bucket < next) next = bucket

@@ -1,6 +1,6 @@
 import type { HostPlan } from '@instar/core'
 
-export const defaultLimits = {
+export const defaultHostLimits = {
   /** How long to wait for another process to release the state database. The host of a killed peer exits well within this time. */
   lockedMsMax: 10_000,
   /** The maximum number of idle sessions. Above this limit, the caller with the most sessions loses its least recently used session. */
@@ -67,10 +67,10 @@ export const defaultLimits = {
 }
 
 /** Returns the limits of a host. The operator's `limitFactor` scales the timeouts that make a simulation object fail. */
-export function limitsOf({ limits: { limitFactor = 1 } }: HostPlan): typeof defaultLimits {
+export function resolveHostLimits({ limits: { limitFactor = 1 } }: HostPlan): typeof defaultHostLimits {
   return {
-    ...defaultLimits,
-    simulationMsMax: defaultLimits.simulationMsMax * limitFactor,
-    futureCommandMsMax: defaultLimits.futureCommandMsMax * limitFactor
+    ...defaultHostLimits,
+    simulationMsMax: defaultHostLimits.simulationMsMax * limitFactor,
+    futureCommandMsMax: defaultHostLimits.futureCommandMsMax * limitFactor
   }
 }

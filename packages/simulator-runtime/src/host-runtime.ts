@@ -1,50 +1,56 @@
 import {
-  codeOfPlan,
   InstarError,
   invariant,
+  listPlanModules,
   messageOf,
   type HostPlan,
   type OldState,
   type StateMeta
 } from '@instar/core'
-import type { Database } from '@instar/disk/level'
+import type { BinaryLevelDatabase } from '@instar/disk/level'
 import type { ConfigValues } from './definition/config.js'
 import { CallRunner } from './call/call-runner.js'
-import { Deadlines } from './deadlines.js'
+import { DeadlineScheduler } from './deadlines.js'
 import { describeFacade } from './call/dispatch.js'
-import { upgrading } from './code/failures.js'
-import { Lane } from './state/lane.js'
-import { Requests } from './call/requests.js'
-import type { Served } from './code/simulations.js'
-import { Configs } from './code/configs.js'
-import { limitsOf } from './default-limits.js'
+import { createUpgradingError } from './code/failures.js'
+import { SerialCommandQueue } from './state/lane.js'
+import { RequestEnvironment } from './call/requests.js'
+import type { ServedCodeAndMeta } from './code/simulations.js'
+import { ConfigResolver } from './code/configs.js'
+import { resolveHostLimits } from './default-limits.js'
 import type {
-  CallRequest,
-  EncodedAnswer,
+  EncodedCallResult,
   FacadeDescription,
+  HostCallRequest,
   HostRuntimeInit,
   HostRuntimeLimits,
-  HostStats,
-  TakenOver
+  HostRuntimeStats,
+  InPlaceSwitchResult
 } from './host-types.js'
-import { encodeMembers, MemberList, onlyMember } from './members.js'
-import { createOpenState, type Building, type OpenState } from './open-state.js'
-import { applyPlanToState } from './open/apply-plan.js'
-import { openDatabase, stateError, unbuildable, writeTables, machineFaultIn } from './state/database.js'
-import { loadCode, loadStep, type LoadedCode, ModuleCache } from './code/load-code.js'
-import { putMeta } from './state/meta.js'
-import { prefixOf } from './state/spaces.js'
-import { readForRollback } from './open/rollback-reader.js'
-import { oldStates, sizeOfSpaces } from './state/size-of-state.js'
-import { Preparation } from './build/preparation.js'
+import { createSinglePeerMembership, encodeMembers, MembershipSnapshot } from './members.js'
+import { createOpenStateComponents, type BackgroundWorkContext, type OpenStateComponents } from './open-state.js'
+import { applyHostPlanToState } from './open/apply-plan.js'
+import {
+  findMachineFault,
+  flushLogToTables,
+  openStateDatabase,
+  toStateBuildError,
+  toStateDatabaseError
+} from './state/database.js'
+import { type LoadedCode, loadHostPlanCode, loadUpgradeStepCode, ModuleCache } from './code/load-code.js'
+import { putMetaRecord } from './state/meta.js'
+import { toKeySpacePrefix } from './state/spaces.js'
+import { startRollbackReadCheck } from './open/rollback-reader.js'
+import { estimateKeySpacesBytes, listOldStatesWithSizes } from './state/size-of-state.js'
+import { UpgradeStatePreparation } from './build/preparation.js'
 import { ProgramClient } from './call/program-client.js'
-import { copyState, type CopiedState, type CopyProgress, type SampleLimits } from './rehearse/copy-state.js'
-import { Layer } from './state/layer.js'
+import { copyState, type CopiedState, type StateCopyProgress, type StateSampleLimits } from './rehearse/copy-state.js'
+import { WriteLayer } from './state/layer.js'
 import type { DeadLetterControl } from './outbox/dead-letter-queue.js'
 import type { OutboxControl } from './outbox/queued-call.js'
 import type { TimerControl } from './timers/timers.js'
-import { takenOver } from './open/take-over.js'
-import { dueToSetAside } from './state/set-aside.js'
+import { planInPlaceSwitch } from './open/take-over.js'
+import { listStatesToSetAside } from './state/set-aside.js'
 
 /**
  * Runs the object and its simulation objects. It contains no sockets and no code for talking to the parent process. Call `load`, then
@@ -53,37 +59,37 @@ import { dueToSetAside } from './state/set-aside.js'
 export class HostRuntime {
   readonly #init: HostRuntimeInit
   readonly #limits: HostRuntimeLimits
-  readonly #configs: Configs
+  readonly #configs: ConfigResolver
   readonly #program: ProgramClient
   readonly #modules: ModuleCache
   readonly #calls: CallRunner
-  readonly #deadlines: Deadlines
-  readonly #lane = new Lane()
-  readonly #building: Building
+  readonly #deadlines: DeadlineScheduler
+  readonly #lane = new SerialCommandQueue()
+  readonly #backgroundWork: BackgroundWorkContext
   #plan: HostPlan
   #code: LoadedCode | undefined
-  #serving: OpenState | undefined
-  #members: MemberList
-  #preparation: Preparation | undefined
-  #stopReading: (() => void) | undefined
+  #serving: OpenStateComponents | undefined
+  #members: MembershipSnapshot
+  #preparation: UpgradeStatePreparation | undefined
+  #stopRollbackCheck: (() => void) | undefined
   readonly #copies = new Set<{ readonly stop: () => void; readonly done: Promise<unknown> }>()
   #draining = false
   #closed = false
 
   /** Creates the runtime of one host process for one plan. It does no I/O before `load` and `open`. */
   constructor(init: HostRuntimeInit) {
-    const limits = { ...limitsOf(init.plan), ...init.limits }
-    const deadlines = init.deadlines ?? new Deadlines(() => performance.now())
+    const limits = { ...resolveHostLimits(init.plan), ...init.limits }
+    const deadlines = init.deadlines ?? new DeadlineScheduler(() => performance.now())
     this.#deadlines = deadlines
     this.#init = init
     this.#plan = init.plan
     this.#limits = limits
-    this.#configs = new Configs(init.config)
+    this.#configs = new ConfigResolver(init.config)
     this.#program = new ProgramClient(init.plan.object.port)
     this.#modules = new ModuleCache(init.load)
-    this.#members = new MemberList(init.members ?? encodeMembers([onlyMember(init.peer)]))
-    const members = (): MemberList => this.#members
-    const requests = new Requests({
+    this.#members = new MembershipSnapshot(init.members ?? encodeMembers([createSinglePeerMembership(init.peer)]))
+    const members = (): MembershipSnapshot => this.#members
+    const requests = new RequestEnvironment({
       ...init,
       members,
       program: this.#program,
@@ -92,11 +98,11 @@ export class HostRuntime {
       deadlines
     })
     this.#calls = new CallRunner(requests, this.#lane, init.log)
-    this.#building = {
+    this.#backgroundWork = {
       lane: this.#lane,
       deadlines,
       limits,
-      calls: () => this.#calls.begun,
+      calls: () => this.#calls.startedCount,
       onProgress: progress => init.onBuilding?.(progress)
     }
   }
@@ -106,20 +112,20 @@ export class HostRuntime {
    * @throws InstarError BundleLoadFailed, which names class, version and cause; ConfigNeeded
    */
   async load(): Promise<void> {
-    this.#code = await loadCode(this.#plan, this.#modules.importOnce)
-    this.#configs.assertFits(this.#code)
+    this.#code = await loadHostPlanCode(this.#plan, this.#modules.importOnce)
+    this.#configs.assertValid(this.#code)
   }
 
   /**
    * Describes the configuration values that are missing or invalid for the loaded code. Returns `undefined` if the configuration is valid.
    */
   checkConfig(values: ConfigValues): string | undefined {
-    return this.#code && new Configs(values).flawIn(this.#code)
+    return this.#code && new ConfigResolver(values).validateAll(this.#code)
   }
 
   /** Lists the keys of this configuration that no validator of the loaded code reads. */
   unreadConfig(values: ConfigValues): readonly string[] {
-    return this.#code === undefined ? [] : new Configs(values).unreadBy(this.#code)
+    return this.#code === undefined ? [] : new ConfigResolver(values).listUnusedKeys(this.#code)
   }
 
   /**
@@ -134,10 +140,10 @@ export class HostRuntime {
     invariant(code !== undefined, 'a host loads its code before it opens its state')
     invariant(this.#serving === undefined && !this.#closed, 'a host opens its state once')
     const patience = { ms: this.#limits.lockedMsMax, signal }
-    const db = await (openState?.(directory) ?? openDatabase(directory, { patience }))
+    const db = await (openState?.(directory) ?? openStateDatabase(directory, { patience }))
     try {
       onProgress({ stage: 'opened' })
-      const meta = await applyPlanToState({
+      const meta = await applyHostPlanToState({
         ...this.#init,
         db,
         directory,
@@ -152,14 +158,14 @@ export class HostRuntime {
       await db.close()
       if (signal.aborted)
         throw new InstarError('Stopped', 'The host was stopped while it opened its state.', { cause: error })
-      throw stateError(error, directory)
+      throw toStateDatabaseError(error, directory)
     }
   }
 
   /** Runs a call and returns the encoded result. @throws CallError */
-  call(request: CallRequest): Promise<EncodedAnswer> {
-    const serving = this.#accepting()
-    if (serving === undefined) return Promise.reject(upgrading('this host does not accept calls now'))
+  call(request: HostCallRequest): Promise<EncodedCallResult> {
+    const serving = this.#openStateIfAccepting()
+    if (serving === undefined) return Promise.reject(createUpgradingError('this host does not accept calls now'))
     if (request.watchId === undefined) return this.#calls.run(serving, request)
     return serving.watched.run(request.watchId, request, tracked => this.#calls.run(serving, tracked))
   }
@@ -174,9 +180,9 @@ export class HostRuntime {
    * code and no new state: for a twin upgrade, its rollback, or the end of a trial (§8). Returns `undefined` if the plan needs a new
    * process (§10).
    */
-  async takeOver(next: HostPlan): Promise<TakenOver | undefined> {
-    const serving = this.#accepting()
-    if (serving === undefined || !codeOfPlan(next).every(ref => this.#modules.has(ref))) return undefined
+  async takeOver(next: HostPlan): Promise<InPlaceSwitchResult | undefined> {
+    const serving = this.#openStateIfAccepting()
+    if (serving === undefined || !listPlanModules(next).every(ref => this.#modules.has(ref))) return undefined
     const { simulations, store, leftOvers, builds } = serving
     // Require a new process if this one can no longer write the state.
     if (store.broken) return undefined
@@ -185,9 +191,9 @@ export class HostRuntime {
     if (next.object.port !== this.#plan.object.port) return undefined
     // A change of the durability setting needs a new process, because an open store cannot change it.
     if (next.durability !== this.#plan.durability) return undefined
-    const loaded = await loadCode(next, this.#modules.importOnce)
-    if (this.#configs.flawIn(loaded) !== undefined) return undefined
-    const taken = await this.#lane.alone(async () => {
+    const loaded = await loadHostPlanCode(next, this.#modules.importOnce)
+    if (this.#configs.validateAll(loaded) !== undefined) return undefined
+    const taken = await this.#lane.runExclusive(async () => {
       const begunMs = performance.now()
       // Give up if the host began to shut down while this job was queued. The peer may have stopped waiting and started another host
       // process.
@@ -195,19 +201,19 @@ export class HostRuntime {
       // Require a new process if the plan drops a version whose state is still being built. In this process, the background build would
       // keep running the dropped version's code (P1).
       if (builds.underWay.some(revision => !next.future.some(each => each.revision === revision))) return undefined
-      const moved = takenOver(next, simulations.meta, simulations.chain.building, this.#init.now())
-      if (moved === undefined) return undefined
-      const layer = new Layer()
-      putMeta(layer, { className: next.className, meta: moved })
+      const nextMeta = planInPlaceSwitch(next, simulations.meta, simulations.chain.building, this.#init.now())
+      if (nextMeta === undefined) return undefined
+      const layer = new WriteLayer()
+      putMetaRecord(layer, { className: next.className, meta: nextMeta })
       await store.commitDurably(layer)
-      simulations.serve(served(next, loaded, moved))
-      return { meta: moved, pauseMs: performance.now() - begunMs }
+      simulations.serve(toServedCodeAndMeta(next, loaded, nextMeta))
+      return { meta: nextMeta, pauseMs: performance.now() - begunMs }
     })
     if (taken === undefined) return undefined
     this.#plan = next
     this.#code = loaded
-    this.#calls.cutTimerFlows()
-    this.#followMembers()
+    this.#calls.abortTimerFlows()
+    this.#syncMembersTimer()
     this.#checkOldClassCanRead(serving, loaded)
     builds.start()
     leftOvers.clean()
@@ -219,19 +225,19 @@ export class HostRuntime {
    * the remaining states, or `undefined` if the database is not open.
    */
   async keepStates(stay: readonly number[] | 'all'): Promise<readonly OldState[] | undefined> {
-    const serving = this.#accepting()
+    const serving = this.#openStateIfAccepting()
     if (serving === undefined) return undefined
     const { db, store, simulations, leftOvers } = serving
-    await this.#lane.alone(async () => {
+    await this.#lane.runExclusive(async () => {
       const { meta } = simulations
       const kept = meta.kept?.filter(each => stay === 'all' || stay.includes(each.generation))
       // Do not change the `meta` record while this host shuts down, because the next process is about to read it.
       if (this.#draining || kept === undefined || kept.length === meta.kept?.length) return
-      await simulations.record({ ...meta, kept }, store)
+      await simulations.storeMeta({ ...meta, kept }, store)
       leftOvers.clean()
     })
-    if (!leftOvers.underWay && dueToSetAside(simulations.meta).length > 0) leftOvers.clean()
-    return oldStates(simulations.meta, spaces => sizeOfSpaces(db, spaces))
+    if (!leftOvers.isRunning && listStatesToSetAside(simulations.meta).length > 0) leftOvers.clean()
+    return listOldStatesWithSizes(simulations.meta, spaces => estimateKeySpacesBytes(db, spaces))
   }
 
   /**
@@ -239,24 +245,24 @@ export class HostRuntime {
    * @param encoded a result of `encodeMembers`
    */
   setMembers(encoded: string): void {
-    this.#members = new MemberList(encoded)
+    this.#members = new MembershipSnapshot(encoded)
     this.#serving?.watched.invalidateMembers()
-    this.#followMembers()
+    this.#syncMembersTimer()
   }
 
   /** Returns the object's timers, or `undefined` if the host accepts no calls. The host never runs a timer by itself. */
   timers(): TimerControl | undefined {
-    return this.#accepting()?.timers
+    return this.#openStateIfAccepting()?.timers
   }
 
   /** Returns the object's outbox, or `undefined` if the host accepts no calls. */
   outbox(): OutboxControl | undefined {
-    return this.#accepting()?.outbox
+    return this.#openStateIfAccepting()?.outbox
   }
 
   /** Returns the dead-letter queue, which holds the calls that the outbox has given up. Returns `undefined` if the host accepts no calls. */
   deadLetters(): DeadLetterControl | undefined {
-    return this.#accepting()?.outbox.deadLetters
+    return this.#openStateIfAccepting()?.outbox.deadLetters
   }
 
   /**
@@ -279,10 +285,16 @@ export class HostRuntime {
     const serving = this.#serving
     const step = next.steps.find(each => each.from === serving?.simulations.meta.current)
     if (serving === undefined || this.#draining || step?.transform !== 'entries' || !this.#modules.has(step)) return
-    const code = await loadStep(step, this.#modules.importOnce)
+    const code = await loadUpgradeStepCode(step, this.#modules.importOnce)
     if (this.#preparation?.isFor(step) !== true) {
       await this.#preparation?.abandon()
-      this.#preparation = new Preparation({ ...this.#init, ...this.#building, ...serving, step, code })
+      this.#preparation = new UpgradeStatePreparation({
+        ...this.#init,
+        ...this.#backgroundWork,
+        ...serving,
+        step,
+        code
+      })
     }
     const begun = this.#preparation
     const giveUp = (): void => void begun.abandon()
@@ -293,8 +305,8 @@ export class HostRuntime {
     } catch (error) {
       await begun.abandon()
       signal.throwIfAborted()
-      const fault = machineFaultIn(error)
-      if (fault !== undefined) throw unbuildable(fault, this.#init.stateDirectory)
+      const fault = findMachineFault(error)
+      if (fault !== undefined) throw toStateBuildError(fault, this.#init.stateDirectory)
       const what = `The transform to version ${step.to} of ${next.className} failed: ${messageOf(error)}.`
       throw new InstarError('TransformFailed', what, { cause: error })
     }
@@ -306,14 +318,14 @@ export class HostRuntime {
    *
    * @throws InstarError Stopped, DiskFull, StateDamaged
    */
-  async copyState(to: string, options: CopyOptions): Promise<CopiedState> {
+  async copyState(to: string, options: StateCopyOptions): Promise<CopiedState> {
     const { stateDirectory: from } = this.#init
     if (this.#serving === undefined || this.#draining)
       throw new InstarError('Stopped', 'The host does not serve calls now, so it cannot copy its state.')
     const stopping = new AbortController()
     const copying = copyState({
       ...this.#serving,
-      calls: this.#building.calls,
+      calls: this.#backgroundWork.calls,
       from,
       to,
       onProgress: options.onProgress,
@@ -323,7 +335,7 @@ export class HostRuntime {
       options.signal.throwIfAborted()
       throw stopping.signal.aborted
         ? new InstarError('Stopped', 'The host was stopped while it copied its state.', { cause: error })
-        : stateError(error, to)
+        : toStateDatabaseError(error, to)
     })
     const copy = { stop: () => stopping.abort(), done: copying.catch(() => undefined) }
     this.#copies.add(copy)
@@ -336,7 +348,7 @@ export class HostRuntime {
    */
   async settle(): Promise<void> {
     try {
-      if (this.#serving !== undefined && !this.#closed) await writeTables(this.#serving.db)
+      if (this.#serving !== undefined && !this.#closed) await flushLogToTables(this.#serving.db)
     } catch (error) {
       this.#init.log.warn(
         { err: error },
@@ -359,7 +371,7 @@ export class HostRuntime {
     const built = this.#serving?.builds.stop()
     let cut = 0
     const deadline = this.#deadlines.add(deadlineMs, () => {
-      cut += this.#calls.cutAll()
+      cut += this.#calls.abortAll()
     })
     await this.#calls.settled(this.#serving)
     await built
@@ -376,11 +388,11 @@ export class HostRuntime {
   async close(onWritten?: () => void): Promise<void> {
     if (this.#closed) return
     this.#closed = true
-    this.#stopReading?.()
+    this.#stopRollbackCheck?.()
     this.#serving?.outbox.stop()
     const built = this.#serving?.builds.stop()
     const cleaned = this.#serving?.leftOvers.stop()
-    this.#calls.cutAll()
+    this.#calls.abortAll()
     await this.#calls.settled(this.#serving)
     await built
     await cleaned
@@ -402,12 +414,12 @@ export class HostRuntime {
   }
 
   /** Returns the host's counters since its start, and its current load. */
-  stats(): HostStats {
+  stats(): HostRuntimeStats {
     return {
       ...this.#calls.stats(),
       withdrawn: this.#serving?.simulations.chain.withdrawn.size ?? 0,
       building: this.#serving?.builds.building ?? [],
-      cleaning: this.#serving?.leftOvers.underWay ?? false,
+      cleaning: this.#serving?.leftOvers.isRunning ?? false,
       sessions: this.#serving?.sessions.size ?? 0,
       commits: this.#serving?.store.commits ?? 0,
       outbox: this.#serving?.outbox.stats ?? { waiting: 0, delivered: 0, refused: 0, givenUp: 0 }
@@ -415,39 +427,48 @@ export class HostRuntime {
   }
 
   /** Returns the open state, or `undefined` if it is not open yet, or the host is draining or closed. */
-  #accepting(): OpenState | undefined {
+  #openStateIfAccepting(): OpenStateComponents | undefined {
     return this.#draining || this.#closed ? undefined : this.#serving
   }
 
-  #followMembers(): void {
+  #syncMembersTimer(): void {
     if (!this.#members.isKnown) return
-    const asked = this.#code?.object.onMembersChanged
-    const watched = asked && { method: asked.method, hash: this.#members.hashOf(asked.classNames) }
-    this.#accepting()?.timers.followMembers(watched)
+    const membersHook = this.#code?.object.onMembersChanged
+    const watched = membersHook && {
+      method: membersHook.method,
+      hash: this.#members.hashMembers(membersHook.classNames)
+    }
+    this.#openStateIfAccepting()?.timers.syncMembersTimer(watched)
   }
 
   /** Creates the components that use the open database, such as the outbox and the timers, and starts their background work. */
-  async #startServing(db: Database, code: LoadedCode, meta: StateMeta): Promise<void> {
+  async #startServing(db: BinaryLevelDatabase, code: LoadedCode, meta: StateMeta): Promise<void> {
     const isPreparing = (space: string): boolean => this.#preparation?.isBuilding(space) === true
-    this.#serving = await createOpenState(db, served(this.#plan, code, meta), this.#init, this.#building, isPreparing)
+    this.#serving = await createOpenStateComponents(
+      db,
+      toServedCodeAndMeta(this.#plan, code, meta),
+      this.#init,
+      this.#backgroundWork,
+      isPreparing
+    )
     const { builds, outbox, timers, leftOvers } = this.#serving
     this.#checkOldClassCanRead(this.#serving, code)
     builds.start()
     outbox.start()
     timers.start()
-    this.#followMembers()
+    this.#syncMembersTimer()
     leftOvers.clean()
   }
 
   /** During the trial of a patch or an extension, checks that the old class can read the new class's writes (§8). */
-  #checkOldClassCanRead({ store, simulations: { meta } }: OpenState, { readByOld }: LoadedCode): void {
-    this.#stopReading?.()
-    this.#stopReading = undefined
+  #checkOldClassCanRead({ store, simulations: { meta } }: OpenStateComponents, { readByOld }: LoadedCode): void {
+    this.#stopRollbackCheck?.()
+    this.#stopRollbackCheck = undefined
     const { object, rollback } = this.#plan
     if (readByOld === undefined || rollback?.by !== 'exact') return
-    this.#stopReading = readForRollback({
+    this.#stopRollbackCheck = startRollbackReadCheck({
       store,
-      prefix: prefixOf(meta.spaces.object),
+      prefix: toKeySpacePrefix(meta.spaces.object),
       readEntry: readByOld,
       onUnreadable: (entry, error) => {
         const cause = `version ${object.version} has written the entry ${entry}, which version ${rollback.object.version} cannot read: ${error}`
@@ -459,15 +480,15 @@ export class HostRuntime {
 }
 
 /** The options of `HostRuntime.copyState`: a signal that cancels the copy, a progress callback, and optional size limits. */
-export interface CopyOptions {
+export interface StateCopyOptions {
   readonly signal: AbortSignal
   /** Called after each batch of the state has been copied. */
-  readonly onProgress: (progress: CopyProgress) => void
+  readonly onProgress: (progress: StateCopyProgress) => void
   /** If set, the copy of a large state has only a sample of its entries. */
-  readonly sample?: SampleLimits | undefined
+  readonly sample?: StateSampleLimits | undefined
 }
 
 /** Combines the code and the `meta` record that this host serves. The version counts as on trial if the plan still allows a rollback. */
-function served(plan: HostPlan, code: LoadedCode, meta: StateMeta): Served {
+function toServedCodeAndMeta(plan: HostPlan, code: LoadedCode, meta: StateMeta): ServedCodeAndMeta {
   return { code, className: plan.className, meta, onTrial: plan.rollback !== undefined }
 }

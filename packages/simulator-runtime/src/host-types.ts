@@ -1,13 +1,13 @@
 import type { CallErrorCode, FailedCall, CodeRef, ErrorCode, HostPlan, InstarError, StateMeta } from '@instar/core'
-import type { Database } from '@instar/disk/level'
+import type { BinaryLevelDatabase } from '@instar/disk/level'
 import type { ServedMethod } from './codec/served-contract.js'
 import type { Method, MethodKind } from './contract/contract.js'
-import type { Deadlines } from './deadlines.js'
+import type { DeadlineScheduler } from './deadlines.js'
 import type { ConfigValues } from './definition/config.js'
 import type { HttpFailed } from './definition/call-refusal.js'
-import type { MemberList } from './members.js'
-import type { ReadSet } from './state/read-set.js'
-import type { defaultLimits } from './default-limits.js'
+import type { MembershipSnapshot } from './members.js'
+import type { QueryReadSet } from './state/read-set.js'
+import type { defaultHostLimits } from './default-limits.js'
 
 /** The options and callbacks that the host process passes to its `HostRuntime`. */
 export interface HostRuntimeInit {
@@ -25,20 +25,20 @@ export interface HostRuntimeInit {
   /** The directory of the state database (LevelDB). It is created if it is missing. No other process can open it at the same time. */
   readonly stateDirectory: string
   /** Replaces the function that opens the database. Tests use it to simulate disk failures. */
-  readonly openState?: (directory: string) => Promise<Database>
+  readonly openState?: (directory: string) => Promise<BinaryLevelDatabase>
   /** Calls another peer and returns the encoded result, or throws a CallError. */
   readonly outgoing: (call: OutgoingCall) => Promise<Uint8Array>
   /** The system time, in milliseconds since 1970. */
   readonly now: () => number
   /** Replaces the timers behind all deadlines and retries. A test network uses it to run on a virtual clock. */
-  readonly deadlines?: Deadlines
+  readonly deadlines?: DeadlineScheduler
   /** Returns a random number from 0 to 1. The host uses it to name new states and to spread retries. */
   readonly random: () => number
   /** Replaces the secret seed of each request's random stream, which has 32 bytes. Tests use it to repeat a run. */
   readonly createSeed?: (() => Uint8Array) | undefined
   readonly log: HostLog
   /** Called at every step of opening the state, in order. */
-  readonly onProgress: (progress: StateProgress) => void
+  readonly onProgress: (progress: StateOpenProgress) => void
   /**
    * Called once if the state can no longer be written, for example because the disk is full. From then on commands are refused, but queries
    * still work.
@@ -48,18 +48,18 @@ export interface HostRuntimeInit {
    * Called when a simulation object has failed (§7). If a past simulation object fails in a call, the host keeps using it. In all other
    * cases the host stops using the simulation object, and reports the failure again at each start.
    */
-  readonly onSimulationFailed?: (failed: SimulationFailed) => void
+  readonly onSimulationFailed?: (failed: SimulationObjectFailure) => void
   /**
    * Called if the version on trial writes an entry that the old class could not read after a rollback (§8). `cause` is a sentence without a
    * full stop.
    */
   readonly onUnreadable?: (cause: string) => void
   /** Called once when an outgoing call ends, if its outcome counts towards the health of the calling version (§15). */
-  readonly onCallEnded?: ((call: EndedCall) => void) | undefined
+  readonly onCallEnded?: ((call: CompletedOutgoingCall) => void) | undefined
   /** In a twin upgrade, called when the new version's state is complete and the host serves that version (§8). */
   readonly onBuilt?: (revision: number) => void
   /** In a twin upgrade, called repeatedly while the new version's state is being built. */
-  readonly onBuilding?: (progress: BuildProgress) => void
+  readonly onBuilding?: (progress: TwinBuildProgress) => void
   /**
    * Reports which contract versions have timers. Called during `open`, whenever the list changes, and whenever a new timer becomes the
    * earliest timer.
@@ -71,19 +71,19 @@ export interface HostRuntimeInit {
 }
 
 /** Progress of a new state that is built while the object serves calls. */
-export interface BuildProgress extends BuildState {
+export interface TwinBuildProgress extends StateBuildProgress {
   readonly revision: number
 }
 
 /** The result of switching a running host to another plan. */
-export interface TakenOver {
+export interface InPlaceSwitchResult {
   readonly meta: StateMeta
   /** How long commands had to wait for the switch. Queries do not wait. */
   readonly pauseMs: number
 }
 
 /** Describes why a simulation object has failed (§7). */
-export interface SimulationFailed {
+export interface SimulationObjectFailure {
   readonly revision: number
   readonly role: 'past' | 'future'
   /** A one-sentence description of the failure, including class, version and method. */
@@ -114,7 +114,7 @@ export interface HostLog {
 }
 
 /** Limits of one host, so that no queue grows without bound. Calls beyond the limits are refused. */
-export type HostRuntimeLimits = Readonly<typeof defaultLimits>
+export type HostRuntimeLimits = Readonly<typeof defaultHostLimits>
 
 /** A call from this object to the object of another peer. */
 export interface OutgoingCall {
@@ -149,26 +149,26 @@ export interface OutgoingCall {
 }
 
 /** An outgoing call that has ended with a success or an error. */
-export interface EndedCall extends Pick<OutgoingCall, 'version' | 'peer' | 'method'> {
+export interface CompletedOutgoingCall extends Pick<OutgoingCall, 'version' | 'peer' | 'method'> {
   /** `ok`, or the error code. An error that the contract declares also counts as `ok`. */
   readonly outcome: 'ok' | CallErrorCode
 }
 
 /** The progress that a host reports while it opens its state and runs transforms. */
-export type StateProgress =
+export type StateOpenProgress =
   | { readonly stage: 'opened' }
   | { readonly stage: 'transforming'; readonly to: number; readonly done: number; readonly total?: number }
   | { readonly stage: 'transformed'; readonly to: number }
 
 /** The part of `AbortSignal` that the runtime uses. Creating a real one would cost as much as a short call. */
-interface CallerSignal {
+interface MinimalAbortSignal {
   readonly aborted: boolean
   addEventListener(type: 'abort', listener: () => void): void
   removeEventListener(type: 'abort', listener: () => void): void
 }
 
 /** An incoming method call that this host must run. */
-export interface CallRequest {
+export interface HostCallRequest {
   /** The version that last changed the called contract (§6). It is derived from `version`. */
   readonly revision: number
   /** The version that the caller requested. Used in error messages. */
@@ -194,13 +194,13 @@ export interface CallRequest {
   readonly caller: string
   readonly http?: HttpExchange | undefined
   /** The list of network members to use. Present for a step of a flow, so that the step sees the same members as its flow. */
-  readonly members?: MemberList
-  /** The id of this run of a watched query. If it is present, the response is an encoded `WatchedRun`. */
+  readonly members?: MembershipSnapshot
+  /** The id of this run of a watched query. If it is present, the response is an encoded `WatchedQueryResult`. */
   readonly watchId?: number | undefined
   /** Records the reads of a watched query. The runtime sets it. */
-  readonly reads?: ReadSet
+  readonly reads?: QueryReadSet
   /** Aborted when the caller stops waiting. */
-  readonly signal: CallerSignal
+  readonly signal: MinimalAbortSignal
 }
 
 /** Describes how this host serves one version: by which class, with which methods, and which of them it always refuses. */
@@ -223,7 +223,7 @@ interface DescribedMethod extends ServedMethod, Pick<Method, 'http'> {
 }
 
 /** The counters of one host. `running`, `waiting` and `sessions` are current values. All others are totals since the host started. */
-export interface HostStats {
+export interface HostRuntimeStats {
   /** The number of simulation objects that the host stopped using after a failure. */
   readonly withdrawn: number
   /** The contract versions whose simulation objects are still building their state (twin upgrades). */
@@ -250,14 +250,14 @@ export interface OutboxStats {
   /** The id of a receiving peer that rejects its next queued call with `MethodBanned`, although it may already have started that call. */
   readonly bannedBy?: string
   /** The oldest calls that keep failing, one for each receiver. */
-  readonly stalled?: StalledCall[]
+  readonly stalled?: StalledOutboxCall[]
 }
 
 /**
  * A queued call that makes no progress. Its receiver has disallowed it, it has failed several times, or it is parked until the receiver
  * ends a trial.
  */
-export interface StalledCall extends Pick<OutgoingCall, 'peer' | 'method'> {
+export interface StalledOutboxCall extends Pick<OutgoingCall, 'peer' | 'method'> {
   readonly id: string
   readonly queuedMs: number
   /** The code of the last error. `reason` is the start of its text. */
@@ -268,12 +268,12 @@ export interface StalledCall extends Pick<OutgoingCall, 'peer' | 'method'> {
 }
 
 /** The encoded result of a call. `head` holds the HTTP response headers, if the caller uses HTTP and the class has set any. */
-export interface EncodedAnswer extends Uint8Array {
-  readonly head?: ResponseHead | undefined
+export interface EncodedCallResult extends Uint8Array {
+  readonly head?: HttpResponseHead | undefined
 }
 
 /** The HTTP response headers that a class has set, with names in lower case. `status` is set only for a redirect. */
-export interface ResponseHead {
+export interface HttpResponseHead {
   readonly status: number | undefined
   readonly headers: ReadonlyArray<readonly [name: string, value: string]>
 }
@@ -291,7 +291,7 @@ export interface HttpExchange {
 }
 
 /** The progress of building a new state. */
-export interface BuildState {
+export interface StateBuildProgress {
   /** How many entries have been converted. `bytes` is their size including the keys. */
   readonly entries: number
   readonly bytes: number

@@ -1,64 +1,74 @@
 export type {
-  BuildProgress,
-  CallRequest,
-  EncodedAnswer,
-  EndedCall,
+  CompletedOutgoingCall,
+  EncodedCallResult,
   FacadeDescription,
+  HostCallRequest,
   HostRuntimeInit,
+  HttpExchange,
+  InPlaceSwitchResult,
   OutboxStats,
   OutgoingCall,
-  SimulationFailed,
-  StalledCall,
-  StateProgress,
-  TakenOver,
-  HttpExchange
+  SimulationObjectFailure,
+  StalledOutboxCall,
+  StateOpenProgress,
+  TwinBuildProgress
 } from './host-types.js'
-export { isErrorOfIgnoredCall } from './call/open-calls.js'
-export { encodeMembers, type ListedMember } from './members.js'
-export { HostRuntime, type CopyOptions } from './host-runtime.js'
-export type { CopiedState, CopyProgress, SampleLimits } from './rehearse/copy-state.js'
-export type { ReplayedEntries } from './rehearse/replay-entries.js'
-export { TransformRehearsal, type RehearsalRun, type TransformRehearsalInit } from './rehearse/transform-rehearsal.js'
+export { isUnawaitedCallError } from './call/open-calls.js'
+export { encodeMembers, type MemberWithGroups } from './members.js'
+export { HostRuntime, type StateCopyOptions } from './host-runtime.js'
+export type { CopiedState, StateCopyProgress, StateSampleLimits } from './rehearse/copy-state.js'
+export type { EntryReplayResult } from './rehearse/replay-entries.js'
+export {
+  TransformRehearsal,
+  type TransformRehearsalInit,
+  type TransformRehearsalResult
+} from './rehearse/transform-rehearsal.js'
 export type { QueuedCall, QueuedCallQuery, QueuedCallSelection } from './outbox/queued-call.js'
-export { anyRevision, membersTimerName, timerLimits } from './timers/timer.js'
+export { anyTimerRevision, membersChangedTimerName, timerLimits } from './timers/timer.js'
 export type { DueTimers, TimerControl, TimerInfo, TimerSelection } from './timers/timers.js'
 export type { DeadLetter } from './outbox/dead-letter.js'
 export type {
-  DeadLetterRetry,
+  DeadLetterRetryRequest,
+  DeadLetterRetryResult,
   DeadLetterSelection,
-  DeadLetterStats,
-  RetriedLetters
+  DeadLetterStats
 } from './outbox/dead-letter-queue.js'
-export { markRestoredCalls } from './outbox/restored-calls.js'
-export { configOfProgram, Configs } from './code/configs.js'
-export { countedOutcome, exceptions } from './code/failures.js'
-export { failedAt } from './code/load-code.js'
-export { changesOf, type StateChange } from './open/changes.js'
-export { withCopyFor } from './open/kept-states.js'
+export { markRestoredCallsAsMaybeRun } from './outbox/restored-calls.js'
+export { collectProgramConfigs, ConfigResolver } from './code/configs.js'
+export { classifyOutgoingCallError, exceptionChannel } from './code/failures.js'
+export { addFailedStepToError } from './code/load-code.js'
+export { planStateVersionChanges, type StateVersionChange } from './open/changes.js'
+export { useRetainedStateForRollback } from './open/kept-states.js'
 export {
-  firstRecord,
-  readRecord,
-  settleRecord,
-  withoutOtherStates,
-  writeRecord,
-  type RecordInit
+  createInitialMetaRecord,
+  finaliseMetaRecord,
+  keepOnlyCurrentState,
+  readValidatedMetaRecord,
+  writeMetaRecord,
+  type MetaRecordContext
 } from './open/record.js'
-export { restoreState } from './open/restore-state.js'
-export { rollbackTestFailed } from './rehearse/run-back.js'
-export { damagedState, machineFaultIn, openDatabase, stateError, unbuildable } from './state/database.js'
-export { markDirectory, readStateMeta, type StoredMeta } from './state/meta.js'
-export { Pace, restFactor } from './state/pace.js'
+export { restoreRetainedState } from './open/restore-state.js'
+export { toRollbackRehearsalError } from './rehearse/run-back.js'
 export {
-  dueToSetAside,
-  listSetAside,
-  makeAsidePath,
-  markUnique,
-  setAside,
-  unmarkUnique,
-  type SetAside
+  createDamagedStateFileError,
+  findMachineFault,
+  openStateDatabase,
+  toStateBuildError,
+  toStateDatabaseError
+} from './state/database.js'
+export { readStateMeta, type StoredMetaRecord, writeStateMarkerFile } from './state/meta.js'
+export { backgroundPauseFactorMax, BackgroundThrottle } from './state/pace.js'
+export {
+  exportStateToAsideFolder,
+  listSetAsideData,
+  listStatesToSetAside,
+  markUniqueWrites,
+  prepareSetAsidePath,
+  unmarkUniqueWrites,
+  type SetAsideData
 } from './state/set-aside.js'
-export { oldStates } from './state/size-of-state.js'
-export { spacesOf } from './state/spaces.js'
-export { askGrpcHealth, callUnary, sessionMegabytesMax, startGrpcSession } from './call/grpc-client.js'
-export { beginNewHistory } from './watch/history.js'
-export type { WatchedRun } from './watch/watched-queries.js'
+export { listOldStatesWithSizes } from './state/size-of-state.js'
+export { collectReferencedKeySpaces } from './state/spaces.js'
+export { callGrpcUnary, http2SessionMegabytesMax, requestGrpcHealth, startGrpcSession } from './call/grpc-client.js'
+export { resetSubscriptionHistory } from './watch/history.js'
+export type { WatchedQueryResult } from './watch/watched-queries.js'

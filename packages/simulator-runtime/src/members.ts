@@ -2,7 +2,7 @@ import { hash } from 'node:crypto'
 import type { Member } from './definition/context.js'
 
 /** A network member with its groups, as the peer process sends it to the host. */
-export interface ListedMember extends Member {
+export interface MemberWithGroups extends Member {
   readonly groups: readonly string[]
 }
 
@@ -10,14 +10,14 @@ export interface ListedMember extends Member {
 export interface ClassMembers {
   /** All names that the class has had, because an upgrade can rename it. `any` matches every class that no earlier entry of the list names. */
   readonly names: readonly string[] | 'any'
-  readonly members: readonly ListedMember[]
+  readonly members: readonly MemberWithGroups[]
 }
 
 /** The value of `ctx.id` where no real peer exists: in a rehearsal, a check or a test. */
-export const standInId = 'self'
+export const placeholderPeerId = 'self'
 
 /** Returns a member list for use without a network, in which this peer is the only member of every class. */
-export function onlyMember(id = standInId): ClassMembers {
+export function createSinglePeerMembership(id = placeholderPeerId): ClassMembers {
   return { names: 'any', members: [{ id, labels: {}, groups: [], isReachable: true }] }
 }
 
@@ -30,7 +30,7 @@ export function encodeMembers(classes: readonly ClassMembers[]): string {
 }
 
 /** The members of the network at one moment. The list never changes, so all requests that begin at that moment share it. */
-export class MemberList {
+export class MembershipSnapshot {
   readonly #encoded: string
   #classes: readonly ClassMembers[] | undefined
   readonly #selections = new Map<string, readonly Member[]>()
@@ -64,7 +64,7 @@ export class MemberList {
   }
 
   /** Returns a hash of the ids, labels and groups of these classes' members. The hash ignores whether a member is reachable. */
-  hashOf(classNames: readonly string[]): string {
+  hashMembers(classNames: readonly string[]): string {
     const lines = classNames
       .flatMap(name => this.#membersOf(name))
       .map(({ id, labels, groups }) => {
@@ -74,7 +74,7 @@ export class MemberList {
     return hash('sha256', [...new Set(lines)].sort().join())
   }
 
-  #membersOf(className: string): readonly ListedMember[] {
+  #membersOf(className: string): readonly MemberWithGroups[] {
     if (!this.isKnown)
       throw new Error(
         'The peer is still loading its members. Write ctx.members(…) with a dot, so that the service starts after the load.'

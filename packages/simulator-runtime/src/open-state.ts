@@ -1,27 +1,27 @@
-import type { Database } from '@instar/disk/level'
-import type { Serving } from './call/requests.js'
-import { Sessions } from './sessions/sessions.js'
-import { Simulations, type Served } from './code/simulations.js'
-import type { HostRuntimeInit, HostRuntimeLimits, SimulationFailed } from './host-types.js'
-import { unwritable } from './state/database.js'
-import { LeftOvers } from './state/left-overs.js'
+import type { BinaryLevelDatabase } from '@instar/disk/level'
+import type { ServingComponents } from './call/requests.js'
+import { SessionTable } from './sessions/sessions.js'
+import { ServedVersionRegistry, type ServedCodeAndMeta } from './code/simulations.js'
+import type { HostRuntimeInit, HostRuntimeLimits, SimulationObjectFailure } from './host-types.js'
+import { toStateWriteError } from './state/database.js'
+import { UnusedStateCleaner } from './state/left-overs.js'
 import { Outbox } from './outbox/outbox.js'
-import { Store } from './state/store.js'
-import { Timers } from './timers/timers.js'
-import { TwinBuilds, type TwinBuildsInit } from './build/twin-builds.js'
-import { unmarkUnique } from './state/set-aside.js'
-import { WatchedQueries } from './watch/watched-queries.js'
+import { StateStore } from './state/store.js'
+import { TimerManager } from './timers/timers.js'
+import { TwinStateBuilder, type TwinStateBuilderInit } from './build/twin-builds.js'
+import { unmarkUniqueWrites } from './state/set-aside.js'
+import { WatchedQueryTracker } from './watch/watched-queries.js'
 
 /** The open database of a host, and the components that use it. */
-export interface OpenState extends Serving {
-  readonly db: Database
-  readonly builds: TwinBuilds
-  readonly leftOvers: LeftOvers
-  readonly watched: WatchedQueries
+export interface OpenStateComponents extends ServingComponents {
+  readonly db: BinaryLevelDatabase
+  readonly builds: TwinStateBuilder
+  readonly leftOvers: UnusedStateCleaner
+  readonly watched: WatchedQueryTracker
 }
 
 /** The dependencies of background work on the state, such as building a new state. Such work runs between commands, never concurrently with one. */
-export type Building = Pick<TwinBuildsInit, 'lane' | 'deadlines' | 'calls' | 'onProgress'> & {
+export type BackgroundWorkContext = Pick<TwinStateBuilderInit, 'lane' | 'deadlines' | 'calls' | 'onProgress'> & {
   readonly limits: HostRuntimeLimits
 }
 
@@ -30,42 +30,42 @@ export type Building = Pick<TwinBuildsInit, 'lane' | 'deadlines' | 'calls' | 'on
  * background work.
  * @param isPreparing whether a key space holds the next upgrade's new state, which is still being built
  */
-export async function createOpenState(
-  db: Database,
-  first: Served,
+export async function createOpenStateComponents(
+  db: BinaryLevelDatabase,
+  first: ServedCodeAndMeta,
   init: HostRuntimeInit,
-  building: Building,
+  building: BackgroundWorkContext,
   isPreparing: (space: string) => boolean
-): Promise<OpenState> {
+): Promise<OpenStateComponents> {
   const { stateDirectory: directory, plan, random, log, onBuilt } = init
   const { lane, limits, deadlines, calls } = building
   const { meta } = first
-  const onFailed = (failed: SimulationFailed): void => {
+  const onFailed = (failed: SimulationObjectFailure): void => {
     log.warn(failed, failed.cause)
     init.onSimulationFailed?.(failed)
   }
   const onBroken = (error: unknown): void => {
-    const explained = unwritable(error, directory)
+    const explained = toStateWriteError(error, directory)
     log.warn({ err: explained }, 'the state can no longer be written')
     init.onBroken?.(explained)
   }
-  const store = new Store(db, {
+  const store = new StateStore(db, {
     sync: plan.durability === 'disk',
     onBroken,
     onStored: layer => watched.invalidateWritten(layer)
   })
   const onChange = (): void => {
-    leftOvers.changed()
+    leftOvers.protectListedStates()
     watched.invalidateAll()
   }
-  const simulations = new Simulations({ ...first, onFailed, onChange })
-  const watched: WatchedQueries = new WatchedQueries({
+  const simulations = new ServedVersionRegistry({ ...first, onFailed, onChange })
+  const watched: WatchedQueryTracker = new WatchedQueryTracker({
     store,
     simulations,
     bytesMax: limits.watchedBytesMax,
     onStale: init.onStale
   })
-  const builds = new TwinBuilds({
+  const builds = new TwinStateBuilder({
     ...building,
     store,
     simulations,
@@ -81,7 +81,7 @@ export async function createOpenState(
       leftOvers.clean()
     }
   })
-  const leftOvers = new LeftOvers({
+  const leftOvers = new UnusedStateCleaner({
     store,
     directory,
     log,
@@ -89,11 +89,12 @@ export async function createOpenState(
     meta: () => simulations.meta,
     // A program's state also has files. So the peer process, and not the host, exports that state for the operator when it goes out of use.
     setsAside: plan.object.program === undefined,
-    onSetAside: space => lane.alone(() => simulations.record(unmarkUnique(simulations.meta, space), store)),
+    onSetAside: space =>
+      lane.runExclusive(() => simulations.storeMeta(unmarkUniqueWrites(simulations.meta, space), store)),
     isBuilding: space => builds.isBuilding(space) || isPreparing(space)
   })
-  const outbox = await Outbox.read({ ...init, store, limits, deadlines, meta: () => simulations.meta })
-  const sessions = await Sessions.read(db, limits, meta.current)
-  const timers = new Timers({ ...init, store, lane, meta: () => simulations.meta })
+  const outbox = await Outbox.load({ ...init, store, limits, deadlines, meta: () => simulations.meta })
+  const sessions = await SessionTable.load(db, limits, meta.current)
+  const timers = new TimerManager({ ...init, store, lane, meta: () => simulations.meta })
   return { db, store, sessions, simulations, builds, outbox, timers, leftOvers, watched }
 }

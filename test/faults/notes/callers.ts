@@ -4,7 +4,7 @@ import { expect } from 'vitest'
 import { pauseBetweenCalls } from '../../fixtures/pace.js'
 
 type Note = Readonly<{ id: number; text: string; done: boolean }>
-const shown = ({ done, ...note }: Note, version: number) =>
+const toVersionedNote = ({ done, ...note }: Note, version: number) =>
   version === 1 ? { ...note, done } : { ...note, status: done ? 'done' : 'open' }
 
 /** One HTTP caller for each version of the notes service, and a model of their acknowledged calls. */
@@ -40,18 +40,18 @@ export class NotesCallers {
     if (added === 'unknown') this.#unknown.add(text)
     if (typeof added === 'string') return
     const { id } = added as Note
-    expect(added).toEqual(shown({ id, text, done: false }, version))
+    expect(added).toEqual(toVersionedNote({ id, text, done: false }, version))
     const note = { id, text, done: id % 2 === 0 }
     const [field, value] = version === 1 ? ['done', note.done] : ['status', note.done ? 'done' : 'open']
-    expect(await this.#repeat(version, 'PUT', `/notes/${id}/${field}`, value)).toEqual(shown(note, version))
+    expect(await this.#repeat(version, 'PUT', `/notes/${id}/${field}`, value)).toEqual(toVersionedNote(note, version))
     this.notes.set(text, note)
-    expect(await this.#repeat(version, 'GET', '/notes')).toContainEqual(shown(note, version))
+    expect(await this.#repeat(version, 'GET', '/notes')).toContainEqual(toVersionedNote(note, version))
   }
 
   async check(version: number): Promise<void> {
     const listed = (await this.#repeat(version, 'GET', '/notes')) as Note[]
     const unknown = new Set(this.#unknown)
-    const expected = [...this.notes.values()].sort((a, b) => a.id - b.id).map(note => shown(note, version))
+    const expected = [...this.notes.values()].sort((a, b) => a.id - b.id).map(note => toVersionedNote(note, version))
     expect(
       listed.filter(({ text }) => !unknown.delete(text)),
       'the notes differ from the model'

@@ -7,14 +7,14 @@ import { createLocalNetwork } from '@instar/local-network'
 import { expect } from 'vitest'
 import { exampleModule } from '../../fixtures/modules.js'
 import { isServing } from '../recover.js'
-import { rehearsalMs, situations } from '../stage.js'
-import { keepTemplate } from '../template.js'
+import { rehearsalTimeoutMs, startConditions } from '../stage.js'
+import { saveDataTemplate } from '../template.js'
 
 /**
  * A wrapper script that starts each of the program's commands. It first runs any shell code that a test has injected for the command,
  * except in rehearsals.
  */
-const wrapper = `fault=$1; shift; export NOTES_COMMAND=$fault
+const wrapperScript = `fault=$1; shift; export NOTES_COMMAND=$fault
 if [ -z "$INSTAR_REHEARSAL" ] && [ -f "$fault" ]; then . "$fault"; fi
 exec "$@"`
 
@@ -24,7 +24,7 @@ async function copyExample(source: string, faults: string, language: string): Pr
   await symlink(join(import.meta.dirname, '../../../node_modules'), join(source, 'node_modules'))
   for (const release of [1, 2]) {
     const folder = join(source, `v${release}`)
-    await writeFile(join(folder, 'wrapper.sh'), wrapper)
+    await writeFile(join(folder, 'wrapper.sh'), wrapperScript)
     await cp(join(import.meta.dirname, 'notes.py'), join(folder, 'notes.py'))
     const module = (await readFile(`${folder}.ts`, 'utf8'))
       .replace('ready:', 'stopMs: 1000, readyMs: 5000, ready:')
@@ -37,7 +37,7 @@ async function copyExample(source: string, faults: string, language: string): Pr
 }
 
 /** Starts a peer that has taken over an existing database with one note. */
-export async function adoptNotes(language: string) {
+export async function startPeerWithAdoptedNotes(language: string) {
   const directory = await mkdtemp(join(tmpdir(), 'instar-'))
   const source = join(directory, 'source')
   const faults = join(directory, 'faults')
@@ -56,20 +56,20 @@ export async function adoptNotes(language: string) {
 }
 
 /** Creates a peer that has taken over a database with one note. The peer waits for the approval of version 2. */
-export async function createNotesStage(language: string) {
-  const { network, peer, source, faults } = await adoptNotes(language)
+export async function createNotesFixture(language: string) {
+  const { network, peer, source, faults } = await startPeerWithAdoptedNotes(language)
   await network.upgrade(peer, {
     modules: [join(source, 'v2.ts')],
     schedule: 'manual',
     probation: '500ms',
     stable: '1h'
   })
-  await peer.until('waits for its operator', situations.waiting, rehearsalMs)
+  await peer.until('waits for its operator', startConditions.waiting, rehearsalTimeoutMs)
   return {
     network,
     peer,
     faults,
-    restore: await keepTemplate(peer),
+    restore: await saveDataTemplate(peer),
     /** Injects shell code that runs once, at the command's next start. The code must call `struck` when its fault has taken effect. */
     async inject(command: string, code: string) {
       for (const name of await readdir(faults)) await rm(join(faults, name))

@@ -2,29 +2,29 @@ import {
   crc32c,
   decodeJournal,
   encodeAnnouncement,
+  encodeBundleManifest,
   encodeDescriptor,
   encodeJournalRecord,
-  encodeManifest,
   encodeTicket,
   fromHex,
   InstarError,
   parseAnnouncement,
   parseAssetIndex,
   parseBoundedJson,
+  parseBundleManifest,
   parseDescriptor,
   parseDescriptorOrOutline,
   parseImageTree,
-  parseManifest,
   parseScheduleDecision,
   parseTicket,
   sha256Hex,
   type Announcement
 } from '@instar/core'
-import { base58 } from '../base58.js'
-import { seed, type Decoder } from '../decoder.js'
-import { descriptorAt, manifest, type FuzzedNetwork } from '../network.js'
+import { encodeBase58 } from '../base58.js'
+import { toSeed, type Decoder } from '../decoder.js'
+import { createSampleDescriptor, manifest, type FuzzedNetwork } from '../network.js'
 
-export const announcement = (network: string, peer: string): Announcement => ({
+export const sampleAnnouncement = (network: string, peer: string): Announcement => ({
   format: 1,
   network,
   peer,
@@ -62,9 +62,16 @@ const limits = { bytesMax: 64 * 1024, depthMax: 10, itemsMax: 2000 }
 const addresses = ['/ip4/127.0.0.1/tcp/4101/p2p/' + peer, '/dns4/example.org/tcp/443']
 
 export function coreDecoders({ network }: FuzzedNetwork): readonly Decoder[] {
-  const descriptors = [1, 2].map(version => encodeDescriptor(descriptorAt({ network, version, previous: network })))
-  const statement = encodeAnnouncement(announcement(network, peer))
-  const json = [...descriptors, statement, encodeManifest(manifest), seed([1, [2, { a: 'b' }], null, true, 'é'])]
+  const descriptors = [1, 2].map(version =>
+    encodeDescriptor(createSampleDescriptor({ network, version, previous: network }))
+  )
+  const statement = encodeAnnouncement(sampleAnnouncement(network, peer))
+  const json = [
+    ...descriptors,
+    statement,
+    encodeBundleManifest(manifest),
+    toSeed([1, [2, { a: 'b' }], null, true, 'é'])
+  ]
   const records = [
     { seq: 1, format: 1, type: 'started', body: { epoch: 1 } },
     { seq: 2, format: 1, type: 'phase', body: { version: 2, phase: 'trial', list: [1, 'two', null] } }
@@ -85,21 +92,21 @@ export function coreDecoders({ network }: FuzzedNetwork): readonly Decoder[] {
     },
     {
       name: 'manifest',
-      covers: ['core:parseManifest'],
-      seeds: [encodeManifest(manifest)],
-      decode: bytes => parseManifest(bytes)
+      covers: ['core:parseBundleManifest'],
+      seeds: [encodeBundleManifest(manifest)],
+      decode: bytes => parseBundleManifest(bytes)
     },
     {
       name: 'index of assets',
       covers: ['core:parseAssetIndex'],
-      seeds: [seed({ id: 'a'.repeat(20), source: 'public', files: [{ path: '/a/b.js', sha256: 'b'.repeat(64) }] })],
+      seeds: [toSeed({ id: 'a'.repeat(20), source: 'public', files: [{ path: '/a/b.js', sha256: 'b'.repeat(64) }] })],
       decode: parseAssetIndex
     },
     {
       name: 'tree of an image',
       covers: ['core:parseImageTree'],
       seeds: [
-        seed([
+        toSeed([
           { kind: 'folder', path: 'bin', mode: 0o755 },
           { kind: 'file', path: 'bin/a', mode: 0o755, mtime: 1, packed: [manifest.files[0]!.path, 0, 1] },
           { kind: 'hardlink', path: 'bin/b', target: 'bin/a' },
@@ -112,24 +119,26 @@ export function coreDecoders({ network }: FuzzedNetwork): readonly Decoder[] {
     {
       name: 'answer of a scheduling function',
       covers: ['core:parseScheduleDecision'],
-      seeds: [seed({ decision: 'wait', kind: 'peers', reason: 'waits', waitsFor: [peer], untilMs: 5, lookAgainMs: 9 })],
+      seeds: [
+        toSeed({ decision: 'wait', kind: 'peers', reason: 'waits', waitsFor: [peer], untilMs: 5, lookAgainMs: 9 })
+      ],
       decode: parseScheduleDecision
     },
     {
       name: 'ticket',
       covers: ['core:parseTicket'],
-      seeds: [seed(encodeTicket({ network, addresses }))],
+      seeds: [toSeed(encodeTicket({ network, addresses }))],
       decode: bytes => parseTicket(Buffer.from(bytes).toString()),
       mayThrow: isBadTicket
     },
     {
       name: 'ticket with its checksum',
       covers: ['core:parseTicket'],
-      seeds: [seed({ addresses, network }), seed({ addresses, network, token: `instar_${'A'.repeat(43)}` })],
+      seeds: [toSeed({ addresses, network }), toSeed({ addresses, network, token: `instar_${'A'.repeat(43)}` })],
       seal: body => {
         const whole = Buffer.concat([body, fromHex(sha256Hex(body)).subarray(0, 4)])
         // Skip long inputs, because base58 encodes them very slowly.
-        return body.length > 1024 ? undefined : Buffer.from(`instar1${base58(whole)}`)
+        return body.length > 1024 ? undefined : Buffer.from(`instar1${encodeBase58(whole)}`)
       },
       decode: bytes => parseTicket(Buffer.from(bytes).toString()),
       mayThrow: isBadTicket
@@ -143,7 +152,7 @@ export function coreDecoders({ network }: FuzzedNetwork): readonly Decoder[] {
     {
       name: 'journal with its checksums',
       covers: ['core:decodeJournal'],
-      seeds: [seed('started{"epoch":1}'), seed('phase{"version":2,"list":[1,"two",null]}')],
+      seeds: [toSeed('started{"epoch":1}'), toSeed('phase{"version":2,"list":[1,"two",null]}')],
       seal: sealRecord,
       decode: decodeJournal
     }

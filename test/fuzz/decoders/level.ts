@@ -2,43 +2,43 @@ import { mkdtemp, readdir, readFile, rm } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { crc32c } from '@instar/core'
-import { parseManifest } from '../../../packages/disk/dist/level/manifest.js'
-import { judgeTable } from '../../../packages/disk/dist/level/table.js'
-import { openDatabase, writeTables } from '../../../packages/simulator-runtime/dist/state/database.js'
+import { parseLevelManifest } from '../../../packages/disk/dist/level/manifest.js'
+import { validateLevelTable } from '../../../packages/disk/dist/level/table.js'
+import { flushLogToTables, openStateDatabase } from '../../../packages/simulator-runtime/dist/state/database.js'
 import type { Decoder } from '../decoder.js'
 
 /** Decoders for LevelDB files, which a faulty disk or another program may have corrupted. */
 export async function levelDecoders(): Promise<readonly Decoder[]> {
-  const files = await writtenFiles()
+  const files = await createSampleFiles()
   const seedsOf = (name: RegExp) => [...files].flatMap(([path, bytes]) => (name.test(path) ? [bytes] : []))
   const isRangeError = (thrown: unknown) => thrown instanceof RangeError
   return [
     {
       name: 'table of LevelDB',
-      covers: ['disk:judgeTable'],
+      covers: ['disk:validateLevelTable'],
       seeds: seedsOf(/ldb$/),
-      decode: bytes => judgeTable(Buffer.from(bytes)) ?? 'accept',
+      decode: bytes => validateLevelTable(Buffer.from(bytes)) ?? 'accept',
       seal: withIndexChecksums
     },
     {
       name: 'manifest of LevelDB',
-      covers: ['disk:parseManifest'],
+      covers: ['disk:parseLevelManifest'],
       seeds: seedsOf(/^MANIFEST/),
-      decode: bytes => parseManifest(Buffer.from(bytes)),
+      decode: bytes => parseLevelManifest(Buffer.from(bytes)),
       mayThrow: isRangeError
     }
   ]
 }
 
-async function writtenFiles(): Promise<ReadonlyMap<string, Uint8Array>> {
+async function createSampleFiles(): Promise<ReadonlyMap<string, Uint8Array>> {
   const folder = await mkdtemp(join(tmpdir(), 'instar-fuzz-level-'))
   try {
-    const db = await openDatabase(folder)
+    const db = await openStateDatabase(folder)
     for (let i = 0; i < 200; i++) {
       await db.put(Buffer.from(`key ${i}`), Buffer.from(`value ${i} `.repeat(1 + (i % 30))))
-      if (i % 120 === 0) await writeTables(db)
+      if (i % 120 === 0) await flushLogToTables(db)
     }
-    await writeTables(db)
+    await flushLogToTables(db)
     await db.close()
     const names = (await readdir(folder)).filter(name => name !== 'LOCK')
     return new Map(await Promise.all(names.map(async name => [name, await readFile(join(folder, name))] as const)))

@@ -1,15 +1,15 @@
 import { createHash } from 'node:crypto'
 import { generateKeyPairFromSeed } from '@libp2p/crypto/keys'
 import { CallError, crc32c, encodeAnnouncement, InstarError, type Announcement } from '@instar/core'
-import { headsOf } from '@instar/signer'
-import { fromHttpRequest, pathPattern } from '@instar/simulator-runtime/codec'
-import { parseProblem } from '../../../packages/client/dist/fetch/transport.js'
+import { summariseTrustHeads } from '@instar/signer'
+import { buildRoutePathPattern, httpRequestToRouteArgument } from '@instar/simulator-runtime/codec'
+import { parseProblemJson } from '../../../packages/client/dist/fetch/transport.js'
 import { parseWatchedQueries } from '../../../packages/gateway/dist/http/fetch-protocol.js'
-import { readLine } from '../../../packages/network/dist/store/audit-line.js'
+import { parseAuditLine } from '../../../packages/network/dist/store/audit-line.js'
 import { parseFaults } from '../../../packages/node/dist/engine/faults.js'
 import { parseRequestHead } from '../../../packages/gateway/dist/http/request-head.js'
-import { encodeLabel, parseLabel } from '../../../packages/gateway/dist/members/label.js'
-import { parseReport } from '../../../packages/host/dist/protocol/watch-report.js'
+import { encodeConnectionLabel, parseConnectionLabel } from '../../../packages/gateway/dist/members/label.js'
+import { parseWatchdogReport } from '../../../packages/host/dist/protocol/watch-report.js'
 import {
   completeEnvelope,
   openAnnouncement,
@@ -19,14 +19,14 @@ import {
 } from '../../../packages/network/dist/overlay/announcement-envelope.js'
 import {
   compress,
-  createFrameDecoder,
-  createFrameEncoder,
+  createGossipFrameDecoder,
+  createGossipFrameEncoder,
   decompress
 } from '../../../packages/network/dist/overlay/compression.js'
-import { decodeContainer, encodeContainer } from '../../../packages/network/dist/overlay/container.js'
-import { composeHeadMessage, readHeadMessage } from '../../../packages/network/dist/overlay/head-message.js'
-import { decodeRecord, encodeRecord } from '../../../packages/network/dist/store/stored-record.js'
-import { decodeMessage, encodeMessage } from '../../../packages/network/dist/sync/messages.js'
+import { decodeMessageContainer, encodeMessageContainer } from '../../../packages/network/dist/overlay/container.js'
+import { buildHeadMessage, readHeadMessage } from '../../../packages/network/dist/overlay/head-message.js'
+import { decodeStoredRecord, encodeStoredRecord } from '../../../packages/network/dist/store/stored-record.js'
+import { decodeSyncMessage, encodeSyncMessage } from '../../../packages/network/dist/sync/messages.js'
 import { decodeRollCall, encodeRollCall } from '../../../packages/network/dist/liveness/roll-call-streams.js'
 import {
   decodeLookupRequest,
@@ -34,20 +34,24 @@ import {
   encodeLookupRequest,
   encodeLookupResponse
 } from '../../../packages/network/dist/lookup/lookup-messages.js'
-import { copySchema, offerSchema, requestSchema } from '../../../packages/network/dist/bundles/bundle-messages.js'
+import {
+  bundleCopyStatusSchema,
+  bundleRequestSchema,
+  pieceOfferSchema
+} from '../../../packages/network/dist/bundles/bundle-messages.js'
 import { decodeBundleMessage, decodePiece } from '../../../packages/network/dist/bundles/piece.js'
-import { base58 } from '../base58.js'
-import { seed, type Decoder } from '../decoder.js'
-import { bytesOf } from '../keys.js'
+import { encodeBase58 } from '../base58.js'
+import { toSeed, type Decoder } from '../decoder.js'
+import { deriveBytes } from '../keys.js'
 import type { FuzzedNetwork } from '../network.js'
-import { announcement } from './core.js'
+import { sampleAnnouncement } from './core.js'
 
 export async function nodeDecoders(net: FuzzedNetwork): Promise<readonly Decoder[]> {
   const { network, state, documents } = net
-  const identity = await generateKeyPairFromSeed('Ed25519', bytesOf('a peer'))
+  const identity = await generateKeyPairFromSeed('Ed25519', deriveBytes('a peer'))
   // The id of a peer with an Ed25519 key contains the public key itself. These bytes are the header of the id.
-  const peer = base58(Buffer.concat([Buffer.from('002408011220', 'hex'), identity.publicKey.raw]))
-  const statement = encodeAnnouncement(announcement(network, peer))
+  const peer = encodeBase58(Buffer.concat([Buffer.from('002408011220', 'hex'), identity.publicKey.raw]))
+  const statement = encodeAnnouncement(sampleAnnouncement(network, peer))
   const sealed = async (payload: Uint8Array): Promise<Uint8Array | undefined> => {
     try {
       return await sealAnnouncement(JSON.parse(Buffer.from(payload).toString()) as Announcement, identity)
@@ -56,10 +60,10 @@ export async function nodeDecoders(net: FuzzedNetwork): Promise<readonly Decoder
       return undefined
     }
   }
-  const envelope = await sealAnnouncement(announcement(network, peer), identity)
-  const heads = headsOf(state)
+  const envelope = await sealAnnouncement(sampleAnnouncement(network, peer), identity)
+  const heads = summariseTrustHeads(state)
   const messages = [
-    encodeMessage({
+    encodeSyncMessage({
       type: 'hello',
       network,
       version: 1,
@@ -72,19 +76,24 @@ export async function nodeDecoders(net: FuzzedNetwork): Promise<readonly Decoder
       digest: ['0123456789ab'],
       certificates: [Buffer.from('{}')]
     }),
-    encodeMessage({ type: 'compare', bucketCount: 2, buckets: [1], known: [[peer, 1, 2, true]] }),
-    encodeMessage({ type: 'differences', announcements: [envelope], silences: [7], disputed: [[peer, 1, 2, false]] }),
-    encodeMessage({ type: 'pull', heads }),
-    encodeMessage({ type: 'documents', documents })
+    encodeSyncMessage({ type: 'compare', bucketCount: 2, buckets: [1], known: [[peer, 1, 2, true]] }),
+    encodeSyncMessage({
+      type: 'differences',
+      announcements: [envelope],
+      silences: [7],
+      disputed: [[peer, 1, 2, false]]
+    }),
+    encodeSyncMessage({ type: 'pull', heads }),
+    encodeSyncMessage({ type: 'documents', documents })
   ]
-  const headMessage = composeHeadMessage(state)
+  const headMessage = buildHeadMessage(state)
   const opened = (bytes: Uint8Array) => [openAnnouncement(bytes, network).verdict, readStoredAnnouncement(bytes)]
   return [
     {
       name: 'label of a connection in a tunnel',
-      covers: ['gateway:parseLabel'],
-      seeds: [encodeLabel({ endpoint: 'port', className: 'Set', contractId: '0123456789abcdef' })],
-      decode: parseLabel
+      covers: ['gateway:parseConnectionLabel'],
+      seeds: [encodeConnectionLabel({ endpoint: 'port', className: 'Set', contractId: '0123456789abcdef' })],
+      decode: parseConnectionLabel
     },
     {
       name: 'message of a roll call',
@@ -106,9 +115,9 @@ export async function nodeDecoders(net: FuzzedNetwork): Promise<readonly Decoder
     },
     {
       name: 'container',
-      covers: ['network:decodeContainer'],
-      seeds: [...messages, encodeContainer({}, [])],
-      decode: decodeContainer
+      covers: ['network:decodeMessageContainer'],
+      seeds: [...messages, encodeMessageContainer({}, [])],
+      decode: decodeMessageContainer
     },
     {
       name: 'message about a bundle',
@@ -116,49 +125,51 @@ export async function nodeDecoders(net: FuzzedNetwork): Promise<readonly Decoder
       seeds: [
         { ask: 'offer', bundle: network, chunks: [[1, 2]], takesDelta: true, bytes: 9 },
         { chunks: [[0, 3]], base: { bundle: network, chunks: [[2, 1]] }, complete: false, done: 1 }
-      ].map(seed),
+      ].map(toSeed),
       decode: bytes => [
-        ...[requestSchema, offerSchema, copySchema].map(schema => decodeBundleMessage<unknown>(schema, bytes)),
+        ...[bundleRequestSchema, pieceOfferSchema, bundleCopyStatusSchema].map(schema =>
+          decodeBundleMessage<unknown>(schema, bytes)
+        ),
         decodePiece(Buffer.concat([bytes, Buffer.from('\n')]))
       ]
     },
-    { name: 'sync message', covers: ['network:decodeMessage'], seeds: messages, decode: decodeMessage },
+    { name: 'sync message', covers: ['network:decodeRelayMessage'], seeds: messages, decode: decodeSyncMessage },
     {
       name: 'sync message with its length',
-      covers: ['network:decodeMessage'],
-      seeds: messages.map(each => headerOf(each)),
+      covers: ['network:decodeRelayMessage'],
+      seeds: messages.map(each => extractHeader(each)),
       seal: header => {
         const length = Buffer.alloc(4)
         length.writeUInt32BE(header.length)
         return Buffer.concat([length, header])
       },
-      decode: decodeMessage
+      decode: decodeSyncMessage
     },
     {
       name: 'head message',
       covers: ['network:readHeadMessage'],
       seeds: [headMessage],
       decode: bytes => {
-        const container = decodeContainer(bytes)
+        const container = decodeMessageContainer(bytes)
         return container.verdict === 'accept' ? readHeadMessage(container.value) : container
       }
     },
     {
       name: 'frame of gossip',
-      covers: ['network:createFrameDecoder'],
-      seeds: [createFrameEncoder()(envelope)],
-      decode: bytes => createFrameDecoder(32_768)(bytes),
+      covers: ['network:createGossipFrameDecoder'],
+      seeds: [createGossipFrameEncoder()(envelope)],
+      decode: bytes => createGossipFrameDecoder(32_768)(bytes),
       mayThrow: thrown => thrown instanceof RangeError || (thrown instanceof Error && 'errno' in thrown)
     },
     {
       name: 'announcement envelope',
-      covers: ['network:openAnnouncement', 'network:parseClaim', 'network:readStoredAnnouncement'],
+      covers: ['network:openAnnouncement', 'network:parseAnnouncementEnvelope', 'network:readStoredAnnouncement'],
       seeds: [envelope, shortenEnvelope(envelope, envelope)].flatMap(each => [each, compress(each, Infinity)]),
       decode: bytes => opened(completeEnvelope(decompress(bytes, 32_768), () => envelope) ?? bytes)
     },
     {
       name: 'announcement envelope by its peer',
-      covers: ['network:openAnnouncement', 'network:parseClaim', 'network:readStoredAnnouncement'],
+      covers: ['network:openAnnouncement', 'network:parseAnnouncementEnvelope', 'network:readStoredAnnouncement'],
       seeds: [statement],
       seal: sealed,
       decode: opened
@@ -167,89 +178,92 @@ export async function nodeDecoders(net: FuzzedNetwork): Promise<readonly Decoder
   ]
 }
 
-function headerOf(message: Uint8Array): Uint8Array {
+function extractHeader(message: Uint8Array): Uint8Array {
   const header = Buffer.from(message)
     .subarray(4, 4 + Buffer.from(message).readUInt32BE(0))
     .toString()
-  return seed(header.replace(/"parts":\[[\d,]*\]/, '"parts":[]'))
+  return toSeed(header.replace(/"parts":\[[\d,]*\]/, '"parts":[]'))
 }
 
 /** Decoders for the peer's own files, which a faulty disk or another program may have corrupted. */
 function diskDecoders(heads: object): readonly Decoder[] {
   const key = 'trusted'
-  const open = seed({ seq: 1, at: '2026-01-31T12:00:00.000Z', event: 'trusted', role: 'targets', version: 2 }).subarray(
-    0,
-    -1
-  )
+  const open = toSeed({
+    seq: 1,
+    at: '2026-01-31T12:00:00.000Z',
+    event: 'trusted',
+    role: 'targets',
+    version: 2
+  }).subarray(0, -1)
   const before = { hash: '0'.repeat(64) }
-  const line = lineOf(before.hash, open)
+  const line = buildAuditLine(before.hash, open)
   const report = { type: 'stalled', silentMs: 10_000, frames: [{ function: 'insert', of: 'Set' }] }
   return [
     {
       name: 'stored record',
-      covers: ['network:decodeRecord'],
-      seeds: [encodeRecord(key, { heads: JSON.parse(JSON.stringify(heads)) as never }, bytesOf('body'))],
-      decode: bytes => decodeRecord(key, bytes)
+      covers: ['network:decodeStoredRecord'],
+      seeds: [encodeStoredRecord(key, { heads: JSON.parse(JSON.stringify(heads)) as never }, deriveBytes('body'))],
+      decode: bytes => decodeStoredRecord(key, bytes)
     },
     {
       name: 'stored record with its checksum',
-      covers: ['network:decodeRecord'],
-      seeds: [Buffer.concat([Buffer.from([0, 0, 0, 7]), seed({ a: 1 }), bytesOf('body')])],
+      covers: ['network:decodeStoredRecord'],
+      seeds: [Buffer.concat([Buffer.from([0, 0, 0, 7]), toSeed({ a: 1 }), deriveBytes('body')])],
       seal: rest => {
         const format = Buffer.from([0, 1])
         const sum = Buffer.alloc(4)
         sum.writeUInt32BE(crc32c(Buffer.from(key), format, rest))
         return Buffer.concat([format, sum, rest])
       },
-      decode: bytes => decodeRecord(key, bytes)
+      decode: bytes => decodeStoredRecord(key, bytes)
     },
     {
       name: 'audit line',
-      covers: ['network:readLine'],
+      covers: ['network:parseAuditLine'],
       seeds: [line],
-      decode: bytes => readLine(before, Buffer.from(bytes))
+      decode: bytes => parseAuditLine(before, Buffer.from(bytes))
     },
     {
       name: 'audit line with its hash',
-      covers: ['network:readLine'],
+      covers: ['network:parseAuditLine'],
       seeds: [open],
-      seal: text => lineOf(before.hash, text),
-      decode: bytes => readLine(before, Buffer.from(bytes))
+      seal: text => buildAuditLine(before.hash, text),
+      decode: bytes => parseAuditLine(before, Buffer.from(bytes))
     },
     {
       name: "report of a host's watch",
-      covers: ['host:parseReport'],
-      seeds: [seed(report), seed({ ...report, type: 'memory', usedMiB: 1, limitMiB: 2 })],
-      decode: bytes => parseReport(Buffer.from(bytes).toString())
+      covers: ['host:parseWatchdogReport'],
+      seeds: [toSeed(report), toSeed({ ...report, type: 'memory', usedMiB: 1, limitMiB: 2 })],
+      decode: bytes => parseWatchdogReport(Buffer.from(bytes).toString())
     },
     {
       name: 'URL and token of an HTTP request',
       covers: ['gateway:parseRequestHead'],
-      seeds: [seed('/notes/a%20b?tag=1&tag=2&instar-version=2\nBearer instar_secret')],
+      seeds: [toSeed('/notes/a%20b?tag=1&tag=2&instar-version=2\nBearer instar_secret')],
       decode(bytes) {
         const [url, authorization] = Buffer.from(bytes).toString('latin1').split('\n')
         const head = parseRequestHead({ method: 'GET', url, headers: { authorization } })
-        return fromHttpRequest(pathPattern('/notes/{id}'), head.url, undefined)
+        return httpRequestToRouteArgument(buildRoutePathPattern('/notes/{id}'), head.url, undefined)
       },
       mayThrow: thrown => thrown instanceof CallError && thrown.code === 'InvalidInput'
     },
     {
       name: 'watched queries in tagged JSON',
       covers: ['gateway:parseWatchedQueries', 'simulator-runtime:parseTaggedJson'],
-      seeds: [seed([{ method: 'list', args: ['$date:5', '$bytes:AP8=', { a: '$bigint:7' }], lastEventId: 'a' }])],
+      seeds: [toSeed([{ method: 'list', args: ['$date:5', '$bytes:AP8=', { a: '$bigint:7' }], lastEventId: 'a' }])],
       decode: bytes => parseWatchedQueries(Buffer.from(bytes).toString()),
       mayThrow: thrown => thrown instanceof CallError && thrown.code === 'InvalidInput'
     },
     {
       name: 'problem JSON',
-      covers: ['client:parseProblem'],
-      seeds: [seed({ status: 410, code: 'Retired', detail: 'gone', executed: 'no', served: [2, 2] })],
-      decode: bytes => parseProblem(Buffer.from(bytes).toString())?.detail
+      covers: ['client:parseProblemJson'],
+      seeds: [toSeed({ status: 410, code: 'Retired', detail: 'gone', executed: 'no', served: [2, 2] })],
+      decode: bytes => parseProblemJson(Buffer.from(bytes).toString())?.detail
     },
     {
       name: 'fault words',
       covers: ['node:parseFaults'],
-      seeds: [seed('kill:after:transforming@2,kill-host:after:command:3')],
+      seeds: [toSeed('kill:after:transforming@2,kill-host:after:command:3')],
       decode: bytes =>
         parseFaults(Buffer.from(bytes).toString(), { kill: () => false, print: () => undefined })?.hostDiesAfterCommand,
       mayThrow: thrown => thrown instanceof InstarError && thrown.code === 'BadInput'
@@ -257,7 +271,7 @@ function diskDecoders(heads: object): readonly Decoder[] {
   ]
 }
 
-function lineOf(before: string, open: Uint8Array): Buffer {
+function buildAuditLine(before: string, open: Uint8Array): Buffer {
   const hash = createHash('sha256').update(before).update(open).digest('hex')
   return Buffer.concat([open, Buffer.from(`,"hash":"${hash}"}`)])
 }

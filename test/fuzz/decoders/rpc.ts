@@ -1,8 +1,8 @@
 import { CallError } from '@instar/core'
 import { Channel, createTransportPair, Tunnel, type FrameTransport, type TransportEvents } from '@instar/rpc'
-import { isTokenProven, proveToken } from '@instar/rpc/token'
+import { createTokenProof, isTokenProofValid } from '@instar/rpc/token'
 import { decodeCallHeader, encodeCallHeader } from '../../../packages/rpc/dist/call/call-header.js'
-import { decodeFailure, encodeFailure } from '../../../packages/rpc/dist/call/failure.js'
+import { decodeCallError, encodeCallError } from '../../../packages/rpc/dist/call/failure.js'
 import { encodeGoodbye, parseGoodbye } from '../../../packages/rpc/dist/channel/channel.js'
 import { createFrameInspector } from '../../../packages/rpc/dist/connection/frame-guard.js'
 import { createPacketDecoder } from '../../../packages/rpc/dist/connection/packets.js'
@@ -10,15 +10,15 @@ import { FrameDecoder, frameKind } from '../../../packages/rpc/dist/frame/frame.
 import { encodeFrame } from '../../../packages/rpc/test/frame/encode-frame.js'
 import { encodeHello, parseHello } from '../../../packages/rpc/dist/hello/hello.js'
 import {
-  decodeNumbers,
-  decodeOpening,
-  decodeUpdates,
-  encodeNumbers,
-  encodeOpening,
-  encodeUpdate
+  decodeSubscribeBody,
+  decodeSubscriptionNumbers,
+  decodeSubscriptionUpdates,
+  encodeSubscribeBody,
+  encodeSubscriptionNumbers,
+  encodeSubscriptionUpdate
 } from '../../../packages/rpc/dist/watch/messages.js'
-import { seed, type Decoder } from '../decoder.js'
-import { bytesOf } from '../keys.js'
+import { toSeed, type Decoder } from '../decoder.js'
+import { deriveBytes } from '../keys.js'
 import type { FuzzedNetwork } from '../network.js'
 
 export function rpcDecoders({ network }: FuzzedNetwork): readonly Decoder[] {
@@ -29,7 +29,7 @@ export function rpcDecoders({ network }: FuzzedNetwork): readonly Decoder[] {
       chainId: '0123456789abcdef',
       className: 'Set',
       method: 'insert',
-      session: bytesOf('session').toString('hex', 0, 16),
+      session: deriveBytes('session').toString('hex', 0, 16),
       seq: 9,
       doneBelow: 4,
       remainingMs: 5000,
@@ -53,7 +53,7 @@ export function rpcDecoders({ network }: FuzzedNetwork): readonly Decoder[] {
     addresses: ['/ip4/127.0.0.1/tcp/1'],
     instar: '0.0.0'
   })
-  const failure = encodeFailure(
+  const failure = encodeCallError(
     new CallError('Retired', { message: 'gone', executed: 'no', served: [2, 3], newest: 3, reason: 'quiet' })
   )
   const calls = headers.map(header => {
@@ -69,7 +69,7 @@ export function rpcDecoders({ network }: FuzzedNetwork): readonly Decoder[] {
     encodeFrame(frameKind.failure, 2, failure),
     encodeFrame(frameKind.ping, 3, new Uint8Array()),
     encodeFrame(frameKind.pong, 3, new Uint8Array()),
-    encodeFrame(frameKind.goodbye, 0, seed({ code: 'Stopped', message: 'bye' }))
+    encodeFrame(frameKind.goodbye, 0, toSeed({ code: 'Stopped', message: 'bye' }))
   ]
   const streams = [Buffer.concat(frames), ...frames]
   return [
@@ -79,7 +79,12 @@ export function rpcDecoders({ network }: FuzzedNetwork): readonly Decoder[] {
       seeds: headers,
       decode: bytes => decodeCallHeader(bytes, true)
     },
-    { name: 'failure', covers: ['rpc:decodeFailure'], seeds: [failure], decode: bytes => decodeFailure(bytes).detail },
+    {
+      name: 'failure',
+      covers: ['rpc:decodeCallError'],
+      seeds: [failure],
+      decode: bytes => decodeCallError(bytes).detail
+    },
     ...subscriptionDecoders,
     {
       name: 'goodbye',
@@ -95,14 +100,14 @@ export function rpcDecoders({ network }: FuzzedNetwork): readonly Decoder[] {
         Buffer.from(
           JSON.stringify({
             ...(JSON.parse(Buffer.from(hello).toString()) as object),
-            token: proveToken(`instar_${'A'.repeat(43)}`, 'network', 'client')
+            token: createTokenProof(`instar_${'A'.repeat(43)}`, 'network', 'client')
           })
         )
       ],
       decode: bytes => {
         const parsed = parseHello(bytes)
         if (parsed.verdict === 'accept' && parsed.value.token !== undefined)
-          isTokenProven(parsed.value.token, 'network', 'client')
+          isTokenProofValid(parsed.value.token, 'network', 'client')
         return parsed
       }
     },
@@ -118,19 +123,26 @@ export function rpcDecoders({ network }: FuzzedNetwork): readonly Decoder[] {
     {
       name: 'packets of Noise',
       covers: ['rpc:createPacketDecoder'],
-      seeds: [Buffer.concat([packet('one'), packet(''), packet('a longer one')])],
+      seeds: [Buffer.concat([buildNoisePacket('one'), buildNoisePacket(''), buildNoisePacket('a longer one')])],
       decode: bytes => {
         const decode = createPacketDecoder()
-        return inPieces(bytes).flatMap(piece => [...decode(piece)])
+        return splitIntoChunks(bytes).flatMap(piece => [...decode(piece)])
       }
     },
     {
       name: 'frames of Yamux',
       covers: ['rpc:createFrameInspector'],
-      seeds: [Buffer.concat([muxed(0, 1, 1, 5), Buffer.from('hello'), muxed(1, 0, 1, 4096), muxed(2, 1, 0, 7)])],
+      seeds: [
+        Buffer.concat([
+          buildYamuxHeader(0, 1, 1, 5),
+          Buffer.from('hello'),
+          buildYamuxHeader(1, 0, 1, 4096),
+          buildYamuxHeader(2, 1, 0, 7)
+        ])
+      ],
       decode: bytes => {
         const inspect = createFrameInspector(() => 0)
-        return inPieces(bytes).map(piece => inspect(piece))
+        return splitIntoChunks(bytes).map(piece => inspect(piece))
       },
       isRead: faults => (faults as unknown[]).every(each => each === undefined)
     }
@@ -138,7 +150,7 @@ export function rpcDecoders({ network }: FuzzedNetwork): readonly Decoder[] {
 }
 
 /** Splits the bytes into two chunks, because a connection often delivers a message in chunks. The position of the split depends only on the bytes. */
-function inPieces(bytes: Uint8Array): readonly Uint8Array[] {
+function splitIntoChunks(bytes: Uint8Array): readonly Uint8Array[] {
   const at = bytes.length === 0 ? 0 : ((bytes[bytes.length >> 1] ?? 0) * bytes.length) >> 8
   return [bytes.subarray(0, at), bytes.subarray(at)]
 }
@@ -146,7 +158,7 @@ function inPieces(bytes: Uint8Array): readonly Uint8Array[] {
 function decodeFrames(bytes: Uint8Array): unknown {
   const payloads: Uint8Array[] = []
   const decoder = new FrameDecoder(1024, ({ payload }) => void payloads.push(payload))
-  const faults = inPieces(bytes).map(piece => decoder.push(piece))
+  const faults = splitIntoChunks(bytes).map(piece => decoder.push(piece))
   if (decoder.buffered > Math.min(bytes.length, 2048)) throw new Error(`${decoder.buffered} bytes are held`)
   return [payloads, faults]
 }
@@ -177,7 +189,7 @@ async function feedChannel(bytes: Uint8Array): Promise<unknown> {
       if (!(thrown instanceof CallError)) throw thrown
     })
   )
-  for (const piece of inPieces(bytes)) events[0]?.data(piece)
+  for (const piece of splitIntoChunks(bytes)) events[0]?.data(piece)
   await Promise.resolve()
   events[0]?.end()
   await channel.close()
@@ -193,20 +205,20 @@ async function feedTunnels(bytes: Uint8Array): Promise<unknown> {
     new Tunnel({ transport: far, onOpen: async () => each => each.resume() })
   ]
   await new Promise(resolve => ends[0]!.open(new Uint8Array(), resolve))
-  for (const each of [near, far]) each.send(inPieces(bytes))
+  for (const each of [near, far]) each.send(splitIntoChunks(bytes))
   await Promise.resolve()
   const open = ends.map(each => each.isOpen)
   for (const each of ends) each.abort('the input has ended')
   return open
 }
 
-function packet(text: string): Buffer {
+function buildNoisePacket(text: string): Buffer {
   const length = Buffer.alloc(2)
   length.writeUInt16BE(text.length)
   return Buffer.concat([length, Buffer.from(text)])
 }
 
-function muxed(type: number, flag: number, id: number, length: number): Buffer {
+function buildYamuxHeader(type: number, flag: number, id: number, length: number): Buffer {
   const head = Buffer.alloc(12)
   head.writeUInt8(type, 1)
   head.writeUInt16BE(flag, 2)
@@ -220,15 +232,20 @@ const outcomes = [{ id: 'a1', bytes: Uint8Array.of(7), isReset: true }, new Call
 const subscriptionDecoders: readonly Decoder[] = [
   {
     name: 'opening of a subscription',
-    covers: ['rpc:decodeOpening'],
-    seeds: [encodeOpening({ number: 1, method: 'list', lastEventId: 'a1', args: Uint8Array.of(0x90) })],
-    decode: decodeOpening
+    covers: ['rpc:decodeSubscribeBody'],
+    seeds: [encodeSubscribeBody({ number: 1, method: 'list', lastEventId: 'a1', args: Uint8Array.of(0x90) })],
+    decode: decodeSubscribeBody
   },
   {
     name: 'updates of subscriptions',
-    covers: ['rpc:decodeUpdates'],
-    seeds: [Buffer.concat(outcomes.map((outcome, number) => encodeUpdate({ number, outcome })))],
-    decode: decodeUpdates
+    covers: ['rpc:decodeSubscriptionUpdates'],
+    seeds: [Buffer.concat(outcomes.map((outcome, number) => encodeSubscriptionUpdate({ number, outcome })))],
+    decode: decodeSubscriptionUpdates
   },
-  { name: 'ended subscriptions', covers: ['rpc:decodeNumbers'], seeds: [encodeNumbers([1, 2])], decode: decodeNumbers }
+  {
+    name: 'ended subscriptions',
+    covers: ['rpc:decodeSubscriptionNumbers'],
+    seeds: [encodeSubscriptionNumbers([1, 2])],
+    decode: decodeSubscriptionNumbers
+  }
 ]

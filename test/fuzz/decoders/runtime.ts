@@ -10,18 +10,22 @@ import {
   readGrpcMessage,
   toGrpcBody
 } from '@instar/simulator-runtime/codec'
-import { parseContent } from '../../../packages/driver/dist/replay/answer.js'
+import { parseResponseBody } from '../../../packages/driver/dist/replay/answer.js'
 import { parseCounterLine } from '../../../packages/program/dist/count/counter-output.js'
-import { parseCatalog, parseCounts, parseDatabaseNames } from '../../../packages/program/dist/count/server-tables.js'
 import {
-  decodeLetter,
-  encodeLetter,
-  toUnreadableLetter
+  parseDatabaseNames,
+  parseTableCatalog,
+  parseTableCounts
+} from '../../../packages/program/dist/count/server-tables.js'
+import {
+  decodeDeadLetter,
+  encodeDeadLetter,
+  toUnreadableDeadLetter
 } from '../../../packages/simulator-runtime/dist/outbox/dead-letter.js'
-import { decodeSend, encodeSend } from '../../../packages/simulator-runtime/dist/outbox/send.js'
+import { decodeOutboxCall, encodeOutboxCall } from '../../../packages/simulator-runtime/dist/outbox/send.js'
 import { decodeTimer, encodeTimer } from '../../../packages/simulator-runtime/dist/timers/timer.js'
 import type { Decoder } from '../decoder.js'
-import { bytesOf } from '../keys.js'
+import { deriveBytes } from '../keys.js'
 
 export function runtimeDecoders(): readonly Decoder[] {
   const isInvalid = (thrown: unknown) => thrown instanceof InvalidInput
@@ -29,7 +33,7 @@ export function runtimeDecoders(): readonly Decoder[] {
     [1, -1, 1.5, 2 ** 40, 12345678901234567890n, null, undefined, true, 'text', 'ü'.repeat(40)],
     {
       a: [{ b: new Date(0) }, new Date(1.5e12)],
-      bytes: bytesOf('x'),
+      bytes: deriveBytes('x'),
       'a longer key than fits a fixed one, to be sure': {}
     },
     [[[[[[]]]]]],
@@ -44,7 +48,7 @@ export function runtimeDecoders(): readonly Decoder[] {
       { name: 'size', kind: 'query', disallowed: 'it cannot be kept true' }
     ]
   }
-  const send = encodeSend({
+  const send = encodeOutboxCall({
     session: 's',
     seq: 1,
     at: 5,
@@ -70,14 +74,14 @@ export function runtimeDecoders(): readonly Decoder[] {
     {
       name: 'gRPC message',
       covers: ['simulator-runtime:readGrpcMessage'],
-      seeds: [toGrpcBody(bytesOf('message')), toGrpcBody(gzipSync('message')).fill(1, 0, 1)],
+      seeds: [toGrpcBody(deriveBytes('message')), toGrpcBody(gzipSync('message')).fill(1, 0, 1)],
       decode: bytes => readGrpcMessage(Buffer.from(bytes), 'gzip')
     },
     {
       name: 'replayed gRPC answer',
-      covers: ['driver:parseContent'],
+      covers: ['driver:parseResponseBody'],
       seeds: [Buffer.from('0a070a0374656110071a01781d0000803f', 'hex')],
-      decode: bytes => parseContent({ status: 200, contentType: 'application/grpc', body: Buffer.from(bytes) })
+      decode: bytes => parseResponseBody({ status: 200, contentType: 'application/grpc', body: Buffer.from(bytes) })
     },
     databaseClientOutput,
     {
@@ -118,7 +122,7 @@ export function runtimeDecoders(): readonly Decoder[] {
     {
       name: 'name of a session',
       covers: ['simulator-runtime:parseSessionName'],
-      seeds: [encodeValue(bytesOf('session').toString('hex', 0, 16))],
+      seeds: [encodeValue(deriveBytes('session').toString('hex', 0, 16))],
       decode: bytes => parseSessionName(decodeValue(bytes)),
       mayThrow: thrown => isInvalid(thrown) || thrown instanceof CallError,
       isRead: () => true
@@ -126,24 +130,26 @@ export function runtimeDecoders(): readonly Decoder[] {
     { name: 'timer', covers: ['simulator-runtime:decodeTimer'], seeds: [timer], decode: decodeTimer },
     {
       name: 'dead letter',
-      covers: ['simulator-runtime:decodeLetter'],
-      seeds: [encodeLetter(toUnreadableLetter('o!1', 9, 5))],
-      decode: decodeLetter
+      covers: ['simulator-runtime:decodeDeadLetter'],
+      seeds: [encodeDeadLetter(toUnreadableDeadLetter('o!1', 9, 5))],
+      decode: decodeDeadLetter
     },
-    { name: 'send that waits', covers: ['simulator-runtime:decodeSend'], seeds: [send], decode: decodeSend }
+    { name: 'send that waits', covers: ['simulator-runtime:decodeOutboxCall'], seeds: [send], decode: decodeOutboxCall }
   ]
 }
 
 const databaseClientOutput: Decoder = {
   name: 'output of a database client',
-  covers: ['program:parseCatalog', 'program:parseCounts', 'program:parseDatabaseNames'],
+  covers: ['program:parseTableCatalog', 'program:parseTableCounts', 'program:parseDatabaseNames'],
   seeds: ['["shop"]\n', '["table","","a"]\n["column","","a","b","text"]\n["parent","","a","","c"]\n', '[3,2,1]\n'].map(
     each => Buffer.from(each)
   ),
   decode: bytes => {
     const text = Buffer.from(bytes).toString()
-    const counts = parseCounts(text, [{ schema: '', name: 'a', columns: [{ name: 'b', kind: 'text' }], parents: [] }])
-    return counts ?? parseCatalog(text) ?? parseDatabaseNames(text)
+    const counts = parseTableCounts(text, [
+      { schema: '', name: 'a', columns: [{ name: 'b', kind: 'text' }], parents: [] }
+    ])
+    return counts ?? parseTableCatalog(text) ?? parseDatabaseNames(text)
   },
   isRead: result => result !== undefined
 }

@@ -1,36 +1,36 @@
 import { InstarError } from '@instar/core'
 import {
-  admissionOf,
-  decisionsOf,
-  documentsOf,
-  emptyTrust,
+  createEmptyTrustState,
+  effectiveAdmissionRules,
+  effectiveHaltOrders,
   encodeExportedKey,
   explainTrust,
-  forksOf,
-  freshUntilMs,
-  haltsOf,
-  headsOf,
-  judgeCertificate,
-  missingDescriptors,
+  forkDecisionsOf,
+  listDocumentsToStore,
+  listMissingDescriptors,
+  listTrustedUpgrades,
+  listUnresolvedForks,
   parseCertificate,
   parseExportedKey,
-  parseHeads,
   parseInvitation,
   parseProposal,
+  parseTrustHeads,
   restoreTrust,
-  trust,
-  trustedUpgrades,
-  type TrustState
+  summariseTrustHeads,
+  trustFreshUntilMs,
+  type TrustState,
+  verifyCurrentCertificate,
+  verifyTrustDocument
 } from '@instar/signer'
-import { composeHeadMessage } from '../../../packages/network/dist/overlay/head-message.js'
-import { encodeKeyFile, parseKeyFile, type PrivatePart } from '../../../packages/signer/dist/keys/key-file.js'
+import { buildHeadMessage } from '../../../packages/network/dist/overlay/head-message.js'
+import { encodeKeyFile, parseKeyFile, type PrivateKeySection } from '../../../packages/signer/dist/keys/key-file.js'
 import { parseLedger } from '../../../packages/signer/dist/keys/ledger.js'
-import { createPage, readPage } from '../../../packages/signer/dist/metadata/admission-page.js'
+import { createAdmissionPage, readAdmissionPage } from '../../../packages/signer/dist/metadata/admission-page.js'
 import { toKeyJson, readKeyJson } from '../../../packages/signer/dist/metadata/public-key.js'
-import { canonicalHash, flawOfValues } from '../../../packages/signer/dist/metadata/canonical.js'
-import { parseShape } from '../../../packages/signer/dist/metadata/document.js'
-import { seed, type Decoder } from '../decoder.js'
-import { bytesOf, ecdsaKeyPairOf, keyPairOf } from '../keys.js'
+import { hashCanonicalJson, validateJsonValues } from '../../../packages/signer/dist/metadata/canonical.js'
+import { parseTrustDocumentJson } from '../../../packages/signer/dist/metadata/document.js'
+import { toSeed, type Decoder } from '../decoder.js'
+import { deriveBytes, deriveEcdsaKeyPair, deriveKeyPair } from '../keys.js'
 import { nowMs, type FuzzedNetwork } from '../network.js'
 
 export function signerDecoders(net: FuzzedNetwork): readonly Decoder[] {
@@ -39,7 +39,7 @@ export function signerDecoders(net: FuzzedNetwork): readonly Decoder[] {
   const isBadInput = (thrown: unknown) => thrown instanceof InstarError && thrown.code === 'BadInput'
   /** Verifies the document against three trust states: empty, outdated and up to date. */
   const judged = (bytes: Uint8Array) =>
-    [emptyTrust(network), state, newest].map(each => trust(each, bytes, nowMs).verdict)
+    [createEmptyTrustState(network), state, newest].map(each => verifyTrustDocument(each, bytes, nowMs).verdict)
   const isRead = (verdicts: unknown) =>
     (verdicts as ReturnType<typeof judged>).some(each => each.verdict === 'accept' || each.code === 'Known')
   return [
@@ -58,14 +58,14 @@ export function signerDecoders(net: FuzzedNetwork): readonly Decoder[] {
       covers: [],
       seeds: nextBodies,
       seal: body => net.sign(body),
-      decode: bytes => lookAt(trust(state, bytes, nowMs).state, network, documents),
+      decode: bytes => exerciseTrustState(verifyTrustDocument(state, bytes, nowMs).state, network, documents),
       isSlow: true
     },
     {
       name: 'heads',
-      covers: ['signer:parseHeads'],
-      seeds: [seed(headsOf(state)), seed(headsOf(emptyTrust(network)))],
-      decode: bytes => parseHeads(jsonOf(bytes))
+      covers: ['signer:parseTrustHeads'],
+      seeds: [toSeed(summariseTrustHeads(state)), toSeed(summariseTrustHeads(createEmptyTrustState(network)))],
+      decode: bytes => parseTrustHeads(tryParseJson(bytes))
     },
     {
       name: 'trust documents on disk',
@@ -89,41 +89,43 @@ export function signerDecoders(net: FuzzedNetwork): readonly Decoder[] {
 function pageDecoder(state: TrustState): Decoder {
   return {
     name: 'page of the admission document',
-    covers: ['signer:readPage', 'signer:judgePage'],
-    seeds: [createPage(['a'.repeat(32), { peer: 'A'.repeat(52), upToEpoch: 3 }], ['b'.repeat(64)]).bytes],
+    covers: ['signer:readAdmissionPage', 'signer:verifyAdmissionPage'],
+    seeds: [createAdmissionPage(['a'.repeat(32), { peer: 'A'.repeat(52), upToEpoch: 3 }], ['b'.repeat(64)]).bytes],
     decode: bytes => {
-      trust(state, bytes, nowMs)
-      const shape = parseShape(bytes)
-      return shape.verdict === 'accept' ? readPage(bytes, shape.value) : shape
+      verifyTrustDocument(state, bytes, nowMs)
+      const shape = parseTrustDocumentJson(bytes)
+      return shape.verdict === 'accept' ? readAdmissionPage(bytes, shape.value) : shape
     }
   }
 }
 
 /** Calls every function that derives data from the trust state. None of them may throw, whichever documents were accepted. */
-function lookAt(state: TrustState, network: string, documents: readonly Uint8Array[]): unknown {
-  const later = documents.reduce((each, document) => trust(each, document, nowMs).state, state)
+function exerciseTrustState(state: TrustState, network: string, documents: readonly Uint8Array[]): unknown {
+  const later = documents.reduce((each, document) => verifyTrustDocument(each, document, nowMs).state, state)
   for (const each of [state, later]) {
     explainTrust(each, nowMs)
-    admissionOf(each)
-    decisionsOf(each)
-    composeHeadMessage(each)
-    forksOf(each)
-    freshUntilMs(each)
-    haltsOf(each)
-    missingDescriptors(each)
-    trustedUpgrades(each)
-    const stored = documentsOf(each).map(({ bytes }) => bytes)
-    const [held, again] = [headsOf(each), headsOf(restoreTrust(network, stored))].map(heads => JSON.stringify(heads))
+    effectiveAdmissionRules(each)
+    forkDecisionsOf(each)
+    buildHeadMessage(each)
+    listUnresolvedForks(each)
+    trustFreshUntilMs(each)
+    effectiveHaltOrders(each)
+    listMissingDescriptors(each)
+    listTrustedUpgrades(each)
+    const stored = listDocumentsToStore(each).map(({ bytes }) => bytes)
+    const [held, again] = [summariseTrustHeads(each), summariseTrustHeads(restoreTrust(network, stored))].map(heads =>
+      JSON.stringify(heads)
+    )
     if (held !== again) throw new Error(`after a restart, the heads are ${String(again)} instead of ${String(held)}`)
   }
-  return headsOf(later)
+  return summariseTrustHeads(later)
 }
 
 const trustReaders = [
-  'parseShape',
+  'parseTrustDocumentJson',
   'parseEnvelope',
   'parseSignatures',
-  'readModel',
+  'readDocumentContent',
   'readRoot',
   'readRootKeys',
   'readRoleKeys',
@@ -132,16 +134,16 @@ const trustReaders = [
   'readTimestamp',
   'readAdmission',
   'readDelegatedValues',
-  'parseValue',
-  'readHalt',
+  'parseTargetValue',
+  'readHaltDocument',
   'readKeyTable',
   'readTargetTable',
   'readTargetEntry',
   'readPathVersion',
   'readKeyJson',
-  'judgeRoot',
-  'judgeRegister',
-  'judgeDescriptor'
+  'verifyRootDocument',
+  'verifyRoleDocument',
+  'verifyDescriptor'
 ].map(name => `signer:${name}`)
 
 /** Decoders for certificates (sent by peers and operators) and for invitations (with which peers join). */
@@ -154,21 +156,21 @@ function admissionDecoders({
   admit
 }: FuzzedNetwork): readonly Decoder[] {
   const judged = (bytes: Uint8Array) =>
-    [emptyTrust(network), state, newest].map(each => judgeCertificate(each, bytes, nowMs).verdict)
+    [createEmptyTrustState(network), state, newest].map(each => verifyCurrentCertificate(each, bytes, nowMs).verdict)
   const isRead = (verdicts: unknown) => (verdicts as readonly string[]).includes('accept')
   const bodies = certificates.slice(0, 1).map(bytes => {
     const { signed } = JSON.parse(Buffer.from(bytes).toString()) as { signed: object }
-    return seed(signed)
+    return toSeed(signed)
   })
   return [
     {
       name: 'certificate',
       covers: [
-        'judgeCertificate',
+        'verifyCurrentCertificate',
         'readCertificate',
         'readEnvelope',
         'readInvitation',
-        'readSharedInvitation',
+        'readCachedInvitation',
         'parseBoundedCertificate'
       ].map(name => `signer:${name}`),
       seeds: certificates,
@@ -200,21 +202,21 @@ function admissionDecoders({
 }
 
 function keyDecoders(isBadInput: (thrown: unknown) => boolean): readonly Decoder[] {
-  const pairs = [keyPairOf('own'), ecdsaKeyPairOf('own')]
+  const pairs = [deriveKeyPair('own'), deriveEcdsaKeyPair('own')]
   const [{ key }] = pairs as [(typeof pairs)[0]]
-  const parts: readonly PrivatePart[] = [
+  const parts: readonly PrivateKeySection[] = [
     { protection: 'none', pkcs8: pairs[0]?.exportPrivate() ?? '' },
     { protection: 'command', command: ['./sign', '--slot', '2'], timeoutMs: 60_000 },
     { protection: 'elsewhere' },
     {
       protection: 'passphrase',
-      kdf: { name: 'scrypt', logN: 17, r: 8, p: 1, salt: bytesOf('salt').toString('hex') },
+      kdf: { name: 'scrypt', logN: 17, r: 8, p: 1, salt: deriveBytes('salt').toString('hex') },
       cipher: {
         name: 'aes-256-gcm',
-        nonce: bytesOf('nonce').toString('hex', 0, 12),
-        tag: bytesOf('tag').toString('hex', 0, 16)
+        nonce: deriveBytes('nonce').toString('hex', 0, 12),
+        tag: deriveBytes('tag').toString('hex', 0, 16)
       },
-      data: bytesOf('private').toString('hex')
+      data: deriveBytes('private').toString('hex')
     }
   ]
   const line = { format: 1, network: 'n', keyId: key.keyId, kind: 'upgrade', number: 2, hash: 'a', atMs: 0 }
@@ -222,41 +224,41 @@ function keyDecoders(isBadInput: (thrown: unknown) => boolean): readonly Decoder
     {
       name: 'public key in metadata',
       covers: ['signer:readKeyJson'],
-      seeds: pairs.map(each => seed(toKeyJson(each.key))),
+      seeds: pairs.map(each => toSeed(toKeyJson(each.key))),
       // Compute the key id from the changed key. Otherwise, the decoder would refuse every changed key because of its id.
       decode: bytes => {
         // Validate the JSON's nesting depth and values first, as a peer does before it reads a key.
-        const json = parseShape(bytes)
-        if (json.verdict !== 'accept' || flawOfValues(json.value) !== undefined) return json
-        return readKeyJson(canonicalHash(json.value), json.value)
+        const json = parseTrustDocumentJson(bytes)
+        if (json.verdict !== 'accept' || validateJsonValues(json.value) !== undefined) return json
+        return readKeyJson(hashCanonicalJson(json.value), json.value)
       },
       mayThrow: thrown => thrown instanceof TypeError && /key/.test(thrown.message)
     },
     {
       name: 'exported key',
       covers: ['signer:parseExportedKey'],
-      seeds: pairs.map(each => seed(encodeExportedKey({ role: 'targets', key: each.key }))),
+      seeds: pairs.map(each => toSeed(encodeExportedKey({ role: 'targets', key: each.key }))),
       decode: bytes => parseExportedKey(Buffer.from(bytes).toString()),
       mayThrow: isBadInput
     },
     {
       name: 'key file',
       covers: ['signer:parseKeyFile'],
-      seeds: parts.map(part => seed(encodeKeyFile('targets', key, part))),
+      seeds: parts.map(part => toSeed(encodeKeyFile('targets', key, part))),
       decode: bytes => parseKeyFile(Buffer.from(bytes).toString(), 'a file', async () => Buffer.alloc(0)),
       mayThrow: isBadInput
     },
     {
       name: 'ledger',
-      covers: ['signer:parseLedger', 'signer:parseLines'],
-      seeds: [seed(`${JSON.stringify(line)}\n${JSON.stringify({ ...line, number: 3 })}\n{"torn`)],
+      covers: ['signer:parseLedger', 'signer:parseLedgerLines'],
+      seeds: [toSeed(`${JSON.stringify(line)}\n${JSON.stringify({ ...line, number: 3 })}\n{"torn`)],
       decode: bytes => parseLedger(Buffer.from(bytes).toString(), 'a file'),
       mayThrow: isBadInput
     }
   ]
 }
 
-function jsonOf(bytes: Uint8Array): unknown {
+function tryParseJson(bytes: Uint8Array): unknown {
   try {
     return JSON.parse(Buffer.from(bytes).toString())
   } catch {

@@ -2,9 +2,11 @@
 // messages have that build's format, and follow its rules. These types describe only the parts that the crowd uses, and must be valid for
 // every build that `--against` may name.
 
+import { existsSync } from 'node:fs'
+import { join } from 'node:path'
 import type { Announcement, AnnouncementContent } from '@instar/core'
 import type { Libp2p, PrivateKey, Stream } from '@libp2p/interface'
-import { importFrom } from '../other-build.js'
+import { importFromClone } from '../other-build.js'
 
 export type SigningKey = Pick<PrivateKey, 'publicKey' | 'sign'>
 
@@ -14,7 +16,7 @@ interface Publisher {
   announce(content: AnnouncementContent): void
 }
 
-export interface Hello {
+export interface CrowdSyncHello {
   readonly version: number
   readonly chainId: string
   readonly digest: readonly string[]
@@ -27,7 +29,7 @@ interface SyncFrames {
   close(): void
 }
 
-export interface PrefixedStream {
+export interface LengthPrefixedStream {
   read(): Promise<{ subarray(): Uint8Array }>
   write(bytes: Uint8Array): Promise<void>
 }
@@ -44,7 +46,7 @@ interface Gossipsub {
 
 export type GossipNode = Libp2p<{ pubsub: Gossipsub }>
 
-export interface BuildModules {
+export interface BuildInternals {
   readonly AnnouncementPublisher: new (init: object) => Publisher
   readonly defaultRates: object
   sealAnnouncement(statement: Announcement, key: SigningKey): Promise<Uint8Array>
@@ -58,20 +60,20 @@ export interface BuildModules {
   decompress(bytes: Uint8Array, bytesMax: number): Uint8Array
 
   readonly syncProtocol: string
-  readonly Frames: new (stream: Stream, timeoutMs: number, signal: AbortSignal) => SyncFrames
-  stampOf(entry: object): unknown
-  digestOf(stamps: readonly unknown[], bucketCount: number): string[]
-  bucketCountFor(stampCount: number): number
-  differencesFor(roster: object, request: object, asking: string): Pick<Hello, 'announcements'>
+  readonly SyncMessageStream: new (stream: Stream, timeoutMs: number, signal: AbortSignal) => SyncFrames
+  toRosterStamp(entry: object): unknown
+  computeRosterDigest(stamps: readonly unknown[], bucketCount: number): string[]
+  computeRosterBucketCount(stampCount: number): number
+  buildDifferencesResponse(roster: object, request: object, asking: string): Pick<CrowdSyncHello, 'announcements'>
 
   readonly shortNameLength: number
-  lpStream(stream: Stream): PrefixedStream
+  lpStream(stream: Stream): LengthPrefixedStream
   encodeRollCall(message: object): Uint8Array
   decodeRollCall(bytes: Uint8Array): { readonly value?: { readonly asks: boolean } }
 
-  bearerKey(secret: string): { sign(bytes: Uint8Array): Promise<Uint8Array> }
-  canonicalBytes(value: unknown): Uint8Array
-  confirmedBytes(parts: Record<'certificate' | 'invitation', { readonly body: Uint8Array }>): Uint8Array
+  importInvitationKey(secret: string): { sign(bytes: Uint8Array): Promise<Uint8Array> }
+  encodeCanonicalJson(value: unknown): Uint8Array
+  encodeConfirmationPayload(parts: Record<'certificate' | 'invitation', { readonly body: Uint8Array }>): Uint8Array
 }
 
 const filesByFolder = {
@@ -83,14 +85,40 @@ const filesByFolder = {
     'libp2p-node',
     'topics'
   ],
-  'network/dist/sync': ['compare-rosters', 'digest', 'frames', 'messages'],
+  'network/dist/sync': ['compare-rosters', 'digest', 'message-stream', 'messages'],
   'network/dist/liveness': ['roll-call', 'roll-call-streams'],
-  'signer/dist': ['admission/certificate', 'admission/invitation', 'metadata/canonical'],
+  'signer/dist': ['admission/certificate', 'admission/invitation', 'metadata/canonical-json'],
   '../node_modules/@libp2p/utils/dist/src': ['index']
 }
 
+/** The files that had another name in Instar 0.4.0. */
+const formerFiles: Readonly<Record<string, string>> = {
+  'message-stream': 'frames',
+  'metadata/canonical-json': 'metadata/canonical'
+}
+
+/** The exports that had another name in Instar 0.4.0. */
+const formerNames: Partial<Record<keyof BuildInternals, string>> = {
+  SyncMessageStream: 'Frames',
+  toRosterStamp: 'stampOf',
+  computeRosterDigest: 'digestOf',
+  computeRosterBucketCount: 'bucketCountFor',
+  buildDifferencesResponse: 'differencesFor',
+  importInvitationKey: 'bearerKey',
+  encodeCanonicalJson: 'canonicalBytes',
+  encodeConfirmationPayload: 'confirmedBytes'
+}
+
 /** Imports the internal modules that the crowd needs from a built clone of Instar. */
-export async function loadBuildModules(clone: string): Promise<BuildModules> {
-  const files = Object.entries(filesByFolder).flatMap(([folder, names]) => names.map(name => `${folder}/${name}.js`))
-  return Object.assign({}, ...(await Promise.all(files.map(file => importFrom<object>(clone, file))))) as BuildModules
+export async function loadBuildInternals(clone: string): Promise<BuildInternals> {
+  const files = Object.entries(filesByFolder).flatMap(([folder, names]) =>
+    names.map(name => {
+      const file = `${folder}/${name}.js`
+      return existsSync(join(clone, 'packages', file)) ? file : `${folder}/${formerFiles[name] ?? name}.js`
+    })
+  )
+  const modules = await Promise.all(files.map(file => importFromClone<object>(clone, file)))
+  const exports = Object.assign({}, ...modules) as Record<string, unknown>
+  for (const [name, former] of Object.entries(formerNames)) exports[name] ??= exports[former]
+  return exports as unknown as BuildInternals
 }

@@ -3,9 +3,9 @@ import { invariant, parseTicket } from '@instar/core'
 import { acceptInvitation } from '@instar/signer'
 import { generateKeyPair } from '@libp2p/crypto/keys'
 import type { PrivateKey } from '@libp2p/interface'
-import type { BuildModules, SigningKey } from './build-modules.js'
+import type { BuildInternals, SigningKey } from './build-modules.js'
 
-export interface Credentials {
+export interface MemberCredentials {
   readonly identity: PrivateKey
   readonly certificate: string
 }
@@ -21,31 +21,33 @@ interface CertificateJson {
  * because the functions of `@instar/signer` would verify the invitation again for each member.
  * @param witness the key of the ticket's peer
  */
-export async function createIssuer(
-  modules: BuildModules,
+export async function createMemberCredentialIssuer(
+  modules: BuildInternals,
   ticket: string,
   witness: PrivateKey
-): Promise<() => Promise<Credentials>> {
+): Promise<() => Promise<MemberCredentials>> {
   const { network, invitation } = parseTicket(ticket)
   invariant(invitation !== undefined, 'a ticket that is made with keys has an invitation')
   const terms = { secret: invitation.secret, document: Buffer.from(invitation.document, 'base64') }
   const real = await acceptInvitation(terms, { network, peer: witness.publicKey.toString(), nowMs: Date.now() })
   const model = JSON.parse(Buffer.from(real).toString()) as CertificateJson
-  const [bearer, confirmer] = [modules.bearerKey(invitation.secret), toFastKey(witness)]
-  const invited = { body: modules.canonicalBytes(model.invitation.signed) }
+  const [bearer, confirmer] = [modules.importInvitationKey(invitation.secret), toCachedSigningKey(witness)]
+  const invited = { body: modules.encodeCanonicalJson(model.invitation.signed) }
   return async () => {
     const identity = await generateKeyPair('Ed25519')
     const signed = { ...model.signed, peer: identity.publicKey.toString(), serial: toHex(randomBytes(16)) }
-    const body = modules.canonicalBytes(signed)
+    const body = modules.encodeCanonicalJson(signed)
     const signatures = [{ ...model.signatures[0], sig: toHex(await bearer.sign(body)) }]
-    const sig = toHex(await confirmer.sign(modules.confirmedBytes({ certificate: { body }, invitation: invited })))
-    const bytes = modules.canonicalBytes({ ...model, signed, signatures, confirmation: { witness: 0, sig } })
+    const sig = toHex(
+      await confirmer.sign(modules.encodeConfirmationPayload({ certificate: { body }, invitation: invited }))
+    )
+    const bytes = modules.encodeCanonicalJson({ ...model, signed, signatures, confirmation: { witness: 0, sig } })
     return { identity, certificate: Buffer.from(bytes).toString('base64') }
   }
 }
 
 /** Returns a signing key that imports the private key only once. libp2p's own key imports it again for each signature, which is slow. */
-export function toFastKey({ raw, publicKey }: PrivateKey): SigningKey {
+export function toCachedSigningKey({ raw, publicKey }: PrivateKey): SigningKey {
   const toText = (start: number): string => Buffer.from(raw).toString('base64url', start, start + 32)
   const key = createPrivateKey({ format: 'jwk', key: { crv: 'Ed25519', kty: 'OKP', d: toText(0), x: toText(32) } })
   return { publicKey, sign: bytes => sign(null, bytes.subarray(), key) }

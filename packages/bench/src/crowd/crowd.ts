@@ -2,11 +2,11 @@ import { randomBytes } from 'node:crypto'
 import { setImmediate as nextTurn } from 'node:timers/promises'
 import { invariant, type Announcement, type AnnouncementContent } from '@instar/core'
 import type { PrivateKey } from '@libp2p/interface'
-import type { BuildModules } from './build-modules.js'
-import { toFastKey, type Credentials } from './credentials.js'
-import { VirtualClock } from './virtual-clock.js'
+import type { BuildInternals } from './build-modules.js'
+import { toCachedSigningKey, type MemberCredentials } from './credentials.js'
+import { CrowdVirtualClock } from './virtual-clock.js'
 
-export interface Member {
+export interface EmulatedMember {
   readonly peer: string
   readonly identity: PrivateKey
   /** The member's position in the current roll-out, from 0 to 1. */
@@ -16,7 +16,7 @@ export interface Member {
 }
 
 /** One announcement of an emulated member. */
-export interface Published {
+export interface PublishedAnnouncement {
   readonly statement: Announcement
   readonly envelope: Uint8Array
   /** The announcement as it is gossiped, before compression. */
@@ -29,30 +29,35 @@ const regionCount = 5
  * Many members that this one process emulates. Each member uses the announcement publisher of the measured build, which runs on a virtual
  * clock and decides which states to announce.
  */
-export class Crowd {
-  readonly clock = new VirtualClock()
-  readonly members: Member[] = []
-  readonly #modules: BuildModules
+export class EmulatedMemberCrowd {
+  readonly clock = new CrowdVirtualClock()
+  readonly members: EmulatedMember[] = []
+  readonly #modules: BuildInternals
   readonly #network: string
-  readonly #published: Published[] = []
+  readonly #published: PublishedAnnouncement[] = []
   #warning: string | undefined
 
-  constructor(modules: BuildModules, network: string) {
+  constructor(modules: BuildInternals, network: string) {
     this.#modules = modules
     this.#network = network
   }
 
   /** Adds a member, which announces `content` at the next tick of the virtual clock. */
-  add({ identity, certificate }: Credentials, content: AnnouncementContent): void {
+  add({ identity, certificate }: MemberCredentials, content: AnnouncementContent): void {
     const index = this.members.length
     const own = { name: `home-${index}`, labels: { region: `r${index % regionCount}` } }
     const run = { id: randomBytes(8).toString('hex'), startedMs: Date.now(), chosen: 0, refusesCommands: false }
     const peer = identity.publicKey.toString()
-    const member: Member = { peer, identity, place: 0, setState: state => publisher.announce({ ...state, ...own }) }
+    const member: EmulatedMember = {
+      peer,
+      identity,
+      place: 0,
+      setState: state => publisher.announce({ ...state, ...own })
+    }
     const publisher = new this.#modules.AnnouncementPublisher({
       network: this.#network,
       peer,
-      identity: toFastKey(identity),
+      identity: toCachedSigningKey(identity),
       bootEpoch: 1,
       run: { standing: 'alone', describe: () => run },
       rates: this.#modules.defaultRates,
@@ -71,7 +76,7 @@ export class Crowd {
   }
 
   /** Advances the virtual clock to the next scheduled tasks, runs them, and returns the announcements that they have published. */
-  async advance(): Promise<Published[]> {
+  async advance(): Promise<PublishedAnnouncement[]> {
     this.clock.advance()
     await nextTurn()
     if (this.#warning !== undefined) throw new Error(`a played member could not announce: ${this.#warning}`)
@@ -86,7 +91,7 @@ export class Crowd {
 }
 
 /** Returns the part of an announcement that describes the peer's state. */
-export function toContent(statement: Announcement): AnnouncementContent {
+export function toAnnouncementContent(statement: Announcement): AnnouncementContent {
   const ofSender = ['format', 'network', 'peer', 'epoch', 'seq', 'run', 'certificate']
   return Object.fromEntries(Object.entries(statement).filter(([key]) => !ofSender.includes(key))) as AnnouncementContent
 }

@@ -1,18 +1,18 @@
 // A few emulated members have real connections to the real peer, and serve its syncs and roll calls on behalf of all members. Three of them
 // send each announcement, as a gossip mesh does. A fourth only listens, and so sees which announcements the peer has accepted.
 
-import { invariant, isNewer, type Announcement } from '@instar/core'
+import { invariant, isNewerAnnouncement, type Announcement } from '@instar/core'
 import { generateKeyPair } from '@libp2p/crypto/keys'
 import type { Connection, Stream } from '@libp2p/interface'
 import { multiaddr } from '@multiformats/multiaddr'
-import type { BuildModules, GossipNode, Hello, PrefixedStream } from './build-modules.js'
-import type { Member, Published } from './crowd.js'
+import type { BuildInternals, CrowdSyncHello, GossipNode, LengthPrefixedStream } from './build-modules.js'
+import type { EmulatedMember, PublishedAnnouncement } from './crowd.js'
 
-export interface NeighboursInit {
-  readonly modules: BuildModules
-  readonly members: readonly Member[]
+export interface EmulatedNeighboursInit {
+  readonly modules: BuildInternals
+  readonly members: readonly EmulatedMember[]
   /** The first announcement of each member. */
-  readonly published: readonly Published[]
+  readonly published: readonly PublishedAnnouncement[]
   readonly realPeer: Announcement
   readonly address: string
 }
@@ -22,7 +22,7 @@ interface Neighbour {
   readonly peer: string
   readonly node: GossipNode
   connection?: Connection
-  rollCall?: { readonly stream: PrefixedStream; readonly answeredAtMs: number } | undefined
+  rollCall?: { readonly stream: LengthPrefixedStream; readonly answeredAtMs: number } | undefined
 }
 
 const neighbourCount = 8
@@ -36,23 +36,23 @@ const syncEveryMs = 60_000
 const timeoutMs = 120_000
 
 /** The few emulated members that have real connections to the real peer. */
-export class Neighbours {
+export class EmulatedNeighbours {
   /** The announcements of the real peer, in order. */
   readonly heard: Announcement[]
   /** Counters of messages, syncs and redials. `relayed` is the highest sequence number of a sent message that the real peer has forwarded. */
   readonly counts = { sent: 0, relayed: 0, syncs: 0, emptySyncs: 0, redials: 0 }
-  readonly #init: NeighboursInit
+  readonly #init: EmulatedNeighboursInit
   readonly #topic: string
   readonly #neighbours: Neighbour[] = []
-  readonly #roster = new Map<string, Published>()
+  readonly #roster = new Map<string, PublishedAnnouncement>()
   /** The sequence number of each sent message that the real peer has not forwarded yet. */
   readonly #unrelayed = new Map<string, number>()
   #timers: NodeJS.Timeout[] = []
   #realEnvelope: Uint8Array | undefined
-  #realHello: Hello | undefined
+  #realHello: CrowdSyncHello | undefined
   #digests: Record<'whole' | 'buckets', string[]> | undefined
 
-  constructor(init: NeighboursInit) {
+  constructor(init: EmulatedNeighboursInit) {
     this.#init = init
     this.#topic = init.modules.announcementTopicName(init.realPeer.network)
     this.heard = [init.realPeer]
@@ -74,7 +74,7 @@ export class Neighbours {
   }
 
   async connect(): Promise<void> {
-    for (const member of this.#init.members.slice(0, neighbourCount)) await this.#start(member)
+    for (const member of this.#init.members.slice(0, neighbourCount)) await this.#startNeighbour(member)
     // A starting or overloaded peer may refuse a dial or a sync. The timers below retry both.
     const dial = () => this.#dial().catch(() => undefined)
     await dial()
@@ -90,30 +90,30 @@ export class Neighbours {
   }
 
   /** Gossips an announcement to the real peer, and also offers it in all later syncs. */
-  send(published: Published): void {
+  send(published: PublishedAnnouncement): void {
     this.#record(published)
-    this.#unrelayed.set(toTag(published.message), ++this.counts.sent)
+    this.#unrelayed.set(toMessageKey(published.message), ++this.counts.sent)
     const senders = this.#neighbours.slice(0, senderCount)
     // Rotate the order of the senders, so that each is the first equally often.
     this.#gossip([...senders.splice(this.counts.sent % senderCount), ...senders], published.message)
   }
 
   /** Gossips an announcement of a member that the real peer does not know, which makes that peer start a sync. */
-  async provokeSync(): Promise<void> {
+  async triggerSync(): Promise<void> {
     const { modules, published } = this.#init
     const key = await generateKeyPair('Ed25519')
-    const statement = { ...(published[0] as Published).statement, peer: key.publicKey.toString() }
+    const statement = { ...(published[0] as PublishedAnnouncement).statement, peer: key.publicKey.toString() }
     const envelope = await modules.sealAnnouncement(statement, key)
     this.#gossip(this.#neighbours.slice(0, 1), modules.shortenEnvelope(envelope, envelope))
   }
 
   /** Begins a sync, and returns the peer's hello. */
-  async exchangeHellos(): Promise<Hello> {
+  async exchangeHellos(): Promise<CrowdSyncHello> {
     const { modules } = this.#init
     const neighbour = this.#neighbours.findLast(({ connection }) => connection?.status === 'open')
     if (neighbour?.connection === undefined) throw new Error('the peer has closed all connections')
     const stream = await neighbour.connection.newStream(modules.syncProtocol)
-    const frames = new modules.Frames(stream, timeoutMs, AbortSignal.timeout(timeoutMs))
+    const frames = new modules.SyncMessageStream(stream, timeoutMs, AbortSignal.timeout(timeoutMs))
     try {
       await frames.send(this.#createHello(neighbour, this.#computeDigests().whole))
       return this.#receiveHello(await frames.receive())
@@ -122,7 +122,7 @@ export class Neighbours {
     }
   }
 
-  async #start({ identity, peer }: Member): Promise<void> {
+  async #startNeighbour({ identity, peer }: EmulatedMember): Promise<void> {
     const { modules } = this.#init
     const options = { listen: [], topics: [this.#topic], sameMachine: true, connectionGater: {}, links: true }
     const node = await modules.createNode({ ...options, identity })
@@ -149,7 +149,7 @@ export class Neighbours {
     }
   }
 
-  #record(published: Published): void {
+  #record(published: PublishedAnnouncement): void {
     const entry = { ...published, silentMs: 0, receivedAtMs: Date.now(), admission: { by: 'certificate' } }
     this.#roster.set(published.statement.peer, entry)
     this.#digests = undefined
@@ -164,17 +164,17 @@ export class Neighbours {
 
   #receiveGossip(plain: Uint8Array): void {
     const { modules } = this.#init
-    const tag = toTag(plain)
+    const tag = toMessageKey(plain)
     this.counts.relayed = Math.max(this.counts.relayed, this.#unrelayed.get(tag) ?? 0)
     if (!this.#unrelayed.delete(tag) && modules.claimedSignerOf(plain) === this.real.peer)
-      this.#hear(modules.completeEnvelope(plain, () => this.#realEnvelope))
+      this.#recordRealAnnouncement(modules.completeEnvelope(plain, () => this.#realEnvelope))
   }
 
-  #hear(envelope: Uint8Array | undefined): void {
+  #recordRealAnnouncement(envelope: Uint8Array | undefined): void {
     const statement = envelope && this.#init.modules.readStoredAnnouncement(envelope)
     if (statement?.peer !== this.real.peer) return
     this.#realEnvelope = envelope
-    if (!isNewer(statement, this.real)) return
+    if (!isNewerAnnouncement(statement, this.real)) return
     this.heard.push(statement)
     this.#digests = undefined
   }
@@ -182,15 +182,17 @@ export class Neighbours {
   #computeDigests(): Record<'whole' | 'buckets', string[]> {
     if (this.#digests !== undefined) return this.#digests
     const { modules } = this.#init
-    const stamps = [...this.#roster.values(), { statement: this.real, silentMs: 0 }].map(each => modules.stampOf(each))
-    const buckets = modules.digestOf(stamps, modules.bucketCountFor(stamps.length))
-    return (this.#digests = { whole: modules.digestOf(stamps, 1), buckets })
+    const stamps = [...this.#roster.values(), { statement: this.real, silentMs: 0 }].map(each =>
+      modules.toRosterStamp(each)
+    )
+    const buckets = modules.computeRosterDigest(stamps, modules.computeRosterBucketCount(stamps.length))
+    return (this.#digests = { whole: modules.computeRosterDigest(stamps, 1), buckets })
   }
 
-  #receiveHello(message: object | undefined): Hello {
+  #receiveHello(message: object | undefined): CrowdSyncHello {
     if (message === undefined) throw new Error('the peer has ended a sync without a hello')
-    this.#realHello = message as Hello
-    this.#hear(this.#realHello.announcements[0])
+    this.#realHello = message as CrowdSyncHello
+    this.#recordRealAnnouncement(this.#realHello.announcements[0])
     return this.#realHello
   }
 
@@ -203,13 +205,17 @@ export class Neighbours {
 
   async #serveSync(neighbour: Neighbour, stream: Stream): Promise<void> {
     const { modules } = this.#init
-    const frames = new modules.Frames(stream, timeoutMs, AbortSignal.timeout(timeoutMs))
+    const frames = new modules.SyncMessageStream(stream, timeoutMs, AbortSignal.timeout(timeoutMs))
     const [hash] = this.#receiveHello(await frames.receive()).digest
     const differs = hash !== this.#computeDigests().whole[0]
     await frames.send(this.#createHello(neighbour, differs ? this.#computeDigests().buckets : []))
     let sentCount = 0
     for (let request = await frames.receive(); request?.type === 'compare'; request = await frames.receive()) {
-      const response = modules.differencesFor({ passedOn: () => [...this.#roster.values()] }, request, this.real.peer)
+      const response = modules.buildDifferencesResponse(
+        { passedOn: () => [...this.#roster.values()] },
+        request,
+        this.real.peer
+      )
       sentCount += response.announcements.length
       await frames.send(response)
     }
@@ -239,6 +245,6 @@ export class Neighbours {
 }
 
 /** Returns a key that identifies a gossip message: its last bytes, which belong to the signature. */
-function toTag(message: Uint8Array): string {
+function toMessageKey(message: Uint8Array): string {
   return Buffer.from(message.subarray(-12)).toString('latin1')
 }

@@ -3,16 +3,16 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { setImmediate as nextTurn, setTimeout as wait } from 'node:timers/promises'
 import { invariant } from '@instar/core'
-import type { Build } from '../other-build.js'
-import type { Usage } from '../probe/probe.js'
-import { loadBuildModules } from './build-modules.js'
-import { createIssuer } from './credentials.js'
-import { Crowd, toContent, type Published } from './crowd.js'
-import { Neighbours } from './neighbours.js'
-import { RealPeer, tryCall } from './real-peer.js'
+import type { InstarBuild } from '../other-build.js'
+import type { PeerResourceUsage } from '../probe/probe.js'
+import { loadBuildInternals } from './build-modules.js'
+import { createMemberCredentialIssuer } from './credentials.js'
+import { EmulatedMemberCrowd, toAnnouncementContent, type PublishedAnnouncement } from './crowd.js'
+import { EmulatedNeighbours } from './neighbours.js'
+import { MeasuredPeer, tryServiceCall } from './real-peer.js'
 
-export interface PlayedNetworkInit {
-  readonly build: Build
+export interface EmulatedNetworkInit {
+  readonly build: InstarBuild
   readonly memberCount: number
   readonly signal: AbortSignal
   /** The path prefix of the CPU profile files. Without it, the peer is not profiled. */
@@ -20,9 +20,9 @@ export interface PlayedNetworkInit {
 }
 
 /** The resources that the real peer used for some work, in seconds and megabytes. `memory` is its resident size when the work ended. */
-export type Cost = Readonly<Record<'time' | 'cpu' | 'received' | 'sent' | 'memory', number>>
+export type PeerResourceCost = Readonly<Record<'time' | 'cpu' | 'received' | 'sent' | 'memory', number>>
 
-const patience = { ms: 120_000, msPerMember: 30 }
+const waitTimeout = { ms: 120_000, msPerMember: 30 }
 /** Flow control for replaying announcements. These values stay below the peer's limits for reading and queueing gossip. */
 const replay = { perSecond: 500, windowLength: 1000, stallMs: 15_000 }
 
@@ -30,17 +30,17 @@ const replay = { perSecond: 500, windowLength: 1000, stallMs: 15_000 }
  * Starts a real peer and creates the emulated members, without connecting them, and runs `work`. Afterwards, stops everything and removes
  * the temporary folder.
  */
-export async function withPlayedNetwork<T>(
-  init: PlayedNetworkInit,
-  work: (network: PlayedNetwork) => Promise<T>
+export async function withEmulatedNetwork<T>(
+  init: EmulatedNetworkInit,
+  work: (network: EmulatedNetwork) => Promise<T>
 ): Promise<T> {
   const directory = await mkdtemp(join(tmpdir(), 'instar-'))
-  let peer: RealPeer | undefined
-  let network: PlayedNetwork | undefined
+  let peer: MeasuredPeer | undefined
+  let network: EmulatedNetwork | undefined
   try {
-    peer = await RealPeer.create(init.build, directory, init.profilePrefix !== undefined)
+    peer = await MeasuredPeer.create(init.build, directory, init.profilePrefix !== undefined)
     await startServing(peer, init)
-    network = await createPlayedNetwork(init, peer)
+    network = await createEmulatedNetwork(init, peer)
     return await work(network)
   } finally {
     await network?.neighbours.disconnect()
@@ -50,14 +50,19 @@ export async function withPlayedNetwork<T>(
 }
 
 /** One real peer among many emulated members. */
-export class PlayedNetwork {
-  readonly init: PlayedNetworkInit
-  readonly peer: RealPeer
-  readonly crowd: Crowd
-  readonly neighbours: Neighbours
+export class EmulatedNetwork {
+  readonly init: EmulatedNetworkInit
+  readonly peer: MeasuredPeer
+  readonly crowd: EmulatedMemberCrowd
+  readonly neighbours: EmulatedNeighbours
   #nextSendMs = 0
 
-  constructor(init: PlayedNetworkInit, peer: RealPeer, crowd: Crowd, neighbours: Neighbours) {
+  constructor(
+    init: EmulatedNetworkInit,
+    peer: MeasuredPeer,
+    crowd: EmulatedMemberCrowd,
+    neighbours: EmulatedNeighbours
+  ) {
     this.init = init
     this.peer = peer
     this.crowd = crowd
@@ -65,16 +70,16 @@ export class PlayedNetwork {
   }
 
   /** Runs `work`, and returns the resources that the peer used for it. If profiling is on, saves the CPU profile under `name`. */
-  async measure(name: string, work: () => Promise<unknown>): Promise<Cost> {
+  async measure(name: string, work: () => Promise<unknown>): Promise<PeerResourceCost> {
     if (this.init.profilePrefix !== undefined) await this.peer.probe.takeProfile()
-    const before = await this.peer.probe.usage()
+    const before = await this.peer.probe.fetchUsage()
     const startMs = performance.now()
     await work()
     return this.#endMeasurement(name, startMs, before)
   }
 
   /** Restarts the peer with its neighbours disconnected. Returns the resources that the peer used until its service responded. */
-  async measureRestart(): Promise<Cost> {
+  async measureRestart(): Promise<PeerResourceCost> {
     await this.peer.stop()
     await this.neighbours.disconnect()
     const startMs = performance.now()
@@ -83,7 +88,7 @@ export class PlayedNetwork {
   }
 
   /** Gossips announcements as fast as the real peer forwards them, up to a rate limit. */
-  async replay(published: readonly Published[]): Promise<void> {
+  async replayAnnouncements(published: readonly PublishedAnnouncement[]): Promise<void> {
     const { counts } = this.neighbours
     for (const each of published) {
       // The peer does not forward an announcement that it has already received in a sync. So the send window can stay full for ever, and is
@@ -95,7 +100,7 @@ export class PlayedNetwork {
   }
 
   /** Gossips an announcement at the fixed rate `perSecond`, even if the real peer cannot keep up. */
-  async sendPaced(published: Published, perSecond: number): Promise<void> {
+  async sendPaced(published: PublishedAnnouncement, perSecond: number): Promise<void> {
     const catchUpMs = 250
     this.#nextSendMs = Math.max(this.#nextSendMs, performance.now() - catchUpMs) + 1000 / perSecond
     const earlyMs = this.#nextSendMs - performance.now()
@@ -116,22 +121,23 @@ export class PlayedNetwork {
   }
 
   /** Polls a condition, and returns whether it became true before the timeout. @throws Error if the peer exits */
-  poll(holds: () => boolean | Promise<boolean>, timeoutMs: number, everyMs?: number): Promise<boolean> {
-    return pollWhileRunning(this.peer, this.init.signal, holds, timeoutMs, everyMs)
+  poll(condition: () => boolean | Promise<boolean>, timeoutMs: number, everyMs?: number): Promise<boolean> {
+    return pollWhileRunning(this.peer, this.init.signal, condition, timeoutMs, everyMs)
   }
 
   /** Like `poll`, but throws if the condition does not become true in time. */
-  async until(what: string, holds: () => boolean | Promise<boolean>, everyMs?: number): Promise<void> {
-    if (!(await this.poll(holds, toPatienceMs(this.init), everyMs))) throw new Error(`gave up waiting until ${what}`)
+  async waitUntil(what: string, condition: () => boolean | Promise<boolean>, everyMs?: number): Promise<void> {
+    if (!(await this.poll(condition, computeWaitTimeoutMs(this.init), everyMs)))
+      throw new Error(`gave up waiting until ${what}`)
   }
 
-  async #endMeasurement(name: string, startMs: number, before?: Usage): Promise<Cost> {
+  async #endMeasurement(name: string, startMs: number, before?: PeerResourceUsage): Promise<PeerResourceCost> {
     const time = (performance.now() - startMs) / 1000
-    const after = await this.peer.probe.usage()
+    const after = await this.peer.probe.fetchUsage()
     const { profilePrefix } = this.init
     if (profilePrefix !== undefined)
       await writeFile(`${profilePrefix}-${name}.cpuprofile`, await this.peer.probe.takeProfile())
-    const used = (key: keyof Usage): number => after[key] - (before?.[key] ?? 0)
+    const used = (key: keyof PeerResourceUsage): number => after[key] - (before?.[key] ?? 0)
     return {
       time,
       cpu: used('cpuMs') / 1000,
@@ -142,42 +148,50 @@ export class PlayedNetwork {
   }
 }
 
-async function createPlayedNetwork(init: PlayedNetworkInit, peer: RealPeer): Promise<PlayedNetwork> {
-  const modules = await loadBuildModules(init.build.clone)
-  const issue = await createIssuer(modules, await peer.run('ticket'), peer.identity)
-  const { announcements } = JSON.parse(await peer.get('announcements')) as { announcements: [{ envelope: string }] }
+async function createEmulatedNetwork(init: EmulatedNetworkInit, peer: MeasuredPeer): Promise<EmulatedNetwork> {
+  const modules = await loadBuildInternals(init.build.clone)
+  const issue = await createMemberCredentialIssuer(modules, await peer.runCommand('ticket'), peer.identity)
+  const { announcements } = JSON.parse(await peer.fetchControlApi('announcements')) as {
+    announcements: [{ envelope: string }]
+  }
   const realPeer = modules.readStoredAnnouncement(Buffer.from(announcements[0].envelope, 'base64'))
   invariant(realPeer?.served !== undefined, 'the peer has announced that it serves')
-  const crowd = new Crowd(modules, realPeer.network)
-  const published: Published[] = []
+  const crowd = new EmulatedMemberCrowd(modules, realPeer.network)
+  const published: PublishedAnnouncement[] = []
   while (crowd.members.length < init.memberCount) {
     init.signal.throwIfAborted()
-    crowd.add(await issue(), toContent(realPeer))
+    crowd.add(await issue(), toAnnouncementContent(realPeer))
     published.push(...(await crowd.advance()))
   }
-  const neighbours = new Neighbours({ modules, members: crowd.members, published, realPeer, address: peer.address })
-  return new PlayedNetwork(init, peer, crowd, neighbours)
+  const neighbours = new EmulatedNeighbours({
+    modules,
+    members: crowd.members,
+    published,
+    realPeer,
+    address: peer.address
+  })
+  return new EmulatedNetwork(init, peer, crowd, neighbours)
 }
 
-function toPatienceMs({ memberCount }: PlayedNetworkInit): number {
-  return patience.ms + patience.msPerMember * memberCount
+function computeWaitTimeoutMs({ memberCount }: EmulatedNetworkInit): number {
+  return waitTimeout.ms + waitTimeout.msPerMember * memberCount
 }
 
-async function startServing(peer: RealPeer, init: PlayedNetworkInit): Promise<void> {
+async function startServing(peer: MeasuredPeer, init: EmulatedNetworkInit): Promise<void> {
   peer.start()
-  if (!(await pollWhileRunning(peer, init.signal, () => tryCall(peer.httpPort), toPatienceMs(init))))
+  if (!(await pollWhileRunning(peer, init.signal, () => tryServiceCall(peer.httpPort), computeWaitTimeoutMs(init))))
     throw new Error('the service of the peer does not respond')
 }
 
 async function pollWhileRunning(
-  peer: RealPeer,
+  peer: MeasuredPeer,
   signal: AbortSignal,
-  holds: () => boolean | Promise<boolean>,
+  condition: () => boolean | Promise<boolean>,
   timeoutMs: number,
   everyMs = 25
 ): Promise<boolean> {
   const endMs = performance.now() + timeoutMs
-  while (!(await holds())) {
+  while (!(await condition())) {
     peer.assertRunning()
     if (performance.now() > endMs) return false
     await wait(everyMs, undefined, { signal })

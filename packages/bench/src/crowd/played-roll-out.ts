@@ -5,19 +5,19 @@
 import {
   chainIdPrefixLength,
   comparePhases,
-  defined,
+  computeRollOutPosition,
+  formatShortPeerIds,
   invariant,
-  namePeers,
-  placeOf,
+  omitUndefined,
   sortIntoWaves,
   type AnnouncementContent,
   type Phase,
   type VersionRef
 } from '@instar/core'
-import type { Crowd, Member, Published } from './crowd.js'
+import type { EmulatedMember, EmulatedMemberCrowd, PublishedAnnouncement } from './crowd.js'
 
-export interface PlayedRollOutInit {
-  readonly crowd: Crowd
+export interface EmulatedRollOutInit {
+  readonly crowd: EmulatedMemberCrowd
   /** The states of a real peer during a patch from version 1 to version 2, up to its commit. */
   readonly recording: readonly AnnouncementContent[]
   readonly from: VersionRef
@@ -38,25 +38,25 @@ const passedShare = 0.8
 const waitsForMax = 3
 
 /** Moves the emulated members through one roll-out. */
-export class PlayedRollOut {
+export class EmulatedRollOut {
   /** The index of the real peer's wave. */
   readonly realWave: number
-  readonly #init: PlayedRollOutInit
-  readonly #waves: ReadonlyArray<readonly Member[]>
+  readonly #init: EmulatedRollOutInit
+  readonly #waves: ReadonlyArray<readonly EmulatedMember[]>
   readonly #untilReady: readonly AnnouncementContent[]
   readonly #fromSwitch: readonly AnnouncementContent[]
   readonly #startMs: number
   readonly #startWallMs = Date.now()
   /** For each member, the start time of each upgrade step that it has announced. */
-  readonly #stepsMs = new Map<Member, number[]>()
+  readonly #stepsMs = new Map<EmulatedMember, number[]>()
   /** The members that are ready to upgrade, each with the index of its wave. */
-  readonly #waiting = new Map<Member, number>()
+  readonly #waiting = new Map<EmulatedMember, number>()
   readonly #committed = new Set<string>()
   #wave = -1
   #begunCount = 0
   #waitingState: AnnouncementContent
 
-  constructor(init: PlayedRollOutInit) {
+  constructor(init: EmulatedRollOutInit) {
     const { crowd, recording, to, realPeer } = init
     this.#init = init
     this.#startMs = crowd.clock.nowMs
@@ -71,9 +71,9 @@ export class PlayedRollOut {
     )
     this.#waitingState = { ...switching, steps: switching.steps?.replace(/ u\d+$/, '') }
 
-    for (const member of crowd.members) member.place = placeOf(member.peer, to.chainId)
+    for (const member of crowd.members) member.place = computeRollOutPosition(member.peer, to.chainId)
     const line = [...crowd.members, undefined].map(member => {
-      const { peer, place } = member ?? { peer: realPeer, place: placeOf(realPeer, to.chainId) }
+      const { peer, place } = member ?? { peer: realPeer, place: computeRollOutPosition(realPeer, to.chainId) }
       return { member, peer, place, labels: {}, groups: [], status: 'waiting' as const }
     })
     const waves = sortIntoWaves([{ type: 'waves' }], line)
@@ -83,9 +83,9 @@ export class PlayedRollOut {
     for (const [index, wave] of this.#waves.entries())
       for (const member of wave)
         this.#afterGossip(() =>
-          this.#walk(member, this.#untilReady, () => {
+          this.#playStates(member, this.#untilReady, () => {
             this.#waiting.set(member, index)
-            this.#decide(member)
+            this.#upgradeOrWait(member)
           })
         )
   }
@@ -105,7 +105,7 @@ export class PlayedRollOut {
   }
 
   /** Advances the virtual clock to the next events, and returns their announcements. */
-  async advance(): Promise<Published[]> {
+  async advance(): Promise<PublishedAnnouncement[]> {
     const { crowd, to } = this.#init
     const published = await crowd.advance()
     for (const { statement } of published) if (statement.floor === to.version) this.#committed.add(statement.peer)
@@ -115,9 +115,9 @@ export class PlayedRollOut {
 
   /** Makes the first emulated member of the first wave roll back, after `delayMs` of virtual time. */
   failFirstMember(delayMs: number): void {
-    const [member] = this.#waves.flat() as [Member]
+    const [member] = this.#waves.flat() as [EmulatedMember]
     const versions = [{ ...this.#shortRef(), phase: 'rolledBack' as const, reason: 'it crashed' }]
-    this.#init.crowd.clock.after(delayMs, () => this.#enter(member, { ...this.#waitingState, versions }))
+    this.#init.crowd.clock.after(delayMs, () => this.#enterState(member, { ...this.#waitingState, versions }))
   }
 
   #maybeBeginWaves(): void {
@@ -125,45 +125,48 @@ export class PlayedRollOut {
       this.#begunCount += this.#waves[++this.#wave]?.length ?? 0
       const begun = this.#waves.slice(0, this.#wave + 1).flat()
       const awaited = begun.map(({ peer }) => peer).filter(peer => !this.#committed.has(peer))
-      const reason = `wave ${this.#wave + 1} waits for ${namePeers(awaited)}`
+      const reason = `wave ${this.#wave + 1} waits for ${formatShortPeerIds(awaited)}`
       const wait = { kind: 'peers' as const, for: awaited.slice(0, waitsForMax) }
       this.#waitingState = {
         ...this.#waitingState,
         versions: [{ ...this.#shortRef(), phase: 'waiting', reason, wait }]
       }
-      for (const member of this.#waiting.keys()) this.#afterGossip(() => this.#decide(member))
+      for (const member of this.#waiting.keys()) this.#afterGossip(() => this.#upgradeOrWait(member))
     }
   }
 
-  #decide(member: Member): void {
+  #upgradeOrWait(member: EmulatedMember): void {
     const wave = this.#waiting.get(member)
     if (wave === undefined) return
-    if (wave > this.#wave || this.#init.isHeld === true) return this.#enter(member, this.#waitingState)
+    if (wave > this.#wave || this.#init.isHeld === true) return this.#enterState(member, this.#waitingState)
     this.#waiting.delete(member)
-    this.#walk(member, this.#fromSwitch)
+    this.#playStates(member, this.#fromSwitch)
   }
 
-  #walk(member: Member, [state, ...rest]: readonly AnnouncementContent[], onEnd?: () => void): void {
+  #playStates(member: EmulatedMember, [state, ...rest]: readonly AnnouncementContent[], onEnd?: () => void): void {
     if (state === undefined) return onEnd?.()
-    this.#enter(member, state)
+    this.#enterState(member, state)
     const phase = phaseOf(state)
     const lastsMs = phase === 'trial' ? trialMs : (phaseMs[phase] ?? 0) * (0.5 + Math.random())
     const isEndOfPhase = rest[0] === undefined || phaseOf(rest[0]) !== phase
-    this.#init.crowd.clock.after(isEndOfPhase ? lastsMs : 0, () => this.#walk(member, rest, onEnd))
+    this.#init.crowd.clock.after(isEndOfPhase ? lastsMs : 0, () => this.#playStates(member, rest, onEnd))
   }
 
   /**
    * Sets a member's state, and gives its upgrade steps individual, slightly random timestamps. Identical timestamps at all members would
    * compress better than real ones.
    */
-  #enter(member: Member, state: AnnouncementContent): void {
+  #enterState(member: EmulatedMember, state: AnnouncementContent): void {
     const times = this.#stepsMs.get(member) ?? []
     this.#stepsMs.set(member, times)
-    const words = (state.steps?.split(' ').slice(1) ?? []).map((word, i) => {
+    const stepTexts = (state.steps?.split(' ').slice(1) ?? []).map((word, i) => {
       const atMs = (times[i] ??= this.#startWallMs + this.elapsedMs + Math.floor(20 * Math.random()))
       return `${word[0]}${Math.max(0, atMs - (times[i - 1] ?? 0))}`
     })
-    member.setState({ ...state, ...defined({ steps: state.steps && [this.#init.to.version, ...words].join(' ') }) })
+    member.setState({
+      ...state,
+      ...omitUndefined({ steps: state.steps && [this.#init.to.version, ...stepTexts].join(' ') })
+    })
   }
 
   #afterGossip(task: () => void): void {
@@ -187,7 +190,7 @@ export class PlayedRollOut {
       newest: toVersion(newest),
       versions: versions.map(each => ({ ...each, ...toRef(each.version) })),
       ...(served && { served: [1, toVersion(served[1])] }),
-      ...defined({ untested: untested && toVersion(untested) })
+      ...omitUndefined({ untested: untested && toVersion(untested) })
     }
   }
 }

@@ -7,33 +7,33 @@ import { promisify } from 'node:util'
 import type { PeerStatus } from '@instar/local-network'
 import { privateKeyFromProtobuf } from '@libp2p/crypto/keys'
 import type { PrivateKey } from '@libp2p/interface'
-import type { Build } from '../other-build.js'
-import { getText, Probe } from '../probe/probe.js'
+import type { InstarBuild } from '../other-build.js'
+import { httpGetText, PeerUsageProbe } from '../probe/probe.js'
 
 /**
  * The one real peer that the crowd benchmark measures. Unlike a `LocalPeer`, it prints no JSON for each announcement, and its start has no
  * timeout.
  */
-export class RealPeer {
-  readonly probe: Probe
+export class MeasuredPeer {
+  readonly probe: PeerUsageProbe
   readonly httpPort: number
-  readonly #build: Build
+  readonly #build: InstarBuild
   readonly #directory: string
   readonly #listen: string
   #child: ChildProcess | undefined
 
-  private constructor(build: Build, directory: string, [port = 0, httpPort = 0]: number[], isProfiled: boolean) {
+  private constructor(build: InstarBuild, directory: string, [port = 0, httpPort = 0]: number[], isProfiled: boolean) {
     this.#build = build
     this.#directory = directory
     this.#listen = `/ip4/127.0.0.1/tcp/${port}`
     this.httpPort = httpPort
-    this.probe = new Probe({ socketPath: this.#path('probe.sock'), port, isProfiled })
+    this.probe = new PeerUsageProbe({ socketPath: this.#path('probe.sock'), port, isProfiled })
   }
 
   /** Creates a network in an empty folder, but does not start its peer. */
-  static async create(build: Build, directory: string, isProfiled: boolean): Promise<RealPeer> {
-    const peer = new RealPeer(build, directory, await findFreePorts(2), isProfiled)
-    await peer.run('network', 'create', '--class', build.fixture('store'), '--no-passphrase')
+  static async create(build: InstarBuild, directory: string, isProfiled: boolean): Promise<MeasuredPeer> {
+    const peer = new MeasuredPeer(build, directory, await findFreePorts(2), isProfiled)
+    await peer.runCommand('network', 'create', '--class', build.fixture('store'), '--no-passphrase')
     return peer
   }
 
@@ -48,7 +48,7 @@ export class RealPeer {
   start(): void {
     const output = openSync(this.#path('output'), 'a')
     const options = ['--data', this.#path('peer'), '--listen', this.#listen, '--http', `127.0.0.1:${this.httpPort}`]
-    this.#child = spawn(process.execPath, [this.#build.instarPath, 'peer', 'start', ...options], {
+    this.#child = spawn(process.execPath, [this.#build.instarExecutablePath, 'peer', 'start', ...options], {
       env: { ...process.env, ...this.probe.env },
       stdio: ['ignore', output, output]
     }).on('exit', () => (this.#child = undefined))
@@ -66,20 +66,20 @@ export class RealPeer {
   }
 
   /** Runs an `instar` command with the network's keys, and returns its output. @throws Error if the command fails */
-  async run(...words: readonly string[]): Promise<string> {
-    const args = [this.#build.instarPath, ...words, '--data', 'peer', '--keys', 'keys']
+  async runCommand(...commandArgs: readonly string[]): Promise<string> {
+    const args = [this.#build.instarExecutablePath, ...commandArgs, '--data', 'peer', '--keys', 'keys']
     // Run in the network's folder, because `instar release` writes its proposal to the working directory.
     return (await promisify(execFile)(process.execPath, args, { cwd: this.#directory })).stdout.trim()
   }
 
   /** Sends a GET request to the peer's control API, and returns the body of the response. */
-  get(path: string): Promise<string> {
+  fetchControlApi(path: string): Promise<string> {
     const [name = '', value] = readFileSync(this.#path('peer/control.auth'), 'utf8').trim().split(': ')
-    return getText({ socketPath: this.#path('peer/control.sock'), path: `/v1/${path}`, headers: { [name]: value } })
+    return httpGetText({ socketPath: this.#path('peer/control.sock'), path: `/v1/${path}`, headers: { [name]: value } })
   }
 
   async status(): Promise<PeerStatus> {
-    return JSON.parse(await this.get('status')) as PeerStatus
+    return JSON.parse(await this.fetchControlApi('status')) as PeerStatus
   }
 
   #path(name: string): string {
@@ -88,8 +88,8 @@ export class RealPeer {
 }
 
 /** Calls the service once. Returns whether the call has succeeded. */
-export function tryCall(port: number): Promise<boolean> {
-  return getText({ host: '127.0.0.1', port, path: '/read?args=[0]' }).then(
+export function tryServiceCall(port: number): Promise<boolean> {
+  return httpGetText({ host: '127.0.0.1', port, path: '/read?args=[0]' }).then(
     () => true,
     () => false
   )

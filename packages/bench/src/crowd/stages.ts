@@ -1,14 +1,19 @@
 import { setTimeout as wait } from 'node:timers/promises'
 import type { AnnouncementContent } from '@instar/core'
 import { median } from '../measurement/statistics.js'
-import { endedChildrenMs } from '../processes/usage.js'
-import { Worker } from '../processes/worker.js'
-import { toContent, type Published } from './crowd.js'
-import { withPlayedNetwork, type Cost, type PlayedNetwork, type PlayedNetworkInit } from './played-network.js'
-import { PlayedRollOut } from './played-roll-out.js'
+import { readExitedChildrenCpuMs } from '../processes/usage.js'
+import { WorkerProcess } from '../processes/worker.js'
+import { toAnnouncementContent, type PublishedAnnouncement } from './crowd.js'
+import {
+  withEmulatedNetwork,
+  type EmulatedNetwork,
+  type EmulatedNetworkInit,
+  type PeerResourceCost
+} from './played-network.js'
+import { EmulatedRollOut } from './played-roll-out.js'
 
-export type CallerRequest = { readonly port: number } | 'stop'
-export type CallerResult = Readonly<Record<'slowestMs' | 'failedCount', number>>
+export type CallerWorkerRequest = { readonly port: number } | 'stop'
+export type CallerWorkerResult = Readonly<Record<'slowestMs' | 'failedCount', number>>
 
 interface StageOptions {
   readonly recording: readonly AnnouncementContent[]
@@ -16,16 +21,16 @@ interface StageOptions {
 }
 
 /** One stage of the crowd benchmark, such as `join` or `release`. `run` returns one value for each metric in `units`. */
-export interface Stage<Metric extends string = string> {
+export interface CrowdStage<Metric extends string = string> {
   readonly name: string
   readonly units: Readonly<Record<Metric, string>>
-  run(network: PlayedNetwork, options: StageOptions): Promise<Readonly<Record<NoInfer<Metric>, number>>>
+  run(network: EmulatedNetwork, options: StageOptions): Promise<Readonly<Record<NoInfer<Metric>, number>>>
 }
 
-const defineStage = <Metric extends string>(stage: Stage<Metric>): Stage => stage
+const defineStage = <Metric extends string>(stage: CrowdStage<Metric>): CrowdStage => stage
 
 /** The stages in the order in which they run. `burst` must be the last, because it leaves a paused roll-out behind. */
-export const stages: readonly Stage[] = [
+export const crowdStages: readonly CrowdStage[] = [
   defineStage({ name: 'join', units: { cpu: 's', time: 's', received: 'MB', memory: 'MB' }, run: measureJoin }),
   defineStage({ name: 'idle', units: { cpu: '% of a core', sent: 'MB/day', memory: 'MB' }, run: measureIdle }),
   defineStage({
@@ -82,13 +87,13 @@ const minuteMs = 60_000
  * Records the states that a real peer announces during a patch. The network has only four other members, so that the peer announces every
  * state and skips none.
  */
-export function recordPatch({ build, signal }: PlayedNetworkInit): Promise<AnnouncementContent[]> {
-  return withPlayedNetwork({ build, signal, memberCount: 4 }, async network => {
+export function recordPeerStatesDuringPatch({ build, signal }: EmulatedNetworkInit): Promise<AnnouncementContent[]> {
+  return withEmulatedNetwork({ build, signal, memberCount: 4 }, async network => {
     const { neighbours } = network
     await measureJoin(network)
     await publishPatch(network, '--schedule', 'eager', '--stable', '1s')
-    await network.until('the peer has committed a patch', () => neighbours.real.floor === 2)
-    return neighbours.heard.filter(({ newest }) => newest === 2).map(toContent)
+    await network.waitUntil('the peer has committed a patch', () => neighbours.real.floor === 2)
+    return neighbours.heard.filter(({ newest }) => newest === 2).map(toAnnouncementContent)
   })
 }
 
@@ -96,15 +101,15 @@ export function recordPatch({ build, signal }: PlayedNetworkInit): Promise<Annou
  * Measures the peer until it knows all members. The benchmark keeps triggering syncs, because Instar 0.4.0 would otherwise fetch only one
  * page of members per minute.
  */
-async function measureJoin(network: PlayedNetwork) {
+async function measureJoin(network: EmulatedNetwork) {
   const { neighbours, peer, init } = network
   const { counts } = neighbours
   const cost = await network.measure('join', async () => {
     await neighbours.connect()
     let checkedCount = 0
-    await network.until('the peer knows all members', async () => {
+    await network.waitUntil('the peer knows all members', async () => {
       const { syncs } = counts
-      await neighbours.provokeSync()
+      await neighbours.triggerSync()
       const hasSynced = await network.poll(() => counts.syncs > syncs, 3000)
       // A status request adds to the measured processor time, so send one only when the syncs bring no more members.
       if (hasSynced && counts.emptySyncs === checkedCount) return false
@@ -112,39 +117,39 @@ async function measureJoin(network: PlayedNetwork) {
       return (await peer.status()).peerCounts.admitted === init.memberCount
     })
   })
-  await network.until('the peer gossips', () => neighbours.isListening)
+  await network.waitUntil('the peer gossips', () => neighbours.isListening)
   return cost
 }
 
-async function measureIdle(network: PlayedNetwork, { quick }: StageOptions) {
+async function measureIdle(network: EmulatedNetwork, { quick }: StageOptions) {
   const rest = (ms: number) => wait(quick ? ms / 20 : ms, undefined, { signal: network.init.signal })
   await rest(minuteMs / 4)
   const { cpu, sent, time, memory } = await network.measure('idle', () => rest(minuteMs))
   return { cpu: (100 * cpu) / time, sent: (86_400 * sent) / time, memory }
 }
 
-async function measureRelease(network: PlayedNetwork, { recording, quick }: StageOptions) {
+async function measureRelease(network: EmulatedNetwork, { recording, quick }: StageOptions) {
   const { neighbours, peer, crowd } = network
-  const before = { seq: neighbours.real.seq, sent: neighbours.counts.sent, commandsMs: endedChildrenMs() }
+  const before = { seq: neighbours.real.seq, sent: neighbours.counts.sent, commandsMs: readExitedChildrenCpuMs() }
   const from = neighbours.real.running
   const publishing = await network.measure('plan', () => publishPatch(network, ...(quick ? ['--stable', '1s'] : [])))
-  const planMs = endedChildrenMs() - before.commandsMs
+  const planMs = readExitedChildrenCpuMs() - before.commandsMs
   const to = await neighbours.exchangeHellos()
-  const rollOut = new PlayedRollOut({ crowd, recording, from, to, realPeer: neighbours.real.peer })
+  const rollOut = new EmulatedRollOut({ crowd, recording, from, to, realPeer: neighbours.real.peer })
   let isEarly = false
   async function playUntil(committedShare: number): Promise<void> {
     while (crowd.clock.hasTimers && rollOut.committedShare < committedShare) {
-      await network.replay(await rollOut.advance())
+      await network.replayAnnouncements(await rollOut.advance())
       // Detects whether the real peer upgrades before its wave. The emulated waves do not count the real peer, so they may lag one wave
       // behind the real ones.
-      isEarly ||= rollOut.wave < rollOut.realWave - 1 && hasBegun(neighbours.real, to.version)
+      isEarly ||= rollOut.wave < rollOut.realWave - 1 && hasBegunUpgrade(neighbours.real, to.version)
     }
     await network.drain()
   }
   const costs = [publishing]
   const refreshes: number[] = []
   let bodies: string[] = []
-  const refresh = async () => (bodies = await Promise.all(dashboardRequests.map(path => peer.get(path))))
+  const refresh = async () => (bodies = await Promise.all(dashboardRequests.map(path => peer.fetchControlApi(path))))
   for (const [index, share] of refreshAtShares.entries()) {
     costs.push(await network.measure(`release-${index + 1}`, () => playUntil(share)))
     refreshes.push((await network.measure(`dashboard-${index + 1}`, refresh)).cpu)
@@ -153,8 +158,10 @@ async function measureRelease(network: PlayedNetwork, { recording, quick }: Stag
   const trial = await network.measure('release-trial', () =>
     network.poll(() => neighbours.real.floor === to.version, 3 * minuteMs)
   )
-  const isComplete = async () => (JSON.parse(await peer.get('roll-out')) as { outcome: string }).outcome === 'complete'
-  const sum = (key: keyof Cost): number => [...costs, rest, trial].reduce((total, each) => total + each[key], 0)
+  const isComplete = async () =>
+    (JSON.parse(await peer.fetchControlApi('roll-out')) as { outcome: string }).outcome === 'complete'
+  const sum = (key: keyof PeerResourceCost): number =>
+    [...costs, rest, trial].reduce((total, each) => total + each[key], 0)
   return {
     cpu: sum('cpu'),
     received: sum('received'),
@@ -174,19 +181,19 @@ async function measureRelease(network: PlayedNetwork, { recording, quick }: Stag
   }
 }
 
-async function measureRestart(network: PlayedNetwork) {
+async function measureRestart(network: EmulatedNetwork) {
   const { neighbours, peer, init } = network
   const { cpu, time } = await network.measureRestart()
   await network.measure('reconnect', async () => {
     await neighbours.connect()
-    await network.until('the peer gossips', () => neighbours.isListening)
+    await network.waitUntil('the peer gossips', () => neighbours.isListening)
     async function areAllLive(): Promise<boolean> {
       const { admitted, silent } = (await peer.status()).peerCounts
       return admitted === init.memberCount && silent === 0
     }
-    await network.until('the peer finds all members live', areAllLive, 3000)
+    await network.waitUntil('the peer finds all members live', areAllLive, 3000)
   })
-  const { cpuMs, residentBytes } = await peer.probe.usage()
+  const { cpuMs, residentBytes } = await peer.probe.fetchUsage()
   return { cpu, time, 'cpu until all are live': cpuMs / 1000, memory: residentBytes / 1e6 }
 }
 
@@ -194,14 +201,17 @@ async function measureRestart(network: PlayedNetwork) {
  * Measures a burst of announcements: all members become ready to upgrade, and their announcements arrive at a fixed rate. The first
  * member's failure report comes last, without any priority.
  */
-async function measureBurst(network: PlayedNetwork, { recording }: StageOptions) {
+async function measureBurst(network: EmulatedNetwork, { recording }: StageOptions) {
   const { neighbours, peer, init } = network
   const burst = await prepareBurst(network, recording)
   const unrelayedBefore = neighbours.unrelayedCount
   const isPaused = async () => (await peer.status()).versions.some(({ reason }) => reason?.includes('paused'))
-  const caller = new Worker<CallerRequest, CallerResult>(new URL('./caller/main.js', import.meta.url), init.signal)
+  const caller = new WorkerProcess<CallerWorkerRequest, CallerWorkerResult>(
+    new URL('./caller/main.js', import.meta.url),
+    init.signal
+  )
   try {
-    await caller.ask({ port: peer.httpPort })
+    await caller.request({ port: peer.httpPort })
     let [sendingMs, knownMs] = [NaN, NaN]
     const { cpu } = await network.measure('burst', async () => {
       const startMs = performance.now()
@@ -210,7 +220,7 @@ async function measureBurst(network: PlayedNetwork, { recording }: StageOptions)
       if (await network.poll(isPaused, minuteMs, 500)) knownMs = performance.now() - startMs - sendingMs
       await network.drain()
     })
-    const calls = await caller.ask('stop')
+    const calls = await caller.request('stop')
     return {
       cpu,
       rate: (1000 * burst.length) / sendingMs,
@@ -221,16 +231,19 @@ async function measureBurst(network: PlayedNetwork, { recording }: StageOptions)
       'failed calls': calls.failedCount
     }
   } finally {
-    await caller.end()
+    await caller.terminate()
   }
 }
 
-async function prepareBurst(network: PlayedNetwork, recording: StageOptions['recording']): Promise<Published[]> {
+async function prepareBurst(
+  network: EmulatedNetwork,
+  recording: StageOptions['recording']
+): Promise<PublishedAnnouncement[]> {
   const { neighbours, peer, crowd } = network
   const { running: from, peer: realPeer } = neighbours.real
   if (neighbours.real.floor < neighbours.real.newest) throw new Error('the peer has not committed the last release')
   await publishPatch(network)
-  const rollOut = new PlayedRollOut({
+  const rollOut = new EmulatedRollOut({
     crowd,
     recording,
     from,
@@ -240,21 +253,31 @@ async function prepareBurst(network: PlayedNetwork, recording: StageOptions['rec
   })
   if (rollOut.realWave === 0) throw new Error('the real peer has drawn the first place, so run the suite again')
   rollOut.failFirstMember(minuteMs)
-  const burst: Published[] = []
+  const burst: PublishedAnnouncement[] = []
   while (rollOut.elapsedMs < minuteMs) burst.push(...(await rollOut.advance()))
   const isReady = async () => (await peer.status()).versions.some(({ phase }) => phase === 'waiting')
-  await network.until('the peer is ready', isReady, 500)
+  await network.waitUntil('the peer is ready', isReady, 500)
   // In some builds, a member announces twice that it is ready. Keep only its newest announcement, so that all builds get the same burst.
   const failure = burst.splice(-1)
   return [...new Map(burst.map(each => [each.statement.peer, each])).values(), ...failure]
 }
 
 /** Publishes a patch with the replay of calls turned off. On an overloaded machine, that health check can wrongly report a good version as slow. */
-function publishPatch({ peer, neighbours, init }: PlayedNetwork, ...options: readonly string[]): Promise<string> {
+function publishPatch({ peer, neighbours, init }: EmulatedNetwork, ...options: readonly string[]): Promise<string> {
   const module = init.build.fixture(neighbours.real.floor === 1 ? 'store-patch' : 'store')
-  return peer.run('release', module, '--yes', '--no-wait', '--timeout', '10m', '--health', 'replay:off', ...options)
+  return peer.runCommand(
+    'release',
+    module,
+    '--yes',
+    '--no-wait',
+    '--timeout',
+    '10m',
+    '--health',
+    'replay:off',
+    ...options
+  )
 }
 
-function hasBegun({ running, versions }: AnnouncementContent, version: number): boolean {
+function hasBegunUpgrade({ running, versions }: AnnouncementContent, version: number): boolean {
   return running.version === version || versions.some(({ phase }) => phase === 'preparing')
 }

@@ -1,16 +1,16 @@
 import { mkdir } from 'node:fs/promises'
 import { join } from 'node:path'
 import { messageOf } from '@instar/core'
-import { compare } from '../measurement/measurement.js'
-import { measureCases } from '../measurement/cases.js'
-import { inEachBuild, ofOtherBuild } from '../other-build.js'
-import type { Suite, SuiteContext } from '../suite.js'
-import { withPlayedNetwork, type PlayedNetworkInit } from './played-network.js'
-import { recordPatch, stages, type Stage } from './stages.js'
+import { compareWithBaselines } from '../measurement/measurement.js'
+import { measureSelectedCases } from '../measurement/cases.js'
+import { createSubjectPerBuild, labelAsOtherBuild } from '../other-build.js'
+import type { BenchmarkSuite, BenchmarkSuiteContext } from '../suite.js'
+import { withEmulatedNetwork, type EmulatedNetworkInit } from './played-network.js'
+import { crowdStages, recordPeerStatesDuringPatch, type CrowdStage } from './stages.js'
 
 const membersMin = 8
 
-export const crowdSuite: Suite = {
+export const crowdSuite: BenchmarkSuite = {
   name: 'crowd',
   summary: 'one real peer among thousands of played members; --only selects from idle, release, restart and burst',
   peersMax: 30_000,
@@ -18,10 +18,10 @@ export const crowdSuite: Suite = {
   async run(context) {
     const { runs = 1, quick, peers = [quick ? 200 : 10_000], only, against, profiles, signal, report } = context
     if (Math.min(...peers) < membersMin) throw new Error(`A crowd needs at least ${membersMin} --peers.`)
-    const names = stages.map(({ name }) => name)
+    const names = crowdStages.map(({ name }) => name)
     if (only !== undefined && !names.some(name => only.test(name)))
       throw new Error(`--only matches no stage: choose from ${names.join(', ')}.`)
-    const chosen = stages.filter(({ name }) => name === 'join' || (only?.test(name) ?? true))
+    const chosen = crowdStages.filter(({ name }) => name === 'join' || (only?.test(name) ?? true))
     const units = Object.fromEntries(
       chosen.flatMap(stage => Object.entries(stage.units).map(([metric, unit]) => [`${stage.name}: ${metric}`, unit]))
     )
@@ -29,10 +29,10 @@ export const crowdSuite: Suite = {
     if (profiles !== undefined) await mkdir(profiles, { recursive: true })
     for (const memberCount of peers) {
       const own = `${memberCount} members`
-      const samples = await measureCases(
+      const samples = await measureSelectedCases(
         { ...context, only: undefined },
         {
-          subjects: await inEachBuild(own, against),
+          subjects: await createSubjectPerBuild(own, against),
           rounds: runs,
           measure({ name, build }) {
             const profilePrefix = profiles && join(profiles, `${memberCount}${name === own ? '' : '-other'}`)
@@ -40,7 +40,7 @@ export const crowdSuite: Suite = {
           }
         }
       )
-      compare({ suite: 'crowd', samples, units, baselines: [ofOtherBuild(own)] }).forEach(report)
+      compareWithBaselines({ suite: 'crowd', samples, units, baselines: [labelAsOtherBuild(own)] }).forEach(report)
     }
   }
 }
@@ -50,13 +50,13 @@ export const crowdSuite: Suite = {
  * count as failed.
  */
 async function runStages(
-  { quick, progress, signal }: SuiteContext,
+  { quick, progress, signal }: BenchmarkSuiteContext,
   subject: string,
-  chosen: readonly Stage[],
-  init: PlayedNetworkInit
+  chosen: readonly CrowdStage[],
+  init: EmulatedNetworkInit
 ): Promise<Record<string, number>> {
-  const recording = await recordPatch(init)
-  return withPlayedNetwork(init, async network => {
+  const recording = await recordPeerStatesDuringPatch(init)
+  return withEmulatedNetwork(init, async network => {
     const sample: Record<string, number> = {}
     let failedCount = 0
     for (const stage of chosen) {

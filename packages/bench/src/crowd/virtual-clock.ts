@@ -1,7 +1,7 @@
 const tickMs = 20
 
 /** A clock that jumps from one timer to the next, in whole ticks. */
-export class VirtualClock {
+export class CrowdVirtualClock {
   #nowMs = 0
   readonly #due = new Map<number, Set<() => void>>()
 

@@ -3,9 +3,9 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { setTimeout as pause } from 'node:timers/promises'
 import { createLocalNetwork, DevProcess, runInstar, type LocalNetwork } from '@instar/local-network'
-import { measureCases } from '../measurement/cases.js'
-import { compare } from '../measurement/measurement.js'
-import type { Suite } from '../suite.js'
+import { measureSelectedCases } from '../measurement/cases.js'
+import { compareWithBaselines } from '../measurement/measurement.js'
+import type { BenchmarkSuite } from '../suite.js'
 
 interface Subject {
   readonly name: string
@@ -15,9 +15,9 @@ interface Subject {
   readonly release: () => Promise<unknown>
 }
 
-const shortest = ['--yes', '--schedule', 'eager', '--probation', '0s', '--stable', '0s']
+const fastestReleaseArgs = ['--yes', '--schedule', 'eager', '--probation', '0s', '--stable', '0s']
 /** The delay between two saves, as a real author would have. It lets the peers finish the previous release. */
-const restMs = 1000
+const delayBetweenSavesMs = 1000
 
 const toSource = (answer: number): string => `
 import { defineClass, defineContract, query } from '@instar/simulator-runtime'
@@ -25,7 +25,7 @@ import * as z from 'zod'
 const contract = defineContract('Oracle', { answer: query(z.tuple([]), z.int()) })
 export default defineClass(contract, class { answer() { return ${answer} } })`
 
-export const devSuite: Suite = {
+export const devSuite: BenchmarkSuite = {
   name: 'dev',
   summary: 'the time from saving a file to the new answer at one peer, with instar dev and with instar release',
   async run(context) {
@@ -37,13 +37,13 @@ export const devSuite: Suite = {
     const dev = new DevProcess([watched], folder)
     try {
       const url = (await dev.next('ready')).peers[0]?.http ?? ''
-      const byHand = await startReleasing(network, released)
-      const samples = await measureCases(context, {
+      const byHand = await startManualReleaseSubject(network, released)
+      const samples = await measureSelectedCases(context, {
         subjects: [{ name: 'instar dev', module: watched, url, release: () => dev.next('released') }, byHand],
         rounds: context.runs ?? (context.quick ? 2 : 9),
         measure: async subject => ({ 'new answer': await measureSave(subject, ++answer) })
       })
-      compare({ suite: 'dev', samples, units: { 'new answer': 'ms' }, baselines: [byHand.name] }).forEach(
+      compareWithBaselines({ suite: 'dev', samples, units: { 'new answer': 'ms' }, baselines: [byHand.name] }).forEach(
         context.report
       )
     } finally {
@@ -53,13 +53,13 @@ export const devSuite: Suite = {
   }
 }
 
-async function startReleasing(network: LocalNetwork, module: string): Promise<Subject> {
+async function startManualReleaseSubject(network: LocalNetwork, module: string): Promise<Subject> {
   const peer = network.addPeer('released')
   await peer.start({ words: ['--http', '0'] })
   await peer.until('serves', ({ served }) => served !== undefined)
   const places = ['--data', peer.dataDirectory, '--keys', network.keysDirectory, '-o', join(network.directory, 'out')]
   const release = async (): Promise<void> => {
-    const { code, err } = await runInstar(['release', module, ...places, ...shortest])
+    const { code, err } = await runInstar(['release', module, ...places, ...fastestReleaseArgs])
     if (code !== 0) throw new Error(err)
   }
   return { name: 'instar release', module, url: peer.httpUrl, release }
@@ -67,7 +67,7 @@ async function startReleasing(network: LocalNetwork, module: string): Promise<Su
 
 /** Saves a changed module, and returns the milliseconds until the peer returns the new value. That happens before `instar release` exits. */
 async function measureSave({ module, url, release }: Subject, answer: number): Promise<number> {
-  await pause(restMs)
+  await pause(delayBetweenSavesMs)
   const savedMs = performance.now()
   await writeFile(module, toSource(answer))
   const awaitAnswer = async (): Promise<number> => {

@@ -1,5 +1,5 @@
-/** The methods of one peer's object that {@link CheckedCalls} uses. */
-export interface Entries {
+/** The methods of one peer's object that {@link VerifiedWriteLoad} uses. */
+export interface WritableEntryStore {
   write(at: number, value: number): Promise<unknown>
   read(at: number): Promise<number | undefined>
 }
@@ -7,14 +7,14 @@ export interface Entries {
 const callEveryMs = 200
 
 /** Writes a new entry five times a second, to the objects in round-robin order. Afterwards, it can verify that no write was lost. */
-export class CheckedCalls {
-  readonly #writes: Array<{ readonly object: Entries; readonly failure: Promise<string | undefined> }> = []
+export class VerifiedWriteLoad {
+  readonly #writes: Array<{ readonly object: WritableEntryStore; readonly failure: Promise<string | undefined> }> = []
   readonly #timer: NodeJS.Timeout
 
-  constructor(objects: readonly Entries[]) {
+  constructor(objects: readonly WritableEntryStore[]) {
     this.#timer = setInterval(() => {
       const at = this.#writes.length
-      const object = objects[at % objects.length] as Entries
+      const object = objects[at % objects.length] as WritableEntryStore
       this.#writes.push({ object, failure: object.write(at, valueAt(at)).then(() => undefined, String) })
     }, callEveryMs)
   }
@@ -24,7 +24,7 @@ export class CheckedCalls {
   }
 
   /** Stops writing, and reads every entry back. Returns the number of writes, and a reason for each write that failed or is missing. */
-  async check(): Promise<{ readonly calls: number; readonly lost: readonly string[] }> {
+  async stopAndVerify(): Promise<{ readonly calls: number; readonly lost: readonly string[] }> {
     this.stop()
     const lost: string[] = []
     for (const [at, write] of this.#writes.entries()) {

@@ -1,18 +1,18 @@
 import { setPriority } from 'node:os'
 import { setTimeout as wait } from 'node:timers/promises'
-import { defined, phases, type Phase } from '@instar/core'
+import { omitUndefined, versionPhases, type Phase } from '@instar/core'
 import type { LocalNetwork, LocalPeer } from '@instar/local-network'
 import type { store } from '../fixtures/store.js'
-import { buildOf, importFrom, type Build } from '../other-build.js'
-import { Probe } from '../probe/probe.js'
-import { loopbackBytes, memoryMB, totalCpuTimeMs } from '../processes/usage.js'
-import { CheckedCalls } from './checked-calls.js'
+import { importFromClone, loadInstarBuild, type InstarBuild } from '../other-build.js'
+import { PeerUsageProbe } from '../probe/probe.js'
+import { readCpuMsWithExitedChildren, readLoopbackBytes, readProcessTreeMemoryMB } from '../processes/usage.js'
+import { VerifiedWriteLoad } from './checked-calls.js'
 
 /**
  * The unit of each metric of the fleet benchmark. Processor time, traffic and memory are per peer. `cpu` is the sum of `join cpu` and
  * `release cpu`.
  */
-export const fleetUnits = {
+export const fleetMetricUnits = {
   known: 's',
   code: 's',
   committed: 's',
@@ -29,11 +29,11 @@ export const fleetUnits = {
   lost: 'calls',
   'bad patch': 'peers'
 } as const
-export type FleetSample = Record<keyof typeof fleetUnits, number>
+export type FleetSample = Record<keyof typeof fleetMetricUnits, number>
 
 type PeerUsage = Readonly<Record<'cpuMs' | 'gossipBytes' | 'gossipWrites', number>>
 
-export interface FleetInit {
+export interface FleetBenchmarkInit {
   /** The folder of another clone, whose build is measured. Undefined for this build. */
   readonly clone: string | undefined
   readonly count: number
@@ -46,14 +46,14 @@ export interface FleetInit {
  * that the duration of its roll-out does not depend on chance.
  */
 const largeFleetMin = 10
-const startedAtOnce = 4
+const startBatchSize = 4
 const lowPriority = 10
 const finePollMs = 50
-const patienceMs = 600_000
+const waitTimeoutMs = 600_000
 
 /** Starts real peers, and releases patches while a client calls them and some peers are killed. Then stops all peers. */
-export async function measureFleet(init: FleetInit): Promise<FleetSample> {
-  const build = await buildOf(init.clone)
+export async function measureFleet(init: FleetBenchmarkInit): Promise<FleetSample> {
+  const build = await loadInstarBuild(init.clone)
   const network = await build.createLocalNetwork({ classes: [build.fixture('store')] })
   try {
     return await new Fleet({ ...init, build }, network).measure()
@@ -67,14 +67,14 @@ export async function measureFleet(init: FleetInit): Promise<FleetSample> {
  * processor time.
  */
 class Fleet {
-  readonly #init: FleetInit & { readonly build: Build }
+  readonly #init: FleetBenchmarkInit & { readonly build: InstarBuild }
   readonly #network: LocalNetwork
   readonly #first: LocalPeer
   /** The start time of each upgrade phase, keyed by the peer's name and the version. */
-  readonly #began = new Map<string, Map<Phase, number>>()
-  readonly #usedByKilled: PeerUsage[] = []
+  readonly #phaseStartTimes = new Map<string, Map<Phase, number>>()
+  readonly #usageOfKilledPeers: PeerUsage[] = []
 
-  constructor(init: FleetInit & { readonly build: Build }, network: LocalNetwork) {
+  constructor(init: FleetBenchmarkInit & { readonly build: InstarBuild }, network: LocalNetwork) {
     this.#init = init
     this.#network = network
     this.#first = network.addPeer('peer 1')
@@ -84,28 +84,28 @@ class Fleet {
   async measure(): Promise<FleetSample> {
     const { build, count, clone } = this.#init
     const { peers } = this.#network
-    const before = await this.#usage()
+    const before = await this.#measureUsagePerPeer()
     await this.#join()
-    const joined = await this.#usage()
-    const fixture = await importFrom<{ store: typeof store }>(build.clone, 'bench/dist/fixtures/store.js')
+    const joined = await this.#measureUsagePerPeer()
+    const fixture = await importFromClone<{ store: typeof store }>(build.clone, 'bench/dist/fixtures/store.js')
     const client = await this.#network.client()
-    const calls = new CheckedCalls(
+    const calls = new VerifiedWriteLoad(
       peers.map(({ id }) => client.object(fixture.store, id, { version: 1, deadlineMs: 120_000 }))
     )
     try {
       await this.#releasePatch()
       const completeAtMs = Date.now()
-      const released = await this.#usage()
+      const released = await this.#measureUsagePerPeer()
       if (released.gossip === joined.gossip) throw new Error('the probe has found no stream of gossipsub')
-      const memory = this.#sum(memoryMB) / count
+      const memory = this.#sum(readProcessTreeMemoryMB) / count
       const ranBadPatch = clone === undefined ? await this.#releaseBadPatch() : NaN
-      const checked = await calls.check()
+      const checked = await calls.stopAndVerify()
       for (const reason of new Set(checked.lost)) console.error(`A call was lost: ${reason}`)
       return {
         known: this.#secondsUntil('known'),
         code: this.#secondsUntil('rehearsing'),
         committed: this.#secondsUntil('committed'),
-        complete: (completeAtMs - reached(this.#phasesOf(this.#first, 2), 'known')) / 1000,
+        complete: (completeAtMs - findPhaseStartMs(this.#phasesOf(this.#first, 2), 'known')) / 1000,
         cpu: released.cpu,
         'join cpu': joined.cpu,
         'release cpu': released.cpu - joined.cpu,
@@ -127,16 +127,16 @@ class Fleet {
     const { count, signal, progress } = this.#init
     const { peers } = this.#network
     await this.#start(this.#first)
-    for (let i = 1; i < count; i += startedAtOnce) {
+    for (let i = 1; i < count; i += startBatchSize) {
       signal.throwIfAborted()
       progress(`${i} peers have started`)
       // Start the next peers only when this batch serves calls. All join through the first peer, and too many at once would overload it.
-      const newcomers = peers.slice(i, i + startedAtOnce)
+      const newcomers = peers.slice(i, i + startBatchSize)
       await Promise.all(newcomers.map(peer => this.#start(peer)))
       for (const peer of newcomers)
-        await this.#until(`${peer.name} serves`, async () => (await peer.status()).served !== undefined)
+        await this.#waitUntil(`${peer.name} serves`, async () => (await peer.status()).served !== undefined)
     }
-    await this.#untilAll('serve, and know all others', async peer => {
+    await this.#waitUntilAllPeers('serve, and know all others', async peer => {
       const { served, peerCounts } = await peer.status()
       return served !== undefined && peerCounts.known === count - 1
     })
@@ -154,26 +154,26 @@ class Fleet {
     // Turn off the replay of calls, because on an overloaded machine this health check can wrongly report a good version as slow.
     const health = isLarge ? 'replay:off' : undefined
     peers.slice(1).forEach(lowerPriority)
-    await this.#network.upgrade(this.#first, { modules, schedule, stable: '2s', ...defined({ health }) })
+    await this.#network.upgrade(this.#first, { modules, schedule, stable: '2s', ...omitUndefined({ health }) })
     const hasCommitted = (peer: LocalPeer): boolean => this.#phasesOf(peer, 2).has('committed')
     const killed = isLarge ? peers.slice(-Math.ceil(peers.length / 10)) : []
     for (const [i, peer] of killed.entries()) {
-      await this.#until(`${5 * i + 1} peers have committed`, () => peers.filter(hasCommitted).length > 5 * i)
-      this.#usedByKilled.push(await measureUsage(peer))
+      await this.#waitUntil(`${5 * i + 1} peers have committed`, () => peers.filter(hasCommitted).length > 5 * i)
+      this.#usageOfKilledPeers.push(await measureUsage(peer))
       await peer.kill()
       await this.#start(peer)
       lowerPriority(peer)
     }
-    await this.#until('all peers have committed the patch', () => peers.every(hasCommitted), finePollMs)
+    await this.#waitUntil('all peers have committed the patch', () => peers.every(hasCommitted), finePollMs)
     const isComplete = async () => (await this.#first.control.rollOut(2)).outcome === 'complete'
-    await this.#until('the first peer knows of all commits', isComplete, finePollMs)
+    await this.#waitUntil('the first peer knows of all commits', isComplete, finePollMs)
   }
 
   /** Releases a patch that crashes, with the default schedule. Returns the number of peers that began to run it. */
   async #releaseBadPatch(): Promise<number> {
     const modules = [this.#init.build.fixture('store-bad-patch')]
     await this.#network.upgrade(this.#first, { modules, schedule: 'waves', stable: '1m' })
-    await this.#untilAll('have paused or failed', async peer => {
+    await this.#waitUntilAllPeers('have paused or failed', async peer => {
       const progress = (await peer.status()).versions.find(({ version }) => version === 3)
       // On a busy machine, the patch crashes before its trial begins. The phase is then `failed` instead of `rolledBack`.
       return progress?.phase === 'rolledBack' || progress?.phase === 'failed' || /paused/.test(progress?.reason ?? '')
@@ -197,26 +197,26 @@ class Fleet {
 
   #phasesOf({ name }: LocalPeer, version: number): Map<Phase, number> {
     const key = `${name} ${version}`
-    const began = this.#began.get(key) ?? new Map<Phase, number>()
-    this.#began.set(key, began)
+    const began = this.#phaseStartTimes.get(key) ?? new Map<Phase, number>()
+    this.#phaseStartTimes.set(key, began)
     return began
   }
 
   #secondsUntil(phase: Phase): number {
-    const lastMs = Math.max(...this.#network.peers.map(peer => reached(this.#phasesOf(peer, 2), phase)))
-    return (lastMs - reached(this.#phasesOf(this.#first, 2), 'known')) / 1000
+    const lastMs = Math.max(...this.#network.peers.map(peer => findPhaseStartMs(this.#phasesOf(peer, 2), phase)))
+    return (lastMs - findPhaseStartMs(this.#phasesOf(this.#first, 2), 'known')) / 1000
   }
 
-  async #usage(): Promise<Record<'cpu' | 'sent' | 'gossip' | 'writes', number>> {
+  async #measureUsagePerPeer(): Promise<Record<'cpu' | 'sent' | 'gossip' | 'writes', number>> {
     const { count } = this.#init
     const running = this.#network.peers.filter(peer => peer.running)
-    const all = [...this.#usedByKilled, ...(await Promise.all(running.map(measureUsage)))]
+    const all = [...this.#usageOfKilledPeers, ...(await Promise.all(running.map(measureUsage)))]
     const perPeer = (key: keyof PeerUsage): number => all.reduce((sum, each) => sum + each[key], 0) / count
     return {
       cpu: perPeer('cpuMs') / 1000,
       gossip: perPeer('gossipBytes') / 1e6,
       writes: perPeer('gossipWrites'),
-      sent: loopbackBytes() / 1e6 / count
+      sent: readLoopbackBytes() / 1e6 / count
     }
   }
 
@@ -224,14 +224,14 @@ class Fleet {
     return this.#network.peers.reduce((sum, { pid }) => sum + (pid === undefined ? 0 : measure(pid)), 0)
   }
 
-  async #untilAll(what: string, holds: (peer: LocalPeer) => boolean | Promise<boolean>): Promise<void> {
-    for (const peer of this.#network.peers) await this.#until(`all peers ${what}`, () => holds(peer))
+  async #waitUntilAllPeers(what: string, condition: (peer: LocalPeer) => boolean | Promise<boolean>): Promise<void> {
+    for (const peer of this.#network.peers) await this.#waitUntil(`all peers ${what}`, () => condition(peer))
   }
 
-  async #until(what: string, holds: () => boolean | Promise<boolean>, pollMs = 500): Promise<void> {
+  async #waitUntil(what: string, condition: () => boolean | Promise<boolean>, pollMs = 500): Promise<void> {
     const { signal, progress } = this.#init
-    const endMs = performance.now() + patienceMs
-    while (!(await holds())) {
+    const endMs = performance.now() + waitTimeoutMs
+    while (!(await condition())) {
       progress(`waiting until ${what}`)
       const ended = this.#network.peers.find(peer => !peer.running && peer.lastEnd !== undefined)
       if (ended !== undefined) throw new Error(`${ended.name} has ended: ${ended.output.slice(-5).join(' | ')}`)
@@ -241,12 +241,12 @@ class Fleet {
   }
 }
 
-function createProbe({ dataDirectory }: LocalPeer): Probe {
-  return new Probe({ socketPath: `${dataDirectory}.probe` })
+function createProbe({ dataDirectory }: LocalPeer): PeerUsageProbe {
+  return new PeerUsageProbe({ socketPath: `${dataDirectory}.probe` })
 }
 
 async function measureUsage(peer: LocalPeer): Promise<PeerUsage> {
-  return { ...(await createProbe(peer).usage()), cpuMs: totalCpuTimeMs(peer.pid ?? 0) }
+  return { ...(await createProbe(peer).fetchUsage()), cpuMs: readCpuMsWithExitedChildren(peer.pid ?? 0) }
 }
 
 /**
@@ -258,9 +258,9 @@ function lowerPriority({ pid }: LocalPeer): void {
 }
 
 /** Returns when a peer entered a phase. If the peer skipped that phase, returns when it entered the next one. */
-function reached(began: ReadonlyMap<Phase, number>, phase: Phase): number {
+function findPhaseStartMs(began: ReadonlyMap<Phase, number>, phase: Phase): number {
   const at = Math.min(
-    ...[...began].filter(([each]) => phases.indexOf(each) >= phases.indexOf(phase)).map(([, at]) => at)
+    ...[...began].filter(([each]) => versionPhases.indexOf(each) >= versionPhases.indexOf(phase)).map(([, at]) => at)
   )
   if (!Number.isFinite(at)) throw new Error(`a peer never reached ${phase}, only ${[...began.keys()].join(', ')}`)
   return at

@@ -5,16 +5,19 @@
 import { fork } from 'node:child_process'
 import { once } from 'node:events'
 import { availableParallelism } from 'node:os'
-import type { FleetInit, FleetSample } from './fleet.js'
+import type { FleetBenchmarkInit, FleetSample } from './fleet.js'
 
 /** A message from the process that runs the fleet. */
-export type FleetNews = { readonly progress: string } | { readonly sample: FleetSample } | { readonly failure: string }
+export type FleetProcessMessage =
+  | { readonly progress: string }
+  | { readonly sample: FleetSample }
+  | { readonly failure: string }
 
 /** `realMax` is the most peers per core that run in real time. Above it, clocks are slowed until the load equals `slowed` peers per core. */
 const peersPerCore = { realMax: 20, slowed: 10 }
 
 /** Returns by what factor the clocks of a fleet must be slowed down. 1 stands for real time. */
-export function slowdownFor(count: number, cores = availableParallelism()): number {
+export function computeClockSlowdown(count: number, cores = availableParallelism()): number {
   return count <= peersPerCore.realMax * cores ? 1 : Math.ceil(count / (peersPerCore.slowed * cores))
 }
 
@@ -24,17 +27,21 @@ export function slowdownFor(count: number, cores = availableParallelism()): numb
  *
  * @throws Error if `faketime` is missing, or if the fleet fails
  */
-export async function measureSlowedFleet({ signal, progress, ...fleet }: FleetInit): Promise<FleetSample> {
+export async function measureFleetWithSlowClocks({
+  signal,
+  progress,
+  ...fleet
+}: FleetBenchmarkInit): Promise<FleetSample> {
   const child = fork(new URL('./slowed/main.js', import.meta.url), [JSON.stringify(fleet)], {
     execPath: 'faketime',
-    execArgv: ['-m', '-f', `+0 x${1 / slowdownFor(fleet.count)}`, process.execPath],
+    execArgv: ['-m', '-f', `+0 x${1 / computeClockSlowdown(fleet.count)}`, process.execPath],
     env: { ...process.env, NO_FAKE_STAT: '1' },
     serialization: 'advanced'
   })
-  let last: FleetNews | undefined
-  child.on('message', (news: FleetNews) => {
-    last = news
-    if ('progress' in news) progress(news.progress)
+  let last: FleetProcessMessage | undefined
+  child.on('message', (message: FleetProcessMessage) => {
+    last = message
+    if ('progress' in message) progress(message.progress)
   })
   // `faketime` does not forward signals to its child, so stop the fleet with an IPC message.
   const stop = (): void => void child.send('stop', () => undefined)

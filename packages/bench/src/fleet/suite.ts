@@ -1,15 +1,15 @@
 import { freemem } from 'node:os'
-import { measureCases } from '../measurement/cases.js'
-import { compare } from '../measurement/measurement.js'
-import { ofOtherBuild } from '../other-build.js'
-import type { Suite } from '../suite.js'
-import { fleetUnits, measureFleet } from './fleet.js'
-import { measureSlowedFleet, slowdownFor } from './slow-clocks.js'
+import { measureSelectedCases } from '../measurement/cases.js'
+import { compareWithBaselines } from '../measurement/measurement.js'
+import { labelAsOtherBuild } from '../other-build.js'
+import type { BenchmarkSuite } from '../suite.js'
+import { fleetMetricUnits, measureFleet } from './fleet.js'
+import { computeClockSlowdown, measureFleetWithSlowClocks } from './slow-clocks.js'
 
 /** The memory that one peer and its host process need, when half of the peers upgrade at the same time. */
 const gigabytesPerPeer = 0.18
 
-export const fleetSuite: Suite = {
+export const fleetSuite: BenchmarkSuite = {
   name: 'fleet',
   summary: 'the cost per peer of joining and of a release, under calls and kills; how far a bad release gets',
   peersMax: 250,
@@ -23,15 +23,20 @@ export const fleetSuite: Suite = {
       )
     const clones = against === undefined ? [undefined] : [undefined, against]
     for (const count of peers) {
-      const slowdown = slowdownFor(count)
+      const slowdown = computeClockSlowdown(count)
       const name = slowdown === 1 ? `${count} peers` : `${count} peers, clocks ${slowdown} times slower`
-      const measure = slowdown === 1 ? measureFleet : measureSlowedFleet
-      const samples = await measureCases(context, {
-        subjects: clones.map(clone => ({ name: clone === undefined ? name : ofOtherBuild(name), clone })),
+      const measure = slowdown === 1 ? measureFleet : measureFleetWithSlowClocks
+      const samples = await measureSelectedCases(context, {
+        subjects: clones.map(clone => ({ name: clone === undefined ? name : labelAsOtherBuild(name), clone })),
         rounds: runs,
         measure: ({ clone }) => measure({ clone, count, signal, progress })
       })
-      compare({ suite: 'fleet', samples, units: fleetUnits, baselines: [ofOtherBuild(name)] }).forEach(report)
+      compareWithBaselines({
+        suite: 'fleet',
+        samples,
+        units: fleetMetricUnits,
+        baselines: [labelAsOtherBuild(name)]
+      }).forEach(report)
     }
   }
 }

@@ -2,16 +2,23 @@ import { mkdtemp, readFile, rm } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { createLocalNetwork, type LocalNetwork } from '@instar/local-network'
-import { fixture } from '../fixture.js'
-import { measureCases } from '../measurement/cases.js'
-import { loadUnits } from '../measurement/load.js'
-import { compare } from '../measurement/measurement.js'
-import { compareWithOtherBuild, buildOf, ofOtherBuild } from '../other-build.js'
-import { findInTree, totalCpuTimeMs } from '../processes/usage.js'
-import type { Suite, SuiteContext } from '../suite.js'
-import { assertTools, download, runWrk, startNginx, type Destination, type RequestLoad } from './tools.js'
+import { fixturePath } from '../fixture.js'
+import { measureSelectedCases } from '../measurement/cases.js'
+import { workloadMetricUnits } from '../measurement/load.js'
+import { compareWithBaselines } from '../measurement/measurement.js'
+import { compareWithOtherBuild, labelAsOtherBuild, loadInstarBuild } from '../other-build.js'
+import { findDescendantByCommandLine, readCpuMsWithExitedChildren } from '../processes/usage.js'
+import type { BenchmarkSuite, BenchmarkSuiteContext } from '../suite.js'
+import {
+  assertHttpToolsInstalled,
+  measureDownloadSpeed,
+  runWrk,
+  startNginx,
+  type HttpLoadTarget,
+  type HttpRequestLoad
+} from './tools.js'
 
-interface Subject extends Destination {
+interface Subject extends HttpLoadTarget {
   readonly name: string
   /** Returns the processor time of the proxy so far, without the program and the client. */
   readonly cpuMs: () => number
@@ -20,24 +27,24 @@ interface Subject extends Destination {
 /** The warm-up is a number of requests and not a duration, because V8 optimizes code after a number of calls. */
 const warmUpRequests = 20_000
 const baselines = ['nginx']
-const withToken = 'Instar, scoped token'
-const betweenMembers = 'Instar, between members'
-const loads: readonly RequestLoad[] = [
+const scopedTokenCaseName = 'Instar, scoped token'
+const betweenMembersCaseName = 'Instar, between members'
+const loads: readonly HttpRequestLoad[] = [
   { verb: 'GET', path: '/notes/7' },
   { verb: 'POST', path: '/notes', body: JSON.stringify('x'.repeat(98)) }
 ].flatMap(request => [64, 1].map(inFlight => ({ ...request, inFlight })))
 
 /** Compares a peer's HTTP listener with nginx. Both forward requests to the same server process. */
-export const httpSuite: Suite = {
+export const httpSuite: BenchmarkSuite = {
   name: 'http',
   summary: 'requests and downloads that a peer pipes from a program, compared with nginx',
   async run(context) {
-    assertTools()
+    assertHttpToolsInstalled()
     context.progress('starting a peer with a program')
     const folder = await mkdtemp(join(tmpdir(), 'instar-bench-'))
     const started: Array<{ stop(): Promise<unknown> }> = []
     const start = async (build: { createLocalNetwork: typeof createLocalNetwork }) => {
-      const network = await build.createLocalNetwork({ classes: [fixture('bench-program')] })
+      const network = await build.createLocalNetwork({ classes: [fixturePath('bench-program')] })
       started.push(network)
       return { network, ...(await startPeer(network)) }
     }
@@ -46,16 +53,20 @@ export const httpSuite: Suite = {
       const nginx = await startNginx(folder, instar.programPort)
       started.push(nginx)
       const subjects: Subject[] = [
-        { name: 'nginx', url: nginx.url, cpuMs: () => cpuOf(nginx.pid) },
+        { name: 'nginx', url: nginx.url, cpuMs: () => readCpuTimeMs(nginx.pid) },
         { name: 'Instar', ...instar }
       ]
-      const scoped = [{ name: withToken, ...instar, headers: await scopedHeaders(instar.network) }]
+      const scoped = [{ name: scopedTokenCaseName, ...instar, headers: await createScopedTokenHeaders(instar.network) }]
       if (context.against !== undefined) {
-        const other = await start(await buildOf(context.against))
-        subjects.push({ name: ofOtherBuild('Instar'), ...other })
-        scoped.push({ name: ofOtherBuild(withToken), ...other, headers: await scopedHeaders(other.network) })
+        const other = await start(await loadInstarBuild(context.against))
+        subjects.push({ name: labelAsOtherBuild('Instar'), ...other })
+        scoped.push({
+          name: labelAsOtherBuild(scopedTokenCaseName),
+          ...other,
+          headers: await createScopedTokenHeaders(other.network)
+        })
       }
-      const pair = await createLocalNetwork({ classes: [fixture('bench-member')] })
+      const pair = await createLocalNetwork({ classes: [fixturePath('bench-member')] })
       started.push(pair)
       const members = await startMembers(pair)
       for (const load of loads) await measureRequests(context, [...subjects, ...scoped, members], load, folder)
@@ -72,11 +83,16 @@ async function startPeer(network: LocalNetwork) {
   await peer.start({ words: ['--allow-programs', '--http', '0'] })
   await peer.until('serves its program', ({ served }) => served !== undefined)
   const { port } = (await (await fetch(`${peer.httpUrl}/about`)).json()) as { port: number }
-  const programPid = findInTree(peer.pid ?? 0, `main.js\0${port}`)
-  return { peer, url: peer.httpUrl, programPort: port, cpuMs: () => cpuOf(peer.pid) - cpuOf(programPid) }
+  const programPid = findDescendantByCommandLine(peer.pid ?? 0, `main.js\0${port}`)
+  return {
+    peer,
+    url: peer.httpUrl,
+    programPort: port,
+    cpuMs: () => readCpuTimeMs(peer.pid) - readCpuTimeMs(programPid)
+  }
 }
 
-async function scopedHeaders(network: LocalNetwork): Promise<string[]> {
+async function createScopedTokenHeaders(network: LocalNetwork): Promise<string[]> {
   return [`Authorization: Bearer ${await network.createToken('bench', '--method', 'read', '--method', 'add')}`]
 }
 
@@ -87,18 +103,23 @@ async function startMembers(network: LocalNetwork): Promise<Subject> {
   const file = await readFile(join(caller.peer.dataDirectory, 'members', 'members.json'), 'utf8')
   const members = JSON.parse(file) as Array<{ isSelf: boolean; endpoints: { port: string } }>
   const url = `http://${members.find(each => !each.isSelf)?.endpoints.port}`
-  return { name: betweenMembers, url, cpuMs: () => caller.cpuMs() + receiver.cpuMs() }
+  return { name: betweenMembersCaseName, url, cpuMs: () => caller.cpuMs() + receiver.cpuMs() }
 }
 
 /** Returns the processor time of a process tree. It includes children that have exited, so that the total does not drop when an idle host exits. */
-function cpuOf(pid = 0): number {
-  return process.platform === 'linux' ? totalCpuTimeMs(pid) : NaN
+function readCpuTimeMs(pid = 0): number {
+  return process.platform === 'linux' ? readCpuMsWithExitedChildren(pid) : NaN
 }
 
-async function measureRequests(context: SuiteContext, subjects: Subject[], load: RequestLoad, folder: string) {
+async function measureRequests(
+  context: BenchmarkSuiteContext,
+  subjects: Subject[],
+  load: HttpRequestLoad,
+  folder: string
+) {
   const { quick, runs: rounds = quick ? 1 : 5, report } = context
   const caseOf = (name: string): string => `${load.verb} ${load.path}, ${load.inFlight} in flight: ${name}`
-  const samples = await measureCases(context, {
+  const samples = await measureSelectedCases(context, {
     subjects,
     caseOf,
     rounds,
@@ -113,28 +134,28 @@ async function measureRequests(context: SuiteContext, subjects: Subject[], load:
       return { ...sample, cpu: ((subject.cpuMs() - beforeMs) * 1000) / sample.calls }
     }
   })
-  const compared = { suite: 'http', samples, units: loadUnits, baselines, caseOf }
-  for (const each of [...compare(compared), ...compareWithOtherBuild(compared)]) report(each)
-  compare({ ...compared, baselines: ['Instar'] })
-    .filter(each => each.case === caseOf(betweenMembers) && each.baseline !== null)
+  const compared = { suite: 'http', samples, units: workloadMetricUnits, baselines, caseOf }
+  for (const each of [...compareWithBaselines(compared), ...compareWithOtherBuild(compared)]) report(each)
+  compareWithBaselines({ ...compared, baselines: ['Instar'] })
+    .filter(each => each.case === caseOf(betweenMembersCaseName) && each.baseline !== null)
     .forEach(report)
 }
 
-async function measureDownloads(context: SuiteContext, subjects: Subject[], isChunked: boolean) {
+async function measureDownloads(context: BenchmarkSuiteContext, subjects: Subject[], isChunked: boolean) {
   const { quick, runs: rounds = quick ? 1 : 5, report } = context
   const bytes = quick ? 2e8 : 1e9
   const caseOf = (name: string): string => `${isChunked ? 'chunked ' : ''}download of ${bytes / 1e9} GB: ${name}`
-  const samples = await measureCases(context, {
+  const samples = await measureSelectedCases(context, {
     subjects,
     caseOf,
     rounds,
     warmUps: 1,
     async measure({ url, cpuMs }) {
       const beforeMs = cpuMs()
-      const speed = await download(`${url}/${isChunked ? 'chunked' : 'download'}/${bytes}`, bytes)
+      const speed = await measureDownloadSpeed(`${url}/${isChunked ? 'chunked' : 'download'}/${bytes}`, bytes)
       return { speed, 'total cpu': cpuMs() - beforeMs }
     }
   })
   const compared = { suite: 'http', samples, units: { speed: 'MB/s', 'total cpu': 'ms' }, baselines, caseOf }
-  for (const each of [...compare(compared), ...compareWithOtherBuild(compared)]) report(each)
+  for (const each of [...compareWithBaselines(compared), ...compareWithOtherBuild(compared)]) report(each)
 }

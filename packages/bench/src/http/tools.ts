@@ -7,7 +7,7 @@ import { setTimeout as pause } from 'node:timers/promises'
 import { promisify } from 'node:util'
 
 /** An HTTP request that the load generator wrk repeats, and the number of concurrent requests. */
-export interface RequestLoad {
+export interface HttpRequestLoad {
   readonly verb: string
   readonly path: string
   readonly body?: string
@@ -15,7 +15,7 @@ export interface RequestLoad {
 }
 
 /** The URL to which the benchmark sends requests, and the headers that it adds. */
-export interface Destination {
+export interface HttpLoadTarget {
   readonly url: string
   readonly headers?: readonly string[]
 }
@@ -25,7 +25,7 @@ const env = { ...process.env, PATH: `${process.env.PATH}:/usr/sbin` }
 const run = promisify(execFile)
 
 /** Checks that nginx, wrk and curl are installed. @throws Error if one of them is missing */
-export function assertTools(): void {
+export function assertHttpToolsInstalled(): void {
   const missing = ['nginx', 'wrk', 'curl'].filter(tool => spawnSync(tool, ['-h'], { env }).error !== undefined)
   if (missing.length > 0)
     throw new Error(`it needs ${missing.join(' and ')}, which \`apt install ${missing.join(' ')}\` installs on Debian.`)
@@ -58,7 +58,12 @@ export async function startNginx(folder: string, programPort: number) {
 }
 
 /** Sends requests with wrk. Returns their number, their rate per second, and latencies in milliseconds. @throws Error if any has failed */
-export async function runWrk(folder: string, { url, headers = [] }: Destination, load: RequestLoad, seconds: number) {
+export async function runWrk(
+  folder: string,
+  { url, headers = [] }: HttpLoadTarget,
+  load: HttpRequestLoad,
+  seconds: number
+) {
   const script = join(folder, 'wrk.lua')
   await writeFile(
     script,
@@ -77,7 +82,7 @@ export async function runWrk(folder: string, { url, headers = [] }: Destination,
 }
 
 /** Downloads a body with curl, and returns the megabytes per second. @throws Error unless the body has this size */
-export async function download(url: string, bytes: number): Promise<number> {
+export async function measureDownloadSpeed(url: string, bytes: number): Promise<number> {
   const options = ['-fsS', '--noproxy', '*', '-o', '/dev/null', '-w', '%{size_download} %{speed_download}']
   const [received, speed = 0] = (await run('curl', [...options, url])).stdout.split(' ').map(Number)
   if (received !== bytes) throw new Error(`curl received ${received} of ${bytes} bytes.`)

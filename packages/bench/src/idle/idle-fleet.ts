@@ -2,17 +2,17 @@ import { execFileSync } from 'node:child_process'
 import { setTimeout as wait } from 'node:timers/promises'
 import { invariant } from '@instar/core'
 import type { LocalNetwork, LocalPeer } from '@instar/local-network'
-import { buildOf } from '../other-build.js'
-import type { SuiteContext } from '../suite.js'
+import { loadInstarBuild } from '../other-build.js'
+import type { BenchmarkSuiteContext } from '../suite.js'
 
 /**
  * Each metric is the time until all members show a stopped, killed or frozen peer as unreachable. `newcomer` is that time at a peer that
  * joins after the stop, counted from when it serves.
  */
-export const lossUnits = { stop: 's', newcomer: 's', kill: 's', freeze: 's' } as const
+export const lossDetectionUnits = { stop: 's', newcomer: 's', kill: 's', freeze: 's' } as const
 
 /** The longest wait until a lost peer is shown as unreachable. A longer time is reported as this value. */
-const lossMsMax = 150_000
+const lossDetectionMsMax = 150_000
 const dayMs = 86_400_000
 /** The size of the IPv4 and TCP headers of one packet, with TCP timestamps. */
 const headerBytes = 52
@@ -20,16 +20,16 @@ const headerBytes = 52
 /** Real peers of one build, which get no calls and no releases. */
 export class IdleFleet {
   readonly #network: LocalNetwork
-  readonly #context: SuiteContext
+  readonly #context: BenchmarkSuiteContext
 
-  private constructor(network: LocalNetwork, context: SuiteContext) {
+  private constructor(network: LocalNetwork, context: BenchmarkSuiteContext) {
     this.#network = network
     this.#context = context
   }
 
   /** Creates the fleet's network, without starting peers. @param other - the folder of another clone, or undefined for this build */
-  static async create(other: string | undefined, context: SuiteContext): Promise<IdleFleet> {
-    const build = await buildOf(other)
+  static async create(other: string | undefined, context: BenchmarkSuiteContext): Promise<IdleFleet> {
+    const build = await loadInstarBuild(other)
     return new IdleFleet(await build.createLocalNetwork({ classes: [build.fixture('store')] }), context)
   }
 
@@ -37,7 +37,7 @@ export class IdleFleet {
     for (let i = 1; i <= count; i++) {
       this.#context.signal.throwIfAborted()
       this.#context.progress(`starting peer ${i}`)
-      await this.#add(`peer ${i}`)
+      await this.#startPeer(`peer ${i}`)
     }
   }
 
@@ -54,9 +54,9 @@ export class IdleFleet {
     const { peers } = this.#network
     progress(`idle for ${(settleMs + spanMs) / 1000} s`)
     await wait(settleMs, undefined, { signal })
-    const before = sentBySocket(peers)
+    const before = readSentBytesBySocket(peers)
     await wait(spanMs, undefined, { signal })
-    const after = sentBySocket(peers)
+    const after = readSentBytesBySocket(peers)
     const bytes = [...before].reduce((sum, [socket, sent]) => sum + (after.get(socket) ?? sent) - sent, 0)
     const sent = (bytes * dayMs) / spanMs / peers.length / 1e6
     return { sent, connections: before.size / peers.length }
@@ -66,35 +66,38 @@ export class IdleFleet {
    * Measures how soon members detect a lost peer. It stops one peer, kills a second and freezes a third, each after the previous loss has
    * been detected.
    */
-  async measureLosses(): Promise<Record<keyof typeof lossUnits, number>> {
+  async measureLossDetection(): Promise<Record<keyof typeof lossDetectionUnits, number>> {
     const others = [...this.#network.peers]
     const [stopped, killed, frozen] = others.splice(-3) as [LocalPeer, LocalPeer, LocalPeer]
-    const [stop] = await Promise.all([this.#secondsUntilLost(stopped, [...others, killed, frozen]), stopped.stop()])
-    const newcomer = this.#secondsUntilLost(stopped, [await this.#add('newcomer')])
+    const [stop] = await Promise.all([
+      this.#secondsUntilUnreachable(stopped, [...others, killed, frozen]),
+      stopped.stop()
+    ])
+    const newcomer = this.#secondsUntilUnreachable(stopped, [await this.#startPeer('newcomer')])
     const deaths = async () => {
-      const [kill] = await Promise.all([this.#secondsUntilLost(killed, [...others, frozen]), killed.kill()])
+      const [kill] = await Promise.all([this.#secondsUntilUnreachable(killed, [...others, frozen]), killed.kill()])
       invariant(frozen.pid !== undefined, 'the peer runs')
       process.kill(frozen.pid, 'SIGSTOP')
-      return { kill, freeze: await this.#secondsUntilLost(frozen, others).finally(() => frozen.kill()) }
+      return { kill, freeze: await this.#secondsUntilUnreachable(frozen, others).finally(() => frozen.kill()) }
     }
     const [newcomerSeconds, died] = await Promise.all([newcomer, deaths()])
     return { stop, newcomer: newcomerSeconds, ...died }
   }
 
-  async #add(name: string): Promise<LocalPeer> {
+  async #startPeer(name: string): Promise<LocalPeer> {
     const peer = this.#network.addPeer(name)
     await peer.start()
     await peer.until('serves', ({ served }) => served !== undefined)
     return peer
   }
 
-  async #secondsUntilLost({ id, name }: LocalPeer, observers: readonly LocalPeer[]): Promise<number> {
+  async #secondsUntilUnreachable({ id, name }: LocalPeer, observers: readonly LocalPeer[]): Promise<number> {
     const { signal, progress } = this.#context
     progress(`waiting until ${name} is unreachable`)
     const fromMs = performance.now()
     for (const observer of observers)
       while ((await observer.status()).peers.find(({ peer }) => peer === id)?.reachable !== false) {
-        if (performance.now() - fromMs > lossMsMax) return lossMsMax / 1000
+        if (performance.now() - fromMs > lossDetectionMsMax) return lossDetectionMsMax / 1000
         await wait(500, undefined, { signal })
       }
     return (performance.now() - fromMs) / 1000
@@ -102,7 +105,7 @@ export class IdleFleet {
 }
 
 /** Returns the bytes that each TCP socket of these peers has sent, with the headers of IP and TCP. Other traffic on the machine does not count. */
-function sentBySocket(peers: readonly LocalPeer[]): Map<string, number> {
+function readSentBytesBySocket(peers: readonly LocalPeer[]): Map<string, number> {
   const pids = new Set(peers.map(({ pid }) => pid))
   const lines = execFileSync('ss', ['-tinpOH', 'state', 'established'], { encoding: 'utf8', maxBuffer: 2 ** 26 })
   const sent = new Map<string, number>()

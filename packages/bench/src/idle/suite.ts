@@ -1,11 +1,11 @@
-import { compare } from '../measurement/measurement.js'
-import { ofOtherBuild } from '../other-build.js'
-import type { Suite, SuiteContext } from '../suite.js'
-import { IdleFleet, lossUnits } from './idle-fleet.js'
+import { compareWithBaselines } from '../measurement/measurement.js'
+import { labelAsOtherBuild } from '../other-build.js'
+import type { BenchmarkSuite, BenchmarkSuiteContext } from '../suite.js'
+import { IdleFleet, lossDetectionUnits } from './idle-fleet.js'
 
 const minute = 60_000
 
-export const idleSuite: Suite = {
+export const idleSuite: BenchmarkSuite = {
   name: 'idle',
   summary: 'the bytes of an idle peer, and the time until all members know that one has stopped or died',
   async run(context) {
@@ -27,12 +27,12 @@ export const idleSuite: Suite = {
 }
 
 /** Measures all builds at the same time, because idle peers do not compete for the processor. */
-async function measure(context: SuiteContext, fleets: readonly IdleFleet[], count: number): Promise<void> {
+async function measure(context: BenchmarkSuiteContext, fleets: readonly IdleFleet[], count: number): Promise<void> {
   const { quick, only, report } = context
   function show(name: string, units: Record<string, string>, results: ReadonlyArray<Record<string, number>>): void {
     const samples = new Map(results.map((sample, i) => [i === 0 ? name : 'other build', [sample]]))
-    const caseOf = (subject: string) => (subject === name ? name : ofOtherBuild(name))
-    compare({ suite: 'idle', samples, units, baselines: ['other build'], caseOf }).forEach(report)
+    const caseOf = (subject: string) => (subject === name ? name : labelAsOtherBuild(name))
+    compareWithBaselines({ suite: 'idle', samples, units, baselines: ['other build'], caseOf }).forEach(report)
   }
   if (only?.test('bytes') ?? true) {
     const spanMs = quick ? minute : 3 * minute
@@ -40,5 +40,9 @@ async function measure(context: SuiteContext, fleets: readonly IdleFleet[], coun
     show(`bytes, ${count} real peers`, { sent: 'MB/day', connections: 'per peer' }, idle)
   }
   if (only?.test('losses') ?? true)
-    show(`losses, ${count} real peers`, lossUnits, await Promise.all(fleets.map(fleet => fleet.measureLosses())))
+    show(
+      `losses, ${count} real peers`,
+      lossDetectionUnits,
+      await Promise.all(fleets.map(fleet => fleet.measureLossDetection()))
+    )
 }

@@ -1,11 +1,11 @@
 import { percentile } from './statistics.js'
-import type { DriveSample, Load } from './load.js'
+import type { RpcWorkload, WorkloadSample } from './load.js'
 
-export type Echo = (bytes: Uint8Array) => Promise<Uint8Array>
+export type EchoFunction = (bytes: Uint8Array) => Promise<Uint8Array>
 
-export interface DriveInit {
-  readonly echo: Echo
-  readonly load: Pick<Load, 'bytes' | 'inFlight'>
+export interface GenerateLoadInit {
+  readonly echo: EchoFunction
+  readonly load: Pick<RpcWorkload, 'bytes' | 'inFlight'>
   readonly durationMs: number
   /** Returns milliseconds from a monotonic clock. */
   readonly now: () => number
@@ -16,26 +16,26 @@ export interface DriveInit {
  *
  * @throws Error if a call fails or returns a wrong number of bytes
  */
-export async function drive({ echo, load, durationMs, now }: DriveInit): Promise<DriveSample> {
+export async function generateLoad({ echo, load, durationMs, now }: GenerateLoadInit): Promise<WorkloadSample> {
   const payload = new Uint8Array(load.bytes).map((_, i) => i)
   const latencies: number[] = []
   const startedAt = now()
   const until = startedAt + durationMs
   let lastAt = startedAt
 
-  async function callOneAfterTheOther(): Promise<void> {
+  async function callSequentially(): Promise<void> {
     do {
       const sentAt = now()
-      const answer = await echo(payload)
+      const response = await echo(payload)
       lastAt = now()
-      if (answer.byteLength !== load.bytes) {
-        throw new Error(`sent ${load.bytes} bytes, but the answer has ${answer.byteLength}`)
+      if (response.byteLength !== load.bytes) {
+        throw new Error(`sent ${load.bytes} bytes, but the answer has ${response.byteLength}`)
       }
       latencies.push(lastAt - sentAt)
     } while (lastAt < until)
   }
 
-  await Promise.all(Array.from({ length: load.inFlight }, callOneAfterTheOther))
+  await Promise.all(Array.from({ length: load.inFlight }, callSequentially))
   const sorted = Float64Array.from(latencies).sort()
   return {
     throughput: (latencies.length / (lastAt - startedAt)) * 1000,

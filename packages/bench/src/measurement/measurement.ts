@@ -1,7 +1,7 @@
 import { median } from './statistics.js'
 
 /** One result of the benchmark, as `--json` prints it. */
-export interface Measurement {
+export interface BenchmarkMeasurement {
   readonly suite: string
   readonly case: string
   readonly metric: string
@@ -17,7 +17,7 @@ export interface Measurement {
 /** The results of one run, by metric. Every run of a case has the same metrics. */
 type Sample = Readonly<Record<string, number>>
 
-export interface Compared {
+export interface BaselineComparisonInput {
   readonly suite: string
   readonly samples: ReadonlyMap<string, readonly Sample[]>
   readonly units: Readonly<Record<string, string>>
@@ -30,8 +30,14 @@ export interface Compared {
  * Computes medians, and ratios to the baselines. Each ratio compares two values of the same run, because the load of the machine changes
  * from run to run.
  */
-export function compare({ suite, samples, units, baselines = [], caseOf = name => name }: Compared): Measurement[] {
-  const measurements: Measurement[] = []
+export function compareWithBaselines({
+  suite,
+  samples,
+  units,
+  baselines = [],
+  caseOf = name => name
+}: BaselineComparisonInput): BenchmarkMeasurement[] {
+  const measurements: BenchmarkMeasurement[] = []
   for (const [subject, own] of samples) {
     for (const [metric, unit] of Object.entries(units)) {
       const values = own.map(sample => valueOf(sample, metric))

@@ -4,7 +4,7 @@
  *
  * @returns the results of each subject, in the order of the rounds
  */
-export async function measureInTurns<Subject, Result>(init: {
+export async function measureInInterleavedRounds<Subject, Result>(init: {
   readonly subjects: readonly Subject[]
   readonly rounds: number
   readonly measure: (subject: Subject, round: number) => Promise<Result>

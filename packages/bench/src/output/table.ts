@@ -1,8 +1,8 @@
 import Table from 'cli-table3'
-import type { Measurement } from '../measurement/measurement.js'
+import type { BenchmarkMeasurement } from '../measurement/measurement.js'
 
 /** Formats results as a table with one row per case and one column per metric. Each baseline adds a column of ratios. */
-export function toTable(measurements: readonly Measurement[]): string {
+export function formatTableByCase(measurements: readonly BenchmarkMeasurement[]): string {
   const metrics = [...new Map(measurements.map(each => [each.metric, each.unit]))]
   const baselines = [...new Set(measurements.flatMap(each => (each.baseline === null ? [] : [each.baseline])))]
   const ratioNames = metrics.map(([metric]) => metric).join(' · ')
@@ -18,15 +18,15 @@ export function toTable(measurements: readonly Measurement[]): string {
   for (const [name, ofCase] of Map.groupBy(measurements, each => each.case)) {
     table.push([
       name,
-      ...metrics.map(([metric]) => toFigure(ofCase.find(each => each.metric === metric)?.value)),
-      ...baselines.map(baseline => ratiosOf(ofCase, metrics, baseline))
+      ...metrics.map(([metric]) => formatFigure(ofCase.find(each => each.metric === metric)?.value)),
+      ...baselines.map(baseline => formatRatios(ofCase, metrics, baseline))
     ])
   }
   return table.toString()
 }
 
 /** Formats results as a table with one row per metric and one column per case. A case may have one baseline, which adds its ratios. */
-export function toTableByMetric(measurements: readonly Measurement[]): string {
+export function formatTableByMetric(measurements: readonly BenchmarkMeasurement[]): string {
   const columns = [...new Map(measurements.map(each => [each.case, each.baseline]))].flatMap(([name, baseline]) => [
     { name, head: name, field: 'value' as const },
     ...(baseline === null ? [] : [{ name, head: 'ratio', field: 'ratio' as const }])
@@ -38,7 +38,7 @@ export function toTableByMetric(measurements: readonly Measurement[]): string {
   })
   for (const [label, row] of Map.groupBy(measurements, ({ metric, unit }) => toLabel(metric, unit))) {
     const figures = columns.map(({ name, field }) => row.find(each => each.case === name)?.[field] ?? undefined)
-    table.push([label, ...figures.map(toFigure)])
+    table.push([label, ...figures.map(formatFigure)])
   }
   return table.toString()
 }
@@ -47,19 +47,19 @@ function toLabel(metric: string, unit: string): string {
   return metric.split(' ').includes(unit) ? metric : `${metric}, ${unit}`
 }
 
-function ratiosOf(
-  ofCase: readonly Measurement[],
+function formatRatios(
+  ofCase: readonly BenchmarkMeasurement[],
   metrics: ReadonlyArray<readonly [string, string]>,
   baseline: string
 ): string {
   const ratios = metrics.map(
     ([metric]) => ofCase.find(each => each.metric === metric && each.baseline === baseline)?.ratio ?? undefined
   )
-  return ratios.every(ratio => ratio === undefined) ? '' : ratios.map(toFigure).join(' · ')
+  return ratios.every(ratio => ratio === undefined) ? '' : ratios.map(formatFigure).join(' · ')
 }
 
 /** Rounds to three digits and separates thousands, for example 12 300, 4.56 or 0.0123. */
-function toFigure(value: number | undefined): string {
+function formatFigure(value: number | undefined): string {
   if (value === undefined || Number.isNaN(value)) return '–'
   const rounded = Number(value.toPrecision(3))
   const [whole = '', fraction] = String(rounded).split('.')

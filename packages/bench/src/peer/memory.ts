@@ -1,17 +1,25 @@
 import { match } from 'node:assert/strict'
 import { cp, readFile, writeFile } from 'node:fs/promises'
 import { setTimeout as delay } from 'node:timers/promises'
-import type { Build } from '../other-build.js'
-import { findInTree, memoryMB, ownMemoryMB, residentMB } from '../processes/usage.js'
-import type { Rest } from './subjects.js'
+import type { InstarBuild } from '../other-build.js'
+import {
+  findDescendantByCommandLine,
+  readProcessMemoryMB,
+  readProcessTreeMemoryMB,
+  readResidentMemoryMB
+} from '../processes/usage.js'
+import type { IdlePeriodOptions } from './subjects.js'
 
-const patienceMs = 600_000
+const waitTimeoutMs = 600_000
 
 /**
  * Measures the memory of all processes of a peer, except the program that it runs. Meanwhile, it polls the status and the program, as a
  * monitoring system would.
  */
-export async function measureBesideProgram(build: Build, { restMs, signal }: Rest): Promise<{ memory: number }> {
+export async function measureMemoryWithoutProgram(
+  build: InstarBuild,
+  { restMs, signal }: IdlePeriodOptions
+): Promise<{ memory: number }> {
   const network = await build.createLocalNetwork({ classes: [build.fixture('bench-program')] })
   try {
     const peer = network.addPeer('peer')
@@ -24,7 +32,10 @@ export async function measureBesideProgram(build: Build, { restMs, signal }: Res
       await delay(5000, undefined, { signal })
     }
     const { pid = 0 } = peer
-    return { memory: memoryMB(pid) - ownMemoryMB(findInTree(pid, `main.js\0${port}`) ?? 0) }
+    return {
+      memory:
+        readProcessTreeMemoryMB(pid) - readProcessMemoryMB(findDescendantByCommandLine(pid, `main.js\0${port}`) ?? 0)
+    }
   } finally {
     await network.stop()
   }
@@ -35,7 +46,11 @@ export async function measureBesideProgram(build: Build, { restMs, signal }: Res
  * first release comes after `restMs`, and the peer gets five requests a second throughout. `resident` includes Node's own code, and
  * `anonymous` does not.
  */
-export async function measureAfterReleases(build: Build, count: number, { restMs, signal }: Rest) {
+export async function measureMemoryAfterReleases(
+  build: InstarBuild,
+  count: number,
+  { restMs, signal }: IdlePeriodOptions
+) {
   const network = await build.createLocalNetwork({ classes: [build.fixture('bench-program')] })
   let calling: NodeJS.Timeout | undefined
   try {
@@ -52,16 +67,16 @@ export async function measureAfterReleases(build: Build, count: number, { restMs
     const module = `${network.directory}/program.js`
     await cp(`${build.clone}/packages/bench/dist/http/program`, `${network.directory}/program`, { recursive: true })
     await writeFile(module, (await readFile(build.fixture('bench-program'), 'utf8')).replace('../http/', './'))
-    let fifth = residentMB(peer.pid ?? 0)
+    let fifth = readResidentMemoryMB(peer.pid ?? 0)
     for (let release = 1; release <= count; release++) {
       signal.throwIfAborted()
       await writeFile(`${network.directory}/program/release`, String(release))
       await network.upgrade(peer, { modules: [module], stable: '0s' })
-      await peer.until(`has committed release ${release}`, ({ floor }) => floor === release + 1, patienceMs)
+      await peer.until(`has committed release ${release}`, ({ floor }) => floor === release + 1, waitTimeoutMs)
       if (failures.length > 0) throw failures[0]
-      if (release <= 5) fifth = residentMB(peer.pid ?? 0)
+      if (release <= 5) fifth = readResidentMemoryMB(peer.pid ?? 0)
     }
-    const last = residentMB(peer.pid ?? 0)
+    const last = readResidentMemoryMB(peer.pid ?? 0)
     return {
       ...last,
       // Count only the growth of anonymous memory. The kernel may evict pages of Node's code at any time, which must not count as a saving.

@@ -7,7 +7,7 @@ import { createServer } from 'node:http'
 import { Session } from 'node:inspector/promises'
 import type { Socket } from 'node:net'
 import { isMainThread } from 'node:worker_threads'
-import type { ProbeInit, Usage } from './probe.js'
+import type { PeerResourceUsage, PeerUsageProbeInit } from './probe.js'
 
 interface YamuxStream {
   readonly protocol?: string
@@ -22,10 +22,10 @@ const inspector = new Session()
 
 // The peer's child processes must not load the probe.
 delete process.env['NODE_OPTIONS']
-if (isMainThread) await serve(JSON.parse(process.env['BENCH_PROBE'] ?? '') as ProbeInit)
+if (isMainThread) await serve(JSON.parse(process.env['BENCH_PROBE'] ?? '') as PeerUsageProbeInit)
 
-async function serve({ socketPath, port, isProfiled }: ProbeInit): Promise<void> {
-  countGossip()
+async function serve({ socketPath, port, isProfiled }: PeerUsageProbeInit): Promise<void> {
+  installGossipCounter()
   subscribe('net.server.socket', message => {
     const { socket } = message as { socket: Socket }
     if (port !== undefined && socket.localPort === port) sockets.push(socket)
@@ -44,7 +44,7 @@ async function serve({ socketPath, port, isProfiled }: ProbeInit): Promise<void>
   server.listen(socketPath).unref()
 }
 
-function measureUsage(): Usage {
+function measureUsage(): PeerResourceUsage {
   const { user, system } = process.cpuUsage()
   return {
     ...gossip,
@@ -65,7 +65,7 @@ async function takeProfile(): Promise<object> {
  * Patches Yamux's stream class to count the bytes of gossip. The peer's bundle does not export that class, so this function finds it when
  * the first stream gets an event listener.
  */
-function countGossip(): void {
+function installGossipCounter(): void {
   const targets: { addEventListener: EventTarget['addEventListener'] } = EventTarget.prototype
   const { addEventListener } = targets
   targets.addEventListener = function (this: object, ...args) {

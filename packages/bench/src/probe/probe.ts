@@ -1,7 +1,7 @@
 import { get, type IncomingMessage, type RequestOptions } from 'node:http'
 import { text } from 'node:stream/consumers'
 
-export interface ProbeInit {
+export interface PeerUsageProbeInit {
   readonly socketPath: string
   /** The probe counts the bytes of all connections that the peer accepts at this port. */
   readonly port?: number
@@ -9,7 +9,7 @@ export interface ProbeInit {
 }
 
 /** The resources that the peer's own process has used since its start. Its host process is not included. */
-export interface Usage {
+export interface PeerResourceUsage {
   readonly cpuMs: number
   readonly receivedBytes: number
   readonly sentBytes: number
@@ -20,12 +20,12 @@ export interface Usage {
 }
 
 /** Measures a real peer of any build from inside its process. */
-export class Probe {
+export class PeerUsageProbe {
   /** The environment variables that load the probe. The peer must be started with them. */
   readonly env: Readonly<Record<string, string>>
   readonly #socketPath: string
 
-  constructor(init: ProbeInit) {
+  constructor(init: PeerUsageProbeInit) {
     this.#socketPath = init.socketPath
     this.env = {
       NODE_OPTIONS: `--import ${new URL('./main.js', import.meta.url).href}`,
@@ -33,18 +33,18 @@ export class Probe {
     }
   }
 
-  async usage(): Promise<Usage> {
-    return JSON.parse(await getText({ socketPath: this.#socketPath, path: '/usage' })) as Usage
+  async fetchUsage(): Promise<PeerResourceUsage> {
+    return JSON.parse(await httpGetText({ socketPath: this.#socketPath, path: '/usage' })) as PeerResourceUsage
   }
 
   /** Returns the text of a `.cpuprofile` for the time since the last call, or since the start. It needs `isProfiled`. */
   takeProfile(): Promise<string> {
-    return getText({ socketPath: this.#socketPath, path: '/profile' })
+    return httpGetText({ socketPath: this.#socketPath, path: '/profile' })
   }
 }
 
 /** Sends a GET request on a new connection. @throws Error unless the status is a success */
-export async function getText(options: RequestOptions): Promise<string> {
+export async function httpGetText(options: RequestOptions): Promise<string> {
   const response = await new Promise<IncomingMessage>((resolve, reject) => {
     get({ agent: false, ...options }, resolve).on('error', reject)
   })

@@ -1,16 +1,16 @@
 import { messageOf } from '@instar/core'
-import type { Answer } from './worker.js'
+import type { WorkerResponse } from './worker.js'
 
 /** Handles the requests of the parent process, and exits when the parent exits. This runs in a process that `Worker` has started. */
-export function answerParent<Request, Result>(handle: (request: Request) => Promise<Result>): void {
+export function serveParentRequests<Request, Result>(handle: (request: Request) => Promise<Result>): void {
   // Ignore Ctrl-C, which the terminal sends to all its processes. The parent is responsible for stopping this process.
   process.on('SIGINT', () => undefined)
   process.on('disconnect', () => process.exit(0))
   process.on('message', (request: Request) => {
-    const answer = (message: Answer<Result>): void => void process.send?.(message)
+    const respond = (message: WorkerResponse<Result>): void => void process.send?.(message)
     handle(request).then(
-      result => answer({ result }),
-      (thrown: unknown) => answer({ failure: messageOf(thrown) })
+      result => respond({ result }),
+      (thrown: unknown) => respond({ failure: messageOf(thrown) })
     )
   })
 }

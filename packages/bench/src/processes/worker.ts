@@ -1,13 +1,13 @@
 import { fork, type ChildProcess } from 'node:child_process'
 import { once } from 'node:events'
 
-export type Answer<Result> = { readonly result: Result } | { readonly failure: string }
+export type WorkerResponse<Result> = { readonly result: Result } | { readonly failure: string }
 
-/** A child process that runs a module which calls `answerParent`. Aborting the signal kills the process. */
-export class Worker<Request extends object | string, Result> {
+/** A child process that runs a module which calls `serveParentRequests`. Aborting the signal kills the process. */
+export class WorkerProcess<Request extends object | string, Result> {
   readonly pid: number
   readonly #child: ChildProcess
-  readonly #ended: Promise<[Answer<Result>]>
+  readonly #ended: Promise<[WorkerResponse<Result>]>
 
   constructor(module: URL, signal: AbortSignal) {
     this.#child = fork(module, { stdio: ['ignore', 'ignore', 'inherit', 'ipc'], signal, killSignal: 'SIGKILL' })
@@ -19,14 +19,14 @@ export class Worker<Request extends object | string, Result> {
   }
 
   /** Sends a request and returns the response. Only one request may be pending at a time. @throws Error if the request fails or the process exits */
-  async ask(request: Request): Promise<Result> {
+  async request(request: Request): Promise<Result> {
     this.#child.send(request)
-    const [answer] = (await Promise.race([once(this.#child, 'message'), this.#ended])) as [Answer<Result>]
-    if ('failure' in answer) throw new Error(answer.failure)
-    return answer.result
+    const [response] = (await Promise.race([once(this.#child, 'message'), this.#ended])) as [WorkerResponse<Result>]
+    if ('failure' in response) throw new Error(response.failure)
+    return response.result
   }
 
-  async end(): Promise<void> {
+  async terminate(): Promise<void> {
     this.#child.kill('SIGKILL')
     await this.#ended
   }

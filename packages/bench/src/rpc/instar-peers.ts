@@ -1,6 +1,6 @@
 import { encodeTicket, parseTicket } from '@instar/core'
 import { createLocalNetwork, type LocalNetwork, type LocalPeer } from '@instar/local-network'
-import { fixture } from '../fixture.js'
+import { fixturePath } from '../fixture.js'
 
 /**
  * The kinds of peers that are measured.
@@ -11,7 +11,7 @@ import { fixture } from '../fixture.js'
  * - `relayed` is called through a second peer. The measured processor time leaves out that relay.
  * - `unsandboxed` is like `chain`, but has no sandbox.
  */
-export type PeerKind = 'chain' | 'derived' | 'twin' | 'disk' | 'relayed' | 'unsandboxed'
+export type BenchPeerKind = 'chain' | 'derived' | 'twin' | 'disk' | 'relayed' | 'unsandboxed'
 
 interface StartedPeer {
   readonly ticket: string
@@ -19,11 +19,11 @@ interface StartedPeer {
   readonly pid: number
 }
 
-const kinds: Readonly<Record<PeerKind, { durability: 'os' | 'disk'; upgrade?: string; upgrades: number }>> = {
-  chain: { durability: 'os', upgrade: fixture('bench-upgrade'), upgrades: 8 },
-  unsandboxed: { durability: 'os', upgrade: fixture('bench-upgrade'), upgrades: 8 },
-  derived: { durability: 'os', upgrade: fixture('bench-derived'), upgrades: 1 },
-  twin: { durability: 'os', upgrade: fixture('bench-twin'), upgrades: 1 },
+const kinds: Readonly<Record<BenchPeerKind, { durability: 'os' | 'disk'; upgrade?: string; upgrades: number }>> = {
+  chain: { durability: 'os', upgrade: fixturePath('bench-upgrade'), upgrades: 8 },
+  unsandboxed: { durability: 'os', upgrade: fixturePath('bench-upgrade'), upgrades: 8 },
+  derived: { durability: 'os', upgrade: fixturePath('bench-derived'), upgrades: 1 },
+  twin: { durability: 'os', upgrade: fixturePath('bench-twin'), upgrades: 1 },
   disk: { durability: 'disk', upgrades: 0 },
   relayed: { durability: 'os', upgrades: 0 }
 }
@@ -32,11 +32,11 @@ const kinds: Readonly<Record<PeerKind, { durability: 'os' | 'disk'; upgrade?: st
  * Starts and caches one network for each kind of measured peer. The peer runs version 1, so a call to version n passes through n − 1
  * simulation objects.
  */
-export class InstarPeers {
+export class BenchPeerPool {
   readonly #signal: AbortSignal
   readonly #progress: (text: string) => void
   readonly #networks: LocalNetwork[] = []
-  readonly #started = new Map<PeerKind, Promise<StartedPeer>>()
+  readonly #started = new Map<BenchPeerKind, Promise<StartedPeer>>()
 
   constructor(signal: AbortSignal, progress: (text: string) => void) {
     this.#signal = signal
@@ -44,7 +44,7 @@ export class InstarPeers {
   }
 
   /** Returns the peer of this kind, starting it on first use. */
-  get(kind: PeerKind): Promise<StartedPeer> {
+  get(kind: BenchPeerKind): Promise<StartedPeer> {
     const known = this.#started.get(kind) ?? this.#start(kind)
     this.#started.set(kind, known)
     return known
@@ -55,11 +55,11 @@ export class InstarPeers {
     await Promise.all(this.#networks.map(network => network.stop()))
   }
 
-  async #start(kind: PeerKind): Promise<StartedPeer> {
+  async #start(kind: BenchPeerKind): Promise<StartedPeer> {
     const { durability, upgrade, upgrades } = kinds[kind]
     this.#progress(`starting a peer (durability ${durability})`)
     this.#signal.throwIfAborted()
-    const classes = [fixture(kind === 'derived' ? 'bench-records' : 'bench-class')]
+    const classes = [fixturePath(kind === 'derived' ? 'bench-records' : 'bench-class')]
     const network = await createLocalNetwork({ classes, durability })
     this.#networks.push(network)
     this.#signal.throwIfAborted()

@@ -1,33 +1,33 @@
-import { cpuTimeMs } from '../processes/usage.js'
-import { Worker } from '../processes/worker.js'
-import type { DriverRequest, DriverResult } from './driver/main.js'
-import { InstarPeers, type PeerKind } from './instar-peers.js'
-import type { Load } from '../measurement/load.js'
-import type { ServedKind, Target } from './subjects/target.js'
+import { readProcessTreeCpuMs } from '../processes/usage.js'
+import { WorkerProcess } from '../processes/worker.js'
+import type { LoadDriverRequest, LoadDriverResult } from './driver/main.js'
+import { type BenchPeerKind, BenchPeerPool } from './instar-peers.js'
+import type { RpcWorkload } from '../measurement/load.js'
+import type { BaselineServerKind, RpcBenchTarget } from './subjects/target.js'
 
 /** One RPC implementation to measure, for example gRPC. It has a server process and a client process. */
-export interface Subject {
+export interface RpcSubject {
   readonly name: string
-  /** Makes calls for `durationMs`. @returns the value of each metric in `loadUnits` */
-  drive(load: Load, durationMs: number): Promise<Readonly<Record<string, number>>>
+  /** Makes calls for `durationMs`. @returns the value of each metric in `workloadMetricUnits` */
+  drive(load: RpcWorkload, durationMs: number): Promise<Readonly<Record<string, number>>>
 }
 
-export interface Subjects {
-  readonly all: readonly Subject[]
+export interface StartedRpcSubjects {
+  readonly all: readonly RpcSubject[]
   stop(): Promise<void>
 }
 
 /** Display names of the RPC implementations that serve as baselines. */
-export const grpcName = 'grpc-js'
-export const bareName = 'Instar without versions, query'
-export const directName = 'Instar, query'
-export const recordName = 'Instar, record'
+export const grpcCaseName = 'grpc-js'
+export const unversionedCaseName = 'Instar without versions, query'
+export const directQueryCaseName = 'Instar, query'
+export const recordQueryCaseName = 'Instar, record'
 
 type SubjectPlan =
-  | { readonly name: string; readonly served: ServedKind }
+  | { readonly name: string; readonly served: BaselineServerKind }
   | {
       readonly name: string
-      readonly peer: PeerKind
+      readonly peer: BenchPeerKind
       readonly method: 'echo' | 'write' | 'record'
       /** The version that is called. Each version after the first adds one simulation object through which the call must pass. */
       readonly version: number
@@ -36,15 +36,15 @@ type SubjectPlan =
 export const subjectPlans: readonly SubjectPlan[] = [
   { name: 'raw libp2p stream', served: 'raw' },
   { name: '@instar/rpc channel', served: 'channel' },
-  { name: grpcName, served: 'grpc' },
+  { name: grpcCaseName, served: 'grpc' },
   { name: 'HTTP/2', served: 'http2' },
-  { name: bareName, served: 'bare' },
-  { name: directName, peer: 'chain', method: 'echo', version: 1 },
+  { name: unversionedCaseName, served: 'bare' },
+  { name: directQueryCaseName, peer: 'chain', method: 'echo', version: 1 },
   { name: 'Instar, query, no sandbox', peer: 'unsandboxed', method: 'echo', version: 1 },
   { name: 'Instar, query, relayed', peer: 'relayed', method: 'echo', version: 1 },
   { name: 'Instar, query, 1 hop', peer: 'chain', method: 'echo', version: 2 },
   { name: 'Instar, query, 8 hops', peer: 'chain', method: 'echo', version: 9 },
-  { name: recordName, peer: 'derived', method: 'record', version: 1 },
+  { name: recordQueryCaseName, peer: 'derived', method: 'record', version: 1 },
   { name: 'Instar, record, derived', peer: 'derived', method: 'record', version: 2 },
   { name: 'Instar, command (os)', peer: 'chain', method: 'write', version: 1 },
   { name: 'Instar, command (os), 1 hop', peer: 'chain', method: 'write', version: 2 },
@@ -53,8 +53,8 @@ export const subjectPlans: readonly SubjectPlan[] = [
   { name: 'Instar, command (disk)', peer: 'disk', method: 'write', version: 1 }
 ]
 
-interface Started {
-  readonly target: Target
+interface StartedServer {
+  readonly target: RpcBenchTarget
   /** Process id of the server. The measured processor time includes that of its child processes. */
   readonly pid: number
 }
@@ -64,34 +64,40 @@ export async function startSubjects(
   plans: readonly SubjectPlan[],
   signal: AbortSignal,
   progress: (text: string) => void
-): Promise<Subjects> {
-  const workers: Array<Worker<never, unknown>> = []
-  const peers = new InstarPeers(signal, progress)
+): Promise<StartedRpcSubjects> {
+  const workers: Array<WorkerProcess<never, unknown>> = []
+  const peers = new BenchPeerPool(signal, progress)
 
   async function stop(): Promise<void> {
-    await Promise.all([...workers.map(worker => worker.end()), peers.stop()])
+    await Promise.all([...workers.map(worker => worker.terminate()), peers.stop()])
   }
 
-  async function start(plan: SubjectPlan): Promise<Started> {
+  async function start(plan: SubjectPlan): Promise<StartedServer> {
     if ('peer' in plan) {
       const { pid, ticket, peer } = await peers.get(plan.peer)
       return { pid, target: { kind: 'instar', ticket, peer, method: plan.method, version: plan.version } }
     }
-    const server = new Worker<ServedKind, Target>(new URL('./server/main.js', import.meta.url), signal)
+    const server = new WorkerProcess<BaselineServerKind, RpcBenchTarget>(
+      new URL('./server/main.js', import.meta.url),
+      signal
+    )
     workers.push(server)
-    return { pid: server.pid, target: await server.ask(plan.served) }
+    return { pid: server.pid, target: await server.request(plan.served) }
   }
 
-  async function connect(name: string, { target, pid }: Started): Promise<Subject> {
-    const driver = new Worker<DriverRequest, DriverResult>(new URL('./driver/main.js', import.meta.url), signal)
+  async function connect(name: string, { target, pid }: StartedServer): Promise<RpcSubject> {
+    const driver = new WorkerProcess<LoadDriverRequest, LoadDriverResult>(
+      new URL('./driver/main.js', import.meta.url),
+      signal
+    )
     workers.push(driver)
-    await driver.ask({ connect: target })
-    const used = (): number => (cpuTimeMs(pid) ?? NaN) + (cpuTimeMs(driver.pid) ?? NaN)
+    await driver.request({ connect: target })
+    const used = (): number => (readProcessTreeCpuMs(pid) ?? NaN) + (readProcessTreeCpuMs(driver.pid) ?? NaN)
     return {
       name,
       async drive({ bytes, inFlight }, durationMs) {
         const before = used()
-        const sample = await driver.ask({ load: { bytes, inFlight }, durationMs })
+        const sample = await driver.request({ load: { bytes, inFlight }, durationMs })
         if (sample === null) throw new Error(`${name} returned no measurement`)
         const { calls, ...figures } = sample
         const cpu = ((used() - before) * 1000) / calls
@@ -101,7 +107,7 @@ export async function startSubjects(
   }
 
   try {
-    const all: Subject[] = []
+    const all: RpcSubject[] = []
     for (const plan of plans) {
       progress(`starting ${plan.name}`)
       all.push(await connect(plan.name, await start(plan)))

@@ -1,17 +1,17 @@
-import { measureCases } from '../measurement/cases.js'
-import { compare } from '../measurement/measurement.js'
-import { compareWithOtherBuild, importFrom, ofOtherBuild } from '../other-build.js'
-import type { Suite } from '../suite.js'
-import { loads, loadUnits, type Load } from '../measurement/load.js'
+import { measureSelectedCases } from '../measurement/cases.js'
+import { compareWithBaselines } from '../measurement/measurement.js'
+import { compareWithOtherBuild, importFromClone, labelAsOtherBuild } from '../other-build.js'
+import type { BenchmarkSuite } from '../suite.js'
+import { rpcWorkloads, workloadMetricUnits, type RpcWorkload } from '../measurement/load.js'
 import {
-  bareName,
-  directName,
-  grpcName,
-  recordName,
+  directQueryCaseName,
+  grpcCaseName,
+  recordQueryCaseName,
   startSubjects,
   subjectPlans,
-  type Subject,
-  type Subjects
+  unversionedCaseName,
+  type RpcSubject,
+  type StartedRpcSubjects
 } from './start-subjects.js'
 
 const runsDefault = 5
@@ -25,15 +25,15 @@ const callsUntilOptimized = { full: 60_000, quick: 5_000 }
  * Compares calls to an Instar peer with calls over other protocols, and with calls through only some parts of Instar.
  * All connections are encrypted.
  */
-export const rpcSuite: Suite = {
+export const rpcSuite: BenchmarkSuite = {
   name: 'rpc',
   summary: 'calls, compared with grpc-js, HTTP/2, a plain stream, and Instar without versions',
   async run(context) {
     const { runs, quick, only, against, signal, report, progress } = context
     const rounds = runs ?? (quick ? 3 : runsDefault)
     const lastingMs = quick ? durationMs.quick : durationMs.full
-    const wanted = (load: Load, name: string): boolean => only?.test(caseName(load, name)) ?? true
-    const plans = subjectPlans.filter(({ name }) => loads.some(load => wanted(load, name)))
+    const wanted = (load: RpcWorkload, name: string): boolean => only?.test(caseName(load, name)) ?? true
+    const plans = subjectPlans.filter(({ name }) => rpcWorkloads.some(load => wanted(load, name)))
     const starting = [
       startSubjects(plans, signal, progress),
       against === undefined ? Promise.resolve(undefined) : startOtherBuild(against, plans, signal, progress)
@@ -44,16 +44,16 @@ export const rpcSuite: Suite = {
         progress(`warming up ${subject.name}`)
         await warmUp(subject, quick ? callsUntilOptimized.quick : callsUntilOptimized.full)
       }
-      for (const load of loads) {
-        const wantedOf = (started?: Subjects) => started?.all.filter(({ name }) => wanted(load, name)) ?? []
+      for (const load of rpcWorkloads) {
+        const wantedOf = (started?: StartedRpcSubjects) => started?.all.filter(({ name }) => wanted(load, name)) ?? []
         const caseOf = (subject: string): string => caseName(load, subject)
         // Do not apply `--only` again. `wantedOf` has already applied it, before the subjects of the other build got a suffix in their names.
-        const samples = await measureCases(
+        const samples = await measureSelectedCases(
           { ...context, only: undefined },
           {
             subjects: [
               ...wantedOf(subjects),
-              ...wantedOf(others).map(each => ({ ...each, name: ofOtherBuild(each.name) }))
+              ...wantedOf(others).map(each => ({ ...each, name: labelAsOtherBuild(each.name) }))
             ],
             rounds,
             warmUps,
@@ -61,10 +61,13 @@ export const rpcSuite: Suite = {
             measure: subject => subject.drive(load, lastingMs)
           }
         )
-        const units = unitsOf(samples.values())
-        const baselines = others === undefined ? [grpcName, bareName, directName, recordName] : [grpcName]
+        const units = selectMeasuredUnits(samples.values())
+        const baselines =
+          others === undefined
+            ? [grpcCaseName, unversionedCaseName, directQueryCaseName, recordQueryCaseName]
+            : [grpcCaseName]
         const compared = { suite: 'rpc', samples, units, baselines, caseOf }
-        for (const each of [...compare(compared), ...compareWithOtherBuild(compared)]) report(each)
+        for (const each of [...compareWithBaselines(compared), ...compareWithOtherBuild(compared)]) report(each)
       }
     } finally {
       progress('stopping')
@@ -78,8 +81,8 @@ export const rpcSuite: Suite = {
 async function startOtherBuild(
   clone: string,
   ...[plans, ...rest]: Parameters<typeof startSubjects>
-): Promise<Subjects> {
-  const other = await importFrom<{ startSubjects: typeof startSubjects; subjectPlans: typeof subjectPlans }>(
+): Promise<StartedRpcSubjects> {
+  const other = await importFromClone<{ startSubjects: typeof startSubjects; subjectPlans: typeof subjectPlans }>(
     clone,
     'bench/dist/rpc/start-subjects.js'
   )
@@ -90,7 +93,7 @@ async function startOtherBuild(
   )
 }
 
-async function warmUp(subject: Subject, calls: number): Promise<void> {
+async function warmUp(subject: RpcSubject, calls: number): Promise<void> {
   const load = { name: 'warm-up', bytes: 100, inFlight: 64 }
   const seconds = 0.5
   for (let made = 0; made < calls;) {
@@ -100,11 +103,15 @@ async function warmUp(subject: Subject, calls: number): Promise<void> {
 }
 
 /** Returns the units of all metrics that were measured. Some systems do not report `cpu`. */
-function unitsOf(samples: Iterable<ReadonlyArray<Readonly<Record<string, number>>>>): Record<string, string> {
+function selectMeasuredUnits(
+  samples: Iterable<ReadonlyArray<Readonly<Record<string, number>>>>
+): Record<string, string> {
   const measured = [...samples].flat()
-  return Object.fromEntries(Object.entries(loadUnits).filter(([metric]) => measured.every(each => metric in each)))
+  return Object.fromEntries(
+    Object.entries(workloadMetricUnits).filter(([metric]) => measured.every(each => metric in each))
+  )
 }
 
-function caseName(load: Load, subject: string): string {
+function caseName(load: RpcWorkload, subject: string): string {
   return `${load.name}: ${subject}`
 }

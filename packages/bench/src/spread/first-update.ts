@@ -7,13 +7,13 @@ import { mkdtemp, rm } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { instarVersion } from '@instar/core'
-import { compare } from '../measurement/measurement.js'
-import { buildOf, ofOtherBuild, ownClone } from '../other-build.js'
-import type { SuiteContext } from '../suite.js'
-import { Lines } from './lines.js'
+import { compareWithBaselines } from '../measurement/measurement.js'
+import { labelAsOtherBuild, loadInstarBuild, ownCloneDirectory } from '../other-build.js'
+import type { BenchmarkSuiteContext } from '../suite.js'
+import { NamespaceNetwork } from './lines.js'
 
 /** A clone of Instar, and the folder in which its server archive is unpacked. */
-interface Build {
+interface InstalledBuild {
   readonly subject: string
   readonly clone: string
   readonly installed: string
@@ -21,15 +21,15 @@ interface Build {
 
 const [nextRelease, otherRelease] = ['first update, next release', 'first update, to the other build']
 /** The emulated next release changes every n-th module of Instar. */
-const editEvery = 10
+const editEveryNthModule = 10
 /** The version number of the update. Peers of this build and of the previous release both accept it. */
-const nextNumber = instarVersion.replace(/\d+$/, patch => String(Number(patch) + 1))
+const nextInstarVersion = instarVersion.replace(/\d+$/, patch => String(Number(patch) + 1))
 
 /**
  * Measures the bytes that a newly installed peer downloads for its first update of Instar. It measures an emulated next release, and with
  * `--against` also an update from each build to the other one.
  */
-export async function measureFirstUpdate(context: SuiteContext): Promise<void> {
+export async function measureFirstUpdateDownload(context: BenchmarkSuiteContext): Promise<void> {
   const { only, against, runs = 1, signal, report, progress } = context
   const names = [nextRelease, ...(against === undefined ? [] : [otherRelease])]
   const chosen = names.filter(name => only?.test(name) ?? !context.quick)
@@ -37,8 +37,8 @@ export async function measureFirstUpdate(context: SuiteContext): Promise<void> {
   const scratch = await mkdtemp(join(tmpdir(), 'instar-bench-'))
   try {
     progress('packing archives')
-    const builds = [install('Instar', ownClone, scratch)]
-    if (against !== undefined) builds.push(install(ofOtherBuild('Instar'), against, scratch))
+    const builds = [packAndInstall('Instar', ownCloneDirectory, scratch)]
+    if (against !== undefined) builds.push(packAndInstall(labelAsOtherBuild('Instar'), against, scratch))
     for (const name of chosen) {
       const samples = new Map<string, { received: number }[]>()
       for (const build of builds) {
@@ -49,12 +49,12 @@ export async function measureFirstUpdate(context: SuiteContext): Promise<void> {
         for (let run = 1; run <= runs; run++) {
           signal.throwIfAborted()
           progress(`${name}: ${build.subject}, run ${run}`)
-          own.push({ received: (await fetchUpdate(build, update)) / 1e6 })
+          own.push({ received: (await measureUpdateBytes(build, update)) / 1e6 })
         }
         samples.set(build.subject, own)
       }
-      const [baselines, caseOf] = [[ofOtherBuild('Instar')], (subject: string) => `${name}: ${subject}`]
-      compare({ suite: 'spread', samples, units: { received: 'MB' }, baselines, caseOf }).forEach(report)
+      const [baselines, caseOf] = [[labelAsOtherBuild('Instar')], (subject: string) => `${name}: ${subject}`]
+      compareWithBaselines({ suite: 'spread', samples, units: { received: 'MB' }, baselines, caseOf }).forEach(report)
     }
   } finally {
     await rm(scratch, { recursive: true, force: true })
@@ -62,7 +62,7 @@ export async function measureFirstUpdate(context: SuiteContext): Promise<void> {
 }
 
 /** Packs the archive of a clone with that clone's own script, and unpacks it. */
-function install(subject: string, clone: string, scratch: string): Build {
+function packAndInstall(subject: string, clone: string, scratch: string): InstalledBuild {
   const folder = join(scratch, subject.replace(/\W+/g, '-'))
   mkdirSync(folder)
   const script = `import { packServer } from ${JSON.stringify(join(clone, 'scripts/pack-server.mjs'))}
@@ -75,17 +75,17 @@ function install(subject: string, clone: string, scratch: string): Build {
  * Creates an update by copying a build's files and raising their version number. With `isEdited`, it also changes modules and bundles them
  * again, as a real release does.
  */
-function writeUpdate(folder: string, { clone, installed }: Build, isEdited: boolean): void {
+function writeUpdate(folder: string, { clone, installed }: InstalledBuild, isEdited: boolean): void {
   rmSync(folder, { recursive: true, force: true })
   execFileSync('cp', ['-a', installed, folder])
   const edit = (path: string, change: (text: string) => string): void =>
     writeFileSync(join(folder, path), change(readFileSync(join(folder, path), 'utf8')))
   for (const path of globSync('packages/*/package.json', { cwd: folder }))
-    edit(path, text => text.replace(/"version": "[\d.]+"/, `"version": "${nextNumber}"`))
+    edit(path, text => text.replace(/"version": "[\d.]+"/, `"version": "${nextInstarVersion}"`))
   if (!isEdited) return
   const modules = globSync('packages/*/dist/**/*.js', { cwd: folder }).filter(path => !path.includes('/bundled/'))
   for (const [i, path] of modules.sort().entries())
-    if (i % editEvery === 0) edit(path, text => `${text}\nglobalThis.edit${i} = ${i}\n`)
+    if (i % editEveryNthModule === 0) edit(path, text => `${text}\nglobalThis.edit${i} = ${i}\n`)
   const programs = ['bundler', 'cli', 'host', 'program']
   for (const name of programs) rmSync(join(folder, 'packages', name, 'dist/bundled'), { recursive: true })
   cpSync(join(clone, 'scripts'), join(folder, 'scripts'), { recursive: true })
@@ -95,14 +95,14 @@ function writeUpdate(folder: string, { clone, installed }: Build, isEdited: bool
 }
 
 /** Publishes an update at a peer that runs from the clone. Returns the bytes that reach an installed peer until it has the update. */
-async function fetchUpdate({ clone, installed }: Build, update: string): Promise<number> {
-  const { createLocalNetwork, runInstar } = await buildOf(clone)
+async function measureUpdateBytes({ clone, installed }: InstalledBuild, update: string): Promise<number> {
+  const { createLocalNetwork, runInstar } = await loadInstarBuild(clone)
   const network = await createLocalNetwork({ classes: [join(clone, 'packages/bench/dist/fixtures/bench-class.js')] })
-  const lines = new Lines()
+  const namespaces = new NamespaceNetwork()
   try {
     const [publisher, receiver] = [network.addPeer('publisher'), network.addPeer('receiver')]
-    await publisher.start({ enter: (await lines.addMachine()).enter })
-    const machine = await lines.addMachine()
+    await publisher.start({ enter: (await namespaces.addMachine()).enter })
+    const machine = await namespaces.addMachine()
     const instar = join(installed, 'packages/cli/bin/instar.js')
     await receiver.start({ enter: machine.enter, instar, words: ['--set', 'selfUpdate=true'] })
     await receiver.until('serves', ({ served }) => served !== undefined)
@@ -124,6 +124,6 @@ async function fetchUpdate({ clone, installed }: Build, update: string): Promise
     return machine.traffic().received - before
   } finally {
     await network.stop()
-    lines.stop()
+    namespaces.stop()
   }
 }

@@ -1,12 +1,12 @@
-import type { Suite } from '../suite.js'
-import { measureFirstUpdate } from './first-update.js'
-import { measurePrograms } from './program-releases.js'
+import type { BenchmarkSuite } from '../suite.js'
+import { measureFirstUpdateDownload } from './first-update.js'
+import { measureProgramDistribution } from './program-releases.js'
 
-export const spreadSuite: Suite = {
+export const spreadSuite: BenchmarkSuite = {
   name: 'spread',
   summary: 'the time and the bytes that a release needs to reach all peers',
   async run(context) {
-    await measurePrograms(context)
-    await measureFirstUpdate(context)
+    await measureProgramDistribution(context)
+    await measureFirstUpdateDownload(context)
   }
 }

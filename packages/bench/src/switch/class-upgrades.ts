@@ -1,21 +1,21 @@
-import { compare } from '../measurement/measurement.js'
-import { measureInTurns } from '../measurement/rounds.js'
+import { compareWithBaselines } from '../measurement/measurement.js'
+import { measureInInterleavedRounds } from '../measurement/rounds.js'
 import { median } from '../measurement/statistics.js'
-import { inEachBuild, ofOtherBuild, type Build } from '../other-build.js'
-import type { SuiteContext } from '../suite.js'
-import { StorePeer, switchUnits, type Shape, type SwitchSample } from './store-peer.js'
+import { createSubjectPerBuild, labelAsOtherBuild, type InstarBuild } from '../other-build.js'
+import type { BenchmarkSuiteContext } from '../suite.js'
+import { StorePeerUnderLoad, switchMetricUnits, type StateUpgradeKind, type SwitchSample } from './store-peer.js'
 
 const megabytes = { full: [1, 100, 256, 1024], quick: [1, 16] }
-const paces = { full: [500, 5000, Infinity], quick: [500] }
-const shapes: readonly Shape[] = ['whole', 'entries', 'twin', 'patch']
+const callRates = { full: [500, 5000, Infinity], quick: [500] }
+const upgradeKinds: readonly StateUpgradeKind[] = ['whole', 'entries', 'twin', 'patch']
 const events = ['nothing', 'introduction', 'building', 'upgrade', 'rolling back'] as const
 type Event = (typeof events)[number]
 
 /** One kind of upgrade in one build of Instar. */
 interface Subject {
   readonly name: string
-  readonly shape: Shape
-  readonly build: Build
+  readonly shape: StateUpgradeKind
+  readonly build: InstarBuild
 }
 
 /** The size of the state, and the calls per second. */
@@ -25,7 +25,7 @@ interface Load {
 }
 
 /** Which measurements `--only` selects for a subject: the events of the upgrade, and the restart. */
-interface Wanted {
+interface SelectedEvents {
   readonly events: ReadonlySet<Event>
   readonly restart: boolean
 }
@@ -33,20 +33,26 @@ interface Wanted {
 type Run = Partial<Record<Event, SwitchSample | undefined>> & { restartMs?: number }
 
 /** Measures the calls to a class during each event of an upgrade, for each size of the state and each kind of upgrade. */
-export async function measureClassUpgrades(context: SuiteContext, rounds: number): Promise<void> {
+export async function measureClassUpgrades(context: BenchmarkSuiteContext, rounds: number): Promise<void> {
   const { quick, against } = context
   const subjects: Subject[] = []
-  for (const shape of shapes) subjects.push(...(await inEachBuild(shape, against)).map(each => ({ ...each, shape })))
+  for (const shape of upgradeKinds)
+    subjects.push(...(await createSubjectPerBuild(shape, against)).map(each => ({ ...each, shape })))
   for (const size of quick ? megabytes.quick : megabytes.full)
-    for (const pace of quick ? paces.quick : paces.full)
+    for (const pace of quick ? callRates.quick : callRates.full)
       await measureLoad(context, rounds, subjects, { bytes: size * 2 ** 20, pace })
 }
 
-async function measureLoad(context: SuiteContext, rounds: number, all: readonly Subject[], load: Load): Promise<void> {
+async function measureLoad(
+  context: BenchmarkSuiteContext,
+  rounds: number,
+  all: readonly Subject[],
+  load: Load
+): Promise<void> {
   const { only, signal, report, progress } = context
-  const place = `${load.bytes / 2 ** 20} MB, ${load.pace === Infinity ? 'flat out' : `${load.pace} calls/s`}`
-  const caseOf = (event: Event, name: string): string => `${place}, ${event}: ${name}`
-  const restartCase = `${place}: stop, then start`
+  const loadLabel = `${load.bytes / 2 ** 20} MB, ${load.pace === Infinity ? 'flat out' : `${load.pace} calls/s`}`
+  const caseOf = (event: Event, name: string): string => `${loadLabel}, ${event}: ${name}`
+  const restartCase = `${loadLabel}: stop, then start`
   const subjects = all
     .map(subject => {
       const wanted = events.filter(event => only?.test(caseOf(event, subject.name)) ?? true)
@@ -54,12 +60,12 @@ async function measureLoad(context: SuiteContext, rounds: number, all: readonly 
       return { ...subject, events: new Set(wanted), restart }
     })
     .filter(subject => subject.events.size > 0 || subject.restart)
-  const runs = await measureInTurns({
+  const runs = await measureInInterleavedRounds({
     subjects,
     rounds,
     async measure(subject, round) {
-      progress(`${place}: ${subject.name}, run ${round + 1} of ${rounds}`)
-      const peer = await StorePeer.start({ ...load, build: subject.build, signal })
+      progress(`${loadLabel}: ${subject.name}, run ${round + 1} of ${rounds}`)
+      const peer = await StorePeerUnderLoad.start({ ...load, build: subject.build, signal })
       return runEvents(peer, subject, load).finally(() => peer.stop())
     }
   })
@@ -71,7 +77,12 @@ async function measureLoad(context: SuiteContext, rounds: number, all: readonly 
     }
     // The baselines are the upgrade `whole`, which pauses calls until the entire state is converted, and the same case in the other build.
     for (const name of samples.keys())
-      compare({ suite: 'switch', samples, units: switchUnits, baselines: ['whole', ofOtherBuild(name)] })
+      compareWithBaselines({
+        suite: 'switch',
+        samples,
+        units: switchMetricUnits,
+        baselines: ['whole', labelAsOtherBuild(name)]
+      })
         .filter(figure => figure.case === name)
         .forEach(figure => report({ ...figure, case: caseOf(event, name) }))
   }
@@ -82,22 +93,26 @@ async function measureLoad(context: SuiteContext, rounds: number, all: readonly 
 }
 
 /** Takes a peer through an upgrade, but only as far as is needed to measure the selected events. */
-async function runEvents(peer: StorePeer, { shape, events, restart }: Subject & Wanted, { pace }: Load): Promise<Run> {
+async function runEvents(
+  peer: StorePeerUnderLoad,
+  { shape, events, restart }: Subject & SelectedEvents,
+  { pace }: Load
+): Promise<Run> {
   const run: Run = {}
   const wants = (...some: Event[]): boolean => restart || some.some(event => events.has(event))
   // Without a fixed call rate, the metric `kept` needs a baseline: the call rate while no upgrade runs.
-  if (events.has('nothing') || pace === Infinity) run.nothing = await peer.rest()
+  if (events.has('nothing') || pace === Infinity) run.nothing = await peer.measureBaseline()
   if (!wants('introduction', 'building', 'upgrade', 'rolling back')) return run
-  const introduction = await peer.introduce(shape)
+  const introduction = await peer.measureIntroduction(shape)
   run.introduction = introduction.whole
   run.building = introduction.building
   // The new state is built at different times: for `twin` when the version is introduced, and for `entries` just before the upgrade.
   if (wants('upgrade', 'rolling back') || (shape === 'entries' && wants('building'))) {
-    const upgrade = await peer.upgrade()
+    const upgrade = await peer.measureUpgrade()
     run.upgrade = upgrade.whole
     run.building ??= upgrade.building
   }
-  if (wants('rolling back')) run['rolling back'] = await peer.rollBack()
-  if (restart) run.restartMs = await peer.restart()
+  if (wants('rolling back')) run['rolling back'] = await peer.measureRollback()
+  if (restart) run.restartMs = await peer.measureRestart()
   return run
 }

@@ -2,13 +2,13 @@ import { mkdtempSync, rmSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { DatabaseSync } from 'node:sqlite'
-import { fixture } from '../fixture.js'
-import { measureCases } from '../measurement/cases.js'
-import { compare } from '../measurement/measurement.js'
-import { inEachBuild, ofOtherBuild, type Build } from '../other-build.js'
-import { cpuTimeMs, findInTree, totalCpuTimeMs } from '../processes/usage.js'
-import type { SuiteContext } from '../suite.js'
-import { longestGap } from './program-pause.js'
+import { fixturePath } from '../fixture.js'
+import { measureSelectedCases } from '../measurement/cases.js'
+import { compareWithBaselines } from '../measurement/measurement.js'
+import { createSubjectPerBuild, labelAsOtherBuild, type InstarBuild } from '../other-build.js'
+import { findDescendantByCommandLine, readCpuMsWithExitedChildren, readProcessTreeCpuMs } from '../processes/usage.js'
+import type { BenchmarkSuiteContext } from '../suite.js'
+import { measureLongestOutageMs } from './program-pause.js'
 
 const units = { 'counter cpu': 'ms', 'peer cpu': 'ms', rehearsal: 'ms', 'predicted pause': 'ms', pause: 'ms' }
 const waitMs = 600_000
@@ -17,39 +17,46 @@ const waitMs = 600_000
  * Measures a complete rehearsal, which counts the rows of an eight-column table twice, and then the pause of the switch. It runs only with
  * `--only`.
  */
-export async function measureCountCosts(context: SuiteContext, rounds: number): Promise<void> {
-  const subjects = context.only === undefined ? [] : await inEachBuild('count', context.against)
+export async function measureRowCountCost(context: BenchmarkSuiteContext, rounds: number): Promise<void> {
+  const subjects = context.only === undefined ? [] : await createSubjectPerBuild('count', context.against)
   for (const rows of [10, context.quick ? 50_000 : 1_000_000]) {
     const caseOf = (name: string): string => `${name} of ${rows} rows`
-    const samples = await measureCases(context, { subjects, rounds, caseOf, measure: it => rehearse(it.build, rows) })
-    compare({ suite: 'switch', samples, units, baselines: [ofOtherBuild('count')], caseOf }).forEach(context.report)
+    const samples = await measureSelectedCases(context, {
+      subjects,
+      rounds,
+      caseOf,
+      measure: it => measureRehearsal(it.build, rows)
+    })
+    compareWithBaselines({ suite: 'switch', samples, units, baselines: [labelAsOtherBuild('count')], caseOf }).forEach(
+      context.report
+    )
   }
 }
 
-async function rehearse(build: Build, rows: number) {
+async function measureRehearsal(build: InstarBuild, rows: number) {
   const adopt = mkdtempSync(join(tmpdir(), 'instar-bench-'))
   const database = new DatabaseSync(join(adopt, 'rows.db'))
   database.exec(`CREATE TABLE rows AS WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n LIMIT ${rows})
     SELECT i, i % 100 AS owner, 'title ' || i AS title, i / 7.0 AS score, 'open' AS state, 0 AS flag, NULL AS note,
     randomblob(60) AS value FROM n; PRAGMA journal_mode = WAL`)
   database.close()
-  const network = await build.createLocalNetwork({ classes: [fixture('busy-program')], adopt })
+  const network = await build.createLocalNetwork({ classes: [fixturePath('busy-program')], adopt })
   try {
     const peer = network.addPeer('program')
     await peer.start({ words: ['--allow-programs', '--http', '0'] })
-    await network.upgrade(peer, { modules: [fixture('busy-program-next')], schedule: 'manual', stable: '1h' })
+    await network.upgrade(peer, { modules: [fixturePath('busy-program-next')], schedule: 'manual', stable: '1h' })
     await peer.until('has rehearsed', ({ versions }) => versions.at(-1)?.rehearsed !== undefined, waitMs)
-    const beforeMs = totalCpuTimeMs(peer.pid ?? 0)
+    const beforeMs = readCpuMsWithExitedChildren(peer.pid ?? 0)
     const rehearsing = peer.control.rehearse(2)
     const [{ elapsedMs, pauseMs, count }, counterMs] = await Promise.all([
       rehearsing,
-      sampleCounters(peer.pid ?? 0, rehearsing)
+      sampleCounterCpuMs(peer.pid ?? 0, rehearsing)
     ])
-    const cpu = { 'counter cpu': counterMs, 'peer cpu': totalCpuTimeMs(peer.pid ?? 0) - beforeMs }
+    const cpu = { 'counter cpu': counterMs, 'peer cpu': readCpuMsWithExitedChildren(peer.pid ?? 0) - beforeMs }
     // An older build of Instar does not count rows, so `count` may be missing.
     if (count !== undefined && (count.counted.rows !== rows || count.gaps.length > 0))
       throw new Error(`the count is incomplete: ${JSON.stringify(count)}`)
-    const pause = await longestGap(peer.httpUrl, async () => {
+    const pause = await measureLongestOutageMs(peer.httpUrl, async () => {
       await peer.control.approve(2)
       await peer.until('runs version 2', ({ running }) => running.version === 2, waitMs)
     })
@@ -64,12 +71,12 @@ async function rehearse(build: Build, rows: number) {
  * Returns the processor time of the peer's row-counting processes during `work`. It samples them while they run, because the time of an
  * exited sandbox is not added to its peer.
  */
-async function sampleCounters(peer: number, work: Promise<unknown>): Promise<number> {
+async function sampleCounterCpuMs(peer: number, work: Promise<unknown>): Promise<number> {
   const timesMs = new Map<number, number>()
   const timer = setInterval(() => {
     try {
-      const pid = findInTree(peer, 'counter.mjs')
-      if (pid !== undefined) timesMs.set(pid, cpuTimeMs(pid) ?? timesMs.get(pid) ?? 0)
+      const pid = findDescendantByCommandLine(peer, 'counter.mjs')
+      if (pid !== undefined) timesMs.set(pid, readProcessTreeCpuMs(pid) ?? timesMs.get(pid) ?? 0)
     } catch {
       // Ignore the error: a process has exited during the search.
     }

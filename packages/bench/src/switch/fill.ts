@@ -5,7 +5,11 @@ const entryBytes = 1024
 const entriesPerCommand = 512
 
 /** Writes entries until the state has about this size. @returns the number of entries */
-export async function fill(object: StubOf<typeof store>, bytes: number, signal: AbortSignal): Promise<number> {
+export async function fillStoreToSize(
+  object: StubOf<typeof store>,
+  bytes: number,
+  signal: AbortSignal
+): Promise<number> {
   const entries = Math.ceil(bytes / entryBytes)
   for (let at = 0; at < entries; at += entriesPerCommand) {
     signal.throwIfAborted()

@@ -1,6 +1,6 @@
 import { percentile } from '../measurement/statistics.js'
 
-interface Seen {
+interface CallStatistics {
   /** Median call latency in milliseconds. It is measured from the scheduled send time, so it includes any delay in sending. */
   readonly p50: number
   readonly p99: number
@@ -10,7 +10,7 @@ interface Seen {
 }
 
 /** A point in time, with the cumulative counts of responses and errors. */
-export interface Mark {
+export interface CallCountSnapshot {
   readonly atMs: number
   readonly answered: number
   readonly errors: number
@@ -22,7 +22,7 @@ const inFlight = 64
 const waitingMax = 200_000
 
 /** Makes `pace` calls per second without waiting for earlier responses. If `pace` is `Infinity`, keeps 64 calls in flight. */
-export class PacedCaller {
+export class FixedRateCaller {
   readonly #call: (i: number) => Promise<unknown>
   readonly #latencies: number[] = []
   #errors = 0
@@ -44,16 +44,16 @@ export class PacedCaller {
     }, everyMs)
     if (pace === Infinity) {
       clearInterval(this.#timer)
-      this.#ended.push(...Array.from({ length: inFlight }, () => this.#oneAfterTheOther()))
+      this.#ended.push(...Array.from({ length: inFlight }, () => this.#callSequentially()))
     }
   }
 
-  mark(): Mark {
+  takeSnapshot(): CallCountSnapshot {
     return { atMs: performance.now(), answered: this.#latencies.length, errors: this.#errors }
   }
 
   /** Returns the call latencies and the number of errors in the period from `from` to `to`. Without `to`, the period ends now. */
-  seen(from: Mark, to: Mark = this.mark()): Seen {
+  computeStatistics(from: CallCountSnapshot, to: CallCountSnapshot = this.takeSnapshot()): CallStatistics {
     const sorted = Float64Array.from(this.#latencies.slice(from.answered, to.answered)).sort()
     const none = sorted.length === 0
     return {
@@ -82,7 +82,7 @@ export class PacedCaller {
     this.#latencies.push(performance.now() - dueMs)
   }
 
-  async #oneAfterTheOther(): Promise<void> {
+  async #callSequentially(): Promise<void> {
     while (!this.#stopped) await this.#callOnce(performance.now())
   }
 }

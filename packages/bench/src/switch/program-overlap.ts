@@ -1,14 +1,14 @@
 import { setTimeout as wait } from 'node:timers/promises'
 import { unlessAborted } from '@instar/core'
-import { fixture } from '../fixture.js'
-import { measureCases } from '../measurement/cases.js'
-import { compare } from '../measurement/measurement.js'
-import { inEachBuild, ofOtherBuild, type Build } from '../other-build.js'
-import type { SuiteContext } from '../suite.js'
+import { fixturePath } from '../fixture.js'
+import { measureSelectedCases } from '../measurement/cases.js'
+import { compareWithBaselines } from '../measurement/measurement.js'
+import { createSubjectPerBuild, labelAsOtherBuild, type InstarBuild } from '../other-build.js'
+import type { BenchmarkSuiteContext } from '../suite.js'
 
 interface Subject {
   readonly name: string
-  readonly build: Build
+  readonly build: InstarBuild
   /** The module of version 2. */
   readonly next: string
 }
@@ -16,27 +16,38 @@ interface Subject {
 const caseOf = (name: string): string => `program without data, 3 s to start: ${name}`
 
 /** Compares the pause of a program's upgrade with and without an overlap, in which the new release starts before the old one stops. */
-export async function measureOverlap(context: SuiteContext, rounds: number): Promise<void> {
+export async function measureOverlapUpgradePause(context: BenchmarkSuiteContext, rounds: number): Promise<void> {
   const { against, signal, report } = context
   const subjects: Subject[] = [
-    ...(await inEachBuild('overlap', against)).map(each => ({ ...each, next: 'slow-program-overlap' })),
-    ...(await inEachBuild('upgrade', against)).map(each => ({ ...each, next: 'slow-program-next' }))
+    ...(await createSubjectPerBuild('overlap', against)).map(each => ({ ...each, next: 'slow-program-overlap' })),
+    ...(await createSubjectPerBuild('upgrade', against)).map(each => ({ ...each, next: 'slow-program-next' }))
   ]
-  const samples = await measureCases(context, { subjects, rounds, caseOf, measure: each => upgrade(each, signal) })
-  const baselines = ['upgrade', ofOtherBuild('upgrade')]
-  compare({ suite: 'switch', samples, units: { pause: 'ms', failed: 'calls' }, baselines, caseOf }).forEach(report)
+  const samples = await measureSelectedCases(context, {
+    subjects,
+    rounds,
+    caseOf,
+    measure: each => measureUpgrade(each, signal)
+  })
+  const baselines = ['upgrade', labelAsOtherBuild('upgrade')]
+  compareWithBaselines({
+    suite: 'switch',
+    samples,
+    units: { pause: 'ms', failed: 'calls' },
+    baselines,
+    caseOf
+  }).forEach(report)
 }
 
-async function upgrade({ build, next }: Subject, signal: AbortSignal) {
-  const network = await build.createLocalNetwork({ classes: [fixture('slow-program')] })
+async function measureUpgrade({ build, next }: Subject, signal: AbortSignal) {
+  const network = await build.createLocalNetwork({ classes: [fixturePath('slow-program')] })
   try {
     const peer = network.addPeer('program')
     const until = (...goal: Parameters<typeof peer.until>) =>
       unlessAborted(peer.until(...goal), signal, () => new Error('the benchmark was stopped'))
     await peer.start({ words: ['--allow-programs', '--http', '0'] })
-    await network.upgrade(peer, { modules: [fixture(next)], schedule: 'manual', stable: '1h' })
+    await network.upgrade(peer, { modules: [fixturePath(next)], schedule: 'manual', stable: '1h' })
     await until('has rehearsed', ({ versions }) => versions.at(-1)?.rehearsed !== undefined)
-    return await callThrough(peer.httpUrl, () => peer.control.approve(2), signal)
+    return await measureCallsDuringUpgrade(peer.httpUrl, () => peer.control.approve(2), signal)
   } finally {
     await network.stop()
   }
@@ -46,10 +57,10 @@ async function upgrade({ build, next }: Subject, signal: AbortSignal) {
  * Sends POST requests sequentially, which the peer is not allowed to retry. The measurement begins with the approval, and ends a second
  * after the first response of release 2, so it includes the stop of release 1. `pause` is the longest time between two responses.
  */
-async function callThrough(url: string, approve: () => Promise<unknown>, signal: AbortSignal) {
+async function measureCallsDuringUpgrade(url: string, approve: () => Promise<unknown>, signal: AbortSignal) {
   const call = (): Promise<string | undefined> =>
     fetch(url, { method: 'POST', body: 'x' })
-      .then(answer => (answer.ok ? answer.text() : undefined))
+      .then(response => (response.ok ? response.text() : undefined))
       .catch(() => undefined)
   for (let warmUps = 0; warmUps < 200; warmUps++) await call()
   let [pause, failed, lastMs, endMs] = [0, 0, performance.now(), Infinity]

@@ -8,25 +8,25 @@ import { join } from 'node:path'
 import { DatabaseSync } from 'node:sqlite'
 import { setTimeout as wait } from 'node:timers/promises'
 import { unlessAborted } from '@instar/core'
-import { fixture } from '../fixture.js'
-import { measureCases } from '../measurement/cases.js'
-import { compare } from '../measurement/measurement.js'
-import { inEachBuild, ofOtherBuild, type Build } from '../other-build.js'
-import type { SuiteContext } from '../suite.js'
+import { fixturePath } from '../fixture.js'
+import { measureSelectedCases } from '../measurement/cases.js'
+import { compareWithBaselines } from '../measurement/measurement.js'
+import { createSubjectPerBuild, labelAsOtherBuild, type InstarBuild } from '../other-build.js'
+import type { BenchmarkSuiteContext } from '../suite.js'
 
 const hourMs = 3_600_000
 
 /** Compares the pause of a program's upgrade with a manual restart. The pause is the longest time between two successful responses. */
-export async function measureProgramPauses(context: SuiteContext, rounds: number): Promise<void> {
+export async function measureProgramPauses(context: BenchmarkSuiteContext, rounds: number): Promise<void> {
   const { quick, against, signal, report } = context
-  const subjects = [{ name: 'restart by hand', build: undefined }, ...(await inEachBuild('upgrade', against))]
+  const subjects = [{ name: 'restart by hand', build: undefined }, ...(await createSubjectPerBuild('upgrade', against))]
   const share = quick ? 0.05 : 1
   for (const [place, fill] of [
-    [`${2 * share} GB in ${41_000 * share} files`, fillFiles],
-    [`${share} GB in SQLite`, fillDatabase]
+    [`${2 * share} GB in ${41_000 * share} files`, writeRandomFiles],
+    [`${share} GB in SQLite`, writeRandomDatabase]
   ] as const) {
     const caseOf = (name: string): string => `program, ${place}: ${name}`
-    const samples = await measureCases(context, {
+    const samples = await measureSelectedCases(context, {
       subjects,
       rounds,
       caseOf,
@@ -35,19 +35,23 @@ export async function measureProgramPauses(context: SuiteContext, rounds: number
         try {
           await fill(data, share)
           execFileSync('sync')
-          return { pause: await (build === undefined ? restartByHand(data) : upgrade(build, data, signal)) }
+          return {
+            pause: await (build === undefined
+              ? measureManualRestartPause(data)
+              : measureUpgradePause(build, data, signal))
+          }
         } finally {
           await rm(data, { recursive: true, force: true })
         }
       }
     })
-    const baselines = ['restart by hand', ofOtherBuild('upgrade')]
-    compare({ suite: 'switch', samples, units: { pause: 'ms' }, baselines, caseOf }).forEach(report)
+    const baselines = ['restart by hand', labelAsOtherBuild('upgrade')]
+    compareWithBaselines({ suite: 'switch', samples, units: { pause: 'ms' }, baselines, caseOf }).forEach(report)
   }
 }
 
 /** Writes folders of random files. Each folder gets `100 * share` files. */
-export async function fillFiles(data: string, share: number, folders = 410, bytes = 50_000): Promise<void> {
+export async function writeRandomFiles(data: string, share: number, folders = 410, bytes = 50_000): Promise<void> {
   for (let folder = 0; folder < folders; folder++) {
     await mkdir(`${data}/${folder}`)
     for (let file = 0; file < 100 * share; file++) await writeFile(`${data}/${folder}/${file}`, randomBytes(bytes))
@@ -55,14 +59,14 @@ export async function fillFiles(data: string, share: number, folders = 410, byte
 }
 
 /** Writes an SQLite database with `share` gigabytes of random data. */
-export function fillDatabase(data: string, share: number): void {
+export function writeRandomDatabase(data: string, share: number): void {
   const db = new DatabaseSync(join(data, 'rows.db'))
   db.exec(`CREATE TABLE rows AS WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n LIMIT ${250_000 * share})
     SELECT randomblob(4000) AS value FROM n; PRAGMA journal_mode = WAL`)
   db.close()
 }
 
-async function restartByHand(data: string): Promise<number> {
+async function measureManualRestartPause(data: string): Promise<number> {
   const probe = createServer().listen(0, '127.0.0.1')
   await once(probe, 'listening')
   const { port } = probe.address() as AddressInfo
@@ -71,24 +75,24 @@ async function restartByHand(data: string): Promise<number> {
     spawn(process.execPath, [join(import.meta.dirname, 'program/main.js'), data, String(port)], { stdio: 'ignore' })
   let program = start()
   const stop = async () => program.kill() && once(program, 'exit')
-  return longestGap(`http://127.0.0.1:${port}`, async () => {
+  return measureLongestOutageMs(`http://127.0.0.1:${port}`, async () => {
     await stop()
     program = start()
   }).finally(stop)
 }
 
-async function upgrade(build: Build, adopt: string, signal: AbortSignal): Promise<number> {
-  const network = await build.createLocalNetwork({ classes: [fixture('busy-program')], adopt })
+async function measureUpgradePause(build: InstarBuild, adopt: string, signal: AbortSignal): Promise<number> {
+  const network = await build.createLocalNetwork({ classes: [fixturePath('busy-program')], adopt })
   try {
     const peer = network.addPeer('program')
     await peer.start({ words: ['--allow-programs', '--http', '0'] })
     await network.upgrade(peer, {
-      modules: [fixture('busy-program-next')],
+      modules: [fixturePath('busy-program-next')],
       schedule: 'manual',
       stable: '1h'
     })
     await unlessStopped(peer.until('has rehearsed', ({ versions }) => versions.at(-1)?.rehearsed !== undefined, hourMs))
-    return await longestGap(peer.httpUrl, async () => {
+    return await measureLongestOutageMs(peer.httpUrl, async () => {
       await peer.control.approve(2)
       await unlessStopped(peer.until('runs version 2', ({ running }) => running.version === 2, hourMs))
     })
@@ -105,7 +109,7 @@ async function upgrade(build: Build, adopt: string, signal: AbortSignal): Promis
  * Calls the program continuously, from shortly before `event` until the first response after it. Returns the longest time between two
  * successful responses, in milliseconds.
  */
-export async function longestGap(url: string, event: () => Promise<unknown>): Promise<number> {
+export async function measureLongestOutageMs(url: string, event: () => Promise<unknown>): Promise<number> {
   const ended = new AbortController()
   const happening = wait(3000)
     .then(event)
@@ -120,7 +124,7 @@ export async function longestGap(url: string, event: () => Promise<unknown>): Pr
     // A failed call is not an error. It only makes the measured outage longer.
     if (
       (await fetch(`${url}/touch`)
-        .then(answer => answer.text())
+        .then(response => response.text())
         .catch(() => '')) === 'null'
     ) {
       longestMs = Math.max(longestMs, performance.now() - lastMs)

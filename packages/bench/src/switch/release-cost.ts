@@ -2,12 +2,12 @@ import { execFileSync } from 'node:child_process'
 import { mkdtempSync, rmSync, statfsSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
-import { fixture } from '../fixture.js'
-import { measureCases } from '../measurement/cases.js'
-import { compare } from '../measurement/measurement.js'
-import { inEachBuild, ofOtherBuild, type Build } from '../other-build.js'
-import type { SuiteContext } from '../suite.js'
-import { fillDatabase, fillFiles, longestGap } from './program-pause.js'
+import { fixturePath } from '../fixture.js'
+import { measureSelectedCases } from '../measurement/cases.js'
+import { compareWithBaselines } from '../measurement/measurement.js'
+import { createSubjectPerBuild, labelAsOtherBuild, type InstarBuild } from '../other-build.js'
+import type { BenchmarkSuiteContext } from '../suite.js'
+import { measureLongestOutageMs, writeRandomDatabase, writeRandomFiles } from './program-pause.js'
 
 const units = {
   'cp -a': 'ms',
@@ -23,30 +23,35 @@ const units = {
  * Measures the time and disk space that a program's data adds to a release, including its rehearsal. It needs 12 GB, so it runs only with
  * `--only`.
  */
-export async function measureReleaseCosts(context: SuiteContext, rounds: number): Promise<void> {
-  const subjects = context.only === undefined ? [] : await inEachBuild('cost', context.against)
+export async function measureReleaseTimeAndDisk(context: BenchmarkSuiteContext, rounds: number): Promise<void> {
+  const subjects = context.only === undefined ? [] : await createSubjectPerBuild('cost', context.against)
   const share = context.quick ? 0.05 : 1
   for (const [place, fill] of [
-    [`${20_000 * share} files`, (data: string) => fillFiles(data, share, 200, 100_000)],
-    ['one file', (data: string) => fillDatabase(data, 2 * share)]
+    [`${20_000 * share} files`, (data: string) => writeRandomFiles(data, share, 200, 100_000)],
+    ['one file', (data: string) => writeRandomDatabase(data, 2 * share)]
   ] as const) {
     const caseOf = (name: string): string => `${name} of ${2 * share} GB in ${place}`
     const measure = async ({ build }: (typeof subjects)[number]) => {
-      const [empty, full] = [await release(build, data => fillFiles(data, 0, 1)), await release(build, fill)]
+      const [empty, full] = [
+        await measureThreeReleases(build, data => writeRandomFiles(data, 0, 1)),
+        await measureThreeReleases(build, fill)
+      ]
       return { ...full, 'first release': full.firstMs - empty.firstMs, 'later release': full.laterMs - empty.laterMs }
     }
-    const samples = await measureCases(context, { subjects, rounds, caseOf, measure })
-    compare({ suite: 'switch', samples, units, baselines: [ofOtherBuild('cost')], caseOf }).forEach(context.report)
+    const samples = await measureSelectedCases(context, { subjects, rounds, caseOf, measure })
+    compareWithBaselines({ suite: 'switch', samples, units, baselines: [labelAsOtherBuild('cost')], caseOf }).forEach(
+      context.report
+    )
   }
 }
 
 /** Makes three releases, and rolls the last one back. Requests change 1 % of the files in between. */
-async function release(build: Build, fill: (data: string) => unknown) {
+async function measureThreeReleases(build: InstarBuild, fill: (data: string) => unknown) {
   const adopt = mkdtempSync(join(tmpdir(), 'instar-bench-'))
   await fill(adopt)
-  const copied = await costOf(() => execFileSync('cp', ['-a', adopt, `${adopt}.copy`]))
+  const copied = await measureTimeAndDisk(() => execFileSync('cp', ['-a', adopt, `${adopt}.copy`]))
   rmSync(`${adopt}.copy`, { recursive: true })
-  const network = await build.createLocalNetwork({ classes: [fixture('busy-program')], adopt })
+  const network = await build.createLocalNetwork({ classes: [fixturePath('busy-program')], adopt })
   try {
     const peer = network.addPeer('program')
     await peer.start({ timing: { introduceGraceMs: 0 }, words: ['--allow-programs', '--http', '0'] })
@@ -54,11 +59,11 @@ async function release(build: Build, fill: (data: string) => unknown) {
     const upgrade = async (version: number, stable: string) => {
       await peer.until('has committed', ({ floor, served }) => floor === version - 1 && served !== undefined)
       for (let i = 0; i < 200; i++) await (await fetch(`${peer.httpUrl}/touch`, { method: 'POST' })).text()
-      const modules = [fixture(version % 2 === 0 ? 'busy-program-next' : 'busy-program')]
-      return costOf(() => network.upgrade(peer, { modules, stable }).then(() => runs(version)))
+      const modules = [fixturePath(version % 2 === 0 ? 'busy-program-next' : 'busy-program')]
+      return measureTimeAndDisk(() => network.upgrade(peer, { modules, stable }).then(() => runs(version)))
     }
     const [first, , later] = [await upgrade(2, '0s'), await upgrade(3, '0s'), await upgrade(4, '1h')]
-    const pause = await longestGap(peer.httpUrl, () => peer.control.rollBack(4).then(() => runs(3)))
+    const pause = await measureLongestOutageMs(peer.httpUrl, () => peer.control.rollBack(4).then(() => runs(3)))
     await peer.until('has set the data aside', ({ setAside }) => setAside !== undefined)
     // `du` counts a hard-linked file only for the first folder. So the second figure is the extra space that `aside` needs.
     const used = execFileSync('du', ['-s', '-B1000000', 'files', 'aside'], { cwd: join(peer.dataDirectory, 'state') })
@@ -78,7 +83,7 @@ async function release(build: Build, fill: (data: string) => unknown) {
 }
 
 /** Measures the duration of `work`, and its peak and final disk use. It reads the disk's free space, so no other program should write meanwhile. */
-async function costOf(work: () => unknown) {
+async function measureTimeAndDisk(work: () => unknown) {
   execFileSync('sync')
   const freeMB = (): number => (statfsSync(tmpdir()).bavail * statfsSync(tmpdir()).bsize) / 1e6
   const [beforeMB, begunMs] = [freeMB(), performance.now()]

@@ -2,16 +2,16 @@ import { execFileSync } from 'node:child_process'
 import { mkdtemp, writeFile } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
-import { measureCases } from '../measurement/cases.js'
-import { compare } from '../measurement/measurement.js'
-import { inEachBuild, ofOtherBuild, type Build } from '../other-build.js'
-import type { SuiteContext } from '../suite.js'
-import { longestGap } from './program-pause.js'
+import { measureSelectedCases } from '../measurement/cases.js'
+import { compareWithBaselines } from '../measurement/measurement.js'
+import { createSubjectPerBuild, labelAsOtherBuild, type InstarBuild } from '../other-build.js'
+import type { BenchmarkSuiteContext } from '../suite.js'
+import { measureLongestOutageMs } from './program-pause.js'
 
 const caseOf = (name: string): string => `stack of two images: ${name}`
 
 /** A shell script that packs this Node.js binary as a container image, in the format of `docker save`. */
-const makeImage = `tar -chf layer.tar "$0" $(ldd "$0" | grep -o '/[^ ]*')
+const buildImageScript = `tar -chf layer.tar "$0" $(ldd "$0" | grep -o '/[^ ]*')
   printf '{"os":"linux","architecture":"%s","rootfs":{"diff_ids":["sha256:%.64s"]}}' $1 "$(sha256sum layer.tar)" > config.json
   echo '[{"Config":"config.json","Layers":["layer.tar"]}]' > manifest.json; tar -cf node.tar layer.tar *.json`
 const script = (code: string): string[] => [process.execPath, '-e', code]
@@ -31,27 +31,36 @@ const services = {
  * Measures the pause while a peer upgrades the services of a compose file. It needs Docker Compose and support for container images, so it
  * runs only with `--only`.
  */
-export async function measureStackPause(context: SuiteContext, rounds: number): Promise<void> {
-  const subjects = context.only === undefined ? [] : await inEachBuild('upgrade', context.against)
-  const samples = await measureCases(context, { subjects, rounds, caseOf, measure: each => upgrade(each.build) })
-  compare({ suite: 'switch', samples, units: { pause: 'ms' }, baselines: [ofOtherBuild('upgrade')], caseOf }).forEach(
-    context.report
-  )
+export async function measureComposeUpgradePause(context: BenchmarkSuiteContext, rounds: number): Promise<void> {
+  const subjects = context.only === undefined ? [] : await createSubjectPerBuild('upgrade', context.against)
+  const samples = await measureSelectedCases(context, {
+    subjects,
+    rounds,
+    caseOf,
+    measure: each => measureUpgradePause(each.build)
+  })
+  compareWithBaselines({
+    suite: 'switch',
+    samples,
+    units: { pause: 'ms' },
+    baselines: [labelAsOtherBuild('upgrade')],
+    caseOf
+  }).forEach(context.report)
 }
 
-async function upgrade({ LocalNetwork, clone }: Build): Promise<{ pause: number }> {
+async function measureUpgradePause({ LocalNetwork, clone }: InstarBuild): Promise<{ pause: number }> {
   const network = new LocalNetwork(await mkdtemp(join(tmpdir(), 'instar-bench-')))
   const run = (file: string, ...words: string[]) => execFileSync(file, words, { cwd: network.directory, stdio: 'pipe' })
   const instar = (line: string) => run(join(clone, 'bin/instar'), ...`${line} --data peer-1 --keys keys`.split(' '))
   try {
-    run('sh', '-ec', makeImage, process.execPath, process.arch.replace('x64', 'amd64'))
+    run('sh', '-ec', buildImageScript, process.execPath, process.arch.replace('x64', 'amd64'))
     await writeFile(join(network.directory, 'compose.yaml'), JSON.stringify({ services }))
     instar('network create --no-passphrase --program compose.yaml')
     const peer = network.addPeer('stack')
     await peer.start({ words: ['--http', '0'] })
     instar('release compose.yaml --yes --no-wait --schedule manual --stable 1h')
     await peer.until('has rehearsed', ({ versions }) => versions.at(-1)?.rehearsed !== undefined)
-    const pause = await longestGap(peer.httpUrl, async () => {
+    const pause = await measureLongestOutageMs(peer.httpUrl, async () => {
       await peer.control.approve(2)
       await peer.until('runs version 2', ({ running }) => running.version === 2)
     })

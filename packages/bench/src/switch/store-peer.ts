@@ -1,21 +1,21 @@
 import { setTimeout as wait } from 'node:timers/promises'
 import { join } from 'node:path'
-import { defined } from '@instar/core'
+import { omitUndefined } from '@instar/core'
 import type { LocalNetwork, LocalPeer } from '@instar/local-network'
-import { fixture } from '../fixture.js'
-import type { Build } from '../other-build.js'
+import { fixturePath } from '../fixture.js'
+import type { InstarBuild } from '../other-build.js'
 import { store } from '../fixtures/store.js'
-import { fill } from './fill.js'
-import { PacedCaller, type Mark } from './paced-caller.js'
+import { fillStoreToSize } from './fill.js'
+import { FixedRateCaller, type CallCountSnapshot } from './paced-caller.js'
 
 /**
  * How an upgrade builds the new state: `patch` reuses the old state, `twin` maintains a second state, `entries` converts entry by entry,
  * and `whole` runs one transform while calls wait.
  */
-export type Shape = 'patch' | 'twin' | 'entries' | 'whole'
+export type StateUpgradeKind = 'patch' | 'twin' | 'entries' | 'whole'
 
 interface StorePeerInit {
-  readonly build: Build
+  readonly build: InstarBuild
   /** The size of the state. */
   readonly bytes: number
   /** Calls per second, half of them commands. With `Infinity`, 64 calls are open all the time. */
@@ -23,7 +23,7 @@ interface StorePeerInit {
   readonly signal: AbortSignal
 }
 
-export const switchUnits = {
+export const switchMetricUnits = {
   'worst call': 'ms',
   p99: 'ms',
   p50: 'ms',
@@ -34,7 +34,7 @@ export const switchUnits = {
   kept: '',
   took: 's'
 } as const
-export type SwitchSample = Record<keyof typeof switchUnits, number>
+export type SwitchSample = Record<keyof typeof switchMetricUnits, number>
 
 interface EventSample {
   readonly whole: SwitchSample
@@ -44,7 +44,7 @@ interface EventSample {
 
 const warmUpMs = 5000
 /** Duration of the baseline measurement. Shorter measurements vary by up to a third. */
-const restMs = 10_000
+const baselineDurationMs = 10_000
 /** How long the measurement continues after an event such as an upgrade has finished. */
 const afterMs = 500
 const pollEveryMs = 50
@@ -55,35 +55,35 @@ type Status = Awaited<ReturnType<LocalPeer['status']>>
 type Phase = Status['versions'][number]['phase']
 
 /** One peer with a state of a given size, and a client that calls it all the time. */
-export class StorePeer {
+export class StorePeerUnderLoad {
   readonly #network: LocalNetwork
   readonly #peer: LocalPeer
-  readonly #caller: PacedCaller
+  readonly #caller: FixedRateCaller
   readonly #init: StorePeerInit
-  #restRate: number
+  #baselineRate: number
 
-  private constructor(network: LocalNetwork, peer: LocalPeer, caller: PacedCaller, init: StorePeerInit) {
+  private constructor(network: LocalNetwork, peer: LocalPeer, caller: FixedRateCaller, init: StorePeerInit) {
     this.#network = network
     this.#peer = peer
     this.#caller = caller
     this.#init = init
-    this.#restRate = init.pace
+    this.#baselineRate = init.pace
   }
 
   /** Starts a peer, fills its state and begins to call it. */
-  static async start(init: StorePeerInit): Promise<StorePeer> {
+  static async start(init: StorePeerInit): Promise<StorePeerUnderLoad> {
     const { build, bytes, pace, signal } = init
-    const network = await build.createLocalNetwork({ classes: [fixture('store')] })
-    let caller: PacedCaller | undefined
+    const network = await build.createLocalNetwork({ classes: [fixturePath('store')] })
+    let caller: FixedRateCaller | undefined
     try {
       const [peer] = (await network.startPeers(['store'])) as [LocalPeer]
       const object = (await network.client()).object(store, peer.id, { version: 1, deadlineMs })
-      const entries = await fill(object, bytes, signal)
-      caller = new PacedCaller(pace, i =>
+      const entries = await fillStoreToSize(object, bytes, signal)
+      caller = new FixedRateCaller(pace, i =>
         i % 2 === 0 ? object.write((i * 7919) % entries, i) : object.read((i * 31) % entries)
       )
       await wait(warmUpMs, undefined, { signal })
-      return new StorePeer(network, peer, caller, init)
+      return new StorePeerUnderLoad(network, peer, caller, init)
     } catch (thrown) {
       await caller?.stop()
       await network.stop()
@@ -92,19 +92,19 @@ export class StorePeer {
   }
 
   /** Measures the baseline: calls to the peer while no upgrade is running. */
-  async rest(): Promise<SwitchSample> {
-    const { whole } = await this.#measure(() => wait(restMs))
-    this.#restRate = whole['calls/s']
+  async measureBaseline(): Promise<SwitchSample> {
+    const { whole } = await this.#measure(() => wait(baselineDurationMs))
+    this.#baselineRate = whole['calls/s']
     return { ...whole, kept: 1 }
   }
 
   /** Publishes version 2, and measures until the peer serves version 2 calls through a simulation object. */
-  introduce(shape: Shape): Promise<EventSample> {
+  measureIntroduction(shape: StateUpgradeKind): Promise<EventSample> {
     return this.#measure(() => introduce(this.#network, this.#peer, shape))
   }
 
   /** Upgrades the peer to version 2. Measures from the operator's approval until version 2 is on trial. */
-  upgrade(): Promise<EventSample> {
+  measureUpgrade(): Promise<EventSample> {
     return this.#measure(async () => {
       await this.#peer.control.approve(2)
       await this.#peer.until('has version 2 on trial', phaseIs('trial'), hourMs)
@@ -112,7 +112,7 @@ export class StorePeer {
   }
 
   /** Halts version 2, and measures until the peer has rolled back to version 1. */
-  async rollBack(): Promise<SwitchSample> {
+  async measureRollback(): Promise<SwitchSample> {
     const { whole } = await this.#measure(async () => {
       await halt(this.#init.build, this.#network, this.#peer)
       await this.#peer.until('has rolled back to version 1', phaseIs('rolledBack'), hourMs)
@@ -121,7 +121,7 @@ export class StorePeer {
   }
 
   /** Measures how long an idle peer takes to stop and start. An upgrade without Instar would take at least this long. */
-  async restart(): Promise<number> {
+  async measureRestart(): Promise<number> {
     await this.#caller.stop()
     const startedMs = performance.now()
     await this.#peer.stop()
@@ -137,34 +137,34 @@ export class StorePeer {
 
   async #measure(event: () => Promise<unknown>): Promise<EventSample> {
     this.#init.signal.throwIfAborted()
-    const from = this.#caller.mark()
+    const from = this.#caller.takeSnapshot()
     const over = new AbortController()
-    const watching = watchBuilding(this.#peer, () => this.#caller.mark(), over.signal)
+    const watching = watchBuilding(this.#peer, () => this.#caller.takeSnapshot(), over.signal)
     // Avoid an unhandled rejection: if the measured event throws, the code below never awaits `watching`.
     watching.catch(() => {})
     await event().finally(() => over.abort())
-    const ended = this.#caller.mark()
+    const ended = this.#caller.takeSnapshot()
     await wait(afterMs, undefined, { signal: this.#init.signal })
-    const whole = this.#sampleOf(pauseOf(await this.#peer.status()), from, this.#caller.mark(), ended)
+    const whole = this.#buildSample(lastPauseMsOf(await this.#peer.status()), from, this.#caller.takeSnapshot(), ended)
     const built = await watching
-    return { whole, ...defined({ building: built && this.#sampleOf(NaN, built.from, built.to) }) }
+    return { whole, ...omitUndefined({ building: built && this.#buildSample(NaN, built.from, built.to) }) }
   }
 
-  #sampleOf(pause: number, from: Mark, to: Mark, ended = to): SwitchSample {
-    const { worst, p99, p50, errors, rate } = this.#caller.seen(from, to)
+  #buildSample(pause: number, from: CallCountSnapshot, to: CallCountSnapshot, ended = to): SwitchSample {
+    const { worst, p99, p50, errors, rate } = this.#caller.computeStatistics(from, to)
     const took = (ended.atMs - from.atMs) / 1000
-    return { 'worst call': worst, p99, p50, pause, errors, 'calls/s': rate, kept: rate / this.#restRate, took }
+    return { 'worst call': worst, p99, p50, pause, errors, 'calls/s': rate, kept: rate / this.#baselineRate, took }
   }
 }
 
 /** Polls the peer's status every 50 ms to find out when the peer starts and finishes building a new state. */
 async function watchBuilding(
   peer: LocalPeer,
-  mark: () => Mark,
+  mark: () => CallCountSnapshot,
   over: AbortSignal
-): Promise<{ from: Mark; to: Mark } | undefined> {
-  let from: Mark | undefined
-  let to: Mark | undefined
+): Promise<{ from: CallCountSnapshot; to: CallCountSnapshot } | undefined> {
+  let from: CallCountSnapshot | undefined
+  let to: CallCountSnapshot | undefined
   while (!over.aborted) {
     if (isBuilding(await peer.status())) from ??= mark()
     else if (from !== undefined) to ??= mark()
@@ -177,9 +177,9 @@ function isBuilding({ versions }: Status): boolean {
   return versions.some(({ progress }) => progress?.stage === 'building')
 }
 
-async function introduce(network: LocalNetwork, peer: LocalPeer, shape: Shape): Promise<void> {
+async function introduce(network: LocalNetwork, peer: LocalPeer, shape: StateUpgradeKind): Promise<void> {
   await network.upgrade(peer, {
-    modules: [fixture(`store-${shape}`)],
+    modules: [fixturePath(`store-${shape}`)],
     schedule: 'manual',
     probation: '0s',
     stable: '1h',
@@ -188,7 +188,7 @@ async function introduce(network: LocalNetwork, peer: LocalPeer, shape: Shape): 
   await peer.until('serves version 2', ({ served }) => served?.[1] === 2, hourMs)
 }
 
-async function halt({ runInstar }: Build, network: LocalNetwork, peer: LocalPeer): Promise<void> {
+async function halt({ runInstar }: InstarBuild, network: LocalNetwork, peer: LocalPeer): Promise<void> {
   const { code, err } = await runInstar([
     ...['halt', '2', '--reason', 'the benchmark measures rolling back', '--yes', '--keys', network.keysDirectory],
     ...['--data', peer.dataDirectory, '-o', join(network.directory, 'halt.json'), '--wait', '0s']
@@ -201,6 +201,6 @@ function phaseIs(phase: Phase): (status: Status) => boolean {
 }
 
 /** Returns how long the peer paused calls during its latest version change, according to its status. */
-function pauseOf({ versions }: Status): number {
+function lastPauseMsOf({ versions }: Status): number {
   return versions.findLast(each => each.lastPauseMs !== undefined)?.lastPauseMs ?? 0
 }

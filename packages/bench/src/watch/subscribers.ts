@@ -1,18 +1,18 @@
 import { EventEmitter, once } from 'node:events'
 import { get, type ClientRequest } from 'node:http'
 
-const openedAtOnce = 100
+const openBatchSize = 100
 const eventsTimeoutMs = 60_000
 
 /** Reads server-sent events, with one connection for each subscriber. A missing, wrong or additional event fails the benchmark. */
-export class Subscribers {
+export class EventStreamSubscribers {
   readonly #signal: AbortSignal
   readonly #requests: ClientRequest[] = []
   readonly #events = new EventEmitter()
   /** The indexes of the subscribers whose event has not arrived yet. */
   #waiting = new Set<number>()
   #expectedText = ''
-  #fault: string | undefined
+  #failure: string | undefined
 
   constructor(signal: AbortSignal) {
     this.#signal = signal
@@ -20,8 +20,8 @@ export class Subscribers {
 
   /** Subscribes to each URL, and waits for all first results. */
   async open(urls: readonly string[]): Promise<void> {
-    for (let at = 0; at < urls.length; at += openedAtOnce) {
-      this.#waiting = new Set(urls.slice(at, at + openedAtOnce).map(url => this.#subscribe(url)))
+    for (let at = 0; at < urls.length; at += openBatchSize) {
+      this.#waiting = new Set(urls.slice(at, at + openBatchSize).map(url => this.#subscribe(url)))
       await this.#waitForEvents()
     }
   }
@@ -59,17 +59,17 @@ export class Subscribers {
     else if (this.#waiting.size === 0) this.#events.emit('settled')
   }
 
-  #fail(fault: string): void {
-    this.#fault ??= fault
+  #fail(failure: string): void {
+    this.#failure ??= failure
     this.#events.emit('settled')
   }
 
   async #waitForEvents(): Promise<void> {
     this.#signal.throwIfAborted()
-    if (this.#waiting.size > 0 && this.#fault === undefined) {
+    if (this.#waiting.size > 0 && this.#failure === undefined) {
       const timer = setTimeout(() => this.#fail(`${this.#waiting.size} subscribers got no event`), eventsTimeoutMs)
       await once(this.#events, 'settled', { signal: this.#signal }).finally(() => clearTimeout(timer))
     }
-    if (this.#fault !== undefined) throw new Error(this.#fault)
+    if (this.#failure !== undefined) throw new Error(this.#failure)
   }
 }

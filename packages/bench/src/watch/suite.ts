@@ -1,18 +1,18 @@
 import { setTimeout as sleep } from 'node:timers/promises'
 import { connect } from '@instar/client'
 import { createLocalNetwork } from '@instar/local-network'
-import { fixture } from '../fixture.js'
-import { rooms } from '../fixtures/rooms.js'
-import { measureCases } from '../measurement/cases.js'
-import { drive } from '../measurement/drive.js'
-import { loadUnits } from '../measurement/load.js'
-import { compare } from '../measurement/measurement.js'
-import { memoryMB, totalCpuTimeMs } from '../processes/usage.js'
-import { Worker } from '../processes/worker.js'
-import type { Suite, SuiteContext } from '../suite.js'
-import { Subscribers } from './subscribers.js'
+import { fixturePath } from '../fixture.js'
+import { benchRoomsContract } from '../fixtures/rooms.js'
+import { measureSelectedCases } from '../measurement/cases.js'
+import { generateLoad } from '../measurement/drive.js'
+import { workloadMetricUnits } from '../measurement/load.js'
+import { compareWithBaselines } from '../measurement/measurement.js'
+import { readCpuMsWithExitedChildren, readProcessTreeMemoryMB } from '../processes/usage.js'
+import { WorkerProcess } from '../processes/worker.js'
+import type { BenchmarkSuite, BenchmarkSuiteContext } from '../suite.js'
+import { EventStreamSubscribers } from './subscribers.js'
 
-interface CaseContext extends SuiteContext {
+interface CaseContext extends BenchmarkSuiteContext {
   /** Registers a function that runs after the case. */
   readonly defer: (stop: () => unknown) => void
   readonly caseOf: (subject: string) => string
@@ -21,8 +21,8 @@ interface CaseContext extends SuiteContext {
 const sharingCount = 1000
 const distinctCount = 5000
 const textBytes = 100
-const plainName = 'plain Node'
-const noneName = 'no subscriptions'
+const plainNodeCaseName = 'plain Node'
+const noSubscriptionsCaseName = 'no subscriptions'
 /** The warm-up is a number of commands and not a duration, because V8 optimizes code after a number of calls. */
 const warmUpCommands = { full: 30_000, quick: 3000 }
 
@@ -33,7 +33,7 @@ const cases = {
 }
 
 /** Measures what subscriptions cost a peer and its host. Linux only. */
-export const watchSuite: Suite = {
+export const watchSuite: BenchmarkSuite = {
   name: 'watch',
   summary: 'events compared with a plain Node server, and the cost of subscriptions that no write touches',
   async run(context) {
@@ -54,10 +54,10 @@ export const watchSuite: Suite = {
 async function measureEvents(context: CaseContext): Promise<void> {
   const { quick, runs: rounds = quick ? 3 : 5, caseOf, report } = context
   const writes = quick ? 10 : 50
-  const plain = new Worker<'listen', string>(new URL('./plain-server/main.js', import.meta.url), context.signal)
-  context.defer(() => plain.end())
+  const plain = new WorkerProcess<'listen', string>(new URL('./plain-server/main.js', import.meta.url), context.signal)
+  context.defer(() => plain.terminate())
   const servers = [
-    { name: plainName, pid: plain.pid, url: await plain.ask('listen') },
+    { name: plainNodeCaseName, pid: plain.pid, url: await plain.request('listen') },
     { name: 'Instar', ...(await startPeer(context)) }
   ]
   const subjects = []
@@ -65,30 +65,30 @@ async function measureEvents(context: CaseContext): Promise<void> {
     const urls = Array.from({ length: sharingCount }, () => `${server.url}/get?args=[0]`)
     subjects.push({ ...server, subscribers: await subscribe(context, urls) })
   }
-  const samples = await measureCases(context, {
+  const samples = await measureSelectedCases(context, {
     subjects,
     caseOf,
     rounds,
     warmUps: 1,
     async measure({ pid, url, subscribers }) {
-      const [beforeMs, startMs] = [totalCpuTimeMs(pid), performance.now()]
+      const [beforeMs, startMs] = [readCpuMsWithExitedChildren(pid), performance.now()]
       // Each write waits for the events of the previous one. Otherwise the peer would skip results, and do less work.
       for (let i = 0; i < writes; i++) {
         const text = `${i}`.padEnd(textBytes, 'x')
         await subscribers.expectEvent(text, () => post(`${url}/put`, [0, text]))
       }
-      const cpu = ((totalCpuTimeMs(pid) - beforeMs) * 1000) / (writes * sharingCount)
+      const cpu = ((readCpuMsWithExitedChildren(pid) - beforeMs) * 1000) / (writes * sharingCount)
       return { cpu, delivery: (performance.now() - startMs) / writes }
     }
   })
   const units = { cpu: 'µs', delivery: 'ms' }
-  compare({ suite: 'watch', samples, units, baselines: [plainName], caseOf }).forEach(report)
+  compareWithBaselines({ suite: 'watch', samples, units, baselines: [plainNodeCaseName], caseOf }).forEach(report)
 }
 
 async function measureCommands(context: CaseContext): Promise<void> {
   const { quick, runs: rounds = quick ? 3 : 9, caseOf, report } = context
   const subjects = await startPair(context)
-  const samples = await measureCases(context, {
+  const samples = await measureSelectedCases(context, {
     subjects,
     caseOf,
     rounds,
@@ -97,16 +97,22 @@ async function measureCommands(context: CaseContext): Promise<void> {
       const echo = (bytes: Uint8Array) => writeUnwatched().then(() => bytes)
       // Measure a full second, so that the sample includes the peer's periodic work for its subscriptions.
       const run = () =>
-        drive({ echo, load: { bytes: 0, inFlight: 64 }, durationMs: 1000, now: () => performance.now() })
+        generateLoad({ echo, load: { bytes: 0, inFlight: 64 }, durationMs: 1000, now: () => performance.now() })
       for (let made = 0; isWarmUp && made < warmUpCommands[quick ? 'quick' : 'full']; made += (await run()).calls)
         context.signal.throwIfAborted()
-      const beforeMs = totalCpuTimeMs(pid)
+      const beforeMs = readCpuMsWithExitedChildren(pid)
       const sample = await run()
-      return { ...sample, cpu: ((totalCpuTimeMs(pid) - beforeMs) * 1000) / sample.calls }
+      return { ...sample, cpu: ((readCpuMsWithExitedChildren(pid) - beforeMs) * 1000) / sample.calls }
     }
   })
   for (const subject of subjects) await subject.assertWatching()
-  compare({ suite: 'watch', samples, units: loadUnits, baselines: [noneName], caseOf }).forEach(report)
+  compareWithBaselines({
+    suite: 'watch',
+    samples,
+    units: workloadMetricUnits,
+    baselines: [noSubscriptionsCaseName],
+    caseOf
+  }).forEach(report)
 }
 
 async function measureIdle(context: CaseContext): Promise<void> {
@@ -117,19 +123,22 @@ async function measureIdle(context: CaseContext): Promise<void> {
   // Wait before measuring, because after a start V8 collects garbage a few times to shrink the heap.
   await sleep(seconds * 1000, undefined, { signal })
   const measured = subjects.map(async ({ name, pid }) => {
-    const beforeMs = totalCpuTimeMs(pid)
+    const beforeMs = readCpuMsWithExitedChildren(pid)
     await sleep(seconds * 1000, undefined, { signal })
-    return [name, [{ 'idle cpu': (totalCpuTimeMs(pid) - beforeMs) / seconds, memory: memoryMB(pid) }]] as const
+    return [
+      name,
+      [{ 'idle cpu': (readCpuMsWithExitedChildren(pid) - beforeMs) / seconds, memory: readProcessTreeMemoryMB(pid) }]
+    ] as const
   })
   const samples = new Map(await Promise.all(measured))
   for (const subject of subjects) await subject.assertWatching()
   const units = { 'idle cpu': 'ms/s', memory: 'MB' }
-  compare({ suite: 'watch', samples, units, baselines: [noneName], caseOf }).forEach(report)
+  compareWithBaselines({ suite: 'watch', samples, units, baselines: [noSubscriptionsCaseName], caseOf }).forEach(report)
 }
 
 async function startPair(context: CaseContext) {
   return [
-    { name: noneName, ...(await startWatchedPeer(context, 0)) },
+    { name: noSubscriptionsCaseName, ...(await startWatchedPeer(context, 0)) },
     { name: `${distinctCount} subscriptions`, ...(await startWatchedPeer(context, distinctCount)) }
   ]
 }
@@ -142,7 +151,7 @@ async function startWatchedPeer(context: CaseContext, count: number) {
   const { pid, url, id, network } = await startPeer(context)
   const client = await connect({ ticket: await network.clientTicket() })
   context.defer(() => client.close())
-  const object = client.object(rooms, id, { version: 1 })
+  const object = client.object(benchRoomsContract, id, { version: 1 })
   const urls = Array.from({ length: count }, (_, i) => `${url}/${i % 2 === 0 ? 'get' : 'list'}?args=[${2 * i}]`)
   const subscribers = await subscribe(context, urls)
   const text = 'x'.repeat(textBytes)
@@ -161,7 +170,7 @@ async function startWatchedPeer(context: CaseContext, count: number) {
 
 async function startPeer({ defer, signal }: CaseContext) {
   signal.throwIfAborted()
-  const network = await createLocalNetwork({ classes: [fixture('rooms')], durability: 'os' })
+  const network = await createLocalNetwork({ classes: [fixturePath('rooms')], durability: 'os' })
   defer(() => network.stop())
   const peer = network.addPeer('rooms')
   await peer.start({ words: ['--http', '0'] })
@@ -169,8 +178,8 @@ async function startPeer({ defer, signal }: CaseContext) {
   return { network, id: peer.id, pid: peer.pid ?? 0, url: peer.httpUrl }
 }
 
-async function subscribe({ defer, signal }: CaseContext, urls: readonly string[]): Promise<Subscribers> {
-  const subscribers = new Subscribers(signal)
+async function subscribe({ defer, signal }: CaseContext, urls: readonly string[]): Promise<EventStreamSubscribers> {
+  const subscribers = new EventStreamSubscribers(signal)
   defer(() => subscribers.close())
   await subscribers.open(urls)
   return subscribers

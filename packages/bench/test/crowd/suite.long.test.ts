@@ -4,7 +4,7 @@ import { execFile } from 'node:child_process'
 import { join } from 'node:path'
 import { promisify } from 'node:util'
 import { expect, test } from 'vitest'
-import type { Measurement } from '../../src/measurement/measurement.js'
+import type { BenchmarkMeasurement } from '../../src/measurement/measurement.js'
 
 test(
   'a real peer completes a roll-out among played members, which announce about three times each',
@@ -22,7 +22,7 @@ test(
     const measurements = stdout
       .trim()
       .split('\n')
-      .map(line => JSON.parse(line) as Measurement)
+      .map(line => JSON.parse(line) as BenchmarkMeasurement)
     const results = Object.fromEntries(measurements.map(({ metric, value }) => [metric, value]))
     expect(results, stderr).toMatchObject({ 'failed stages': 0, 'release: unfinished roll-outs': 0 })
     expect(results['release: announcements per member']).toBeCloseTo(3, 0)

@@ -1,8 +1,8 @@
 import { expect, test } from 'vitest'
-import { VirtualClock } from '../../src/crowd/virtual-clock.js'
+import { CrowdVirtualClock } from '../../src/crowd/virtual-clock.js'
 
 test('the timers of a task run on the virtual clock, in order, unless they are cleared', () => {
-  const clock = new VirtualClock()
+  const clock = new CrowdVirtualClock()
   const times: number[] = []
   const noteAfter = (ms: number) => setTimeout(() => times.push(clock.nowMs), ms)
   clock.after(100, () => {
@@ -15,7 +15,7 @@ test('the timers of a task run on the virtual clock, in order, unless they are c
 })
 
 test('restores the real timers after a task that throws', () => {
-  const [clock, real] = [new VirtualClock(), setTimeout]
+  const [clock, real] = [new CrowdVirtualClock(), setTimeout]
   clock.after(0, () => {
     throw new Error('broken')
   })

@@ -1,9 +1,9 @@
 import { expect, test } from 'vitest'
-import { measureInTurns } from '../../src/measurement/rounds.js'
+import { measureInInterleavedRounds } from '../../src/measurement/rounds.js'
 
 test('measures all subjects in each round, and reverses their order every time', async () => {
   const order: string[] = []
-  const results = await measureInTurns({
+  const results = await measureInInterleavedRounds({
     subjects: ['a', 'b', 'c'],
     rounds: 3,
     async measure(subject, round) {
@@ -21,5 +21,5 @@ test('measures all subjects in each round, and reverses their order every time',
 
 test('throws the error of the first failed measurement', async () => {
   const measure = (): Promise<never> => Promise.reject(new Error('broken'))
-  await expect(measureInTurns({ subjects: ['a'], rounds: 2, measure })).rejects.toThrow('broken')
+  await expect(measureInInterleavedRounds({ subjects: ['a'], rounds: 2, measure })).rejects.toThrow('broken')
 })

@@ -1,9 +1,9 @@
 import { expect, test } from 'vitest'
-import type { Measurement } from '../../src/measurement/measurement.js'
-import { toJsonLine } from '../../src/output/json-lines.js'
-import { toTable, toTableByMetric } from '../../src/output/table.js'
+import type { BenchmarkMeasurement } from '../../src/measurement/measurement.js'
+import { formatMeasurementAsJson } from '../../src/output/json-lines.js'
+import { formatTableByCase, formatTableByMetric } from '../../src/output/table.js'
 
-const figure = (init: Partial<Measurement>): Measurement => ({
+const figure = (init: Partial<BenchmarkMeasurement>): BenchmarkMeasurement => ({
   suite: 'rpc',
   case: 'null call: Instar',
   metric: 'throughput',
@@ -15,14 +15,14 @@ const figure = (init: Partial<Measurement>): Measurement => ({
 })
 
 test('a JSON line has all fields in a fixed order, and null if there is no baseline', () => {
-  expect(toJsonLine(figure({}))).toBe(
+  expect(formatMeasurementAsJson(figure({}))).toBe(
     '{"suite":"rpc","case":"null call: Instar","metric":"throughput","unit":"calls/s","value":12345,"baseline":"grpc-js","ratio":2.5}'
   )
-  expect(toJsonLine(figure({ baseline: null, ratio: null }))).toContain('"baseline":null,"ratio":null}')
+  expect(formatMeasurementAsJson(figure({ baseline: null, ratio: null }))).toContain('"baseline":null,"ratio":null}')
 })
 
 test('a table has a row per case, a column per metric and one per baseline', () => {
-  const table = toTable([
+  const table = formatTableByCase([
     figure({}),
     figure({ metric: 'p50', unit: 'ms', value: 0.012_345, ratio: 0.5 }),
     figure({ case: 'null call: grpc-js', value: 4_938, baseline: null, ratio: null })
@@ -40,7 +40,7 @@ test('a table has a row per case, a column per metric and one per baseline', () 
 })
 
 test('a table by metric has a column per case, followed by its ratios', () => {
-  const table = toTableByMetric([
+  const table = formatTableByMetric([
     figure({ case: 'new' }),
     figure({ case: 'new', metric: 'lost calls', unit: 'calls', value: NaN, ratio: null }),
     figure({ case: 'old', value: 4_938, baseline: null, ratio: null })

@@ -1,7 +1,7 @@
 import { spawn } from 'node:child_process'
 import { once } from 'node:events'
 import { expect, test } from 'vitest'
-import { cpuTimeMs } from '../../src/processes/usage.js'
+import { readProcessTreeCpuMs } from '../../src/processes/usage.js'
 import { needs } from '../../../../test/fixtures/needs.js'
 
 test('includes the processor time of child processes', needs('Linux'), async () => {
@@ -11,12 +11,12 @@ test('includes the processor time of child processes', needs('Linux'), async () 
   const parent = spawn(process.execPath, ['-e', start], { stdio: ['ignore', 'pipe', 'inherit'], detached: true })
   try {
     await once(parent.stdout, 'data')
-    expect(cpuTimeMs(parent.pid ?? 0)).toBeGreaterThan(100)
+    expect(readProcessTreeCpuMs(parent.pid ?? 0)).toBeGreaterThan(100)
   } finally {
     process.kill(-(parent.pid ?? 0), 'SIGKILL')
   }
 })
 
 test('returns undefined for a process that does not exist', () => {
-  expect(cpuTimeMs(2 ** 30)).toBeUndefined()
+  expect(readProcessTreeCpuMs(2 ** 30)).toBeUndefined()
 })

@@ -1,5 +1,5 @@
-import { isOptional, listOptions, type Shape } from '@instar/simulator-runtime/internal'
-import type { JsonSchema } from './from-json-schema.js'
+import { isOptionalShape, listUnionOptions, type ValidatorShape } from '@instar/simulator-runtime/internal'
+import type { ValidatorJsonSchema } from './from-json-schema.js'
 
 /** Sample values of the types that JSON lacks. */
 const samples: Readonly<Record<string, readonly unknown[]>> = {
@@ -21,7 +21,10 @@ const formats = [
  * Builds a JSON schema for a validator that does not provide one. Use it only to generate values: it lacks some constraints, and a
  * recursive type becomes a cyclic object.
  */
-export function toJsonSchema(shape: Shape, known = new Map<Shape, JsonSchema>()): JsonSchema {
+export function toJsonSchema(
+  shape: ValidatorShape,
+  known = new Map<ValidatorShape, ValidatorJsonSchema>()
+): ValidatorJsonSchema {
   const found = known.get(shape)
   if (found !== undefined) return found
   const schema = {}
@@ -32,7 +35,10 @@ export function toJsonSchema(shape: Shape, known = new Map<Shape, JsonSchema>())
   )
 }
 
-function describeShape(shape: Shape, describe: (nested: Shape) => JsonSchema): JsonSchema {
+function describeShape(
+  shape: ValidatorShape,
+  describe: (nested: ValidatorShape) => ValidatorJsonSchema
+): ValidatorJsonSchema {
   const { min, max, rules = [] } = shape
   switch (shape.kind) {
     case 'any':
@@ -49,15 +55,17 @@ function describeShape(shape: Shape, describe: (nested: Shape) => JsonSchema): J
     }
     case 'union': {
       // Drop `undefined` from the union, because the enclosing object or list already omits optional values.
-      const options = listOptions(shape).filter(each => each.kind !== 'literal' || !isOptional(each))
-      return options.length === 1 ? describeShape(options[0] as Shape, describe) : { anyOf: options.map(describe) }
+      const options = listUnionOptions(shape).filter(each => each.kind !== 'literal' || !isOptionalShape(each))
+      return options.length === 1
+        ? describeShape(options[0] as ValidatorShape, describe)
+        : { anyOf: options.map(describe) }
     }
     case 'list':
       return {
         type: 'array',
         prefixItems: shape.items.map(describe),
         items: shape.rest && describe(shape.rest),
-        minItems: min ?? shape.items.findLastIndex(each => !isOptional(each)) + 1,
+        minItems: min ?? shape.items.findLastIndex(each => !isOptionalShape(each)) + 1,
         maxItems: max
       }
     case 'object': {
@@ -65,7 +73,7 @@ function describeShape(shape: Shape, describe: (nested: Shape) => JsonSchema): J
       return {
         type: 'object',
         properties: Object.fromEntries(fields.map(([key, field]) => [key, describe(field)])),
-        required: fields.flatMap(([key, field]) => (isOptional(field) ? [] : [key])),
+        required: fields.flatMap(([key, field]) => (isOptionalShape(field) ? [] : [key])),
         propertyNames: shape.keys && describe(shape.keys),
         additionalProperties: shape.keys && shape.rest && describe(shape.rest)
       }

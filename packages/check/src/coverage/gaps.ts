@@ -32,28 +32,28 @@ export interface CheckGap {
 }
 
 /** The coverage that the generated tests have achieved. Contains only plain values, because workers send it as JSON. */
-export interface Coverage {
+export interface CheckCoverage {
   /** Possible coverage gaps. Each one is reported unless some generated test covers it. */
   readonly open: readonly CheckGap[]
-  /** The ids of the gaps that a generated test has covered; see {@link idOf}. */
+  /** The ids of the gaps that a generated test has covered; see {@link formatGapId}. */
   readonly closed: readonly string[]
 }
 
-export const noCoverage: Coverage = { open: [], closed: [] }
+export const emptyCheckCoverage: CheckCoverage = { open: [], closed: [] }
 
-export function idOf(kind: CheckGap['kind'], subject: string): string {
+export function formatGapId(kind: CheckGap['kind'], subject: string): string {
   return `${kind} ${subject}`
 }
 
 /** Adds up the coverage of generated tests. The result lists only the gaps that no test has covered. */
-export function mergeCoverage(a: Coverage, b: Coverage): Coverage {
+export function mergeCoverage(a: CheckCoverage, b: CheckCoverage): CheckCoverage {
   const closed = new Set([...a.closed, ...b.closed])
-  const open = new Map([...b.open, ...a.open].map(gap => [idOf(gap.kind, gap.subject), gap]))
+  const open = new Map([...b.open, ...a.open].map(gap => [formatGapId(gap.kind, gap.subject), gap]))
   const ids = [...open.keys()].filter(id => !closed.has(id)).sort()
   return { open: ids.flatMap(id => open.get(id) ?? []), closed: [...closed] }
 }
 
-const sentences: Readonly<Record<CheckGap['kind'], (subjects: string) => string>> = {
+const gapMessages: Readonly<Record<CheckGap['kind'], (subjects: string) => string>> = {
   neverUpgraded: versions => `No history upgraded to ${versions}. Run more histories.`,
   neverSucceeded: methods =>
     `These methods never succeeded: ${methods}. Use defineCalls in <module>.specification.ts to give opening calls, such as a login, or arguments.`,
@@ -73,7 +73,7 @@ const sentences: Readonly<Record<CheckGap['kind'], (subjects: string) => string>
 
 /** Formats gaps for users, with one line for each kind. */
 export function describeGaps(gaps: readonly CheckGap[]): readonly string[] {
-  return Object.entries(sentences).flatMap(([kind, sentence]) => {
+  return Object.entries(gapMessages).flatMap(([kind, sentence]) => {
     const subjects = gaps.filter(gap => gap.kind === kind).map(gap => gap.example ?? gap.subject)
     return subjects.length === 0 ? [] : [sentence(subjects.join(', '))]
   })

@@ -10,45 +10,62 @@
 // - A new class may fill in fields for which a future simulation object has only a default. So these responses are compared after
 //   conversion with `down`. Likewise, old responses are compared after conversion with `up` if the author drops old data on purpose.
 
-import { defined } from '@instar/core'
-import { isOnSameState } from '@instar/simulator-runtime/internal'
-import type { Arguments } from '../arguments/parts.js'
-import { Flawed, type Flaw } from '../flaw.js'
-import { sameAnswer, type Call } from '../reference/calls.js'
-import { MemoryState, type Entries } from '../reference/memory-state.js'
-import { isError, ReferenceObject, type Answer, type RequestMoment } from '../reference/reference-object.js'
-import type { Reference } from '../reference/reference.js'
-import { classOf, contractOf, revisionOf, type DerivedStep, type Lineage } from '../versions.js'
-import { findPair, losesOnPurpose, toNewArguments, toOldArguments, type Direction } from './round-trip.js'
+import { omitUndefined } from '@instar/core'
+import { isStatePreservingVersion } from '@instar/simulator-runtime/internal'
+import type { ArgumentList } from '../arguments/parts.js'
+import { ViolationError, type CheckViolation } from '../flaw.js'
+import { areSameResponses, type CheckedCall } from '../reference/calls.js'
+import { MemoryState, type StoredEntries } from '../reference/memory-state.js'
+import {
+  isErrorResponse,
+  ReferenceObject,
+  type CallResponse,
+  type RequestConditions
+} from '../reference/reference-object.js'
+import type { ReferenceModel } from '../reference/reference.js'
+import {
+  classOfRevision,
+  contractOfVersion,
+  revisionOfVersion,
+  type CheckedVersions,
+  type DerivedUpgradeStep
+} from '../versions.js'
+import {
+  declaresDataLoss,
+  findMethodPair,
+  toNewArguments,
+  toOldArguments,
+  type ConverterDirection
+} from './round-trip.js'
 import { StateConverter } from './state-converter.js'
-import { WriteBack } from './write-back.js'
+import { WriteBackChecker } from './write-back.js'
 
-interface DerivedOracleInit {
-  readonly lineage: Lineage
+interface DerivedUpgradeOracleInit {
+  readonly lineage: CheckedVersions
   /** The running version, and the range of served versions. */
   readonly life: Readonly<Record<'low' | 'current' | 'high', number>>
-  readonly reference: () => Reference
+  readonly reference: () => ReferenceModel
   /** Returns the real state of the running class. */
-  readonly loadEntries: () => Promise<Entries>
+  readonly loadEntries: () => Promise<StoredEntries>
 }
 
 /** Predicts and verifies the responses across the derived upgrades and extensions of one history. It does nothing if there are none. */
-export class DerivedOracle {
-  readonly converters: ReadonlyMap<DerivedStep, StateConverter>
-  readonly #init: DerivedOracleInit
-  readonly #steps: readonly DerivedStep[]
+export class DerivedUpgradeOracle {
+  readonly converters: ReadonlyMap<DerivedUpgradeStep, StateConverter>
+  readonly #init: DerivedUpgradeOracleInit
+  readonly #steps: readonly DerivedUpgradeStep[]
   /** The upgrades whose new class has run a command that the old contract cannot express. */
-  readonly #withNewData = new Set<DerivedStep>()
+  readonly #withNewData = new Set<DerivedUpgradeStep>()
   /** The calls whose arguments have already been checked. The cache saves time, because most queries repeat after each step. */
-  readonly #examined = new WeakSet<Call>()
+  readonly #checkedCalls = new WeakSet<CheckedCall>()
   /**
    * The revision whose expected state is only approximate. Its own class produced that state with the last command, but the real state may
    * lack some of that command's data.
    */
-  #approximated: number | undefined
+  #approximatedRevision: number | undefined
   #running: ReferenceObject | undefined
 
-  constructor(init: DerivedOracleInit) {
+  constructor(init: DerivedUpgradeOracleInit) {
     this.#init = init
     this.#steps = [...init.lineage.derived.values()]
     this.converters = new Map(this.#steps.map(step => [step, new StateConverter(step)]))
@@ -60,50 +77,54 @@ export class DerivedOracle {
    * @param command the command that has just run. Its class keeps its own state, so that the next queries verify the command's effect
    * @throws ViolationError
    */
-  async refresh(command?: Call): Promise<void> {
+  async refresh(command?: CheckedCall): Promise<void> {
     if (this.#steps.length === 0) return
     const { lineage, life, loadEntries } = this.#init
     const reference = this.#init.reference()
-    const called = command && revisionOf(lineage, command.version)
+    const called = command && revisionOfVersion(lineage, command.version)
     const own = called === undefined ? undefined : reference.objectOf(called)
     for (const step of this.#steps) {
-      if (step.version > life.current) reference.forget(step.version, 1)
-      else if (losesOnPurpose(step) || this.#withNewData.has(step)) reference.forget(step.version - 1, -1)
+      if (step.version > life.current) reference.stopPredicting(step.version, 1)
+      else if (declaresDataLoss(step) || this.#withNewData.has(step)) reference.stopPredicting(step.version - 1, -1)
     }
     // A handwritten `past` method may do less than the old class did, because the new class has dropped data. In that case, the old class's
     // own state is not a valid prediction.
-    const isApproximated = own && called && !reference.knows(called) && !this.#isLossyByHand(command)
-    this.#approximated = isApproximated ? called : undefined
-    if (isApproximated) reference.adopt(called, own)
+    const isApproximated = own && called && !reference.canPredict(called) && !this.#isLossyHandwrittenCall(command)
+    this.#approximatedRevision = isApproximated ? called : undefined
+    if (isApproximated) reference.setExpectedState(called, own)
     const entries = await loadEntries()
     this.#running = this.#createObject(life.current, entries)
-    this.#fillIn(life.current, entries)
-    await this.#spread(entries, 'up')
-    await this.#spread(entries, 'down')
+    this.#fillExpectedState(life.current, entries)
+    await this.#propagateState(entries, 'up')
+    await this.#propagateState(entries, 'down')
   }
 
   /** Replaces an approximate expected state with the converted real state. Call this after the queries that follow a command. */
-  async settle(): Promise<void> {
-    if (this.#approximated !== undefined) await this.refresh()
+  async discardApproximation(): Promise<void> {
+    if (this.#approximatedRevision !== undefined) await this.refresh()
   }
 
   /**
    * Checks the converters on the arguments of a call, and records whether the call has written data that older contracts cannot express.
    * @throws ViolationError
    */
-  async examine(call: Call, answer: Answer): Promise<void> {
+  async checkArguments(call: CheckedCall, response: CallResponse): Promise<void> {
     // Skip a call that the class itself has rejected, because no real caller depends on the conversion of such arguments.
-    if (this.#steps.length === 0 || (isError(answer) && !['Disallowed', 'OutOfContract'].includes(answer.code))) return
-    if (!this.#examined.has(call)) await this.#assertConvertible(call)
-    this.#examined.add(call)
-    if (!isError(answer) && this.#isCommand(call)) await this.#noteNewData(call)
+    if (
+      this.#steps.length === 0 ||
+      (isErrorResponse(response) && !['Disallowed', 'OutOfContract'].includes(response.code))
+    )
+      return
+    if (!this.#checkedCalls.has(call)) await this.#assertConvertible(call)
+    this.#checkedCalls.add(call)
+    if (!isErrorResponse(response) && this.#isCommand(call)) await this.#recordNewData(call)
   }
 
-  async #assertConvertible(call: Call): Promise<void> {
+  async #assertConvertible(call: CheckedCall): Promise<void> {
     let { method, args } = call
     for (const step of this.#listSteps(call.version, this.#init.lineage.versions.length)) {
-      const pair = findPair(step, 'up', method)
-      const next: Arguments | undefined =
+      const pair = findMethodPair(step, 'up', method)
+      const next: ArgumentList | undefined =
         pair?.byHand.past === false ? await toNewArguments(step, pair, args) : undefined
       if (pair === undefined || next === undefined) break
       args = next
@@ -112,38 +133,43 @@ export class DerivedOracle {
   }
 
   /** Returns whether a response matches the expected one, ignoring data that the running version does not have. */
-  fits(call: Call, answer: Answer, expected: Answer): boolean {
-    if (sameAnswer(answer, expected) || this.#isLossyByHand(call)) return true
+  matchesExpected(call: CheckedCall, response: CallResponse, expected: CallResponse): boolean {
+    if (areSameResponses(response, expected) || this.#isLossyHandwrittenCall(call)) return true
     const { lineage, life } = this.#init
     const steps = this.#listSteps(call.version, life.current)
     const direction = call.version > life.current ? 'down' : 'up'
     const converters: Array<(value: unknown) => unknown> = []
     let { method } = call
-    for (const step of direction === 'down' || steps.some(losesOnPurpose) ? steps : []) {
-      const pair = findPair(step, direction, method)
+    for (const step of direction === 'down' || steps.some(declaresDataLoss) ? steps : []) {
+      const pair = findMethodPair(step, direction, method)
       // A new handwritten method has no converter, so its responses cannot be compared after conversion. Only its queries on a converted
       // state must match exactly (R10).
-      if (pair === undefined) return this.#isCommand(call) || this.#approximated !== undefined
+      if (pair === undefined) return this.#isCommand(call) || this.#approximatedRevision !== undefined
       converters.push(pair.result[direction])
       method = direction === 'up' ? pair.new : pair.old
     }
     // Also compare without the fields that later extensions have added, because some validators let undeclared fields through.
     const later = this.#listSteps(call.version, lineage.versions.length)
     const extensions = later.filter((_, i) => later.slice(0, i + 1).every(step => step.isExtension))
-    const strips = extensions.flatMap(step => findPair(step, 'up', call.method)?.result.down ?? [])
-    return [converters, strips.toReversed()].some(each => areSameAfter(each, answer, expected))
+    const strips = extensions.flatMap(step => findMethodPair(step, 'up', call.method)?.result.down ?? [])
+    return [converters, strips.toReversed()].some(each => areSameAfterConversion(each, response, expected))
   }
 
   /**
    * Creates the checker that detects whether an old version's commands erase new fields in the current state. Returns `undefined` unless
    * derived simulation objects serve that version as a past version.
    */
-  createWriteBack(version: number, probes: readonly Call[], moment: RequestMoment): WriteBack | undefined {
+  createWriteBackChecker(
+    version: number,
+    probes: readonly CheckedCall[],
+    moment: RequestConditions
+  ): WriteBackChecker | undefined {
     const { lineage, life } = this.#init
     const steps = version < life.current ? this.#listSteps(version, life.current) : []
-    if (this.#running === undefined || steps.at(-1)?.version !== revisionOf(lineage, life.current)) return undefined
+    if (this.#running === undefined || steps.at(-1)?.version !== revisionOfVersion(lineage, life.current))
+      return undefined
     const queries = probes.filter(each => each.version === life.current)
-    return new WriteBack({ steps, object: this.#running, queries, moment })
+    return new WriteBackChecker({ steps, object: this.#running, queries, moment })
   }
 
   /** The running class with the real state, as of the last {@link refresh}. */
@@ -152,20 +178,20 @@ export class DerivedOracle {
   }
 
   /** Appends the likely causes to the message about a wrong response, such as entries that `stored` does not name. */
-  explain(flaw: Flaw): Flaw {
-    if (!['type', 'sequence', 'identity'].includes(flaw.kind)) return flaw
+  addLikelyCauses(violation: CheckViolation): CheckViolation {
+    if (!['type', 'sequence', 'identity'].includes(violation.kind)) return violation
     const { low, high } = this.#init.life
     const hints = [...this.converters].flatMap(([{ version }, converter]) =>
       version >= low && version <= high + 1 ? (converter.describeUnnamedEntries() ?? []) : []
     )
-    return { ...flaw, text: [flaw.text, ...hints].join('. ') }
+    return { ...violation, text: [violation.text, ...hints].join('. ') }
   }
 
   /**
    * Converts the real state from version to version, and uses each result as that version's expected state. It stops at an upgrade with a
    * handwritten transform.
    */
-  async #spread(real: Entries, direction: Direction): Promise<void> {
+  async #propagateState(real: StoredEntries, direction: ConverterDirection): Promise<void> {
     const { lineage, life } = this.#init
     const by = direction === 'up' ? 1 : -1
     let entries = real
@@ -173,52 +199,59 @@ export class DerivedOracle {
     for (let version = life.current + by; version >= life.low && version <= lineage.versions.length; version += by) {
       const crossed = direction === 'up' ? version : version + 1
       const step = lineage.derived.get(crossed)
-      if (step === undefined && !isOnSameState(lineage.versions[crossed - 1])) return
+      if (step === undefined && !isStatePreservingVersion(lineage.versions[crossed - 1])) return
       if (step === undefined) continue
       if (step.derivation.hasOwnTransform) return
       try {
         entries = await (this.converters.get(step) as StateConverter).convert(entries, direction)
       } catch (error) {
         // Ignore this failure, because no real peer would convert these entries. The converter was published before the class that stored them.
-        if (error instanceof Flawed && direction === 'down' && crossed < revisionOf(lineage, life.current)) return
+        if (
+          error instanceof ViolationError &&
+          direction === 'down' &&
+          crossed < revisionOfVersion(lineage, life.current)
+        )
+          return
         throw error
       }
       isPredictable &&= !this.#withNewData.has(step)
-      if (isPredictable && version <= life.high) this.#fillIn(version, entries)
+      if (isPredictable && version <= life.high) this.#fillExpectedState(version, entries)
     }
   }
 
-  #fillIn(version: number, entries: Entries): void {
+  #fillExpectedState(version: number, entries: StoredEntries): void {
     const reference = this.#init.reference()
-    const revision = revisionOf(this.#init.lineage, version)
+    const revision = revisionOfVersion(this.#init.lineage, version)
     // After a migration, the views of a specification may not fit the real state.
     const isUnreadable = reference.viewOf(revision) !== undefined && this.#findUnpatched(version) !== revision
-    if (reference.knows(revision) || isUnreadable) return
-    reference.adopt(revision, this.#createObject(this.#findUnpatched(version), entries))
+    if (reference.canPredict(revision) || isUnreadable) return
+    reference.setExpectedState(revision, this.#createObject(this.#findUnpatched(version), entries))
   }
 
   /** Returns the version before any patches, because a patch must give the same responses as the unpatched class. */
   #findUnpatched(version: number): number {
     const { lineage } = this.#init
-    const isPatch = revisionOf(lineage, version) < version && isOnSameState(lineage.versions[version - 1])
+    const isPatch =
+      revisionOfVersion(lineage, version) < version && isStatePreservingVersion(lineage.versions[version - 1])
     return isPatch ? this.#findUnpatched(version - 1) : version
   }
 
-  #createObject(version: number, entries: Entries): ReferenceObject {
+  #createObject(version: number, entries: StoredEntries): ReferenceObject {
     const { lineage } = this.#init
-    const definition = lineage.versions[version - 1] as Lineage['versions'][number]
-    const first = classOf(lineage, revisionOf(lineage, version))
+    const definition = lineage.versions[version - 1] as CheckedVersions['versions'][number]
+    const first = classOfRevision(lineage, revisionOfVersion(lineage, version))
     const { implementation, config } = definition.instar === 'class' ? definition : definition.to
-    const code = implementation === first.implementation ? first : { ...first, implementation, ...defined({ config }) }
+    const code =
+      implementation === first.implementation ? first : { ...first, implementation, ...omitUndefined({ config }) }
     return new ReferenceObject(code, version, MemoryState.fromEntries(entries))
   }
 
-  async #noteNewData(call: Call): Promise<void> {
+  async #recordNewData(call: CheckedCall): Promise<void> {
     let oldest = call.version
     let { method, args } = call
     for (const step of this.#listSteps(call.version, 1)) {
-      const pair = findPair(step, 'down', method)
-      const old: Arguments | undefined =
+      const pair = findMethodPair(step, 'down', method)
+      const old: ArgumentList | undefined =
         pair?.byHand.future === false ? await toOldArguments(step, pair, args) : undefined
       if (pair === undefined || old === undefined) break
       args = old
@@ -230,36 +263,40 @@ export class DerivedOracle {
   }
 
   /** Whether a call to an old version goes through both a handwritten `past` method and an upgrade that drops data. */
-  #isLossyByHand({ version, method }: Call): boolean {
+  #isLossyHandwrittenCall({ version, method }: CheckedCall): boolean {
     const { current } = this.#init.life
     const steps = version < current ? this.#listSteps(version, current) : []
     let name = method
     for (const step of steps) {
-      const pair = findPair(step, 'up', name)
-      if (pair === undefined || pair.byHand.past) return steps.some(losesOnPurpose)
+      const pair = findMethodPair(step, 'up', name)
+      if (pair === undefined || pair.byHand.past) return steps.some(declaresDataLoss)
       name = pair.new
     }
     return false
   }
 
-  #isCommand({ version, method }: Call): boolean {
-    return contractOf(this.#init.lineage, version).methods[method]?.kind === 'command'
+  #isCommand({ version, method }: CheckedCall): boolean {
+    return contractOfVersion(this.#init.lineage, version).methods[method]?.kind === 'command'
   }
 
   /** Lists the upgrades on the way from one version to another. The list ends before the first one that is not derived. */
-  #listSteps(from: number, to: number): readonly DerivedStep[] {
+  #listSteps(from: number, to: number): readonly DerivedUpgradeStep[] {
     const { classes, derived } = this.#init.lineage
     const revisions = [...classes.keys()].filter(each => each > Math.min(from, to) && each <= Math.max(from, to))
     const steps = (from < to ? revisions : revisions.toReversed()).map(each => derived.get(each))
-    return steps.slice(0, [...steps, undefined].indexOf(undefined)) as DerivedStep[]
+    return steps.slice(0, [...steps, undefined].indexOf(undefined)) as DerivedUpgradeStep[]
   }
 }
 
-function areSameAfter(converters: ReadonlyArray<(value: unknown) => unknown>, a: Answer, b: Answer): boolean {
-  const convert = (answer: Answer): Answer =>
-    isError(answer) ? answer : { value: converters.reduce((value, each) => each(value), answer.value) }
+function areSameAfterConversion(
+  converters: ReadonlyArray<(value: unknown) => unknown>,
+  a: CallResponse,
+  b: CallResponse
+): boolean {
+  const convert = (response: CallResponse): CallResponse =>
+    isErrorResponse(response) ? response : { value: converters.reduce((value, each) => each(value), response.value) }
   try {
-    return sameAnswer(convert(a), convert(b))
+    return areSameResponses(convert(a), convert(b))
   } catch {
     // Treat a failed conversion as a mismatch. The caller then reports the difference between the unconverted responses.
     return false

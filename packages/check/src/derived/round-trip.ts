@@ -1,49 +1,61 @@
 // Tests the author's converters on single values. It uses the same rules as a peer, but names the converter that is at fault.
 
 import { messageOf } from '@instar/core'
-import { findLoss, findLostItem, issueWords } from '@instar/simulator-runtime/internal'
-import { isList, isPlainObject, type Arguments } from '../arguments/parts.js'
-import { Flawed, flawed } from '../flaw.js'
-import { show, showDifference } from '../plain-values.js'
-import type { Side } from '../reference/link.js'
-import type { DerivedStep } from '../versions.js'
+import { findLostItemPath, findLostValuePath, formatFirstIssue } from '@instar/simulator-runtime/internal'
+import { isList, isPlainObject, type ArgumentList } from '../arguments/parts.js'
+import { createViolationError, ViolationError } from '../flaw.js'
+import { formatValueDifference, formatValueShort } from '../plain-values.js'
+import type { UpgradeSide } from '../reference/link.js'
+import type { DerivedUpgradeStep } from '../versions.js'
 
 /** The direction of a conversion: `up` goes from the old version to the new one, and `down` goes back. */
-export type Direction = 'up' | 'down'
-type MethodPair = DerivedStep['derivation']['methods'][number]
+export type ConverterDirection = 'up' | 'down'
+type MethodPair = DerivedUpgradeStep['derivation']['methods'][number]
 
 /** The converters and validators of one type. */
-export interface ConvertedType extends Readonly<Record<Direction, (value: unknown) => unknown>> {
-  readonly step: DerivedStep
+export interface TypeConverters extends Readonly<Record<ConverterDirection, (value: unknown) => unknown>> {
+  readonly step: DerivedUpgradeStep
   /** Names the value in messages, such as `the entry "issues/1"`. */
   readonly subject: string
   /** Validates a value, and returns it in the form that the class receives. @throws Error with the validator's message */
-  readonly validate: (side: Side, value: unknown) => Promise<unknown>
+  readonly validate: (side: UpgradeSide, value: unknown) => Promise<unknown>
 }
 
 /** Finds the pair of an old method and its new counterpart. `method` is the old name for `up`, and the new name for `down`. */
-export function findPair({ derivation }: DerivedStep, direction: Direction, method: string): MethodPair | undefined {
+export function findMethodPair(
+  { derivation }: DerivedUpgradeStep,
+  direction: ConverterDirection,
+  method: string
+): MethodPair | undefined {
   return derivation.methods.find(each => each[direction === 'up' ? 'old' : 'new'] === method)
 }
 
 /** Returns whether the author has declared that `up` drops data. */
-export function losesOnPurpose({ derivation }: DerivedStep): boolean {
+export function declaresDataLoss({ derivation }: DerivedUpgradeStep): boolean {
   return derivation.removed.length > 0 || derivation.loses.length > 0
 }
 
 /** Converts and validates a value. @throws ViolationError */
-export async function convertValid(type: ConvertedType, direction: Direction, value: unknown): Promise<unknown> {
+export async function convertAndValidate(
+  type: TypeConverters,
+  direction: ConverterDirection,
+  value: unknown
+): Promise<unknown> {
   const converter = `\`${direction}\` of version ${type.step.version}`
   const side = direction === 'up' ? 'new' : 'old'
   let converted: unknown
   try {
     converted = type[direction](structuredClone(value))
   } catch (error) {
-    throw flawed('converter', `${converter} throws for ${type.subject}: ${messageOf(error)}`, { actual: show(value) })
+    throw createViolationError('converter', `${converter} throws for ${type.subject}: ${messageOf(error)}`, {
+      actual: formatValueShort(value)
+    })
   }
   return type.validate(side, converted).catch((error: unknown) => {
     const text = `${converter} converts ${type.subject} to a value that the ${side} type refuses (${messageOf(error)})`
-    throw flawed('converter', text, { actual: `${show(value)} → ${show(converted)}` })
+    throw createViolationError('converter', text, {
+      actual: `${formatValueShort(value)} → ${formatValueShort(converted)}`
+    })
   })
 }
 
@@ -52,15 +64,15 @@ export async function convertValid(type: ConvertedType, direction: Direction, va
  * purpose.
  * @throws ViolationError
  */
-export async function convertUpAndBack(type: ConvertedType, value: unknown): Promise<unknown> {
+export async function convertUpAndBack(type: TypeConverters, value: unknown): Promise<unknown> {
   const { version, derivation } = type.step
-  const converted = await convertValid(type, 'up', value)
-  const restored = await convertValid(type, 'down', converted)
-  const lost = findLoss(withoutFields(value, derivation.removed), restored)
+  const converted = await convertAndValidate(type, 'up', value)
+  const restored = await convertAndValidate(type, 'down', converted)
+  const lost = findLostValuePath(withoutFields(value, derivation.removed), restored)
   if (lost === undefined || derivation.loses.length > 0) return converted
   const part = lost === '' ? '' : `${lost.replace(/^\./, '')} in `
-  const text = `\`up\` and then \`down\` of version ${version} change ${part}${type.subject}. \`up\` gives ${show(converted)}`
-  throw flawed('converter', text, showDifference(value, restored))
+  const text = `\`up\` and then \`down\` of version ${version} change ${part}${type.subject}. \`up\` gives ${formatValueShort(converted)}`
+  throw createViolationError('converter', text, formatValueDifference(value, restored))
 }
 
 /**
@@ -69,11 +81,11 @@ export async function convertUpAndBack(type: ConvertedType, value: unknown): Pro
  * @throws ViolationError if an upgraded peer would refuse the call for no declared reason
  */
 export async function toNewArguments(
-  step: DerivedStep,
+  step: DerivedUpgradeStep,
   pair: MethodPair,
-  args: Arguments
-): Promise<Arguments | undefined> {
-  const type = createArgumentsType(step, pair)
+  args: ArgumentList
+): Promise<ArgumentList | undefined> {
+  const type = createArgumentConverters(step, pair)
   const valid = await type.validate('old', args)
   try {
     type.up(valid)
@@ -81,36 +93,38 @@ export async function toNewArguments(
     // The round trip below reports every other error.
     if ((error as { instar?: unknown } | undefined)?.instar === 'disallowed') return undefined
   }
-  return (await convertUpAndBack(type, valid)) as Arguments
+  return (await convertUpAndBack(type, valid)) as ArgumentList
 }
 
 /** Converts the arguments of a new call to the old version. Returns `undefined` if the old contract cannot express them. */
 export async function toOldArguments(
-  step: DerivedStep,
+  step: DerivedUpgradeStep,
   pair: MethodPair,
-  args: Arguments
-): Promise<Arguments | undefined> {
-  const type = createArgumentsType(step, pair)
+  args: ArgumentList
+): Promise<ArgumentList | undefined> {
+  const type = createArgumentConverters(step, pair)
   try {
-    const valid = (await type.validate('new', args)) as Arguments
-    const old = (await convertValid(type, 'down', valid)) as Arguments
-    return findLostItem(valid, (await convertValid(type, 'up', old)) as Arguments) === undefined ? old : undefined
+    const valid = (await type.validate('new', args)) as ArgumentList
+    const old = (await convertAndValidate(type, 'down', valid)) as ArgumentList
+    return findLostItemPath(valid, (await convertAndValidate(type, 'up', old)) as ArgumentList) === undefined
+      ? old
+      : undefined
   } catch (error) {
-    if (error instanceof Flawed) return undefined
+    if (error instanceof ViolationError) return undefined
     throw error
   }
 }
 
-function createArgumentsType(step: DerivedStep, pair: MethodPair): ConvertedType {
+function createArgumentConverters(step: DerivedUpgradeStep, pair: MethodPair): TypeConverters {
   return {
     ...pair.args,
     step,
     subject: `the arguments of ${pair.old}`,
     async validate(side, value) {
       const result = await step[side === 'old' ? 'past' : 'future'].inputs?.get(pair[side])?.validate(value)
-      if (result?.issues !== undefined) throw new Error(issueWords(result.issues))
+      if (result?.issues !== undefined) throw new Error(formatFirstIssue(result.issues))
       // Drop trailing `undefined` values, because an omitted last argument is the same as `undefined`.
-      const args = (result?.value ?? value) as Arguments
+      const args = (result?.value ?? value) as ArgumentList
       return args.slice(0, args.findLastIndex(each => each !== undefined) + 1)
     }
   }

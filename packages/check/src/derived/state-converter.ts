@@ -1,10 +1,10 @@
-import { EntryOfState, type ByteKey } from '@instar/simulator-runtime/internal'
-import { isPlainObject, partsOf } from '../arguments/parts.js'
-import { flawed } from '../flaw.js'
-import { show } from '../plain-values.js'
-import { nameOfKey, valueOf, type Entries } from '../reference/memory-state.js'
-import type { DerivedStep } from '../versions.js'
-import { convertUpAndBack, convertValid, type ConvertedType, type Direction } from './round-trip.js'
+import { LazyStateEntry, type ByteKey } from '@instar/simulator-runtime/internal'
+import { isPlainObject, listNestedValues } from '../arguments/parts.js'
+import { createViolationError } from '../flaw.js'
+import { formatValueShort } from '../plain-values.js'
+import { formatEntryKey, toStoredValue, type StoredEntries } from '../reference/memory-state.js'
+import type { DerivedUpgradeStep } from '../versions.js'
+import { convertAndValidate, convertUpAndBack, type ConverterDirection, type TypeConverters } from './round-trip.js'
 
 const unnamedEntriesMax = 5
 
@@ -12,13 +12,13 @@ const unnamedEntriesMax = 5
 export class StateConverter {
   /** The names in the upgrade's `stored` option that have matched an entry. */
   readonly matchedNames = new Set<string>()
-  readonly #step: DerivedStep
+  readonly #step: DerivedUpgradeStep
   /** For each sublevel, one example of an entry that contains an object and that the `stored` option does not name. */
   readonly #unnamedEntries = new Map<string, string>()
   /** Caches the last conversion in each direction, because most entries stay the same from one step to the next. */
-  readonly #last = new Map<Direction, { readonly from: Entries; readonly to: Entries }>()
+  readonly #last = new Map<ConverterDirection, { readonly from: StoredEntries; readonly to: StoredEntries }>()
 
-  constructor(step: DerivedStep) {
+  constructor(step: DerivedUpgradeStep) {
     this.#step = step
   }
 
@@ -26,7 +26,7 @@ export class StateConverter {
    * Converts all entries of a state.
    * @throws ViolationError if an entry cannot be converted, or if `up` and then `down` do not restore an old entry
    */
-  async convert(from: Entries, direction: Direction): Promise<Entries> {
+  async convert(from: StoredEntries, direction: ConverterDirection): Promise<StoredEntries> {
     if (this.#step.isExtension || this.#step.derivation.hasOwnTransform) return from
     const last = this.#last.get(direction)
     const to = new Map<ByteKey, Buffer>()
@@ -42,44 +42,46 @@ export class StateConverter {
   describeUnnamedEntries(): string | undefined {
     if (this.#unnamedEntries.size === 0) return undefined
     const { version, derivation } = this.#step
-    const entries = [...this.#unnamedEntries.values()].slice(-unnamedEntriesMax).map(show).join(', ')
-    const unmatched = derivation.stored.filter(name => !this.matchedNames.has(name)).map(show)
+    const entries = [...this.#unnamedEntries.values()].slice(-unnamedEntriesMax).map(formatValueShort).join(', ')
+    const unmatched = derivation.stored.filter(name => !this.matchedNames.has(name)).map(formatValueShort)
     const misspelt = unmatched.length === 0 ? '' : `, and no entry of this history matches its ${unmatched.join(', ')}`
     return `\`stored\` of version ${version} does not name ${entries}${misspelt}. Name each entry that holds a changed type`
   }
 
-  async #convertEntry(key: ByteKey, bytes: Buffer, direction: Direction): Promise<Buffer> {
+  async #convertEntry(key: ByteKey, bytes: Buffer, direction: ConverterDirection): Promise<Buffer> {
     const step = this.#step
-    const [entry, name, value] = [new EntryOfState(key, bytes), nameOfKey(key), valueOf(bytes)]
+    const [entry, name, value] = [new LazyStateEntry(key, bytes), formatEntryKey(key), toStoredValue(bytes)]
     const stored = step.derivation.findStored(entry)
     if (stored === undefined) {
-      if (partsOf([value]).some(part => isPlainObject(part.value)))
+      if (listNestedValues([value]).some(part => isPlainObject(part.value)))
         this.#unnamedEntries.set(entry.sublevel[0] ?? name, name)
       return bytes
     }
     this.matchedNames.add(stored.name)
     // If the type has not changed, `up` and `down` are the same function, and the entry needs no conversion.
     if (stored.up === stored.down) return bytes
-    const type: ConvertedType = {
+    const type: TypeConverters = {
       ...stored,
       step,
-      subject: `the entry ${show(name)}`,
+      subject: `the entry ${formatValueShort(name)}`,
       async validate(side, converted) {
         const asRead: unknown = JSON.parse(JSON.stringify(converted ?? null))
-        const complaint = await stored.findFlaw(side, asRead)
-        if (complaint !== undefined) throw new Error(complaint)
+        const problem = await stored.validate(side, asRead)
+        if (problem !== undefined) throw new Error(problem)
         return asRead
       }
     }
     try {
-      const converted = await (direction === 'up' ? convertUpAndBack(type, value) : convertValid(type, 'down', value))
+      const converted = await (direction === 'up'
+        ? convertUpAndBack(type, value)
+        : convertAndValidate(type, 'down', value))
       return Buffer.from(JSON.stringify(converted))
     } catch (error) {
       const side = direction === 'up' ? 'old' : 'new'
-      const complaint = await stored.findFlaw(side, value)
-      if (complaint === undefined) throw error
-      const text = `${type.subject} does not have the ${side} type of \`stored.${stored.name}\` in version ${step.version} (${complaint})`
-      throw flawed('converter', text, { actual: show(value) })
+      const problem = await stored.validate(side, value)
+      if (problem === undefined) throw error
+      const text = `${type.subject} does not have the ${side} type of \`stored.${stored.name}\` in version ${step.version} (${problem})`
+      throw createViolationError('converter', text, { actual: formatValueShort(value) })
     }
   }
 }

@@ -6,34 +6,42 @@
 // 2. Afterwards, that query and the state have lost a value that old clients cannot see.
 // 3. The value would have stayed if a new client had sent the whole record.
 
-import { isList, isPlainObject, partAt, partsOf, withPart, type Arguments, type Part } from '../arguments/parts.js'
-import type { MethodPool } from '../arguments/pools.js'
-import { flawed } from '../flaw.js'
-import { areEqual, show, showWhole } from '../plain-values.js'
-import { pick, type Random } from '../random.js'
-import { nameOf, type Call } from '../reference/calls.js'
-import { valueOf } from '../reference/memory-state.js'
-import { isError, type ReferenceObject, type RequestMoment } from '../reference/reference-object.js'
-import type { DerivedStep } from '../versions.js'
-import { findPair, type Direction } from './round-trip.js'
+import {
+  isList,
+  isPlainObject,
+  listNestedValues,
+  valueAtPath,
+  withValueAtPath,
+  type ArgumentList,
+  type NestedValue
+} from '../arguments/parts.js'
+import type { MethodCallPool } from '../arguments/pools.js'
+import { createViolationError } from '../flaw.js'
+import { areEqualValues, formatValueInFull, formatValueShort } from '../plain-values.js'
+import { pickRandom, type Random } from '../random.js'
+import { formatCheckedCall, type CheckedCall } from '../reference/calls.js'
+import { toStoredValue } from '../reference/memory-state.js'
+import { isErrorResponse, type ReferenceObject, type RequestConditions } from '../reference/reference-object.js'
+import type { DerivedUpgradeStep } from '../versions.js'
+import { findMethodPair, type ConverterDirection } from './round-trip.js'
 
 /** A value that the running class returns, but that old clients cannot see. */
-interface HiddenValue extends Part {
-  readonly query: Call
+interface HiddenValue extends NestedValue {
+  readonly query: CheckedCall
   /** The complete response as an old client sees it, converted back to the new types. */
   readonly known: unknown
   /** The upgrade whose `down` drops the value. */
-  readonly step: DerivedStep
+  readonly step: DerivedUpgradeStep
 }
 
-interface WriteBackInit {
+interface WriteBackCheckerInit {
   /** The upgrades from the old client's version to the running one, oldest first. */
-  readonly steps: readonly DerivedStep[]
+  readonly steps: readonly DerivedUpgradeStep[]
   /** The running class, with the state before the command. */
   readonly object: ReferenceObject
   /** Queries of the running version. */
-  readonly queries: readonly Call[]
-  readonly moment: RequestMoment
+  readonly queries: readonly CheckedCall[]
+  readonly moment: RequestConditions
 }
 
 const attemptsMax = 24
@@ -41,34 +49,34 @@ const attemptsMax = 24
 const hiddenValuesPerQueryMax = 8
 
 /** Checks whether the commands of one old version erase new fields when they write back a record. An instance applies to one state. */
-export class WriteBack {
-  readonly #init: WriteBackInit
+export class WriteBackChecker {
+  readonly #init: WriteBackCheckerInit
   #hidden: Promise<readonly HiddenValue[]> | undefined
 
-  constructor(init: WriteBackInit) {
+  constructor(init: WriteBackCheckerInit) {
     this.#init = init
   }
 
   /** Searches for an old command that would erase a new field, unless its `past` method merges the record with the stored one. */
-  async findCall(
-    commands: readonly MethodPool[],
-    sample: (pool: MethodPool) => Call,
+  async findErasingCall(
+    commands: readonly MethodCallPool[],
+    sample: (pool: MethodCallPool) => CheckedCall,
     random: Random
-  ): Promise<Call | undefined> {
+  ): Promise<CheckedCall | undefined> {
     const { steps, object, moment } = this.#init
     const pools = commands.filter(({ calls }) => calls.some(({ args }) => listRecords(args).length > 0))
     const hiddenValues = pools.length === 0 ? [] : await this.#listHidden()
     for (let i = 0; i < attemptsMax && hiddenValues.length > 0; i++) {
-      const [pool, hidden] = [pick(pools, random), pick(hiddenValues, random)]
+      const [pool, hidden] = [pickRandom(pools, random), pickRandom(hiddenValues, random)]
       const call = sample(pool)
-      const next = translate(steps, 'up', 'args', call.method, call.args)
-      const filled = next && withRecord(next.value as Arguments, hidden, random)
+      const next = convertAcrossUpgrades(steps, 'up', 'args', call.method, call.args)
+      const filled = next && withRecord(next.value as ArgumentList, hidden, random)
       if (next === undefined || filled === undefined) continue
-      const args = translate(steps, 'down', 'args', next.method, filled)?.value
+      const args = convertAcrossUpgrades(steps, 'down', 'args', next.method, filled)?.value
       if (!isList(args) || !pool.accepts(args)) continue
       const after = object.copy()
       await after.call(next.method, filled, moment)
-      if (await this.#erases({ ...call, args }, hidden, after)) return { ...call, args }
+      if (await this.#isErasedByCall({ ...call, args }, hidden, after)) return { ...call, args }
     }
     return undefined
   }
@@ -78,41 +86,50 @@ export class WriteBack {
    * @param after the running class, with the real state after the command
    * @throws ViolationError
    */
-  async assertNothingErased(call: Call, after: ReferenceObject): Promise<void> {
+  async assertNothingErased(call: CheckedCall, after: ReferenceObject): Promise<void> {
     if (listRecords(call.args).length === 0) return
     const { steps } = this.#init
     for (const hidden of await this.#listHidden()) {
-      if (!(await this.#erases(call, hidden, after))) continue
+      if (!(await this.#isErasedByCall(call, hidden, after))) continue
       const { step, path, query, value } = hidden
       const field = path.findLast(key => typeof key === 'string')
-      const method = translate(steps.slice(0, steps.indexOf(step)), 'up', 'args', call.method, call.args)?.method
+      const method = convertAcrossUpgrades(
+        steps.slice(0, steps.indexOf(step)),
+        'up',
+        'args',
+        call.method,
+        call.args
+      )?.method
       const remedy = step.isExtension
         ? `Let ${method} of the class keep the stored \`${field}\` if its argument has none`
         : `Write \`past.${method}\` of version ${step.version} by hand, so that it merges the record with the stored one`
-      throw flawed(
+      throw createViolationError(
         'erasure',
         `an old client erases the field \`${field}\` when it writes back a record with v${call.version}.${call.method}. ${remedy}`,
-        { expected: `${show(value)} in ${nameOf(query)}`, actual: show(await this.#askFor(hidden, after)) }
+        {
+          expected: `${formatValueShort(value)} in ${formatCheckedCall(query)}`,
+          actual: formatValueShort(await this.#queryHiddenValue(hidden, after))
+        }
       )
     }
   }
 
-  async #erases(call: Call, hidden: HiddenValue, after: ReferenceObject): Promise<boolean> {
+  async #isErasedByCall(call: CheckedCall, hidden: HiddenValue, after: ReferenceObject): Promise<boolean> {
     const { steps, object, moment } = this.#init
-    const next = translate(steps, 'up', 'args', call.method, call.args)
-    const whole = next && withHiddenValue(next.value as Arguments, hidden)
+    const next = convertAcrossUpgrades(steps, 'up', 'args', call.method, call.args)
+    const whole = next && withHiddenValue(next.value as ArgumentList, hidden)
     if (next === undefined || whole === undefined) return false
-    if (areEqual(await this.#askFor(hidden, after), hidden.value)) return false
+    if (areEqualValues(await this.#queryHiddenValue(hidden, after), hidden.value)) return false
     const control = object.copy()
-    if (isError(await control.call(next.method, whole, moment))) return false
-    if (!areEqual(await this.#askFor(hidden, control), hidden.value)) return false
+    if (isErrorResponse(await control.call(next.method, whole, moment))) return false
+    if (!areEqualValues(await this.#queryHiddenValue(hidden, control), hidden.value)) return false
     // Also check the state. A command that adds an equal record can push the original out of a query's result without erasing it.
-    return countStored(after, hidden.value) < countStored(object, hidden.value)
+    return countStoredCopies(after, hidden.value) < countStoredCopies(object, hidden.value)
   }
 
-  async #askFor({ query, path }: HiddenValue, object: ReferenceObject): Promise<unknown> {
-    const answer = await object.call(query.method, query.args, this.#init.moment)
-    return isError(answer) ? undefined : partAt(answer.value, path)
+  async #queryHiddenValue({ query, path }: HiddenValue, object: ReferenceObject): Promise<unknown> {
+    const response = await object.call(query.method, query.args, this.#init.moment)
+    return isErrorResponse(response) ? undefined : valueAtPath(response.value, path)
   }
 
   #listHidden(): Promise<readonly HiddenValue[]> {
@@ -121,36 +138,38 @@ export class WriteBack {
     ))
   }
 
-  async #findHidden(query: Call): Promise<readonly HiddenValue[]> {
+  async #findHidden(query: CheckedCall): Promise<readonly HiddenValue[]> {
     const { steps, object, moment } = this.#init
-    const answer = await object.call(query.method, query.args, moment)
-    if (isError(answer)) return []
+    const response = await object.call(query.method, query.args, moment)
+    if (isErrorResponse(response)) return []
     const knownBefore = steps.map((_, i) => {
-      const old = translate(steps.slice(i), 'down', 'result', query.method, answer.value)
-      return old && translate(steps.slice(i), 'up', 'result', old.method, old.value)?.value
+      const old = convertAcrossUpgrades(steps.slice(i), 'down', 'result', query.method, response.value)
+      return old && convertAcrossUpgrades(steps.slice(i), 'up', 'result', old.method, old.value)?.value
     })
     const [known] = knownBefore
     if (known === undefined) return []
-    return listLostParts(answer.value, known)
+    return listLostParts(response.value, known)
       .slice(0, hiddenValuesPerQueryMax)
       .map(part => {
-        const step = steps.findLast((_, i) => !areEqual(partAt(knownBefore[i], part.path), part.value)) as DerivedStep
+        const step = steps.findLast(
+          (_, i) => !areEqualValues(valueAtPath(knownBefore[i], part.path), part.value)
+        ) as DerivedUpgradeStep
         return { ...part, query, known, step }
       })
   }
 }
 
 /** Converts the arguments or the result of a method through several upgrades. Returns `undefined` if one of them cannot. */
-function translate(
-  steps: readonly DerivedStep[],
-  direction: Direction,
+function convertAcrossUpgrades(
+  steps: readonly DerivedUpgradeStep[],
+  direction: ConverterDirection,
   part: 'args' | 'result',
   method: string,
   value: unknown
 ): { readonly method: string; readonly value: unknown } | undefined {
   let translated = { method, value }
   for (const step of direction === 'up' ? steps : steps.toReversed()) {
-    const pair = findPair(step, direction, translated.method)
+    const pair = findMethodPair(step, direction, translated.method)
     if (pair === undefined) return undefined
     try {
       translated = { method: direction === 'up' ? pair.new : pair.old, value: pair[part][direction](translated.value) }
@@ -162,22 +181,22 @@ function translate(
   return translated
 }
 
-function listLostParts(value: unknown, known: unknown, path: Part['path'] = []): readonly Part[] {
+function listLostParts(value: unknown, known: unknown, path: NestedValue['path'] = []): readonly NestedValue[] {
   const below = ([key, each]: readonly [string | number, unknown]) =>
-    listLostParts(each, partAt(known, [key]), [...path, key])
+    listLostParts(each, valueAtPath(known, [key]), [...path, key])
   if (isPlainObject(value) && isPlainObject(known)) return Object.entries(value).flatMap(below)
   if (isList(value) && isList(known) && value.length === known.length) return [...value.entries()].flatMap(below)
-  return value === undefined || areEqual(value, known) ? [] : [{ path, value }]
+  return value === undefined || areEqualValues(value, known) ? [] : [{ path, value }]
 }
 
-function listRecords(args: Arguments): readonly Part[] {
-  return partsOf(args).filter(({ value }) => isPlainObject(value) && Object.keys(value).length > 0)
+function listRecords(args: ArgumentList): readonly NestedValue[] {
+  return listNestedValues(args).filter(({ value }) => isPlainObject(value) && Object.keys(value).length > 0)
 }
 
 /** Lists the records that enclose a hidden value, in the form that an old client sees. Each path leads from its record to that value. */
-function listOwners({ known, path }: HiddenValue): readonly Part[] {
+function listEnclosingRecords({ known, path }: HiddenValue): readonly NestedValue[] {
   return path
-    .map((_, depth) => ({ value: partAt(known, path.slice(0, depth)), path: path.slice(depth) }))
+    .map((_, depth) => ({ value: valueAtPath(known, path.slice(0, depth)), path: path.slice(depth) }))
     .filter(({ value }) => isPlainObject(value))
 }
 
@@ -185,13 +204,13 @@ function listOwners({ known, path }: HiddenValue): readonly Part[] {
  * Returns the arguments that a new client would send, which include the hidden value. Returns `undefined` if the arguments do not contain
  * that value's record.
  */
-function withHiddenValue(args: Arguments, hidden: HiddenValue): Arguments | undefined {
+function withHiddenValue(args: ArgumentList, hidden: HiddenValue): ArgumentList | undefined {
   for (const { path, value } of listRecords(args)) {
     const fields = Object.entries(value as object)
-    const owner = listOwners(hidden).find(each =>
-      fields.every(([key, field]) => areEqual(field, partAt(each.value, [key])))
+    const owner = listEnclosingRecords(hidden).find(each =>
+      fields.every(([key, field]) => areEqualValues(field, valueAtPath(each.value, [key])))
     )
-    if (owner !== undefined) return withPart(args, [...path, ...owner.path], hidden.value)
+    if (owner !== undefined) return withValueAtPath(args, [...path, ...owner.path], hidden.value)
   }
   return undefined
 }
@@ -200,26 +219,28 @@ function withHiddenValue(args: Arguments, hidden: HiddenValue): Arguments | unde
  * Puts the record that encloses a hidden value into a call's arguments. The other arguments may be set to the record's id, guessed from its
  * fields and from the query's arguments.
  */
-function withRecord(args: Arguments, hidden: HiddenValue, random: Random): Arguments | undefined {
+function withRecord(args: ArgumentList, hidden: HiddenValue, random: Random): ArgumentList | undefined {
   const fitting = listRecords(args).flatMap(({ path, value }) =>
-    listOwners(hidden)
-      .filter(owner => Object.keys(value as object).some(key => partAt(owner.value, [key]) !== undefined))
+    listEnclosingRecords(hidden)
+      .filter(owner => Object.keys(value as object).some(key => valueAtPath(owner.value, [key]) !== undefined))
       .map(owner => ({ path, value: owner.value }))
   )
   if (fitting.length === 0) return undefined
-  const record = pick(fitting, random)
-  const ids = partsOf([hidden.query.args, record.value]).map(({ value }) => value)
+  const record = pickRandom(fitting, random)
+  const ids = listNestedValues([hidden.query.args, record.value]).map(({ value }) => value)
   let filled = args
-  for (const { path, value } of partsOf(args)) {
-    const id = random() < 0.6 ? partAt(hidden.query.args, path) : pick(ids, random)
-    if (typeof value !== 'object' && typeof id === typeof value) filled = withPart(filled, path, id)
+  for (const { path, value } of listNestedValues(args)) {
+    const id = random() < 0.6 ? valueAtPath(hidden.query.args, path) : pickRandom(ids, random)
+    if (typeof value !== 'object' && typeof id === typeof value) filled = withValueAtPath(filled, path, id)
   }
-  return withPart(filled, record.path, record.value)
+  return withValueAtPath(filled, record.path, record.value)
 }
 
 /** Counts the copies of a value in a state. Quotes are ignored, because JSON stores a date as a string. */
-function countStored({ state }: ReferenceObject, value: unknown): number {
-  const toText = (each: unknown): string => showWhole(each).replaceAll('"', '')
+function countStoredCopies({ state }: ReferenceObject, value: unknown): number {
+  const toText = (each: unknown): string => formatValueInFull(each).replaceAll('"', '')
   const wanted = toText(value)
-  return partsOf([...state.entries().values()].map(valueOf)).filter(part => toText(part.value) === wanted).length
+  return listNestedValues([...state.entries().values()].map(toStoredValue)).filter(
+    part => toText(part.value) === wanted
+  ).length
 }

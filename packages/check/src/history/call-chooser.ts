@@ -1,17 +1,29 @@
-import { seededRandom } from '@instar/simulator-runtime/internal'
+import { createSeededRandom } from '@instar/simulator-runtime/internal'
 import { EarlierCalls } from '../arguments/earlier-calls.js'
-import { isList, isPlainObject, partsOf, withPart, type Accepts, type Arguments } from '../arguments/parts.js'
-import { methodsOf, type MethodPool, type Pool } from '../arguments/pools.js'
-import type { WriteBack } from '../derived/write-back.js'
-import { showWhole } from '../plain-values.js'
-import { pick, type Random } from '../random.js'
-import { isError, type Answer, type ReferenceObject, type RequestMoment } from '../reference/reference-object.js'
+import {
+  isList,
+  isPlainObject,
+  listNestedValues,
+  withValueAtPath,
+  type ArgumentList,
+  type ArgumentsPredicate
+} from '../arguments/parts.js'
+import { listMethodPools, type MethodCallPool, type VersionCallPool } from '../arguments/pools.js'
+import type { WriteBackChecker } from '../derived/write-back.js'
+import { formatValueInFull } from '../plain-values.js'
+import { pickRandom, type Random } from '../random.js'
+import {
+  isErrorResponse,
+  type CallResponse,
+  type ReferenceObject,
+  type RequestConditions
+} from '../reference/reference-object.js'
 import { secondMemberId } from '../versions.js'
-import type { CallStep, History } from './steps.js'
-import { type Call, keyOf, sameAnswer } from '../reference/calls.js'
+import type { CallStep, TestHistory } from './steps.js'
+import { areSameResponses, type CheckedCall, toCheckedCallKey } from '../reference/calls.js'
 
 /** Returns an instance of a version's class that holds the expected state, or `undefined` if that state is unknown. */
-type ObjectOf = (version: number) => ReferenceObject | undefined
+type ReferenceObjectLookup = (version: number) => ReferenceObject | undefined
 
 const attemptsPerCall = 12
 const attemptsPerProbe = 4
@@ -26,31 +38,31 @@ const addedProbes = { call: { gained: 1, kept: 2 }, event: { gained: 5, kept: 7 
  * which argument. So the chooser tries combinations on a copy of the expected state, and prefers a call that has an effect.
  */
 export class CallChooser {
-  readonly #methods: readonly MethodPool[]
-  readonly #queries: ReadonlySet<MethodPool>
-  readonly #history: History
-  readonly #objectOf: ObjectOf
+  readonly #methods: readonly MethodCallPool[]
+  readonly #queries: ReadonlySet<MethodCallPool>
+  readonly #history: TestHistory
+  readonly #objectOf: ReferenceObjectLookup
   readonly #earlier = new EarlierCalls()
-  readonly #addedProbes = new Map<MethodPool, readonly Call[]>()
+  readonly #addedProbes = new Map<MethodCallPool, readonly CheckedCall[]>()
   /** The queries that fetch the later pages of paginated results. They run once, after an event such as an upgrade. */
-  #pages: readonly Call[] = []
+  #pages: readonly CheckedCall[] = []
 
-  constructor(pools: readonly Pool[], history: History, objectOf: ObjectOf) {
-    this.#methods = methodsOf(pools)
+  constructor(pools: readonly VersionCallPool[], history: TestHistory, objectOf: ReferenceObjectLookup) {
+    this.#methods = listMethodPools(pools)
     this.#queries = new Set(pools.flatMap(each => each.queries))
     this.#history = history
     this.#objectOf = objectOf
   }
 
   /** The queries that check the state after each step: those generated with the test, plus those built from recent calls. */
-  get probes(): readonly Call[] {
+  get probes(): readonly CheckedCall[] {
     return [...this.#history.probes, ...[...this.#addedProbes.values()].flat(), ...this.#pages]
   }
 
-  remember(call: Call, answer: Answer): void {
+  recordCall(call: CheckedCall, response: CallResponse): void {
     // A test with `isFixed` must replay its calls unchanged, so do not collect values to reuse as arguments.
     if (this.#history.isFixed || this.#pages.includes(call)) return
-    this.#earlier.add(call, answer, !this.#queries.has(this.#poolOf(call)))
+    this.#earlier.add(call, response, !this.#queries.has(this.#poolOf(call)))
   }
 
   /**
@@ -62,26 +74,26 @@ export class CallChooser {
     const object = this.#objectOf(call.version)
     if (this.#history.isFixed || object === undefined || moment.seed < 0.3) return step
     const fromMember = { ...moment, caller: secondMemberId }
-    const fails = async (at: RequestMoment) => isError(await object.copy().call(call.method, call.args, at))
+    const fails = async (at: RequestConditions) => isErrorResponse(await object.copy().call(call.method, call.args, at))
     return (await fails(moment)) && !(await fails(fromMember)) ? { ...step, moment: fromMember } : step
   }
 
   /** Chooses the call to make for a step. If `writeBack` is given, the choice is often an old command that writes back a record that it has read. */
-  async choose({ call, moment, isOpening }: CallStep, writeBack?: WriteBack): Promise<Call> {
-    const random = seededRandom(moment.seed)
+  async choose({ call, moment, isOpening }: CallStep, writeBack?: WriteBackChecker): Promise<CheckedCall> {
+    const random = createSeededRandom(moment.seed)
     const chance = random()
     // Sometimes keep the call unchanged. Calls with no effect, such as a call with an unknown id, also reveal mistakes.
     if (this.#history.isFixed || isOpening === true || chance < 0.25) return call
     if (chance > 0.5 && writeBack !== undefined) {
       const commands = this.#methods.filter(each => each.version === call.version && !this.#queries.has(each))
-      const found = await writeBack.findCall(commands, pool => this.#sample(pool, random), random)
+      const found = await writeBack.findErasingCall(commands, pool => this.#sample(pool, random), random)
       if (found !== undefined) return found
     }
-    if (chance < 0.4) return this.#reuse(call, random)
+    if (chance < 0.4) return this.#reuseEarlierValues(call, random)
     const object = this.#objectOf(call.version)
-    if (object === undefined) return chance < 0.7 ? this.#reuse(call, random) : call
+    if (object === undefined) return chance < 0.7 ? this.#reuseEarlierValues(call, random) : call
     if (this.#queries.has(this.#poolOf(call))) return this.#findQuery(call, attemptsPerCall, moment, random)
-    for (const each of this.variantsOf(call, random)) {
+    for (const each of this.generateVariants(call, random)) {
       const copy = object.copy()
       await copy.call(each.method, each.args, moment)
       if (!copy.state.equals(object.state)) return each
@@ -90,12 +102,12 @@ export class CallChooser {
   }
 
   /** Yields a call, and then distinct variants of it whose arguments come from earlier calls. */
-  *variantsOf(call: Call, random: Random, attempts = attemptsPerCall): Generator<Call> {
+  *generateVariants(call: CheckedCall, random: Random, attempts = attemptsPerCall): Generator<CheckedCall> {
     yield call
-    const tried = new Set([keyOf(call)])
+    const tried = new Set([toCheckedCallKey(call)])
     for (let i = 0; i < attempts; i++) {
-      const variant = this.#reuse(call, random)
-      const key = keyOf(variant)
+      const variant = this.#reuseEarlierValues(call, random)
+      const key = toCheckedCallKey(variant)
       if (!tried.has(key)) yield variant
       tried.add(key)
     }
@@ -107,68 +119,68 @@ export class CallChooser {
   async renewProbes(
     after: 'call' | 'event',
     serves: (version: number) => boolean,
-    moment: RequestMoment
+    moment: RequestConditions
   ): Promise<void> {
     if (this.#history.isFixed) return
-    const random = seededRandom(1 - moment.seed)
+    const random = createSeededRandom(1 - moment.seed)
     this.#pages = []
-    const known = new Set(this.probes.map(keyOf))
+    const known = new Set(this.probes.map(toCheckedCallKey))
     for (const pool of this.#queries) {
       if (!serves(pool.version)) continue
       const added = [...(this.#addedProbes.get(pool) ?? [])]
       for (let i = 0; i < addedProbes[after].gained; i++) {
         const ordinary = this.#sample(pool, random)
         const probe = await this.#findQuery(ordinary, attemptsPerProbe, moment, random, known)
-        if (known.has(keyOf(probe))) continue
-        known.add(keyOf(probe))
+        if (known.has(toCheckedCallKey(probe))) continue
+        known.add(toCheckedCallKey(probe))
         added.push(probe)
       }
       this.#addedProbes.set(pool, added.slice(-addedProbes[after].kept))
-      if (after === 'event') this.#pages = [...this.#pages, ...(await this.#laterPages(pool, moment))]
+      if (after === 'event') this.#pages = [...this.#pages, ...(await this.#listLaterPageCalls(pool, moment))]
     }
   }
 
-  async #laterPages(pool: MethodPool, moment: RequestMoment): Promise<readonly Call[]> {
+  async #listLaterPageCalls(pool: MethodCallPool, moment: RequestConditions): Promise<readonly CheckedCall[]> {
     const { version, method, accepts } = pool
     const object = this.#objectOf(version)
     if (object === undefined) return []
-    const first = this.#sample(pool, seededRandom(moment.seed))
-    const pages = await laterPagesOf(first.args, accepts, args => object.call(method, args, moment))
+    const first = this.#sample(pool, createSeededRandom(moment.seed))
+    const pages = await findLaterPageArguments(first.args, accepts, args => object.call(method, args, moment))
     return pages.map(args => ({ version, method, args }))
   }
 
   /** Searches for arguments with which a query succeeds and returns a different result. Falls back to the original query. */
   async #findQuery(
-    query: Call,
+    query: CheckedCall,
     attempts: number,
-    moment: RequestMoment,
+    moment: RequestConditions,
     random: Random,
     known?: ReadonlySet<string>
-  ): Promise<Call> {
+  ): Promise<CheckedCall> {
     const object = this.#objectOf(query.version)
-    let usual: Answer | undefined
-    for (const each of this.variantsOf(query, random, attempts)) {
-      if (each === query || known?.has(keyOf(each)) === true) continue
+    let usual: CallResponse | undefined
+    for (const each of this.generateVariants(query, random, attempts)) {
+      if (each === query || known?.has(toCheckedCallKey(each)) === true) continue
       if (object === undefined) return each
       usual ??= await object.call(query.method, query.args, moment)
-      const answer = await object.call(each.method, each.args, moment)
-      if (!isError(answer) && !sameAnswer(answer, usual)) return each
+      const response = await object.call(each.method, each.args, moment)
+      if (!isErrorResponse(response) && !areSameResponses(response, usual)) return each
     }
     return query
   }
 
-  #reuse(call: Call, random: Random): Call {
+  #reuseEarlierValues(call: CheckedCall, random: Random): CheckedCall {
     const { accepts } = this.#poolOf(call)
-    const args = this.#earlier.reuse(call.args, accepts, random)
+    const args = this.#earlier.reuseValues(call.args, accepts, random)
     return args === call.args ? call : this.#history.withOpeningValues({ ...call, args }, accepts, random)
   }
 
-  #sample({ calls, accepts }: MethodPool, random: Random): Call {
-    return this.#history.withOpeningValues(pick(calls, random), accepts, random)
+  #sample({ calls, accepts }: MethodCallPool, random: Random): CheckedCall {
+    return this.#history.withOpeningValues(pickRandom(calls, random), accepts, random)
   }
 
-  #poolOf({ version, method }: Call): MethodPool {
-    return this.#methods.find(each => each.version === version && each.method === method) as MethodPool
+  #poolOf({ version, method }: CheckedCall): MethodCallPool {
+    return this.#methods.find(each => each.version === version && each.method === method) as MethodCallPool
   }
 }
 
@@ -179,24 +191,26 @@ const attemptsPerPage = 12
  * Pages through a query as a client would, and returns the arguments of each page after the first. A contract does not say which value is
  * the cursor. So this function tries each value of a result in each argument, and follows the call that returns most new items.
  */
-async function laterPagesOf(
-  first: Arguments,
-  accepts: Accepts,
-  ask: (args: Arguments) => Promise<Answer>
-): Promise<readonly Arguments[]> {
+async function findLaterPageArguments(
+  first: ArgumentList,
+  accepts: ArgumentsPredicate,
+  ask: (args: ArgumentList) => Promise<CallResponse>
+): Promise<readonly ArgumentList[]> {
   const seen = new Set<string>()
-  const pageAt = async (args: Arguments) => {
-    const answer = await ask(args)
-    const value = isError(answer) ? undefined : answer.value
+  const pageAt = async (args: ArgumentList) => {
+    const response = await ask(args)
+    const value = isErrorResponse(response) ? undefined : response.value
     const items = (isPlainObject(value) ? Object.values(value) : [value]).filter(isList).flat()
-    return { args, value, news: items.map(showWhole).filter(item => !seen.has(item)) }
+    return { args, value, news: items.map(formatValueInFull).filter(item => !seen.has(item)) }
   }
-  const pages: Arguments[] = []
+  const pages: ArgumentList[] = []
   for (let page = await pageAt(first); page.news.length > 0 && pages.length < pagesMax;) {
     const { args, value, news } = page
     for (const item of news) seen.add(item)
-    const paths = [...partsOf(args).map(({ path }) => path), [args.length]]
-    const candidates = cursorsIn(value).flatMap(cursor => paths.map(path => withPart(args, path, cursor)))
+    const paths = [...listNestedValues(args).map(({ path }) => path), [args.length]]
+    const candidates = listCursorCandidates(value).flatMap(cursor =>
+      paths.map(path => withValueAtPath(args, path, cursor))
+    )
     const tried = await Promise.all(candidates.filter(accepts).slice(0, attemptsPerPage).map(pageAt))
     const [best] = tried.sort((a, b) => b.news.length - a.news.length)
     if (best === undefined || best.news.length === 0) break
@@ -210,9 +224,9 @@ async function laterPagesOf(
  * Lists the values of a result that may be a pagination cursor: first the fields next to its lists, then the values in the last item of
  * each list.
  */
-function cursorsIn(value: unknown): readonly unknown[] {
-  if (isList(value)) return cursorsIn(value.at(-1))
+function listCursorCandidates(value: unknown): readonly unknown[] {
+  if (isList(value)) return listCursorCandidates(value.at(-1))
   if (!isPlainObject(value)) return value === undefined || value === null ? [] : [value]
   const members = Object.values(value).sort((a, b) => Number(isList(a)) - Number(isList(b)))
-  return [...members.flatMap(cursorsIn), value]
+  return [...members.flatMap(listCursorCandidates), value]
 }

@@ -1,23 +1,31 @@
 import { InstarError, messageOf } from '@instar/core'
-import type { SimulationFailed } from '@instar/simulator-runtime/internal'
+import type { SimulationObjectFailure } from '@instar/simulator-runtime/internal'
 import { createTestObject, TestBrowser, type TestObject } from '@instar/simulator-runtime/testing'
-import { flawed } from '../flaw.js'
+import { createViolationError } from '../flaw.js'
 import {
-  answerOf,
-  isError,
-  membersOf,
-  peerUnreachable,
-  type Answer,
-  type RequestMoment
+  captureCallResponse,
+  createNoPeersError,
+  isErrorResponse,
+  listSingleNodeMembers,
+  type CallResponse,
+  type RequestConditions
 } from '../reference/reference-object.js'
 import type { MemoryState } from '../reference/memory-state.js'
-import type { Reference } from '../reference/reference.js'
-import { classOf, gapOf, isLossless, reverseOf, revisionOf, type Lineage, type Versions } from '../versions.js'
-import { observe } from './observe.js'
-import { Recorder } from './recorder.js'
-import type { Life, LifeEvent } from './steps.js'
-import type { Call } from '../reference/calls.js'
-import { StoredState } from './stored-state.js'
+import type { ReferenceModel } from '../reference/reference.js'
+import {
+  classOfRevision,
+  hasLosslessRollback,
+  reverseDefinitionOf,
+  revisionOfVersion,
+  validateContractSequence,
+  type CheckedVersions,
+  type VersionDefinitions
+} from '../versions.js'
+import { instrumentVersions } from './observe.js'
+import { ExecutionRecorder } from './recorder.js'
+import type { LifecycleEvent, VersionLifecycle } from './steps.js'
+import type { CheckedCall } from '../reference/calls.js'
+import { StoredStateReader } from './stored-state.js'
 
 /** Identifies a command in the session of its caller. A call with the same id is a retry (§12). */
 export interface CommandId {
@@ -26,7 +34,7 @@ export interface CommandId {
   readonly seq: number
 }
 
-const turnsBeside = 24
+const concurrentQueryCount = 24
 
 /**
  * Limits that are relaxed for the check, because it does not treat large results or slow code as mistakes. The outbox is unlimited, because
@@ -41,22 +49,22 @@ const relaxedLimits = {
 }
 
 /** The real code of all versions, running on a real database. The check controls the clock, the random numbers and the callers. */
-export class CheckedObject {
-  readonly recorder = new Recorder()
-  readonly stored = new StoredState()
-  readonly failures: SimulationFailed[] = []
+export class ObjectUnderTest {
+  readonly recorder = new ExecutionRecorder()
+  readonly stored = new StoredStateReader()
+  readonly failures: SimulationObjectFailure[] = []
   /** The time, the seed and the caller of the next calls. */
-  moment: RequestMoment
-  readonly #lineage: Lineage
-  readonly #versions: Versions
+  moment: RequestConditions
+  readonly #lineage: CheckedVersions
+  readonly #versions: VersionDefinitions
   readonly #lastIds = new Map<string, CommandId>()
   #object: TestObject | undefined
-  #asking = 0
+  #runningCalls = 0
   #calls = 0
 
-  constructor(lineage: Lineage, moment: RequestMoment) {
+  constructor(lineage: CheckedVersions, moment: RequestConditions) {
     this.#lineage = lineage
-    this.#versions = observe(lineage, this.recorder)
+    this.#versions = instrumentVersions(lineage, this.recorder)
     this.moment = moment
   }
 
@@ -81,16 +89,16 @@ export class CheckedObject {
    */
   async start(
     directory: string,
-    life: Life,
+    life: VersionLifecycle,
     callers: ReadonlySet<string>,
     state: MemoryState | undefined
   ): Promise<void> {
-    const gap = gapOf(this.#lineage)
-    if (gap !== undefined) throw flawed('load', gap)
+    const gap = validateContractSequence(this.#lineage)
+    if (gap !== undefined) throw createViolationError('load', gap)
     const [first] = this.#versions
     const { initialize } = first
     if (state !== undefined) Object.assign(first, { initialize: state.writeTo.bind(state) })
-    this.#object = await explained(() =>
+    this.#object = await reportErrorsAsViolations(() =>
       createTestObject({
         versions: this.#versions,
         directory,
@@ -98,11 +106,11 @@ export class CheckedObject {
         lowest: life.low,
         keepBefore: 'ifNeeded',
         overrides: {
-          peer: classOf(this.#lineage, 1).members[0],
+          peer: classOfRevision(this.#lineage, 1).members[0],
           now: () => this.moment.now,
-          random: () => (this.#asking > 0 ? this.moment.seed : Math.random()),
+          random: () => (this.#runningCalls > 0 ? this.moment.seed : Math.random()),
           // Fail every outgoing call, even one to the node's own id, because the reference model does not deliver calls either.
-          outgoing: () => Promise.reject(peerUnreachable()),
+          outgoing: () => Promise.reject(createNoPeersError()),
           limits: relaxedLimits,
           onSimulationFailed: failed => this.failures.push(failed),
           openState: this.stored.open
@@ -110,7 +118,7 @@ export class CheckedObject {
       })
     )
     Object.assign(first, { initialize })
-    this.#object.setClasses(membersOf(classOf(this.#lineage, 1)))
+    this.#object.setClasses(listSingleNodeMembers(classOfRevision(this.#lineage, 1)))
     for (const caller of callers)
       this.#lastIds.set(caller, { caller, session: await this.#object.openSession(caller), seq: 0 })
   }
@@ -120,8 +128,8 @@ export class CheckedObject {
   }
 
   /** Replaces the definitions by newly loaded ones. The object reads them at its next start. */
-  replaceCode(lineage: Lineage): void {
-    for (const [i, definition] of observe(lineage, this.recorder).entries())
+  replaceCode(lineage: CheckedVersions): void {
+    for (const [i, definition] of instrumentVersions(lineage, this.recorder).entries())
       Object.assign(this.#versions[i] as object, definition)
   }
 
@@ -133,22 +141,22 @@ export class CheckedObject {
   }
 
   /** Makes a call. If the author's code throws, the error response names the method that threw. */
-  async ask({ version, method, args }: Call, id?: CommandId): Promise<Answer> {
+  async call({ version, method, args }: CheckedCall, id?: CommandId): Promise<CallResponse> {
     this.#calls++
-    this.#asking++
+    this.#runningCalls++
     const { caller, headers } = this.moment
     const browser = headers && new TestBrowser(headers)
-    const answer = await answerOf(this.object.call(version, method, args, { caller, browser, ...id }))
-    this.#asking--
-    if (!isError(answer) || answer.code !== 'OutOfContract') return answer
-    return { ...answer, message: this.recorder.blame(answer.message) ?? answer.message }
+    const response = await captureCallResponse(this.object.call(version, method, args, { caller, browser, ...id }))
+    this.#runningCalls--
+    if (!isErrorResponse(response) || response.code !== 'OutOfContract') return response
+    return { ...response, message: this.recorder.describeErrorOrigin(response.message) ?? response.message }
   }
 
   /** Sends a query repeatedly while a command runs, once per microtask, so that it can interleave at each `await` of the command. */
-  async askMeanwhile(query: Call): Promise<readonly Answer[]> {
-    const asked: Array<Promise<Answer>> = []
-    for (let turn = 0; turn < turnsBeside; turn++) {
-      asked.push(this.ask(query))
+  async queryConcurrently(query: CheckedCall): Promise<readonly CallResponse[]> {
+    const asked: Array<Promise<CallResponse>> = []
+    for (let turn = 0; turn < concurrentQueryCount; turn++) {
+      asked.push(this.call(query))
       await Promise.resolve()
     }
     return Promise.all(asked)
@@ -156,40 +164,40 @@ export class CheckedObject {
 }
 
 /** The models that predict the correct responses: one for the current state, and one for the state before the last upgrade. */
-export interface References {
-  now: Reference | undefined
-  before: Reference | undefined
+export interface ReferenceModels {
+  now: ReferenceModel | undefined
+  before: ReferenceModel | undefined
 }
 
-interface TakeEventInit {
-  readonly lineage: Lineage
-  readonly life: Life
+interface ApplyLifecycleEventInit {
+  readonly lineage: CheckedVersions
+  readonly life: VersionLifecycle
   readonly object: TestObject
-  readonly references: References
+  readonly references: ReferenceModels
   readonly forget: () => void
   readonly reload: () => Promise<void>
 }
 
 /** Applies an event to the tested object, and to the models that predict its responses. @throws ViolationError if the object fails */
-export function applyLifeEvent(step: LifeEvent, init: TakeEventInit): Promise<void> {
-  return explained(() => apply(step, init))
+export function applyLifecycleEvent(step: LifecycleEvent, init: ApplyLifecycleEventInit): Promise<void> {
+  return reportErrorsAsViolations(() => applyEvent(step, init))
 }
 
-async function apply(step: LifeEvent, init: TakeEventInit): Promise<void> {
+async function applyEvent(step: LifecycleEvent, init: ApplyLifecycleEventInit): Promise<void> {
   const { lineage, life, object, references } = init
   const { high, low, current } = life
   if (step.event === 'upgrade') references.before = references.now?.copy()
-  life.take(step)
+  life.apply(step)
 
   const drop = (version: number): void => {
-    const revision = revisionOf(lineage, version)
+    const revision = revisionOfVersion(lineage, version)
     const isServed = lineage.revisions.some((each, i) => each === revision && life.serves(i + 1))
     if (!isServed) references.now?.drop(revision)
   }
   /** Starts predicting responses for the versions that the object has just begun to serve. */
   const introduceAbove = async (below: number): Promise<void> => {
     for (let version = below + 1; version <= life.high; version++) {
-      await references.now?.introduce(revisionOf(lineage, version))
+      await references.now?.introduce(revisionOfVersion(lineage, version))
     }
   }
 
@@ -210,7 +218,7 @@ async function apply(step: LifeEvent, init: TakeEventInit): Promise<void> {
       for (let version = low; version < life.low; version++) drop(version)
       return
     case 'rollBack':
-      if (reverseOf(lineage.versions[current - 1]) !== undefined) {
+      if (reverseDefinitionOf(lineage.versions[current - 1]) !== undefined) {
         await object.rollBack(life.current, 'transform')
         // The reverse transform keeps the old version's data, so drop only the predictions for the newer versions.
         for (let version = life.high + 1; version <= high; version++) drop(version)
@@ -218,7 +226,7 @@ async function apply(step: LifeEvent, init: TakeEventInit): Promise<void> {
       }
       await object.rollBack(life.current)
       // The rollback restores a copy of the old state, so the changes made during the trial are lost (§8, `back: copy`).
-      if (!lineage.versions.slice(life.current, current).every(isLossless)) {
+      if (!lineage.versions.slice(life.current, current).every(hasLosslessRollback)) {
         references.now = references.before
         init.forget()
       }
@@ -238,12 +246,12 @@ async function apply(step: LifeEvent, init: TakeEventInit): Promise<void> {
 }
 
 /** Runs a function, and rethrows an `InstarError` from the tested object as a violation by the checked code. */
-export async function explained<T>(run: () => Promise<T>): Promise<T> {
+export async function reportErrorsAsViolations<T>(run: () => Promise<T>): Promise<T> {
   try {
     return await run()
   } catch (error) {
     if (!(error instanceof InstarError)) throw error
     const kind = error.code.startsWith('Transform') ? 'transform' : 'load'
-    throw flawed(kind, messageOf(error))
+    throw createViolationError(kind, messageOf(error))
   }
 }

@@ -1,25 +1,25 @@
 import { isMainThread } from 'node:worker_threads'
 import pLimit from 'p-limit'
-import { pick, type Random } from '../random.js'
+import { pickRandom, type Random } from '../random.js'
 
 /** The time zone of a generated test, and the times of its calls in milliseconds since 1970. */
-export interface Clock {
+export interface HistoryClock {
   readonly zone: string
   readonly firstMs: number
   /** Returns the time of the next call. */
   next(): number
 }
 
-function createClock(zone: string, firstMs: number, pauseMs: () => number): Clock {
+function createClock(zone: string, firstMs: number, pauseMs: () => number): HistoryClock {
   let nowMs = firstMs
   return { zone, firstMs, next: () => (nowMs += pauseMs()) }
 }
 
-export const ordinaryZone = 'UTC'
+export const defaultTimeZone = 'UTC'
 const [minuteMs, hourMs, dayMs] = [60_000, 3_600_000, 86_400_000]
 
 /** Time zones east and west of UTC. Each has a start time just before a daylight saving change, a new month or a new year. */
-const unusualStarts = [
+const edgeCaseStarts = [
   ['America/Los_Angeles', '2026-03-08T09:59:55Z'],
   ['Pacific/Kiritimati', '2026-12-31T09:59:55Z'],
   ['Europe/Berlin', '2026-10-25T00:59:55Z'],
@@ -32,25 +32,25 @@ const shortPausesMs = [0, 0, 1, 499, 1000, 1000]
 const longPausesMs = [minuteMs, 15 * minuteMs, hourMs, 7 * hourMs, dayMs, 31 * dayMs]
 
 /** Creates a clock in UTC with one second between two calls. */
-export function createOrdinaryClock(): Clock {
-  return createClock(ordinaryZone, Date.UTC(2026, 0, 1), () => 1000)
+export function createRegularUtcClock(): HistoryClock {
+  return createClock(defaultTimeZone, Date.UTC(2026, 0, 1), () => 1000)
 }
 
 /** Creates a clock in a time zone other than UTC. The gap between two calls ranges from zero to a month. */
-export function createUnusualClock(random: Random): Clock {
-  const [zone, start] = pick(unusualStarts, random)
-  const longShare = pick([0.05, 0.4], random)
+export function createEdgeCaseClock(random: Random): HistoryClock {
+  const [zone, start] = pickRandom(edgeCaseStarts, random)
+  const longShare = pickRandom([0.05, 0.4], random)
   // Stay in UTC in a worker thread, such as a test runner's, because a worker thread cannot change its time zone.
-  return createClock(isMainThread ? zone : ordinaryZone, Date.parse(start), () =>
-    pick(random() < longShare ? longPausesMs : shortPausesMs, random)
+  return createClock(isMainThread ? zone : defaultTimeZone, Date.parse(start), () =>
+    pickRandom(random() < longShare ? longPausesMs : shortPausesMs, random)
   )
 }
 
-const inTurn = pLimit(1)
+const timeZoneLock = pLimit(1)
 
 /** Sets the time zone of the process for the duration of `run`. A process has only one zone, so concurrent checks wait for each other. */
-export function inTimeZone<T>(zone: string, run: () => Promise<T>): Promise<T> {
-  return inTurn(async () => {
+export function runInTimeZone<T>(zone: string, run: () => Promise<T>): Promise<T> {
+  return timeZoneLock(async () => {
     const before = process.env['TZ']
     process.env['TZ'] = zone
     try {

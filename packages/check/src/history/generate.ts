@@ -1,19 +1,39 @@
-import { seededRandom } from '@instar/simulator-runtime/internal'
-import { createEdgeCases, createEverydayCases, type EdgeCases, limitsOf, type Limits } from '../arguments/edge-cases.js'
-import { replaceParts } from '../arguments/parts.js'
-import { methodsOf, poolsOf, type ArgumentsByMethod, type MethodPool, type Pool } from '../arguments/pools.js'
-import { show } from '../plain-values.js'
-import { between, mix, pick, pickWeighted, type Random } from '../random.js'
+import { createSeededRandom } from '@instar/simulator-runtime/internal'
+import {
+  createCommonCaseMutator,
+  createEdgeCaseMutator,
+  type EdgeCaseMutator,
+  findValidatorLimits,
+  type ValidatorLimits
+} from '../arguments/edge-cases.js'
+import { replaceNestedValues } from '../arguments/parts.js'
+import {
+  generateCallPools,
+  listMethodPools,
+  type ArgumentsByMethod,
+  type MethodCallPool,
+  type VersionCallPool
+} from '../arguments/pools.js'
+import { formatValueShort } from '../plain-values.js'
+import { deriveHistorySeed, pickRandom, pickRandomInteger, pickWeighted, type Random } from '../random.js'
 import { ReferenceObject } from '../reference/reference-object.js'
-import { classOf, type Lineage } from '../versions.js'
+import { type CheckedVersions, classOfRevision } from '../versions.js'
 import { CallChooser } from './call-chooser.js'
-import { createOrdinaryClock, createUnusualClock, inTimeZone, type Clock } from './clock.js'
-import { Opening, type Opened } from './opening.js'
-import { callers, isEvent, Life, type CallStep, type History, type LifeEvent, type Step } from './steps.js'
-import { type Call, keyOf } from '../reference/calls.js'
+import { createEdgeCaseClock, createRegularUtcClock, runInTimeZone, type HistoryClock } from './clock.js'
+import { OpeningCalls, type OpeningSequence } from './opening.js'
+import {
+  isLifecycleEvent,
+  testCallerNames,
+  VersionLifecycle,
+  type CallStep,
+  type HistoryStep,
+  type LifecycleEvent,
+  type TestHistory
+} from './steps.js'
+import { type CheckedCall, toCheckedCallKey } from '../reference/calls.js'
 
 /** The range for the number of steps, and the range for the percentage of events among them. */
-const sizes = {
+const historySizes = {
   ordinary: { steps: [4, 45], events: [5, 25] },
   long: { steps: [120, 160], events: [3, 6] },
   // Tests with a large state have few steps, because each step is slow. Many of their steps are events, such as upgrades.
@@ -23,16 +43,16 @@ const sizes = {
 const largeStateCommands = [130, 130, 300, 130, 1200]
 const probesPerQuery = 6
 /** The share at the start of a history that has no session-ending commands, such as a logout. Most calls would fail after such a command. */
-const openShare = 0.8
-const notOpened: Opened = { steps: [], closingMethods: new Set(), withOpeningValues: call => call }
+const loggedInShare = 0.8
+const noOpeningCalls: OpeningSequence = { steps: [], closingMethods: new Set(), withOpeningValues: call => call }
 
 /** Generates sequences of calls and events for the checked versions. The same seed always gives the same sequence. */
-export class HistorySource {
-  readonly pools: readonly Pool[]
-  readonly #lineage: Lineage
+export class HistoryGenerator {
+  readonly pools: readonly VersionCallPool[]
+  readonly #lineage: CheckedVersions
   readonly #seed: number
-  readonly #limits: Limits
-  readonly #openings: readonly Opening[]
+  readonly #limits: ValidatorLimits
+  readonly #openings: readonly OpeningCalls[]
 
   /**
    * Creates the generator of histories (sequences of calls and events). The kind of a history depends only on its index. So every seed and
@@ -40,52 +60,62 @@ export class HistorySource {
    *
    * @throws TypeError that names the methods whose arguments the author has to provide
    */
-  constructor(lineage: Lineage, given: ArgumentsByMethod, seed: number) {
+  constructor(lineage: CheckedVersions, given: ArgumentsByMethod, seed: number) {
     this.#lineage = lineage
     this.#seed = seed
-    this.pools = poolsOf(lineage, given, seed)
+    this.pools = generateCallPools(lineage, given, seed)
     this.#openings = this.pools.flatMap((pool, i) =>
-      lineage.calls.get(i + 1)?.opening === undefined ? [] : [new Opening(i + 1, lineage, pool)]
+      lineage.calls.get(i + 1)?.opening === undefined ? [] : [new OpeningCalls(i + 1, lineage, pool)]
     )
-    this.#limits = limitsOf(
-      methodsOf(this.pools).flatMap(({ calls, accepts }) => calls.slice(0, 6).map(({ args }) => ({ args, accepts })))
+    this.#limits = findValidatorLimits(
+      listMethodPools(this.pools).flatMap(({ calls, accepts }) =>
+        calls.slice(0, 6).map(({ args }) => ({ args, accepts }))
+      )
     )
   }
 
-  async history(number: number): Promise<History> {
-    if (number % 20 !== 14) return this.#historyOf(number, number % 40 === 26 ? 'long' : 'ordinary')
+  async generateHistory(number: number): Promise<TestHistory> {
+    if (number % 20 !== 14) return this.#generateOfSize(number, number % 40 === 26 ? 'long' : 'ordinary')
     const turn = Math.floor(number / 20)
     const commands = largeStateCommands[turn % largeStateCommands.length] as number
     const large: LargeState = { commands, shape: turn % 2 === 0 ? 'wide' : 'deep' }
-    const history = await this.#historyOf(number, 'large')
-    const setup = await inTimeZone(history.zone, async () => {
-      const object = await ReferenceObject.create(classOf(this.#lineage, 1), 1)
-      return commandsOfLargeState(large, object, this.pools[0] as Pool, history, seededRandom(mix(~this.#seed, number)))
+    const history = await this.#generateOfSize(number, 'large')
+    const setup = await runInTimeZone(history.zone, async () => {
+      const object = await ReferenceObject.create(classOfRevision(this.#lineage, 1), 1)
+      return generateLargeStateCommands(
+        large,
+        object,
+        this.pools[0] as VersionCallPool,
+        history,
+        createSeededRandom(deriveHistorySeed(~this.#seed, number))
+      )
     })
-    return { ...history, setup, steps: history.steps.filter(step => isEvent(step) || !setup.includes(step)) }
+    return { ...history, setup, steps: history.steps.filter(step => isLifecycleEvent(step) || !setup.includes(step)) }
   }
 
   /** Like {@link generateHistory}, but the result never has many steps or a large state. */
-  shortHistory(number: number): Promise<History> {
-    return this.#historyOf(number, 'ordinary')
+  generateShortHistory(number: number): Promise<TestHistory> {
+    return this.#generateOfSize(number, 'ordinary')
   }
 
-  #edgeCasesOf(number: number, random: Random): EdgeCases {
-    if (number % 2 === 1) return createEdgeCases((number - 1) / 2, this.#limits, random)
-    return number % 10 === 8 ? createEverydayCases((number - 8) / 10, this.#limits, random) : args => args
+  #chooseEdgeCases(number: number, random: Random): EdgeCaseMutator {
+    if (number % 2 === 1) return createEdgeCaseMutator((number - 1) / 2, this.#limits, random)
+    return number % 10 === 8 ? createCommonCaseMutator((number - 8) / 10, this.#limits, random) : args => args
   }
 
-  async #historyOf(number: number, size: keyof typeof sizes): Promise<History> {
-    const random = seededRandom(mix(this.#seed, number))
-    const clock = number % 3 === 2 ? createUnusualClock(random) : createOrdinaryClock()
+  async #generateOfSize(number: number, size: keyof typeof historySizes): Promise<TestHistory> {
+    const random = createSeededRandom(deriveHistorySeed(this.#seed, number))
+    const clock = number % 3 === 2 ? createEdgeCaseClock(random) : createRegularUtcClock()
     const start = size === 'large' ? 1 : pickStart(this.#lineage.versions.length, size === 'ordinary', random)
-    const opening = this.#pickOpening(new Life(this.#lineage, start), random)
-    const opened = opening ? await inTimeZone(clock.zone, () => opening.open(clock.firstMs, random)) : notOpened
-    return generate(this.#lineage, this.pools, size, {
+    const opening = this.#pickOpening(new VersionLifecycle(this.#lineage, start), random)
+    const opened = opening
+      ? await runInTimeZone(clock.zone, () => opening.generateSequence(clock.firstMs, random))
+      : noOpeningCalls
+    return buildHistory(this.#lineage, this.pools, size, {
       random,
       start,
       opened,
-      edgeCases: this.#edgeCasesOf(number, random),
+      edgeCases: this.#chooseEdgeCases(number, random),
       clock,
       hasManyCallers: number % 7 >= 5,
       focus: undefined
@@ -96,49 +126,54 @@ export class HistorySource {
    * Picks the opening calls of the newest version that is served at the start. If only a later version has opening calls, only some
    * histories use them, because they must first advance to that version.
    */
-  #pickOpening(life: Life, random: Random): Opening | undefined {
+  #pickOpening(life: VersionLifecycle, random: Random): OpeningCalls | undefined {
     const openings = this.#openings.filter(({ version }) => version >= life.low)
     const served = openings.findLast(({ version }) => version <= life.high)
     return served ?? (openings.length > 0 && random() < 0.7 ? openings[0] : undefined)
   }
 }
 
-function withoutCommands(pool: Pool, methods: ReadonlySet<string>): Pool {
+function withoutCommands(pool: VersionCallPool, methods: ReadonlySet<string>): VersionCallPool {
   const commands = pool.commands.filter(({ method }) => !methods.has(method))
   return commands.length === 0 ? pool : { ...pool, commands }
 }
 
 /** The random choices that all calls of one generated test share. */
-interface Choices {
+interface HistoryChoices {
   readonly random: Random
   readonly start: number
-  readonly opened: Opened
-  readonly edgeCases: EdgeCases
-  readonly clock: Clock
+  readonly opened: OpeningSequence
+  readonly edgeCases: EdgeCaseMutator
+  readonly clock: HistoryClock
   readonly hasManyCallers: boolean
   /** A value that many calls use as their first argument. Most mistakes show only when several calls use the same value. */
   focus: string | undefined
 }
 
-function generate(lineage: Lineage, pools: readonly Pool[], size: keyof typeof sizes, choices: Choices): History {
+function buildHistory(
+  lineage: CheckedVersions,
+  pools: readonly VersionCallPool[],
+  size: keyof typeof historySizes,
+  choices: HistoryChoices
+): TestHistory {
   const { random, clock, start, opened } = choices
-  const inRange = ([min, max]: readonly [number, number]): number => between(min, max, random)
+  const inRange = ([min, max]: readonly [number, number]): number => pickRandomInteger(min, max, random)
   const newest = lineage.versions.length
-  const life = new Life(lineage, start)
-  const length = opened.steps.length + inRange(sizes[size].steps)
-  const eventShare = inRange(sizes[size].events) / 100
+  const life = new VersionLifecycle(lineage, start)
+  const length = opened.steps.length + inRange(historySizes[size].steps)
+  const eventShare = inRange(historySizes[size].events) / 100
   // Some generated tests call only one version, to find simulation objects that lose the data written at their own version.
-  const only = size === 'ordinary' && random() < 0.15 ? between(1, newest, random) : undefined
+  const only = size === 'ordinary' && random() < 0.15 ? pickRandomInteger(1, newest, random) : undefined
   // Half of the tests begin with calls, before any event. Without those calls, the author's transforms would mostly see an empty state.
   const firstCalls = size === 'ordinary' && random() < 0.5 ? length / 3 : 0
-  const steps: Step[] = []
-  const take = (event: LifeEvent): void => {
-    life.take(event)
+  const steps: HistoryStep[] = []
+  const take = (event: LifecycleEvent): void => {
+    life.apply(event)
     steps.push(event)
   }
   const advance = (): void => take(life.before === undefined ? { event: 'upgrade', by: 1 } : { event: 'commit' })
   while (life.high < (opened.steps[0]?.call.version ?? 1)) {
-    if (life.allows({ event: 'introduce' }) && random() < 0.7) take({ event: 'introduce' })
+    if (life.canApply({ event: 'introduce' }) && random() < 0.7) take({ event: 'introduce' })
     else advance()
   }
   steps.push(...opened.steps)
@@ -146,26 +181,26 @@ function generate(lineage: Lineage, pools: readonly Pool[], size: keyof typeof s
   while (steps.length < length) {
     // While only one version is served, make events more likely. Most mistakes show only after an event has added a second version.
     const share = life.high === life.low ? 3 * eventShare : eventShare
-    const versions = served(life, only)
+    const versions = listServedVersions(life, only)
     if (versions.length === 0 || (steps.length >= firstCalls && random() < share)) take(pickEvent(life, random))
     else {
       const moment = {
         now: clock.next(),
         seed: random(),
-        caller: choices.hasManyCallers ? pick(callers, random) : callers[0],
+        caller: choices.hasManyCallers ? pickRandom(testCallerNames, random) : testCallerNames[0],
         headers: opened.headers
       }
-      const allowed = steps.length < openShare * length ? openPools : pools
-      steps.push({ ...callsOfStep(allowed, life, versions, choices), moment })
+      const allowed = steps.length < loggedInShare * length ? openPools : pools
+      steps.push({ ...pickStepCalls(allowed, life, versions, choices), moment })
     }
   }
   // Tests with many steps or a large state are rare. End them with an upgrade to the newest version, so that each exercises every
   // transform.
   while (size !== 'ordinary' && life.current < newest) advance()
   // End with a rollback if possible, to check that the old code can read what the new code wrote.
-  if (life.allows({ event: 'rollBack' })) take({ event: 'rollBack' })
-  const first = { now: clock.firstMs, seed: 0, caller: callers[0], headers: opened.headers }
-  const probes = probesOf(pools, choices)
+  if (life.canApply({ event: 'rollBack' })) take({ event: 'rollBack' })
+  const first = { now: clock.firstMs, seed: 0, caller: testCallerNames[0], headers: opened.headers }
+  const probes = generateProbes(pools, choices)
   const { withOpeningValues } = opened
   return { start, zone: clock.zone, first, setup: [], steps, isFixed: false, probes, withOpeningValues }
 }
@@ -179,14 +214,14 @@ function pickStart(newest: number, mayBeNewest: boolean, random: Random): number
   return chance < 0.55 ? Math.max(newest - 1, 1) : 1
 }
 
-function served(life: Life, only: number | undefined): readonly number[] {
+function listServedVersions(life: VersionLifecycle, only: number | undefined): readonly number[] {
   const all = Array.from({ length: life.high - life.low + 1 }, (_, i) => life.low + i)
   return only === undefined ? all : all.filter(version => version === only)
 }
 
-function pickEvent(life: Life, random: Random): LifeEvent {
+function pickEvent(life: VersionLifecycle, random: Random): LifecycleEvent {
   const isAhead = life.high > life.current
-  const weights: Array<[number, LifeEvent]> = [
+  const weights: Array<[number, LifecycleEvent]> = [
     [4, { event: 'introduce' }],
     [0.7, { event: 'withdraw' }],
     [isAhead ? 3 : 0.7, { event: 'upgrade', by: 1 }],
@@ -198,46 +233,46 @@ function pickEvent(life: Life, random: Random): LifeEvent {
     [1, { event: 'crash' }]
   ]
   return pickWeighted(
-    weights.filter(([, event]) => life.allows(event)),
+    weights.filter(([, event]) => life.canApply(event)),
     random
   )
 }
 
 const focusedShare = 0.6
 
-function callsOfStep(
-  pools: readonly Pool[],
-  life: Life,
+function pickStepCalls(
+  pools: readonly VersionCallPool[],
+  life: VersionLifecycle,
   versions: readonly number[],
-  choices: Choices
+  choices: HistoryChoices
 ): Omit<CallStep, 'moment'> {
   const { random } = choices
-  const pool = pools[pick(versions, random) - 1] as Pool
+  const pool = pools[pickRandom(versions, random) - 1] as VersionCallPool
   const isCommand = pool.queries.length === 0 || (pool.commands.length > 0 && random() < 0.85)
-  const call = pickCall(pick(isCommand ? pool.commands : pool.queries, random), choices)
+  const call = pickCall(pickRandom(isCommand ? pool.commands : pool.queries, random), choices)
   if (!isCommand || random() > 0.2) return { call }
-  const { queries } = pools[pick(served(life, undefined), random) - 1] as Pool
-  return queries.length === 0 ? { call } : { call, beside: pickCall(pick(queries, random), choices) }
+  const { queries } = pools[pickRandom(listServedVersions(life, undefined), random) - 1] as VersionCallPool
+  return queries.length === 0 ? { call } : { call, beside: pickCall(pickRandom(queries, random), choices) }
 }
 
-function probesOf(pools: readonly Pool[], choices: Choices): readonly Call[] {
+function generateProbes(pools: readonly VersionCallPool[], choices: HistoryChoices): readonly CheckedCall[] {
   return pools.flatMap(({ queries }) =>
     queries.flatMap(pool => {
-      const distinct = new Map<string, Call>()
+      const distinct = new Map<string, CheckedCall>()
       for (let i = 0; i < 3 * probesPerQuery && distinct.size < probesPerQuery; i++) {
         const call = pickCall(pool, choices)
-        distinct.set(keyOf(call), call)
+        distinct.set(toCheckedCallKey(call), call)
       }
       return [...distinct.values()]
     })
   )
 }
 
-function pickCall({ calls, accepts }: MethodPool, choices: Choices): Call {
+function pickCall({ calls, accepts }: MethodCallPool, choices: HistoryChoices): CheckedCall {
   const { random, focus, edgeCases } = choices
-  const focused = random() < focusedShare ? calls.filter(({ args }) => show(args[0]) === focus) : []
-  const call = pick(focused.length === 0 ? calls : focused, random)
-  if (call.args.length > 0 && (focus === undefined || random() < 0.1)) choices.focus = show(call.args[0])
+  const focused = random() < focusedShare ? calls.filter(({ args }) => formatValueShort(args[0]) === focus) : []
+  const call = pickRandom(focused.length === 0 ? calls : focused, random)
+  if (call.args.length > 0 && (focus === undefined || random() < 0.1)) choices.focus = formatValueShort(call.args[0])
   return choices.opened.withOpeningValues({ ...call, args: edgeCases(call.args, accepts) }, accepts, random)
 }
 
@@ -261,32 +296,32 @@ const stateBytesMax = 512 * 1024
  *
  * @param object the class of version 1 in its initial state. The commands modify this state.
  */
-async function commandsOfLargeState(
+async function generateLargeStateCommands(
   { commands, shape }: LargeState,
   object: ReferenceObject,
-  pool: Pool,
-  history: History,
+  pool: VersionCallPool,
+  history: TestHistory,
   random: Random
 ): Promise<readonly CallStep[]> {
   const chooser = new CallChooser([pool], history, () => object)
   const weights = new Map(pool.commands.map(each => [each, 1]))
   const kept = history.steps.flatMap(step =>
-    !isEvent(step) && step.isOpening && step.call.version === 1 ? [step] : []
+    !isLifecycleEvent(step) && step.isOpening && step.call.version === 1 ? [step] : []
   )
-  for (const { call, moment } of kept) chooser.remember(call, await object.call(call.method, call.args, moment))
+  for (const { call, moment } of kept) chooser.recordCall(call, await object.call(call.method, call.args, moment))
   // If there are opening calls, give all commands the same time. Spreading the commands over the past would move the clock backwards.
   const pauseMs = kept.length === 0 ? 1000 : 0
 
-  async function grows(ordinary: Call): Promise<boolean> {
+  async function tryToGrowState(ordinary: CheckedCall): Promise<boolean> {
     const moment = { ...history.first, now: history.first.now - (commands - kept.length) * pauseMs, seed: random() }
     const bytesBefore = object.state.bytes
-    for (const call of chooser.variantsOf(ordinary, random, 4)) {
+    for (const call of chooser.generateVariants(ordinary, random, 4)) {
       const copy = object.copy()
       const answer = await copy.call(call.method, call.args, moment)
       const { bytes } = copy.state
       if (bytes <= bytesBefore || bytes > stateBytesMax) continue
-      object.become(copy.state)
-      chooser.remember(call, answer)
+      object.setState(copy.state)
+      chooser.recordCall(call, answer)
       kept.push({ call, moment })
       return true
     }
@@ -294,12 +329,12 @@ async function commandsOfLargeState(
   }
 
   // Most commands call the same method, so that a single collection becomes large.
-  let favourite: MethodPool | undefined
+  let favourite: MethodCallPool | undefined
   for (let misses = 0; weights.size > 0 && kept.length < commands && misses < missesMax;) {
     const choices = [...weights].map(([each, weight]) => [each === favourite ? 40 * weight : weight, each] as const)
     const method = pickWeighted(choices, random)
-    const call = numbered(method, kept.length, shape === 'deep' && misses < 10, random)
-    const hasGrown = await grows(history.withOpeningValues(call, method.accepts, random))
+    const call = createNumberedCall(method, kept.length, shape === 'deep' && misses < 10, random)
+    const hasGrown = await tryToGrowState(history.withOpeningValues(call, method.accepts, random))
     weights.set(method, hasGrown ? 1 : (weights.get(method) ?? 1) / 2)
     if (hasGrown && kept.length <= 10) favourite = method
     misses = hasGrown ? 0 : misses + 1
@@ -311,12 +346,17 @@ async function commandsOfLargeState(
  * Returns a call whose strings and numbers differ from those of earlier calls. @param isDeep whether calls with several arguments all use
  * the same first argument
  */
-function numbered({ calls, accepts }: MethodPool, number: number, isDeep: boolean, random: Random): Call {
-  const call = pick(calls, random)
+function createNumberedCall(
+  { calls, accepts }: MethodCallPool,
+  number: number,
+  isDeep: boolean,
+  random: Random
+): CheckedCall {
+  const call = pickRandom(calls, random)
   // Leave most of the first few calls unchanged, so that the state also contains the plain keys that later test steps use.
   if (number < 5 && random() < 0.7) return call
   const letters = String(number).replace(/\d/g, digit => 'abcdefghij'.charAt(Number(digit)))
-  const args = replaceParts(call.args, accepts, ({ path, value }) => {
+  const args = replaceNestedValues(call.args, accepts, ({ path, value }) => {
     if (isDeep && path[0] === 0 && call.args.length > 1) return path.length === 1 ? [calls[0]?.args[0]] : []
     if (typeof value === 'number') return [value + number]
     if (typeof value !== 'string') return []

@@ -1,29 +1,46 @@
-import type { SimulationFailed } from '@instar/simulator-runtime/internal'
-import type { DerivedOracle } from '../derived/derived-oracle.js'
-import { flawed } from '../flaw.js'
-import { assertResults, runAll, showCalls, type Equivalent } from '../reference/equivalents.js'
-import { isError, ReferenceObject, type Answer, type RequestMoment } from '../reference/reference-object.js'
-import type { Reference } from '../reference/reference.js'
-import { revisionOf, type Lineage } from '../versions.js'
-import type { Recorder, ShadowRun } from './recorder.js'
-import type { Life, LifeEvent } from './steps.js'
-import { type Call, keyOf, nameOf, sameAnswer, showAnswer, showAnswers } from '../reference/calls.js'
+import type { SimulationObjectFailure } from '@instar/simulator-runtime/internal'
+import type { DerivedUpgradeOracle } from '../derived/derived-oracle.js'
+import { createViolationError } from '../flaw.js'
+import {
+  assertShadowResultsMatch,
+  formatCallList,
+  runCallsOnCopy,
+  type TranslatedCall
+} from '../reference/equivalents.js'
+import {
+  isErrorResponse,
+  ReferenceObject,
+  type CallResponse,
+  type RequestConditions
+} from '../reference/reference-object.js'
+import type { ReferenceModel } from '../reference/reference.js'
+import { revisionOfVersion, type CheckedVersions } from '../versions.js'
+import type { ExecutionRecorder, RecordedShadowRun } from './recorder.js'
+import type { LifecycleEvent, VersionLifecycle } from './steps.js'
+import {
+  areSameResponses,
+  type CheckedCall,
+  formatCallResponse,
+  formatCheckedCall,
+  formatResponseDifference,
+  toCheckedCallKey
+} from '../reference/calls.js'
 
-export interface JudgedHistory {
-  readonly lineage: Lineage
-  readonly life: Life
-  readonly recorder: Recorder
-  readonly reference: () => Reference
-  readonly oracle: DerivedOracle
-  readonly failures: readonly SimulationFailed[]
+export interface ResponseVerifierInit {
+  readonly lineage: CheckedVersions
+  readonly life: VersionLifecycle
+  readonly recorder: ExecutionRecorder
+  readonly reference: () => ReferenceModel
+  readonly oracle: DerivedUpgradeOracle
+  readonly failures: readonly SimulationObjectFailure[]
 }
 
-export class Judge {
-  readonly #history: JudgedHistory
+export class ResponseVerifier {
+  readonly #history: ResponseVerifierInit
   /** The latest response to each query. If the check cannot predict a version's responses, it compares new responses with these. */
-  readonly #seen = new Map<string, { readonly version: number; readonly answer: Answer }>()
+  readonly #lastResponses = new Map<string, { readonly version: number; readonly answer: CallResponse }>()
 
-  constructor(history: JudgedHistory) {
+  constructor(history: ResponseVerifierInit) {
     this.#history = history
   }
 
@@ -31,33 +48,35 @@ export class Judge {
    * Throws if a simulation object has failed. A real peer would only refuse the command or withdraw that version (§7), but the check
    * reports the failure as a mistake.
    */
-  assertSimulated(): void {
+  assertNoSimulationFailed(): void {
     const failed = this.#history.failures.find(
       ({ kind, role }) => (kind !== 'opaque' || role === 'past') && kind !== 'earlier'
     )
     if (failed === undefined) return
     const withdrawn = `the ${failed.role} simulation object of version ${failed.revision}`
-    const blame = this.#history.recorder.blame(failed.cause)
+    const blame = this.#history.recorder.describeErrorOrigin(failed.cause)
     const effect = failed.role === 'past' ? 'refuse the command' : `withdraw ${withdrawn}`
     const text = blame === undefined ? `${withdrawn} failed: ${failed.cause}` : `${blame}. So a peer would ${effect}`
-    throw flawed(failed.kind === 'build' ? 'transform' : 'simulation', text)
+    throw createViolationError(failed.kind === 'build' ? 'transform' : 'simulation', text)
   }
 
   /** Throws if the code has thrown an error or returned a result that its contract does not allow (R6). */
-  assertInContract(answer: Answer): void {
-    if (isError(answer) && answer.code === 'OutOfContract') throw flawed('type', answer.message)
+  assertInContract(response: CallResponse): void {
+    if (isErrorResponse(response) && response.code === 'OutOfContract')
+      throw createViolationError('type', response.message)
   }
 
   /** Returns whether a call was refused. @throws ViolationError if the specification does not allow this (R8) */
-  async isRefused(call: Call, answer: Answer): Promise<boolean> {
-    if (!isError(answer) || answer.code !== 'Disallowed') return false
+  async isRefused(call: CheckedCall, response: CallResponse): Promise<boolean> {
+    if (!isErrorResponse(response) || response.code !== 'Disallowed') return false
     const { lineage, life, recorder, reference } = this.#history
-    const current = revisionOf(lineage, life.current)
-    const revision = revisionOf(lineage, call.version)
-    const says = { actual: answer.message }
-    if (revision === current) throw flawed('disallow', `${nameOf(call)} of the current version was refused`, says)
-    if (!reference().knows(revision)) return true
-    const declared = /\(version (\d+)\) disallows this call of (\w+)/.exec(answer.message)
+    const current = revisionOfVersion(lineage, life.current)
+    const revision = revisionOfVersion(lineage, call.version)
+    const says = { actual: response.message }
+    if (revision === current)
+      throw createViolationError('disallow', `${formatCheckedCall(call)} of the current version was refused`, says)
+    if (!reference().canPredict(revision)) return true
+    const declared = /\(version (\d+)\) disallows this call of (\w+)/.exec(response.message)
     // The call may have been forwarded to another simulation object, which refused it. So accept the refusal if the specification allows it
     // at either version.
     const candidates = [
@@ -66,9 +85,13 @@ export class Judge {
       ...(declared === null ? [] : [{ revision: Number(declared[1]), method: declared[2] ?? '', args: call.args }])
     ]
     for (const each of candidates) {
-      if ((await reference().refusal(each.revision, current, each)) !== undefined) return true
+      if ((await reference().findDisallowReason(each.revision, current, each)) !== undefined) return true
     }
-    throw flawed('disallow', `${nameOf(call)} was refused, which the specification does not allow here`, says)
+    throw createViolationError(
+      'disallow',
+      `${formatCheckedCall(call)} was refused, which the specification does not allow here`,
+      says
+    )
   }
 
   /**
@@ -77,51 +100,63 @@ export class Judge {
    * @param after the event directly before the call, if any
    * @param loses the author's description of the data that a rollback loses. Set only after a rollback.
    */
-  compare(call: Call, answer: Answer, expected: Answer, after?: LifeEvent, loses?: string): void {
-    if (this.#history.oracle.fits(call, answer, expected)) return
+  compare(
+    call: CheckedCall,
+    response: CallResponse,
+    expected: CallResponse,
+    after?: LifecycleEvent,
+    loses?: string
+  ): void {
+    if (this.#history.oracle.matchesExpected(call, response, expected)) return
     const isSwitch = after !== undefined && ['upgrade', 'rollBack', 'commit'].includes(after.event)
     const kind = isSwitch ? 'identity' : 'sequence'
     const behind = loses === undefined ? '' : ` after rolling back, which loses: ${loses}`
-    const text = `${nameOf(call)} does not get the result of the class of version ${call.version}${behind}`
-    throw flawed(kind, text, showAnswers(expected, answer))
+    const text = `${formatCheckedCall(call)} does not get the result of the class of version ${call.version}${behind}`
+    throw createViolationError(kind, text, formatResponseDifference(expected, response))
   }
 
   /** Checks that an event has not changed a response (R10). This is for versions without a specification, whose correct responses are unknown. */
-  compareWithSeen(call: Call, answer: Answer, after?: LifeEvent): void {
-    const seen = this.#seen.get(keyOf(call))?.answer
-    this.#seen.set(keyOf(call), { version: call.version, answer })
-    if (after === undefined || seen === undefined || sameAnswer(seen, answer)) return
-    if ([seen, answer].some(each => isError(each) && each.code === 'Disallowed')) return
-    throw flawed(
+  compareWithPrevious(call: CheckedCall, answer: CallResponse, after?: LifecycleEvent): void {
+    const seen = this.#lastResponses.get(toCheckedCallKey(call))?.answer
+    this.#lastResponses.set(toCheckedCallKey(call), { version: call.version, answer })
+    if (after === undefined || seen === undefined || areSameResponses(seen, answer)) return
+    if ([seen, answer].some(each => isErrorResponse(each) && each.code === 'Disallowed')) return
+    throw createViolationError(
       'identity',
-      `${nameOf(call)} returns a different result after ${after.event}`,
-      showAnswers(seen, answer)
+      `${formatCheckedCall(call)} returns a different result after ${after.event}`,
+      formatResponseDifference(seen, answer)
     )
   }
 
   /** Checks the response to a query that ran during a command. It must equal the response from before the command, or from after it (R12). */
-  async compareBeside(query: Call, answer: Answer, before: Answer, after: Answer): Promise<void> {
+  async compareConcurrentQuery(
+    query: CheckedCall,
+    response: CallResponse,
+    before: CallResponse,
+    after: CallResponse
+  ): Promise<void> {
     const { oracle } = this.#history
     if (
-      oracle.fits(query, answer, before) ||
-      oracle.fits(query, answer, after) ||
-      (await this.isRefused(query, answer))
+      oracle.matchesExpected(query, response, before) ||
+      oracle.matchesExpected(query, response, after) ||
+      (await this.isRefused(query, response))
     )
       return
-    throw flawed('interleaving', `${nameOf(query)} saw the state of an unfinished command`, {
-      expected: `${showAnswer(before)} or ${showAnswer(after)}`,
-      actual: showAnswer(answer)
+    throw createViolationError('interleaving', `${formatCheckedCall(query)} saw the state of an unfinished command`, {
+      expected: `${formatCallResponse(before)} or ${formatCallResponse(after)}`,
+      actual: formatCallResponse(response)
     })
   }
 
   /** Clears all stored responses, because the state may have changed. */
-  forget(): void {
-    this.#seen.clear()
+  clearResponses(): void {
+    this.#lastResponses.clear()
   }
 
   /** Clears the stored responses of versions that are no longer served, because these versions have lost their data. */
-  forgetUnserved(): void {
-    for (const [key, { version }] of this.#seen) if (!this.#history.life.serves(version)) this.#seen.delete(key)
+  clearUnservedResponses(): void {
+    for (const [key, { version }] of this.#lastResponses)
+      if (!this.#history.life.serves(version)) this.#lastResponses.delete(key)
   }
 
   /**
@@ -130,11 +165,11 @@ export class Judge {
    *
    * @param at the contract version at which the last call was made
    */
-  observed(at: number, revision: number): readonly Equivalent[] | 'opaque' | undefined {
+  findTranslatedCalls(at: number, revision: number): readonly TranslatedCall[] | 'opaque' | undefined {
     const { lineage, life, recorder } = this.#history
     const shadows = recorder.shadowsOf(revision)
     if (shadows !== undefined) return shadows
-    const current = revisionOf(lineage, life.current)
+    const current = revisionOfVersion(lineage, life.current)
     const isNearer = (at < revision && revision <= current) || (at > revision && revision >= current)
     // The host derives the simulation objects of an extension, so the recorder does not see them.
     const upgrade = revision > current ? revision : lineage.revisions.find(each => each > revision)
@@ -152,30 +187,30 @@ export class Judge {
  *
  * @throws ViolationError
  */
-export async function compareShadowRun(
-  run: ShadowRun,
-  lineage: Lineage,
-  probes: readonly Call[],
-  moment: RequestMoment
+export async function assertShadowRunConsistent(
+  run: RecordedShadowRun,
+  lineage: CheckedVersions,
+  probes: readonly CheckedCall[],
+  moment: RequestConditions
 ): Promise<void> {
   const definition = lineage.classes.get(run.revision)
   if (definition === undefined) return
   const object = new ReferenceObject(definition, run.revision, run.before)
-  const what = `$${run.method} of version ${run.revision} returns ${showCalls(run.calls) || 'no call'}`
-  const executed = await runAll(object, run.calls, moment)
-  if (executed === undefined) throw flawed('shadow', `${what}, but these calls fail`)
-  assertResults(run.calls, executed, what)
+  const what = `$${run.method} of version ${run.revision} returns ${formatCallList(run.calls) || 'no call'}`
+  const executed = await runCallsOnCopy(object, run.calls, moment)
+  if (executed === undefined) throw createViolationError('shadow', `${what}, but these calls fail`)
+  assertShadowResultsMatch(run.calls, executed, what)
   const called = new ReferenceObject(definition, run.revision, executed.at(-1)?.after ?? run.before)
   const shadowed = new ReferenceObject(definition, run.revision, run.after)
   for (const probe of probes) {
-    if (revisionOf(lineage, probe.version) !== run.revision) continue
+    if (revisionOfVersion(lineage, probe.version) !== run.revision) continue
     const expected = await called.call(probe.method, probe.args, moment)
     const actual = await shadowed.call(probe.method, probe.args, moment)
-    if (sameAnswer(expected, actual)) continue
-    throw flawed(
+    if (areSameResponses(expected, actual)) continue
+    throw createViolationError(
       'shadow',
-      `${what}, but its effect differs from these calls: ${nameOf(probe)} returns a different result`,
-      showAnswers(expected, actual)
+      `${what}, but its effect differs from these calls: ${formatCheckedCall(probe)} returns a different result`,
+      formatResponseDifference(expected, actual)
     )
   }
 }

@@ -7,29 +7,36 @@
 // outcome changes, the class has recognised the value, and that argument is a *slot* for it.
 
 import { messageOf } from '@instar/core'
-import { createStub, seededRandom } from '@instar/simulator-runtime/internal'
+import { createContractStub, createSeededRandom } from '@instar/simulator-runtime/internal'
 import { TestBrowser } from '@instar/simulator-runtime/testing'
 import pLimit from 'p-limit'
-import { partAt, partsOf, withPart, type Accepts, type Arguments, type Part } from '../arguments/parts.js'
-import { methodsOf, type MethodPool, type Pool } from '../arguments/pools.js'
-import { pick, type Random } from '../random.js'
-import { callWords, showAnswer, type Call } from '../reference/calls.js'
-import { isError, ReferenceObject, type RequestMoment } from '../reference/reference-object.js'
-import { classOf, type Lineage } from '../versions.js'
-import { createOrdinaryClock } from './clock.js'
-import { callers, type CallStep, type History } from './steps.js'
+import {
+  listNestedValues,
+  valueAtPath,
+  withValueAtPath,
+  type ArgumentList,
+  type ArgumentsPredicate,
+  type NestedValue
+} from '../arguments/parts.js'
+import { listMethodPools, type MethodCallPool, type VersionCallPool } from '../arguments/pools.js'
+import { pickRandom, type Random } from '../random.js'
+import { formatCallAndResponse, formatCallResponse, type CheckedCall } from '../reference/calls.js'
+import { isErrorResponse, ReferenceObject, type RequestConditions } from '../reference/reference-object.js'
+import { type CheckedVersions, classOfRevision } from '../versions.js'
+import { createRegularUtcClock } from './clock.js'
+import { type CallStep, testCallerNames, type TestHistory } from './steps.js'
 
 /** Thrown if the author's opening calls fail on their own class. */
-export class OpeningFailed extends TypeError {}
+export class OpeningCallsError extends TypeError {}
 
 /** The opening calls of one history, such as a login, and the values that later calls reuse. */
-export interface Opened extends Pick<History, 'withOpeningValues'>, Pick<RequestMoment, 'headers'> {
+export interface OpeningSequence extends Pick<TestHistory, 'withOpeningValues'>, Pick<RequestConditions, 'headers'> {
   readonly steps: readonly CallStep[]
   /** The commands that invalidate a cookie or the token in their arguments, such as a logout. */
   readonly closingMethods: ReadonlySet<string>
 }
 
-interface OpeningRun extends Pick<RequestMoment, 'headers'> {
+interface OpeningRun extends Pick<RequestConditions, 'headers'> {
   readonly steps: readonly CallStep[]
   /**
    * The strings and numbers in the arguments and results of the opening calls. They have the same order in each run, so an index identifies
@@ -40,14 +47,14 @@ interface OpeningRun extends Pick<RequestMoment, 'headers'> {
 }
 
 /** An argument in which the class recognises values from the opening calls, such as a token. */
-interface Slot {
-  readonly path: Part['path']
+interface ArgumentSlot {
+  readonly path: NestedValue['path']
   readonly valueIndexes: readonly number[]
 }
 
-interface Usage {
+interface OpeningValueUsage {
   /** The slots (arguments that take values from the opening calls) of each method, in the order in which the method checks them. */
-  readonly slots: ReadonlyMap<string, readonly Slot[]>
+  readonly slots: ReadonlyMap<string, readonly ArgumentSlot[]>
   readonly closingMethods: ReadonlySet<string>
 }
 
@@ -55,37 +62,37 @@ interface Usage {
  * The probability of filling a slot with a value from the opening calls. The first slot usually takes a token. Later slots take ids, which
  * random commands also create.
  */
-const filledShare = { first: 0.92, later: 0.4 } as const
+const slotFillShare = { first: 0.92, later: 0.4 } as const
 
 /** The opening calls that the author has given for one version. */
-export class Opening {
-  readonly #lineage: Lineage
-  readonly #pool: Pool
-  #usage: Usage | undefined
+export class OpeningCalls {
+  readonly #lineage: CheckedVersions
+  readonly #pool: VersionCallPool
+  #usage: OpeningValueUsage | undefined
 
   constructor(
     readonly version: number,
-    lineage: Lineage,
-    pool: Pool
+    lineage: CheckedVersions,
+    pool: VersionCallPool
   ) {
     this.#lineage = lineage
     this.#pool = pool
   }
 
-  /** Returns the calls for a history that begins at the time `nowMs`. @throws OpeningFailed */
-  async open(nowMs: number, random: Random): Promise<Opened> {
+  /** Returns the calls for a history that begins at the time `nowMs`. @throws OpeningCallsError */
+  async generateSequence(nowMs: number, random: Random): Promise<OpeningSequence> {
     const { slots, closingMethods } = (this.#usage ??= await this.#findUsage())
     const { steps, values, headers } = await this.#run(nowMs, random)
     const firstSlots = [...slots.values()].flatMap(each => each.slice(0, 1))
 
-    function withOpeningValues(call: Call, accepts: Accepts, random: Random): Call {
+    function withOpeningValues(call: CheckedCall, accepts: ArgumentsPredicate, random: Random): CheckedCall {
       // The slots of a method that exists only in another version are unknown. Guess that it takes a token in the same argument as a known method.
       const own =
-        slots.get(call.method) ?? (firstSlots.length === 0 || random() < 0.5 ? [] : [pick(firstSlots, random)])
+        slots.get(call.method) ?? (firstSlots.length === 0 || random() < 0.5 ? [] : [pickRandom(firstSlots, random)])
       let { args } = call
       for (const [i, { path, valueIndexes }] of own.entries()) {
-        if (partAt(args, path) === undefined || random() > filledShare[i === 0 ? 'first' : 'later']) continue
-        const filled = withPart(args, path, values[pick(valueIndexes, random)]?.value)
+        if (valueAtPath(args, path) === undefined || random() > slotFillShare[i === 0 ? 'first' : 'later']) continue
+        const filled = withValueAtPath(args, path, values[pickRandom(valueIndexes, random)]?.value)
         if (accepts(filled)) args = filled
       }
       return { ...call, args }
@@ -96,47 +103,47 @@ export class Opening {
 
   async #run(now: number, random: Random): Promise<OpeningRun> {
     const { version } = this
-    const object = await ReferenceObject.create(classOf(this.#lineage, version), version)
+    const object = await ReferenceObject.create(classOfRevision(this.#lineage, version), version)
     const { contract } = object
     const steps: CallStep[] = []
     const values: Array<OpeningRun['values'][number]> = []
     const collect = (whole: unknown, isResult: boolean): void => {
-      for (const { value } of partsOf([whole])) if (isScalar(value)) values.push({ value, isResult })
+      for (const { value } of listNestedValues([whole])) if (isScalar(value)) values.push({ value, isResult })
     }
     const browser = new TestBrowser()
     const inTurn = pLimit(1)
-    const service = createStub(contract, (method, args) =>
+    const service = createContractStub(contract, (method, args) =>
       inTurn(async () => {
         if (contract.methods[method]?.kind === 'flow') throw new Error(`${method} is a flow, which needs a network`)
         const step = {
           call: { version, method, args },
-          moment: { now, seed: random(), caller: callers[0], ...copyHeaders(browser) }
+          moment: { now, seed: random(), caller: testCallerNames[0], ...copyHeaders(browser) }
         }
-        const answer = await object.call(method, args, step.moment, browser)
-        if (isError(answer)) throw new Error(callWords(step.call, answer))
+        const response = await object.call(method, args, step.moment, browser)
+        if (isErrorResponse(response)) throw new Error(formatCallAndResponse(step.call, response))
         steps.push({ ...structuredClone(step), isOpening: true })
         collect(args, false)
-        collect(answer.value, true)
-        return answer.value
+        collect(response.value, true)
+        return response.value
       })
     )
     try {
       await this.#lineage.calls.get(version)?.opening?.(service, browser)
     } catch (error) {
-      throw new OpeningFailed(
+      throw new OpeningCallsError(
         `The opening calls of ${contract.name} failed: ${messageOf(error)}. Correct opening in defineCalls.`
       )
     }
     return { steps, values, object, ...copyHeaders(browser) }
   }
 
-  async #findUsage(): Promise<Usage> {
+  async #findUsage(): Promise<OpeningValueUsage> {
     // This run has a fixed seed, so that the result does not depend on which history a worker gets first.
-    const now = createOrdinaryClock().firstMs
-    const run = await this.#run(now, seededRandom(0))
-    const moment = { now, seed: 0, caller: callers[0], headers: run.headers }
-    const usage = { slots: new Map<string, readonly Slot[]>(), closingMethods: new Set<string>() }
-    for (const pool of methodsOf([this.#pool])) {
+    const now = createRegularUtcClock().firstMs
+    const run = await this.#run(now, createSeededRandom(0))
+    const moment = { now, seed: 0, caller: testCallerNames[0], headers: run.headers }
+    const usage = { slots: new Map<string, readonly ArgumentSlot[]>(), closingMethods: new Set<string>() }
+    for (const pool of listMethodPools([this.#pool])) {
       const { slots, isClosing } = await findSlots(pool, run, moment)
       usage.slots.set(pool.method, slots)
       if (isClosing || (await changesCookies(pool, run, moment))) usage.closingMethods.add(pool.method)
@@ -145,15 +152,15 @@ export class Opening {
   }
 }
 
-function copyHeaders({ headers }: TestBrowser): Pick<RequestMoment, 'headers'> {
+function copyHeaders({ headers }: TestBrowser): Pick<RequestConditions, 'headers'> {
   return [...headers].length === 0 ? {} : { headers: Object.fromEntries(headers) }
 }
 
 /** Whether a method replaces or deletes a cookie that the opening calls have set. */
 async function changesCookies(
-  { method, calls }: MethodPool,
+  { method, calls }: MethodCallPool,
   { object, headers }: OpeningRun,
-  moment: RequestMoment
+  moment: RequestConditions
 ): Promise<boolean> {
   const cookies = headers?.['cookie']?.split('; ')
   if (cookies === undefined) return false
@@ -164,25 +171,29 @@ async function changesCookies(
 }
 
 async function findSlots(
-  { method, calls, accepts }: MethodPool,
+  { method, calls, accepts }: MethodCallPool,
   { object, values }: OpeningRun,
-  moment: RequestMoment
-): Promise<{ readonly slots: readonly Slot[]; readonly isClosing: boolean }> {
-  async function tryCall(target: ReferenceObject, given: Arguments) {
+  moment: RequestConditions
+): Promise<{ readonly slots: readonly ArgumentSlot[]; readonly isClosing: boolean }> {
+  async function tryCall(target: ReferenceObject, given: ArgumentList) {
     const before = target.state.copy()
-    const answer = await target.call(method, given, moment)
-    return { text: showAnswer(answer), isError: isError(answer), hasEffect: !target.state.equals(before) }
+    const response = await target.call(method, given, moment)
+    return {
+      text: formatCallResponse(response),
+      isError: isErrorResponse(response),
+      hasEffect: !target.state.equals(before)
+    }
   }
 
   // Use the sample call with the most nested values, because it also includes the optional arguments.
-  let { args } = calls.reduce((a, b) => (partsOf(b.args).length > partsOf(a.args).length ? b : a))
-  const slots: Slot[] = []
+  let { args } = calls.reduce((a, b) => (listNestedValues(b.args).length > listNestedValues(a.args).length ? b : a))
+  const slots: ArgumentSlot[] = []
   let isClosing = false
-  for (const { path, value: sample } of partsOf(args).filter(({ value }) => isScalar(value))) {
+  for (const { path, value: sample } of listNestedValues(args).filter(({ value }) => isScalar(value))) {
     const usual = await tryCall(object.copy(), args)
     const valueIndexes: number[] = []
     for (const [i, { value, isResult }] of values.entries()) {
-      const filled = withPart(args, path, value)
+      const filled = withValueAtPath(args, path, value)
       // If the call already succeeds with a sample value, only a token can make a difference. So try only strings that the opening calls
       // have returned.
       const mayHelp = usual.isError || (isResult && typeof value === 'string')
@@ -197,7 +208,7 @@ async function findSlots(
     }
     if (valueIndexes[0] === undefined) continue
     slots.push({ path, valueIndexes })
-    args = withPart(args, path, values[valueIndexes[0]]?.value)
+    args = withValueAtPath(args, path, values[valueIndexes[0]]?.value)
   }
   return { slots, isClosing }
 }

@@ -1,35 +1,35 @@
 import { messageOf } from '@instar/core'
-import { isCallError, isContractual } from '@instar/simulator-runtime/internal'
-import type { Flaw } from '../flaw.js'
-import type { Equivalent } from '../reference/equivalents.js'
+import { isCallError, isDeliberateFailure } from '@instar/simulator-runtime/internal'
+import type { CheckViolation } from '../flaw.js'
+import type { TranslatedCall } from '../reference/equivalents.js'
 import type { MemoryState } from '../reference/memory-state.js'
 
 type Entry =
-  | { readonly what: 'ran'; readonly revision: number; readonly call: Equivalent; readonly instead: boolean }
-  | { readonly what: 'shadow'; readonly revision: number; readonly calls: readonly Equivalent[] | 'opaque' }
+  | { readonly what: 'ran'; readonly revision: number; readonly call: TranslatedCall; readonly instead: boolean }
+  | { readonly what: 'shadow'; readonly revision: number; readonly calls: readonly TranslatedCall[] | 'opaque' }
   | { readonly what: 'refused'; readonly revision: number; readonly method: string; readonly args: readonly unknown[] }
 
 /**
  * Describes one run of a shadow method, which mirrors another version's command in its own version's state. Contains copies of that state
  * before and after the run.
  */
-export interface ShadowRun {
+export interface RecordedShadowRun {
   readonly revision: number
   readonly method: string
-  readonly calls: readonly Equivalent[]
+  readonly calls: readonly TranslatedCall[]
   readonly before: MemoryState
   readonly after: MemoryState
 }
 
 /** Records what the code does during one call: which commands each version runs, and which calls the shadow methods (`$m`) return. */
-export class Recorder {
+export class ExecutionRecorder {
   #entries: Entry[] = []
   #busy = new WeakSet()
   /** For each error of the current call, the innermost method that threw it. */
   readonly #throwers = new Map<unknown, string>()
   /** The runs of shadow methods (`$m`) in twin upgrades. They are recorded only if the upgrade has no specification. */
-  shadowRuns: ShadowRun[] = []
-  flaw: Flaw | undefined
+  shadowRuns: RecordedShadowRun[] = []
+  flaw: CheckViolation | undefined
 
   begin(): void {
     this.#entries = []
@@ -43,7 +43,7 @@ export class Recorder {
     return this.#entries.find(each => each.what === 'refused')
   }
 
-  shadowsOf(revision: number): readonly Equivalent[] | 'opaque' | undefined {
+  shadowsOf(revision: number): readonly TranslatedCall[] | 'opaque' | undefined {
     const calls = this.#entries.flatMap(each =>
       each.what === 'shadow' && each.revision === revision ? [each.calls] : []
     )
@@ -51,7 +51,7 @@ export class Recorder {
     return calls.every(each => each !== 'opaque') ? calls.flat() : 'opaque'
   }
 
-  commandsOf(revision: number): readonly Equivalent[] | undefined {
+  commandsOf(revision: number): readonly TranslatedCall[] | undefined {
     const ran = this.#entries.flatMap(each => (each.what === 'ran' && each.revision === revision ? [each] : []))
     // If an interceptor took part, the commands are unknown: it may have changed the calls before forwarding them to the object.
     return ran.some(each => each.instead) ? undefined : ran.map(each => each.call)
@@ -61,7 +61,7 @@ export class Recorder {
    * Turns an error message from the host into a sentence that names the method that threw. Returns `undefined` if no method threw this
    * error. The host's message alone can mislead: it names one version, but the error may come from another version's code.
    */
-  blame(message: string): string | undefined {
+  describeErrorOrigin(message: string): string | undefined {
     for (const [error, thrower] of this.#throwers) {
       // Compare only the first 100 characters, because the host shortens long messages.
       if (message.includes(`: ${messageOf(error).slice(0, 100)}`)) return `${thrower} threw: ${messageOf(error)}`
@@ -70,9 +70,10 @@ export class Recorder {
   }
 
   /** Runs one of the author's methods, and records its name if it throws. A synchronous method stays synchronous. */
-  attribute(thrower: string, run: () => unknown): unknown {
+  runAndRecordThrower(thrower: string, run: () => unknown): unknown {
     const note = (error: unknown): never => {
-      if (!isContractual(error) && !isCallError(error) && !this.#throwers.has(error)) this.#throwers.set(error, thrower)
+      if (!isDeliberateFailure(error) && !isCallError(error) && !this.#throwers.has(error))
+        this.#throwers.set(error, thrower)
       throw error
     }
     try {
@@ -88,8 +89,8 @@ export class Recorder {
     return this.#busy.has(self)
   }
 
-  async run(
-    place: Place,
+  async recordMethodCall(
+    place: RecordedClassRole,
     method: string,
     isCommand: boolean,
     args: readonly unknown[],
@@ -97,7 +98,7 @@ export class Recorder {
     self: object
   ) {
     this.#busy.add(self)
-    const given = structuredCloneOr(args)
+    const given = cloneIfPossible(args)
     try {
       const result = await run()
       if (isCommand) {
@@ -115,23 +116,23 @@ export class Recorder {
     }
   }
 
-  async shadow(revision: number, run: () => unknown): Promise<unknown> {
-    const answer = await run()
-    if (answer === 'opaque' || Array.isArray(answer)) {
-      this.#entries.push({ what: 'shadow', revision, calls: answer as readonly Equivalent[] | 'opaque' })
+  async recordShadowCalls(revision: number, run: () => unknown): Promise<unknown> {
+    const result = await run()
+    if (result === 'opaque' || Array.isArray(result)) {
+      this.#entries.push({ what: 'shadow', revision, calls: result as readonly TranslatedCall[] | 'opaque' })
     }
-    return answer
+    return result
   }
 }
 
-export interface Place {
+export interface RecordedClassRole {
   /** What the class is used as, for example "the class of version 2". */
   readonly role: string
   readonly revision: number
   readonly instead: boolean
 }
 
-function structuredCloneOr(args: readonly unknown[]): readonly unknown[] {
+function cloneIfPossible(args: readonly unknown[]): readonly unknown[] {
   try {
     return structuredClone(args)
   } catch {

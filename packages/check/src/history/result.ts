@@ -1,6 +1,6 @@
-import type { Coverage } from '../coverage/gaps.js'
-import type { Flaw } from '../flaw.js'
-import type { History } from './steps.js'
+import type { CheckCoverage } from '../coverage/gaps.js'
+import type { CheckViolation } from '../flaw.js'
+import type { TestHistory } from './steps.js'
 
 export interface TranscriptLine {
   readonly what: string
@@ -16,20 +16,20 @@ export interface TranscriptLine {
 }
 
 export interface HistoryResult {
-  readonly flaw?: Flaw
+  readonly flaw?: CheckViolation
   readonly lines: readonly TranscriptLine[]
   readonly calls: number
   readonly events: number
-  readonly coverage: Coverage
+  readonly coverage: CheckCoverage
   /** The steps that actually ran, with their final arguments. Steps after a failure are omitted. */
-  readonly ran: History
+  readonly ran: TestHistory
 }
 
 /**
  * Formats a failed test for users. It lists each event and call with its time, the object that served it, and the expected and real states
  * after it. The line with the mistake is marked.
  */
-export function transcriptOf({ lines, flaw, ran }: HistoryResult): string {
+export function formatHistoryTranscript({ lines, flaw, ran }: HistoryResult): string {
   const width = Math.min(Math.max(...lines.map(each => each.what.length), 0), 60)
   const hasOtherCallers = lines.some(({ caller }) => caller !== undefined && caller !== ran.first.caller)
   const timeLength = lines.every(each => each.atMs % 1000 === 0) ? '00:00:00'.length : '00:00:00.000'.length
@@ -37,29 +37,29 @@ export function transcriptOf({ lines, flaw, ran }: HistoryResult): string {
     const { what, by, caller = '' } = line
     const before = lines[i - 1]
     const isWrong = flaw !== undefined && i === lines.length - 1
-    const [day, time] = dayAndTimeOf(line)
-    const isSameDay = before !== undefined && dayAndTimeOf(before)[0] === day
+    const [day, time] = splitDayAndTime(line)
+    const isSameDay = before !== undefined && splitDayAndTime(before)[0] === day
     const isUnchanged = before?.expected === line.expected && before?.real === line.real
     const text =
       by === undefined ? what : `${what.padEnd(width)}   (${by}${hasOtherCallers ? `, called by ${caller}` : ''})`
     return [
       ...(isSameDay ? [] : [i === 0 ? `${day} (times in UTC, the code runs in the time zone ${ran.zone})` : day]),
       `${time.slice(0, timeLength)} ${isWrong ? '→' : ' '} ${text}`,
-      ...(isUnchanged && !isWrong ? [] : stateLines(line).map(each => ' '.repeat(timeLength + 5) + each))
+      ...(isUnchanged && !isWrong ? [] : formatStates(line).map(each => ' '.repeat(timeLength + 5) + each))
     ]
   })
-  return [...written, ...(flaw === undefined ? [] : flawLines(flaw))].join('\n')
+  return [...written, ...(flaw === undefined ? [] : formatViolation(flaw))].join('\n')
 }
 
-function dayAndTimeOf({ atMs }: TranscriptLine): readonly [string, string] {
+function splitDayAndTime({ atMs }: TranscriptLine): readonly [string, string] {
   return new Date(atMs).toISOString().split('T') as [string, string]
 }
 
-function stateLines({ expected = '', real = '' }: TranscriptLine): readonly string[] {
+function formatStates({ expected = '', real = '' }: TranscriptLine): readonly string[] {
   return [...(expected === '' ? [] : [`expected  ${expected}`]), ...(real === '' ? [] : [`real      ${real}`])]
 }
 
-export function flawLines({ kind, text, expected, actual }: Flaw): readonly string[] {
+export function formatViolation({ kind, text, expected, actual }: CheckViolation): readonly string[] {
   return [
     `${kind}: ${text}`,
     ...(expected === undefined ? [] : [`  expected  ${expected}`]),

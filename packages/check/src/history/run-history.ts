@@ -1,40 +1,59 @@
 import { mkdir, rm } from 'node:fs/promises'
 import type { ReverseDefinition } from '@instar/simulator-runtime'
-import { isOnSameState } from '@instar/simulator-runtime/internal'
-import type { Pool } from '../arguments/pools.js'
+import { isStatePreservingVersion } from '@instar/simulator-runtime/internal'
+import type { VersionCallPool } from '../arguments/pools.js'
 import { CoverageRecorder } from '../coverage/coverage-recorder.js'
-import { noCoverage } from '../coverage/gaps.js'
-import { DerivedOracle } from '../derived/derived-oracle.js'
-import { Flawed, flawed } from '../flaw.js'
-import type { EquivalentSource } from '../reference/equivalents.js'
-import { isError, ReferenceObject, type Answer, type RequestMoment } from '../reference/reference-object.js'
-import { Reference, type Rewritten } from '../reference/reference.js'
+import { emptyCheckCoverage } from '../coverage/gaps.js'
+import { DerivedUpgradeOracle } from '../derived/derived-oracle.js'
+import { createViolationError, ViolationError } from '../flaw.js'
+import type { SampleCallSource } from '../reference/equivalents.js'
 import {
-  classOf,
-  contractOf,
+  isErrorResponse,
+  ReferenceObject,
+  type CallResponse,
+  type RequestConditions
+} from '../reference/reference-object.js'
+import { ReferenceModel, type RoundTrippedState } from '../reference/reference.js'
+import {
+  classOfRevision,
+  contractOfVersion,
   hasCompleteState,
-  reverseOf,
-  revisionOf,
+  reverseDefinitionOf,
+  revisionOfVersion,
   secondMemberId,
-  type Lineage
+  type CheckedVersions
 } from '../versions.js'
 import { CallChooser } from './call-chooser.js'
-import { applyLifeEvent, CheckedObject, type CommandId, type References } from './checked-object.js'
-import { compareShadowRun, Judge } from './judge.js'
+import { applyLifecycleEvent, type CommandId, ObjectUnderTest, type ReferenceModels } from './checked-object.js'
+import { assertShadowRunConsistent, ResponseVerifier } from './judge.js'
 import type { HistoryResult, TranscriptLine } from './result.js'
-import { isEvent, Life, type CallStep, type History, type LifeEvent, type Step, eventWords } from './steps.js'
-import { type Call, callWords, nameOf, sameAnswer, showAnswers } from '../reference/calls.js'
-import { describeExpected, describeReal, TrialWrites } from './stored-state.js'
+import {
+  type CallStep,
+  describeLifecycleEvent,
+  type HistoryStep,
+  isLifecycleEvent,
+  type LifecycleEvent,
+  type TestHistory,
+  VersionLifecycle
+} from './steps.js'
+import {
+  areSameResponses,
+  type CheckedCall,
+  formatCallAndResponse,
+  formatCheckedCall,
+  formatResponseDifference
+} from '../reference/calls.js'
+import { formatExpectedStates, formatStoredStates, TrialWriteChecker } from './stored-state.js'
 
 interface HistoryRun {
-  readonly lineage: Lineage
+  readonly lineage: CheckedVersions
   /** A second copy of the versions, used to predict the correct responses. If possible, this copy loads its own modules. */
-  readonly reference: Lineage
+  readonly reference: CheckedVersions
   /** Reloads the versions as a new process would, which resets all module-level variables. */
-  readonly reload?: (() => Promise<Lineage>) | undefined
-  readonly history: History
-  readonly pools: readonly Pool[]
-  readonly samples: EquivalentSource
+  readonly reload?: (() => Promise<CheckedVersions>) | undefined
+  readonly history: TestHistory
+  readonly pools: readonly VersionCallPool[]
+  readonly samples: SampleCallSource
   /** Whether to show the states on every line of the transcript, which is slow. A line with a wrong response always shows the states. */
   readonly showsStates: boolean
   /** The folder for the state. It must not exist yet, and is removed at the end. */
@@ -43,49 +62,51 @@ interface HistoryRun {
 
 /** Runs a sequence of calls and events on the real code, and compares every response with the correct one (R6–R10). */
 export async function runHistory(run: HistoryRun): Promise<HistoryResult> {
-  const real = new CheckedObject(run.lineage, run.history.first)
+  const real = new ObjectUnderTest(run.lineage, run.history.first)
   await mkdir(run.directory, { recursive: true })
   try {
-    return await new Runner(run, real).run()
+    return await new HistoryRunner(run, real).run()
   } finally {
     await real.close()
     await rm(run.directory, { recursive: true, force: true })
   }
 }
 
-class Runner {
+class HistoryRunner {
   readonly #run: HistoryRun
-  readonly #real: CheckedObject
-  readonly #life: Life
-  readonly #judge: Judge
-  readonly #oracle: DerivedOracle
+  readonly #real: ObjectUnderTest
+  readonly #lifecycle: VersionLifecycle
+  readonly #verifier: ResponseVerifier
+  readonly #oracle: DerivedUpgradeOracle
   readonly #chooser: CallChooser
   readonly #coverage: CoverageRecorder
-  readonly #trialWrites: TrialWrites
-  readonly #references: References = { now: undefined, before: undefined }
+  readonly #trialWrites: TrialWriteChecker
+  readonly #references: ReferenceModels = { now: undefined, before: undefined }
   readonly #lines: TranscriptLine[] = []
-  readonly #taken: Step[] = []
-  #ownFaults: PreexistingFaults | undefined
-  #last: { readonly call: Call; readonly id: CommandId; readonly answer: Answer } | undefined
+  readonly #executedSteps: HistoryStep[] = []
+  #preexistingFaults: PreexistingFaults | undefined
+  #last: { readonly call: CheckedCall; readonly id: CommandId; readonly answer: CallResponse } | undefined
   /** True if the test must end, because the correct responses to later calls are unknown. */
   #isOver = false
 
-  constructor(run: HistoryRun, real: CheckedObject) {
+  constructor(run: HistoryRun, real: ObjectUnderTest) {
     const { lineage, history, pools } = run
     const { recorder, failures, stored } = real
     this.#run = run
     this.#real = real
-    this.#life = new Life(lineage, history.start)
-    const shared = { life: this.#life, reference: () => this.#reference }
-    this.#oracle = new DerivedOracle({
+    this.#lifecycle = new VersionLifecycle(lineage, history.start)
+    const shared = { life: this.#lifecycle, reference: () => this.#reference }
+    this.#oracle = new DerivedUpgradeOracle({
       ...shared,
       lineage: run.reference,
-      loadEntries: () => stored.entriesOf('object')
+      loadEntries: () => stored.loadEntries('object')
     })
-    this.#judge = new Judge({ ...shared, lineage, recorder, oracle: this.#oracle, failures })
-    this.#chooser = new CallChooser(pools, history, version => this.#reference.objectOf(revisionOf(lineage, version)))
+    this.#verifier = new ResponseVerifier({ ...shared, lineage, recorder, oracle: this.#oracle, failures })
+    this.#chooser = new CallChooser(pools, history, version =>
+      this.#reference.objectOf(revisionOfVersion(lineage, version))
+    )
     this.#coverage = new CoverageRecorder(lineage)
-    this.#trialWrites = new TrialWrites(stored)
+    this.#trialWrites = new TrialWriteChecker(stored)
   }
 
   async run(): Promise<HistoryResult> {
@@ -93,59 +114,67 @@ class Runner {
       await this.#start()
       for (const step of this.#run.history.steps) {
         if (this.#isOver) break
-        await (isEvent(step) ? this.#applyLifeEvent(step) : this.#takeCall(step))
+        await (isLifecycleEvent(step) ? this.#applyLifecycleEvent(step) : this.#runCallStep(step))
       }
       return this.#result()
     } catch (error) {
-      if (error instanceof Flawed)
-        return { ...this.#result(), flaw: this.#oracle.explain(this.#trialWrites.explain(error.flaw)) }
+      if (error instanceof ViolationError)
+        return { ...this.#result(), flaw: this.#oracle.addLikelyCauses(this.#trialWrites.addLikelyCause(error.flaw)) }
       throw error
     }
   }
 
-  get #reference(): Reference {
-    return this.#references.now as Reference
+  get #reference(): ReferenceModel {
+    return this.#references.now as ReferenceModel
   }
 
   #result(): HistoryResult {
-    const ran = { ...this.#run.history, steps: this.#taken, probes: this.#chooser.probes, isFixed: true }
-    const events = this.#taken.filter(isEvent).length
-    for (const [step, { matchedNames }] of this.#oracle.converters) this.#coverage.matched(step, matchedNames)
+    const ran = { ...this.#run.history, steps: this.#executedSteps, probes: this.#chooser.probes, isFixed: true }
+    const events = this.#executedSteps.filter(isLifecycleEvent).length
+    for (const [step, { matchedNames }] of this.#oracle.converters)
+      this.#coverage.recordStoredMatches(step, matchedNames)
     return { lines: this.#lines, calls: this.#real.calls, events, coverage: this.#coverage.coverage, ran }
   }
 
   async #start(): Promise<void> {
     const { reference, samples, history, directory } = this.#run
     const { start, setup, steps } = history
-    this.#references.now = await Reference.create(reference, samples, start)
+    this.#references.now = await ReferenceModel.create(reference, samples, start)
     const first = this.#reference.objectOf(1) as ReferenceObject
-    for (const { call, moment } of setup) this.#chooser.remember(call, await first.call(call.method, call.args, moment))
-    this.#ownFaults = new PreexistingFaults(reference, first, (call, message) => this.#coverage.skipped(call, message))
-    const callers = new Set(steps.flatMap(step => (isEvent(step) ? [] : [step.moment.caller]))).add(secondMemberId)
+    for (const { call, moment } of setup)
+      this.#chooser.recordCall(call, await first.call(call.method, call.args, moment))
+    this.#preexistingFaults = new PreexistingFaults(reference, first, (call, message) =>
+      this.#coverage.recordSkippedCall(call, message)
+    )
+    const callers = new Set(steps.flatMap(step => (isLifecycleEvent(step) ? [] : [step.moment.caller]))).add(
+      secondMemberId
+    )
     const last = setup.at(-1)
-    await this.#real.start(directory, this.#life, callers, last === undefined ? undefined : first.state)
-    if (start > 1) await this.#note(`begin as version ${start}`)
-    if (last !== undefined) await this.#note(`begin after ${setup.length} commands such as ${nameOf(last.call)}`)
+    await this.#real.start(directory, this.#lifecycle, callers, last === undefined ? undefined : first.state)
+    if (start > 1) await this.#addTranscriptLine(`begin as version ${start}`)
+    if (last !== undefined)
+      await this.#addTranscriptLine(`begin after ${setup.length} commands such as ${formatCheckedCall(last.call)}`)
     await this.#oracle.refresh()
-    await this.#probe()
+    await this.#runProbes()
   }
 
-  async #applyLifeEvent(step: LifeEvent): Promise<void> {
-    if (!this.#life.allows(step)) return
+  async #applyLifecycleEvent(step: LifecycleEvent): Promise<void> {
+    if (!this.#lifecycle.canApply(step)) return
     const { lineage, reload } = this.#run
-    this.#taken.push(step)
+    this.#executedSteps.push(step)
     this.#real.recorder.begin()
     if (step.event === 'upgrade') await this.#trialWrites.begin()
-    const unreadable = step.event === 'rollBack' ? await this.#unreadableAfter() : undefined
-    const reverse = step.event === 'rollBack' ? reverseOf(lineage.versions[this.#life.current - 1]) : undefined
-    const { current } = this.#life
-    await applyLifeEvent(step, {
+    const unreadable = step.event === 'rollBack' ? await this.#findUnreadableAfterRollback() : undefined
+    const reverse =
+      step.event === 'rollBack' ? reverseDefinitionOf(lineage.versions[this.#lifecycle.current - 1]) : undefined
+    const { current } = this.#lifecycle
+    await applyLifecycleEvent(step, {
       lineage,
-      life: this.#life,
+      life: this.#lifecycle,
       object: this.#real.object,
       references: this.#references,
       forget: () => {
-        this.#judge.forget()
+        this.#verifier.clearResponses()
         // The rollback undid the last command, so stop testing retries of it. A retry would get an error instead of the stored response.
         this.#last = undefined
       },
@@ -154,21 +183,22 @@ class Runner {
       }
     }).catch((error: unknown) => {
       // Log the failed event without states, because the real object and the predicted states may now be at different versions.
-      this.#lines.push({ what: eventWords(step, this.#life), atMs: this.#real.moment.now })
+      this.#lines.push({ what: describeLifecycleEvent(step, this.#lifecycle), atMs: this.#real.moment.now })
       throw error
     })
-    await this.#note(eventWords(step, this.#life))
-    if (unreadable !== undefined) throw flawed('identity', unreadable)
-    this.#judge.assertSimulated()
-    if (this.#real.recorder.flaw !== undefined) throw new Flawed(this.#real.recorder.flaw)
-    if (step.event === 'upgrade') this.#coverage.upgradedTo(this.#life.current)
+    await this.#addTranscriptLine(describeLifecycleEvent(step, this.#lifecycle))
+    if (unreadable !== undefined) throw createViolationError('identity', unreadable)
+    this.#verifier.assertNoSimulationFailed()
+    if (this.#real.recorder.flaw !== undefined) throw new ViolationError(this.#real.recorder.flaw)
+    if (step.event === 'upgrade') this.#coverage.recordUpgrade(this.#lifecycle.current)
     // The event has crossed a derived upgrade, so another class now computes the responses from the shared state. Earlier responses are not
     // comparable, and only the oracle can verify the new ones.
-    if ([...lineage.derived.keys()].some(each => each > current !== each > this.#life.current)) this.#judge.forget()
+    if ([...lineage.derived.keys()].some(each => each > current !== each > this.#lifecycle.current))
+      this.#verifier.clearResponses()
     await this.#oracle.refresh()
-    await this.#repeatLast()
-    this.#judge.forgetUnserved()
-    await this.#probe(step, reverse)
+    await this.#retryLastCommand()
+    this.#verifier.clearUnservedResponses()
+    await this.#runProbes(step, reverse)
     // If the author declared that a rollback changes some responses, end the test here: later responses cannot be predicted.
     this.#isOver = (reverse?.changes ?? []).length > 0
   }
@@ -177,147 +207,162 @@ class Runner {
    * Describes an entry that the old class could not read if a patch or an extension were rolled back. The old class
    * would then run on the state that the new class wrote (§8).
    */
-  async #unreadableAfter(): Promise<string | undefined> {
+  async #findUnreadableAfterRollback(): Promise<string | undefined> {
     const { lineage } = this.#run
-    const { current, before = current } = this.#life
+    const { current, before = current } = this.#lifecycle
     const old = lineage.versions[before - 1]
-    if (!isOnSameState(lineage.versions[current - 1]) || old === undefined) return undefined
+    if (!isStatePreservingVersion(lineage.versions[current - 1]) || old === undefined) return undefined
     const { readEntry } = old.instar === 'class' ? old : old.to
-    const state = this.#reference.objectOf(revisionOf(lineage, before))?.state
-    return this.#trialWrites.examine(current, { version: before, readEntry, state })
+    const state = this.#reference.objectOf(revisionOfVersion(lineage, before))?.state
+    return this.#trialWrites.findUnreadableEntry(current, { version: before, readEntry, state })
   }
 
-  async #takeCall(planned: CallStep): Promise<void> {
-    if (!this.#life.serves(planned.call.version)) return
+  async #runCallStep(planned: CallStep): Promise<void> {
+    if (!this.#lifecycle.serves(planned.call.version)) return
     const step = await this.#chooser.chooseCaller(planned)
     const { beside, moment } = step
-    const writeBack = this.#oracle.createWriteBack(step.call.version, this.#chooser.probes, moment)
+    const writeBack = this.#oracle.createWriteBackChecker(step.call.version, this.#chooser.probes, moment)
     const call = await this.#chooser.choose(step, writeBack)
-    if ((await this.#ownFaults?.isFaulty(call, moment)) === true) return
-    this.#taken.push({ ...step, call })
+    if ((await this.#preexistingFaults?.isFaulty(call, moment)) === true) return
+    this.#executedSteps.push({ ...step, call })
     this.#real.moment = moment
-    await this.#callAndCompare(call, beside !== undefined && this.#life.serves(beside.version) ? beside : undefined)
+    await this.#callAndCompare(
+      call,
+      beside !== undefined && this.#lifecycle.serves(beside.version) ? beside : undefined
+    )
     if (this.#oracle.running !== undefined) await writeBack?.assertNothingErased(call, this.#oracle.running)
-    this.#judge.forget()
-    await this.#probe()
-    await this.#oracle.settle()
+    this.#verifier.clearResponses()
+    await this.#runProbes()
+    await this.#oracle.discardApproximation()
   }
 
-  async #callAndCompare(call: Call, beside: Call | undefined): Promise<void> {
+  async #callAndCompare(call: CheckedCall, beside: CheckedCall | undefined): Promise<void> {
     const { lineage } = this.#run
-    const [revision, current] = [revisionOf(lineage, call.version), revisionOf(lineage, this.#life.current)]
-    const isCommand = contractOf(lineage, call.version).methods[call.method]?.kind === 'command'
-    const stored = () => this.#real.stored.entriesOf(revision === current ? 'object' : revision)
+    const [revision, current] = [
+      revisionOfVersion(lineage, call.version),
+      revisionOfVersion(lineage, this.#lifecycle.current)
+    ]
+    const isCommand = contractOfVersion(lineage, call.version).methods[call.method]?.kind === 'command'
+    const stored = () => this.#real.stored.loadEntries(revision === current ? 'object' : revision)
     const storedBefore = isCommand && hasCompleteState(lineage, revision, current) ? await stored() : undefined
-    const besideBefore = beside === undefined ? undefined : await this.#reference.ask(beside, this.#real.moment)
+    const besideBefore =
+      beside === undefined ? undefined : await this.#reference.predictResponse(beside, this.#real.moment)
     this.#real.recorder.begin()
     const id = isCommand ? this.#real.nextCommandId() : undefined
     const { scheduled } = this.#real
-    const answering = this.#real.ask(call, id)
-    const besideAnswers = beside === undefined ? [] : await this.#real.askMeanwhile(beside)
+    const answering = this.#real.call(call, id)
+    const besideAnswers = beside === undefined ? [] : await this.#real.queryConcurrently(beside)
     const answer = await answering
-    if (this.#real.scheduled > scheduled) this.#coverage.hadEffect(call)
+    if (this.#real.scheduled > scheduled) this.#coverage.recordSideEffect(call)
     if (id !== undefined) this.#last = { call, id, answer }
     await this.#check(call, answer, () => this.#compare(call, answer))
-    await this.#note(callWords(call, answer), call.version)
+    await this.#addTranscriptLine(formatCallAndResponse(call, answer), call.version)
     const { running } = this.#oracle
     if (isCommand) await this.#oracle.refresh(call)
-    if (running && this.#oracle.running?.state.equals(running.state) === false) this.#coverage.hadEffect(call)
-    if (storedBefore !== undefined && !isError(answer)) this.#coverage.changed(call, storedBefore, await stored())
-    const besideAfter = beside === undefined ? undefined : await this.#reference.ask(beside, this.#real.moment)
+    if (running && this.#oracle.running?.state.equals(running.state) === false) this.#coverage.recordSideEffect(call)
+    if (storedBefore !== undefined && !isErrorResponse(answer))
+      this.#coverage.recordStateChange(call, storedBefore, await stored())
+    const besideAfter =
+      beside === undefined ? undefined : await this.#reference.predictResponse(beside, this.#real.moment)
     if (beside === undefined || besideBefore === undefined || besideAfter === undefined) return
     for (const each of besideAnswers) {
-      await this.#judge
-        .compareBeside(beside, each, besideBefore, besideAfter)
-        .catch((error: unknown) => this.#fail(error, `beside it, ${callWords(beside, each)}`, beside))
+      await this.#verifier
+        .compareConcurrentQuery(beside, each, besideBefore, besideAfter)
+        .catch((error: unknown) => this.#fail(error, `beside it, ${formatCallAndResponse(beside, each)}`, beside))
     }
   }
 
-  async #compare(call: Call, answer: Answer): Promise<void> {
+  async #compare(call: CheckedCall, response: CallResponse): Promise<void> {
     const { recorder, moment } = this.#real
-    this.#judge.assertSimulated()
-    this.#judge.assertInContract(answer)
+    this.#verifier.assertNoSimulationFailed()
+    this.#verifier.assertInContract(response)
     for (const run of recorder.shadowRuns)
-      await compareShadowRun(run, this.#run.reference, this.#chooser.probes, moment)
-    if (await this.#judge.isRefused(call, answer)) return
-    const revision = revisionOf(this.#run.lineage, call.version)
+      await assertShadowRunConsistent(run, this.#run.reference, this.#chooser.probes, moment)
+    if (await this.#verifier.isRefused(call, response)) return
+    const revision = revisionOfVersion(this.#run.lineage, call.version)
     const expected = await this.#reference.call(call, moment, each =>
       // If the call failed, do not compare its effects. The comparison of its response below gives a clearer report.
-      isError(answer) ? undefined : this.#judge.observed(revision, each)
+      isErrorResponse(response) ? undefined : this.#verifier.findTranslatedCalls(revision, each)
     )
-    if (expected !== undefined) this.#judge.compare(call, answer, expected)
+    if (expected !== undefined) this.#verifier.compare(call, response, expected)
   }
 
   /** Retries the last command. The object must return the stored response instead of running the command again (§12). */
-  async #repeatLast(): Promise<void> {
+  async #retryLastCommand(): Promise<void> {
     if (this.#last === undefined) return
     const { call, id, answer } = this.#last
-    if (!this.#life.serves(call.version) || (isError(answer) && answer.code !== 'Failed')) return
-    const again = await this.#real.ask(call, id)
-    if (sameAnswer(again, answer)) return
-    const text = `${nameOf(call)} got a different result when it was retried`
-    await this.#fail(flawed('retry', text, showAnswers(answer, again)), `again, ${callWords(call, again)}`, call)
+    if (!this.#lifecycle.serves(call.version) || (isErrorResponse(answer) && answer.code !== 'Failed')) return
+    const again = await this.#real.call(call, id)
+    if (areSameResponses(again, answer)) return
+    const text = `${formatCheckedCall(call)} got a different result when it was retried`
+    await this.#fail(
+      createViolationError('retry', text, formatResponseDifference(answer, again)),
+      `again, ${formatCallAndResponse(call, again)}`,
+      call
+    )
   }
 
-  async #probe(event?: LifeEvent, reverse?: ReverseDefinition): Promise<void> {
+  async #runProbes(event?: LifecycleEvent, reverse?: ReverseDefinition): Promise<void> {
     const { recorder, moment } = this.#real
     await this.#chooser.renewProbes(
       event === undefined ? 'call' : 'event',
-      version => this.#life.serves(version),
+      version => this.#lifecycle.serves(version),
       moment
     )
     for (const probe of this.#chooser.probes) {
-      if (!this.#life.serves(probe.version) || reverse?.changes?.includes(probe.method) === true) continue
-      const expected = await this.#reference.ask(probe, moment)
-      const mayBeFaulty = expected === undefined || (isError(expected) && expected.code === 'OutOfContract')
-      if (mayBeFaulty && (await this.#ownFaults?.isFaulty(probe, moment)) === true) continue
+      if (!this.#lifecycle.serves(probe.version) || reverse?.changes?.includes(probe.method) === true) continue
+      const expected = await this.#reference.predictResponse(probe, moment)
+      const mayBeFaulty = expected === undefined || (isErrorResponse(expected) && expected.code === 'OutOfContract')
+      if (mayBeFaulty && (await this.#preexistingFaults?.isFaulty(probe, moment)) === true) continue
       recorder.begin()
-      const answer = await this.#real.ask(probe)
-      await this.#check(probe, answer, async () => {
-        this.#judge.assertSimulated()
-        this.#judge.assertInContract(answer)
-        const isRefused = await this.#judge.isRefused(probe, answer)
-        if (expected === undefined) this.#judge.compareWithSeen(probe, answer, event)
-        else if (!isRefused) this.#judge.compare(probe, answer, expected, event, reverse?.loses)
+      const response = await this.#real.call(probe)
+      await this.#check(probe, response, async () => {
+        this.#verifier.assertNoSimulationFailed()
+        this.#verifier.assertInContract(response)
+        const isRefused = await this.#verifier.isRefused(probe, response)
+        if (expected === undefined) this.#verifier.compareWithPrevious(probe, response, event)
+        else if (!isRefused) this.#verifier.compare(probe, response, expected, event, reverse?.loses)
       })
     }
   }
 
   /** Checks a response with `compare`. If the response is correct, stores its values for use as arguments of later calls. */
-  async #check(call: Call, answer: Answer, compare: () => Promise<void>): Promise<void> {
+  async #check(call: CheckedCall, response: CallResponse, compare: () => Promise<void>): Promise<void> {
     await this.#oracle
-      .examine(call, answer)
+      .checkArguments(call, response)
       .then(compare)
-      .catch((error: unknown) => this.#fail(error, callWords(call, answer), call))
-    this.#chooser.remember(call, answer)
-    this.#coverage.answered(call, answer)
-    this.#coverage.simulated(call, answer, this.#life.current)
+      .catch((error: unknown) => this.#fail(error, formatCallAndResponse(call, response), call))
+    this.#chooser.recordCall(call, response)
+    this.#coverage.recordResponse(call, response)
+    this.#coverage.recordSimulatedCall(call, response, this.#lifecycle.current)
   }
 
   /** Ends the transcript with the call that showed a mistake, and throws the error. */
-  async #fail(error: unknown, what: string, call: Call): Promise<never> {
-    await this.#note(what, call.version, true)
+  async #fail(error: unknown, what: string, call: CheckedCall): Promise<never> {
+    await this.#addTranscriptLine(what, call.version, true)
     throw error
   }
 
-  async #note(what: string, version?: number, showsStates = this.#run.showsStates): Promise<void> {
+  async #addTranscriptLine(what: string, version?: number, showsStates = this.#run.showsStates): Promise<void> {
     const { lineage } = this.#run
     const { moment, stored } = this.#real
-    const expected = showsStates ? await describeExpected(lineage, this.#reference) : ''
-    const real = showsStates ? await describeReal(lineage, this.#reference, this.#life, stored) : ''
+    const expected = showsStates ? await formatExpectedStates(lineage, this.#reference) : ''
+    const real = showsStates ? await formatStoredStates(lineage, this.#reference, this.#lifecycle, stored) : ''
     const line = { what, atMs: moment.now, expected, real }
-    this.#lines.push(version === undefined ? line : { ...line, by: this.#serverOf(version), caller: moment.caller })
+    this.#lines.push(
+      version === undefined ? line : { ...line, by: this.#describeServingObject(version), caller: moment.caller }
+    )
   }
 
-  #serverOf(version: number): string {
-    const current = revisionOf(this.#run.lineage, this.#life.current)
-    const revision = revisionOf(this.#run.lineage, version)
+  #describeServingObject(version: number): string {
+    const current = revisionOfVersion(this.#run.lineage, this.#lifecycle.current)
+    const revision = revisionOfVersion(this.#run.lineage, version)
     if (revision === current) return 'the object'
     return `the ${revision < current ? 'past' : 'future'} simulation object of version ${version}`
   }
 }
 
-type Rehearsal = Pick<HistoryRun, 'lineage' | 'history' | 'pools' | 'samples' | 'showsStates'>
+type SpecificationRun = Pick<HistoryRun, 'lineage' | 'history' | 'pools' | 'samples' | 'showsStates'>
 
 /**
  * Checks the specification itself, without the upgrade's code (R9). Without this check, a mistake in the specification would look like a
@@ -326,56 +371,62 @@ type Rehearsal = Pick<HistoryRun, 'lineage' | 'history' | 'pools' | 'samples' | 
  * The specification's functions must accept all values and be consistent with each other. Its views (conversions from a stored state to a
  * plain value) must keep all data that callers can observe.
  */
-export async function rehearse({ lineage, history, pools, samples, showsStates }: Rehearsal): Promise<HistoryResult> {
-  const life = new Life(lineage, history.start)
+export async function checkSpecificationInMemory({
+  lineage,
+  history,
+  pools,
+  samples,
+  showsStates
+}: SpecificationRun): Promise<HistoryResult> {
+  const life = new VersionLifecycle(lineage, history.start)
   const lines: TranscriptLine[] = []
-  const steps: Step[] = []
+  const steps: HistoryStep[] = []
   let moment = history.first
-  let reference: Reference | undefined
-  const chooser = new CallChooser(pools, history, version => reference?.objectOf(revisionOf(lineage, version)))
+  let reference: ReferenceModel | undefined
+  const chooser = new CallChooser(pools, history, version => reference?.objectOf(revisionOfVersion(lineage, version)))
   const result = (): HistoryResult => {
     const ran = { ...history, steps, probes: chooser.probes, isFixed: true }
-    return { lines, calls: 0, events: 0, coverage: noCoverage, ran }
+    return { lines, calls: 0, events: 0, coverage: emptyCheckCoverage, ran }
   }
   const note = async (what: string): Promise<void> => {
-    const expected = showsStates && reference !== undefined ? await describeExpected(lineage, reference) : ''
+    const expected = showsStates && reference !== undefined ? await formatExpectedStates(lineage, reference) : ''
     lines.push({ what, atMs: moment.now, caller: moment.caller, expected, by: 'the reference' })
   }
   try {
-    reference = await Reference.create(lineage, samples, history.start)
+    reference = await ReferenceModel.create(lineage, samples, history.start)
     const ownFaults = new PreexistingFaults(lineage, reference.objectOf(1) as ReferenceObject, () => undefined)
     for (const step of history.steps) {
-      if (isEvent(step)) {
-        if (step.event !== 'introduce' || !life.allows(step)) continue
+      if (isLifecycleEvent(step)) {
+        if (step.event !== 'introduce' || !life.canApply(step)) continue
         steps.push(step)
-        life.take(step)
-        await reference.introduce(revisionOf(lineage, life.high))
-        await note(eventWords(step, life))
+        life.apply(step)
+        await reference.introduce(revisionOfVersion(lineage, life.high))
+        await note(describeLifecycleEvent(step, life))
       } else {
-        const revision = revisionOf(lineage, step.call.version)
-        if (!life.serves(step.call.version) || !reference.knows(revision)) continue
+        const revision = revisionOfVersion(lineage, step.call.version)
+        if (!life.serves(step.call.version) || !reference.canPredict(revision)) continue
         const call = await chooser.choose(step)
         if (await ownFaults.isFaulty(call, step.moment)) continue
         moment = step.moment
         steps.push({ call, moment })
-        await note(nameOf(call))
+        await note(formatCheckedCall(call))
         const { method, args } = call
-        const copies = (await reference.rewritten()).filter(each => each.revision === revision)
-        const answer = await reference.call(call, moment)
+        const copies = (await reference.roundTripStates()).filter(each => each.revision === revision)
+        const response = await reference.call(call, moment)
         lines.pop()
-        await note(answer === undefined ? nameOf(call) : callWords(call, answer))
-        if (answer !== undefined) chooser.remember(call, answer)
+        await note(response === undefined ? formatCheckedCall(call) : formatCallAndResponse(call, response))
+        if (response !== undefined) chooser.recordCall(call, response)
         await chooser.renewProbes('call', version => life.serves(version), moment)
         // Also run the call on the copies that went through the view (state to plain value and back). If the view loses data, the loss may
         // show only after a call.
         for (const { object } of copies) await object.call(method, args, moment)
-        await assertViews(copies, reference, chooser.probes, moment)
+        await assertViewsLossless(copies, reference, chooser.probes, moment)
       }
-      await assertViews(await reference.rewritten(), reference, chooser.probes, moment)
+      await assertViewsLossless(await reference.roundTripStates(), reference, chooser.probes, moment)
     }
     return result()
   } catch (error) {
-    if (error instanceof Flawed) return { ...result(), flaw: error.flaw }
+    if (error instanceof ViolationError) return { ...result(), flaw: error.flaw }
     throw error
   }
 }
@@ -384,23 +435,24 @@ export async function rehearse({ lineage, history, pools, samples, showsStates }
  * Checks that the specification's view loses no observable data. A state must give the same responses after it is converted to a plain
  * value and back.
  */
-async function assertViews(
-  rewritten: readonly Rewritten[],
-  reference: Reference,
-  probes: readonly Call[],
-  moment: RequestMoment
+async function assertViewsLossless(
+  rewritten: readonly RoundTrippedState[],
+  reference: ReferenceModel,
+  probes: readonly CheckedCall[],
+  moment: RequestConditions
 ): Promise<void> {
   for (const probe of probes) {
     for (const { revision, side, object } of rewritten) {
       if (reference.revisionOf(probe.version) !== revision) continue
-      const expected = await reference.ask(probe, moment)
+      const expected = await reference.predictResponse(probe, moment)
       const actual = await object.call(probe.method, probe.args, moment)
-      if (expected === undefined || sameAnswer(actual, expected)) continue
-      if (isError(expected) && expected.code === 'OutOfContract') throw flawed('type', expected.message)
-      throw flawed(
+      if (expected === undefined || areSameResponses(actual, expected)) continue
+      if (isErrorResponse(expected) && expected.code === 'OutOfContract')
+        throw createViolationError('type', expected.message)
+      throw createViolationError(
         'specification',
-        `views.${side} loses data: after reading and writing the state, ${nameOf(probe)} returns a different result`,
-        showAnswers(expected, actual)
+        `views.${side} loses data: after reading and writing the state, ${formatCheckedCall(probe)} returns a different result`,
+        formatResponseDifference(expected, actual)
       )
     }
   }
@@ -412,27 +464,27 @@ async function assertViews(
  * of each earlier class, which receives only the calls to its own version.
  */
 class PreexistingFaults {
-  readonly #lineage: Lineage
-  readonly #onFault: (call: Call, message: string) => void
+  readonly #lineage: CheckedVersions
+  readonly #onFault: (call: CheckedCall, message: string) => void
   readonly #objects = new Map<number, ReferenceObject>()
 
   /** @param first an instance of the version 1 class, holding the test's initial state */
-  constructor(lineage: Lineage, first: ReferenceObject, onFault: (call: Call, message: string) => void) {
+  constructor(lineage: CheckedVersions, first: ReferenceObject, onFault: (call: CheckedCall, message: string) => void) {
     this.#lineage = lineage
     this.#onFault = onFault
     this.#objects.set(1, first.copy())
   }
 
   /** Runs a call, and returns whether the class broke its contract. Always false for the newest class, which can still be fixed. */
-  async isFaulty(call: Call, moment: RequestMoment): Promise<boolean> {
-    const revision = revisionOf(this.#lineage, call.version)
+  async isFaulty(call: CheckedCall, moment: RequestConditions): Promise<boolean> {
+    const revision = revisionOfVersion(this.#lineage, call.version)
     if (revision === this.#lineage.versions.length) return false
     const object =
-      this.#objects.get(revision) ?? (await ReferenceObject.create(classOf(this.#lineage, revision), revision))
+      this.#objects.get(revision) ?? (await ReferenceObject.create(classOfRevision(this.#lineage, revision), revision))
     this.#objects.set(revision, object)
-    const answer = await object.call(call.method, call.args, moment)
-    if (!isError(answer) || answer.code !== 'OutOfContract') return false
-    this.#onFault(call, answer.message)
+    const response = await object.call(call.method, call.args, moment)
+    if (!isErrorResponse(response) || response.code !== 'OutOfContract') return false
+    this.#onFault(call, response.message)
     return true
   }
 }

@@ -1,9 +1,9 @@
-import { ordinaryZone } from './clock.js'
-import { isEvent, type CallStep, type History } from './steps.js'
+import { defaultTimeZone } from './clock.js'
+import { isLifecycleEvent, type CallStep, type TestHistory } from './steps.js'
 
-export interface Shrinking {
+export interface ShrinkHistoryInit {
   /** Runs a simplified variant of a failed test. If it fails in the same way, returns the variant, cut off after the failing step. */
-  readonly fails: (history: History) => Promise<History | undefined>
+  readonly fails: (history: TestHistory) => Promise<TestHistory | undefined>
   readonly isOver: () => boolean
 }
 
@@ -14,16 +14,16 @@ const shownCommandsMax = 20
  * Simplifies a failed test while preserving the failure. An unusual time zone, a second caller or a large state remains only if it is
  * needed to reproduce the failure.
  */
-export async function shrink(failed: History, { fails, isOver }: Shrinking): Promise<void> {
+export async function shrinkHistory(failed: TestHistory, { fails, isOver }: ShrinkHistoryInit): Promise<void> {
   let history = failed
 
-  async function attempt(change: Partial<History>): Promise<boolean> {
+  async function attempt(change: Partial<TestHistory>): Promise<boolean> {
     const simpler = isOver() ? undefined : await fails({ ...history, ...change })
     history = simpler ?? history
     return simpler !== undefined
   }
   const changeCalls = (change: (step: CallStep) => CallStep): Promise<boolean> =>
-    attempt({ steps: history.steps.map(step => (isEvent(step) ? step : change(step))) })
+    attempt({ steps: history.steps.map(step => (isLifecycleEvent(step) ? step : change(step))) })
 
   /** Removes large chunks of steps first, then smaller ones (delta debugging). The run skips steps that have become impossible. */
   async function removeSteps(): Promise<void> {
@@ -38,7 +38,7 @@ export async function shrink(failed: History, { fails, isOver }: Shrinking): Pro
     }
   }
 
-  if (history.zone !== ordinaryZone) await attempt({ zone: ordinaryZone })
+  if (history.zone !== defaultTimeZone) await attempt({ zone: defaultTimeZone })
   await changeCalls(step => ({ ...step, moment: { ...step.moment, caller: history.first.caller } }))
   await changeCalls(({ call, moment }) => ({ call, moment }))
   await removeSteps()

@@ -1,56 +1,56 @@
-import { canExtendChain, type SimulationModel } from '@instar/core'
-import { revisionsOf } from '@instar/simulator-runtime/internal'
-import type { Accepts } from '../arguments/parts.js'
+import { canExtendSimulationChain, type SimulationModel } from '@instar/core'
+import { computeContractRevisions } from '@instar/simulator-runtime/internal'
+import type { ArgumentsPredicate } from '../arguments/parts.js'
 import type { Random } from '../random.js'
-import type { RequestMoment } from '../reference/reference-object.js'
-import { isLossless, reverseOf, type Lineage, type Versions } from '../versions.js'
-import type { Call } from '../reference/calls.js'
+import type { RequestConditions } from '../reference/reference-object.js'
+import { hasLosslessRollback, reverseDefinitionOf, type CheckedVersions, type VersionDefinitions } from '../versions.js'
+import type { CheckedCall } from '../reference/calls.js'
 
 /**
  * An event that changes which versions an object serves, or restarts the object. `by` is the number of versions that an upgrade advances:
  * more than one if the peer is catching up.
  */
-export type LifeEvent =
+export type LifecycleEvent =
   | { readonly event: 'introduce' | 'withdraw' | 'rollBack' | 'commit' | 'retire' | 'restart' | 'crash' }
   | { readonly event: 'upgrade'; readonly by: number }
 
 /** The values of `ctx.caller`. Most histories use only the first. */
-export const callers = ['checker', 'second-caller', 'third-caller'] as const
+export const testCallerNames = ['checker', 'second-caller', 'third-caller'] as const
 
 export interface CallStep {
-  readonly call: Call
+  readonly call: CheckedCall
   /** The call's time, seed and caller. Only calls advance the clock, so that no data expires during an event such as an upgrade. */
-  readonly moment: RequestMoment
-  readonly beside?: Call
+  readonly moment: RequestConditions
+  readonly beside?: CheckedCall
   /** Whether this is one of the author's opening calls, such as a login. Its arguments are never replaced. */
   readonly isOpening?: boolean
 }
 
-export type Step = LifeEvent | CallStep
+export type HistoryStep = LifecycleEvent | CallStep
 
-export interface History {
+export interface TestHistory {
   /** The version with which the object begins. It serves all earlier versions too. */
   readonly start: number
   /** The time zone of the process. */
   readonly zone: string
   /** The time and the caller that apply before the first call. */
-  readonly first: RequestMoment
+  readonly first: RequestConditions
   /** Commands of version 1 that build the initial state. They run in memory, and are not checked. */
   readonly setup: readonly CallStep[]
-  readonly steps: readonly Step[]
+  readonly steps: readonly HistoryStep[]
   /** If true, the calls run exactly as listed. Otherwise some arguments are replaced by results of earlier calls. */
   readonly isFixed: boolean
   /** Queries that are made after every step, at every served version. */
-  readonly probes: readonly Call[]
+  readonly probes: readonly CheckedCall[]
   /** Puts values from the author's opening calls, such as a login token, into the arguments that take them. */
-  readonly withOpeningValues: (call: Call, accepts: Accepts, random: Random) => Call
+  readonly withOpeningValues: (call: CheckedCall, accepts: ArgumentsPredicate, random: Random) => CheckedCall
 }
 
 /** Tracks which version a tested object runs, which versions it serves, and which events are possible next. */
-export class Life {
-  readonly #versions: Versions
+export class VersionLifecycle {
+  readonly #versions: VersionDefinitions
   readonly #revisions: readonly number[]
-  readonly #derived: Lineage['derived']
+  readonly #derived: CheckedVersions['derived']
   low = 1
   high = 1
   current = 1
@@ -59,7 +59,11 @@ export class Life {
 
   /** @param start the version with which a new peer begins. It also serves all earlier versions. */
   constructor(
-    { versions, revisions = revisionsOf(versions), derived = new Map() }: Pick<Lineage, 'versions'> & Partial<Lineage>,
+    {
+      versions,
+      revisions = computeContractRevisions(versions),
+      derived = new Map()
+    }: Pick<CheckedVersions, 'versions'> & Partial<CheckedVersions>,
     start = 1
   ) {
     this.#revisions = revisions
@@ -67,22 +71,27 @@ export class Life {
     this.#versions = versions
     this.high = start
     this.current = start
-    this.low = this.#lowestBehind(1, start)
+    this.low = this.#findOldestServable(1, start)
   }
 
   serves(version: number): boolean {
     return version >= this.low && version <= this.high
   }
 
-  allows(step: LifeEvent): boolean {
+  canApply(step: LifecycleEvent): boolean {
     switch (step.event) {
       case 'introduce':
-        return simulates(this.#versions[this.high], 'future') && this.#formsChain(this.current, this.high + 1)
+        return (
+          canServeOtherVersion(this.#versions[this.high], 'future') &&
+          this.#canChainSimulations(this.current, this.high + 1)
+        )
       case 'withdraw':
         return this.high > this.current
       case 'upgrade':
         return (
-          this.before === undefined && this.current + step.by <= this.#versions.length && this.#fitsOneSwitch(step.by)
+          this.before === undefined &&
+          this.current + step.by <= this.#versions.length &&
+          this.#canUpgradeInOneSwitch(step.by)
         )
       case 'rollBack':
         // A rollback that loses data also loses the states of older simulation objects. So allow such a rollback only if those simulation
@@ -90,8 +99,9 @@ export class Life {
         return (
           this.before === this.current - 1 &&
           this.before >= this.low &&
-          (reverseOf(this.#versions[this.before]) !== undefined || this.#formsChain(this.before, this.high)) &&
-          (isLossless(this.#versions[this.current - 1]) || this.#hasNoPastStates(this.before))
+          (reverseDefinitionOf(this.#versions[this.before]) !== undefined ||
+            this.#canChainSimulations(this.before, this.high)) &&
+          (hasLosslessRollback(this.#versions[this.current - 1]) || this.#hasNoPastStates(this.before))
         )
       case 'commit':
         return this.before !== undefined
@@ -103,7 +113,7 @@ export class Life {
     }
   }
 
-  take(step: LifeEvent): void {
+  apply(step: LifecycleEvent): void {
     switch (step.event) {
       case 'introduce':
         this.high++
@@ -116,11 +126,11 @@ export class Life {
         this.before = step.by === 1 ? this.current : undefined
         this.current += step.by
         this.high = Math.max(this.high, this.current)
-        this.low = this.#lowestBehind(this.low, this.current)
+        this.low = this.#findOldestServable(this.low, this.current)
         break
       case 'rollBack':
         // A peer that rolls back with a reverse transform stops serving the newer version.
-        if (reverseOf(this.#versions[this.current - 1]) !== undefined) this.high = this.before ?? this.high
+        if (reverseDefinitionOf(this.#versions[this.current - 1]) !== undefined) this.high = this.before ?? this.high
         this.current = this.before ?? this.current
         this.before = undefined
         break
@@ -138,7 +148,7 @@ export class Life {
    * Whether a peer that runs `current` can chain the simulation objects up to `served`. In a chain, a `twin` simulation object cannot
    * follow a `direct` one (§7).
    */
-  #formsChain(current: number, served: number): boolean {
+  #canChainSimulations(current: number, served: number): boolean {
     const role = served < current ? 'past' : 'future'
     const models = this.#versions.flatMap((each, i): SimulationModel[] => {
       const isBetween = i >= Math.min(current, served) && i < Math.max(current, served)
@@ -146,11 +156,11 @@ export class Life {
       return [(each.instar === 'upgrade' ? each[role]?.model : undefined) ?? 'direct']
     })
     if (role === 'past') models.reverse()
-    return models.every((model, i) => canExtendChain(model, models.slice(0, i), []))
+    return models.every((model, i) => canExtendSimulationChain(model, models.slice(0, i), []))
   }
 
   /** Whether the object can advance `by` versions in one switch. A single switch cannot include both a twin upgrade and an extension. */
-  #fitsOneSwitch(by: number): boolean {
+  #canUpgradeInOneSwitch(by: number): boolean {
     const passed = this.#versions.slice(this.current, this.current + by)
     const hasTwin = passed.some(each => each.instar === 'upgrade' && each.map !== undefined)
     return !hasTwin || passed.every((_, i) => this.#derived.get(this.current + i + 1)?.isExtension !== true)
@@ -165,9 +175,13 @@ export class Life {
    * Returns the oldest version that can still be served. After an upgrade without a past simulation object, no earlier version can be
    * served.
    */
-  #lowestBehind(low: number, current: number): number {
+  #findOldestServable(low: number, current: number): number {
     for (let version = current; version > low; version--) {
-      if (!simulates(this.#versions[version - 1], 'past') || !this.#formsChain(current, version - 1)) return version
+      if (
+        !canServeOtherVersion(this.#versions[version - 1], 'past') ||
+        !this.#canChainSimulations(current, version - 1)
+      )
+        return version
     }
     return low
   }
@@ -177,17 +191,17 @@ export class Life {
  * Returns whether a peer can serve the upgrade's other version: the old (`past`) or the new one (`future`). That requires a simulation
  * object or an unchanged contract.
  */
-function simulates(definition: Versions[number] | undefined, role: 'past' | 'future'): boolean {
+function canServeOtherVersion(definition: VersionDefinitions[number] | undefined, role: 'past' | 'future'): boolean {
   if (definition?.instar !== 'upgrade') return definition !== undefined
   return definition[role] !== undefined || definition.from === definition.to.contract
 }
 
-export function isEvent(step: Step): step is LifeEvent {
+export function isLifecycleEvent(step: HistoryStep): step is LifecycleEvent {
   return 'event' in step
 }
 
 /** Describes an event for the report. @param life the versions that are served after the event */
-export function eventWords(step: LifeEvent, life: Life): string {
+export function describeLifecycleEvent(step: LifecycleEvent, life: VersionLifecycle): string {
   switch (step.event) {
     case 'introduce':
       return `introduce ${life.high}`

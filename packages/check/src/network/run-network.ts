@@ -1,7 +1,12 @@
 import { rm } from 'node:fs/promises'
-import { CallError, dependsOnCode, messageOf, type CallErrorCode } from '@instar/core'
+import { CallError, isImplementationError, messageOf, type CallErrorCode } from '@instar/core'
 import type { Contract, StubOf } from '@instar/simulator-runtime'
-import { areSameContracts, createStub, revisionsOf, seededRandom } from '@instar/simulator-runtime/internal'
+import {
+  areSameContracts,
+  computeContractRevisions,
+  createContractStub,
+  createSeededRandom
+} from '@instar/simulator-runtime/internal'
 import {
   createTestNetwork,
   TestBrowser,
@@ -10,39 +15,45 @@ import {
   type TestNodeInit
 } from '@instar/simulator-runtime/testing'
 import { CoverageRecorder } from '../coverage/coverage-recorder.js'
-import { Flawed, type Flaw } from '../flaw.js'
-import { explained } from '../history/checked-object.js'
+import { ViolationError, type CheckViolation } from '../flaw.js'
+import { reportErrorsAsViolations } from '../history/checked-object.js'
 import type { HistoryResult } from '../history/result.js'
-import { eventWords, Life, type LifeEvent } from '../history/steps.js'
+import { describeLifecycleEvent, type LifecycleEvent, VersionLifecycle } from '../history/steps.js'
 import type { ClientCall, NetworkClient, NetworkHistory, NetworkSpecification } from '../network-specification.js'
-import { show } from '../plain-values.js'
-import { pick } from '../random.js'
-import { nameOf } from '../reference/calls.js'
-import { contractOf, haveSameTypes, reverseOf, type Lineage, type Versions } from '../versions.js'
-import { introduce, type NetworkEvent, type NetworkStep, type Scenario } from './scenario.js'
-import { restCaller, storyOf, type StoryLine } from './story.js'
+import { formatValueShort } from '../plain-values.js'
+import { pickRandom } from '../random.js'
+import { formatCheckedCall } from '../reference/calls.js'
+import {
+  contractOfVersion,
+  haveSameTypes,
+  reverseDefinitionOf,
+  type CheckedVersions,
+  type VersionDefinitions
+} from '../versions.js'
+import { introduceEvent, type NetworkEvent, type NetworkScenario, type NetworkStep } from './scenario.js'
+import { atRestCallerName, formatNetworkTranscript, type NetworkTranscriptLine } from './story.js'
 
-export interface NetworkRun {
-  readonly lineage: Lineage
+export interface NetworkHistoryRun {
+  readonly lineage: CheckedVersions
   readonly specification: NetworkSpecification
-  readonly scenario: Scenario
+  readonly scenario: NetworkScenario
   /** A folder for the nodes, which is removed at the end. */
   readonly directory: string
 }
 
-export interface NetworkResult extends Pick<HistoryResult, 'calls' | 'events' | 'coverage'> {
-  readonly failure: (Flaw & { readonly transcript: string }) | undefined
+export interface NetworkHistoryResult extends Pick<HistoryResult, 'calls' | 'events' | 'coverage'> {
+  readonly failure: (CheckViolation & { readonly transcript: string }) | undefined
   /** The scenario without the steps after a failure. */
-  readonly ran: Scenario
+  readonly ran: NetworkScenario
 }
 
 /**
  * Runs one history on a network of several nodes, and verifies the author's properties `answers` and `atRest`. It also fails if a call
  * between nodes breaks a contract (R6).
  */
-export async function runNetwork(run: NetworkRun): Promise<NetworkResult> {
+export async function runNetworkHistory(run: NetworkHistoryRun): Promise<NetworkHistoryResult> {
   try {
-    return await new Runner(run).run()
+    return await new NetworkRunner(run).run()
   } finally {
     await rm(run.directory, { recursive: true, force: true })
   }
@@ -51,36 +62,36 @@ export async function runNetwork(run: NetworkRun): Promise<NetworkResult> {
 const clientNames = ['kim', 'lou', 'max']
 const defaultRestMs = 15_000
 /** How long the check waits for queued calls to arrive before `atRest`. The outbox's retry delay is up to 30 seconds. */
-const queueSecondsMax = 60
+const queueWaitSecondsMax = 60
 
-interface Made {
+interface RecordedClientCall {
   readonly call: ClientCall & { readonly disturbed: Set<string> }
   readonly node: CheckedNode
   readonly version: number
 }
 
-class Runner {
-  readonly #run: NetworkRun
+class NetworkRunner {
+  readonly #run: NetworkHistoryRun
   readonly #coverage: CoverageRecorder
   readonly #history: NetworkHistory
   readonly #nodes = new Map<string, CheckedNode>()
   readonly #removed: Array<{ readonly node: CheckedNode; readonly atMs: number }> = []
-  readonly #made: Made[] = []
+  readonly #clientCalls: RecordedClientCall[] = []
   /** The cookies of each client at each node. */
   readonly #browsers = new Map<string, TestBrowser>()
   readonly #actions: Array<Promise<unknown>> = []
-  readonly #lines: StoryLine[] = []
+  readonly #lines: NetworkTranscriptLine[] = []
   readonly #counts = { calls: 0, events: 0 }
-  #opened: TestNetwork | undefined
-  #failure: NetworkResult['failure']
+  #openNetwork: TestNetwork | undefined
+  #failure: NetworkHistoryResult['failure']
 
-  constructor(run: NetworkRun) {
+  constructor(run: NetworkHistoryRun) {
     this.#run = run
     this.#coverage = new CoverageRecorder(run.lineage)
     this.#history = {
       clockSkewMs: Math.max(0, ...Object.values(run.scenario.clocksAheadMs)),
       calls: (contract, method) =>
-        this.#made
+        this.#clientCalls
           .filter(({ call, node, version }) => call.method === method && node.versionsWith(contract).includes(version))
           .map(({ call }) => call as never),
       lastRanMs: contract =>
@@ -91,37 +102,37 @@ class Runner {
     }
   }
 
-  async run(): Promise<NetworkResult> {
+  async run(): Promise<NetworkHistoryResult> {
     const { scenario } = this.#run
     const steps: NetworkStep[] = []
     try {
-      await explained(async () => {
+      await reportErrorsAsViolations(async () => {
         await this.#start()
         for (const step of scenario.steps) {
           steps.push(step)
           await this.#network.run(step.pauseMs)
           if (this.#failure !== undefined) return
           this.#network.reseed(step.seed)
-          if (step.kind === 'action') this.#actions.push(this.#act(step))
-          else await this.#take(step)
+          if (step.kind === 'action') this.#actions.push(this.#runAction(step))
+          else await this.#applyEvent(step)
         }
-        await this.#rest()
+        await this.#settleAndVerify()
       })
     } catch (error) {
-      if (!(error instanceof Flawed)) throw error
+      if (!(error instanceof ViolationError)) throw error
       this.#fail(error.flaw, this.#lines.at(-1))
     }
     const result = { ...this.#counts, failure: this.#failure, coverage: this.#coverage.coverage }
-    await this.#opened?.close()
+    await this.#openNetwork?.close()
     return { ...result, ran: { ...scenario, steps } }
   }
 
   get #network(): TestNetwork {
-    return this.#opened as TestNetwork
+    return this.#openNetwork as TestNetwork
   }
 
   /** The nodes that run the checked class. */
-  get #checked(): readonly CheckedNode[] {
+  get #checkedNodes(): readonly CheckedNode[] {
     return [...this.#nodes.values()].filter(node => node.versions === this.#run.lineage.versions)
   }
 
@@ -129,14 +140,14 @@ class Runner {
     const { specification, scenario, directory } = this.#run
     const names = [...specification.nodes, ...Object.keys(specification.others ?? {})]
     const nodes = Object.fromEntries(names.map(name => [name, this.#addNode(name)]))
-    this.#opened = await createTestNetwork({ nodes, directory, onCall: call => this.#onNodeCall(call) })
+    this.#openNetwork = await createTestNetwork({ nodes, directory, onCall: call => this.#onNodeCall(call) })
     this.#network.slowShare = scenario.slowShare
-    const ahead = this.#checked.filter(node => scenario.isIntroduced && node.life.allows(introduce))
+    const ahead = this.#checkedNodes.filter(node => scenario.isIntroduced && node.life.canApply(introduceEvent))
     const also = ahead.length === 0 ? '' : `, and serve version ${scenario.start + 1} too`
-    this.#note(`${specification.nodes.join(', ')} run version ${scenario.start}${also}`)
+    this.#addTranscriptLine(`${specification.nodes.join(', ')} run version ${scenario.start}${also}`)
     for (const [name, ms] of Object.entries(scenario.clocksAheadMs))
-      if (ms > 0) this.#note(`the clock of ${name} is ${ms} ms ahead`)
-    for (const node of ahead) await node.switch(introduce, this.#network)
+      if (ms > 0) this.#addTranscriptLine(`the clock of ${name} is ${ms} ms ahead`)
+    for (const node of ahead) await node.switch(introduceEvent, this.#network)
   }
 
   #addNode(name: string): TestNodeInit {
@@ -166,23 +177,23 @@ class Runner {
     }
   }
 
-  async #take(event: Exclude<NetworkEvent, { kind: 'action' }>): Promise<void> {
-    if (event.kind === 'rest') return this.#rest()
+  async #applyEvent(event: Exclude<NetworkEvent, { kind: 'action' }>): Promise<void> {
+    if (event.kind === 'rest') return this.#settleAndVerify()
     const { kind, node: name } = event
     const [network, node] = [this.#network, this.#nodes.get(name)]
     const note = (what: string, disturbed = [name]): void => {
       this.#counts.events++
-      this.#disturb(disturbed)
-      this.#note(what)
+      this.#markDisturbed(disturbed)
+      this.#addTranscriptLine(what)
     }
     if (kind === 'join') {
       note(`${name} joins with version ${this.#run.scenario.start}`, [...this.#nodes.keys()])
       return network.join(name, this.#addNode(name))
     }
     if (node === undefined) return
-    if (event.kind === 'switch' && node.isUp && node.life.allows(event.step)) {
+    if (event.kind === 'switch' && node.isUp && node.life.canApply(event.step)) {
       const switched = node.switch(event.step, network)
-      note(`${name}: ${eventWords(event.step, node.life)}`)
+      note(`${name}: ${describeLifecycleEvent(event.step, node.life)}`)
       await switched
     } else if (kind === (node.isUp ? 'crash' : 'restart')) {
       node.isUp = !node.isUp
@@ -192,8 +203,8 @@ class Runner {
       node.isConnected = !node.isConnected
       note(`${name} is ${node.isConnected ? 'connected again' : 'cut off from the other nodes'}`)
       network.setConnected(name, node.isConnected)
-    } else if (kind === 'remove' && this.#checked.length > 1) {
-      await this.#rest()
+    } else if (kind === 'remove' && this.#checkedNodes.length > 1) {
+      await this.#settleAndVerify()
       note(`${name} is removed for good`)
       this.#nodes.delete(name)
       this.#removed.push({ node, atMs: network.nowMs })
@@ -202,38 +213,38 @@ class Runner {
   }
 
   /** Ends all faults, waits for running work, and then calls `atRest`. The nodes are not upgraded, so they may still run different versions. */
-  async #rest(): Promise<void> {
+  async #settleAndVerify(): Promise<void> {
     const { specification, scenario } = this.#run
     const network = this.#network
     await network.until(Promise.all(this.#actions))
     if (this.#failure !== undefined) return
     network.slowShare = 0
-    const highest = Math.max(...this.#checked.map(({ life }) => life.high))
+    const highest = Math.max(...this.#checkedNodes.map(({ life }) => life.high))
     for (const node of this.#nodes.keys())
-      for (const kind of ['restart', 'reconnect'] as const) await this.#take({ kind, node })
-    for (const { name, life } of this.#checked)
-      while (life.high < highest && life.allows(introduce))
-        await this.#take({ kind: 'switch', node: name, step: introduce })
+      for (const kind of ['restart', 'reconnect'] as const) await this.#applyEvent({ kind, node })
+    for (const { name, life } of this.#checkedNodes)
+      while (life.high < highest && life.canApply(introduceEvent))
+        await this.#applyEvent({ kind: 'switch', node: name, step: introduceEvent })
     await this.#awaitQueues()
     await network.run(specification.restMs ?? defaultRestMs)
     // A call can wait for a version that its receiver does not serve yet. Such a network is not at rest.
     const isAtRest = await this.#awaitQueues()
-    this.#coverage.reached('atRest', isAtRest)
-    if (isAtRest) await network.until(this.#judgeRest())
+    this.#coverage.recordNetworkPart('atRest', isAtRest)
+    if (isAtRest) await network.until(this.#verifyAtRest())
     network.slowShare = scenario.slowShare
   }
 
   async #awaitQueues(): Promise<boolean> {
-    for (let i = 0; i < queueSecondsMax && this.#network.queuedCalls > 0; i++) await this.#network.run(1000)
+    for (let i = 0; i < queueWaitSecondsMax && this.#network.queuedCalls > 0; i++) await this.#network.run(1000)
     return this.#network.queuedCalls === 0
   }
 
-  async #judgeRest(): Promise<void> {
-    const line = this.#note('the network is at rest')
-    const nodes = this.#checked.map(node => ({
+  async #verifyAtRest(): Promise<void> {
+    const line = this.#addTranscriptLine('the network is at rest')
+    const nodes = this.#checkedNodes.map(node => ({
       name: node.name,
       serves: (contract: Contract) => node.versionFor(contract) !== undefined,
-      at: <C extends Contract>(contract: C) => this.#stub(node, contract, { name: restCaller, action: 0 })
+      at: <C extends Contract>(contract: C) => this.#createStub(node, contract, { name: atRestCallerName, action: 0 })
     }))
     const { atRest = () => true as const } = this.#run.specification
     const length = this.#lines.length
@@ -250,64 +261,68 @@ class Runner {
     }
   }
 
-  async #act({ name, number, seed }: Extract<NetworkStep, { kind: 'action' }>): Promise<void> {
-    const random = seededRandom(seed)
+  async #runAction({ name, number, seed }: Extract<NetworkStep, { kind: 'action' }>): Promise<void> {
+    const random = createSeededRandom(seed)
     const client: NetworkClient = {
-      name: pick(clientNames, random),
+      name: pickRandom(clientNames, random),
       action: number,
-      nodes: this.#checked.map(node => node.name),
-      pick: items => pick(items, random),
+      nodes: this.#checkedNodes.map(node => node.name),
+      pick: items => pickRandom(items, random),
       at: (contract, wanted) => {
         // Rank all nodes, so that the choice stays the same if shrinking removes the crash of another node.
-        const rank = seededRandom(random())
+        const rank = createSeededRandom(random())
         const ranked = [...this.#nodes.values()].map(node => ({ node, rank: rank() })).sort((a, b) => a.rank - b.rank)
         const found = ranked.find(
           ({ node }) => node.isUp && node.name === (wanted ?? node.name) && node.versionFor(contract) !== undefined
         )
         if (found === undefined) throw new CallError('Unreachable', { message: `no node serves ${contract.name}` })
-        return this.#stub(found.node, contract, client)
+        return this.#createStub(found.node, contract, client)
       }
     }
-    this.#coverage.reached(`the action ${name}`, false)
+    this.#coverage.recordNetworkPart(`the action ${name}`, false)
     try {
       await this.#run.specification.actions[name]?.(client)
-      this.#coverage.reached(`the action ${name}`, true)
+      this.#coverage.recordNetworkPart(`the action ${name}`, true)
     } catch (error) {
       if (!(error instanceof CallError))
         this.#fail({ kind: 'specification', text: `the action ${name} threw: ${messageOf(error)}` })
     }
   }
 
-  #stub<C extends Contract>(node: CheckedNode, contract: C, client: Pick<NetworkClient, 'name' | 'action'>): StubOf<C> {
+  #createStub<C extends Contract>(
+    node: CheckedNode,
+    contract: C,
+    client: Pick<NetworkClient, 'name' | 'action'>
+  ): StubOf<C> {
     const version = node.versionFor(contract)
     if (version === undefined)
       throw new TypeError(`${node.name} does not serve this contract of ${contract.name}. Ask serves() first`)
-    return createStub(contract, (method, args) => {
+    return createContractStub(contract, (method, args) => {
       const { nowMs: startMs, agreesOnMembers } = this.#network
-      const troubled = [...this.#nodes.values()].filter(each => !agreesOnMembers || !each.isUp || !each.isConnected)
-      const disturbed = new Set(troubled.map(each => each.name))
+      const unavailable = [...this.#nodes.values()].filter(each => !agreesOnMembers || !each.isUp || !each.isConnected)
+      const disturbed = new Set(unavailable.map(each => each.name))
       const begun = { startMs, endMs: Infinity, outcome: 'unknown', disturbed } as const
       const call = { ...begun, action: client.action, node: node.name, method, args }
       return this.#call({ node, version, call }, client.name)
     })
   }
 
-  async #call(made: Made, caller: string): Promise<unknown> {
+  async #call(made: RecordedClientCall, caller: string): Promise<unknown> {
     const { call, version } = made
-    const words = `${caller} calls ${call.node}: ${nameOf({ ...call, version })}`
-    const line = this.#note(words)
-    const end = (answer: string, ended: Pick<ClientCall, 'outcome' | 'result'>): void => {
+    const description = `${caller} calls ${call.node}: ${formatCheckedCall({ ...call, version })}`
+    const line = this.#addTranscriptLine(description)
+    const end = (response: string, ended: Pick<ClientCall, 'outcome' | 'result'>): void => {
       Object.assign(call, ended, { endMs: this.#network.nowMs })
-      line.what = `${words} = ${answer}, after ${call.endMs - call.startMs} ms`
+      line.what = `${description} = ${response}, after ${call.endMs - call.startMs} ms`
     }
     const browser = this.#browsers.get(`${caller} ${call.node}`) ?? new TestBrowser()
     this.#browsers.set(`${caller} ${call.node}`, browser)
-    this.#made.push(made)
+    this.#clientCalls.push(made)
     this.#counts.calls++
     try {
       const result = await this.#network.begin(call.node, version, call.method, call.args, caller, browser)
-      end(show(result), { outcome: 'ok', result })
-      this.#succeeded(call.node, version, call.method)
+      end(formatValueShort(result), { outcome: 'ok', result })
+      this.#recordSuccess(call.node, version, call.method)
       return structuredClone(result)
     } catch (error) {
       if (!(error instanceof CallError)) throw error
@@ -317,11 +332,11 @@ class Runner {
         this.#fail({ kind: error.code === 'InvalidInput' ? 'specification' : 'type', text: message }, line)
       throw error
     } finally {
-      this.#judgeAnswer(call, line)
+      this.#verifyClientCall(call, line)
     }
   }
 
-  #judgeAnswer(call: ClientCall, line: StoryLine): void {
+  #verifyClientCall(call: ClientCall, line: NetworkTranscriptLine): void {
     const { answers = () => true as const } = this.#run.specification
     try {
       const verdict = answers(call, this.#history)
@@ -333,46 +348,48 @@ class Runner {
 
   #onNodeCall(call: NodeCall): void {
     const { to, error } = call
-    const line = this.#note(call)
+    const line = this.#addTranscriptLine(call)
     this.#counts.calls++
-    if (error === undefined) this.#succeeded(to, call.version, call.method)
+    if (error === undefined) this.#recordSuccess(to, call.version, call.method)
     else if (isBug(error.code)) this.#fail({ kind: 'type', text: `at ${to}, ${error.detail.message}` }, line)
-    else if (error.code === 'NotYet' || error.code === 'Retired') this.#disturb([to])
+    else if (error.code === 'NotYet' || error.code === 'Retired') this.#markDisturbed([to])
   }
 
-  #succeeded(node: string, version: number, method: string): void {
-    if (this.#nodes.get(node)?.versions === this.#run.lineage.versions) this.#coverage.ranInNetwork({ version, method })
+  #recordSuccess(node: string, version: number, method: string): void {
+    if (this.#nodes.get(node)?.versions === this.#run.lineage.versions)
+      this.#coverage.recordNetworkCall({ version, method })
   }
 
-  #disturb(names: readonly string[]): void {
-    for (const { call } of this.#made) if (call.endMs === Infinity) for (const name of names) call.disturbed.add(name)
+  #markDisturbed(names: readonly string[]): void {
+    for (const { call } of this.#clientCalls)
+      if (call.endMs === Infinity) for (const name of names) call.disturbed.add(name)
   }
 
-  #note(what: StoryLine['what']): StoryLine {
+  #addTranscriptLine(what: NetworkTranscriptLine['what']): NetworkTranscriptLine {
     const line = { atMs: this.#network.nowMs, what }
     this.#lines.push(line)
     return line
   }
 
   /** Records the first violation, with the transcript up to this moment. */
-  #fail(flaw: Flaw, line?: StoryLine): void {
-    this.#failure ??= { ...flaw, transcript: storyOf(this.#lines, line, flaw) }
+  #fail(violation: CheckViolation, line?: NetworkTranscriptLine): void {
+    this.#failure ??= { ...violation, transcript: formatNetworkTranscript(this.#lines, line, violation) }
   }
 }
 
 /** Whether an error code indicates a bug in the checked code, which no network fault can explain. */
 function isBug(code: CallErrorCode): boolean {
-  return code === 'TooManyHops' || (dependsOnCode(code) && code !== 'Disallowed')
+  return code === 'TooManyHops' || (isImplementationError(code) && code !== 'Disallowed')
 }
 
 /** The check's record of one node: its versions, and whether it is up and connected. */
 class CheckedNode {
-  readonly life: Life
+  readonly life: VersionLifecycle
   isUp = true
   isConnected = true
   /** For each version, the time at which the node stopped running it. */
-  readonly #leftMs = new Map<number, number>()
-  readonly #found = new Map<Contract, readonly number[]>()
+  readonly #stoppedAtMs = new Map<number, number>()
+  readonly #versionsByContract = new Map<Contract, readonly number[]>()
 
   /**
    * @param known maps contracts to their versions, where these are known. Other contracts are recognized by their methods, because each
@@ -380,11 +397,11 @@ class CheckedNode {
    */
   constructor(
     readonly name: string,
-    readonly versions: Versions,
+    readonly versions: VersionDefinitions,
     start: number,
     readonly known: ReadonlyMap<Contract, number> = new Map()
   ) {
-    this.life = new Life({ versions }, start)
+    this.life = new VersionLifecycle({ versions }, start)
   }
 
   /** Returns the newest served version that has the given contract. */
@@ -393,40 +410,40 @@ class CheckedNode {
   }
 
   versionsWith(contract: Contract): readonly number[] {
-    const found = this.#found.get(contract) ?? this.#search(contract)
-    this.#found.set(contract, found)
+    const found = this.#versionsByContract.get(contract) ?? this.#findVersions(contract)
+    this.#versionsByContract.set(contract, found)
     return found
   }
 
   lastRanMs(contract: Contract, nowMs: number): number {
     const timeOf = (version: number) =>
-      version === this.life.current ? nowMs : (this.#leftMs.get(version) ?? -Infinity)
+      version === this.life.current ? nowMs : (this.#stoppedAtMs.get(version) ?? -Infinity)
     return Math.max(...this.versionsWith(contract).map(timeOf))
   }
 
   /** Applies an event, such as an upgrade, that `life` allows. `life` is updated synchronously, before the returned promise settles. */
-  switch(step: LifeEvent, network: TestNetwork): Promise<void> {
+  switch(step: LifecycleEvent, network: TestNetwork): Promise<void> {
     const { life } = this
     const { low, current } = life
-    this.#leftMs.set(current, network.nowMs)
-    life.take(step)
+    this.#stoppedAtMs.set(current, network.nowMs)
+    life.apply(step)
     return network.change(this.name, async object => {
       if (life.low > low) await object.retire(life.low - 1)
       if (step.event === 'introduce') return object.introduce(life.high)
       if (step.event === 'upgrade') return object.upgrade(life.current)
       if (step.event === 'commit') return object.commit()
-      return object.rollBack(life.current, reverseOf(this.versions[current - 1]) && 'transform')
+      return object.rollBack(life.current, reverseDefinitionOf(this.versions[current - 1]) && 'transform')
     })
   }
 
-  #search(contract: Contract): readonly number[] {
-    const revisions = revisionsOf(this.versions)
+  #findVersions(contract: Contract): readonly number[] {
+    const revisions = computeContractRevisions(this.versions)
     const all = revisions.map((_, i) => i + 1)
-    const exact = this.known.get(contract) ?? all.find(version => contractOf(this, version) === contract)
+    const exact = this.known.get(contract) ?? all.find(version => contractOfVersion(this, version) === contract)
     if (exact !== undefined) return all.filter(version => revisions[version - 1] === revisions[exact - 1])
-    const alike = all.filter(version => areSameContracts(contractOf(this, version), contract))
+    const alike = all.filter(version => areSameContracts(contractOfVersion(this, version), contract))
     // Prefer the versions whose types match too, because the versions before and after a derived upgrade often have the same methods.
-    const same = alike.filter(version => haveSameTypes(contractOf(this, version), contract))
+    const same = alike.filter(version => haveSameTypes(contractOfVersion(this, version), contract))
     return same.length > 0 ? same : alike
   }
 }

@@ -1,12 +1,12 @@
-import { Life, type LifeEvent } from '../history/steps.js'
-import { newcomer, type NetworkSpecification } from '../network-specification.js'
-import { between, pick, pickWeighted, type Random } from '../random.js'
-import type { Versions } from '../versions.js'
+import { type LifecycleEvent, VersionLifecycle } from '../history/steps.js'
+import { joiningNodeName, type NetworkSpecification } from '../network-specification.js'
+import { pickRandom, pickRandomInteger, pickWeighted, type Random } from '../random.js'
+import type { VersionDefinitions } from '../versions.js'
 
 /** An event in a test network, such as a client's action or a crash. A run skips an event that is impossible when it is due. */
 export type NetworkEvent =
   | { readonly kind: 'action'; readonly name: string; readonly number: number }
-  | { readonly kind: 'switch'; readonly node: string; readonly step: LifeEvent }
+  | { readonly kind: 'switch'; readonly node: string; readonly step: LifecycleEvent }
   | { readonly kind: 'crash' | 'restart' | 'disconnect' | 'reconnect' | 'join' | 'remove'; readonly node: string }
   | { readonly kind: 'rest' }
 
@@ -14,7 +14,7 @@ export type NetworkEvent =
 export type NetworkStep = NetworkEvent & { readonly pauseMs: number; readonly seed: number }
 
 /** The planned steps of one history with several nodes. After the last step, the check ends all faults and calls `atRest`. */
-export interface Scenario {
+export interface NetworkScenario {
   /** The version with which the nodes of the checked class begin. */
   readonly start: number
   /** Whether the nodes of the checked class also serve the next version from the start. */
@@ -28,63 +28,76 @@ export interface Scenario {
  * The sets of pauses between steps, of which each history uses one. They produce simultaneous calls, calls in quick succession, or calls
  * between which timers fire.
  */
-const paces = [
+const pausePatternsMs = [
   [0, 0, 0, 0, 3, 20],
   [0, 2, 10, 25, 50, 200],
   [0, 5, 30, 30, 300, 2000, 6000]
 ]
 
 /** Generates a scenario. Each one leaves out some actions and faults, so that the remaining ones interact more often (swarm testing). */
-export function generateScenario(versions: Versions, network: NetworkSpecification, random: Random): Scenario {
+export function generateScenario(
+  versions: VersionDefinitions,
+  network: NetworkSpecification,
+  random: Random
+): NetworkScenario {
   const previous = Math.max(versions.length - 1, 1)
-  const start = pick([1, previous, previous, versions.length], random)
+  const start = pickRandom([1, previous, previous, versions.length], random)
   const isIntroduced = random() < 0.6
-  const lives = new Map(network.nodes.map(name => [name, new Life({ versions }, start)]))
-  for (const life of lives.values()) if (isIntroduced && life.allows(introduce)) life.take(introduce)
-  for (const [name, versions] of Object.entries(network.others ?? {})) lives.set(name, new Life({ versions }))
+  const lives = new Map(network.nodes.map(name => [name, new VersionLifecycle({ versions }, start)]))
+  for (const life of lives.values()) if (isIntroduced && life.canApply(introduceEvent)) life.apply(introduceEvent)
+  for (const [name, versions] of Object.entries(network.others ?? {}))
+    lives.set(name, new VersionLifecycle({ versions }))
   const skewMs = random() < 0.3 ? (network.clockSkewMs ?? 0) : 0
-  const clocksAheadMs = Object.fromEntries([...lives.keys()].map(name => [name, pick([0, skewMs], random)]))
-  const pauses = pick(paces, random)
-  const events = generateEvents(network, lives, () => new Life({ versions }, start), random)
-  const steps = events.map(event => ({ ...event, pauseMs: pick(pauses, random), seed: random() }))
-  return { start, isIntroduced, slowShare: pick([0, 0.1, 0.3, 0.5], random), clocksAheadMs, steps }
+  const clocksAheadMs = Object.fromEntries([...lives.keys()].map(name => [name, pickRandom([0, skewMs], random)]))
+  const pauses = pickRandom(pausePatternsMs, random)
+  const events = generateEvents(network, lives, () => new VersionLifecycle({ versions }, start), random)
+  const steps = events.map(event => ({ ...event, pauseMs: pickRandom(pauses, random), seed: random() }))
+  return { start, isIntroduced, slowShare: pickRandom([0, 0.1, 0.3, 0.5], random), clocksAheadMs, steps }
 }
 
-export const introduce: LifeEvent = { event: 'introduce' }
-const upgrade: LifeEvent = { event: 'upgrade', by: 1 }
-const switches: readonly LifeEvent[] = [introduce, upgrade, upgrade, { event: 'rollBack' }, { event: 'commit' }]
+export const introduceEvent: LifecycleEvent = { event: 'introduce' }
+const upgradeEvent: LifecycleEvent = { event: 'upgrade', by: 1 }
+const switchEvents: readonly LifecycleEvent[] = [
+  introduceEvent,
+  upgradeEvent,
+  upgradeEvent,
+  { event: 'rollBack' },
+  { event: 'commit' }
+]
 
 function generateEvents(
   network: NetworkSpecification,
-  lives: Map<string, Life>,
-  createLife: () => Life,
+  lives: Map<string, VersionLifecycle>,
+  createLife: () => VersionLifecycle,
   random: Random
 ): readonly NetworkEvent[] {
   const isAllowed = (kind: string): boolean => !(network.without ?? []).some(each => each === kind)
   const all = Object.keys(network.actions)
-  const actions = [pick(all, random), ...all.filter(() => random() < 0.7)]
+  const actions = [pickRandom(all, random), ...all.filter(() => random() < 0.7)]
   const faults = (['crash', 'disconnect'] as const).filter(isAllowed)
-  const [faultWeight, switchWeight] = [faults.length * pick([0, 0.5, 1.5], random), pick([1, 4], random)]
+  const [faultWeight, switchWeight] = [faults.length * pickRandom([0, 0.5, 1.5], random), pickRandom([1, 4], random)]
   const events: NetworkEvent[] = []
   const recoveries: NetworkEvent[] = []
 
-  const act = (): unknown => events.push({ kind: 'action', name: pick(actions, random), number: events.length + 1 })
-  const recover = (): unknown => events.push(...recoveries.splice(between(0, recoveries.length - 1, random), 1))
+  const act = (): unknown =>
+    events.push({ kind: 'action', name: pickRandom(actions, random), number: events.length + 1 })
+  const recover = (): unknown =>
+    events.push(...recoveries.splice(pickRandomInteger(0, recoveries.length - 1, random), 1))
   const fail = (): void => {
-    const [kind, node] = [pick(faults, random), pick([...lives.keys()], random)]
+    const [kind, node] = [pickRandom(faults, random), pickRandom([...lives.keys()], random)]
     events.push({ kind, node })
     recoveries.push({ kind: kind === 'crash' ? 'restart' : 'reconnect', node })
   }
   const switchNode = (): void => {
-    const [node, life] = pick([...lives], random)
-    const possible = switches.filter(step => isAllowed(step.event) && life.allows(step))
+    const [node, life] = pickRandom([...lives], random)
+    const possible = switchEvents.filter(step => isAllowed(step.event) && life.canApply(step))
     if (possible.length === 0) return
-    const step = pick(possible, random)
-    life.take(step)
+    const step = pickRandom(possible, random)
+    life.apply(step)
     events.push({ kind: 'switch', node, step })
   }
-  const addSome = (): void => {
-    for (let left = between(4, 25, random); left > 0; left--) {
+  const addRandomEvents = (): void => {
+    for (let left = pickRandomInteger(4, 25, random); left > 0; left--) {
       const failing = recoveries.length < 2 ? faultWeight : 0
       pickWeighted(
         [
@@ -98,30 +111,30 @@ function generateEvents(
     }
   }
 
-  addSome()
-  const middle = pick(['join', 'join', 'remove', 'rest', 'rollOut', 'nothing'].filter(isAllowed), random)
+  addRandomEvents()
+  const middle = pickRandom(['join', 'join', 'remove', 'rest', 'rollOut', 'nothing'].filter(isAllowed), random)
   if (middle === 'join') {
-    events.push({ kind: 'join', node: newcomer })
-    lives.set(newcomer, createLife())
+    events.push({ kind: 'join', node: joiningNodeName })
+    lives.set(joiningNodeName, createLife())
   }
-  if (middle === 'remove') events.push({ kind: 'remove', node: pick(network.nodes, random) })
+  if (middle === 'remove') events.push({ kind: 'remove', node: pickRandom(network.nodes, random) })
   if (middle === 'rest') events.push({ kind: 'rest' })
   for (const [node, life] of middle === 'rollOut' ? lives : []) {
-    if (!life.allows(upgrade)) continue
-    life.take(upgrade)
-    events.push({ kind: 'switch', node, step: upgrade })
+    if (!life.canApply(upgradeEvent)) continue
+    life.apply(upgradeEvent)
+    events.push({ kind: 'switch', node, step: upgradeEvent })
   }
-  addSome()
+  addRandomEvents()
   return events
 }
 
 /** Simplifies a failed scenario. @param fails runs a variant, and returns the steps that ran if it fails in the same way */
 export async function shrinkScenario(
-  failed: Scenario,
-  fails: (scenario: Scenario) => Promise<Scenario | undefined>
+  failed: NetworkScenario,
+  fails: (scenario: NetworkScenario) => Promise<NetworkScenario | undefined>
 ): Promise<void> {
   let scenario = failed
-  const attempt = async (change: Partial<Scenario>): Promise<boolean> => {
+  const attempt = async (change: Partial<NetworkScenario>): Promise<boolean> => {
     const simpler = await fails({ ...scenario, ...change })
     scenario = simpler ?? scenario
     return simpler !== undefined

@@ -1,45 +1,49 @@
-import { areEqual, show, showDifference, showWhole } from '../plain-values.js'
-import { isError, needsPeer, type Answer } from './reference-object.js'
+import { areEqualValues, formatValueDifference, formatValueInFull, formatValueShort } from '../plain-values.js'
+import { isErrorResponse, isNoPeersFailure, type CallResponse } from './reference-object.js'
 
-export interface Call {
+export interface CheckedCall {
   readonly version: number
   readonly method: string
   readonly args: readonly unknown[]
 }
 
-export function nameOf({ version, method, args }: Call): string {
-  return `v${version}.${method}(${args.map(show).join(', ')})`
+export function formatCheckedCall({ version, method, args }: CheckedCall): string {
+  return `v${version}.${method}(${args.map(formatValueShort).join(', ')})`
 }
 
-const keys = new WeakMap<Call, string>()
+const keys = new WeakMap<CheckedCall, string>()
 
 /** Returns the same text for equal calls, and different texts for different calls. */
-export function keyOf(call: Call): string {
-  const key = keys.get(call) ?? `${call.version} ${call.method} ${showWhole(call.args)}`
+export function toCheckedCallKey(call: CheckedCall): string {
+  const key = keys.get(call) ?? `${call.version} ${call.method} ${formatValueInFull(call.args)}`
   keys.set(call, key)
   return key
 }
 
-export function callWords(call: Call, answer: Answer): string {
-  return `${nameOf(call)} = ${showAnswer(answer)}`
+export function formatCallAndResponse(call: CheckedCall, response: CallResponse): string {
+  return `${formatCheckedCall(call)} = ${formatCallResponse(response)}`
 }
 
-export function showAnswer(answer: Answer): string {
-  return isError(answer) ? `${answer.code} (${answer.message})` : show(answer.value)
+export function formatCallResponse(response: CallResponse): string {
+  return isErrorResponse(response) ? `${response.code} (${response.message})` : formatValueShort(response.value)
 }
 
 /** Formats two different responses so that the difference is visible. */
-export function showAnswers(expected: Answer, actual: Answer): { readonly expected: string; readonly actual: string } {
-  if (isError(expected) || isError(actual)) return { expected: showAnswer(expected), actual: showAnswer(actual) }
-  return showDifference(expected.value, actual.value)
+export function formatResponseDifference(
+  expected: CallResponse,
+  actual: CallResponse
+): { readonly expected: string; readonly actual: string } {
+  if (isErrorResponse(expected) || isErrorResponse(actual))
+    return { expected: formatCallResponse(expected), actual: formatCallResponse(actual) }
+  return formatValueDifference(expected.value, actual.value)
 }
 
 /**
  * Compares two responses. Errors are equal if their codes are equal. If a call failed because it needs another peer, its real response is
  * unknown, so it matches any response.
  */
-export function sameAnswer(a: Answer, b: Answer): boolean {
-  if (needsPeer(a) || needsPeer(b)) return true
-  if (isError(a) || isError(b)) return isError(a) && isError(b) && a.code === b.code
-  return areEqual(a.value, b.value)
+export function areSameResponses(a: CallResponse, b: CallResponse): boolean {
+  if (isNoPeersFailure(a) || isNoPeersFailure(b)) return true
+  if (isErrorResponse(a) || isErrorResponse(b)) return isErrorResponse(a) && isErrorResponse(b) && a.code === b.code
+  return areEqualValues(a.value, b.value)
 }

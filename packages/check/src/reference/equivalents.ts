@@ -1,36 +1,36 @@
-import { flawed } from '../flaw.js'
-import { areEqual, show, showDifference } from '../plain-values.js'
-import type { Executed } from './link.js'
-import { isError, type ReferenceObject, type RequestMoment } from './reference-object.js'
+import { createViolationError } from '../flaw.js'
+import { areEqualValues, formatValueDifference, formatValueShort } from '../plain-values.js'
+import type { ExecutedCommand } from './link.js'
+import { isErrorResponse, type ReferenceObject, type RequestConditions } from './reference-object.js'
 import type { MemoryState } from './memory-state.js'
 
 /** A call at one version that reproduces the effect of a call at a different version. */
-export type Equivalent = Pick<Executed, 'method' | 'args' | 'result'>
+export type TranslatedCall = Pick<ExecutedCommand, 'method' | 'args' | 'result'>
 
-export type EquivalentSource = (target: EquivalentTarget) => readonly Equivalent[]
+export type SampleCallSource = (target: EquivalentCallSearch) => readonly TranslatedCall[]
 
 /**
  * Searches for calls at this version that reproduce a change made at another version. Shadow methods (`$m`) normally supply these calls,
  * but a `direct` simulation object has no shadow methods. The search tries making no call, the original call, and some sample calls. If
  * none fits, it returns `undefined`, and the responses of later versions cannot be predicted.
  */
-export async function equivalentOf(
-  target: EquivalentTarget,
-  samples: EquivalentSource
-): Promise<readonly Executed[] | undefined> {
-  if (areEqual(await target.reads(target.object.state), target.value)) return []
+export async function findEquivalentCalls(
+  target: EquivalentCallSearch,
+  samples: SampleCallSource
+): Promise<readonly ExecutedCommand[] | undefined> {
+  if (areEqualValues(await target.reads(target.object.state), target.value)) return []
   const methods = target.object.contract.methods
   const same = target.origin.filter(({ method }) => methods[method]?.kind === 'command')
   for (const calls of [same, ...[...same, ...samples(target)].map(each => [each])]) {
-    const executed = await runAll(target.object, calls, target.moment)
+    const executed = await runCallsOnCopy(target.object, calls, target.moment)
     const last = executed?.at(-1)
-    if (last !== undefined && areEqual(await target.reads(last.after), target.value)) return executed
+    if (last !== undefined && areEqualValues(await target.reads(last.after), target.value)) return executed
   }
   return undefined
 }
 
 /** Returns the validated arguments, as the method gets them. */
-export async function validated(
+export async function toValidatedArguments(
   object: ReferenceObject,
   method: string,
   args: readonly unknown[]
@@ -40,22 +40,22 @@ export async function validated(
 }
 
 /** Runs calls on a copy of an object, sequentially. Returns `undefined` if one of them fails. */
-export async function runAll(
+export async function runCallsOnCopy(
   from: ReferenceObject,
-  calls: readonly Equivalent[],
-  moment: RequestMoment
-): Promise<readonly Executed[] | undefined> {
+  calls: readonly TranslatedCall[],
+  moment: RequestConditions
+): Promise<readonly ExecutedCommand[] | undefined> {
   const object = from.copy()
-  const executed: Executed[] = []
+  const executed: ExecutedCommand[] = []
   for (const { method, args } of calls) {
     const before = object.state.copy()
-    const answer = await object.call(method, args, moment)
-    if (isError(answer)) return undefined
+    const response = await object.call(method, args, moment)
+    if (isErrorResponse(response)) return undefined
     executed.push({
       method,
-      args: await validated(object, method, args),
+      args: await toValidatedArguments(object, method, args),
       givenArgs: args,
-      result: answer.value,
+      result: response.value,
       before,
       after: object.state.copy(),
       moment
@@ -64,46 +64,55 @@ export async function runAll(
   return executed
 }
 
-export interface EquivalentTarget {
+export interface EquivalentCallSearch {
   readonly object: ReferenceObject
   readonly value: unknown
   readonly reads: (state: MemoryState) => Promise<unknown>
-  readonly moment: RequestMoment
+  readonly moment: RequestConditions
   /** The calls at the other version that caused the change. */
-  readonly origin: readonly Executed[]
+  readonly origin: readonly ExecutedCommand[]
 }
 
 /** Checks the calls that a real shadow method (`$m`) returned (§7). They must have the effect that the specification requires. */
-export async function assertEquivalent(
-  executed: readonly Executed[] | undefined,
-  calls: readonly Equivalent[],
-  target: EquivalentTarget,
+export async function assertCallsHaveSpecifiedEffect(
+  executed: readonly ExecutedCommand[] | undefined,
+  calls: readonly TranslatedCall[],
+  target: EquivalentCallSearch,
   version: number
 ): Promise<void> {
-  const what = `the code translates ${showCalls(target.origin)} to ${showCalls(calls) || 'no call'} at version ${version}`
-  if (executed === undefined) throw flawed('shadow', `${what}, but these calls fail`, { expected: show(target.value) })
+  const what = `the code translates ${formatCallList(target.origin)} to ${formatCallList(calls) || 'no call'} at version ${version}`
+  if (executed === undefined)
+    throw createViolationError('shadow', `${what}, but these calls fail`, { expected: formatValueShort(target.value) })
   const actual = await target.reads(executed.at(-1)?.after ?? target.object.state)
-  if (!areEqual(actual, target.value)) {
-    throw flawed('shadow', `${what}, but the specified shadow has another effect`, showDifference(target.value, actual))
+  if (!areEqualValues(actual, target.value)) {
+    throw createViolationError(
+      'shadow',
+      `${what}, but the specified shadow has another effect`,
+      formatValueDifference(target.value, actual)
+    )
   }
-  assertResults(calls, executed, what)
+  assertShadowResultsMatch(calls, executed, what)
 }
 
 /**
  * Checks that the results that a shadow method (`$m`) has declared for its calls equal their actual results.
  * @param what describes the calls for the message
  */
-export function assertResults(calls: readonly Equivalent[], executed: readonly Executed[], what: string): void {
+export function assertShadowResultsMatch(
+  calls: readonly TranslatedCall[],
+  executed: readonly ExecutedCommand[],
+  what: string
+): void {
   for (const [i, { result, method }] of calls.entries()) {
     const real = executed[i]?.result
-    if (areEqual(result, real)) continue
-    throw flawed('shadow', `${what}, but ${method} returns another result`, {
-      expected: show(real),
-      actual: show(result)
+    if (areEqualValues(result, real)) continue
+    throw createViolationError('shadow', `${what}, but ${method} returns another result`, {
+      expected: formatValueShort(real),
+      actual: formatValueShort(result)
     })
   }
 }
 
-export function showCalls(calls: readonly Equivalent[]): string {
-  return calls.map(({ method, args }) => `${method}(${args.map(show).join(', ')})`).join('; ')
+export function formatCallList(calls: readonly TranslatedCall[]): string {
+  return calls.map(({ method, args }) => `${method}(${args.map(formatValueShort).join(', ')})`).join('; ')
 }

@@ -1,27 +1,27 @@
 import {
-  type Access,
-  entriesOf,
-  Layer,
-  toBytes,
   type ByteKey,
-  View,
-  decodedValue,
-  pathOf
+  byteKeyToBuffer,
+  mergeLayerEntries,
+  PrefixedStateView,
+  splitSublevelKey,
+  type StateAccess,
+  toDecodedStateValue,
+  WriteLayer
 } from '@instar/simulator-runtime/internal'
 import type { ReadOnlyStateView, StateView } from '@instar/simulator-runtime'
-import { show } from '../plain-values.js'
+import { formatValueShort } from '../plain-values.js'
 
 /** The prefix of every key. It mimics the key layout of a real database. */
 const prefix = '!state!'
 const asBytes = { keyEncoding: 'buffer', valueEncoding: 'buffer' } as const
 
 /** The entries of one state, as they are stored. A key begins with the names of its sublevels. */
-export type Entries = ReadonlyMap<ByteKey, Buffer>
+export type StoredEntries = ReadonlyMap<ByteKey, Buffer>
 
 export class MemoryState {
-  #committed = new Layer()
+  #committed = new WriteLayer()
 
-  static async of(view: ReadOnlyStateView): Promise<MemoryState> {
+  static async fromView(view: ReadOnlyStateView): Promise<MemoryState> {
     const copy = new MemoryState()
     const entries = await view.iterator<Buffer, Buffer>(asBytes).all()
     await copy.change(async state => {
@@ -30,18 +30,18 @@ export class MemoryState {
     return copy
   }
 
-  static fromEntries(entries: Entries): MemoryState {
+  static fromEntries(entries: StoredEntries): MemoryState {
     const state = new MemoryState()
     for (const [key, value] of entries) state.#committed.entries.set(prefix + key, value)
     return state
   }
 
-  entries(): Entries {
+  entries(): StoredEntries {
     return new Map([...this.#committed.entries].map(([key, value]) => [key.slice(prefix.length), value as Buffer]))
   }
 
   async writeTo(state: StateView): Promise<void> {
-    for (const [key, value] of this.entries()) await state.put(toBytes(key), value, asBytes)
+    for (const [key, value] of this.entries()) await state.put(byteKeyToBuffer(key), value, asBytes)
   }
 
   equals(other: MemoryState): boolean {
@@ -59,7 +59,7 @@ export class MemoryState {
 
   copy(): MemoryState {
     const copy = new MemoryState()
-    copy.#committed.absorb(this.#committed)
+    copy.#committed.merge(this.#committed)
     return copy
   }
 
@@ -69,15 +69,17 @@ export class MemoryState {
 
   /** Runs `use` on a copy of the state, and keeps the changes if `use` succeeds. If `use` throws, the state stays unchanged. */
   async change<T>(use: (state: StateView) => T | Promise<T>, onWrite?: (key: ByteKey) => void): Promise<T> {
-    const written = new Layer()
-    const result = await use(new View(accessTo([this.#committed, written], written, onWrite), prefix))
-    this.#committed.absorb(written)
+    const written = new WriteLayer()
+    const result = await use(
+      new PrefixedStateView(createLayerAccess([this.#committed, written], written, onWrite), prefix)
+    )
+    this.#committed.merge(written)
     for (const [key, value] of written.entries) if (value === null) this.#committed.entries.delete(key)
     return result
   }
 
   view(): StateView {
-    return new View(accessTo([this.#committed]), prefix)
+    return new PrefixedStateView(createLayerAccess([this.#committed]), prefix)
   }
 
   /** Returns all entries as text, in the order of their keys. Equal states give equal text. */
@@ -87,7 +89,11 @@ export class MemoryState {
   }
 }
 
-function accessTo(layers: readonly Layer[], written?: Layer, onWrite?: (key: ByteKey) => void): Access {
+function createLayerAccess(
+  layers: readonly WriteLayer[],
+  written?: WriteLayer,
+  onWrite?: (key: ByteKey) => void
+): StateAccess {
   return {
     read: key => layers.findLast(layer => layer.entries.has(key))?.get(key) ?? undefined,
     write(key, value) {
@@ -96,7 +102,9 @@ function accessTo(layers: readonly Layer[], written?: Layer, onWrite?: (key: Byt
       written.entries.set(key, value)
     },
     entries(range, reverse, limit) {
-      const found = entriesOf(layers, range, reverse).filter((each): each is [string, Buffer] => each[1] !== null)
+      const found = mergeLayerEntries(layers, range, reverse).filter(
+        (each): each is [string, Buffer] => each[1] !== null
+      )
       const left = (limit < 0 ? found : found.slice(0, limit)).reverse()
       return {
         next: async count => left.splice(-count).reverse(),
@@ -110,20 +118,20 @@ function accessTo(layers: readonly Layer[], written?: Layer, onWrite?: (key: Byt
 }
 
 /** Decodes a value as JSON, the default encoding. Returns the raw bytes if the class uses another encoding. */
-export function valueOf(bytes: Buffer): unknown {
+export function toStoredValue(bytes: Buffer): unknown {
   try {
-    return decodedValue(bytes)
+    return toDecodedStateValue(bytes)
   } catch {
     return bytes
   }
 }
 
 /** Formats a key together with the names of its sublevels, such as `rooms/a`. */
-export function nameOfKey(key: ByteKey): string {
-  const { names, rest } = pathOf(key)
-  return [...names, toBytes(rest).toString('utf8')].join('/')
+export function formatEntryKey(key: ByteKey): string {
+  const { names, rest } = splitSublevelKey(key)
+  return [...names, byteKeyToBuffer(rest).toString('utf8')].join('/')
 }
 
-export function showEntries(entries: Entries): string {
-  return show(new Map([...entries].map(([key, value]) => [nameOfKey(key), valueOf(value)])))
+export function formatStoredEntries(entries: StoredEntries): string {
+  return formatValueShort(new Map([...entries].map(([key, value]) => [formatEntryKey(key), toStoredValue(value)])))
 }

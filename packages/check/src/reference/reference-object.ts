@@ -2,55 +2,55 @@ import { CallError } from '@instar/core'
 import { decodeValue, encodeValue } from '@instar/simulator-runtime/codec'
 import type { Contract, ObjectContext, StateView } from '@instar/simulator-runtime'
 import {
-  type FacadeCode,
-  encodeMembers,
-  ignorable,
-  MemberList,
-  peerCallFailed,
+  allowUnawaited,
+  assertDeclaresHeaders,
+  authorErrorToCallError,
   type ClassMembers,
-  standInId,
-  outOfContract,
-  toCallError,
+  ConfigResolver,
+  createContractStub,
+  createOutOfContractError,
+  encodeMembers,
+  type FacadeCode,
+  MembershipSnapshot,
+  normaliseHeaderName,
+  placeholderPeerId,
   RandomStream,
-  toTestSeed,
-  validate,
-  Configs,
-  assertUsesHeaders,
   StagedHeaders,
-  toHeaderName,
-  createStub
+  toTestSeed,
+  validateWithSchema,
+  wrapPeerCallError
 } from '@instar/simulator-runtime/internal'
 import type { TestBrowser } from '@instar/simulator-runtime/testing'
 import type { CheckedClass } from '../versions.js'
 import { MemoryState } from './memory-state.js'
 
-const noPeers = 'a history of one node reaches no peer'
+const noPeersMessage = 'a history of one node reaches no peer'
 
 /** Creates the error with which every call to another peer fails in a single-node history. */
-export function peerUnreachable(): CallError {
-  return new CallError('Unreachable', { message: noPeers })
+export function createNoPeersError(): CallError {
+  return new CallError('Unreachable', { message: noPeersMessage })
 }
 
 /** Whether a call has failed because it calls another peer. Only a history with several nodes can verify such a call. */
-export function needsPeer(answer: Answer): boolean {
-  return isError(answer) && answer.code === 'Failed' && answer.message.includes(noPeers)
+export function isNoPeersFailure(response: CallResponse): boolean {
+  return isErrorResponse(response) && response.code === 'Failed' && response.message.includes(noPeersMessage)
 }
 
 /** Returns the members that `ctx.members` lists in a single-node history. */
-export function membersOf({ members }: CheckedClass): readonly ClassMembers[] {
+export function listSingleNodeMembers({ members }: CheckedClass): readonly ClassMembers[] {
   return [{ names: 'any', members: members.map(id => ({ id, labels: {}, groups: [], isReachable: true })) }]
 }
 
-const memberLists = new WeakMap<CheckedClass, MemberList>()
+const memberLists = new WeakMap<CheckedClass, MembershipSnapshot>()
 
-function memberListOf(definition: CheckedClass): MemberList {
-  const list = memberLists.get(definition) ?? new MemberList(encodeMembers(membersOf(definition)))
+function memberListOf(definition: CheckedClass): MembershipSnapshot {
+  const list = memberLists.get(definition) ?? new MembershipSnapshot(encodeMembers(listSingleNodeMembers(definition)))
   memberLists.set(definition, list)
   return list
 }
 
 /** The time, the random seed and the caller of a request. Every version that handles the request sees the same values. */
-export interface RequestMoment {
+export interface RequestConditions {
   readonly now: number
   readonly seed: number
   readonly caller: string
@@ -58,13 +58,15 @@ export interface RequestMoment {
   readonly headers?: Readonly<Record<string, string>> | undefined
 }
 
-export type Answer = { readonly value: unknown } | { readonly code: string; readonly message: string }
+export type CallResponse = { readonly value: unknown } | { readonly code: string; readonly message: string }
 
-export function isError(answer: Answer): answer is { readonly code: string; readonly message: string } {
-  return 'code' in answer
+export function isErrorResponse(
+  response: CallResponse
+): response is { readonly code: string; readonly message: string } {
+  return 'code' in response
 }
 
-export async function answerOf(call: Promise<unknown>): Promise<Answer> {
+export async function captureCallResponse(call: Promise<unknown>): Promise<CallResponse> {
   try {
     return { value: await call }
   } catch (error) {
@@ -112,45 +114,55 @@ export class ReferenceObject {
     return new ReferenceObject(this.#definition, this.#facade.revision, this.#state.copy())
   }
 
-  become(state: MemoryState): void {
+  setState(state: MemoryState): void {
     this.#state = state
   }
 
   /** Runs a call. A failed call changes nothing, and a query cannot write. If the call succeeds, `browser` receives the response headers. */
-  call(method: string, args: readonly unknown[], moment: RequestMoment, browser?: TestBrowser): Promise<Answer> {
-    return answerOf(this.#call(method, args, moment, browser))
+  call(
+    method: string,
+    args: readonly unknown[],
+    moment: RequestConditions,
+    browser?: TestBrowser
+  ): Promise<CallResponse> {
+    return captureCallResponse(this.#call(method, args, moment, browser))
   }
 
-  async #call(name: string, args: readonly unknown[], moment: RequestMoment, browser?: TestBrowser): Promise<unknown> {
+  async #call(
+    name: string,
+    args: readonly unknown[],
+    moment: RequestConditions,
+    browser?: TestBrowser
+  ): Promise<unknown> {
     const method = this.#definition.contract.methods[name]
     if (method === undefined) throw new CallError('UnknownMethod', { message: `there is no method ${name}` })
-    const valid = await validate<readonly unknown[]>(
+    const valid = await validateWithSchema<readonly unknown[]>(
       method.input['~standard'],
       args,
-      flaw => new CallError('InvalidInput', { message: `${this.#facade.className}.${name}: ${flaw}` })
+      problem => new CallError('InvalidInput', { message: `${this.#facade.className}.${name}: ${problem}` })
     )
     const run = async (state: StateView): Promise<unknown> => {
       try {
         const staged = new StagedHeaders()
         const result = await this.#run(name, valid, state, moment, staged)
-        const head = staged.toHead()
+        const head = staged.toResponseHead()
         browser?.receive(head, moment.now)
-        return await validate(method.output['~standard'], result, flaw =>
-          outOfContract(this.#facade, name, `its answer is invalid: ${flaw}`)
+        return await validateWithSchema(method.output['~standard'], result, problem =>
+          createOutOfContractError(this.#facade, name, `its answer is invalid: ${problem}`)
         )
       } catch (error) {
-        throw toCallError(error, this.#facade, name)
+        throw authorErrorToCallError(error, this.#facade, name)
       }
     }
-    const answer = method.kind === 'query' ? await run(this.#state.view()) : await this.#state.change(run)
-    return decodeValue(encodeValue(answer))
+    const response = method.kind === 'query' ? await run(this.#state.view()) : await this.#state.change(run)
+    return decodeValue(encodeValue(response))
   }
 
   #run(
     name: string,
     args: readonly unknown[],
     state: StateView,
-    moment: RequestMoment,
+    moment: RequestConditions,
     staged: StagedHeaders
   ): unknown {
     let created: RandomStream | undefined
@@ -159,7 +171,7 @@ export class ReferenceObject {
     const facade = this.#facade
     const context: ObjectContext = {
       get config() {
-        return new Configs(exampleConfig).of({ ...facade, config })
+        return new ConfigResolver(exampleConfig).resolve({ ...facade, config })
       },
       state,
       // Create the signal lazily. Creating it takes longer than running most methods, and few methods use it.
@@ -167,7 +179,7 @@ export class ReferenceObject {
         return new AbortController().signal
       },
       caller: moment.caller,
-      id: this.#definition.members[0] ?? standInId,
+      id: this.#definition.members[0] ?? placeholderPeerId,
       members: ({ name }, options) => memberListOf(this.#definition).select(name, options?.group),
       now: () => moment.now,
       random: () => stream().random(),
@@ -176,11 +188,13 @@ export class ReferenceObject {
       isShadow: false,
       ...createHeaderMethods(facade, moment, staged),
       peer: (peer, contract) =>
-        createStub(contract, name =>
-          ignorable(Promise.reject(peerCallFailed(peerUnreachable(), { facade, peer, contract, name }) as Error))
+        createContractStub(contract, name =>
+          allowUnawaited(
+            Promise.reject(wrapPeerCallError(createNoPeersError(), { facade, peer, contract, name }) as Error)
+          )
         ),
       // Ignore calls to other peers, because they cannot affect this object.
-      after: (_peer, contract) => createStub(contract, () => undefined) as never,
+      after: (_peer, contract) => createContractStub(contract, () => undefined) as never,
       // Timers never fire in a history of one node. The generated tests call the timers' commands directly.
       setTimer: (name, contract) => context.after(name, contract) as never,
       clearTimer: () => undefined,
@@ -196,20 +210,20 @@ export class ReferenceObject {
 
 function createHeaderMethods(
   facade: FacadeCode,
-  { headers = {} }: RequestMoment,
+  { headers = {} }: RequestConditions,
   staged: StagedHeaders
 ): Pick<ObjectContext, 'header' | 'setHeader' | 'redirect'> {
   return {
     header(name) {
-      assertUsesHeaders(facade, 'ctx.header')
-      return new Map(Object.entries(headers)).get(toHeaderName(name))
+      assertDeclaresHeaders(facade, 'ctx.header')
+      return new Map(Object.entries(headers)).get(normaliseHeaderName(name))
     },
     setHeader(name, value) {
-      assertUsesHeaders(facade, 'ctx.setHeader')
+      assertDeclaresHeaders(facade, 'ctx.setHeader')
       staged.set(name, value)
     },
     redirect(url, status) {
-      assertUsesHeaders(facade, 'ctx.redirect')
+      assertDeclaresHeaders(facade, 'ctx.redirect')
       staged.redirect(url, status)
     }
   }

@@ -2,8 +2,8 @@ import { mkdir } from 'node:fs/promises'
 import { dirname, resolve } from 'node:path'
 import { fileURLToPath, pathToFileURL } from 'node:url'
 import { InstarError } from '@instar/core'
-import { forkConfined, dependenciesAbove } from '@instar/simulator-runtime/confinement'
-import { type Examined, type Examiner, type Unit, pathOf } from '../examiner.js'
+import { forkConfined, listModuleLookupPaths } from '@instar/simulator-runtime/confinement'
+import { formatTestPath, type GeneratedTest, type GeneratedTestResult, type HistoryChecker } from '../examiner.js'
 import type { CheckFailure } from '../report.js'
 
 const ownPackage = fileURLToPath(new URL('../..', import.meta.url))
@@ -13,38 +13,38 @@ const workerModule = fileURLToPath(new URL('../../dist/workers/worker.js', impor
  * A worker that spends longer than this on one generated test is treated as hung. A test usually takes 0.1 seconds to run and up to 30 to
  * shrink.
  */
-const unitMsMax = 60_000
+const testTimeoutMs = 60_000
 
-export function describeModules(
+export function toModuleUrls(
   versions: ReadonlyArray<string | URL>,
   specifications: ReadonlyArray<string | URL>
-): Modules {
+): CheckModuleUrls {
   const address = (each: string | URL): string =>
     each instanceof URL || each.startsWith('file:') ? String(each) : pathToFileURL(resolve(each)).href
   return { versions: versions.map(address), specifications: specifications.map(address) }
 }
 
 /** Returns the files that the modules can read: those in the same folders, and installed packages. */
-function readableFor({ versions, specifications }: Modules): readonly string[] {
+function listReadablePaths({ versions, specifications }: CheckModuleUrls): readonly string[] {
   const folders = new Set([...versions, ...specifications].map(each => dirname(fileURLToPath(each))))
-  return [...folders].flatMap(folder => [folder, ...dependenciesAbove(folder)])
+  return [...folders].flatMap(folder => [folder, ...listModuleLookupPaths(folder)])
 }
 
-export class WorkerExaminer implements Examiner {
-  specified!: Specified
+export class WorkerHistoryChecker implements HistoryChecker {
+  specified!: SpecificationSummary
   readonly #worker: ReturnType<typeof forkConfined>
   /** The reply to the last message. Callers wait for it before they send the next request. */
-  #answer = Promise.withResolvers<unknown>()
+  #pendingReply = Promise.withResolvers<unknown>()
   #isClosed = false
   #attempts: readonly string[] = []
 
-  private constructor(data: WorkerData) {
+  private constructor(data: CheckWorkerInit) {
     this.#worker = forkConfined({
       module: workerModule,
       package: ownPackage,
-      read: readableFor(data.modules),
+      read: listReadablePaths(data.modules),
       write: data.folder,
-      onMessage: message => this.#onMessage(message as FromWorker)
+      onMessage: message => this.#onMessage(message as CheckWorkerMessage)
     })
     void this.#worker.ended.then(how => this.#fail(`The code under check cannot be run: ${how}.`))
     this.#worker.process.send(data)
@@ -56,12 +56,12 @@ export class WorkerExaminer implements Examiner {
    *
    * @throws TypeError if the modules cannot be checked
    */
-  static async start(data: WorkerData): Promise<WorkerExaminer> {
+  static async start(data: CheckWorkerInit): Promise<WorkerHistoryChecker> {
     // Create the folder first, because Node grants access only to an existing folder.
     await mkdir(data.folder, { recursive: true })
-    const examiner = new WorkerExaminer(data)
+    const examiner = new WorkerHistoryChecker(data)
     try {
-      examiner.specified = (await examiner.#answer.promise) as Specified
+      examiner.specified = (await examiner.#pendingReply.promise) as SpecificationSummary
       return examiner
     } catch (error) {
       await examiner.close()
@@ -69,12 +69,12 @@ export class WorkerExaminer implements Examiner {
     }
   }
 
-  async examine(unit: Unit): Promise<Examined> {
-    return (await this.#ask('examine', unit)) as Examined
+  async examine(unit: GeneratedTest): Promise<GeneratedTestResult> {
+    return (await this.#request('examine', unit)) as GeneratedTestResult
   }
 
-  async explain(unit: Unit): Promise<CheckFailure | undefined> {
-    return (await this.#ask('explain', unit)) as CheckFailure | undefined
+  async explain(unit: GeneratedTest): Promise<CheckFailure | undefined> {
+    return (await this.#request('explain', unit)) as CheckFailure | undefined
   }
 
   attempts(): readonly string[] {
@@ -88,65 +88,65 @@ export class WorkerExaminer implements Examiner {
     await this.#worker.ended
   }
 
-  async #ask(what: 'examine' | 'explain', unit: Unit): Promise<unknown> {
+  async #request(what: 'examine' | 'explain', unit: GeneratedTest): Promise<unknown> {
     if (this.#isClosed) throw new Error('The check was stopped.')
-    this.#answer = Promise.withResolvers()
+    this.#pendingReply = Promise.withResolvers()
     const timer = setTimeout(() => {
       this.#fail(
-        `The code under check did not finish history ${pathOf(unit)} within ${unitMsMax} ms. If a method cannot handle large numbers, limit them in its validator, or with assume in defineCalls.`
+        `The code under check did not finish history ${formatTestPath(unit)} within ${testTimeoutMs} ms. If a method cannot handle large numbers, limit them in its validator, or with assume in defineCalls.`
       )
       this.#worker.process.kill('SIGKILL')
-    }, unitMsMax)
-    this.#worker.process.send({ what, unit } satisfies Request)
-    return this.#answer.promise.finally(() => clearTimeout(timer))
+    }, testTimeoutMs)
+    this.#worker.process.send({ what, unit } satisfies CheckWorkerRequest)
+    return this.#pendingReply.promise.finally(() => clearTimeout(timer))
   }
 
-  #onMessage({ reply, attempts }: FromWorker): void {
+  #onMessage({ reply, attempts }: CheckWorkerMessage): void {
     this.#attempts = attempts
-    if ('error' in reply) this.#answer.reject(new Error(reply.error))
-    else if ('unusable' in reply) this.#answer.reject(new TypeError(reply.unusable))
+    if ('error' in reply) this.#pendingReply.reject(new Error(reply.error))
+    else if ('unusable' in reply) this.#pendingReply.reject(new TypeError(reply.unusable))
     else if ('uncaught' in reply) this.#fail(`The code under check threw outside of a call: ${reply.uncaught}.`)
-    else this.#answer.resolve(reply.answer)
+    else this.#pendingReply.resolve(reply.answer)
   }
 
   #fail(message: string): void {
-    this.#answer.reject(new InstarError('HostFailed', message))
+    this.#pendingReply.reject(new InstarError('HostFailed', message))
   }
 }
 
-export interface Modules {
+export interface CheckModuleUrls {
   readonly versions: readonly string[]
   readonly specifications: readonly string[]
 }
 
 /** The first message to a worker, which is a process that runs generated tests. */
-export interface WorkerData {
-  readonly modules: Modules
+export interface CheckWorkerInit {
+  readonly modules: CheckModuleUrls
   readonly seed: number
   /** The folder in which the worker creates the states. */
   readonly folder: string
 }
 
 /** Which versions lack a specification, and whether the specifications define a network. */
-export interface Specified {
+export interface SpecificationSummary {
   /** The versions that need a specification and have none. */
   readonly unspecified: readonly number[]
   readonly hasNetwork: boolean
 }
 
-export type Request = { readonly what: 'examine' | 'explain'; readonly unit: Unit }
+export type CheckWorkerRequest = { readonly what: 'examine' | 'explain'; readonly unit: GeneratedTest }
 
-/** A worker's reply. The worker first replies to its {@link WorkerData}, and then to one request at a time. */
-export type Reply =
-  | { readonly answer: Specified | Examined | CheckFailure | undefined }
+/** A worker's reply. The worker first replies to its {@link CheckWorkerInit}, and then to one request at a time. */
+export type CheckWorkerReply =
+  | { readonly answer: SpecificationSummary | GeneratedTestResult | CheckFailure | undefined }
   /** The modules cannot be checked. The value is an error message for the author. */
   | { readonly unusable: string }
   /** The worker is exiting, because the checked code threw this error outside of any call. */
   | { readonly uncaught: string }
   | { readonly error: string }
 
-export interface FromWorker {
-  readonly reply: Reply
+export interface CheckWorkerMessage {
+  readonly reply: CheckWorkerReply
   /** The forbidden actions that the checked code attempted. */
   readonly attempts: readonly string[]
 }

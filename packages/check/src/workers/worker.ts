@@ -1,40 +1,46 @@
 import { once } from 'node:events'
 import { messageOf } from '@instar/core'
-import { describeFailure, lockDown } from '@instar/simulator-runtime/confinement'
-import { isErrorOfIgnoredCall } from '@instar/simulator-runtime/internal'
-import { LocalExaminer, type Examiner } from '../examiner.js'
-import { OpeningFailed } from '../history/opening.js'
+import { describeConfinedFailure, lockDown } from '@instar/simulator-runtime/confinement'
+import { isUnawaitedCallError } from '@instar/simulator-runtime/internal'
+import { InProcessHistoryChecker, type HistoryChecker } from '../examiner.js'
+import { OpeningCallsError } from '../history/opening.js'
 import type { Specification } from '../specification.js'
-import { lineageOf, type Lineage, type Versions } from '../versions.js'
-import type { FromWorker, Modules, Reply, Request, WorkerData } from './worker-examiner.js'
+import { prepareCheckedVersions, type CheckedVersions, type VersionDefinitions } from '../versions.js'
+import type {
+  CheckModuleUrls,
+  CheckWorkerInit,
+  CheckWorkerMessage,
+  CheckWorkerReply,
+  CheckWorkerRequest
+} from './worker-examiner.js'
 
 /**
- * Restricts this process before it loads the modules of the author. {@link WorkerExaminer} starts this file as the main module of the
+ * Restricts this process before it loads the modules of the author. {@link WorkerHistoryChecker} starts this file as the main module of the
  * process.
  */
 const attempts = lockDown()
 
-function send(reply: Reply, then = (): void => undefined): void {
-  process.send?.({ reply, attempts } satisfies FromWorker, then)
+function send(reply: CheckWorkerReply, then = (): void => undefined): void {
+  process.send?.({ reply, attempts } satisfies CheckWorkerMessage, then)
 }
 
 /** Loads the author's modules. Each distinct `instance` string loads separate copies, which share no variables. */
-async function load({ versions, specifications }: Modules, instance: string): Promise<Lineage> {
+async function loadVersions({ versions, specifications }: CheckModuleUrls, instance: string): Promise<CheckedVersions> {
   const defaults = (addresses: readonly string[]): Promise<unknown[]> =>
     Promise.all(
       addresses.map(async address => ((await import(`${address}?${instance}`)) as { default?: unknown }).default)
     )
-  return lineageOf(
-    (await defaults(versions)) as unknown as Versions,
+  return prepareCheckedVersions(
+    (await defaults(versions)) as unknown as VersionDefinitions,
     (await defaults(specifications)) as readonly Specification[]
   )
 }
 
-async function answer(examiner: Examiner, { what, unit }: Request): Promise<Reply> {
+async function handleRequest(examiner: HistoryChecker, { what, unit }: CheckWorkerRequest): Promise<CheckWorkerReply> {
   try {
     return { answer: await examiner[what](unit) }
   } catch (error) {
-    if (error instanceof OpeningFailed) return { unusable: error.message }
+    if (error instanceof OpeningCallsError) return { unusable: error.message }
     return { error: error instanceof Error ? (error.stack ?? error.message) : messageOf(error) }
   }
 }
@@ -42,21 +48,24 @@ async function answer(examiner: Examiner, { what, unit }: Request): Promise<Repl
 // The parent process has ended. Exit, because timers of the modules could keep this process alive.
 process.once('disconnect', () => process.exit())
 process.once('uncaughtException', thrown => {
-  send({ uncaught: describeFailure(thrown, attempts) }, () => process.exit(1))
+  send({ uncaught: describeConfinedFailure(thrown, attempts) }, () => process.exit(1))
 })
 // Ignore the failure of a call to another peer that the author's code has not awaited. A real host ignores it too.
 process.on('unhandledRejection', reason => {
-  if (!isErrorOfIgnoredCall(reason)) throw reason
+  if (!isUnawaitedCallError(reason)) throw reason
 })
-const [{ modules, seed, folder }] = (await once(process, 'message')) as [WorkerData]
+const [{ modules, seed, folder }] = (await once(process, 'message')) as [CheckWorkerInit]
 try {
-  const lineage = await load(modules, 'object')
-  const reference = await load(modules, 'reference')
+  const lineage = await loadVersions(modules, 'object')
+  const reference = await loadVersions(modules, 'reference')
   let starts = 0
-  const reload = (): Promise<Lineage> => load(modules, `start-${++starts}`)
-  const examiner = new LocalExaminer({ lineage, reference, reload, arguments: {}, seed, folder })
-  process.on('message', (request: Request) => void answer(examiner, request).then(reply => send(reply)))
+  const reload = (): Promise<CheckedVersions> => loadVersions(modules, `start-${++starts}`)
+  const examiner = new InProcessHistoryChecker({ lineage, reference, reload, arguments: {}, seed, folder })
+  process.on(
+    'message',
+    (request: CheckWorkerRequest) => void handleRequest(examiner, request).then(reply => send(reply))
+  )
   send({ answer: { unspecified: lineage.unspecified, hasNetwork: lineage.network !== undefined } })
 } catch (error) {
-  send({ unusable: describeFailure(error, attempts) })
+  send({ unusable: describeConfinedFailure(error, attempts) })
 }

@@ -3,18 +3,18 @@ import fc from 'fast-check'
 import * as v from 'valibot'
 import { describe, expect, it } from 'vitest'
 import { z } from 'zod'
-import { createEdgeCases, limitsOf } from '../../src/arguments/edge-cases.js'
-import { generatorsOf, isValid } from '../../src/arguments/pools.js'
-import { areEqual, show, showDifference } from '../../src/plain-values.js'
-import { seededRandom } from '@instar/simulator-runtime/internal'
+import { createEdgeCaseMutator, findValidatorLimits } from '../../src/arguments/edge-cases.js'
+import { acceptsArguments, createArgumentGenerators } from '../../src/arguments/pools.js'
+import { areEqualValues, formatValueDifference, formatValueShort } from '../../src/plain-values.js'
+import { createSeededRandom } from '@instar/simulator-runtime/internal'
 import { command, defineContract, query, type ArgumentsSchema } from '@instar/simulator-runtime'
 
 const contractOf = (input: ArgumentsSchema) => defineContract('Thing', { take: command(input, z.void()) })
 
 function made(input: ArgumentsSchema): ReadonlySet<string> {
-  const arbitrary = generatorsOf(contractOf(input), {}).get('take')
+  const arbitrary = createArgumentGenerators(contractOf(input), {}).get('take')
   if (arbitrary === undefined) throw new Error('nothing was made')
-  return new Set(fc.sample(arbitrary, { numRuns: 300, seed: 1 }).map(show))
+  return new Set(fc.sample(arbitrary, { numRuns: 300, seed: 1 }).map(formatValueShort))
 }
 
 interface Tree {
@@ -59,7 +59,7 @@ describe('arguments from validators', () => {
   it('are accepted by validators of every library', () => {
     const shapes = z.tuple([z.record(z.string(), z.object({ n: z.int(), t: z.iso.datetime().nullable() }))])
     for (const input of [shapes, type([['string', { n: 'number.integer' }]]) as ArgumentsSchema]) {
-      const arbitrary = generatorsOf(contractOf(input), {}).get('take') as fc.Arbitrary<readonly unknown[]>
+      const arbitrary = createArgumentGenerators(contractOf(input), {}).get('take') as fc.Arbitrary<readonly unknown[]>
       for (const args of fc.sample(arbitrary, { numRuns: 50, seed: 2 })) {
         expect(input['~standard'].validate(args)).not.toHaveProperty('issues.0')
       }
@@ -74,9 +74,9 @@ describe('arguments from validators', () => {
     ['zod with other types than JSON', z.tuple([z.date(), z.bigint(), z.email()]), 12],
     ['arktype with a date', type(['Date', 'boolean']) as ArgumentsSchema, 4]
   ])('are valid without a JSON schema: %s', (_, input, count) => {
-    const arbitrary = generatorsOf(contractOf(input), {}).get('take') as fc.Arbitrary<readonly unknown[]>
+    const arbitrary = createArgumentGenerators(contractOf(input), {}).get('take') as fc.Arbitrary<readonly unknown[]>
     const samples = fc.sample(arbitrary, { numRuns: 50, seed: 2 })
-    expect(samples.filter(args => !isValid(contractOf(input).methods.take, args))).toEqual([])
+    expect(samples.filter(args => !acceptsArguments(contractOf(input).methods.take, args))).toEqual([])
     expect(made(input).size).toBe(count)
   })
 
@@ -91,20 +91,20 @@ describe('arguments from validators', () => {
       find: query(v.strictTuple([v.custom(value => value === 'x')]), z.void()),
       size: query(z.tuple([]), z.int())
     })
-    expect(() => generatorsOf(contract, {})).toThrow(
+    expect(() => createArgumentGenerators(contract, {})).toThrow(
       /^Cannot generate arguments for Diary.note \(.*\), Diary.find \(.*\). Provide them with defineCalls: arguments: { note: fc => fc.tuple\(…\) }\.$/
     )
     const given = { note: () => fc.constant([7]), find: () => fc.constant(['x']) }
-    expect([...generatorsOf(contract, given).keys()]).toEqual(['note', 'find', 'size'])
+    expect([...createArgumentGenerators(contract, given).keys()]).toEqual(['note', 'find', 'size'])
   })
 })
 
 describe('edge cases of arguments', () => {
   function edgeCasesOf(input: ArgumentsSchema, args: readonly unknown[]): readonly unknown[] {
-    const accepts = (each: readonly unknown[]): boolean => isValid(command(input, z.void()), each)
-    const limits = limitsOf([{ args, accepts }])
-    const random = seededRandom(0.5)
-    const all = Array.from({ length: 1400 }, (_, turn) => createEdgeCases(turn, limits, random)(args, accepts))
+    const accepts = (each: readonly unknown[]): boolean => acceptsArguments(command(input, z.void()), each)
+    const limits = findValidatorLimits([{ args, accepts }])
+    const random = createSeededRandom(0.5)
+    const all = Array.from({ length: 1400 }, (_, turn) => createEdgeCaseMutator(turn, limits, random)(args, accepts))
     expect(all.every(accepts)).toBe(true)
     return all.map(([first]) => first)
   }
@@ -124,14 +124,14 @@ describe('edge cases of arguments', () => {
 
   it('keep the names of properties', () => {
     const cases = edgeCasesOf(z.tuple([z.object({ on: z.boolean().optional() })]), [{ on: true }])
-    expect(new Set(cases.map(show))).toEqual(new Set(['{ on: true }']))
+    expect(new Set(cases.map(formatValueShort))).toEqual(new Set(['{ on: true }']))
   })
 })
 
 describe('plain values', () => {
   it('are shown from their first difference if they are long', () => {
     const same = Array<string>(500).fill('same')
-    const { expected, actual } = showDifference([...same, 'this'], [...same, 'that'])
+    const { expected, actual } = formatValueDifference([...same, 'this'], [...same, 'that'])
     expect(expected).toMatch(/^….*"this"\]$/)
     expect(actual).toMatch(/^….*"that"\]$/)
   })
@@ -146,8 +146,8 @@ describe('plain values', () => {
     [new Uint8Array([1]), Buffer.from([1])],
     [0, -0]
   ])('%o is %o', (a, b) => {
-    expect(areEqual(a, b)).toBe(true)
-    expect(show(a)).toBe(show(b))
+    expect(areEqualValues(a, b)).toBe(true)
+    expect(formatValueShort(a)).toBe(formatValueShort(b))
   })
 
   it.each([
@@ -159,7 +159,7 @@ describe('plain values', () => {
     [new Map([['a', 1]]), { a: 1 }],
     [{ a: null }, {}]
   ])('%o is not %o', (a, b) => {
-    expect(areEqual(a, b)).toBe(false)
-    expect(show(a)).not.toBe(show(b))
+    expect(areEqualValues(a, b)).toBe(false)
+    expect(formatValueShort(a)).not.toBe(formatValueShort(b))
   })
 })

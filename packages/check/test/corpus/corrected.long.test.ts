@@ -1,10 +1,10 @@
 import { checkUpgrade, describeReport } from '@instar/check'
 import { describe, expect, it } from 'vitest'
 import { propertyRuns, propertyTimeout } from '../../../../test/property-budget.js'
-import { rightOnes } from './table.js'
+import { listCorrectedUpgrades } from './table.js'
 
 describe('the checker accepts the corrected version of', { timeout: propertyTimeout(120_000) }, () => {
-  it.each(rightOnes())('$of', async ({ corrected }) => {
+  it.each(listCorrectedUpgrades())('$of', async ({ corrected }) => {
     const report = await checkUpgrade({ ...corrected, seed: 1, budget: { histories: propertyRuns(5, 200) } })
     expect(report.passed, describeReport(report)).toBe(true)
   })

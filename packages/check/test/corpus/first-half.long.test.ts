@@ -1,3 +1,3 @@
-import { findsEvery } from './table.js'
+import { describeMistakeDetection } from './table.js'
 
-findsEvery('first')
+describeMistakeDetection('first')

@@ -3,7 +3,7 @@ import type { CheckFailure, Specification } from '@instar/check'
 
 type Kind = CheckFailure['kind']
 
-export interface Checked {
+export interface UpgradeUnderTest {
   readonly versions: readonly [ClassDefinition, ...UpgradeDefinition[]]
   readonly specifications: readonly Specification[]
 }
@@ -25,6 +25,6 @@ export interface Mistake {
     | 'a large state'
   /** The expected report: its text must match `naming`, and its kind must be `kind`. List several kinds if any of them may be found first. */
   readonly found: { readonly kind: Kind | readonly Kind[]; readonly naming: RegExp }
-  readonly wrong: Checked
-  readonly corrected: Checked
+  readonly wrong: UpgradeUnderTest
+  readonly corrected: UpgradeUnderTest
 }

@@ -18,7 +18,7 @@ import * as v from 'valibot'
 import { z } from 'zod'
 import { defineCalls, type CheckUpgradeInit, type FlawKind } from '../../src/index.js'
 
-type Checked = Pick<CheckUpgradeInit, 'versions' | 'specifications'>
+type UpgradeUnderTest = Pick<CheckUpgradeInit, 'versions' | 'specifications'>
 type Fields = Readonly<Record<string, unknown>>
 
 class Notes {
@@ -77,7 +77,7 @@ function createMethods<Note extends z.ZodType>(note: Note) {
   return { save: command(z.tuple([id, note]), z.void()), remove: byId, get: query(z.tuple([id]), note.nullable()) }
 }
 
-const storing = <Note extends z.ZodType>(note: Note, code = Notes) => createClass(createMethods(note), code)
+const createNotesClass = <Note extends z.ZodType>(note: Note, code = Notes) => createClass(createMethods(note), code)
 
 const Plain = z.object({ text: z.string() })
 const Labelled = z.object({ text: z.string(), label: z.string().optional() })
@@ -85,10 +85,14 @@ const Ranked = z.object({ text: z.string(), rank: z.enum(['low', 'high']) })
 const Dated = z.object({ text: z.string(), savedAt: z.number() })
 const Short = z.object({ text: z.string().min(1) })
 const Lines = z.object({ lines: z.array(z.string()) })
-const plain = storing(Plain)
+const plain = createNotesClass(Plain)
 const fromPlain = { from: plain, stored: { notes: Plain } }
 
-const addRank = { ...fromPlain, to: storing(Ranked), changes: [change(Plain, Ranked, { added: { rank: 'low' } })] }
+const addRank = {
+  ...fromPlain,
+  to: createNotesClass(Ranked),
+  changes: [change(Plain, Ranked, { added: { rank: 'low' } })]
+}
 const mergeRank = defineUpgrade({
   ...addRank,
   changes: addRank.changes,
@@ -98,9 +102,13 @@ const mergeRank = defineUpgrade({
   }
 })
 const narrow = (up = (note: z.infer<typeof Plain>) => note) =>
-  defineUpgrade({ ...fromPlain, to: storing(Short), changes: [change(Plain, Short, { up, down: note => note })] })
+  defineUpgrade({
+    ...fromPlain,
+    to: createNotesClass(Short),
+    changes: [change(Plain, Short, { up, down: note => note })]
+  })
 
-function createValibotUpgrade(): Checked {
+function createValibotUpgrade(): UpgradeUnderTest {
   const [Old, New] = [v.object({ text: v.string() }), v.object({ body: v.string() })]
   const version = (note: v.GenericSchema) =>
     createClass({
@@ -111,7 +119,7 @@ function createValibotUpgrade(): Checked {
   return { versions: [from, defineUpgrade({ from, to: version(New), changes, stored: { notes: Old } })] }
 }
 
-function createArktypeExtension(): Checked {
+function createArktypeExtension(): UpgradeUnderTest {
   const save = command(type(["'a' | 'b'", { text: 'string' }]) as ArgumentsSchema, type('undefined'))
   const key = type(["'a' | 'b'"]) as ArgumentsSchema
   const [old, next] = [type({ text: 'string' }), type({ text: 'string', 'savedAt?': 'number' })]
@@ -123,7 +131,7 @@ function createArktypeExtension(): Checked {
   }
 }
 
-const dated = storing(Dated, Dating)
+const dated = createNotesClass(Dated, Dating)
 const withClear = createClass(
   { ...createMethods(Plain), clear: command(z.tuple([]), z.void()) },
   class extends Notes {
@@ -147,24 +155,24 @@ const clearByHand = (ids: typeof id.options) =>
 const Renamed = z.object({ body: z.string() })
 const withOwnTransform = defineUpgrade({
   from: plain,
-  to: storing(Renamed),
+  to: createNotesClass(Renamed),
   changes: [change(Plain, Renamed, { renamed: { text: 'body' } })],
   transform: {
     entries: ({ key, value }, { newState }) => newState.sublevel('notes').put(key, { body: Plain.parse(value).text })
   }
 })
 
-export const correct: Readonly<Record<string, Checked>> = {
+export const correctUpgrades: Readonly<Record<string, UpgradeUnderTest>> = {
   'a new field with a past method that merges': { versions: [plain, mergeRank] },
   "changes beside the author's own transform": { versions: [plain, withOwnTransform] },
-  'an extension whose class keeps an absent field': { versions: [plain, storing(Labelled, Merging)] },
+  'an extension whose class keeps an absent field': { versions: [plain, createNotesClass(Labelled, Merging)] },
   'a new field that the class fills in, and its removal': {
     versions: [
       plain,
       defineUpgrade({ ...fromPlain, to: dated, changes: [change(Plain, Dated, { added: { savedAt: 0 } })] }),
       defineUpgrade({
         from: dated,
-        to: storing(Plain),
+        to: createNotesClass(Plain),
         changes: [change(Dated, Plain, { removed: { savedAt: 0 } })],
         stored: { notes: Dated }
       })
@@ -173,7 +181,9 @@ export const correct: Readonly<Record<string, Checked>> = {
   'a new method that changes what old methods do': {
     versions: [plain, createClass({ ...createMethods(Plain), lock: byId }, Locking)]
   },
-  'an old command that adds an equal record': { versions: [storing(Plain, Appending), storing(Labelled, Appending)] },
+  'an old command that adds an equal record': {
+    versions: [createNotesClass(Plain, Appending), createNotesClass(Labelled, Appending)]
+  },
   'a new method by hand, between two patches': { versions: [plain, plain, clearByHand(id.options), withClear] },
   'a narrower type, if no caller uses the other values': {
     versions: [plain, narrow()],
@@ -184,7 +194,7 @@ export const correct: Readonly<Record<string, Checked>> = {
       plain,
       defineUpgrade({
         ...fromPlain,
-        to: storing(Short),
+        to: createNotesClass(Short),
         changes: [
           change(Plain, Short, { up: ({ text }) => ({ text: text || '?' }), down: note => note, loses: 'empty texts' })
         ]
@@ -195,26 +205,28 @@ export const correct: Readonly<Record<string, Checked>> = {
   'an extension with arktype, whose old validator passes on the new field': createArktypeExtension()
 }
 
-export const wrong: Readonly<Record<string, Checked & { readonly kind: FlawKind; readonly message: RegExp }>> = {
+export const faultyUpgrades: Readonly<
+  Record<string, UpgradeUnderTest & { readonly kind: FlawKind; readonly message: RegExp }>
+> = {
   'an old client that erases a new field': {
     versions: [plain, defineUpgrade(addRank)],
     kind: 'erasure',
     message: /erases the field `rank` .* v1\.save\. Write `past\.save` of version 2 by hand/
   },
   'an old client that erases the field of an extension': {
-    versions: [plain, storing(Labelled)],
+    versions: [plain, createNotesClass(Labelled)],
     kind: 'erasure',
     message: /Let save of the class keep the stored `label`/
   },
   'a field of an extension that the old class refuses after a rollback': {
-    versions: [storing(Plain.strict()), storing(Labelled.strict(), Merging)],
+    versions: [createNotesClass(Plain.strict()), createNotesClass(Labelled.strict(), Merging)],
     kind: 'type',
     message: /Before it rolled back, version 2 has written the entry "notes\/.*label/
   },
   'an extension that changes an old method': {
     versions: [
       plain,
-      storing(
+      createNotesClass(
         Labelled,
         class extends Merging {
           override async remove(): Promise<void> {}
@@ -245,7 +257,7 @@ export const wrong: Readonly<Record<string, Checked & { readonly kind: FlawKind;
       plain,
       defineUpgrade({
         ...fromPlain,
-        to: storing(Lines),
+        to: createNotesClass(Lines),
         changes: [
           change(Plain, Lines, {
             up: ({ text }) => ({ lines: text.split('\n') }),
@@ -266,7 +278,7 @@ export const wrong: Readonly<Record<string, Checked & { readonly kind: FlawKind;
 }
 
 /** A correct upgrade with two parts that the checker cannot test: `drafts` is never stored, and `future.clear` always refuses. */
-export const withGaps: Checked = {
+export const upgradeWithCoverageGaps: UpgradeUnderTest = {
   versions: [
     plain,
     defineUpgrade({

@@ -1,2 +1,2 @@
-export const module = (name: string): URL => new URL(`./modules/${name}`, import.meta.url)
-export const specifications = [module('tags.specification.mjs')]
+export const moduleUrl = (name: string): URL => new URL(`./modules/${name}`, import.meta.url)
+export const specifications = [moduleUrl('tags.specification.mjs')]

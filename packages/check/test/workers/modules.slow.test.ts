@@ -1,12 +1,12 @@
 import { describe, expect, it } from 'vitest'
 import { checkUpgrade } from '../../src/index.js'
-import { module, specifications } from './module-files.js'
+import { moduleUrl, specifications } from './module-files.js'
 
 describe('a check of modules', () => {
   it('runs in several workers and reports progress', { timeout: 60_000 }, async () => {
     const progress: number[] = []
     const report = await checkUpgrade({
-      versions: [module('names.mjs'), module('tags.mjs')],
+      versions: [moduleUrl('names.mjs'), moduleUrl('tags.mjs')],
       specifications,
       seed: 1,
       workers: 2,
@@ -19,7 +19,7 @@ describe('a check of modules', () => {
 
   it('finds a transform that loses the state of a simulation object', { timeout: 60_000 }, async () => {
     const report = await checkUpgrade({
-      versions: [module('names.mjs'), module('tags-forgotten.mjs')],
+      versions: [moduleUrl('names.mjs'), moduleUrl('tags-forgotten.mjs')],
       specifications,
       seed: 1,
       workers: 1
@@ -33,13 +33,13 @@ describe('a check of modules', () => {
   })
 
   it('changes the time zone in a restricted process too', { timeout: 60_000 }, async () => {
-    const versions = [module('names.mjs'), module('names-only-in-utc.mjs')]
+    const versions = [moduleUrl('names.mjs'), moduleUrl('names-only-in-utc.mjs')]
     const { failure } = await checkUpgrade({ versions, seed: 1, workers: 1, budget: { histories: 10 } })
     expect(failure?.transcript).toMatch(/time zone \w+\/[^]*in the class of version 2 threw: planted: not UTC/)
   })
 
   it('reports an error that the code throws outside of any call', { timeout: 60_000 }, async () => {
-    const versions = [module('names.mjs'), module('names-throw-later.mjs')]
+    const versions = [moduleUrl('names.mjs'), moduleUrl('names-throw-later.mjs')]
     await expect(checkUpgrade({ versions, seed: 1, workers: 1 })).rejects.toMatchObject({
       code: 'HostFailed',
       message: 'The code under check threw outside of a call: planted: too late.'
@@ -49,7 +49,7 @@ describe('a check of modules', () => {
   it('stops when its signal aborts', { timeout: 60_000 }, async () => {
     const stopped = new AbortController()
     const checking = checkUpgrade({
-      versions: [module('names.mjs'), module('tags.mjs')],
+      versions: [moduleUrl('names.mjs'), moduleUrl('tags.mjs')],
       specifications,
       workers: 1,
       onProgress: () => stopped.abort(new Error('enough')),
@@ -59,7 +59,7 @@ describe('a check of modules', () => {
   })
 
   it('names the module that does not export a class or an upgrade', async () => {
-    const versions = [module('tags.mjs'), module('names.mjs')]
+    const versions = [moduleUrl('tags.mjs'), moduleUrl('names.mjs')]
     await expect(checkUpgrade({ versions, workers: 1 })).rejects.toThrow('Version 1 must be a class (defineClass)')
   })
 })

@@ -1,11 +1,11 @@
 import { mkdtemp, rm } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join, resolve } from 'node:path'
-import type { AssetsInit, BuiltBundle, ModuleFacts } from '@instar/bundler'
-import { classesAt, InstarError, noClass, type CodeRef, type VersionLog } from '@instar/core'
+import type { AssetsInit, BuiltBundle, ModuleMetadata } from '@instar/bundler'
+import { classesAtVersion, InstarError, noServiceClassName, type CodeRef, type VersionLog } from '@instar/core'
 import { bundleFolderOf } from '@instar/node/control'
-import { withoutUpgrade, type BuiltClass } from '@instar/planner'
-import { describeAttempts } from '@instar/simulator-runtime/confinement'
+import { stripUpgradeCode, type BuiltClass } from '@instar/planner'
+import { describeForbiddenActions } from '@instar/simulator-runtime/confinement'
 import { buildProgram } from './build-program.js'
 
 /**
@@ -15,11 +15,11 @@ import { buildProgram } from './build-program.js'
  */
 export async function buildClass(entry: string): Promise<BuiltClass> {
   const { buildBundle } = await import('@instar/bundler')
-  return inspectClass(await buildBundle({ entry }), entry)
+  return inspectClassBundle(await buildBundle({ entry }), entry)
 }
 
 /** Loads a bundle in a sandbox, and reads what it defines. @param entry the path of the bundle's source */
-export async function inspectClass(built: BuiltBundle, entry: string): Promise<BuiltClass> {
+export async function inspectClassBundle(built: BuiltBundle, entry: string): Promise<BuiltClass> {
   const { inspectModule, writeBundle } = await import('@instar/bundler')
   const folder = await mkdtemp(join(tmpdir(), 'instar-build-'))
   const path = join(folder, 'files', built.entry)
@@ -39,18 +39,21 @@ export async function toBuiltClass(
   code: BuiltBundle,
   entry: string,
   path: string,
-  inspected: Promise<ModuleFacts>,
+  inspected: Promise<ModuleMetadata>,
   options: Pick<AssetsInit, 'forDebugger' | 'onSource' | 'onFolder'> = {}
 ): Promise<BuiltClass> {
   try {
     const facts = await inspected
-    if (facts.newClass === noClass)
-      throw new InstarError('BadInput', `The name ${noClass} stands for a peer without a service: rename the class.`)
+    if (facts.newClass === noServiceClassName)
+      throw new InstarError(
+        'BadInput',
+        `The name ${noServiceClassName} stands for a peer without a service: rename the class.`
+      )
     const { attempts = [] } = facts
-    const hints = attempts.length === 0 ? [] : [`When ${entry} was loaded, ${describeAttempts(attempts)}.`]
+    const hints = attempts.length === 0 ? [] : [`When ${entry} was loaded, ${describeForbiddenActions(attempts)}.`]
     const builtProgram = facts.program && (await buildProgram(facts.program, resolve(entry)))
-    const { withAssets } = await import('@instar/bundler')
-    const built = facts.assets ? await withAssets(code, { ...options, ...facts.assets, entry }) : code
+    const { addAssetsToBundle } = await import('@instar/bundler')
+    const built = facts.assets ? await addAssetsToBundle(code, { ...options, ...facts.assets, entry }) : code
     return { built, facts, builtProgram, source: entry, hints: [...hints, ...(builtProgram?.hints ?? [])] }
   } catch (cause) {
     if (!(cause instanceof InstarError) || cause.code === 'BundleBuildFailed') throw cause
@@ -84,7 +87,7 @@ export class PublishedClasses {
    * @throws InstarError `BundleUnavailable`, `BundleInvalid`, or `BadInput` if the version has no such class
    */
   async at(className: string, version: number): Promise<BuiltClass> {
-    const found = classesAt(this.#log, version).get(className)
+    const found = classesAtVersion(this.#log, version).get(className)
     if (found === undefined)
       throw new InstarError('BadInput', `The network has no class ${className} at version ${version}.`)
     const { bundle, program, calls, uses } = found
@@ -92,7 +95,7 @@ export class PublishedClasses {
     await this.#fetch?.(bundle)
     const builtProgram = program && { program, bundles: [], hints: [] }
     const { built, facts } = await this.#inspect(found, source)
-    return withoutUpgrade({
+    return stripUpgradeCode({
       built,
       // Keep the features (`uses`) that the published descriptor lists. Otherwise a peer that has already run this code might need an
       // update of Instar before it could revert to it.
@@ -108,8 +111,8 @@ export class PublishedClasses {
    * Starts to inspect the programs of the newest version in the background. A release needs the program that it replaces, and can build its
    * own files meanwhile.
    */
-  readProgramsAhead(): void {
-    for (const [name, each] of classesAt(this.#log, this.#log.length))
+  prefetchPrograms(): void {
+    for (const [name, each] of classesAtVersion(this.#log, this.#log.length))
       // Ignoring an error here is safe, because `at` retries the inspection and reports the error.
       if (each.program !== undefined)
         this.#inspect(each, `${name} at version ${this.#log.length}`).catch(() => undefined)

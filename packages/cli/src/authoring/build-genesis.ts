@@ -1,31 +1,31 @@
 import { mkdir } from 'node:fs/promises'
 import { join } from 'node:path'
 import {
-  builtRuntime,
   appendVersion,
-  defined,
-  encodeManifest,
-  filesOfProgram,
-  InstarError,
-  withRuntime,
-  noClass,
   type ClassUpgrade,
+  defaultRuntimeRequirement,
   type Descriptor,
-  type Token
+  encodeBundleManifest,
+  InstarError,
+  listProcessBundles,
+  noServiceClassName,
+  omitUndefined,
+  type Token,
+  withRequiredRuntime
 } from '@instar/core'
-import { createFirstIdentity, storeProgramFiles, writeGenesisSeed } from '@instar/node/control'
+import { createFirstPeerIdentity, storeProgramFiles, writeGenesisSeed } from '@instar/node/control'
 import {
-  assertCallsServed,
+  assertCalledContractsServed,
+  assertNoRemovedFeature,
   assertStepOrder,
-  assertStillSupported,
-  contractHash,
-  unknownContract,
+  createUnknownContractError,
+  hashContract,
   type BuiltClass
 } from '@instar/planner'
-import type { NewProtection } from '@instar/signer'
-import { admissionLedgerFile, signCertificate } from '../trust/keystore.js'
+import type { NewKeyProtection } from '@instar/signer'
+import { admissionLedgerFile, signAndRecordCertificate } from '../trust/keystore.js'
 import { assertNoSecrets } from './build-program.js'
-import { changedPaths, type FileChanges } from './file-changes.js'
+import { diffManifests, type ProgramFileChanges } from './file-changes.js'
 
 export interface GenesisInit {
   readonly modules: ReadonlyArray<{ readonly name: string | undefined; readonly module: BuiltClass }>
@@ -39,13 +39,13 @@ export interface GenesisInit {
   readonly private?: boolean
 }
 
-export interface Genesis {
+export interface BuiltGenesis {
   readonly classes: readonly string[]
   readonly hasPrograms: boolean
-  readonly files: readonly FileChanges[]
+  readonly files: readonly ProgramFileChanges[]
   readonly hints: readonly string[]
   /** Creates the keys, the trust documents, and the data directory of the first peer with its certificate. Returns the network id. */
-  readonly write: (dataDirectory: string, keysDirectory: string, protection: NewProtection) => Promise<string>
+  readonly write: (dataDirectory: string, keysDirectory: string, protection: NewKeyProtection) => Promise<string>
 }
 
 type GenesisClass = BuiltClass & Pick<ClassUpgrade, 'calls'>
@@ -54,7 +54,7 @@ type GenesisClass = BuiltClass & Pick<ClassUpgrade, 'calls'>
  * Validates the classes of a new network's version 1, and prepares its descriptor. No files are written until the caller runs the returned
  * `write` function.
  */
-export function buildGenesis(init: GenesisInit): Genesis {
+export function buildGenesis(init: GenesisInit): BuiltGenesis {
   const classes: GenesisClass[] = []
   for (const { name, module } of init.modules) {
     const { facts, builtProgram, source: entry } = module
@@ -69,18 +69,18 @@ export function buildGenesis(init: GenesisInit): Genesis {
       )
     const calls = facts.calls?.map(call => {
       const isKnown = init.modules.some(
-        each => contractHash(each.module.facts.contract) === contractHash(call.contract)
+        each => hashContract(each.module.facts.contract) === hashContract(call.contract)
       )
-      if (!isKnown || (call.version ?? 1) !== 1) throw unknownContract(entry, call)
+      if (!isKnown || (call.version ?? 1) !== 1) throw createUnknownContractError(entry, call)
       return { className: call.contract.name, version: 1 }
     })
-    assertStillSupported(entry, { ...facts, program: builtProgram?.program, back: 'none' })
+    assertNoRemovedFeature(entry, { ...facts, program: builtProgram?.program, back: 'none' })
     assertNoSecrets(builtProgram, init.public)
     assertStepOrder(builtProgram?.steps ?? {})
     classes.push({ ...module, calls })
   }
   const descriptor = (network: string): Descriptor =>
-    withRuntime({
+    withRequiredRuntime({
       format: 1,
       network,
       version: 1,
@@ -88,17 +88,17 @@ export function buildGenesis(init: GenesisInit): Genesis {
       title: init.title,
       notes: '',
       createdAt: new Date(init.nowMs).toISOString(),
-      runtime: builtRuntime,
+      runtime: defaultRuntimeRequirement,
       supersedes: [],
-      ...stepsOf(classes),
-      classes: classes.map(each => genesisClass(each, init))
+      ...collectGenesisSteps(classes),
+      classes: classes.map(each => buildGenesisClassUpgrade(each, init))
     })
   // The network has no id yet, so use a placeholder. This check does not depend on the id.
-  assertCallsServed(appendVersion([], descriptor('0'.repeat(64))), [])
+  assertCalledContractsServed(appendVersion([], descriptor('0'.repeat(64))), [])
   return {
     classes: classes.map(each => each.facts.newClass),
     hasPrograms: classes.some(each => each.builtProgram !== undefined),
-    files: classes.flatMap(filesOf),
+    files: classes.flatMap(listProgramFiles),
     hints: classes.flatMap(each => each.hints),
     async write(dataDirectory, keysDirectory, protection) {
       const { createKeystore, createNetwork, openAdmissionLedger } = await import('@instar/signer')
@@ -110,7 +110,7 @@ export function buildGenesis(init: GenesisInit): Genesis {
         await withReleaseFolder(files.source, folder => storeProgramFiles(dataDirectory, { ...files, folder }))
       const keystore = await createKeystore(keysDirectory, protection)
       const { nowMs } = init
-      const peer = await createFirstIdentity(dataDirectory)
+      const peer = await createFirstPeerIdentity(dataDirectory)
       const isPrivate = init.private === true
       const created = await createNetwork({
         keystore,
@@ -126,9 +126,11 @@ export function buildGenesis(init: GenesisInit): Genesis {
         ledger: openAdmissionLedger(join(keysDirectory, admissionLedgerFile))
       }
       const certificates = new Map<string, Uint8Array>()
-      for (const className of init.isWithoutService === true ? [noClass] : classes.map(each => each.facts.newClass)) {
-        const terms = { network, peer, class: className, nowMs, lifeMs: Infinity }
-        certificates.set(className, (await signCertificate(terms, keys)).bytes)
+      for (const className of init.isWithoutService === true
+        ? [noServiceClassName]
+        : classes.map(each => each.facts.newClass)) {
+        const fields = { network, peer, class: className, nowMs, lifeMs: Infinity }
+        certificates.set(className, (await signAndRecordCertificate(fields, keys)).bytes)
       }
       await writeGenesisSeed(dataDirectory, {
         network,
@@ -137,7 +139,7 @@ export function buildGenesis(init: GenesisInit): Genesis {
         descriptor: created.descriptor,
         bundles: classes.map(({ built }) => ({
           id: built.bundle,
-          manifest: encodeManifest(built.manifest),
+          manifest: encodeBundleManifest(built.manifest),
           files: built.files
         })),
         certificates
@@ -147,7 +149,7 @@ export function buildGenesis(init: GenesisInit): Genesis {
   }
 }
 
-function stepsOf(classes: readonly GenesisClass[]): Pick<Descriptor, 'steps'> {
+function collectGenesisSteps(classes: readonly GenesisClass[]): Pick<Descriptor, 'steps'> {
   const steps = classes
     .map(({ facts, builtProgram }) => ({
       className: facts.newClass,
@@ -160,16 +162,19 @@ function stepsOf(classes: readonly GenesisClass[]): Pick<Descriptor, 'steps'> {
   return steps.length === 0 ? {} : { steps }
 }
 
-function filesOf({ facts, builtProgram }: GenesisClass): FileChanges[] {
-  return filesOfProgram(builtProgram?.program).flatMap(({ bundle: id, ...of }) => {
+function listProgramFiles({ facts, builtProgram }: GenesisClass): ProgramFileChanges[] {
+  return listProcessBundles(builtProgram?.program).flatMap(({ bundle: id, ...of }) => {
     const manifest = builtProgram?.bundles.find(each => each.bundle === id)?.manifest
-    return manifest === undefined ? [] : { className: facts.newClass, ...of, ...changedPaths(undefined, manifest) }
+    return manifest === undefined ? [] : { className: facts.newClass, ...of, ...diffManifests(undefined, manifest) }
   })
 }
 
-function genesisClass({ built, builtProgram, facts, calls }: GenesisClass, init: GenesisInit): ClassUpgrade {
+function buildGenesisClassUpgrade(
+  { built, builtProgram, facts, calls }: GenesisClass,
+  init: GenesisInit
+): ClassUpgrade {
   const { newClass, state, config, uses } = facts
-  const contract = contractHash(facts.contract)
+  const contract = hashContract(facts.contract)
   return {
     newClass,
     bundle: built.bundle,
@@ -177,7 +182,7 @@ function genesisClass({ built, builtProgram, facts, calls }: GenesisClass, init:
     compatible: false,
     transform: 'none',
     state,
-    ...defined({ contract, calls, uses, program: builtProgram?.program, needs: config && { config } }),
+    ...omitUndefined({ contract, calls, uses, program: builtProgram?.program, needs: config && { config } }),
     durability: init.durability,
     back: 'none',
     // Version 1 needs no schedule, but the descriptor format requires these fields.

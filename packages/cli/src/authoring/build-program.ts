@@ -1,19 +1,19 @@
 import { posix } from 'node:path'
-import type { ProgramFacts, ProgramFiles } from '@instar/bundler'
+import type { ProgramFiles, ProgramMetadata } from '@instar/bundler'
 import {
-  databasesOf,
   endpointsOf,
-  foldersOf,
+  formatCount,
   InstarError,
-  listensAt,
-  plural,
-  processesOf,
-  releasePath,
+  listDatabaseVolumes,
+  listensAtEndpoint,
+  listFolderVolumes,
+  listProgramProcesses,
+  sandboxReleasePath,
   type Program
 } from '@instar/core'
 import type { BuiltProgram } from '@instar/planner'
-import { claimName } from '@instar/program'
-import { stepFilesOf } from './step-files.js'
+import { claimFileName } from '@instar/program'
+import { collectMigrationStepFiles } from './step-files.js'
 
 /**
  * Makes one bundle for each platform and each process that has its own files. It writes no files.
@@ -21,13 +21,13 @@ import { stepFilesOf } from './step-files.js'
  * @param module the absolute path of the author's module
  * @throws InstarError `BundleBuildFailed`
  */
-export async function buildProgram(facts: ProgramFacts, module: string): Promise<BuiltProgram> {
+export async function buildProgram(facts: ProgramMetadata, module: string): Promise<BuiltProgram> {
   const { folders, processes, ...commands } = facts
   const bundles = new Map<string, ProgramFiles>()
-  const build = async (ofPlatforms: ProgramFacts['folders']): Promise<Program['files']> => {
+  const build = async (ofPlatforms: ProgramMetadata['folders']): Promise<Program['files']> => {
     const files: Record<string, string> = {}
     for (const [platform, folder] of Object.entries(ofPlatforms)) {
-      assertPlatform(platform, module)
+      assertKnownPlatform(platform, module)
       const read = await readPublicFiles(folder, module)
       files[platform] = read.bundle
       bundles.set(read.bundle, read)
@@ -38,13 +38,18 @@ export async function buildProgram(facts: ProgramFacts, module: string): Promise
   for (const [name, { folders: own, ...process }] of Object.entries(processes ?? {}))
     further[name] = own === undefined ? process : { ...process, files: await build(own) }
   const program = { ...commands, files: await build(folders), ...(processes && { processes: further }) }
-  for (const read of bundles.values()) assertCommands(program, read, module)
+  for (const read of bundles.values()) assertCommandsRunnable(program, read, module)
   const hints = [
-    ...dataHints(program, module),
-    ...volumeHints(program),
-    ...[...bundles.values()].flatMap(buildFolderHints)
+    ...warnOfMissingDataPlaceholder(program, module),
+    ...warnOfUnusedVolumes(program),
+    ...[...bundles.values()].flatMap(warnOfBuildFolderPaths)
   ]
-  return { program, bundles: [...bundles.values()], steps: stepFilesOf(program, [...bundles.values()]), hints }
+  return {
+    program,
+    bundles: [...bundles.values()],
+    steps: collectMigrationStepFiles(program, [...bundles.values()]),
+    hints
+  }
 }
 
 /**
@@ -55,23 +60,28 @@ export async function buildProgramFolder(earlier: Program, folder: string): Prom
   const read = await readPublicFiles(folder)
   const [platform = 'any'] = Object.keys(earlier.files)
   const program = { ...earlier, files: { [platform]: read.bundle } }
-  assertCommands(program, read, 'The program')
+  assertCommandsRunnable(program, read, 'The program')
   return {
     program,
     bundles: [read],
-    steps: stepFilesOf(program, [read]),
-    hints: [...dataHints(program, folder), ...volumeHints(program), ...checkHints(program), ...buildFolderHints(read)]
+    steps: collectMigrationStepFiles(program, [read]),
+    hints: [
+      ...warnOfMissingDataPlaceholder(program, folder),
+      ...warnOfUnusedVolumes(program),
+      ...warnOfPathLikeChecks(program),
+      ...warnOfBuildFolderPaths(read)
+    ]
   }
 }
 
 /** Checks that the commands of every process that uses this bundle are runnable. */
-function assertCommands(program: Program, read: ProgramFiles, source: string): void {
+function assertCommandsRunnable(program: Program, read: ProgramFiles, source: string): void {
   const { migrate, reverse, onUpgrade, rehearse, settled } = program
-  for (const process of processesOf(program)) {
+  for (const process of listProgramProcesses(program)) {
     if (!Object.values(process.files).includes(read.bundle)) continue
-    const checks = endpointsOf(program).flatMap(each => (listensAt(process, each) ? [each.ready] : []))
+    const checks = endpointsOf(program).flatMap(each => (listensAtEndpoint(process, each) ? [each.ready] : []))
     const ofProgram = process.isMain
-      ? [migrate, reverse, onUpgrade, rehearse, settled, ...restoreCommandsOf(program)]
+      ? [migrate, reverse, onUpgrade, rehearse, settled, ...listRestoreCommands(program)]
       : []
     for (const command of [process.run, process.ready, ...checks, ...ofProgram])
       if (Array.isArray(command)) assertRunnable(command[0], read, source)
@@ -82,8 +92,8 @@ function assertCommands(program: Program, read: ProgramFiles, source: string): v
  * Returns the commands that save and restore data. The build checks them too, because a missing file would otherwise be noticed only during
  * a rollback.
  */
-function restoreCommandsOf(program: Pick<Program, 'volumes' | 'afterRestore'>): Array<string[] | undefined> {
-  const ofDatabases = databasesOf(program).flatMap(([, each]) =>
+function listRestoreCommands(program: Pick<Program, 'volumes' | 'afterRestore'>): Array<string[] | undefined> {
+  const ofDatabases = listDatabaseVolumes(program).flatMap(([, each]) =>
     each.kind === 'database' ? [each.save, each.restore] : []
   )
   return [program.afterRestore, ...ofDatabases]
@@ -93,7 +103,7 @@ function restoreCommandsOf(program: Pick<Program, 'volumes' | 'afterRestore'>): 
 async function readPublicFiles(folder: string, module?: string): Promise<ProgramFiles> {
   const { readProgramFiles } = await import('@instar/bundler')
   const read = await readProgramFiles(folder, module)
-  const claim = read.manifest.files.find(({ path }) => posix.basename(path) === claimName)
+  const claim = read.manifest.files.find(({ path }) => posix.basename(path) === claimFileName)
   if (claim === undefined) return read
   throw new InstarError(
     'BadInput',
@@ -117,40 +127,42 @@ export function assertNoSecrets(
     if (first !== undefined)
       throw new InstarError(
         'BadInput',
-        `All files in ${source} would be published, including ${someOf(paths)}. A .env file, or a file that only its owner can read, may hold secrets: remove it, or add --public ${first}.`
+        `All files in ${source} would be published, including ${formatFirstPaths(paths)}. A .env file, or a file that only its owner can read, may hold secrets: remove it, or add --public ${first}.`
       )
   }
 }
 
 /** Lists the folder volumes that no process mounts, and whose placeholder occurs in no command and no variable. */
-export function unusedFoldersOf(program: Program): string[] {
-  const mounts = processesOf(program).flatMap(each => Object.values(each.image?.mounts ?? {}))
+export function listUnusedVolumes(program: Program): string[] {
+  const mounts = listProgramProcesses(program).flatMap(each => Object.values(each.image?.mounts ?? {}))
   const text = JSON.stringify(program)
-  return foldersOf(program).filter(name => !text.includes(`{${name}}`) && mounts.every(each => each.volume !== name))
+  return listFolderVolumes(program).filter(
+    name => !text.includes(`{${name}}`) && mounts.every(each => each.volume !== name)
+  )
 }
 
 /** Warns of volumes that no command uses. This is not an error, because a symbolic link in the data folder can point into the volume. */
-function volumeHints(program: Program): string[] {
-  return unusedFoldersOf(program).map(
+function warnOfUnusedVolumes(program: Program): string[] {
+  return listUnusedVolumes(program).map(
     name => `No command uses the volume ${name}. Check its name, or pass {${name}} to the program.`
   )
 }
 
-function buildFolderHints({ buildFolders }: ProgramFiles): string[] {
+function warnOfBuildFolderPaths({ buildFolders }: ProgramFiles): string[] {
   return [...Map.groupBy(buildFolders, ([, folder]) => folder)]
-    .filter(([folder]) => folder !== releasePath)
+    .filter(([folder]) => folder !== sandboxReleasePath)
     .map(
       ([folder, files]) =>
-        `The build folder ${folder} is named in ${someOf(files.map(([path]) => path).sort())}. Peers do not have that folder, and its files are not signed. If the program uses the path, build it for ${releasePath}, where the sandbox puts each release.`
+        `The build folder ${folder} is named in ${formatFirstPaths(files.map(([path]) => path).sort())}. Peers do not have that folder, and its files are not signed. If the program uses the path, build it for ${sandboxReleasePath}, where the sandbox puts each release.`
     )
 }
 
-function someOf(paths: readonly string[]): string {
-  return paths.slice(0, 3).join(', ') + (paths.length > 3 ? ` and ${plural(paths.length - 3, 'more file')}` : '')
+function formatFirstPaths(paths: readonly string[]): string {
+  return paths.slice(0, 3).join(', ') + (paths.length > 3 ? ` and ${formatCount(paths.length - 3, 'more file')}` : '')
 }
 
 /** Warns of a `--ready` or `--settled` check that is a single word. It runs as a command, but may be an HTTP path without its leading slash. */
-function checkHints({ ready, settled }: Program): string[] {
+function warnOfPathLikeChecks({ ready, settled }: Program): string[] {
   return Object.entries({ ready, settled }).flatMap(([name, check]) => {
     const [word = '', ...rest] = Array.isArray(check) ? check : []
     if (rest.length > 0 || !/^\w/.test(word)) return []
@@ -162,8 +174,8 @@ function checkHints({ ready, settled }: Program): string[] {
  * Returns a warning if the `run` command lacks the placeholder `{data}`. Without it, the program cannot find its data directory. This is
  * not an error, because some programs store nothing.
  */
-function dataHints(program: Program, module: string): string[] {
-  const words = processesOf(program).flatMap(({ run, env = {} }) => [...run, ...Object.values(env)])
+function warnOfMissingDataPlaceholder(program: Program, module: string): string[] {
+  const words = listProgramProcesses(program).flatMap(({ run, env = {} }) => [...run, ...Object.values(env)])
   if (program.overlap === true || words.some(word => word.includes('{data}'))) return []
   return [
     `The command \`run\` in ${module} does not contain {data}. So the program sees no adopted data, and an upgrade can LOSE files that it writes to its working directory. If it stores data, pass {data} to it.`
@@ -174,11 +186,11 @@ function dataHints(program: Program, module: string): string[] {
  * Matches the platform names that Node reports. Go, Docker and `uname` use other names, such as `amd64` and `aarch64`, which would match no
  * peer.
  */
-const knownPlatform =
+const platformPattern =
   /^(any|(aix|android|darwin|freebsd|linux|netbsd|openbsd|sunos|win32)-(arm|arm64|ia32|loong64|mips|mipsel|ppc64|riscv64|s390x|x64))$/
 
-function assertPlatform(platform: string, module: string): void {
-  if (knownPlatform.test(platform)) return
+function assertKnownPlatform(platform: string, module: string): void {
+  if (platformPattern.test(platform)) return
   throw new InstarError(
     'BundleBuildFailed',
     `${module} has files for the unknown platform ${platform}: use the names of Node.js, such as linux-x64, linux-arm64 or darwin-arm64.`
@@ -208,9 +220,9 @@ function assertRunnable(
   if (manifest.links?.some(link => `${path}/`.startsWith(`${link.path}/`)) === true) return
   const file = manifest.files.find(each => each.path === path)
   if (file?.executable === true) return
-  const flaw =
+  const problem =
     file === undefined
       ? `${folder} has no such file: correct the command or \`files\``
       : `the file is not executable: run chmod +x ${folder}/${path}`
-  throw new InstarError('BundleBuildFailed', `${module} runs ${executable}, but ${flaw}.`)
+  throw new InstarError('BundleBuildFailed', `${module} runs ${executable}, but ${problem}.`)
 }

@@ -1,23 +1,23 @@
 import { resolve } from 'node:path'
 import type { BuiltBundle } from '@instar/bundler'
 import {
+  flattenStrategy,
+  formatDuration,
   InstarError,
+  type LimitedGroup,
   messageOf,
-  type SimpleStrategy,
-  type Strategy,
-  durationWords,
-  partsOf,
   type Schedule,
-  type Group
+  type SimpleStrategy,
+  type Strategy
 } from '@instar/core'
 import { ScheduleSandbox } from '@instar/node/schedule'
 import type { BuiltSchedule } from '@instar/planner'
 import type { Io } from '../io.js'
-import type { WrittenPart, WrittenStrategy } from '../options/schedule.js'
-import { inputsOf, type Situation } from './situation.js'
+import type { SimpleStrategyArgument, StrategyArgument } from '../options/schedule.js'
+import { type Situation, situationToScheduleInputs } from './situation.js'
 
 /** The sandbox in which this CLI process runs all scheduling functions. */
-export const sandbox = new ScheduleSandbox()
+export const sharedScheduleSandbox = new ScheduleSandbox()
 
 /**
  * Builds the scheduling functions of a strategy, and makes one test call to each. A failed call causes only a warning, because the function
@@ -25,13 +25,13 @@ export const sandbox = new ScheduleSandbox()
  *
  * @throws InstarError `BundleBuildFailed`, `BundleLoadFailed`
  */
-export async function buildSchedule(written: WrittenStrategy, io: Pick<Io, 'cwd' | 'now'>): Promise<BuiltSchedule> {
+export async function buildSchedule(written: StrategyArgument, io: Pick<Io, 'cwd' | 'now'>): Promise<BuiltSchedule> {
   const bundles: BuiltBundle[] = []
   const hints: string[] = []
 
-  async function buildPart(part: WrittenPart): Promise<SimpleStrategy> {
+  async function buildPart(part: SimpleStrategyArgument): Promise<SimpleStrategy> {
     if (part.type !== 'module') return part
-    const { built, decide } = await buildFunction(resolve(io.cwd, part.path), io.now())
+    const { built, decide } = await buildSchedulingFunction(resolve(io.cwd, part.path), io.now())
     bundles.push(built)
     await decide({ now: io.now() }).catch((thrown: unknown) =>
       hints.push(
@@ -58,52 +58,63 @@ export async function buildSchedule(written: WrittenStrategy, io: Pick<Io, 'cwd'
  *
  * @throws InstarError `BundleBuildFailed`, `BundleLoadFailed`
  */
-export async function buildFunction(module: string, nowMs: number) {
+export async function buildSchedulingFunction(module: string, nowMs: number) {
   const { buildScheduleBundle } = await import('@instar/bundler')
   const built = await buildScheduleBundle(module)
-  await sandbox.load(built.code, nowMs).catch((cause: unknown) => {
+  await sharedScheduleSandbox.load(built.code, nowMs).catch((cause: unknown) => {
     const message = `The scheduling function ${module} cannot be loaded: ${messageOf(cause)}.`
     throw new InstarError('BundleLoadFailed', message, { cause })
   })
-  return { built, decide: async (situation: Situation = {}) => sandbox.decide(built.code, inputsOf(situation)) }
+  return {
+    built,
+    decide: async (situation: Situation = {}) =>
+      sharedScheduleSandbox.decide(built.code, situationToScheduleInputs(situation))
+  }
 }
 
 /** The data needed to check whether a schedule can ever let a peer upgrade. */
-interface Surroundings {
+interface ScheduleValidationContext {
   readonly nowMs: number
   /** Minimum duration of each trial. */
   readonly stableMs: number
   /** The names of all classes at the new version. */
   readonly classes: readonly string[]
   /** The replica groups, each with the maximum number of members that may be down at once. */
-  readonly groups: ReadonlyArray<Pick<Group, 'group' | 'limit' | 'members'>>
+  readonly groups: ReadonlyArray<Pick<LimitedGroup, 'group' | 'limit' | 'members'>>
 }
 
 /** Returns a sentence that explains why peers could never follow this schedule, or undefined if the schedule is feasible. */
-export function flawOfSchedule({ strategy, deadline }: Schedule, around: Surroundings): string | undefined {
-  const parts = partsOf(strategy)
+export function validateScheduleFeasibility(
+  { strategy, deadline }: Schedule,
+  context: ScheduleValidationContext
+): string | undefined {
+  const parts = flattenStrategy(strategy)
   return (
-    flawOfFlip(strategy, parts, around) ??
-    parts.map(part => flawOfPart(part, Date.parse(deadline), around)).find(flaw => flaw !== undefined)
+    validateBigFlip(strategy, parts, context) ??
+    parts.map(part => validateSchedulePart(part, Date.parse(deadline), context)).find(problem => problem !== undefined)
   )
 }
 
-function flawOfPart(part: SimpleStrategy, deadlineMs: number, around: Surroundings): string | undefined {
-  const { nowMs, stableMs, classes } = around
-  const late = (words: string): string =>
-    `${words}, and the deadline is ${new Date(deadlineMs).toISOString()}: give a later --deadline.`
+function validateSchedulePart(
+  part: SimpleStrategy,
+  deadlineMs: number,
+  context: ScheduleValidationContext
+): string | undefined {
+  const { nowMs, stableMs, classes } = context
+  const late = (reason: string): string =>
+    `${reason}, and the deadline is ${new Date(deadlineMs).toISOString()}: give a later --deadline.`
   switch (part.type) {
     case 'at':
     case 'bigFlip':
       return Date.parse(part.time) >= deadlineMs ? late(`The schedule ${part.type} begins at ${part.time}`) : undefined
     case 'gradual':
       return nowMs + part.overMs > deadlineMs
-        ? late(`The schedule gradual takes ${durationWords(part.overMs)}`)
+        ? late(`The schedule gradual takes ${formatDuration(part.overMs)}`)
         : undefined
     case 'canary': {
       const leastMs = part.stages.length * stableMs
       return nowMs + leastMs >= deadlineMs
-        ? late(`The stages of the canary take at least ${durationWords(leastMs)} before the last one begins`)
+        ? late(`The stages of the canary take at least ${formatDuration(leastMs)} before the last one begins`)
         : undefined
     }
     case 'afterClass':
@@ -116,10 +127,10 @@ function flawOfPart(part: SimpleStrategy, deadlineMs: number, around: Surroundin
 }
 
 /** Checks that no availability limit conflicts with the `bigFlip` strategy, which takes all peers down at once. */
-function flawOfFlip(
+function validateBigFlip(
   strategy: Strategy,
   parts: readonly SimpleStrategy[],
-  { groups }: Surroundings
+  { groups }: ScheduleValidationContext
 ): string | undefined {
   if (!parts.some(part => part.type === 'bigFlip')) return undefined
   const rolling = strategy.type === 'all' ? parts.find(part => part.type === 'rolling') : undefined

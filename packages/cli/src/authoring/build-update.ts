@@ -2,19 +2,19 @@ import { readFile } from 'node:fs/promises'
 import { join, resolve } from 'node:path'
 import type { ProgramFiles } from '@instar/bundler'
 import {
-  InstarError,
   appendVersion,
-  entryOf,
+  InstarError,
   isLaterRelease,
   messageOf,
-  soakMsOf,
-  toClause,
-  withRuntime
+  requiredSoakMs,
+  stripFullStop,
+  versionEntryOf,
+  withRequiredRuntime
 } from '@instar/core'
 import type { Io } from '../io.js'
 import type { UpgradeOptions } from '../options/upgrade.js'
-import { buildSchedule, flawOfSchedule } from './build-schedule.js'
-import type { BuiltUpgrade, NetworkView } from './build-upgrade.js'
+import { buildSchedule, validateScheduleFeasibility } from './build-schedule.js'
+import type { AuthoringContext, ProposedUpgrade } from './build-upgrade.js'
 
 /**
  * Builds the next version as an update of Instar. Runs no code from the archives, and writes no files.
@@ -22,14 +22,14 @@ import type { BuiltUpgrade, NetworkView } from './build-upgrade.js'
  * @param paths the archives of `npm run pack server`, one for each platform
  * @throws InstarError BadInput, BundleBuildFailed
  */
-export async function buildUpdate(
+export async function buildInstarUpdate(
   paths: readonly string[],
-  { trust, log, status }: NetworkView,
+  { trust, log, status }: AuthoringContext,
   options: UpgradeOptions & { readonly title?: string },
   io: Io
-): Promise<BuiltUpgrade> {
-  const { admissionOf, nextVersionFields, propose } = await import('@instar/signer')
-  const archives: Archive[] = []
+): Promise<ProposedUpgrade> {
+  const { effectiveAdmissionRules, nextVersionFields, createProposal } = await import('@instar/signer')
+  const archives: InstarArchive[] = []
   for (const path of paths) archives.push(await loadArchive(resolve(io.cwd, path)))
   const release = archives[0]?.release ?? ''
   const files = Object.fromEntries(archives.map(each => [each.platform, each.bundle]))
@@ -45,39 +45,39 @@ export async function buildUpdate(
     deadline: new Date(nowMs + options.deadline).toISOString(),
     deadlineSpreadMs: options.deadlineSpread
   }
-  const stableMs = Math.max(options.stable, soakMsOf(strategy))
-  const descriptor = withRuntime({
+  const stableMs = Math.max(options.stable, requiredSoakMs(strategy))
+  const descriptor = withRequiredRuntime({
     format: 1,
     ...nextVersionFields(trusted),
     title: options.title ?? `Instar ${release}`,
     notes: options.notes,
     createdAt: new Date(nowMs).toISOString(),
     // Require only the release of Instar that version 1 requires, so that peers that do not update can still advance past this version.
-    runtime: entryOf(log, 1).descriptor.runtime,
+    runtime: versionEntryOf(log, 1).descriptor.runtime,
     supersedes: [],
     instar: { release, files, schedule, stableMs },
     classes: []
   })
-  const proposal = propose('upgrade', { descriptor, manifests: [] }, { trusted, nowMs })
-  const flaw = flawOfSchedule(schedule, {
+  const proposal = createProposal('upgrade', { descriptor, manifests: [] }, { trusted, nowMs })
+  const problem = validateScheduleFeasibility(schedule, {
     nowMs,
     stableMs,
     classes: [],
-    groups: [...admissionOf(trusted).groups.values()]
+    groups: [...effectiveAdmissionRules(trusted).groups.values()]
   })
-  if (flaw !== undefined) throw new InstarError('BadInput', flaw)
+  if (problem !== undefined) throw new InstarError('BadInput', problem)
   const peers = [...(status.joined ? [status] : []), ...status.peers.filter(each => each.admitted)]
   if (peers.length > 0 && peers.every(({ instar }) => isLaterRelease(instar, release)))
     throw new InstarError(
       'BadInput',
       `All members run a later release than Instar ${release}, and peers never downgrade Instar: pack a release with a higher number.`
     )
-  const hints = archives.flatMap(each => nodeHints(log, status.node, each.node))
+  const hints = archives.flatMap(each => warnOfNodeVersionChange(log, status.node, each.node))
   return { descriptor, log: appendVersion(log, descriptor), proposal, bundles: [], programFiles: archives, hints }
 }
 
 /** Names a change of Node that programs would get. */
-export function nodeHints(log: NetworkView['log'], from: string, to: string): string[] {
+export function warnOfNodeVersionChange(log: AuthoringContext['log'], from: string, to: string): string[] {
   // Search all versions, because members may still run any earlier one.
   const users = log.flatMap(each => each.descriptor.classes).filter(each => JSON.stringify(each).includes('{node}'))
   if (users.length === 0 || from === to) return []
@@ -86,9 +86,9 @@ export function nodeHints(log: NetworkView['log'], from: string, to: string): st
   ]
 }
 
-type Archive = ProgramFiles & { readonly release: string; readonly platform: string; readonly node: string }
+type InstarArchive = ProgramFiles & { readonly release: string; readonly platform: string; readonly node: string }
 
-async function loadArchive(source: string): Promise<Archive> {
+async function loadArchive(source: string): Promise<InstarArchive> {
   const { readProgramFiles, withReleaseFolder } = await import('@instar/bundler')
   return withReleaseFolder(source, async folder => {
     const files = await readProgramFiles(folder)
@@ -101,7 +101,7 @@ async function loadArchive(source: string): Promise<Archive> {
     const node = await versionOf(`node_modules/node-${platform}`)
     return { ...files, source, platform, release: await versionOf('packages/cli'), node }
   }).catch((cause: unknown) => {
-    const message = `${source} is not an archive of Instar (${toClause(messageOf(cause))}): make one with npm run pack server.`
+    const message = `${source} is not an archive of Instar (${stripFullStop(messageOf(cause))}): make one with npm run pack server.`
     throw new InstarError('BadInput', message, { cause })
   })
 }

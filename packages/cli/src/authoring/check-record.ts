@@ -8,7 +8,7 @@ import { defaultProposalFolder } from '../options/upgrade.js'
  * The result of `instar upgrade check` for one bundle. It is stored next to the proposal, in a file named after the bundle id. Signers get
  * a warning if the record is missing. The record is unsigned, so it does not prove that the check ran.
  */
-export interface CheckRecord {
+export interface UpgradeCheckRecord {
   readonly format: 1
   readonly bundle: string
   /** True if the check found no failure. Meaningless if it ran no test cases (`histories` is 0). */
@@ -22,32 +22,32 @@ export interface CheckRecord {
   readonly checkedAt: string
 }
 
-type CheckWords = { readonly text: string; readonly isWarning: boolean }
+type CheckSummary = { readonly text: string; readonly isWarning: boolean }
 
-const warning = (text: string): CheckWords => ({ text, isWarning: true })
+const warning = (text: string): CheckSummary => ({ text, isWarning: true })
 
-function pathOf(out: string, bundle: string): string {
+function checkRecordPath(out: string, bundle: string): string {
   return join(out, 'checks', `${bundle}.json`)
 }
 
 /** Writes the result of a check. @param out the folder of the proposal */
-export async function writeCheckRecord(out: string, record: CheckRecord): Promise<void> {
-  await writeAtomically(pathOf(out, record.bundle), `${JSON.stringify(record, undefined, 2)}\n`)
+export async function writeCheckRecord(out: string, record: UpgradeCheckRecord): Promise<void> {
+  await writeAtomically(checkRecordPath(out, record.bundle), `${JSON.stringify(record, undefined, 2)}\n`)
 }
 
-async function readCheckRecord(out: string, bundle: string): Promise<CheckRecord | undefined> {
+async function readCheckRecord(out: string, bundle: string): Promise<UpgradeCheckRecord | undefined> {
   // A damaged record counts as missing, because the only consequence is a warning.
-  const text = await readFile(pathOf(out, bundle), 'utf8').catch(() => '')
-  const record = maybeParseJson(text) as Partial<CheckRecord> | null | undefined
+  const text = await readFile(checkRecordPath(out, bundle), 'utf8').catch(() => '')
+  const record = maybeParseJson(text) as Partial<UpgradeCheckRecord> | null | undefined
 
-  return record?.format === 1 && record.bundle === bundle ? (record as CheckRecord) : undefined
+  return record?.format === 1 && record.bundle === bundle ? (record as UpgradeCheckRecord) : undefined
 }
 
 /**
  * Returns the newest check record of a bundle. Also searches the default proposal folder, because an author may pass `--out` to the build
  * but not to the check.
  */
-async function findCheckRecord(bundle: string, folder: string, cwd: string): Promise<CheckRecord | undefined> {
+async function findCheckRecord(bundle: string, folder: string, cwd: string): Promise<UpgradeCheckRecord | undefined> {
   const beside = await readCheckRecord(folder, bundle)
   const other = await readCheckRecord(resolve(cwd, defaultProposalFolder), bundle)
   return beside === undefined || (other !== undefined && other.checkedAt > beside.checkedAt) ? other : beside
@@ -61,7 +61,7 @@ export async function copyCheckRecords({ classes }: Descriptor, folder: string, 
   }
 }
 
-function checkWords(className: string, record: CheckRecord | undefined): CheckWords {
+function describeCheckRecord(className: string, record: UpgradeCheckRecord | undefined): CheckSummary {
   if (record === undefined)
     return warning(`There is no record that the upgrade to ${className} was checked (instar upgrade check).`)
   const { histories, seed, instar, checkedAt, passed, specified } = record
@@ -83,12 +83,16 @@ function checkWords(className: string, record: CheckRecord | undefined): CheckWo
 /**
  * Reports for each upgraded class whether `instar upgrade check` has tested it. Skips new classes. @param folder the folder of the proposal
  */
-export function checksOf({ classes }: Descriptor, folder: string, cwd: string): Promise<readonly CheckWords[]> {
+export function describeUpgradeChecks(
+  { classes }: Descriptor,
+  folder: string,
+  cwd: string
+): Promise<readonly CheckSummary[]> {
   const changed = classes.filter(each => each.oldClass !== undefined)
   return Promise.all(
     changed.map(async ({ newClass, program, bundle }) =>
       program === undefined
-        ? checkWords(newClass, await findCheckRecord(bundle, folder, cwd))
+        ? describeCheckRecord(newClass, await findCheckRecord(bundle, folder, cwd))
         : warning(`${newClass} is a program, which instar upgrade check cannot test: ask the author how it was tested.`)
     )
   )
@@ -99,7 +103,7 @@ export async function describeFailedChecks({ classes }: Descriptor, folder: stri
   const sentences = new Set<string>()
   for (const { newClass, bundle } of classes) {
     const record = await findCheckRecord(bundle, folder, cwd)
-    if (record !== undefined && !record.passed) sentences.add(checkWords(newClass, record).text)
+    if (record !== undefined && !record.passed) sentences.add(describeCheckRecord(newClass, record).text)
   }
   return [...sentences]
 }

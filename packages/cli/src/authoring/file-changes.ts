@@ -5,32 +5,32 @@ import { hash } from 'node:crypto'
 import { readFile } from 'node:fs/promises'
 import { dirname, join } from 'node:path'
 import {
-  classesAt,
-  filesOfProgram,
-  parseManifest,
-  plural,
-  replacedBundle,
+  classesAtVersion,
+  findReplacedBundle,
+  formatCount,
+  ignoreMissingFile,
+  listProcessBundles,
+  parseBundleManifest,
   sourceVersionOf,
-  unlessMissing,
+  type BundleManifest,
   type Descriptor,
-  type Manifest,
   type VersionLog
 } from '@instar/core'
 import { bundleFolderOf } from '@instar/node/control'
 import type { Proposal } from '@instar/signer'
 import { maybeFetchBundle } from '../control/bundle-copies.js'
-import { withPeer } from '../control/connect.js'
-import type { Io, Output } from '../io.js'
-import { dataDirectoryOf, type PeerOptions } from '../options/global.js'
-import { readAnyTrust } from '../trust/read-trust.js'
+import { withControlClient } from '../control/connect.js'
+import type { CommandOutput, Io } from '../io.js'
+import { type PeerCommandOptions, resolveDataDirectory } from '../options/global.js'
+import { fetchTrustWithOptionalVersions } from '../trust/read-trust.js'
 
-const kinds = ['added', 'changed', 'removed'] as const
+const changeKinds = ['added', 'changed', 'removed'] as const
 
 /** The sorted paths in which two bundles differ. The path of an empty folder ends with a slash. */
-type ChangedPaths = Readonly<Record<(typeof kinds)[number], readonly string[]>>
+type ChangedPaths = Readonly<Record<(typeof changeKinds)[number], readonly string[]>>
 
 /** What a version changes in the files of one program on one platform. */
-export interface FileChanges extends Partial<ChangedPaths> {
+export interface ProgramFileChanges extends Partial<ChangedPaths> {
   readonly className: string
   /** Absent if the program has only one process. */
   readonly process?: string
@@ -41,8 +41,11 @@ export interface FileChanges extends Partial<ChangedPaths> {
 }
 
 /** Compares the contents, executable bits, links and empty folders of two bundles. */
-export function changedPaths(old: Manifest | undefined, next: Manifest): ChangedPaths {
-  const [before, after] = [old === undefined ? new Map<string, string>() : contentsOf(old), contentsOf(next)]
+export function diffManifests(old: BundleManifest | undefined, next: BundleManifest): ChangedPaths {
+  const [before, after] = [
+    old === undefined ? new Map<string, string>() : fingerprintPaths(old),
+    fingerprintPaths(next)
+  ]
   const paths = [...after.keys()].sort()
   return {
     added: paths.filter(path => !before.has(path)),
@@ -51,7 +54,7 @@ export function changedPaths(old: Manifest | undefined, next: Manifest): Changed
   }
 }
 
-function contentsOf({ files, links = [], folders = [] }: Manifest): ReadonlyMap<string, string> {
+function fingerprintPaths({ files, links = [], folders = [] }: BundleManifest): ReadonlyMap<string, string> {
   return new Map<string, string>([
     ...files.map(
       ({ path, sha256, executable }) => [path, `${executable === true ? 'executable' : 'file'} ${sha256}`] as const
@@ -62,7 +65,7 @@ function contentsOf({ files, links = [], folders = [] }: Manifest): ReadonlyMap<
 }
 
 /** Compares the programs of a new version with those that they replace. The local peer supplies the manifests of published versions. */
-export async function fileChangesOf(
+export async function computeProgramFileChanges(
   {
     descriptor: { version, classes },
     log,
@@ -73,29 +76,29 @@ export async function fileChangesOf(
     readonly log: VersionLog
     /** The versions that live peers run. A peer on an older version receives all changes since that version, so those changes are listed too. */
     readonly liveVersions?: readonly number[]
-    readonly programFiles: ReadonlyArray<{ readonly bundle: string; readonly manifest: Manifest | undefined }>
+    readonly programFiles: ReadonlyArray<{ readonly bundle: string; readonly manifest: BundleManifest | undefined }>
   },
-  options: PeerOptions,
+  options: PeerCommandOptions,
   io: Io
-): Promise<FileChanges[]> {
+): Promise<ProgramFileChanges[]> {
   const published = log.slice(0, version - 1).flatMap(each => programBundlesOf(each.descriptor))
-  const find = async (id: string): Promise<Manifest | undefined> =>
+  const find = async (id: string): Promise<BundleManifest | undefined> =>
     programFiles.find(each => each.bundle === id)?.manifest ??
-    (published.includes(id) ? await publishedManifest(id, options, io) : undefined)
-  const all: FileChanges[] = []
+    (published.includes(id) ? await fetchPublishedManifest(id, options, io) : undefined)
+  const all: ProgramFileChanges[] = []
   const lowest = Math.min(...classes.map(each => sourceVersionOf(each, version)))
   const compared = classes.flatMap(upgrade => {
     const start = sourceVersionOf(upgrade, version)
     const filesAt = (at: number) =>
-      JSON.stringify(filesOfProgram(classesAt(log, at).get(upgrade.oldClass ?? '')?.program))
+      JSON.stringify(listProcessBundles(classesAtVersion(log, at).get(upgrade.oldClass ?? '')?.program))
     const behind = [...new Set(liveVersions)].filter(
       at => at < start && start === lowest && filesAt(at) !== filesAt(start)
     )
     return [start, ...behind].map(at => ({ upgrade, start: at }))
   })
   for (const { upgrade, start } of compared) {
-    const before = start > log.length ? undefined : classesAt(log, start).get(upgrade.oldClass ?? '')?.program
-    for (const files of filesOfProgram(upgrade.program)) {
+    const before = start > log.length ? undefined : classesAtVersion(log, start).get(upgrade.oldClass ?? '')?.program
+    for (const files of listProcessBundles(upgrade.program)) {
       const { bundle: id, ...place } = files
       const of = { className: upgrade.newClass, ...place }
       const next = await find(id)
@@ -106,71 +109,78 @@ export async function fileChangesOf(
         })
         continue
       }
-      const base = before && replacedBundle(before, files)
+      const base = before && findReplacedBundle(before, files)
       const old = base === undefined ? undefined : await find(base)
       const isLost = base !== undefined && old === undefined
       const warning = isLost ? `NOT compared, because no connected peer has the files of version ${start}.` : undefined
-      all.push({ ...of, since: old && start, warning, ...changedPaths(old, next) })
+      all.push({ ...of, since: old && start, warning, ...diffManifests(old, next) })
     }
   }
   return all
 }
 
-/** Like {@link fileChangesOf}, but reads the new bundles from the folder of a proposal. @param path the file of the proposal */
-export async function proposedFileChanges(
+/** Like {@link computeProgramFileChanges}, but reads the new bundles from the folder of a proposal. @param path the file of the proposal */
+export async function computeProposalFileChanges(
   proposal: Proposal,
   path: string,
-  options: PeerOptions,
+  options: PeerCommandOptions,
   io: Io
-): Promise<FileChanges[]> {
+): Promise<ProgramFileChanges[]> {
   if (proposal.kind !== 'upgrade') return []
   const { descriptor } = proposal.change
   const programFiles = []
   for (const bundle of programBundlesOf(descriptor))
-    programFiles.push({ bundle, manifest: await manifestIn(join(dirname(path), 'bundles', bundle), bundle) })
+    programFiles.push({ bundle, manifest: await findManifestWithId(join(dirname(path), 'bundles', bundle), bundle) })
   if (programFiles.length === 0) return []
-  const { log } = await withPeer(options, io, client => readAnyTrust(client, io.now()))
-  return fileChangesOf({ descriptor, log, programFiles }, options, io)
+  const { log } = await withControlClient(options, io, client => fetchTrustWithOptionalVersions(client, io.now()))
+  return computeProgramFileChanges({ descriptor, log, programFiles }, options, io)
 }
 
 function programBundlesOf({ classes }: Descriptor): string[] {
-  return classes.flatMap(({ program }) => filesOfProgram(program).map(each => each.bundle))
+  return classes.flatMap(({ program }) => listProcessBundles(program).map(each => each.bundle))
 }
 
-async function publishedManifest(id: string, options: PeerOptions, io: Io): Promise<Manifest | undefined> {
-  const folder = bundleFolderOf(dataDirectoryOf(options, io), id)
-  let bytes = await manifestBytesIn(folder, id)
+async function fetchPublishedManifest(
+  id: string,
+  options: PeerCommandOptions,
+  io: Io
+): Promise<BundleManifest | undefined> {
+  const folder = bundleFolderOf(resolveDataDirectory(options, io), id)
+  let bytes = await loadManifestBytes(folder, id)
   if (bytes === undefined) {
-    await withPeer(options, io, client => maybeFetchBundle(client, id, options.timeout, io), 'endless')
-    bytes = await manifestBytesIn(folder, id)
+    await withControlClient(options, io, client => maybeFetchBundle(client, id, options.timeout, io), 'endless')
+    bytes = await loadManifestBytes(folder, id)
   }
   // The cast is safe: the peer has validated these bytes, and a signed version contains their hash.
-  return bytes && (JSON.parse(bytes.toString()) as Manifest)
+  return bytes && (JSON.parse(bytes.toString()) as BundleManifest)
 }
 
-async function manifestBytesIn(folder: string, id: string): Promise<Buffer | undefined> {
-  const bytes = await readFile(join(folder, 'manifest.json')).catch(unlessMissing)
+async function loadManifestBytes(folder: string, id: string): Promise<Buffer | undefined> {
+  const bytes = await readFile(join(folder, 'manifest.json')).catch(ignoreMissingFile)
   return bytes !== undefined && hash('sha256', bytes) === id ? bytes : undefined
 }
 
 /** Reads the manifest in the folder of a bundle. Returns undefined if it is missing or invalid, or if its hash is not `id`. */
-export async function manifestIn(folder: string, id: string): Promise<Manifest | undefined> {
-  const bytes = await manifestBytesIn(folder, id)
-  const parsed = bytes && parseManifest(bytes)
+export async function findManifestWithId(folder: string, id: string): Promise<BundleManifest | undefined> {
+  const bytes = await loadManifestBytes(folder, id)
+  const parsed = bytes && parseBundleManifest(bytes)
   return parsed?.verdict === 'accept' ? parsed.value : undefined
 }
 
 /** Formats the changed files as lines of text, and summarises them by folder if there are many. */
-export function fileChangesText(all: readonly FileChanges[], output: Pick<Output, 'style'>): string[] {
+export function formatProgramFileChanges(
+  all: readonly ProgramFileChanges[],
+  output: Pick<CommandOutput, 'style'>
+): string[] {
   return all.flatMap(changes => {
     const { className, process = className, platform, since, warning } = changes
     const name = `Files of ${process}${platform === 'any' ? '' : ` for ${platform}`}${since === undefined ? '' : ` since version ${since}`}`
-    const lists = kinds.map(kind => ({ kind, paths: changes[kind] ?? [] })).filter(each => each.paths.length > 0)
+    const lists = changeKinds.map(kind => ({ kind, paths: changes[kind] ?? [] })).filter(each => each.paths.length > 0)
     const counts = lists.map(({ kind, paths }) => `${paths.length} ${kind}`).join(', ') || 'no change'
     const more = lists.some(each => each.paths.length > rowsMax) ? ' (--json lists all)' : ''
     return [
       warning === undefined ? `${name}: ${counts}${more}` : output.style('yellow', `${name}: ${warning}`),
-      ...lists.flatMap(({ kind, paths }) => summedUp(paths).map(row => `  ${kind.padEnd(8)}${row}`))
+      ...lists.flatMap(({ kind, paths }) => summarisePaths(paths).map(row => `  ${kind.padEnd(8)}${row}`))
     ]
   })
 }
@@ -184,25 +194,25 @@ type Row = readonly [name: string, paths: readonly string[]]
  * Summarises paths as a short list of files and folders. The top level is always shown. Folders with the fewest changes are expanded first,
  * so that a stray file stands out beside a large new library.
  */
-function summedUp(paths: readonly string[]): string[] {
-  const top = rowsBelow(['', paths])
+function summarisePaths(paths: readonly string[]): string[] {
+  const top = listChildRows(['', paths])
   const loose = paths.filter(path => !path.includes('/'))
   const rows = new Set<Row>(loose.length > 2 * rowsMax ? top.filter(([name]) => name.endsWith('/')) : top)
-  const summed = rows.size < top.length ? [`./ (${plural(loose.length, 'file')})`] : []
+  const summed = rows.size < top.length ? [`./ (${formatCount(loose.length, 'file')})`] : []
   const closed = [...rows]
   for (let row; (row = closed.sort((a, b) => b[1].length - a[1].length).pop()) !== undefined;) {
     if (row[1].length === 1) continue
-    const below = rowsBelow(row)
+    const below = listChildRows(row)
     if (below.length > 1 && rows.size + below.length > rowsMax + 1) continue
     rows.delete(row)
     for (const each of below) rows.add(each)
     closed.push(...below)
   }
-  const words = ([name, below]: Row): string =>
-    below.length === 1 ? below.join('') : `${name} (${plural(below.length, 'file')})`
-  return [...summed, ...[...rows].map(words).sort()]
+  const formatRow = ([name, below]: Row): string =>
+    below.length === 1 ? below.join('') : `${name} (${formatCount(below.length, 'file')})`
+  return [...summed, ...[...rows].map(formatRow).sort()]
 }
 
-function rowsBelow([folder, paths]: Row): Row[] {
+function listChildRows([folder, paths]: Row): Row[] {
   return [...Map.groupBy(paths, path => path.slice(0, path.indexOf('/', folder.length) + 1 || undefined))]
 }

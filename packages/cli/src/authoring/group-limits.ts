@@ -1,9 +1,15 @@
-import { leftOutWords, namePeers, plural, type Group, type PeerFacts } from '@instar/core'
+import {
+  describeUngroupedReplicas,
+  formatCount,
+  formatShortPeerIds,
+  type LimitedGroup,
+  type RemotePeerAttributes
+} from '@instar/core'
 import { wait } from '@instar/scheduler'
-import { trialMs, type PlannedPeer, type RollOutInit, type Wait } from './planned-peer.js'
+import { estimateTrialMs, type PlannedPeer, type RollOutSimulationInit, type WaitDecision } from './planned-peer.js'
 
 interface CountedGroup {
-  readonly group: Group
+  readonly group: LimitedGroup
   readonly index: number
   /** The members that are silent or on trial, in the group's order. The next call of `findWait` removes the members whose trial has ended. */
   down: Array<{ readonly peer: string; readonly position: number; readonly untilMs: number }>
@@ -12,12 +18,12 @@ interface CountedGroup {
 }
 
 /** Applies the groups' limits on unavailable members to a simulated roll-out (§3). The simulated time must never decrease between calls. */
-export class GroupLimits {
+export class SimulatedGroupLimits {
   readonly #byPeer = new Map<string, Array<{ readonly counted: CountedGroup; readonly position: number }>>()
 
   constructor(
-    { groups, others = [] }: RollOutInit,
-    peers: readonly PeerFacts[],
+    { groups, others = [] }: RollOutSimulationInit,
+    peers: readonly RemotePeerAttributes[],
     planned: ReadonlyMap<string, PlannedPeer>
   ) {
     const reachable = new Set([...peers.filter(each => each.reachable), ...others].map(each => each.peer))
@@ -34,7 +40,7 @@ export class GroupLimits {
   }
 
   /** Returns a key that is equal for all peers that belong to the same groups. */
-  keyOf(peer: string): string {
+  groupsKeyOf(peer: string): string {
     return (
       this.#byPeer
         .get(peer)
@@ -47,15 +53,15 @@ export class GroupLimits {
    * Returns the reason why a group keeps a peer from upgrading now, or undefined. If the last member of a group needs an approval, marks it
    * as approved.
    */
-  findWait(planned: PlannedPeer, nowMs: number): Wait | undefined {
+  findWait(planned: PlannedPeer, nowMs: number): WaitDecision | undefined {
     const { beforeLast } = planned.upgrade.schedule
     for (const { counted } of this.#byPeer.get(planned.peer) ?? []) {
       const { limit } = counted.group
-      if (limit === 0) return wait(leftOutWords(counted.group))
+      if (limit === 0) return wait(describeUngroupedReplicas(counted.group))
       counted.down = counted.down.filter(each => nowMs < each.untilMs)
       if (counted.down.length >= limit)
         return wait(
-          `its group may have ${plural(limit, 'member')} down; down now: ${namePeers(counted.down.map(each => each.peer))}`
+          `its group may have ${formatCount(limit, 'member')} down; down now: ${formatShortPeerIds(counted.down.map(each => each.peer))}`
         )
       if (beforeLast === undefined || counted.waitingCount > 1) continue
       const untilMs = Math.max(planned.readyMs, counted.lastEndMs) + (beforeLast === 'approval' ? 0 : beforeLast)
@@ -66,10 +72,10 @@ export class GroupLimits {
   }
 
   /** Begins the upgrade of a peer. The peer counts as down until its trial ends. */
-  begin(planned: PlannedPeer, nowMs: number): void {
+  beginUpgrade(planned: PlannedPeer, nowMs: number): void {
     const { peer } = planned
     planned.startMs = nowMs
-    planned.endMs = nowMs + trialMs(planned)
+    planned.endMs = nowMs + estimateTrialMs(planned)
     for (const { counted, position } of this.#byPeer.get(peer) ?? []) {
       counted.down = [...counted.down, { peer, position, untilMs: planned.endMs }].sort(
         (a, b) => a.position - b.position

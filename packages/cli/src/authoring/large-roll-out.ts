@@ -1,24 +1,24 @@
 // A large network has too many peers to evaluate the schedule for each of them in each round. This simulation evaluates it about once per
 // peer:
 //
-// 1. A `WaveLine` determines when the waves allow a peer to upgrade.
+// 1. A `WaveTracker` determines when the waves allow a peer to upgrade.
 // 2. The peer then joins a queue of similar peers, in roll-out order.
 // 3. The schedule's other conditions and the groups' limits are evaluated only for the first peer of each queue. The other peers wait
 //    behind it.
 //
 // A scheduling function is slow, so its `go()` applies to a whole sample of similar peers. With `or`, each alternative has its own
-// `WaveLine` and queues.
+// `WaveTracker` and queues.
 
 import {
-  functionsOf,
+  buildUpgradeWaveOrder,
+  flattenStrategy,
+  isInMaintenanceWindow,
   isInStage,
-  isInWindow,
-  nextOpeningMs,
-  partsOf,
+  listSchedulingFunctions,
+  nextWindowOpeningMs,
   toWavePeer,
-  upgradeOrderOf,
   type CodeRef,
-  type PeerFacts,
+  type RemotePeerAttributes,
   type ScheduleDecision,
   type ScheduleInputs,
   type SimpleStrategy,
@@ -26,19 +26,19 @@ import {
   type WaveStatus
 } from '@instar/core'
 import { go, wait } from '@instar/scheduler'
-import { GroupLimits } from './group-limits.js'
-import { divideIntoSamples, toCounts, type Sample } from './peer-samples.js'
+import { SimulatedGroupLimits } from './group-limits.js'
+import { dividePeersIntoSamples, sampleToPeerCounts, type PeerSample } from './peer-samples.js'
 import {
-  askSchedule,
+  estimateTrialMs,
+  evaluatePeerSchedule,
   hourMs,
-  idleMsMax,
-  takesPart,
-  trialMs,
+  isActiveInRollOut,
+  simulatedIdleMsMax,
   type PlannedPeer,
-  type RollOutInit,
-  type Wait
+  type RollOutSimulationInit,
+  type WaitDecision
 } from './planned-peer.js'
-import { WaveLine } from './wave-line.js'
+import { WaveTracker } from './wave-line.js'
 
 /** A first-in, first-out queue of peers. */
 interface Queue {
@@ -47,7 +47,7 @@ interface Queue {
 }
 
 /** A queue of similar peers that the waves already allow to upgrade. `wait` and `isLimited` are copied from the last peer that had to wait. */
-interface TurnQueue extends Queue, Pick<PlannedPeer, 'wait' | 'isLimited'> {
+interface EligibleQueue extends Queue, Pick<PlannedPeer, 'wait' | 'isLimited'> {
   /** The strategy without its waves, or undefined if it has only waves. */
   readonly conditions: Strategy | undefined
   /** The conditions need no evaluation before this time. */
@@ -55,38 +55,42 @@ interface TurnQueue extends Queue, Pick<PlannedPeer, 'wait' | 'isLimited'> {
 }
 
 /** One alternative (one side of an `or`) in the schedule of one class. */
-interface Alternative {
+interface ScheduleAlternative {
   readonly strategy: Strategy
   readonly readyMs: number
-  readonly line: WaveLine
-  readonly queues: Map<string, TurnQueue>
+  readonly line: WaveTracker
+  readonly queues: Map<string, EligibleQueue>
 }
 
 /** Commits can shorten a wait of the `gradual` strategy. The simulation rechecks those waits at most this many times per roll-out. */
 const recountsMax = 1000
 
 /** Simulates a roll-out in about linear time. It writes its results into the planned peers. */
-export class LargeRollOut {
-  readonly #init: RollOutInit
+export class LargeRollOutSimulation {
+  readonly #init: RollOutSimulationInit
   readonly #planned: ReadonlyMap<string, PlannedPeer>
-  readonly #limits: GroupLimits
-  readonly #alternatives: Alternative[] = []
-  readonly #samples: readonly Sample[]
-  readonly #sampleByPeer = new Map<string, Sample>()
+  readonly #limits: SimulatedGroupLimits
+  readonly #alternatives: ScheduleAlternative[] = []
+  readonly #samples: readonly PeerSample[]
+  readonly #sampleByPeer = new Map<string, PeerSample>()
   /** The samples for which each scheduling function has returned `go()`. */
-  readonly #allowed = new Map<CodeRef, Set<Sample>>()
+  readonly #allowed = new Map<CodeRef, Set<PeerSample>>()
   /** The peers on trial, grouped by the duration of their trial. */
   readonly #trials = new Map<number, Queue>()
   #nowMs: number
   /** The time of the last progress: a peer became ready or committed. If a schedule names a later time, it is that time. */
   #progressMs: number
   #commitsCount = 0
-  #isCutShort = false
+  #isAborted = false
 
-  constructor(init: RollOutInit, peers: readonly PeerFacts[], planned: ReadonlyMap<string, PlannedPeer>) {
+  constructor(
+    init: RollOutSimulationInit,
+    peers: readonly RemotePeerAttributes[],
+    planned: ReadonlyMap<string, PlannedPeer>
+  ) {
     this.#init = init
     this.#planned = planned
-    this.#limits = new GroupLimits(init, peers, planned)
+    this.#limits = new SimulatedGroupLimits(init, peers, planned)
     this.#nowMs = init.nowMs
     for (const ofClass of Map.groupBy(peers, each => each.class).values()) {
       const first = planned.get(ofClass.find(each => planned.has(each.peer))?.peer ?? '')
@@ -94,12 +98,12 @@ export class LargeRollOut {
       const whole = first.upgrade.schedule.strategy
       const inLine = ofClass.map(each => toWavePeer(each, this.#initialStatus(each)))
       for (const strategy of whole.type === 'any' ? whole.of : [whole]) {
-        const line = new WaveLine(upgradeOrderOf(strategy), inLine)
+        const line = new WaveTracker(buildUpgradeWaveOrder(strategy), inLine)
         this.#alternatives.push({ strategy, readyMs: first.readyMs, line, queues: new Map() })
       }
     }
     this.#progressMs = Math.max(init.nowMs, ...this.#alternatives.map(each => each.readyMs))
-    this.#samples = divideIntoSamples(peers, this.hasFunction)
+    this.#samples = dividePeersIntoSamples(peers, this.hasSchedulingFunction)
     for (const sample of this.#samples) {
       for (const peer of sample.peers) this.#sampleByPeer.set(peer, sample)
       if (this.#initialStatus(sample.first) === 'passed')
@@ -108,18 +112,18 @@ export class LargeRollOut {
   }
 
   /** Whether a schedule has a scheduling function. */
-  get hasFunction(): boolean {
-    return this.#alternatives.some(each => functionsOf(each.strategy).length > 0)
+  get hasSchedulingFunction(): boolean {
+    return this.#alternatives.some(each => listSchedulingFunctions(each.strategy).length > 0)
   }
 
   /** Runs the simulation. Returns false if it has ended early, because scheduling functions have taken too long. */
   async run(): Promise<boolean> {
-    while (this.#nowMs < Infinity && !this.#isCutShort) {
+    while (this.#nowMs < Infinity && !this.#isAborted) {
       this.#endTrials()
       const begun: PlannedPeer[] = []
       for (const alternative of this.#alternatives) {
         if (this.#nowMs < alternative.readyMs) continue
-        this.#giveTurns(alternative)
+        this.#enqueueEligiblePeers(alternative)
         for (const [key, queue] of alternative.queues) {
           if (queue.dueMs <= this.#nowMs) await this.#drain(queue, begun)
           if (queue.nextIndex === queue.peers.length) alternative.queues.delete(key)
@@ -127,19 +131,19 @@ export class LargeRollOut {
       }
       // Update the counts only after the round, so that all decisions of one round see the same counts.
       for (const planned of begun) this.#sampleOf(planned).begunCount++
-      this.#nowMs = this.#nextMs()
+      this.#nowMs = this.#findNextEventMs()
     }
     this.#explainWaits()
-    return !this.#isCutShort
+    return !this.#isAborted
   }
 
-  #initialStatus(facts: PeerFacts): WaveStatus {
-    if (!takesPart(facts)) return facts.reachable ? 'late' : 'gone'
+  #initialStatus(facts: RemotePeerAttributes): WaveStatus {
+    if (!isActiveInRollOut(facts)) return facts.reachable ? 'late' : 'gone'
     return this.#planned.has(facts.peer) ? 'waiting' : 'passed'
   }
 
-  #sampleOf({ peer }: PlannedPeer): Sample {
-    return this.#sampleByPeer.get(peer) as Sample
+  #sampleOf({ peer }: PlannedPeer): PeerSample {
+    return this.#sampleByPeer.get(peer) as PeerSample
   }
 
   #endTrials(): void {
@@ -147,7 +151,7 @@ export class LargeRollOut {
       for (let next = headOf(trials); next && next.endMs <= this.#nowMs; next = trials.peers[++trials.nextIndex]) {
         this.#sampleOf(next).committedCount++
         this.#progressMs = Math.max(this.#progressMs, this.#nowMs)
-        for (const { line } of this.#alternatives) line.pass(next.peer)
+        for (const { line } of this.#alternatives) line.recordCommit(next.peer)
         if (++this.#commitsCount % Math.ceil(this.#planned.size / recountsMax) === 0) this.#wakeGradualQueues()
       }
     }
@@ -155,18 +159,18 @@ export class LargeRollOut {
 
   #wakeGradualQueues(): void {
     for (const { strategy, queues } of this.#alternatives) {
-      const types = partsOf(strategy).map(each => each.type)
+      const types = flattenStrategy(strategy).map(each => each.type)
       if (types.includes('gradual') && !types.includes('function')) for (const queue of queues.values()) queue.dueMs = 0
     }
   }
 
-  #giveTurns({ strategy, line, queues }: Alternative): void {
+  #enqueueEligiblePeers({ strategy, line, queues }: ScheduleAlternative): void {
     line.advance((peer, waveIndex, reason) => {
       const planned = this.#planned.get(peer) as PlannedPeer
       if (planned.startMs < Infinity) return
       if (reason !== undefined) planned.wait = wait(reason)
-      const key = `${waveIndex} ${this.#sampleOf(planned).kind} ${this.#limits.keyOf(peer)}`
-      const queue: TurnQueue = queues.get(key) ?? {
+      const key = `${waveIndex} ${this.#sampleOf(planned).kind} ${this.#limits.groupsKeyOf(peer)}`
+      const queue: EligibleQueue = queues.get(key) ?? {
         conditions: withoutWaves(strategy, planned.facts),
         peers: [],
         nextIndex: 0,
@@ -179,37 +183,39 @@ export class LargeRollOut {
   }
 
   /** Starts the upgrades of the peers in a queue, until it reaches a peer that must wait. Adds the started peers to `begun`. */
-  async #drain(queue: TurnQueue, begun: PlannedPeer[]): Promise<void> {
+  async #drain(queue: EligibleQueue, begun: PlannedPeer[]): Promise<void> {
     const { conditions } = queue
     for (let next = headOf(queue); next !== undefined; next = queue.peers[++queue.nextIndex]) {
       if (next.startMs < Infinity) continue
       copyWait(queue, next)
-      const bySchedule = conditions && (await this.#ask(conditions, next))
-      if (this.#isCutShort) return
+      const bySchedule = conditions && (await this.#evaluateConditions(conditions, next))
+      if (this.#isAborted) return
       const waits = bySchedule ?? this.#limits.findWait(next, this.#nowMs)
       if (waits !== undefined) {
         queue.wait = waits
         queue.isLimited = bySchedule === undefined
-        queue.dueMs = this.#dueMs(waits, bySchedule ? partsOf(conditions) : [], next)
+        queue.dueMs = this.#computeRecheckMs(waits, bySchedule ? flattenStrategy(conditions) : [], next)
         return
       }
-      this.#limits.begin(next, this.#nowMs)
-      const trials = this.#trials.get(trialMs(next)) ?? { peers: [], nextIndex: 0 }
-      this.#trials.set(trialMs(next), trials)
+      this.#limits.beginUpgrade(next, this.#nowMs)
+      const trials = this.#trials.get(estimateTrialMs(next)) ?? { peers: [], nextIndex: 0 }
+      this.#trials.set(estimateTrialMs(next), trials)
       trials.peers.push(next)
       begun.push(next)
     }
   }
 
-  #ask(conditions: Strategy, planned: PlannedPeer): Promise<Wait | undefined> {
+  #evaluateConditions(conditions: Strategy, planned: PlannedPeer): Promise<WaitDecision | undefined> {
     const { version } = this.#init
     const own = this.#sampleOf(planned)
     const countPeers = () =>
       this.#samples.flatMap(each => {
         const isReady = this.#nowMs >= (this.#planned.get(each.first.peer)?.readyMs ?? 0)
-        return toCounts(each, version, isReady, each === own)
+        return sampleToPeerCounts(each, version, isReady, each === own)
       })
-    const readsCounts = partsOf(conditions).some(({ type }) => ['gradual', 'bigFlip', 'afterClass'].includes(type))
+    const readsCounts = flattenStrategy(conditions).some(({ type }) =>
+      ['gradual', 'bigFlip', 'afterClass'].includes(type)
+    )
     const view = {
       version,
       nowMs: this.#nowMs,
@@ -217,23 +223,23 @@ export class LargeRollOut {
       members: [],
       counts: readsCounts ? countPeers() : []
     }
-    return askSchedule(conditions, planned, view, async (code, inputs) =>
+    return evaluatePeerSchedule(conditions, planned, view, async (code, inputs) =>
       this.#allowed.get(code)?.has(own) === true
         ? go()
         : this.#runFunction(code, own, { ...inputs, counts: countPeers() })
     )
   }
 
-  async #runFunction(code: CodeRef, sample: Sample, inputs: ScheduleInputs): Promise<ScheduleDecision> {
-    this.#isCutShort = this.#init.signal?.aborted === true
+  async #runFunction(code: CodeRef, sample: PeerSample, inputs: ScheduleInputs): Promise<ScheduleDecision> {
+    this.#isAborted = this.#init.signal?.aborted === true
     const decision = await this.#init.decide(code, inputs)
     if (decision.decision === 'upgrade')
-      this.#allowed.set(code, (this.#allowed.get(code) ?? new Set<Sample>()).add(sample))
+      this.#allowed.set(code, (this.#allowed.get(code) ?? new Set<PeerSample>()).add(sample))
     return decision
   }
 
   /** Returns the time at which to evaluate these parts of a schedule again. The current time means the next round. */
-  #dueMs({ untilMs = 0 }: Wait, parts: readonly SimpleStrategy[], planned: PlannedPeer): number {
+  #computeRecheckMs({ untilMs = 0 }: WaitDecision, parts: readonly SimpleStrategy[], planned: PlannedPeer): number {
     const nowMs = this.#nowMs
     if (untilMs > nowMs) return untilMs
     // With `and`, the combined wait has no end time if any part lacks one. So compute the earliest time from the parts themselves.
@@ -242,20 +248,21 @@ export class LargeRollOut {
     if (namedMs > nowMs) return namedMs
     const idleMs = nowMs - this.#progressMs
     const times = parts.map(part => {
-      if (part.type === 'window') return isInWindow([part], nowMs) ? 0 : (nextOpeningMs([part], nowMs) ?? 0)
+      if (part.type === 'window')
+        return isInMaintenanceWindow([part], nowMs) ? 0 : (nextWindowOpeningMs([part], nowMs) ?? 0)
       if (part.type !== 'function') return 0
       // A scheduling function can depend on the time without returning an end for its wait. So run it again after each trial at first, and
       // later every hour.
-      const trialsCount = Math.floor(Math.max(idleMs, (nowMs - planned.readyMs) / 8) / trialMs(planned))
-      return nowMs + Math.min(Math.max(1, trialsCount) * trialMs(planned), hourMs)
+      const trialsCount = Math.floor(Math.max(idleMs, (nowMs - planned.readyMs) / 8) / estimateTrialMs(planned))
+      return nowMs + Math.min(Math.max(1, trialsCount) * estimateTrialMs(planned), hourMs)
     })
     return Math.max(nowMs, ...times)
   }
 
   /** Returns the next moment at which a decision can change, or Infinity. */
-  #nextMs(): number {
+  #findNextEventMs(): number {
     const times = [...this.#trials.values()].map(trials => headOf(trials)?.endMs ?? Infinity)
-    const isIdle = this.#nowMs - this.#progressMs > idleMsMax
+    const isIdle = this.#nowMs - this.#progressMs > simulatedIdleMsMax
     for (const { readyMs, queues } of this.#alternatives) {
       times.push(readyMs)
       for (const queue of queues.values()) if (!isIdle || queue.wait?.untilMs !== undefined) times.push(queue.dueMs)
@@ -289,16 +296,18 @@ function headOf({ peers, nextIndex }: Queue): PlannedPeer | undefined {
   return peers[nextIndex]
 }
 
-function copyWait(queue: TurnQueue, planned: PlannedPeer): void {
+function copyWait(queue: EligibleQueue, planned: PlannedPeer): void {
   if (queue.wait === undefined) return
   planned.wait = queue.wait
   planned.isLimited = queue.isLimited
 }
 
-function withoutWaves(strategy: Strategy, peer: PeerFacts): Strategy | undefined {
+function withoutWaves(strategy: Strategy, peer: RemotePeerAttributes): Strategy | undefined {
   if (strategy.type === 'firstThen')
     return withoutWaves(isInStage(strategy.peers, peer) ? strategy.first : strategy.others, peer)
-  const conditions = partsOf(strategy).filter(({ type }) => !['eager', 'waves', 'canary', 'rolling'].includes(type))
+  const conditions = flattenStrategy(strategy).filter(
+    ({ type }) => !['eager', 'waves', 'canary', 'rolling'].includes(type)
+  )
   // Add `eager`, because a strategy with only conditions would get the default waves.
   return conditions.length === 0 ? undefined : { type: 'all', of: [...conditions, { type: 'eager' }] }
 }

@@ -1,11 +1,17 @@
-import { namedMax, placeSteps, stepOf, type PeerCount, type PeerFacts } from '@instar/core'
-import { takesPart } from './planned-peer.js'
+import {
+  peerIdsPerRowMax,
+  rollOutPositionBuckets,
+  roundRollOutPosition,
+  type PeerCountRow,
+  type RemotePeerAttributes
+} from '@instar/core'
+import { isActiveInRollOut } from './planned-peer.js'
 
 /** A set of similar peers, which the simulation represents by the first one. The peers begin and commit in the order of the list. */
-export interface Sample {
+export interface PeerSample {
   /** Samples have the same `kind` if they differ only in their roll-out position. */
   readonly kind: number
-  readonly first: PeerFacts
+  readonly first: RemotePeerAttributes
   readonly peers: readonly string[]
   begunCount: number
   committedCount: number
@@ -15,30 +21,30 @@ export interface Sample {
 const kindsMax = 16
 /**
  * The target number of samples. Each sample costs at least one run of a scheduling function. If there are many kinds of peers, one sample
- * covers several of the `placeSteps`.
+ * covers several of the `rollOutPositionBuckets`.
  */
-const samplesWanted = 120
+const samplesTarget = 120
 
 /**
  * Divides peers into a few samples of similar peers. Built-in conditions distinguish peers only by class. A scheduling function can also
  * read roll-out positions, groups and labels, so `isDetailed` splits by these too. Attributes with many values, such as a host name, are
  * ignored.
  */
-export function divideIntoSamples(all: readonly PeerFacts[], isDetailed: boolean): Sample[] {
+export function dividePeersIntoSamples(all: readonly RemotePeerAttributes[], isDetailed: boolean): PeerSample[] {
   const peers = all.toSorted((a, b) => a.place - b.place)
-  let kinds = split([peers], each => `${each.class} ${each.running} ${each.reachable} ${each.isBlocked}`)
+  let kinds = splitByAttribute([peers], each => `${each.class} ${each.running} ${each.reachable} ${each.isBlocked}`)
   const countMax = kinds.length * kindsMax
   for (const attribute of isDetailed ? listAttributes(peers) : []) {
-    const finer = split(kinds, attribute)
+    const finer = splitByAttribute(kinds, attribute)
     if (finer.length <= countMax) kinds = finer
   }
-  const stride = Math.ceil((kinds.length * placeSteps.length) / samplesWanted)
-  const toSlice = ({ place }: PeerFacts): number =>
-    place === 0 ? -1 : Math.floor(placeSteps.findIndex(step => place < step) / stride)
+  const stride = Math.ceil((kinds.length * rollOutPositionBuckets.length) / samplesTarget)
+  const toSlice = ({ place }: RemotePeerAttributes): number =>
+    place === 0 ? -1 : Math.floor(rollOutPositionBuckets.findIndex(step => place < step) / stride)
   return kinds.flatMap((ofKind, kind) =>
-    split([ofKind], each => isDetailed && toSlice(each)).map(alike => ({
+    splitByAttribute([ofKind], each => isDetailed && toSlice(each)).map(alike => ({
       kind,
-      first: alike[0] as PeerFacts,
+      first: alike[0] as RemotePeerAttributes,
       peers: alike.map(each => each.peer),
       begunCount: 0,
       committedCount: 0
@@ -50,14 +56,19 @@ export function divideIntoSamples(all: readonly PeerFacts[], isDetailed: boolean
  * Converts a sample to the peer counts that a schedule gets as input. With `isOwn`, the counts exclude the one waiting peer that evaluates
  * the schedule.
  */
-export function toCounts(sample: Sample, version: number, isReady: boolean, isOwn: boolean): PeerCount[] {
+export function sampleToPeerCounts(
+  sample: PeerSample,
+  version: number,
+  isReady: boolean,
+  isOwn: boolean
+): PeerCountRow[] {
   const { first, peers, begunCount, committedCount } = sample
   const { class: name, groups, labels, running, reachable } = first
-  const place = stepOf(first.place)
-  const rows: PeerCount[] = []
-  function add(from: number, to: number, runs: number, phase: NonNullable<PeerCount['phase']>): void {
+  const place = roundRollOutPosition(first.place)
+  const rows: PeerCountRow[] = []
+  function add(from: number, to: number, runs: number, phase: NonNullable<PeerCountRow['phase']>): void {
     if (to <= from) return
-    const named = peers.slice(from, Math.min(to, from + namedMax))
+    const named = peers.slice(from, Math.min(to, from + peerIdsPerRowMax))
     rows.push({ class: name, groups, labels, running: runs, reachable, place, phase, count: to - from, named })
   }
   add(0, committedCount, version, 'committed')
@@ -66,18 +77,18 @@ export function toCounts(sample: Sample, version: number, isReady: boolean, isOw
     begunCount + Number(isOwn),
     peers.length,
     running,
-    !takesPart(first) ? 'known' : isReady ? 'waiting' : 'introducing'
+    !isActiveInRollOut(first) ? 'known' : isReady ? 'waiting' : 'introducing'
   )
   return rows
 }
 
-type Attribute = (peer: PeerFacts) => unknown
+type Attribute = (peer: RemotePeerAttributes) => unknown
 
 /**
  * Returns the attributes by which peers can be split: their groups and the most common labels. The attribute with the fewest distinct
  * values comes first.
  */
-function listAttributes(peers: readonly PeerFacts[]): Attribute[] {
+function listAttributes(peers: readonly RemotePeerAttributes[]): Attribute[] {
   const uses = Map.groupBy(
     peers.flatMap(each => Object.keys(each.labels)),
     name => name
@@ -90,12 +101,12 @@ function listAttributes(peers: readonly PeerFacts[]): Attribute[] {
         peer =>
           peer.labels[name]
     )
-  return [...labels, (peer: PeerFacts) => peer.groups.join()]
+  return [...labels, (peer: RemotePeerAttributes) => peer.groups.join()]
     .map(attribute => ({ attribute, valuesCount: new Set(peers.map(attribute)).size }))
     .sort((a, b) => a.valuesCount - b.valuesCount)
     .map(each => each.attribute)
 }
 
-function split(sets: readonly PeerFacts[][], attribute: Attribute): PeerFacts[][] {
+function splitByAttribute(sets: readonly RemotePeerAttributes[][], attribute: Attribute): RemotePeerAttributes[][] {
   return sets.flatMap(peers => [...Map.groupBy(peers, attribute).values()])
 }

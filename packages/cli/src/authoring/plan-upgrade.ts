@@ -1,64 +1,64 @@
 import {
   appendVersion,
-  bundleBytes,
-  bundleId,
-  canRun,
-  classNameAt,
-  databasesOf,
-  defined,
-  durationWords,
-  entryOf,
-  findLineage,
-  futureChain,
-  InstarError,
-  classesAt,
-  lacksUpgrade,
-  limitedGroups,
-  lowestServable,
-  namePeers,
-  pastChain,
-  placeOf,
-  sourceVersionOf,
-  upgradeAt,
-  versionInUse,
-  upgradeWords,
-  sizeWords,
-  shortPeer,
-  stateOf,
-  isLaterRelease,
-  skipsSeries,
-  traitsOf,
-  hasService,
-  missesVersion,
-  type ClassUpgrade,
-  type CodeRef,
-  type Descriptor,
-  type UpgradeWords,
-  type VersionLog,
-  type InstarUpdate,
+  buildFutureSimulationChain,
+  buildPastSimulationChain,
   channelOf,
   channelsOf,
+  classesAtVersion,
+  classNameAtVersion,
+  type ClassUpgrade,
+  type CodeRef,
+  computeBundleId,
+  computeRollOutPosition,
+  describeClassUpgrade,
+  type Descriptor,
+  findClassUpgrade,
+  findLineage,
+  formatDuration,
+  formatShortPeerIds,
+  formatSize,
+  hasService,
+  InstarError,
+  type InstarUpdate,
+  isLaterRelease,
+  listChannelUpgradePath,
+  listDatabaseVolumes,
+  listLimitedGroups,
+  lowestServableVersion,
+  missesVersion,
+  omitUndefined,
+  repairLacksUpgrade,
+  satisfiesRuntime,
+  serviceTraitsOf,
+  shortenPeerId,
+  skipsReleaseSeries,
+  sourceVersionOf,
   sourceVersionsOf,
-  getsVersion,
-  upgradePathOf
+  takesPartInRollOut,
+  totalBundleBytes,
+  toVersionState,
+  type UpgradeDescription,
+  versionEntryOf,
+  versionInUse,
+  type VersionLog
 } from '@instar/core'
 import type { PeerStatus } from '@instar/node/control'
 import {
-  callerWarnings,
-  neededUpdates,
-  planPaths,
-  runsService,
-  type PathPlan,
+  describeNeededInstarUpdates,
+  isLocalPeerServing,
+  listCallerWarnings,
+  planChannelUpgradePaths,
+  type ChannelUpgradePath,
   type PeerProgress
 } from '@instar/planner'
 import type { TrustState, UpgradeChange } from '@instar/signer'
-import type { Output } from '../io.js'
-import type { Lines } from '../output/lines.js'
-import { rangeWords, peerRowsMax } from '../output/status-text.js'
-import { sandbox } from './build-schedule.js'
-import { functionsIn } from './schedule-code.js'
-import { rollOutText, simulateRollOut, type RollOutPlan } from './simulate-roll-out.js'
-import { newRequirements } from './requirements.js'
+import type { CommandOutput } from '../io.js'
+import type { OutputLines } from '../output/lines.js'
+import { formatVersionRange, peerRowsMax } from '../output/status-text.js'
+import { sharedScheduleSandbox } from './build-schedule.js'
+import { listSchedulingFunctionRefs } from './schedule-code.js'
+import { formatRollOutPlan, simulateRollOut, type RollOutPlan } from './simulate-roll-out.js'
+import { listNewRequirements } from './requirements.js'
 
 /** What an upgrade will probably do at each peer, according to what the local peer knows now. */
 export interface UpgradePlan {
@@ -73,7 +73,7 @@ export interface UpgradePlan {
   /** The waves in further channels. */
   readonly furtherRollOuts?: ReadonlyArray<RollOutPlan & { readonly channel: string }>
   /** The upgrade paths of the members of each channel. Absent in a network without channels. */
-  readonly paths?: readonly PathPlan[]
+  readonly paths?: readonly ChannelUpgradePath[]
   /** The requirements that this version adds for peers, such as a configuration value or a free port. */
   readonly requirements: readonly string[]
   /** Size of the local peer's state, if known. An upgrade that builds a second state needs about this much extra disk space. */
@@ -83,7 +83,7 @@ export interface UpgradePlan {
   readonly warnings?: readonly string[]
 }
 
-interface ClassPlan extends UpgradeWords {
+interface ClassPlan extends UpgradeDescription {
   readonly oldClass?: string
   readonly newClass: string
   /** The version that this class upgrade starts from. Present only if the upgrade supersedes other versions. */
@@ -106,7 +106,7 @@ interface PeerPlan {
 }
 
 /** The inputs of {@link planUpgrade}. */
-export interface PlanInit {
+export interface UpgradePlanInit {
   /** The descriptors of all published versions, in order. They may include the upgrade itself. */
   readonly known: readonly Descriptor[]
   readonly trusted: TrustState
@@ -121,17 +121,20 @@ export interface PlanInit {
  *
  * @throws InstarError ProposalOutdated if the upgrade does not follow the known versions
  */
-export async function planUpgrade({ descriptor, manifests }: UpgradeChange, init: PlanInit): Promise<UpgradePlan> {
+export async function planUpgrade(
+  { descriptor, manifests }: UpgradeChange,
+  init: UpgradePlanInit
+): Promise<UpgradePlan> {
   const { known, status } = init
-  const log = appendVersion(logBefore(descriptor, known), descriptor)
-  const sizes = new Map(manifests.map(each => [bundleId(each), bundleBytes(each)]))
-  const self: Known = { ...status, running: status.running.version, reachable: true, lastHeardMs: 0 }
+  const log = appendVersion(buildPrecedingLog(descriptor, known), descriptor)
+  const sizes = new Map(manifests.map(each => [computeBundleId(each), totalBundleBytes(each)]))
+  const self: KnownMember = { ...status, running: status.running.version, reachable: true, lastHeardMs: 0 }
   // Ignore announcements from peers that are not admitted (R21).
   const others = status.peers.filter(each => each.admitted)
   const members = status.joined ? [self, ...others] : others
   const serving = members.filter(hasService)
   const peers = (descriptor.instar === undefined ? serving : members).filter(each =>
-    getsVersion(log, each, descriptor.version)
+    takesPartInRollOut(log, each, descriptor.version)
   )
   const [first = [], ...further] =
     descriptor.channels === undefined
@@ -143,21 +146,21 @@ export async function planUpgrade({ descriptor, manifests }: UpgradeChange, init
   for (const each of further)
     furtherRollOuts.push({ channel: channelOf(each[0] ?? {}), ...(await planRollOut(each, serving, log, init)) })
   const halted = status.trust.halts.map(each => each.version)
-  const tooOld = neededUpdates(log, members, halted)
+  const tooOld = describeNeededInstarUpdates(log, members, halted)
   return {
     version: descriptor.version,
     title: descriptor.title,
-    ...(descriptor.instar && { update: [...planUpdate(descriptor.instar, peers), ...tooOld] }),
+    ...(descriptor.instar && { update: [...describeUpdateOutcomes(descriptor.instar, peers), ...tooOld] }),
     classes: descriptor.classes.map(each => ({
-      ...defined({ oldClass: each.oldClass }),
+      ...omitUndefined({ oldClass: each.oldClass }),
       newClass: each.newClass,
-      ...defined({
+      ...omitUndefined({
         from: sourceVersionsOf(descriptor).length === 1 ? undefined : sourceVersionOf(each, descriptor.version)
       }),
       bundle: each.bundle,
       bundleBytes: sizes.get(each.bundle) ?? 0,
-      disk: diskWords(each),
-      ...upgradeWords(each, {
+      disk: describeDiskUsage(each),
+      ...describeClassUpgrade(each, {
         old: `version ${sourceVersionOf(each, descriptor.version)}`,
         new: `version ${descriptor.version}`
       })
@@ -168,40 +171,40 @@ export async function planUpgrade({ descriptor, manifests }: UpgradeChange, init
     ],
     rollOut: await planRollOut(first, serving, log, init),
     ...(further.length > 0 && { furtherRollOuts }),
-    ...defined({ paths: planPaths(log, serving) }),
-    ...(runsService(status) && defined({ stateBytes: status.host.stateBytes })),
+    ...omitUndefined({ paths: planChannelUpgradePaths(log, serving) }),
+    ...(isLocalPeerServing(status) && omitUndefined({ stateBytes: status.host.stateBytes })),
     warnings: [
-      ...callerWarnings(log, serving),
-      ...databaseWarnings(descriptor),
+      ...listCallerWarnings(log, serving),
+      ...listDatabaseWarnings(descriptor),
       ...(status.joined ? (status.warnings ?? []) : [])
     ],
-    requirements: newRequirements(log, descriptor),
-    blockers: [...tooOld, ...blockersOfAll(status, descriptor.supersedes)]
+    requirements: listNewRequirements(log, descriptor),
+    blockers: [...tooOld, ...listNetworkBlockers(status, descriptor.supersedes)]
   }
 }
 
 /** Groups the members by what they will do with an update of Instar, and returns one line for each group. */
-function planUpdate({ release }: InstarUpdate, members: readonly Known[]): string[] {
+function describeUpdateOutcomes({ release }: InstarUpdate, members: readonly KnownMember[]): string[] {
   const byOutcome = Map.groupBy(members, ({ instar, selfUpdate, asks }) => {
     if (!isLaterRelease(release, instar)) return `Already on Instar ${instar}`
     if (selfUpdate === undefined) return `Not opted in, so staying on Instar ${instar}`
-    return `Updating from Instar ${instar}${asks ? " after its operator's approval" : ''}, ${skipsSeries(release, instar) ? 'but only through updates to the series in between' : 'with one restart of the service'}`
+    return `Updating from Instar ${instar}${asks ? " after its operator's approval" : ''}, ${skipsReleaseSeries(release, instar) ? 'but only through updates to the series in between' : 'with one restart of the service'}`
   })
-  return [...byOutcome].map(([outcome, peers]) => `${outcome}: ${namePeers(peers.map(each => each.peer))}.`)
+  return [...byOutcome].map(([outcome, peers]) => `${outcome}: ${formatShortPeerIds(peers.map(each => each.peer))}.`)
 }
 
-function databaseWarnings({ classes }: Descriptor): string[] {
-  const programs = classes.map(each => each.program).filter(each => databasesOf(each).length > 0)
+function listDatabaseWarnings({ classes }: Descriptor): string[] {
+  const programs = classes.map(each => each.program).filter(each => listDatabaseVolumes(each).length > 0)
   if (programs.length === 0) return []
-  const ofSteps =
+  const stepsWarning =
     'Each peer runs the steps for itself. If peers share a database, convert it with --on-upgrade instead.'
   return [
     'A peer can rehearse only if its database is a PostgreSQL database that is bound as own, and that the peer can copy. At other peers, this release first runs during the switch.',
-    ...(programs.some(each => each?.migrations !== undefined) ? [ofSteps] : [])
+    ...(programs.some(each => each?.migrations !== undefined) ? [stepsWarning] : [])
   ]
 }
 
-function logBefore({ version, network, previous }: Descriptor, known: readonly Descriptor[]): VersionLog {
+function buildPrecedingLog({ version, network, previous }: Descriptor, known: readonly Descriptor[]): VersionLog {
   const log = known.slice(0, version - 1).reduce<VersionLog>(appendVersion, [])
   if (log.length === version - 1 && (log.at(-1)?.chainId ?? network) === previous) return log
   throw new InstarError(
@@ -210,131 +213,149 @@ function logBefore({ version, network, previous }: Descriptor, known: readonly D
   )
 }
 
-interface Known extends Omit<PeerProgress, 'versions'> {
+interface KnownMember extends Omit<PeerProgress, 'versions'> {
   readonly lastHeardMs: number
   readonly versions: ReadonlyArray<PeerProgress['versions'][number] & { held?: boolean }>
 }
 
 /** The total time for which the simulation of a large network may run scheduling functions. */
-const functionsMsMax = 15_000
+const schedulingFunctionsTimeoutMs = 15_000
 
 /** Predicts the waves of `members`. @param serving all members with a service, because a group can span channels */
 async function planRollOut(
-  members: readonly Known[],
-  serving: readonly Known[],
+  members: readonly KnownMember[],
+  serving: readonly KnownMember[],
   log: VersionLog,
-  init: PlanInit
+  init: UpgradePlanInit
 ): Promise<RollOutPlan> {
-  const { admissionOf } = await import('@instar/signer')
+  const { effectiveAdmissionRules } = await import('@instar/signer')
   const version = log.length
-  const { chainId, descriptor } = entryOf(log, version)
-  const missing = functionsIn(descriptor).find(code => init.codeOf(code) === undefined)
+  const { chainId, descriptor } = versionEntryOf(log, version)
+  const missing = listSchedulingFunctionRefs(descriptor).find(code => init.codeOf(code) === undefined)
   if (missing !== undefined)
     return { waves: [], approvals: [], warnings: [`The waves cannot be shown without the code of ${missing.entry}.`] }
   const peers = members.map(({ peer, class: name, channel, groups, labels, running, reachable, asks }) => {
     const found = findLineage(log, name, running)
     const lineage = found && { ...found, ran: [running], channel }
-    const facts = { peer, groups, labels, running, reachable, place: placeOf(peer, chainId), load: 0, overstays: false }
-    const className = (lineage && classNameAt(log, lineage, version)) ?? name
+    const facts = {
+      peer,
+      groups,
+      labels,
+      running,
+      reachable,
+      place: computeRollOutPosition(peer, chainId),
+      load: 0,
+      overstays: false
+    }
+    const className = (lineage && classNameAtVersion(log, lineage, version)) ?? name
     // A peer with the policy `ask` counts as blocked, because waves do not wait for its operator's approval.
     return {
-      facts: { ...facts, ...defined({ isBlocked: asks }), class: className },
-      upgrade: lineage && running < version ? upgradeAt(log, lineage, version) : undefined
+      facts: { ...facts, ...omitUndefined({ isBlocked: asks }), class: className },
+      upgrade: lineage && running < version ? findClassUpgrade(log, lineage, version) : undefined
     }
   })
   const included = new Set(members)
   const others = serving.filter(each => !included.has(each))
-  const replicas = peers.filter(each => traitsOf(each.upgrade).isReplicated).map(each => each.facts)
+  const replicas = peers.filter(each => serviceTraitsOf(each.upgrade).isReplicated).map(each => each.facts)
   const groups = [...Map.groupBy(replicas, each => each.class)]
     .map(([name, cluster]) => [...cluster, ...others.filter(each => each.class === name)].map(each => each.peer))
-    .reduce(limitedGroups, [...admissionOf(init.trusted).groups.values()])
+    .reduce(listLimitedGroups, [...effectiveAdmissionRules(init.trusted).groups.values()])
   return simulateRollOut({
     version,
     nowMs: init.nowMs,
     createdMs: Date.parse(descriptor.createdAt),
     peers,
     others: others.flatMap(each =>
-      each.reachable ? { peer: each.peer, getsRelease: getsVersion(log, each, version) } : []
+      each.reachable ? { peer: each.peer, getsRelease: takesPartInRollOut(log, each, version) } : []
     ),
     groups,
-    signal: AbortSignal.timeout(functionsMsMax),
-    decide: (code, inputs) => sandbox.decide(new TextDecoder().decode(init.codeOf(code)), inputs)
+    signal: AbortSignal.timeout(schedulingFunctionsTimeoutMs),
+    decide: (code, inputs) => sharedScheduleSandbox.decide(new TextDecoder().decode(init.codeOf(code)), inputs)
   })
 }
 
-function planPeer(peer: Known, log: VersionLog, { version, runtime, reverts }: Descriptor): PeerPlan {
+function planPeer(peer: KnownMember, log: VersionLog, { version, runtime, reverts }: Descriptor): PeerPlan {
   const found = findLineage(log, peer.class, peer.running)
   const lineage = found === undefined ? undefined : { ...found, ran: [peer.running], channel: peer.channel }
-  const upgrade = lineage === undefined ? undefined : upgradeAt(log, lineage, version)
+  const upgrade = lineage === undefined ? undefined : findClassUpgrade(log, lineage, version)
   const low = peer.served?.[0] ?? peer.running
-  const first = upgradePathOf(log, channelOf(peer), peer.running).filter(each => each < version)
+  const first = listChannelUpgradePath(log, channelOf(peer), peer.running).filter(each => each < version)
   const blockers = [
-    ...(peer.reachable ? [] : [`silent for ${durationWords(peer.lastHeardMs)}`]),
-    ...(canRun(runtime, peer.instar) ? [] : [`it runs Instar ${peer.instar}, but the upgrade needs ${runtime}`]),
-    ...first.map(each => comesFirst(each, peer))
+    ...(peer.reachable ? [] : [`silent for ${formatDuration(peer.lastHeardMs)}`]),
+    ...(satisfiesRuntime(runtime, peer.instar)
+      ? []
+      : [`it runs Instar ${peer.instar}, but the upgrade needs ${runtime}`]),
+    ...first.map(each => describeEarlierVersion(each, peer))
   ]
   const { peer: id, class: className, running } = peer
   const place = { peer: id, class: className, running: versionInUse(log, running, peer.instar) }
-  if (lineage !== undefined && lacksUpgrade(log, lineage, running, version)) {
+  if (lineage !== undefined && repairLacksUpgrade(log, lineage, running, version)) {
     const servesAfter = [low, reverts === undefined ? running : version] as const
     const will = reverts === undefined ? 'stay' : 'revert'
-    const losesData = reverts === 'snapshot' && classesAt(log, running).get(peer.class)?.program !== undefined
+    const losesData = reverts === 'snapshot' && classesAtVersion(log, running).get(peer.class)?.program !== undefined
     const approval = losesData || (reverts !== undefined && peer.asks) ? ["its operator's approval"] : []
     return { ...place, will, servesBefore: [low, running], servesAfter, blockers: [...approval, ...blockers] }
   }
   if (lineage === undefined || upgrade === undefined)
     return { ...place, will: 'renumber', servesBefore: [low, version], servesAfter: [low, version], blockers }
   const newer = [...first, version]
-  const { endsAt = Infinity } = futureChain(log, lineage, newer, pastChain(log, lineage, running, low))
+  const { endsAt = Infinity } = buildFutureSimulationChain(
+    log,
+    lineage,
+    newer,
+    buildPastSimulationChain(log, lineage, running, low)
+  )
   const high = newer.findLast(each => each < endsAt) ?? running
   return {
     ...place,
     will: 'upgrade',
     servesBefore: [low, high],
-    servesAfter: [Math.max(low, lowestServable(log, lineage, version)), version],
+    servesAfter: [Math.max(low, lowestServableVersion(log, lineage, version)), version],
     blockers: [...(peer.asks ? ["its operator's approval"] : []), ...blockers]
   }
 }
 
-function planStay({ peer, class: className, running, served }: Known): PeerPlan {
+function planStay({ peer, class: className, running, served }: KnownMember): PeerPlan {
   const serves = [served?.[0] ?? running, running] as const
   const blockers = [`no upgrade path from version ${running}`]
   return { peer, class: className, running, will: 'stay', servesBefore: serves, servesAfter: serves, blockers }
 }
 
-function comesFirst(version: number, { versions }: Known): string {
+function describeEarlierVersion(version: number, { versions }: KnownMember): string {
   const at = versions.find(each => each.version === version)
   const held = at?.held === true ? ', held' : ''
   const reason = at?.reason === undefined ? '' : `: ${at.reason}`
-  return `version ${version} comes first (${at === undefined ? 'not known there yet' : stateOf(at.phase)}${held}${reason})`
+  return `version ${version} comes first (${at === undefined ? 'not known there yet' : toVersionState(at.phase)}${held}${reason})`
 }
 
-function blockersOfAll(status: PeerStatus, superseded: readonly number[]): readonly string[] {
+function listNetworkBlockers(status: PeerStatus, superseded: readonly number[]): readonly string[] {
   const { trust, joined, limits = [], problemRecords } = status
   // Omit the problems of superseded versions, because this release resolves them.
   const problems = problemRecords.flatMap(({ version = 0, text }) => (superseded.includes(version) ? [] : text))
   const forks = trust.forks.map(each => `version ${each} is forked, so no peer upgrades to it or to a later version`)
   const down = limits
     .filter(each => each.limit > 0 && each.down.length >= each.limit)
-    .map(each => `The other members of the group wait for those that count as down now: ${namePeers(each.down)}.`)
+    .map(
+      each => `The other members of the group wait for those that count as down now: ${formatShortPeerIds(each.down)}.`
+    )
   // A peer that has not joined, such as the temporary peer of a build server, takes no part in the roll-out.
   return [...forks, ...down, ...(joined ? problems : [])]
 }
 
-function diskWords(upgrade: ClassUpgrade): string {
+function describeDiskUsage(upgrade: ClassUpgrade): string {
   const { transform, back } = upgrade
-  if (transform === 'none' && traitsOf(upgrade).takesSnapshot)
+  if (transform === 'none' && serviceTraitsOf(upgrade).takesSnapshot)
     return 'a snapshot of the files, which is kept as an old state'
-  const words: Readonly<Record<ClassUpgrade['transform'], string>> = {
+  const descriptions: Readonly<Record<ClassUpgrade['transform'], string>> = {
     none: back === 'copy' ? 'a copy of the state until the commit' : 'nothing',
     whole: `a second state until the ${back === 'none' ? 'switch' : 'commit'}`,
     entries: `a second state, from before the upgrade until the ${back === 'none' ? 'switch' : 'commit'}`,
     mapping: 'a second state until the old version is retired'
   }
-  return words[transform]
+  return descriptions[transform]
 }
 
-export function planText(plan: UpgradePlan, output: Output): Lines {
+export function formatUpgradePlan(plan: UpgradePlan, output: CommandOutput): OutputLines {
   const { version, title, classes, peers } = plan
   if (plan.update !== undefined) return plan.update
   const affected = peers.filter(each => each.will === 'upgrade').length
@@ -342,58 +363,58 @@ export function planText(plan: UpgradePlan, output: Output): Lines {
   const others = isRenumbered ? ' The others only update their version number.' : ''
   return [
     `Version ${version}, ${title}: ${affected} of ${peers.length} known peers would upgrade.${others}`,
-    ...classes.map(each => ['', ...classLines(each)]),
+    ...classes.map(each => ['', ...formatClassPlan(each)]),
     '',
-    peerPlanText(plan, output)
+    formatPeerPlans(plan, output)
   ]
 }
 
 /** Returns the part of a plan that says what each peer will do, and what delays it. */
-export function peerPlanText(plan: UpgradePlan, output: Output): Lines {
+export function formatPeerPlans(plan: UpgradePlan, output: CommandOutput): OutputLines {
   const { peers, rollOut, furtherRollOuts = [], paths, stateBytes, blockers, requirements, warnings = [] } = plan
   if (plan.update !== undefined) return plan.update
   const shown = [...peers].sort((a, b) => b.blockers.length - a.blockers.length).slice(0, peerRowsMax)
   return [
-    ...(paths === undefined ? [] : [pathsText(paths, output), '']),
-    output.table(['PEER', 'CLASS', 'RUNS', 'WILL', 'SERVES BEFORE', 'AFTER', 'DELAYED BY'], shown.map(peerRow)),
+    ...(paths === undefined ? [] : [formatUpgradePaths(paths, output), '']),
+    output.table(['PEER', 'CLASS', 'RUNS', 'WILL', 'SERVES BEFORE', 'AFTER', 'DELAYED BY'], shown.map(formatPeerRow)),
     ...(peers.length > shown.length ? [`and ${peers.length - shown.length} more: list all with --json`] : []),
-    rollOutText(rollOut, output),
+    formatRollOutPlan(rollOut, output),
     ...furtherRollOuts.map(each => [
       '',
       `The channel ${each.channel} has waves of its own:`,
-      rollOutText(each, output)
+      formatRollOutPlan(each, output)
     ]),
     ...(stateBytes === undefined
       ? []
-      : ['', `The state of this peer had ${sizeWords(stateBytes)} when it was last measured.`]),
+      : ['', `The state of this peer had ${formatSize(stateBytes)} when it was last measured.`]),
     ...requirements.map(each => `New requirement: ${each}. A peer that lacks it does not upgrade.`),
     ...warnings.map(each => `Warning: ${each}`),
     ...(blockers.length === 0 ? [] : ['', ...blockers.map(each => output.style('red', `! ${each}`))])
   ]
 }
 
-function classLines(each: ClassPlan): readonly string[] {
+function formatClassPlan(each: ClassPlan): readonly string[] {
   const { oldClass, newClass, from, bundle, bundleBytes, disk } = each
   const source = from === undefined ? '' : ` from version ${from}`
-  const name = `${newClass}${source} (bundle ${bundle.slice(0, 16)}, ${sizeWords(bundleBytes)} to fetch)`
+  const name = `${newClass}${source} (bundle ${bundle.slice(0, 16)}, ${formatSize(bundleBytes)} to fetch)`
   if (oldClass === undefined)
     return [`new class ${name}: it runs only on peers that you start with --class ${newClass}`]
   return [`${oldClass} → ${name}`, `  disk: ${disk}`]
 }
 
-function peerRow({ peer, class: name, running, will, servesBefore, servesAfter, blockers }: PeerPlan): string[] {
-  const serves = [servesBefore, servesAfter].map(rangeWords)
-  return [shortPeer(peer), name, `v${running}`, will, ...serves, blockers.join('; ')]
+function formatPeerRow({ peer, class: name, running, will, servesBefore, servesAfter, blockers }: PeerPlan): string[] {
+  const serves = [servesBefore, servesAfter].map(formatVersionRange)
+  return [shortenPeerId(peer), name, `v${running}`, will, ...serves, blockers.join('; ')]
 }
 
 /** Formats the upgrade paths as a table, such as `v1 → v3 → v4`. */
-function pathsText(paths: readonly PathPlan[], output: Output): Lines {
-  const pathWords = ({ running, versions, hasNoPath }: PathPlan): string =>
+function formatUpgradePaths(paths: readonly ChannelUpgradePath[], output: CommandOutput): OutputLines {
+  const formatPath = ({ running, versions, hasNoPath }: ChannelUpgradePath): string =>
     versions.length === 0
       ? `stays at v${running}${hasNoPath ? ': there is NO UPGRADE PATH from that version' : ''}`
       : `v${[running, ...versions].join(' → v')}`
   return output.table(
     ['CHANNEL', 'PEERS', 'UPGRADE PATH'],
-    paths.map(each => [each.channel, String(each.peersCount), pathWords(each)])
+    paths.map(each => [each.channel, String(each.peersCount), formatPath(each)])
   )
 }

@@ -1,14 +1,14 @@
 import {
-  caughtUpMsOf,
+  fullTextOf,
+  requiredCaughtUpMs,
   waveOverheadMs,
-  wholeWords,
   type ClassUpgrade,
   type CodeRef,
-  type Group,
-  type PeerFacts,
+  type LimitedGroup,
+  type LocalPeerAttributes,
+  type RemotePeerAttributes,
   type ScheduleDecision,
   type ScheduleInputs,
-  type SelfFacts,
   type Strategy
 } from '@instar/core'
 import { evaluateSchedule } from '@instar/node/schedule'
@@ -17,16 +17,16 @@ import { wait } from '@instar/scheduler'
 type Upgrade = Pick<ClassUpgrade, 'schedule' | 'stableMs' | 'future' | 'probationMs' | 'program'>
 
 /** The inputs of a simulated roll-out: a release, and the members according to their current announcements. */
-export interface RollOutInit {
+export interface RollOutSimulationInit {
   readonly version: number
   readonly nowMs: number
   /** When the release was built. The deadline minus this time gives the duration that the roll-out may take. */
   readonly createdMs: number
   /** All members. A member has no `upgrade` if the release does not change its class. */
-  readonly peers: ReadonlyArray<{ readonly facts: PeerFacts; readonly upgrade: Upgrade | undefined }>
+  readonly peers: ReadonlyArray<{ readonly facts: RemotePeerAttributes; readonly upgrade: Upgrade | undefined }>
   /** The live members that `peers` leaves out, such as those of other channels. They are up, and so count against no limit. */
   readonly others?: ReadonlyArray<{ readonly peer: string; readonly getsRelease: boolean }>
-  readonly groups: readonly Group[]
+  readonly groups: readonly LimitedGroup[]
   /** Runs an author's scheduling function. */
   readonly decide: (code: CodeRef, inputs: ScheduleInputs) => Promise<ScheduleDecision>
   /** In a large network, aborting this signal ends the simulation at the next run of a scheduling function. */
@@ -34,7 +34,7 @@ export interface RollOutInit {
 }
 
 /** A decision to wait. */
-export type Wait = Extract<ScheduleDecision, { decision: 'wait' }>
+export type WaitDecision = Extract<ScheduleDecision, { decision: 'wait' }>
 
 /**
  * A reachable peer that has to upgrade in a simulated roll-out. Its times are on the simulated wall clock. `startMs` and `endMs` are
@@ -42,14 +42,14 @@ export type Wait = Extract<ScheduleDecision, { decision: 'wait' }>
  */
 export interface PlannedPeer {
   readonly peer: string
-  readonly facts: PeerFacts
+  readonly facts: RemotePeerAttributes
   readonly upgrade: Upgrade
   readonly readyMs: number
   startMs: number
   endMs: number
   approved: boolean
   /** The most recent reason why the peer had to wait. */
-  wait?: Wait
+  wait?: WaitDecision
   isLimited: boolean
 }
 
@@ -59,34 +59,34 @@ export const hourMs = 3_600_000
  * After this time without progress, the simulation treats a wait without an end time as endless. Every weekly window opens at least once
  * within this time.
  */
-export const idleMsMax = 8 * 24 * hourMs
+export const simulatedIdleMsMax = 8 * 24 * hourMs
 
 /** Whether a peer is neither silent nor blocked. */
-export function takesPart({ reachable, isBlocked }: PeerFacts): boolean {
+export function isActiveInRollOut({ reachable, isBlocked }: RemotePeerAttributes): boolean {
   return reachable && isBlocked !== true
 }
 
 /** Returns the time from the start of a peer's upgrade until the others know of its commit. */
-export function trialMs({ upgrade }: PlannedPeer): number {
-  return waveOverheadMs + Math.max(upgrade.stableMs, caughtUpMsOf(upgrade))
+export function estimateTrialMs({ upgrade }: PlannedPeer): number {
+  return waveOverheadMs + Math.max(upgrade.stableMs, requiredCaughtUpMs(upgrade))
 }
 
 /** The inputs of a schedule that do not describe the peer that evaluates it. */
-export type NetworkView = Omit<ScheduleInputs, 'self' | 'approved' | 'stableMs'>
+export type SharedScheduleInputs = Omit<ScheduleInputs, 'self' | 'approved' | 'stableMs'>
 
 /**
  * Evaluates a strategy for one peer. Returns the reason to wait, or undefined if the peer may upgrade. The simulation grants a required
  * approval immediately.
  */
-export async function askSchedule(
+export async function evaluatePeerSchedule(
   strategy: Strategy,
   planned: PlannedPeer,
-  view: NetworkView,
-  decide: RollOutInit['decide']
-): Promise<Wait | undefined> {
+  view: SharedScheduleInputs,
+  decide: RollOutSimulationInit['decide']
+): Promise<WaitDecision | undefined> {
   const { facts, approved, readyMs, upgrade } = planned
   const { peer, groups, labels, running, place } = facts
-  const self: SelfFacts = {
+  const self: LocalPeerAttributes = {
     peer,
     class: facts.class,
     groups,
@@ -100,12 +100,12 @@ export async function askSchedule(
     freeSinceMs: readyMs
   }
   const outcome = await evaluateSchedule(strategy, { self, approved, stableMs: upgrade.stableMs, ...view }, decide)
-  if (!outcome.ok) return wait(`the schedule fails: ${wholeWords(outcome.cause)}`)
+  if (!outcome.ok) return wait(`the schedule fails: ${fullTextOf(outcome.cause)}`)
   const { decision } = outcome
   if (decision.decision === 'upgrade') return undefined
   // Do not grant the approval if the strategy uses `or`, because the peer can then upgrade through another alternative.
   if (decision.kind !== 'approval' || approved || upgrade.schedule.strategy.type === 'any') return decision
   planned.approved = true
   planned.wait = decision
-  return askSchedule(strategy, planned, view, decide)
+  return evaluatePeerSchedule(strategy, planned, view, decide)
 }

@@ -1,32 +1,32 @@
 import { realpathSync } from 'node:fs'
 import type { BuiltBundle } from '@instar/bundler'
-import { defined, flawOfProgram, InstarError, mayBeWorker, type Program } from '@instar/core'
-import { isInside } from '@instar/node/control'
-import { routelessClass, type BuiltClass, type BuiltProgram } from '@instar/planner'
+import { InstarError, mayBeUndeclaredWorker, omitUndefined, type Program, validateProgram } from '@instar/core'
+import { isInsideFolder } from '@instar/node/control'
+import { generatedProgramClassName, type BuiltClass, type BuiltProgram } from '@instar/planner'
 import { isFolder } from '../files.js'
-import type { ProgramSettings } from '../options/program.js'
-import { inspectClass } from './build-class.js'
+import type { ProgramCommandSettings } from '../options/program.js'
+import { inspectClassBundle } from './build-class.js'
 import { buildProgramFolder } from './build-program.js'
 
 // An author can release a program as a plain folder, without writing a module. Version 1 then gets a generated module without routes, so
 // the peer forwards every request to the program. A later folder inherits the module and the settings of the version that it replaces.
 
 /** Returns the bundle of the module that Instar generates for a program without routes. Its bundle id is the same in all networks. */
-export async function routelessBundle(): Promise<BuiltBundle> {
-  const { bundleOf } = await import('@instar/bundler')
-  const code = `export default { instar: 'class', format: 1, contract: { name: '${routelessClass}', methods: {} }, implementation: class {}, directory: {} }\n`
-  return bundleOf('program.mjs', new TextEncoder().encode(code))
+export async function buildGeneratedModuleBundle(): Promise<BuiltBundle> {
+  const { createModuleBundle } = await import('@instar/bundler')
+  const code = `export default { instar: 'class', format: 1, contract: { name: '${generatedProgramClassName}', methods: {} }, implementation: class {}, directory: {} }\n`
+  return createModuleBundle('program.mjs', new TextEncoder().encode(code))
 }
 
 /** Builds the first class of a network from a program's folder. @throws InstarError `BadInput`, `BundleBuildFailed` */
-export async function buildFolder(folder: string, given: ProgramSettings): Promise<BuiltClass> {
-  return routelessProgram(await buildProgramFolder(programOf(folder, given), folder), folder)
+export async function buildClassFromFolder(folder: string, given: ProgramCommandSettings): Promise<BuiltClass> {
+  return buildClassFromProgram(await buildProgramFolder(resolveProgramSettings(folder, given), folder), folder)
 }
 
 /** Makes the first class of a network from a built program. */
-export async function routelessProgram(builtProgram: BuiltProgram, source: string): Promise<BuiltClass> {
-  const { built, facts } = await inspectClass(await routelessBundle(), source)
-  const hints = mayBeWorker(builtProgram.program) ? [workerHint] : []
+export async function buildClassFromProgram(builtProgram: BuiltProgram, source: string): Promise<BuiltClass> {
+  const { built, facts } = await inspectClassBundle(await buildGeneratedModuleBundle(), source)
+  const hints = mayBeUndeclaredWorker(builtProgram.program) ? [workerHint] : []
   return { built, facts, builtProgram, source, hints: [...builtProgram.hints, ...hints] }
 }
 
@@ -34,30 +34,33 @@ const workerHint =
   'The command does not contain {port}. Peers restart the program until it listens on the port in $PORT. If it is a worker, add --endpoint none. If it has a fixed port, add --endpoint port:http:<number>.'
 
 /** Completes the settings of the command line with those of an earlier release, and with the defaults. @throws InstarError BadInput */
-export function programOf(folder: string, given: ProgramSettings, earlier?: Program): Program {
+export function resolveProgramSettings(folder: string, given: ProgramCommandSettings, earlier?: Program): Program {
   const defaults = { run: [], ready: 'port', config: [], files: { any: '0'.repeat(64) } } satisfies Program
-  const base = { ...defaults, ...(earlier?.image === undefined ? earlier : withoutImages(earlier, folder, given)) }
+  const base = {
+    ...defaults,
+    ...(earlier?.image === undefined ? earlier : withoutImageSettings(earlier, folder, given))
+  }
   const platforms = Object.keys(base.files)
   if (platforms.length > 1)
-    throw unbuildable(
+    throw createProgramBuildError(
       folder,
       `it needs one folder for each of ${platforms.join(', ')}, so release a module that lists them (defineProgram)`
     )
-  return withSettings(folder, given, base)
+  return applyProgramSettings(folder, given, base)
 }
 
 /**
  * Returns the settings that a folder can inherit from an earlier image release. The image's processes, commands and ports do not apply to a
  * folder.
  */
-function withoutImages(
+function withoutImageSettings(
   { chosen, volumes, overlap, migrations, onUpgrade }: Program,
   folder: string,
-  { run }: ProgramSettings
+  { run }: ProgramCommandSettings
 ): Partial<Program> {
   if (run === undefined)
-    throw unbuildable(folder, 'the last release was an image, so add -- and the command of this folder')
-  return defined({
+    throw createProgramBuildError(folder, 'the last release was an image, so add -- and the command of this folder')
+  return omitUndefined({
     volumes,
     overlap,
     migrations,
@@ -69,7 +72,7 @@ function withoutImages(
 }
 
 /** Applies the settings of the command line to a program, and checks the result. @throws InstarError BadInput */
-export function withSettings(source: string, given: ProgramSettings, base: Program): Program {
+export function applyProgramSettings(source: string, given: ProgramCommandSettings, base: Program): Program {
   // Merge new volumes with the earlier ones. Otherwise adding a volume would silently remove the earlier volumes from rollbacks and backups.
   const volumes = given.volumes && { volumes: { ...base.volumes, ...given.volumes } }
   const { settled, overlap, migrations = 'none', onUpgrade = ['none'], ...others } = { ...base, ...given, ...volumes }
@@ -81,16 +84,16 @@ export function withSettings(source: string, given: ProgramSettings, base: Progr
     ...(migrations !== 'none' && { migrations }),
     ...(onUpgrade.join() !== 'none' && { onUpgrade })
   }
-  const flaw = flawOfProgram(program) ?? flawOfPlaceholders(program)
-  if (flaw !== undefined) throw unbuildable(source, flaw)
+  const problem = validateProgram(program) ?? validatePlaceholders(program)
+  if (problem !== undefined) throw createProgramBuildError(source, problem)
   return program
 }
 
-function unbuildable(source: string, flaw: string): InstarError {
-  return new InstarError('BadInput', `The program in ${source} cannot be built: ${flaw}.`)
+function createProgramBuildError(source: string, problem: string): InstarError {
+  return new InstarError('BadInput', `The program in ${source} cannot be built: ${problem}.`)
 }
 
-function flawOfPlaceholders(program: Program): string | undefined {
+function validatePlaceholders(program: Program): string | undefined {
   const { settled, onUpgrade, config, endpoints = {} } = program
   // For an image, check only the author's own commands. The image's commands may use braces for something other than placeholders.
   const { run, ready } = program.image === undefined ? program : (program.chosen ?? {})
@@ -102,14 +105,14 @@ function flawOfPlaceholders(program: Program): string | undefined {
 }
 
 /** Whether `inner` is `folder` itself or a path inside it. Both paths are absolute, and need not exist. */
-export function contains(folder: string, inner: string): boolean {
+export function isSameOrInsideFolder(folder: string, inner: string): boolean {
   const real = (path: string): string => (isFolder(path) ? realpathSync(path) : path)
-  return isInside(real(folder), real(inner))
+  return isInsideFolder(real(folder), real(inner))
 }
 
 /** Checks that a program's folder contains none of these private folders, because a bundle is public. @throws InstarError BadInput */
-export function assertOutside(folder: string, privateFolders: readonly string[]): void {
-  const inside = privateFolders.find(each => contains(folder, each))
+export function assertNoPrivateFolderInside(folder: string, privateFolders: readonly string[]): void {
+  const inside = privateFolders.find(each => isSameOrInsideFolder(folder, each))
   if (inside === undefined) return
   throw new InstarError(
     'BadInput',

@@ -1,39 +1,45 @@
 import {
-  canRun,
-  classesAt,
+  classesAtVersion,
+  describeGrant,
   endpointsOf,
-  grantWords,
+  formatConfigCommand,
+  formatSize,
   hasContainers,
-  platformsOf,
-  requiredConfigOf,
-  sizeWords,
+  listRequiredConfigNames,
+  listSupportedPlatforms,
+  satisfiesRuntime,
   sourceVersionOf,
-  toConfigCommand,
   type ClassUpgrade,
   type Descriptor,
   type VersionLog
 } from '@instar/core'
 
 /** Lists what an upgrade requires of each peer, beyond the requirements of the version from which it starts. */
-export function newRequirements(log: VersionLog, { classes, version, runtime }: Descriptor): string[] {
+export function listNewRequirements(log: VersionLog, { classes, version, runtime }: Descriptor): string[] {
   const ofClasses = classes.flatMap(upgrade => {
-    const before = classesAt(log, sourceVersionOf(upgrade, version)).get(upgrade.oldClass ?? '')
-    const known = before === undefined ? [] : requirementsOf(before)
-    return requirementsOf(upgrade).filter(each => !known.includes(each))
+    const before = classesAtVersion(log, sourceVersionOf(upgrade, version)).get(upgrade.oldClass ?? '')
+    const known = before === undefined ? [] : describeRequirements(before)
+    return describeRequirements(upgrade).filter(each => !known.includes(each))
   })
-  const isNew = log.slice(0, version - 1).every(each => !canRun(runtime, lowestOf(each.descriptor)))
+  const isNew = log.slice(0, version - 1).every(each => !satisfiesRuntime(runtime, minimumInstarOf(each.descriptor)))
   return [...new Set(ofClasses), ...(isNew ? [`Instar ${runtime}`] : [])]
 }
 
-function requirementsOf({ needs = {}, program }: ClassUpgrade): string[] {
-  const { config = [], diskBytes, memoryMiB, node, platforms = program ? platformsOf(program) : ['any'] } = needs
+function describeRequirements({ needs = {}, program }: ClassUpgrade): string[] {
+  const {
+    config = [],
+    diskBytes,
+    memoryMiB,
+    node,
+    platforms = program ? listSupportedPlatforms(program) : ['any']
+  } = needs
   // A program with a private network binds its ports only inside that network, so it needs no free port on the machine.
   const isPrivate = program?.image !== undefined || program?.privateNetwork === true
   return [
-    ...[...config, ...requiredConfigOf(program)].map(name =>
-      grantWords(name) === undefined
-        ? `the value ${name} (${toConfigCommand(name)})`
-        : `a grant that ${grantWords(name)} (${toConfigCommand(name)})`
+    ...[...config, ...listRequiredConfigNames(program)].map(name =>
+      describeGrant(name) === undefined
+        ? `the value ${name} (${formatConfigCommand(name)})`
+        : `a grant that ${describeGrant(name)} (${formatConfigCommand(name)})`
     ),
     ...endpointsOf(program ?? {}).map(({ port }) =>
       port === undefined || isPrivate ? undefined : `the free port ${port}`
@@ -42,12 +48,12 @@ function requirementsOf({ needs = {}, program }: ClassUpgrade): string[] {
     hasContainers(program) ? 'crun and subordinate ids' : undefined,
     platforms.includes('any') ? undefined : `the platform ${platforms.join(' or ')}`,
     node && `Node ${node}`,
-    diskBytes === undefined ? undefined : `${sizeWords(diskBytes)} of free disk space`,
+    diskBytes === undefined ? undefined : `${formatSize(diskBytes)} of free disk space`,
     memoryMiB === undefined ? undefined : `${memoryMiB} MiB of free memory`
   ].filter(each => each !== undefined)
 }
 
 /** Returns the oldest release of Instar that can run a version. */
-function lowestOf({ runtime }: Descriptor): string {
+function minimumInstarOf({ runtime }: Descriptor): string {
   return runtime.slice('>='.length)
 }

@@ -1,12 +1,12 @@
 import { existsSync } from 'node:fs'
 import { dirname, join } from 'node:path'
-import { functionsOf, type CodeRef, type Descriptor } from '@instar/core'
+import { listSchedulingFunctions, type CodeRef, type Descriptor } from '@instar/core'
 import type { Proposal } from '@instar/signer'
-import { readNamedBundle } from './upload-bundles.js'
+import { readBundleWithId } from './upload-bundles.js'
 
 /** Returns the scheduling functions of a version, without duplicates. */
-export function functionsIn({ classes }: Descriptor): readonly CodeRef[] {
-  const all = classes.flatMap(({ schedule }) => functionsOf(schedule.strategy))
+export function listSchedulingFunctionRefs({ classes }: Descriptor): readonly CodeRef[] {
+  const all = classes.flatMap(({ schedule }) => listSchedulingFunctions(schedule.strategy))
   return [...new Map(all.map(({ bundle, entry }) => [`${bundle}/${entry}`, { bundle, entry }])).values()]
 }
 
@@ -16,10 +16,10 @@ export function functionsIn({ classes }: Descriptor): readonly CodeRef[] {
  * @param path the proposal file
  * @throws InstarError BundleInvalid if a bundle does not match its hash in the proposal
  */
-export async function scheduleCodeOf(proposal: Proposal, path: string): Promise<readonly string[]> {
+export async function formatSchedulingFunctionCode(proposal: Proposal, path: string): Promise<readonly string[]> {
   if (proposal.kind !== 'upgrade') return []
-  const listings = functionsIn(proposal.change.descriptor).map(async code => {
-    const bytes = await moduleOf(code, path)
+  const listings = listSchedulingFunctionRefs(proposal.change.descriptor).map(async code => {
+    const bytes = await loadFunctionModule(code, path)
     if (bytes === undefined)
       return [
         '',
@@ -38,18 +38,19 @@ export async function scheduleCodeOf(proposal: Proposal, path: string): Promise<
  *
  * @throws InstarError BundleInvalid if a bundle does not match its hash in the descriptor
  */
-export async function readFunctions(
+export async function readSchedulingFunctions(
   descriptor: Descriptor,
   path: string
 ): Promise<(code: CodeRef) => Uint8Array | undefined> {
   const found = new Map<string, Uint8Array | undefined>()
-  for (const code of functionsIn(descriptor)) found.set(`${code.bundle}/${code.entry}`, await moduleOf(code, path))
+  for (const code of listSchedulingFunctionRefs(descriptor))
+    found.set(`${code.bundle}/${code.entry}`, await loadFunctionModule(code, path))
   return ({ bundle, entry }) => found.get(`${bundle}/${entry}`)
 }
 
-async function moduleOf({ bundle, entry }: CodeRef, proposalPath: string): Promise<Uint8Array | undefined> {
+async function loadFunctionModule({ bundle, entry }: CodeRef, proposalPath: string): Promise<Uint8Array | undefined> {
   const folder = join(dirname(proposalPath), 'bundles', bundle)
-  return existsSync(folder) ? (await readNamedBundle(bundle, folder)).files.get(entry) : undefined
+  return existsSync(folder) ? (await readBundleWithId(bundle, folder)).files.get(entry) : undefined
 }
 
 /** Splits code at every JavaScript line terminator, so that a malicious bundle cannot make code look like part of a comment. */

@@ -6,29 +6,29 @@
 // ignores the deadline, so that it can report which peers the deadline would force to upgrade early.
 
 import {
-  durationWords,
-  functionsOf,
-  introductionMs,
-  namePeers,
-  nextOpeningMs,
-  partsOf,
+  estimateIntroductionMs,
+  flattenStrategy,
+  formatDuration,
+  formatShortPeerIds,
   hasWaves,
-  stepOf,
-  toWavePeer,
-  type PeerFacts
+  listSchedulingFunctions,
+  nextWindowOpeningMs,
+  type RemotePeerAttributes,
+  roundRollOutPosition,
+  toWavePeer
 } from '@instar/core'
-import type { Output } from '../io.js'
-import type { Lines } from '../output/lines.js'
-import { GroupLimits } from './group-limits.js'
-import { LargeRollOut } from './large-roll-out.js'
+import type { CommandOutput } from '../io.js'
+import type { OutputLines } from '../output/lines.js'
+import { SimulatedGroupLimits } from './group-limits.js'
+import { LargeRollOutSimulation } from './large-roll-out.js'
 import {
-  askSchedule,
+  evaluatePeerSchedule,
   hourMs,
-  idleMsMax,
-  takesPart,
-  type NetworkView,
+  isActiveInRollOut,
+  simulatedIdleMsMax,
   type PlannedPeer,
-  type RollOutInit
+  type RollOutSimulationInit,
+  type SharedScheduleInputs
 } from './planned-peer.js'
 
 /** The predicted roll-out. Its times are relative to the publication, and exclude downloads and transforms. */
@@ -50,28 +50,34 @@ export interface RollOutPlan {
 
 const minuteMs = 60_000
 /** Up to this many members, the simulation evaluates the schedule for each waiting peer in each round. That takes quadratic time. */
-const exactPeersMax = 100
+const exactSimulationPeersMax = 100
 /**
  * The work budget, which ends a simulation after a few seconds. One evaluation of a schedule costs one unit for each member, plus
- * `sandboxWork` for each scheduling function.
+ * `sandboxWorkUnits` for each scheduling function.
  */
-const workMax = 5_000_000
-const sandboxWork = 2000
+const workUnitsMax = 5_000_000
+const sandboxWorkUnits = 2000
 const waveRowsMax = 12
 
 /** Predicts the waves of a release. A scheduling function that fails makes its peer wait, as it does in a real roll-out. */
-export function simulateRollOut(init: RollOutInit, isLarge = init.peers.length > exactPeersMax): Promise<RollOutPlan> {
-  return new Simulation(init).run(isLarge)
+export function simulateRollOut(
+  init: RollOutSimulationInit,
+  isLarge = init.peers.length > exactSimulationPeersMax
+): Promise<RollOutPlan> {
+  return new RollOutSimulation(init).run(isLarge)
 }
 
 /** Returns the waves as a table, followed by the duration and the warnings. */
-export function rollOutText({ waves, durationMs, approvals, isSampled, warnings }: RollOutPlan, output: Output): Lines {
+export function formatRollOutPlan(
+  { waves, durationMs, approvals, isSampled, warnings }: RollOutPlan,
+  output: CommandOutput
+): OutputLines {
   const rows = waves
     .slice(0, waveRowsMax)
     .map(({ afterMs, peers, waits }, index) => [
       String(index + 1),
-      afterMs === 0 ? 'at once' : `after ${durationWords(afterMs)}`,
-      namePeers(peers),
+      afterMs === 0 ? 'at once' : `after ${formatDuration(afterMs)}`,
+      formatShortPeerIds(peers),
       waits.slice(0, 2).join('; ')
     ])
   return [
@@ -79,8 +85,8 @@ export function rollOutText({ waves, durationMs, approvals, isSampled, warnings 
     waves.length > rows.length ? `and ${waves.length - rows.length} more: list all with --json` : [],
     durationMs === undefined || rows.length === 0
       ? []
-      : `The roll-out takes about ${durationWords(durationMs)}, plus downloads and transforms.`,
-    approvals.length === 0 ? [] : `The roll-out waits for an approval at ${namePeers(approvals)}.`,
+      : `The roll-out takes about ${formatDuration(durationMs)}, plus downloads and transforms.`,
+    approvals.length === 0 ? [] : `The roll-out waits for an approval at ${formatShortPeerIds(approvals)}.`,
     isSampled
       ? 'This plan is an estimate: the scheduling function ran for samples of similar peers, and not for each peer.'
       : [],
@@ -88,29 +94,31 @@ export function rollOutText({ waves, durationMs, approvals, isSampled, warnings 
   ]
 }
 
-class Simulation {
-  readonly #init: RollOutInit
+class RollOutSimulation {
+  readonly #init: RollOutSimulationInit
   /** All members, sorted by peer id, like the lists that a real schedule gets. */
-  readonly #peers: readonly PeerFacts[]
+  readonly #peers: readonly RemotePeerAttributes[]
   readonly #planned = new Map<string, PlannedPeer>()
   #nowMs: number
   #work = 0
 
-  constructor(init: RollOutInit) {
+  constructor(init: RollOutSimulationInit) {
     this.#init = init
     this.#nowMs = init.nowMs
     const peers = init.peers.toSorted((a, b) => (a.facts.peer < b.facts.peer ? -1 : 1))
-    const lastToFirst = peers.filter(each => takesPart(each.facts)).sort((a, b) => b.facts.place - a.facts.place)
+    const lastToFirst = peers
+      .filter(each => isActiveInRollOut(each.facts))
+      .sort((a, b) => b.facts.place - a.facts.place)
     const firsts = new Map(lastToFirst.map(({ facts }) => [facts.class, facts]))
     this.#peers = peers.map(({ facts }) => (firsts.get(facts.class) === facts ? { ...facts, place: 0 } : facts))
-    const present = this.#peers.filter(takesPart)
+    const present = this.#peers.filter(isActiveInRollOut)
     const loadingMs = new Map<string, number>()
     for (const [index, facts] of this.#peers.entries()) {
       const upgrade = peers[index]?.upgrade
-      if (upgrade === undefined || !takesPart(facts)) continue
+      if (upgrade === undefined || !isActiveInRollOut(facts)) continue
       const loadedMs =
         loadingMs.get(facts.class) ??
-        introductionMs(
+        estimateIntroductionMs(
           upgrade,
           present.filter(each => each.class === facts.class).map(each => toWavePeer(each, 'waiting'))
         )
@@ -130,7 +138,7 @@ class Simulation {
   }
 
   async run(isLarge: boolean): Promise<RollOutPlan> {
-    const large = isLarge ? new LargeRollOut(this.#init, this.#peers, this.#planned) : undefined
+    const large = isLarge ? new LargeRollOutSimulation(this.#init, this.#peers, this.#planned) : undefined
     const hasEnded = await (large?.run() ?? this.#runRounds())
     const { nowMs } = this.#init
     const begun = [...this.#planned.values()]
@@ -146,8 +154,8 @@ class Simulation {
         durationMs: begun.reduce((ms, each) => Math.max(ms, each.endMs - nowMs), 0)
       }),
       approvals: begun.filter(each => each.approved).map(each => each.peer),
-      ...(large?.hasFunction === true && { isSampled: true }),
-      warnings: [...this.#lateWords(begun), ...this.#stuckWords(hasEnded)]
+      ...(large?.hasSchedulingFunction === true && { isSampled: true }),
+      warnings: [...this.#warnOfLatePeers(begun), ...this.#warnOfStuckPeers(hasEnded)]
     }
   }
 
@@ -155,27 +163,32 @@ class Simulation {
     return [...this.#planned.values()].filter(each => each.startMs === Infinity)
   }
 
-  /** Runs rounds until no waiting peer can start any more. Returns false if the rounds have used up `workMax`. */
+  /** Runs rounds until no waiting peer can start any more. Returns false if the rounds have used up `workUnitsMax`. */
   async #runRounds(): Promise<boolean> {
-    const limits = new GroupLimits(this.#init, this.#peers, this.#planned)
-    while (this.#nowMs < Infinity && this.#work < workMax && this.#waiting().length > 0) {
-      await this.#round(limits)
-      this.#nowMs = this.#nextMs()
+    const limits = new SimulatedGroupLimits(this.#init, this.#peers, this.#planned)
+    while (this.#nowMs < Infinity && this.#work < workUnitsMax && this.#waiting().length > 0) {
+      await this.#runRound(limits)
+      this.#nowMs = this.#findNextEventMs()
     }
-    return this.#work < workMax
+    return this.#work < workUnitsMax
   }
 
-  async #round(limits: GroupLimits): Promise<void> {
-    const peers = this.#peers.map(each => this.#announced(each))
+  async #runRound(limits: SimulatedGroupLimits): Promise<void> {
+    const peers = this.#peers.map(each => this.#withSimulatedPhase(each))
     for (const self of peers) {
       const planned = this.#planned.get(self.peer)
-      if (planned === undefined || self.phase !== 'waiting' || this.#work >= workMax) continue
+      if (planned === undefined || self.phase !== 'waiting' || this.#work >= workUnitsMax) continue
       const { strategy } = planned.upgrade.schedule
-      this.#work += peers.length + sandboxWork * functionsOf(strategy).length
-      const bySchedule = await askSchedule(strategy, planned, this.#view(planned, self, peers), this.#init.decide)
+      this.#work += peers.length + sandboxWorkUnits * listSchedulingFunctions(strategy).length
+      const bySchedule = await evaluatePeerSchedule(
+        strategy,
+        planned,
+        this.#buildScheduleInputs(planned, self, peers),
+        this.#init.decide
+      )
       const waits = bySchedule ?? limits.findWait(planned, this.#nowMs)
       if (waits === undefined) {
-        limits.begin(planned, this.#nowMs)
+        limits.beginUpgrade(planned, this.#nowMs)
       } else {
         planned.wait = waits
         planned.isLimited = bySchedule === undefined
@@ -183,16 +196,20 @@ class Simulation {
     }
   }
 
-  #announced(facts: PeerFacts): PeerFacts {
-    if (!takesPart(facts)) return facts
+  #withSimulatedPhase(facts: RemotePeerAttributes): RemotePeerAttributes {
+    if (!isActiveInRollOut(facts)) return facts
     const { readyMs = 0, startMs = 0, endMs = 0 } = this.#planned.get(facts.peer) ?? {}
     if (this.#nowMs < startMs) return { ...facts, phase: this.#nowMs < readyMs ? 'introducing' : 'waiting' }
     return { ...facts, running: this.#init.version, phase: this.#nowMs < endMs ? 'trial' : 'committed' }
   }
 
-  #view({ upgrade }: PlannedPeer, self: PeerFacts, peers: readonly PeerFacts[]): NetworkView {
+  #buildScheduleInputs(
+    { upgrade }: PlannedPeer,
+    self: RemotePeerAttributes,
+    peers: readonly RemotePeerAttributes[]
+  ): SharedScheduleInputs {
     const isWholeClass = hasWaves(upgrade.schedule.strategy)
-    const isListed = (each: PeerFacts): boolean =>
+    const isListed = (each: RemotePeerAttributes): boolean =>
       each.class === self.class && (isWholeClass || each.groups.some(group => self.groups.includes(group)))
     const others = peers.filter(each => each !== self)
     return {
@@ -202,22 +219,22 @@ class Simulation {
       members: others.filter(isListed),
       counts: others
         .filter(each => !isListed(each))
-        .map(({ peer, ...each }) => ({ ...each, place: stepOf(each.place), count: 1, named: [peer] }))
+        .map(({ peer, ...each }) => ({ ...each, place: roundRollOutPosition(each.place), count: 1, named: [peer] }))
     }
   }
 
   /** Returns the next moment at which a decision can change, or Infinity. */
-  #nextMs(): number {
+  #findNextEventMs(): number {
     const nowMs = this.#nowMs
     const known = [...this.#planned.values()]
       .flatMap(each => [each.readyMs, each.startMs < Infinity ? each.endMs : (each.wait?.untilMs ?? 0)])
       .sort((a, b) => a - b)
     const knownMs = known.find(ms => ms > nowMs) ?? Infinity
     const idleMs = nowMs - Math.max(this.#init.nowMs, known.findLast(ms => ms <= nowMs) ?? 0)
-    if (idleMs > idleMsMax) return knownMs
-    const parts = [...new Set(this.#waiting().flatMap(each => partsOf(each.upgrade.schedule.strategy)))]
+    if (idleMs > simulatedIdleMsMax) return knownMs
+    const parts = [...new Set(this.#waiting().flatMap(each => flattenStrategy(each.upgrade.schedule.strategy)))]
     const windows = parts.filter(each => each.type === 'window')
-    const opensMs = (windows.length === 0 ? undefined : nextOpeningMs(windows, nowMs)) ?? Infinity
+    const opensMs = (windows.length === 0 ? undefined : nextWindowOpeningMs(windows, nowMs)) ?? Infinity
     // A scheduling function can depend on the time without returning an end for its wait. So run it again at least every hour.
     const stepMsMax = parts.some(each => each.type === 'function') ? hourMs : Infinity
     const againMs = nowMs + Math.min(Math.max(minuteMs, idleMs), stepMsMax)
@@ -228,29 +245,30 @@ class Simulation {
     return Date.parse(upgrade.schedule.deadline) - this.#init.createdMs
   }
 
-  #lateWords(begun: readonly PlannedPeer[]): string[] {
+  #warnOfLatePeers(begun: readonly PlannedPeer[]): string[] {
     // Ignore the peers that waited for a group's limit, because the deadline never overrides that limit.
     const late = begun.filter(each => !each.isLimited && each.startMs > each.readyMs + this.#allowedMs(each))
     const last = late.at(-1)
     if (last === undefined) return []
     return [
-      `The deadline is shorter than the schedule: after ${durationWords(this.#allowedMs(last))}, ${namesOf(late)} would upgrade regardless of the schedule. Give a --deadline of more than ${durationWords(last.startMs - last.readyMs)}.`
+      `The deadline is shorter than the schedule: after ${formatDuration(this.#allowedMs(last))}, ${formatPeerNames(late)} would upgrade regardless of the schedule. Give a --deadline of more than ${formatDuration(last.startMs - last.readyMs)}.`
     ]
   }
 
-  #stuckWords(hasEnded: boolean): string[] {
+  #warnOfStuckPeers(hasEnded: boolean): string[] {
     return [...Map.groupBy(this.#waiting(), each => each.isLimited).values()].flatMap(peers => {
       const [first] = peers
       if (first === undefined) return []
       const reason = first.wait === undefined ? '' : ` (${first.wait.reason})`
       if (!hasEnded)
-        return `This roll-out is too large to simulate to its end. It has not reached ${namesOf(peers)}${reason}.`
-      if (first.isLimited) return `${namesOf(peers)} cannot upgrade until the limit of a group allows it${reason}.`
-      return `The schedule never lets ${namesOf(peers)} upgrade${reason}. Only the deadline ends that wait, after ${durationWords(this.#allowedMs(first))}.`
+        return `This roll-out is too large to simulate to its end. It has not reached ${formatPeerNames(peers)}${reason}.`
+      if (first.isLimited)
+        return `${formatPeerNames(peers)} cannot upgrade until the limit of a group allows it${reason}.`
+      return `The schedule never lets ${formatPeerNames(peers)} upgrade${reason}. Only the deadline ends that wait, after ${formatDuration(this.#allowedMs(first))}.`
     })
   }
 }
 
-function namesOf(peers: readonly PlannedPeer[]): string {
-  return namePeers(peers.map(each => each.peer))
+function formatPeerNames(peers: readonly PlannedPeer[]): string {
+  return formatShortPeerIds(peers.map(each => each.peer))
 }

@@ -1,12 +1,12 @@
 import {
   InstarError,
-  namedMax,
-  placeSteps,
-  type PeerCount,
-  type PeerFacts,
+  peerIdsPerRowMax,
+  rollOutPositionBuckets,
+  type LocalPeerAttributes,
+  type PeerCountRow,
   type Phase,
-  type ScheduleInputs,
-  type SelfFacts
+  type RemotePeerAttributes,
+  type ScheduleInputs
 } from '@instar/core'
 import type { UpgradeStanding } from '@instar/scheduler'
 
@@ -18,22 +18,22 @@ export interface Situation extends Partial<Pick<ScheduleInputs, 'version' | 'app
    * The peer that evaluates the schedule. By default, it is idle, has just become ready and has no labels or groups. Its default position
    * is in the middle of the roll-out order.
    */
-  readonly self?: Partial<SelfFacts>
+  readonly self?: Partial<LocalPeerAttributes>
   /** The other peers. They get ascending ids, all lower than this peer's default id. */
   readonly peers?: readonly OtherPeers[]
 }
 
 /** A set of identical peers in a test scenario. By default, they are reachable and run the local peer's class. */
-export interface OtherPeers extends Partial<Omit<PeerFacts, 'peer'>> {
+export interface OtherPeers extends Partial<Omit<RemotePeerAttributes, 'peer'>> {
   /** The number of peers in this set. Default: 1. */
   readonly count?: number
   /** The upgrade progress of these peers. Ignored if `phase` is given. Default: `ready`. */
   readonly standing?: UpgradeStanding
 }
 
-export const defaultNowMs = Date.parse('2030-01-01T00:00:00Z')
+export const defaultSituationTimeMs = Date.parse('2030-01-01T00:00:00Z')
 
-const phases: Readonly<Record<UpgradeStanding, Phase>> = {
+const phaseByStatus: Readonly<Record<UpgradeStanding, Phase>> = {
   behind: 'fetching',
   ready: 'waiting',
   upgrading: 'trial',
@@ -42,13 +42,13 @@ const phases: Readonly<Record<UpgradeStanding, Phase>> = {
 }
 
 /** Converts a test situation to schedule inputs. Members of the peer's groups are listed individually; other peers are only counted. */
-export function inputsOf(situation: Situation): ScheduleInputs {
-  const { now = defaultNowMs, version = 2, approved = false, stableMs = 60_000, peers = [] } = situation
+export function situationToScheduleInputs(situation: Situation): ScheduleInputs {
+  const { now = defaultSituationTimeMs, version = 2, approved = false, stableMs = 60_000, peers = [] } = situation
   const nowMs = new Date(now).getTime()
   if (Number.isNaN(nowMs))
     throw new InstarError('BadInput', `"${now}" is not a time: write for example 2030-01-01T12:00:00Z.`)
   const common = { class: situation.self?.class ?? 'Service', groups: [], labels: {}, place: 0.5 }
-  const self: SelfFacts = {
+  const self: LocalPeerAttributes = {
     ...common,
     peer: 'z'.repeat(32),
     running: version - 1,
@@ -58,13 +58,13 @@ export function inputsOf(situation: Situation): ScheduleInputs {
     readyMs: nowMs,
     ...situation.self
   }
-  const members: PeerFacts[] = []
-  const counts: PeerCount[] = []
+  const members: RemotePeerAttributes[] = []
+  const counts: PeerCountRow[] = []
   let peersCount = 0
   for (const {
     count = 1,
     standing = 'ready',
-    phase = phases[standing],
+    phase = phaseByStatus[standing],
     load = 0,
     overstays = false,
     ...given
@@ -75,8 +75,8 @@ export function inputsOf(situation: Situation): ScheduleInputs {
     if (facts.class === self.class && facts.groups.some(group => self.groups.includes(group))) {
       members.push(...ids.map(peer => ({ ...facts, peer, load, overstays })))
     } else {
-      const place = [0, ...placeSteps].find(step => facts.place <= step) ?? 1
-      counts.push({ ...facts, place, count, named: ids.slice(0, namedMax) })
+      const place = [0, ...rollOutPositionBuckets].find(step => facts.place <= step) ?? 1
+      counts.push({ ...facts, place, count, named: ids.slice(0, peerIdsPerRowMax) })
     }
   }
   return { version, nowMs, approved, stableMs, self, members, counts, isWholeClass: false }

@@ -4,27 +4,27 @@ import { readFileSync } from 'node:fs'
 import { join, posix } from 'node:path'
 import type { ProgramFiles } from '@instar/bundler'
 import {
-  channelsOfLog,
-  entryOf,
-  imageEntriesOf,
   imageTreePath,
   InstarError,
   isStepFile,
-  newestOf,
+  iterateImageEntries,
+  listReleasedChannels,
+  migrationStepsMax,
+  newestVersionInChannel,
   sha256Hex,
   sortSteps,
-  stepsMax,
+  versionEntryOf,
   type ManifestFile,
+  type MigrationSteps,
   type Program,
-  type Steps,
   type VersionLog
 } from '@instar/core'
-import { serviceVersionAt, type BuiltProgram } from '@instar/planner'
+import { findLastServiceVersion, type BuiltProgram } from '@instar/planner'
 import { bundleFolderOf } from '@instar/node/control'
-import { manifestIn } from './file-changes.js'
+import { findManifestWithId } from './file-changes.js'
 
 /** A file, folder or link of a bundle. Only an executable file has a hash. */
-interface Entry {
+interface BundleEntry {
   readonly path: string
   readonly isFolder?: boolean
   readonly hash?: (() => string) | undefined
@@ -36,13 +36,13 @@ interface Entry {
  *
  * @throws InstarError BadInput
  */
-export function stepFilesOf(program: Program, bundles: readonly ProgramFiles[]): Steps['files'] {
+export function collectMigrationStepFiles(program: Program, bundles: readonly ProgramFiles[]): MigrationSteps['files'] {
   const { migrations } = program
   if (migrations === undefined) return {}
-  const refuse = (flaw: string): never => {
-    throw new InstarError('BadInput', `The steps in ${migrations} cannot be released, because ${flaw}.`)
+  const refuse = (problem: string): never => {
+    throw new InstarError('BadInput', `The steps in ${migrations} cannot be released, because ${problem}.`)
   }
-  const platforms = entriesIn(migrations, program, bundles).map(inside => {
+  const platforms = listFolderEntries(migrations, program, bundles).map(inside => {
     if (inside.length === 0)
       refuse(
         `the ${program.image ? 'main image' : 'release'} has no such folder: give a path inside it, or write --migrations none`
@@ -50,7 +50,8 @@ export function stepFilesOf(program: Program, bundles: readonly ProgramFiles[]):
     return new Map(inside.filter(each => !each.isFolder).map(each => [each.path, each.hash]))
   })
   const names = sortSteps(platforms.flatMap(each => [...each.keys()])).filter(name => !/^\.|\//.test(name))
-  if (names.length > stepsMax) refuse(`there are more than ${stepsMax}: run your own tool with --on-upgrade instead`)
+  if (names.length > migrationStepsMax)
+    refuse(`there are more than ${migrationStepsMax}: run your own tool with --on-upgrade instead`)
   return Object.fromEntries(
     names.map(name => {
       if (!isStepFile(name))
@@ -71,17 +72,17 @@ export function stepFilesOf(program: Program, bundles: readonly ProgramFiles[]):
  * the new code would start on unconverted data.
  * @throws InstarError BadInput
  */
-export function assertStepsNotForgotten({ program, bundles }: BuiltProgram, log: VersionLog, module?: string): void {
-  const newest = channelsOfLog(log).map(
-    each => entryOf(log, serviceVersionAt(log, newestOf(log, each) ?? 1)).descriptor
+export function assertMigrationsNotOmitted({ program, bundles }: BuiltProgram, log: VersionLog, module?: string): void {
+  const newest = listReleasedChannels(log).map(
+    each => versionEntryOf(log, findLastServiceVersion(log, newestVersionInChannel(log, each) ?? 1)).descriptor
   )
   for (const version of program.migrations === undefined
     ? newest.flatMap(each => [each.version, ...each.supersedes])
     : []) {
-    const folder = entryOf(log, version).descriptor.classes.find(each => each.program)?.program?.migrations
+    const folder = versionEntryOf(log, version).descriptor.classes.find(each => each.program)?.program?.migrations
     if (
       folder !== undefined &&
-      entriesIn(folder, program, bundles)
+      listFolderEntries(folder, program, bundles)
         .flat()
         .some(each => each.hash)
     )
@@ -96,7 +97,7 @@ export function assertStepsNotForgotten({ program, bundles }: BuiltProgram, log:
  * Returns the step files that the `earlier` release already contained as ordinary files (`BuiltProgram.shipped`). The list is empty if the
  * local peer lacks that release's bundle.
  */
-export async function shippedSteps(
+export async function listPreviouslyShippedSteps(
   { program, steps = {} }: BuiltProgram,
   earlier: Program | undefined,
   dataDirectory: string
@@ -104,7 +105,7 @@ export async function shippedSteps(
   if (program.migrations === undefined || earlier === undefined || earlier.migrations !== undefined) return []
   const folder = folderInBundle(program.migrations, program)
   const [id = ''] = Object.values(earlier.files)
-  const paths = new Set((await manifestIn(bundleFolderOf(dataDirectory, id), id))?.files.map(each => each.path))
+  const paths = new Set((await findManifestWithId(bundleFolderOf(dataDirectory, id), id))?.files.map(each => each.path))
   return Object.keys(steps).filter(name => paths.has(folder + name))
 }
 
@@ -113,7 +114,7 @@ function folderInBundle(path: string, { image }: Pick<Program, 'image'>): string
 }
 
 /** Lists a folder of the main process, with relative paths, for each platform. */
-function entriesIn(path: string, { files, image }: Program, bundles: readonly ProgramFiles[]): Entry[][] {
+function listFolderEntries(path: string, { files, image }: Program, bundles: readonly ProgramFiles[]): BundleEntry[][] {
   const folder = folderInBundle(path, { image })
   return bundles
     .filter(each => Object.values(files).includes(each.bundle))
@@ -124,8 +125,8 @@ function entriesIn(path: string, { files, image }: Program, bundles: readonly Pr
     )
 }
 
-function entriesOfFolder({ manifest: { files, links = [], folders = [] } }: ProgramFiles): Entry[] {
-  const toEntry = (path: string, file?: ManifestFile): Entry => ({
+function entriesOfFolder({ manifest: { files, links = [], folders = [] } }: ProgramFiles): BundleEntry[] {
+  const toEntry = (path: string, file?: ManifestFile): BundleEntry => ({
     path,
     hash: file?.executable && (() => file.sha256)
   })
@@ -137,9 +138,9 @@ function entriesOfFolder({ manifest: { files, links = [], folders = [] } }: Prog
   ]
 }
 
-function entriesOfImage({ source }: ProgramFiles, folder: string): Entry[] {
+function entriesOfImage({ source }: ProgramFiles, folder: string): BundleEntry[] {
   const entries = []
-  for (const each of imageEntriesOf(readFileSync(join(source, imageTreePath))))
+  for (const each of iterateImageEntries(readFileSync(join(source, imageTreePath))))
     if (`${each.path}/`.startsWith(folder)) entries.push(each)
   return entries.map(entry => {
     if (entry.kind !== 'file' || (entry.mode & 0o100) === 0)

@@ -2,17 +2,17 @@ import { closeSync, existsSync, openSync, readSync } from 'node:fs'
 import { join } from 'node:path'
 import type { Bundle, ProgramFiles } from '@instar/bundler'
 import {
-  bundlesOfVersion,
-  chunkBytes,
-  classesAt,
+  bundleChunkBytes,
+  classesAtVersion,
   errorCodeOf,
-  filesOfProgram,
+  findReplacedBundle,
   InstarError,
+  listProcessBundles,
+  listPublishedUpdates,
+  listVersionBundles,
   messageOf,
-  publishedUpdates,
-  replacedBundle,
   sourceVersionOf,
-  toClause,
+  stripFullStop,
   type Descriptor,
   type ManifestFile,
   type VersionLog
@@ -23,9 +23,9 @@ import type { ControlClient } from '../control/control-client.js'
  * Returns the ids of the bundles to upload from `folder`. The folder must contain all new bundles. It may lack the bundles of earlier
  * versions, which peers fetch from each other.
  */
-export function newBundlesOf(descriptor: Descriptor, log: VersionLog, folder: string): readonly string[] {
-  const earlier = new Set(log.slice(0, descriptor.version - 1).flatMap(each => bundlesOfVersion(each.descriptor)))
-  return [...new Set(bundlesOfVersion(descriptor))].filter(id => !earlier.has(id) || existsSync(join(folder, id)))
+export function listBundlesToUpload(descriptor: Descriptor, log: VersionLog, folder: string): readonly string[] {
+  const earlier = new Set(log.slice(0, descriptor.version - 1).flatMap(each => listVersionBundles(each.descriptor)))
+  return [...new Set(listVersionBundles(descriptor))].filter(id => !earlier.has(id) || existsSync(join(folder, id)))
 }
 
 /** Uploads the bundles of an upgrade to the local peer. It skips bundles that the peer already has. */
@@ -42,18 +42,18 @@ export async function uploadBundles(
 }
 
 /** Reads a bundle from its folder. @throws InstarError BundleInvalid if the bundle does not match its hash in the proposal */
-export async function readNamedBundle(id: string, folder: string): Promise<Bundle> {
+export async function readBundleWithId(id: string, folder: string): Promise<Bundle> {
   const { readBundle } = await import('@instar/bundler')
-  return withId(id, folder, await readBundle(folder))
+  return requireBundleId(id, folder, await readBundle(folder))
 }
 
-/** Verifies a bundle like {@link readNamedBundle}, without keeping its files in memory. */
-export async function verifyNamedBundle(id: string, folder: string): Promise<Omit<Bundle, 'files'>> {
+/** Verifies a bundle like {@link readBundleWithId}, without keeping its files in memory. */
+export async function verifyBundleWithId(id: string, folder: string): Promise<Omit<Bundle, 'files'>> {
   const { verifyBundle } = await import('@instar/bundler')
-  return withId(id, folder, await verifyBundle(folder))
+  return requireBundleId(id, folder, await verifyBundle(folder))
 }
 
-function withId<Read extends Pick<Bundle, 'bundle'>>(id: string, folder: string, read: Read): Read {
+function requireBundleId<Read extends Pick<Bundle, 'bundle'>>(id: string, folder: string, read: Read): Read {
   if (read.bundle !== id)
     throw new InstarError('BundleInvalid', `${folder} contains the bundle ${read.bundle}, not ${id}.`)
   return read
@@ -64,17 +64,17 @@ export async function uploadProgramFiles(client: ControlClient, files: ProgramFi
   const { withReleaseFolder } = await import('@instar/bundler')
   await withReleaseFolder(files.source, folder => uploadFiles(client, files, folder)).catch((cause: unknown) => {
     if (!['BundleInvalid', 'ENOENT'].includes(errorCodeOf(cause))) throw cause
-    const message = `${files.source} could not be uploaded as it was built (${toClause(messageOf(cause))}): release it again, and do not change it meanwhile.`
+    const message = `${files.source} could not be uploaded as it was built (${stripFullStop(messageOf(cause))}): release it again, and do not change it meanwhile.`
     throw new InstarError('BundleInvalid', message, { cause })
   })
 }
 
 async function uploadBundle(client: ControlClient, id: string, folder: string): Promise<number> {
-  const { loadManifest } = await import('@instar/bundler')
-  const loaded = withId(id, folder, await loadManifest(folder))
+  const { loadBundleManifest } = await import('@instar/bundler')
+  const loaded = requireBundleId(id, folder, await loadBundleManifest(folder))
   return uploadFiles(client, loaded, join(folder, 'files')).catch(async (thrown: unknown) => {
     // If a file is damaged, this check throws a better error, which names the file and its folder.
-    await verifyNamedBundle(id, folder)
+    await verifyBundleWithId(id, folder)
     throw thrown
   })
 }
@@ -83,7 +83,7 @@ async function uploadBundle(client: ControlClient, id: string, folder: string): 
 const fileCostBytes = 8 * 1024
 const requestCostBytes = 256 * 1024
 
-function costOf(files: readonly ManifestFile[]): number {
+function estimateUploadCost(files: readonly ManifestFile[]): number {
   return files.reduce((sum, file) => sum + fileCostBytes + file.bytes, 0)
 }
 
@@ -98,29 +98,29 @@ async function uploadFiles(
 ): Promise<number> {
   const missing = new Set((await client.putManifest(id, manifestBytes)).missing)
   const lacking = manifest.files.filter(({ path }) => missing.has(path))
-  if (costOf(lacking) + lacking.length * requestCostBytes < costOf(manifest.files))
-    for (const file of lacking) await client.putFile(id, file.path, contentOf([file], folder))
-  else if (lacking.length > 0) await client.putFiles(id, contentOf(manifest.files, folder))
+  if (estimateUploadCost(lacking) + lacking.length * requestCostBytes < estimateUploadCost(manifest.files))
+    for (const file of lacking) await client.putFile(id, file.path, streamFileContents([file], folder))
+  else if (lacking.length > 0) await client.putFiles(id, streamFileContents(manifest.files, folder))
   if (!(await client.bundle(id)).complete)
     throw new InstarError('BundleInvalid', `The peer did not accept all files of the bundle ${id}: see instar log.`)
   return missing.size
 }
 
 /** Yields the concatenated bytes of the files, reusing one buffer. Small files share a chunk, because each write to the peer has an overhead. */
-async function* contentOf(files: readonly ManifestFile[], folder: string): AsyncGenerator<Uint8Array> {
-  const part = Buffer.allocUnsafe(chunkBytes)
+async function* streamFileContents(files: readonly ManifestFile[], folder: string): AsyncGenerator<Uint8Array> {
+  const part = Buffer.allocUnsafe(bundleChunkBytes)
   let filled = 0
   for (const { path, bytes } of files) {
     const file = openSync(`${folder}/${path}`, 'r')
     try {
       // Read one byte more than the manifest lists, so that the peer detects a file that has grown.
       for (let left = bytes + 1, isEnd = false; !isEnd;) {
-        const asked = Math.min(left, chunkBytes - filled)
-        const read = readSync(file, part, filled, asked, null)
+        const requested = Math.min(left, bundleChunkBytes - filled)
+        const read = readSync(file, part, filled, requested, null)
         filled += read
         left -= read
-        isEnd = read === 0 || left === 0 || (left === 1 && read < asked)
-        if (filled < chunkBytes) continue
+        isEnd = read === 0 || left === 0 || (left === 1 && read < requested)
+        if (filled < bundleChunkBytes) continue
         yield part
         filled = 0
       }
@@ -132,20 +132,20 @@ async function* contentOf(files: readonly ManifestFile[], folder: string): Async
 }
 
 /** Maps each changed bundle of an upgrade to the bundle that it replaces, which is the base of its deltas. */
-export function basesOf({ classes, version, instar }: Descriptor, log: VersionLog): ReadonlyMap<string, string> {
+export function findDeltaBases({ classes, version, instar }: Descriptor, log: VersionLog): ReadonlyMap<string, string> {
   // Each bundle gets only one base. Use that of the lowest source version, because peers may have skipped the superseded versions.
   const pairs = classes
     .toSorted((a, b) => sourceVersionOf(b, version) - sourceVersionOf(a, version))
     .flatMap(each => {
       const start = sourceVersionOf(each, version)
-      const old = start > log.length ? undefined : classesAt(log, start).get(each.oldClass ?? '')
-      const files = filesOfProgram(each.program).map(own => ({
+      const old = start > log.length ? undefined : classesAtVersion(log, start).get(each.oldClass ?? '')
+      const files = listProcessBundles(each.program).map(own => ({
         id: own.bundle,
-        base: old?.program && replacedBundle(old.program, own)
+        base: old?.program && findReplacedBundle(old.program, own)
       }))
       return [{ id: each.bundle, base: old?.bundle }, ...files]
     })
-  const earlier = publishedUpdates(log.slice(0, version - 1))
+  const earlier = listPublishedUpdates(log.slice(0, version - 1))
   for (const [platform, id] of Object.entries(instar?.files ?? {}))
     pairs.push({ id, base: earlier.findLast(({ files }) => platform in files)?.files[platform] })
   return new Map(pairs.flatMap(({ id, base }) => (base === undefined || base === id ? [] : [[id, base] as const])))

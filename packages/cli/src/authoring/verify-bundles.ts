@@ -3,31 +3,36 @@ import { dirname, isAbsolute, join, resolve, relative } from 'node:path'
 import type { BuiltBundle, ProgramFiles } from '@instar/bundler'
 import {
   assetIndexPath,
-  codeOfUpgrade,
-  defined,
-  filesOfProgram,
   InstarError,
+  listProcessBundles,
+  listUpgradeModules,
+  omitUndefined,
   parseAssetIndex,
   type ClassUpgrade,
   type CodeRef,
   type Descriptor,
-  type ProcessFiles
+  type ProcessBundle
 } from '@instar/core'
-import type { Workplace } from '@instar/images'
+import type { ImageBuildContext } from '@instar/images'
 import { bundleFolderOf } from '@instar/node/control'
-import { withPeer } from '../control/connect.js'
+import { withControlClient } from '../control/connect.js'
 import { CheckFailed } from '../exit-code.js'
 import type { Io } from '../io.js'
-import { dataDirectoryOf, type PeerOptions } from '../options/global.js'
-import { readProposal, readTrust } from '../trust/read-trust.js'
-import { changedPaths } from './file-changes.js'
-import { routelessBundle } from './program-folder.js'
-import { programFilesAt, sourceAt, withWorkplace, type NamedSource } from './program-images.js'
-import { functionsIn } from './schedule-code.js'
-import { verifyNamedBundle } from './upload-bundles.js'
+import { type PeerCommandOptions, resolveDataDirectory } from '../options/global.js'
+import { fetchVerifiedTrust, readProposal } from '../trust/read-trust.js'
+import { diffManifests } from './file-changes.js'
+import { buildGeneratedModuleBundle } from './program-folder.js'
+import {
+  buildProgramBundles,
+  classifySourceArgument,
+  withImageWorkspace,
+  type SourceArgument
+} from './program-images.js'
+import { listSchedulingFunctionRefs } from './schedule-code.js'
+import { verifyBundleWithId } from './upload-bundles.js'
 
 /** A proposed or published version, and a function that returns the folder of each of its bundles. */
-interface NamedVersion {
+interface VersionToVerify {
   readonly descriptor: Descriptor
   readonly folderOf: (bundle: string) => string
 }
@@ -47,30 +52,30 @@ interface VerifiedClass extends Pick<ClassUpgrade, 'newClass' | 'bundle'> {
  * Rebuilds the given modules and program folders, and compares the results with the bundles of a version.
  * @throws CheckFailed
  */
-export async function compareSources(
+export async function verifyVersionAgainstSources(
   named: string,
   sources: readonly string[],
-  options: PeerOptions,
+  options: PeerCommandOptions,
   io: Io
 ): Promise<void> {
   const found = await findVersion(named, options, io)
-  const all = await Promise.all(sources.map(source => sourceAt(source, io.cwd)))
+  const all = await Promise.all(sources.map(source => classifySourceArgument(source, io.cwd)))
   let entries = all.filter(each => each.kind === 'module').map(each => each.path)
   const functions: VerifiedFunction[] = []
   // Search from the end: scheduling functions come last in the module list, and an earlier module may have the same file name.
-  for (const code of functionsIn(found.descriptor).toReversed()) {
+  for (const code of listSchedulingFunctionRefs(found.descriptor).toReversed()) {
     const verified = await verifyFunction(code, entries)
     functions.unshift(verified)
     entries = entries.filter(each => each !== verified.module)
   }
   const classes = await verifyBundles(found, entries)
   const folders = all.filter(each => each.kind !== 'module')
-  const programs = await withWorkplace(io, workplace => verifyPrograms(found, folders, workplace))
+  const programs = await withImageWorkspace(io, workplace => verifyPrograms(found, folders, workplace))
   const same = [...classes, ...programs, ...functions].every(each => each.same)
   const { version } = found.descriptor
   io.result({ version, same, classes, functions, programs }, () => [
-    ...verifiedText(classes, functions, io),
-    ...verifiedProgramsText(programs, io)
+    ...formatVerifiedModules(classes, functions, io),
+    ...formatVerifiedPrograms(programs, io)
   ])
   if (!same) throw new CheckFailed(`The code of version ${version} does not match this source.`)
 }
@@ -80,7 +85,7 @@ export async function compareSources(
  *
  * @throws InstarError `BadInput` if the proposal is not for an upgrade, or if the version does not exist
  */
-async function findVersion(named: string, options: PeerOptions, io: Io): Promise<NamedVersion> {
+async function findVersion(named: string, options: PeerCommandOptions, io: Io): Promise<VersionToVerify> {
   const number = /^v?([1-9]\d*)$/.exec(named)?.[1]
   if (number === undefined) {
     const path = resolve(io.cwd, named)
@@ -89,11 +94,11 @@ async function findVersion(named: string, options: PeerOptions, io: Io): Promise
       throw new InstarError('BadInput', `${named} is not a proposal for an upgrade, so it has no code to verify.`)
     return { descriptor: proposal.change.descriptor, folderOf: bundle => join(dirname(path), 'bundles', bundle) }
   }
-  const { upgrades } = await withPeer(options, io, async client => readTrust(client, io.now()))
+  const { upgrades } = await withControlClient(options, io, async client => fetchVerifiedTrust(client, io.now()))
   const found = upgrades.find(each => each.version === Number(number))
   if (found === undefined)
     throw new InstarError('BadInput', `The network has no version ${number}. Its newest version is ${upgrades.length}.`)
-  const data = dataDirectoryOf(options, io)
+  const data = resolveDataDirectory(options, io)
   return { descriptor: found.descriptor, folderOf: bundle => bundleFolderOf(data, bundle) }
 }
 
@@ -104,22 +109,22 @@ async function findVersion(named: string, options: PeerOptions, io: Io): Promise
  * @throws InstarError `BundleBuildFailed`, or `BadInput` if a module belongs to none of the classes
  */
 async function verifyBundles(
-  { descriptor, folderOf }: NamedVersion,
+  { descriptor, folderOf }: VersionToVerify,
   modules: readonly string[]
 ): Promise<readonly VerifiedClass[]> {
   const { buildBundle } = await import('@instar/bundler')
-  const sources: Source[] = []
+  const sources: RebuiltModule[] = []
   for (const module of modules) sources.push({ module, built: await buildBundle({ entry: module }) })
-  const compared = new Set<Source>()
+  const compared = new Set<RebuiltModule>()
   const verified: VerifiedClass[] = []
   // Instar itself generates the module of a program that is released as a folder.
-  const generated = (await routelessBundle()).bundle
+  const generated = (await buildGeneratedModuleBundle()).bundle
   for (const upgrade of descriptor.classes.filter(each => each.bundle !== generated)) {
     const { newClass, bundle } = upgrade
     const assets = upgrade.uses?.includes('assets') === true ? await findAssets(upgrade, folderOf(bundle)) : undefined
-    const source = sourceOf({ ...upgrade, bundle: assets?.codeBundle ?? bundle }, sources, descriptor.classes)
+    const source = findSourceModule({ ...upgrade, bundle: assets?.codeBundle ?? bundle }, sources, descriptor.classes)
     if (source !== undefined) compared.add(source)
-    const found = source === undefined ? { same: false } : await compare(upgrade, source, assets?.folder)
+    const found = source === undefined ? { same: false } : await compareClassBundle(upgrade, source, assets?.folder)
     verified.push({ newClass, bundle, ...found })
   }
   const unused = sources.find(each => !compared.has(each))
@@ -127,14 +132,14 @@ async function verifyBundles(
     throw new InstarError(
       'BadInput',
       `${unused.module} belongs to no bundle of version ${descriptor.version}. Its bundles were built from ${descriptor.classes
-        .flatMap(codeOfUpgrade)
+        .flatMap(listUpgradeModules)
         .map(each => each.entry)
         .join(', ')}.`
     )
   return verified
 }
 
-interface Source {
+interface RebuiltModule {
   readonly module: string
   readonly built: BuiltBundle
 }
@@ -143,11 +148,11 @@ interface Source {
  * Finds the source module of a bundle. The first choice is a module that builds an identical bundle, the second a module with the same file
  * name. A single module is always paired with a single bundle.
  */
-function sourceOf(
+function findSourceModule(
   { bundle, entry }: ClassUpgrade,
-  sources: readonly Source[],
+  sources: readonly RebuiltModule[],
   classes: readonly ClassUpgrade[]
-): Source | undefined {
+): RebuiltModule | undefined {
   const isOnly = sources.length === 1 && new Set(classes.map(each => each.bundle)).size === 1
   return (
     sources.find(({ built }) => built.bundle === bundle) ??
@@ -158,7 +163,7 @@ function sourceOf(
 
 /** Returns the folder from which a bundle's assets were built, and the id that the bundle would have without them. */
 async function findAssets({ newClass, entry }: ClassUpgrade, bundleFolder: string) {
-  const { bundleOf, readBundle } = await import('@instar/bundler')
+  const { createModuleBundle, readBundle } = await import('@instar/bundler')
   const { files } = await readBundle(bundleFolder)
   const index = parseAssetIndex(files.get(assetIndexPath) ?? new Uint8Array())
   if (index.verdict !== 'accept')
@@ -166,27 +171,30 @@ async function findAssets({ newClass, entry }: ClassUpgrade, bundleFolder: strin
       'BundleInvalid',
       `The bundle of ${newClass} has no valid index of its assets: do not sign it.`
     )
-  return { folder: index.value.source, codeBundle: bundleOf(entry, files.get(entry) ?? new Uint8Array()).bundle }
+  return {
+    folder: index.value.source,
+    codeBundle: createModuleBundle(entry, files.get(entry) ?? new Uint8Array()).bundle
+  }
 }
 
 /**
  * Compares the bundle of a class with a rebuilt module and its assets.
  * @param folder the folder of the assets, relative to the module
  */
-async function compare(
+async function compareClassBundle(
   { bundle, entry }: ClassUpgrade,
-  { module, built: code }: Source,
+  { module, built: code }: RebuiltModule,
   folder: string | undefined
 ): Promise<Omit<VerifiedClass, 'newClass' | 'bundle'>> {
-  const { withAssets } = await import('@instar/bundler')
-  const built = folder === undefined ? code : await withAssets(code, { entry: module, folder })
-  const compared = { module, ...defined({ assets: folder && resolve(dirname(module), folder) }) }
+  const { addAssetsToBundle } = await import('@instar/bundler')
+  const built = folder === undefined ? code : await addAssetsToBundle(code, { entry: module, folder })
+  const compared = { module, ...omitUndefined({ assets: folder && resolve(dirname(module), folder) }) }
   if (built.bundle === bundle) return { same: true, ...compared }
   return { same: false, ...compared, ...(built.entry !== entry && { renamed: entry }) }
 }
 
 /** Whether a program's bundle for one platform matches a folder, and what differs. */
-interface VerifiedProgram extends ProcessFiles {
+interface VerifiedProgram extends ProcessBundle {
   readonly newClass: string
   readonly same: boolean
   /** The folder that matches, or else the most similar one. Absent if no folder was given. */
@@ -202,20 +210,20 @@ interface VerifiedProgram extends ProcessFiles {
  * @throws InstarError `BundleBuildFailed`, or `BadInput` if folders are given for a version without a program
  */
 async function verifyPrograms(
-  { descriptor, folderOf }: NamedVersion,
-  folders: readonly NamedSource[],
-  workplace: Workplace
+  { descriptor, folderOf }: VersionToVerify,
+  folders: readonly SourceArgument[],
+  workplace: ImageBuildContext
 ): Promise<readonly VerifiedProgram[]> {
   const parts = descriptor.instar ? [{ newClass: 'Instar', program: descriptor.instar }] : descriptor.classes
   if (folders.length > 0 && parts.every(each => each.program === undefined))
     throw new InstarError('BadInput', `Version ${descriptor.version} has no program: name only modules, and no folder.`)
   const sources: ProgramFiles[] = []
   for (const named of folders)
-    for (const files of await programFilesAt(named, workplace))
+    for (const files of await buildProgramBundles(named, workplace))
       sources.push(named.kind === 'folder' ? files : { ...files, source: named.path })
   const verified: VerifiedProgram[] = []
   for (const { newClass, program } of parts)
-    for (const files of filesOfProgram(program))
+    for (const files of listProcessBundles(program))
       verified.push({ newClass, ...files, ...(await compareFiles(files.bundle, folderOf(files.bundle), sources)) })
   return verified
 }
@@ -228,16 +236,19 @@ async function compareFiles(
   const match = sources.find(each => each.bundle === bundle)
   if (match !== undefined) return { same: true, folder: match.source }
   if (sources.length === 0 || !existsSync(bundleFolder))
-    return { same: false, ...defined({ folder: sources[0]?.source }) }
-  const { manifest } = await verifyNamedBundle(bundle, bundleFolder)
+    return { same: false, ...omitUndefined({ folder: sources[0]?.source }) }
+  const { manifest } = await verifyBundleWithId(bundle, bundleFolder)
   const [nearest] = sources
-    .map(each => ({ folder: each.source, changed: Object.values(changedPaths(manifest, each.manifest)).flat().sort() }))
+    .map(each => ({
+      folder: each.source,
+      changed: Object.values(diffManifests(manifest, each.manifest)).flat().sort()
+    }))
     .sort((a, b) => a.changed.length - b.changed.length)
   return { same: false, ...nearest }
 }
 
 /** Says for each class and scheduling function whether its bundle matches the source. If one differs, the text also lists common causes. */
-function verifiedText(
+function formatVerifiedModules(
   classes: readonly VerifiedClass[],
   functions: readonly VerifiedFunction[],
   io: Io
@@ -257,14 +268,14 @@ function verifiedText(
     ...functions.map(each => lineOf(`Scheduling function ${each.entry}`, each, noFunction))
   ]
   return [...classes, ...functions].some(each => !each.same && each.module !== undefined)
-    ? [...lines, '', causes]
+    ? [...lines, '', mismatchCausesHint]
     : lines
 }
 
 const changedShownMax = 10
 
 /** Says for each platform of a program whether its bundle matches one of the reviewer's folders. */
-function verifiedProgramsText(programs: readonly VerifiedProgram[], io: Io): readonly string[] {
+function formatVerifiedPrograms(programs: readonly VerifiedProgram[], io: Io): readonly string[] {
   if (programs.length === 0) return []
   const lines = programs.flatMap(({ newClass, process = newClass, platform, bundle, same, folder, changed = [] }) => {
     const name = `Files of ${process} (${platform}), bundle ${bundle.slice(0, 16)}`
@@ -283,7 +294,7 @@ function verifiedProgramsText(programs: readonly VerifiedProgram[], io: Io): rea
   ]
 }
 
-const causes =
+const mismatchCausesHint =
   'Common causes: you have another commit of the source, or another release of Instar or of a dependency than the author. To install the releases of the lockfile, run npm ci --ignore-scripts.'
 
 /** Whether the bundle of a scheduling function matches the source code. */
@@ -299,8 +310,8 @@ interface VerifiedFunction extends CodeRef {
  * @param modules absolute paths of candidate sources. The last path with a matching file name is used
  */
 async function verifyFunction(code: CodeRef, modules: readonly string[]): Promise<VerifiedFunction> {
-  const { buildScheduleBundle, scheduleEntryOf } = await import('@instar/bundler')
-  const module = modules.findLast(each => scheduleEntryOf(each) === code.entry)
+  const { buildScheduleBundle, toScheduleEntryName } = await import('@instar/bundler')
+  const module = modules.findLast(each => toScheduleEntryName(each) === code.entry)
   if (module === undefined) return { ...code, same: false }
   const built = await buildScheduleBundle(module)
   return { ...code, module, same: built.bundle === code.bundle }

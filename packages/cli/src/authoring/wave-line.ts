@@ -1,10 +1,10 @@
 import {
-  isLimitedBy,
+  countsTowardsRollingLimit,
   findRollingLimits,
-  namePeers,
-  passedShare,
+  formatShortPeerIds,
   sortIntoWaves,
   type WaveOrder,
+  wavePassedShare,
   type WavePeer
 } from '@instar/core'
 
@@ -18,10 +18,10 @@ interface Queue {
 }
 
 /**
- * Applies the rules of `waitForWave` to all peers of a class at once, for a simulated roll-out without failures. It keeps running counts,
+ * Applies the rules of `computeWaveWait` to all peers of a class at once, for a simulated roll-out without failures. It keeps running counts,
  * so a whole roll-out costs about as much as a few single decisions.
  */
-export class WaveLine {
+export class WaveTracker {
   readonly #waves: Array<{ readonly length: number; passedCount: number }>
   /** The wave index of each peer that has not committed yet. */
   readonly #waveIndexes = new Map<string, number>()
@@ -44,11 +44,11 @@ export class WaveLine {
       nextIndex: 0
     }))
     this.#busyByLimit = new Map(this.#queues.flatMap(({ limits }) => limits.map(limit => [limit, new Set()])))
-    for (const { peer, status } of peers) if (status === 'passed') this.pass(peer)
+    for (const { peer, status } of peers) if (status === 'passed') this.recordCommit(peer)
   }
 
   /** Records the commit of a peer. */
-  pass(peer: string): void {
+  recordCommit(peer: string): void {
     const index = this.#waveIndexes.get(peer) ?? Infinity
     const wave = this.#waves[index]
     if (wave === undefined) return
@@ -62,7 +62,7 @@ export class WaveLine {
   /** Calls `onTurn` for each peer that the waves have allowed to upgrade since the last call. `reason` says why that peer had to wait. */
   advance(onTurn: (peer: string, waveIndex: number, reason: string | undefined) => void): void {
     const begun = this.#begun
-    while (begun.passedCount >= passedShare * begun.peersCount) {
+    while (begun.passedCount >= wavePassedShare * begun.peersCount) {
       const wave = this.#waves[begun.wavesCount]
       if (wave === undefined) break
       begun.wavesCount++
@@ -80,7 +80,7 @@ export class WaveLine {
           break
         }
         this.#busy.add(next.peer)
-        for (const [limit, busy] of this.#busyByLimit) if (isLimitedBy(limit, next)) busy.add(next.peer)
+        for (const [limit, busy] of this.#busyByLimit) if (countsTowardsRollingLimit(limit, next)) busy.add(next.peer)
         onTurn(next.peer, index, queue.reason)
       }
     }
@@ -96,17 +96,17 @@ export class WaveLine {
   #findWait({ limits }: Queue, waveIndex: number): string | undefined {
     const { wavesCount } = this.#begun
     if (waveIndex >= wavesCount)
-      return `wave ${wavesCount} waits for ${this.#busy.size > 0 ? nameSet(this.#busy) : 'silent or blocked peers'}`
+      return `wave ${wavesCount} waits for ${this.#busy.size > 0 ? formatPeerSet(this.#busy) : 'silent or blocked peers'}`
     for (const limit of limits) {
       const busy = this.#busyByLimit.get(limit)
       if (busy !== undefined && busy.size >= limit.maxUnavailable)
-        return `peers go ${limit.maxUnavailable} at a time, and this peer waits for ${nameSet(busy)}`
+        return `peers go ${limit.maxUnavailable} at a time, and this peer waits for ${formatPeerSet(busy)}`
     }
     return undefined
   }
 }
 
 /** Formats the names of the first few peers of a set, without iterating over the rest. */
-function nameSet(peers: ReadonlySet<string>): string {
-  return namePeers({ length: peers.size, [Symbol.iterator]: () => peers.values() })
+function formatPeerSet(peers: ReadonlySet<string>): string {
+  return formatShortPeerIds({ length: peers.size, [Symbol.iterator]: () => peers.values() })
 }

@@ -1,28 +1,28 @@
-import { classesAt, defined, InstarError, noClass } from '@instar/core'
+import { classesAtVersion, InstarError, noServiceClassName, omitUndefined } from '@instar/core'
 import { Option } from 'commander'
-import type { Command } from '../command.js'
-import { withPeer } from '../control/connect.js'
+import type { CliCommand } from '../command.js'
+import { withControlClient } from '../control/connect.js'
 import { SignaturesNeeded } from '../exit-code.js'
 import type { Io } from '../io.js'
-import { askToSign } from '../options/confirm.js'
-import { addDryRunOption, type WriteOptions } from '../options/global.js'
-import { addKeystoreOptions, type KeystoreOptions } from '../options/keystore.js'
-import { collect, parseDuration } from '../options/values.js'
-import { resolveForSigning } from '../control/resolve-peer.js'
+import { confirmSigning } from '../options/confirm.js'
+import { addDryRunOption, type DryRunOptions } from '../options/global.js'
+import { addKeystoreOptions, type KeystoreCommandOptions } from '../options/keystore.js'
+import { collectOptionValues, parseDuration } from '../options/values.js'
+import { resolvePeerIdsForSigning } from '../control/resolve-peer.js'
 import {
-  admittanceWords,
-  admitteesTable,
-  isRenewed,
-  issueToFiles,
-  issueToPeers,
-  membersWith,
-  namedAdmittees
+  describeAdmittee,
+  formatAdmitteesTable,
+  isDueForRenewal,
+  issueCertificatesToFiles,
+  issueCertificatesToPeers,
+  resolveAdmittees,
+  selectMembersByCertificate
 } from '../signing/certificates.js'
-import { changeAdmission } from '../signing/sign-and-publish.js'
-import { admissionKeysOf, assertClassIsKnown } from '../trust/keystore.js'
-import { readTrustAfter, readTrust, withAllExcluded } from '../trust/read-trust.js'
+import { publishAdmissionChange } from '../signing/sign-and-publish.js'
+import { assertClassIsKnown, loadAdmissionKeys } from '../trust/keystore.js'
+import { addOmittedExcludedPeers, fetchVerifiedTrust, predictTrustAfterProposals } from '../trust/read-trust.js'
 
-interface Options extends WriteOptions, KeystoreOptions {
+interface Options extends DryRunOptions, KeystoreCommandOptions {
   readonly all?: true
   readonly support?: true
   readonly class?: string
@@ -34,7 +34,7 @@ interface Options extends WriteOptions, KeystoreOptions {
   readonly yes?: true
 }
 
-export function addAdmit(member: Command): void {
+export function addAdmitCommand(member: CliCommand): void {
   const command = member
     .command('admit')
     .argument('[peers...]', 'peers as instar status shows them, or their ids')
@@ -49,7 +49,11 @@ export function addAdmit(member: Command): void {
       ])
     )
     .option('--class <name>', 'the class that the peers may run (default: the class that each peer announces)')
-    .option('--group <name>', 'a replica group that the peers may join; may be repeated (default: as before)', collect)
+    .option(
+      '--group <name>',
+      'a replica group that the peers may join; may be repeated (default: as before)',
+      collectOptionValues
+    )
     .option('--expires <duration>', 'how long the peers are members, or never (default: as before, or never)', text =>
       text === 'never' ? Infinity : parseDuration(text)
     )
@@ -58,7 +62,7 @@ export function addAdmit(member: Command): void {
       'instead of a certificate: make these peers support members, which may read the output that other members share, and their names in a private network'
     )
     .notWith('--support', ['--all', '--class', '--group', '--expires', '--after'])
-    .keys('the keystore with an admission key')
+    .keysOption('the keystore with an admission key')
     .option(
       '-o, --out <path>',
       'save the certificates instead of delivering them; a file for one certificate, a folder for several'
@@ -66,9 +70,9 @@ export function addAdmit(member: Command): void {
     .option(
       '--after <proposal>',
       'with --all: act as if this signed key rotation were already published; may be repeated',
-      collect
+      collectOptionValues
     )
-    .confirms()
+    .yesOption()
     .examples(
       'instar member admit …vnc6iDEp --keys ./keys',
       'instar member admit --all --keys ./keys',
@@ -83,7 +87,7 @@ export function addAdmit(member: Command): void {
           'BadInput',
           'Peers reject these certificates until the rotation is published: write them to files with --out.'
         )
-      await (options.support === true ? addSupport : admit)(names, options, io)
+      await (options.support === true ? addSupportMembers : admitPeers)(names, options, io)
     })
   addDryRunOption(addKeystoreOptions(command))
 }
@@ -91,40 +95,40 @@ export function addAdmit(member: Command): void {
 /** How long the command waits for the new list of support members to reach other peers. */
 const supportWaitMs = 10_000
 
-async function addSupport(names: readonly string[], options: Options, io: Io): Promise<void> {
-  const status = await withPeer(options, io, client => client.wholeStatus())
-  const peers = await resolveForSigning(names, status, io)
+async function addSupportMembers(names: readonly string[], options: Options, io: Io): Promise<void> {
+  const status = await withControlClient(options, io, client => client.wholeStatus())
+  const peers = await resolvePeerIdsForSigning(names, status, io)
   const known = [{ peer: status.peer, admitted: status.admission.admitted }, ...status.peers]
   const stranger = peers.find(peer => !known.some(each => each.peer === peer && each.admitted))
   if (stranger !== undefined)
     throw new InstarError('BadInput', `${stranger} is not a member: admit it first, without --support.`)
-  await changeAdmission(
+  await publishAdmissionChange(
     () => ({ mark: peers }),
     { ...options, out: options.out ?? 'support.json', wait: supportWaitMs },
     io
   )
 }
 
-async function admit(names: readonly string[], options: Options, io: Io): Promise<void> {
+async function admitPeers(names: readonly string[], options: Options, io: Io): Promise<void> {
   const { all = false, after = [], out, expires } = options
-  const { status, trust, trusted } = await withPeer(options, io, async client => ({
-    status: await withAllExcluded(await client.wholeStatus(), client),
-    trust: await readTrust(client, io.now()),
-    trusted: await readTrustAfter(client, after, io)
+  const { status, trust, trusted } = await withControlClient(options, io, async client => ({
+    status: await addOmittedExcludedPeers(await client.wholeStatus(), client),
+    trust: await fetchVerifiedTrust(client, io.now()),
+    trusted: await predictTrustAfterProposals(client, after, io)
   }))
-  const classes = [...classesAt(trust.log, trust.log.length).keys()]
+  const classes = [...classesAtVersion(trust.log, trust.log.length).keys()]
   const chosen = all
-    ? membersWith(
+    ? selectMembersByCertificate(
         status,
-        each => after.length > 0 || each.invitation !== undefined || isRenewed(each.expires, io.now())
+        each => after.length > 0 || each.invitation !== undefined || isDueForRenewal(each.expires, io.now())
       )
-    : namedAdmittees(await resolveForSigning(names, status, io), options, status, classes)
+    : resolveAdmittees(await resolvePeerIdsForSigning(names, status, io), options, status, classes)
   if (chosen.length === 0) {
     io.result({ admitted: 0 }, () => 'No certificate needs renewal: nothing was signed.')
     return
   }
-  if (all) io.line(admitteesTable(chosen, io))
-  const admittees = chosen.map(each => ({ ...each, ...defined({ lifeMs: expires }) }))
+  if (all) io.line(formatAdmitteesTable(chosen, io))
+  const admittees = chosen.map(each => ({ ...each, ...omitUndefined({ lifeMs: expires }) }))
   for (const { peer, certificate } of [{ peer: status.peer, ...status.admission }, ...status.peers]) {
     const isLonger = expires !== undefined && Date.parse(certificate?.expires ?? '9999') > io.now() + expires
     if (certificate !== undefined && isLonger && chosen.some(each => each.peer === peer))
@@ -133,19 +137,19 @@ async function admit(names: readonly string[], options: Options, io: Io): Promis
       )
   }
   for (const name of new Set(admittees.map(each => each.class)))
-    if (name !== noClass) assertClassIsKnown(name, trust.log)
-  const keys = await admissionKeysOf(options, trusted, io)
+    if (name !== noServiceClassName) assertClassIsKnown(name, trust.log)
+  const keys = await loadAdmissionKeys(options, trusted, io)
   if (keys.signers.length < keys.threshold && out === undefined)
     throw new SignaturesNeeded(
       `A certificate needs signatures of ${keys.threshold} admission keys, and this keystore has ${keys.signers.length}: write the certificates to files with --out <path>. The next signer adds a signature with instar proposal sign.`
     )
   if (options.dryRun === true) {
     for (const each of admittees)
-      io.result({ dryRun: true, ...each }, () => `Dry run: would admit ${admittanceWords(each)}.`)
+      io.result({ dryRun: true, ...each }, () => `Dry run: would admit ${describeAdmittee(each)}.`)
     return
   }
-  if (all) await askToSign(options, io)
+  if (all) await confirmSigning(options, io)
   const issue = { admittees, keys, network: trust.network }
-  if (out === undefined) await issueToPeers(issue, options, io)
-  else await issueToFiles(issue, { path: out, isFolder: all || admittees.length > 1 }, io)
+  if (out === undefined) await issueCertificatesToPeers(issue, options, io)
+  else await issueCertificatesToFiles(issue, { path: out, isFolder: all || admittees.length > 1 }, io)
 }

@@ -2,35 +2,35 @@ import { once } from 'node:events'
 import { resolve } from 'node:path'
 import { inspect } from 'node:util'
 import {
-  defined,
-  durationWords,
+  formatDuration,
   InstarError,
   isLaterRelease,
   maybeParseJson,
-  noClass,
-  shortPeer,
+  noServiceClassName,
+  omitUndefined,
+  shortenPeerId,
   type Json
 } from '@instar/core'
 import {
   toJsonText,
+  type ContractAtPeer,
   type ContractRequest,
-  type DescribedContract,
   type WatchedResult,
   type WatchQuery
 } from '@instar/node/control'
 import type { Client } from '@instar/client'
 import { readInputFile } from '../files.js'
-import type { Command } from '../command.js'
-import { withPeer } from '../control/connect.js'
+import type { CliCommand } from '../command.js'
+import { withControlClient } from '../control/connect.js'
 import type { ControlClient } from '../control/control-client.js'
-import type { Io, Output } from '../io.js'
-import type { PeerOptions } from '../options/global.js'
+import type { CommandOutput, Io } from '../io.js'
+import type { PeerCommandOptions } from '../options/global.js'
 import { parseVersion } from '../options/values.js'
-import { keepColours, type Lines } from '../output/lines.js'
-import { resolvePeer } from '../control/resolve-peer.js'
-import { watchAcrossRestarts } from '../control/watch-query.js'
+import { markColoursTrusted, type OutputLines } from '../output/lines.js'
+import { resolvePeerId } from '../control/resolve-peer.js'
+import { watchQueryAcrossRestarts } from '../control/watch-query.js'
 
-interface Options extends PeerOptions {
+interface Options extends PeerCommandOptions {
   readonly ticket?: string
   readonly peer?: string
   readonly atVersion?: number
@@ -39,9 +39,9 @@ interface Options extends PeerOptions {
 }
 
 /** Extra time to wait after the call's timeout, so that the peer's own timeout error can arrive. */
-const graceMs = 1000
+const timeoutGraceMs = 1000
 
-export function addCall(program: Command): void {
+export function addCallCommand(program: CliCommand): void {
   const command = program
     .command('call')
     .argument(
@@ -81,34 +81,36 @@ export function addCall(program: Command): void {
       'instar call contains 7 --ticket shop.ticket'
     )
     .run(async (io, method: string | undefined, args: readonly string[], options: Options) => {
-      if (options.watch) return watch(method, args.map(parseArgument), options, io)
+      if (options.watch) return watchQuery(method, args.map(parseArgument), options, io)
       if (method === undefined) {
-        const contract = await ask(options, io, (client, target) => client.contract(target))
-        io.result(contract, () => contractText(contract, io))
+        const contract = await requestFromPeer(options, io, (client, target) => client.contract(target))
+        io.result(contract, () => formatContract(contract, io))
         return
       }
-      const answer = await ask(options, io, (client, target) =>
+      const response = await requestFromPeer(options, io, (client, target) =>
         client.call({ ...target, method, args: args.map(parseArgument) })
       )
-      io.result(answer, () => {
-        const where = `v${answer.version} at ${shortPeer(answer.peer)}, ${durationWords(answer.durationMs)}`
+      io.result(response, () => {
+        const where = `v${response.version} at ${shortenPeerId(response.peer)}, ${formatDuration(response.durationMs)}`
         // `inspect` escapes control characters in the result. So all colour codes in its output come from
         // `inspect` itself and are safe to print.
-        const result = inspect(answer.result, { depth: 10, breakLength: 100, compact: 10, colors: io.hasColours })
-        const lines = keepColours(result).split('\n')
+        const result = inspect(response.result, { depth: 10, breakLength: 100, compact: 10, colors: io.hasColours })
+        const lines = markColoursTrusted(result).split('\n')
         return [...lines.slice(0, -1), `${lines.at(-1) ?? ''}  ${io.style('dim', `(${where})`)}`]
       })
     })
   command.timeout('10s')
 }
 
-async function watch(method: string | undefined, args: readonly Json[], options: Options, io: Io): Promise<void> {
+async function watchQuery(method: string | undefined, args: readonly Json[], options: Options, io: Io): Promise<void> {
   if (method === undefined)
     throw new InstarError('BadInput', '--watch needs the name of a query: `instar call` without it lists the methods.')
   const query = { method, args, timeoutMs: options.timeout, version: options.atVersion, class: options.class }
   if (options.ticket !== undefined)
-    return askAsClient(options.ticket, options, io, client => printResults(signal => client.watch(query, signal), io))
-  const status = await withPeer(options, io, client =>
+    return requestAsClient(options.ticket, options, io, client =>
+      printResults(signal => client.watch(query, signal), io)
+    )
+  const status = await withControlClient(options, io, client =>
     options.peer === undefined ? client.status() : client.wholeStatus()
   )
   if (isLaterRelease('0.5.0', status.instar))
@@ -116,9 +118,9 @@ async function watch(method: string | undefined, args: readonly Json[], options:
       'OtherRelease',
       `The local peer runs Instar ${status.instar}, which cannot watch queries: update it to 0.5.0 or later.`
     )
-  const peer = options.peer === undefined ? undefined : resolvePeer(options.peer, status)
-  const patient = { ...options, timeout: options.timeout + graceMs }
-  return printResults(signal => watchAcrossRestarts({ ...query, peer }, patient, io, signal), io)
+  const peer = options.peer === undefined ? undefined : resolvePeerId(options.peer, status)
+  const withGrace = { ...options, timeout: options.timeout + timeoutGraceMs }
+  return printResults(signal => watchQueryAcrossRestarts({ ...query, peer }, withGrace, io, signal), io)
 }
 
 /** Prints one line for each result, until Ctrl-C. */
@@ -131,7 +133,7 @@ async function printResults(results: (signal: AbortSignal) => AsyncIterable<Watc
   try {
     for await (const event of results(signal)) {
       io.result(event, () => {
-        const result = keepColours(inspect(event.result, { ...wholeLine, colors: io.hasColours }))
+        const result = markColoursTrusted(inspect(event.result, { ...wholeLine, colors: io.hasColours }))
         return event.isReset ? `${result}  ${io.style('yellow', '(reset: the state has gone back)')}` : result
       })
       if (io.streams?.stdout.writableNeedDrain === true) await once(io.streams.stdout, 'drain', { signal })
@@ -144,26 +146,31 @@ async function printResults(results: (signal: AbortSignal) => AsyncIterable<Watc
 }
 
 /** Makes a request to the peer, version and class that the options select. */
-function ask<T>(options: Options, io: Io, request: Request<T>): Promise<T> {
-  if (options.ticket !== undefined) return askAsClient(options.ticket, options, io, request)
-  return withPeer({ ...options, timeout: options.timeout + graceMs }, io, async client => {
-    const peer = options.peer === undefined ? undefined : resolvePeer(options.peer, await client.wholeStatus())
+function requestFromPeer<T>(options: Options, io: Io, request: PeerRequest<T>): Promise<T> {
+  if (options.ticket !== undefined) return requestAsClient(options.ticket, options, io, request)
+  return withControlClient({ ...options, timeout: options.timeout + timeoutGraceMs }, io, async client => {
+    const peer = options.peer === undefined ? undefined : resolvePeerId(options.peer, await client.wholeStatus())
     return request(client, { timeoutMs: options.timeout, peer, version: options.atVersion, class: options.class })
   })
 }
 
-type Calls = Pick<ControlClient, 'call' | 'contract'>
-type TicketCalls = Calls & { watch(query: WatchQuery, signal: AbortSignal): AsyncIterable<WatchedResult> }
-type Request<T, Through = Calls> = (client: Through, target: ContractRequest) => Promise<T>
+type CallClient = Pick<ControlClient, 'call' | 'contract'>
+type TicketCallClient = CallClient & { watch(query: WatchQuery, signal: AbortSignal): AsyncIterable<WatchedResult> }
+type PeerRequest<T, Through = CallClient> = (client: Through, target: ContractRequest) => Promise<T>
 
-async function askAsClient<T>(file: string, options: Options, io: Io, request: Request<T, TicketCalls>): Promise<T> {
+async function requestAsClient<T>(
+  file: string,
+  options: Options,
+  io: Io,
+  request: PeerRequest<T, TicketCallClient>
+): Promise<T> {
   const ticket = await readTicket(file, io)
   const { connect } = await import('@instar/client')
   const client = await connect({ ticket, timeouts: { connectMs: options.timeout, callMs: options.timeout } })
   try {
     const { peer, running = 1 } = await choosePeer(client, options)
-    const at = { version: options.atVersion ?? running, ...defined({ className: options.class }) }
-    const calls: TicketCalls = {
+    const at = { version: options.atVersion ?? running, ...omitUndefined({ className: options.class }) }
+    const calls: TicketCallClient = {
       contract: async () => ({ ...(await client.describe(peer, at)), peer }),
       async call({ method, args }) {
         const startedMs = performance.now()
@@ -194,18 +201,18 @@ async function readTicket(file: string, io: Io): Promise<string> {
 
 /** Returns the first reachable member that matches `--peer` and `--class`. Without these options, returns the peer that issued the ticket. */
 async function choosePeer(client: Client, options: Options): Promise<{ peer: string; running: number | undefined }> {
-  const ending = options.peer?.replace(/^…/, '') ?? ''
+  const idSuffix = options.peer?.replace(/^…/, '') ?? ''
   const signal = AbortSignal.timeout(options.timeout)
   // The client can look up a complete peer id, even if no other peer has reported that id.
-  const fitting = /^\w{52}$/.test(ending)
-    ? [{ peer: ending }]
-    : client.peers().filter(({ peer, isMember }) => isMember && peer.endsWith(ending))
+  const candidates = /^\w{52}$/.test(idSuffix)
+    ? [{ peer: idSuffix }]
+    : client.peers().filter(({ peer, isMember }) => isMember && peer.endsWith(idSuffix))
   // Each peer has its own state, so never fall back to another peer unless the user has asked for one.
   const isOwn = options.peer === undefined && options.class === undefined
-  for (const { peer } of isOwn ? fitting.slice(0, 1) : fitting) {
+  for (const { peer } of isOwn ? candidates.slice(0, 1) : candidates) {
     // Ignore a peer that cannot be reached, because the next candidate may match.
     const hello = await client.hello(peer, { signal }).catch(() => undefined)
-    if (hello?.class === noClass && isOwn)
+    if (hello?.class === noServiceClassName && isOwn)
       throw new InstarError(
         'BadInput',
         'The peer that --ticket names has no service: choose another with --peer or --class.'
@@ -215,27 +222,30 @@ async function choosePeer(client: Client, options: Options): Promise<{ peer: str
   const known = client
     .peers()
     .filter(({ isMember }) => isMember)
-    .map(({ peer }) => shortPeer(peer))
+    .map(({ peer }) => shortenPeerId(peer))
   const what = isOwn
     ? 'The peer that --ticket names cannot be reached: try again, or choose another with --peer'
     : 'No reachable peer fits --peer and --class'
   throw new InstarError('Unreachable', `${what}. A client knows peers only by their ids: ${known.join(', ')}.`)
 }
 
-const servers = {
+const roleDescriptions = {
   object: 'the object itself',
   past: 'a past simulation object',
   future: 'a future simulation object'
 } as const
 
-function contractText({ className, version, role, peer, methods }: DescribedContract, output: Output): Lines {
+function formatContract(
+  { className, version, role, peer, methods }: ContractAtPeer,
+  output: CommandOutput
+): OutputLines {
   const rows = methods.map(({ name, kind, disallowed }) => [
     name,
     kind,
     disallowed === undefined ? '' : output.style('yellow', `disallowed: ${disallowed}`)
   ])
   return [
-    `${className} v${version} at ${shortPeer(peer)}, served by ${servers[role]}`,
+    `${className} v${version} at ${shortenPeerId(peer)}, served by ${roleDescriptions[role]}`,
     '',
     output.table(['METHOD', 'KIND', ''], rows)
   ]

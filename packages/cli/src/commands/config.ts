@@ -1,25 +1,25 @@
 import { InstarError } from '@instar/core'
 import { configNamePattern, type ConfigChange, type ConfigReport } from '@instar/node/control'
 import { Option } from 'commander'
-import type { Command } from '../command.js'
-import { changeConfig, requestConfig } from '../control/change-config.js'
+import type { CliCommand } from '../command.js'
+import { changePeerConfig, requestPeerConfig } from '../control/change-config.js'
 import type { Io } from '../io.js'
 import type { ConfirmOptions } from '../options/confirm.js'
-import { readText, valuesInFile } from '../options/env-file.js'
-import { addDryRunOption, type PeerOptions } from '../options/global.js'
-import { describeSkipped } from '../settings/imports.js'
-import { prepareImport } from '../settings/peer-settings.js'
+import { loadEnvFileValues, readTextFileOrStdin } from '../options/env-file.js'
+import { addDryRunOption, type PeerCommandOptions } from '../options/global.js'
+import { describeSkippedEnvValues } from '../settings/imports.js'
+import { prepareEnvFileImport } from '../settings/peer-settings.js'
 
-interface Options extends PeerOptions, ConfirmOptions {
+interface Options extends PeerCommandOptions, ConfirmOptions {
   readonly set?: string
   readonly file?: string
   readonly remove?: string[]
 }
 
 /** Matches the values that `--set` accepts as `name=value`. Grants, mounts and bindings are not secret, so they may appear on the command line. */
-const inlinePattern = /^((?:folder|endpoint|port|grant|mount|kept)\.[^=]+)=(.+)$/s
+const inlineValuePattern = /^((?:folder|endpoint|port|grant|mount|kept)\.[^=]+)=(.+)$/s
 
-export function addServiceConfig(service: Command): void {
+export function addServiceConfigCommand(service: CliCommand): void {
   const command = service
     .command('config')
     .summary('list, set or remove configuration values and secrets')
@@ -29,7 +29,7 @@ export function addServiceConfig(service: Command): void {
     .option(
       '--set <name>',
       'set this value from a hidden prompt, standard input or --file, without a final line break',
-      onlyOnce
+      rejectRepeatedSet
     )
     .option(
       '--file <path>',
@@ -38,7 +38,7 @@ export function addServiceConfig(service: Command): void {
     .addOption(new Option('--remove <names...>', 'remove these values').conflicts(['set', 'file']))
     // Handle extra arguments ourselves: Commander's error message would print them, and they may be secrets.
     .allowExcessArguments()
-    .confirms()
+    .yesOption()
     .examples(
       'instar service config',
       'instar service config --set SMTP_URL',
@@ -47,36 +47,38 @@ export function addServiceConfig(service: Command): void {
       'instar service config --remove SMTP_URL'
     )
   addDryRunOption(command).run(async (io, options: Options) => {
-    if (command.args.length > 0 || (options.set?.includes('=') === true && !inlinePattern.test(options.set)))
+    if (command.args.length > 0 || (options.set?.includes('=') === true && !inlineValuePattern.test(options.set)))
       throw new InstarError(
         'BadInput',
         'Other users of this machine can read command lines: give only --set <name>, and pass the value on standard input or with --file.'
       )
-    const wanted = await changeOf(options, io)
-    if (wanted !== undefined) return change(io, options, wanted)
+    const wanted = await readConfigChange(options, io)
+    if (wanted !== undefined) return applyConfigChange(io, options, wanted)
     if (options.file !== undefined) {
-      const planned = await prepareImport(io, options, await valuesInFile(io, options.file), options.file)
-      return change(io, options, planned.change, planned.skipped)
+      const planned = await prepareEnvFileImport(io, options, await loadEnvFileValues(io, options.file), options.file)
+      return applyConfigChange(io, options, planned.change, planned.skipped)
     }
-    const report = await requestConfig(io, options)
+    const report = await requestPeerConfig(io, options)
     io.result(report, () => (report.names.length === 0 ? 'No value is set.' : report.names))
   })
 }
 
-function onlyOnce(text: string, earlier: string | undefined): string {
+function rejectRepeatedSet(text: string, earlier: string | undefined): string {
   if (earlier === undefined) return text
   throw new InstarError('BadInput', '--set takes one value: repeat the command, or set several values with --file.')
 }
 
-async function changeOf({ set: name, file, remove }: Options, io: Io): Promise<ConfigChange | undefined> {
-  const [, bound, target = ''] = inlinePattern.exec(name ?? '') ?? []
-  assertNames([bound ?? name ?? remove ?? []].flat())
+async function readConfigChange({ set: name, file, remove }: Options, io: Io): Promise<ConfigChange | undefined> {
+  const [, bound, target = ''] = inlineValuePattern.exec(name ?? '') ?? []
+  assertConfigNames([bound ?? name ?? remove ?? []].flat())
   if (bound !== undefined && file !== undefined)
     throw new InstarError('BadInput', `${bound} has two values: leave out --file, or the text after the name.`)
   if (bound !== undefined) return { set: { [bound]: target } }
   if (remove !== undefined) return { unset: remove }
   if (name !== undefined) {
-    const text = await (file === undefined && io.canAsk ? io.askSecret(`${name}: `) : readText(io, file ?? '-'))
+    const text = await (file === undefined && io.canAsk
+      ? io.askSecret(`${name}: `)
+      : readTextFileOrStdin(io, file ?? '-'))
     const value = text.replace(/\r?\n$/, '')
     if (value !== '') return { set: { [name]: value } }
     // Empty input may come from a failed command in a shell pipe, and must not overwrite a working secret.
@@ -88,28 +90,33 @@ async function changeOf({ set: name, file, remove }: Options, io: Io): Promise<C
   return undefined
 }
 
-async function change(io: Io, options: Options, wanted: ConfigChange, skipped: readonly string[] = []): Promise<void> {
-  const report = await changeConfig(io, options, wanted)
+async function applyConfigChange(
+  io: Io,
+  options: Options,
+  wanted: ConfigChange,
+  skipped: readonly string[] = []
+): Promise<void> {
+  const report = await changePeerConfig(io, options, wanted)
   const names = (wanted.unset ?? Object.keys(wanted.set ?? {})).join(', ')
   const describeChange = (): string => {
     if (names === '') return 'Nothing was changed.'
     if (options.dryRun === true) return `Dry run: ${names} would be changed.`
-    return `${wanted.unset === undefined ? 'Stored' : 'Removed'} ${names}. ${effectOf(report)}`
+    return `${wanted.unset === undefined ? 'Stored' : 'Removed'} ${names}. ${describeConfigEffect(report)}`
   }
   io.result({ ...report, ...(skipped.length > 0 && { skipped }) }, () => [
     describeChange(),
-    describeSkipped(skipped, report.names)
+    describeSkippedEnvValues(skipped, report.names)
   ])
 }
 
-function effectOf({ pending, unread }: ConfigReport): string {
+function describeConfigEffect({ pending, unread }: ConfigReport): string {
   if (unread === undefined) return pending ?? 'The service uses the new configuration.'
   const warning = `The running version does not mention ${unread.join(', ')}. Check the spelling, unless the program reads it anyway or a later version needs it.`
   return pending === undefined ? warning : `${warning} ${pending}`
 }
 
 /** Validates configuration names. The error omits an invalid name, because it is often a secret typed in the wrong place. */
-function assertNames(names: readonly string[]): void {
+function assertConfigNames(names: readonly string[]): void {
   if (!names.every(name => configNamePattern.test(name)))
     throw new InstarError(
       'BadInput',

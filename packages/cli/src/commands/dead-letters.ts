@@ -1,16 +1,16 @@
-import { InstarError, plural } from '@instar/core'
-import type { DeadLettersRetried, DeadLetterTarget, ShownDeadLetter } from '@instar/node/control'
-import type { Command } from '../command.js'
-import { withPeer } from '../control/connect.js'
+import { formatCount, InstarError } from '@instar/core'
+import type { DeadLetterRetryResponse, DeadLetterSummary, DeadLetterTarget } from '@instar/node/control'
+import type { CliCommand } from '../command.js'
+import { withControlClient } from '../control/connect.js'
 import type { ControlClient } from '../control/control-client.js'
-import { resolvePeer } from '../control/resolve-peer.js'
+import { resolvePeerId } from '../control/resolve-peer.js'
 import { CheckFailed } from '../exit-code.js'
 import type { Io } from '../io.js'
-import type { PeerOptions } from '../options/global.js'
+import type { PeerCommandOptions } from '../options/global.js'
 import { parseCount } from '../options/values.js'
-import type { Lines } from '../output/lines.js'
+import type { OutputLines } from '../output/lines.js'
 
-interface Options extends PeerOptions {
+interface Options extends PeerCommandOptions {
   readonly limit: number
   readonly to?: string
   readonly all?: true
@@ -20,7 +20,7 @@ interface Options extends PeerOptions {
 }
 
 /** Adds `instar service dead-letters`. */
-export function addDeadLetters(service: Command): void {
+export function addDeadLettersCommand(service: CliCommand): void {
   service
     .command('dead-letters')
     .argument('[ids...]', 'with --retry or --drop: the ids of calls')
@@ -44,19 +44,19 @@ export function addDeadLetters(service: Command): void {
     )
     .run(async (io, ids: readonly string[], options: Options) => {
       assertSelection(ids, options)
-      await withPeer(options, io, async client => {
+      await withControlClient(options, io, async client => {
         const peer = options.to === undefined ? undefined : await resolveReceiver(options.to, client)
         const target: DeadLetterTarget = options.all ? { all: true } : peer === undefined ? { ids: [...ids] } : { peer }
         if (options.retry) {
           reportRetry(await client.retryDeadLetters(target, options.evenIfRun ?? false), ids, io)
         } else if (options.drop) {
           const letters = await client.dropDeadLetters(target)
-          io.result({ letters }, () => `Dropped ${plural(letters.length, 'call')}.`)
-          assertFound(ids, letters)
+          io.result({ letters }, () => `Dropped ${formatCount(letters.length, 'call')}.`)
+          assertAllIdsFound(ids, letters)
         } else {
           const letters = await client.deadLetters(options.limit, peer)
           const none = `There is no dead letter${peer === undefined ? '' : ` for ${options.to}`}.`
-          io.result({ letters }, () => (letters.length === 0 ? none : letterTable(letters, io)))
+          io.result({ letters }, () => (letters.length === 0 ? none : formatDeadLetterTable(letters, io)))
         }
       })
     })
@@ -78,43 +78,45 @@ function assertSelection(ids: readonly string[], { retry, drop, all, to }: Optio
  * over a peer's name.
  */
 async function resolveReceiver(text: string, client: ControlClient): Promise<string> {
-  return (await client.deadLetters(1, text)).length > 0 ? text : resolvePeer(text, await client.wholeStatus())
+  return (await client.deadLetters(1, text)).length > 0 ? text : resolvePeerId(text, await client.wholeStatus())
 }
 
-const skipWords = {
+const skipReasonTexts = {
   deliberate: 'that a receiver has declined or an operator has removed: give the id of such a call to retry it',
   mayHaveRun: "that may have run already: check the receiver's state, and add --even-if-run if a second run is safe",
   noRoom: 'because the outbox is half full: repeat this command when it has emptied',
   unreadable: 'that this Instar cannot read: update Instar, or use --drop'
 }
 
-function reportRetry(result: DeadLettersRetried, ids: readonly string[], io: Io): void {
+function reportRetry(result: DeadLetterRetryResponse, ids: readonly string[], io: Io): void {
   const { retried, skipped } = result
   const risky = retried.filter(each => each.mayHaveRun).length
   const skips = [...Map.groupBy(skipped, each => each.why)].map(([why, { length }]) => ({
     isFailure: why !== 'deliberate',
-    text: `Skipped ${plural(length, 'call')} ${skipWords[why]}.`
+    text: `Skipped ${formatCount(length, 'call')} ${skipReasonTexts[why]}.`
   }))
   io.result(result, () => [
-    `Moved ${plural(retried.length, 'call')} to the outbox.`,
-    risky === 0 ? [] : io.style('yellow', `! ${plural(risky, 'call')} may have run already, and can now run twice.`),
+    `Moved ${formatCount(retried.length, 'call')} to the outbox.`,
+    risky === 0
+      ? []
+      : io.style('yellow', `! ${formatCount(risky, 'call')} may have run already, and can now run twice.`),
     skips.flatMap(({ isFailure, text }) => (isFailure ? [] : text))
   ])
   const failures = skips.flatMap(({ isFailure, text }) => (isFailure ? text : []))
   if (failures.length > 0) throw new CheckFailed(failures.join(' '))
-  assertFound(ids, retried)
+  assertAllIdsFound(ids, retried)
 }
 
-function assertFound(ids: readonly string[], found: readonly ShownDeadLetter[]): void {
+function assertAllIdsFound(ids: readonly string[], found: readonly DeadLetterSummary[]): void {
   const missing = ids.find(id => !found.some(each => each.id === id))
   if (missing !== undefined)
     throw new CheckFailed(`No dead letter has the id ${missing}: instar service dead-letters lists them.`)
 }
 
-function letterTable(letters: readonly ShownDeadLetter[], io: Io): Lines {
+function formatDeadLetterTable(letters: readonly DeadLetterSummary[], io: Io): OutputLines {
   const rows = letters.map(({ id, peer, className, method, queued, cause, mayHaveRun, lastError, reason }) => [
     id,
-    io.names.withId(peer),
+    io.names.formatNameAndId(peer),
     cause === 'unreadable' ? '' : `${className}.${method}`,
     queued,
     cause,

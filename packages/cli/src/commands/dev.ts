@@ -1,17 +1,22 @@
 import { Option } from 'commander'
-import type { Command } from '../command.js'
+import type { CliCommand } from '../command.js'
 import type { DevOptions } from '../dev/dev-network.js'
 import { DevSession } from '../dev/dev-session.js'
-import { between, collect } from '../options/values.js'
+import { collectOptionValues, createIntegerRangeParser } from '../options/values.js'
 
-export function addDev(program: Command): void {
+export function addDevCommand(program: CliCommand): void {
   program
     .command('dev')
     .argument('<modules...>', 'one module for each class; further modules for these classes form an upgrade')
     .description(
       'Starts a temporary network of real peers on this machine, and prints their output and errors. When you save a file, the command releases it as a patch, and the state stays. With an upgrade, the peers serve both versions, and keyboard shortcuts let you upgrade, roll back or kill a peer. Ctrl-C stops the peers and deletes their data.'
     )
-    .option('--peers <count>', 'how many peers run the first class; each other class gets one', between(1, 9), 1)
+    .option(
+      '--peers <count>',
+      'how many peers run the first class; each other class gets one',
+      createIntegerRangeParser(1, 9),
+      1
+    )
     .option('--port <number>', 'the peers serve HTTP on free ports, starting at this number', parsePort, 7700)
     .addOption(
       new Option('--inspect [port]', 'let a debugger attach to each peer, on free ports, starting at this number')
@@ -19,8 +24,12 @@ export function addDev(program: Command): void {
         .argParser(parsePort)
     )
     .option('--config <file>', 'a .env file with the values that the classes read from ctx.config')
-    .option('--set <name=value>', 'a setting for all peers, as in instar peer start; may be repeated', collect)
-    .without('--data', '--timeout')
+    .option(
+      '--set <name=value>',
+      'a setting for all peers, as in instar peer start; may be repeated',
+      collectOptionValues
+    )
+    .withoutGlobals('--data', '--timeout')
     .examples(
       'instar dev counter.ts',
       'instar dev counter.ts --inspect',
@@ -30,4 +39,4 @@ export function addDev(program: Command): void {
     .run((io, modules: readonly string[], options: DevOptions) => new DevSession(modules, options, io).run())
 }
 
-const parsePort = between(1024, 65_000)
+const parsePort = createIntegerRangeParser(1024, 65_000)

@@ -2,13 +2,13 @@ import { createInterface } from 'node:readline'
 import { PassThrough, type Writable } from 'node:stream'
 import { InstarError, invariant } from '@instar/core'
 import type { ExecOutput } from '@instar/node/control'
-import type { Command } from '../command.js'
-import { withPeer } from '../control/connect.js'
+import type { CliCommand } from '../command.js'
+import { withControlClient } from '../control/connect.js'
 import type { ControlClient } from '../control/control-client.js'
 import type { Io } from '../io.js'
-import type { PeerOptions } from '../options/global.js'
+import type { PeerCommandOptions } from '../options/global.js'
 
-export function addExec(program: Command): void {
+export function addExecCommand(program: CliCommand): void {
   program
     .command('exec')
     .usage('[options] [process] -- <command...>')
@@ -16,9 +16,9 @@ export function addExec(program: Command): void {
     .description(
       "Runs a command with the files, user, volumes, variables and network of a process, and exits with that command's code. The command gets your standard input, and a terminal if you use one. If the program is down, the peer starts only the processes that the chosen process depends on. An upgrade waits for the command, at most until the upgrade's deadline. A repair, a revert, a rollback or a restart terminates the command."
     )
-    .without('--timeout')
+    .withoutGlobals('--timeout')
     .examples('instar exec -- sh', 'instar exec db -- psql -U postgres < dump.sql')
-    .run(async (io, words: string[], options: PeerOptions) => {
+    .run(async (io, words: string[], options: PeerCommandOptions) => {
       // Use the raw arguments, because Commander drops the first `--`.
       const { rawArgs } = program as unknown as { rawArgs: string[] }
       const command = rawArgs.includes('--') ? rawArgs.slice(rawArgs.indexOf('--') + 1) : words.slice(1)
@@ -28,7 +28,12 @@ export function addExec(program: Command): void {
           'Write at most one process, then -- and the command: instar exec db -- ls -l.'
         )
       const request = { command, process: words.length > command.length ? words[0] : undefined }
-      const { code, message } = await withPeer(options, io, client => exec(client, request, io), 'endless')
+      const { code, message } = await withControlClient(
+        options,
+        io,
+        client => streamExec(client, request, io),
+        'endless'
+      )
       if (code === undefined)
         throw new InstarError('Stopped', 'The peer has stopped, which has terminated the command.')
       if (message !== undefined) io.err(`instar: ${message}`)
@@ -40,7 +45,7 @@ export function addExec(program: Command): void {
  * Runs the command at the peer, and streams its input and output. Returns the last message of the response, which has the exit code, once
  * all output is written.
  */
-async function exec(client: ControlClient, request: object, { streams }: Io): Promise<ExecOutput> {
+async function streamExec(client: ControlClient, request: object, { streams }: Io): Promise<ExecOutput> {
   invariant(streams !== undefined, 'instar exec has a process of its own')
   const { stdin, stdout, stderr } = streams
   const hasTerminal = stdin.isTTY && stdout.isTTY
@@ -48,7 +53,7 @@ async function exec(client: ControlClient, request: object, { streams }: Io): Pr
   const lines = new PassThrough().on('drain', () => stdin.resume())
   const send = (line: object): boolean => lines.writableEnded || lines.write(`${JSON.stringify(line)}\n`)
   send({ ...request, ...size() })
-  const answer = await client.exec(lines).catch((thrown: unknown) => {
+  const response = await client.exec(lines).catch((thrown: unknown) => {
     lines.end()
     throw thrown
   })
@@ -60,9 +65,9 @@ async function exec(client: ControlClient, request: object, { streams }: Io): Pr
     .on('end', () => lines.end())
   let last: ExecOutput = {}
   try {
-    for await (const line of createInterface({ input: answer })) {
+    for await (const line of createInterface({ input: response })) {
       last = JSON.parse(line) as ExecOutput
-      await Promise.all([write(stdout, last.stdout), write(stderr, last.stderr)])
+      await Promise.all([writeBase64(stdout, last.stdout), writeBase64(stderr, last.stderr)])
     }
   } catch {
     // The connection has ended. The caller reports the missing exit code.
@@ -72,6 +77,6 @@ async function exec(client: ControlClient, request: object, { streams }: Io): Pr
   return last
 }
 
-async function write(stream: Writable, base64: string | undefined): Promise<void> {
+async function writeBase64(stream: Writable, base64: string | undefined): Promise<void> {
   if (base64 !== undefined) await new Promise(resolve => stream.write(base64, 'base64', resolve))
 }

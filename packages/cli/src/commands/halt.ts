@@ -1,14 +1,14 @@
-import { InstarError, occupiesLimit } from '@instar/core'
+import { InstarError, isSwitchingOrOnTrial } from '@instar/core'
 import type { HoldTarget, PeerStatus } from '@instar/node/control'
-import type { Command } from '../command.js'
-import { withPeer } from '../control/connect.js'
+import type { CliCommand } from '../command.js'
+import { withControlClient } from '../control/connect.js'
 import { CheckFailed } from '../exit-code.js'
 import type { Io } from '../io.js'
 import { confirm } from '../options/confirm.js'
 import { keystoreFlags } from '../options/keystore.js'
-import { addOfferOptions, addWaitOption, addYesOption } from '../options/proposal.js'
+import { addProposalOptions, addSigningOptions, addWaitOption } from '../options/proposal.js'
 import { parseVersion } from '../options/values.js'
-import { proposeOrder, signAndPublish, type SignAndPublishOptions } from '../signing/sign-and-publish.js'
+import { createHaltProposalFactory, signAndPublish, type SignAndPublishOptions } from '../signing/sign-and-publish.js'
 
 type VersionStatus = PeerStatus['versions'][number]
 
@@ -18,8 +18,8 @@ interface Options extends SignAndPublishOptions {
   readonly unload?: true
 }
 
-export function addHalt(program: Command): void {
-  addOrder(program, 'halt', haltHere)
+export function addHaltCommand(program: CliCommand): void {
+  addHaltOrResumeCommand(program, 'halt', haltLocally)
     .description(
       'Stops a bad version in the whole network, together with its pending promotions to other channels. Peers no longer load the version or upgrade to it. A peer rolls back if it still runs the version on trial. A peer that has already committed the version keeps running it: see instar revert. The halt takes effect within seconds, even if the trust documents have expired. If your keystore has too few halt keys, the command writes a proposal for the other signers, and exits with 5.\n\nWith --local, only this peer holds the version: the peer does not install it, even after a deadline, a signed resume or a restore. If the version is on trial here, the peer rolls back; the command asks first if that loses writes. If the version cannot be rolled back, it stays on trial and is not committed. Without a version, --local holds all upgrades, and the peer runs no code of any newer version. Use that if keys are stolen.'
     )
@@ -34,40 +34,44 @@ export function addHalt(program: Command): void {
     )
 }
 
-export function addResume(program: Command): void {
-  addOrder(program, 'resume', resumeHere)
+export function addResumeCommand(program: CliCommand): void {
+  addHaltOrResumeCommand(program, 'resume', resumeLocally)
     .description(
       'Continues a roll-out that is halted, or paused after a failure or an inconclusive result. The peers at which the version has failed try it again, but no longer hold up the others. After a resume, no peer stops the version for a difference in a replay, or for a single route that fails in a trial. A resume never accepts a loss of data: a peer whose rehearsal has lost data still waits, while the other peers continue.\n\nWith --local, the command undoes instar halt --local, and retries the named version if it has failed at this peer. If two copies of a peer are running, run it without a version at the copy that should continue.'
     )
     .examples('instar resume 3 --reason "it was the disk" --keys ./keys', 'instar resume --local 3')
 }
 
-function addOrder(program: Command, order: 'halt' | 'resume', here: typeof haltHere): Command {
+function addHaltOrResumeCommand(
+  program: CliCommand,
+  order: 'halt' | 'resume',
+  runLocally: typeof haltLocally
+): CliCommand {
   const command = program
     .command(order)
     .argument('[version]', `the version to ${order}; optional with --local`, parseVersion)
     .option('--local', 'affect only this peer; needs no key')
     .option('--reason <text>', 'your reason, shown to all operators; at most 300 characters', 'no reason was given')
-    .keys('the keystore with a halt key')
+    .keysOption('the keystore with a halt key')
     .notWith('--local', ['--keys', ...keystoreFlags, '--reason', '--unload', '--out', '--wait', '--after', '--number'])
     .run(async (io, version: number | undefined, options: Options) => {
       const { local, reason, unload = false } = options
-      if (local === true) return here(version ?? 'all', options, io)
+      if (local === true) return runLocally(version ?? 'all', options, io)
       if (version === undefined)
         throw new InstarError('BadInput', `Give a version to ${order} it at every peer, or --local for this peer only.`)
-      const make = proposeOrder({ version, order, reason, unload }, options, io)
+      const make = createHaltProposalFactory({ version, order, reason, unload }, options, io)
       return signAndPublish(make, options, io)
     })
-  return addOfferOptions(
-    addWaitOption(addYesOption(command), 'until other peers have received the change'),
+  return addProposalOptions(
+    addWaitOption(addSigningOptions(command), 'until other peers have received the change'),
     `${order}.json`
   )
 }
 
-async function haltHere(target: HoldTarget, options: Options, io: Io): Promise<void> {
+async function haltLocally(target: HoldTarget, options: Options, io: Io): Promise<void> {
   const { dryRun = false } = options
-  if (target !== 'all' && hasReached(await statusWith(target, options, io), target)) {
-    await confirmLoss(target, options, io)
+  if (target !== 'all' && hasReachedVersion(await fetchStatusForTarget(target, options, io), target)) {
+    await confirmRollbackLoss(target, options, io)
     if (!dryRun) await rollBackOrHold(target, options, io)
     io.result(
       { back: target, dryRun },
@@ -76,13 +80,14 @@ async function haltHere(target: HoldTarget, options: Options, io: Io): Promise<v
     return
   }
   if (!dryRun)
-    await withPeer<unknown>(options, io, client =>
+    await withControlClient<unknown>(options, io, client =>
       target === 'all' ? client.changePolicy({ set: { hold: 'unload' } }) : client.hold(target)
     )
   // Read the status only after setting the hold, because an upgrade can begin at any moment until then.
-  const after = await withPeer(options, io, client => client.status())
+  const after = await withControlClient(options, io, client => client.status())
   const begun = after.versions.filter(
-    ({ version, phase }) => (target === 'all' || target === version) && occupiesLimit(phase) && phase !== 'rollingBack'
+    ({ version, phase }) =>
+      (target === 'all' || target === version) && isSwitchingOrOnTrial(phase) && phase !== 'rollingBack'
   )
   const isEnding = ({ stop, phase }: VersionStatus) => target !== 'all' && stop !== undefined && phase !== 'trial'
   const warnings = begun.map(each =>
@@ -90,7 +95,7 @@ async function haltHere(target: HoldTarget, options: Options, io: Io): Promise<v
       ? `The upgrade to v${each.version} has already begun. The peer cancels it, or rolls it back if it can.`
       : `The upgrade to v${each.version} has already begun. To roll it back during its trial: instar halt --local ${each.version}`
   )
-  io.result({ hold: target, dryRun, warnings }, () => doneText(target, 'held', dryRun, warnings))
+  io.result({ hold: target, dryRun, warnings }, () => formatHoldResult(target, 'held', dryRun, warnings))
   if (target !== 'all' && !begun.every(isEnding))
     throw new CheckFailed(
       `The hold comes too late to prevent this peer's upgrade to v${target}: see instar status ${target}.`
@@ -99,7 +104,7 @@ async function haltHere(target: HoldTarget, options: Options, io: Io): Promise<v
 
 /** Rolls back a version that is on trial. If that is impossible, holds the version, so that the peer at least does not commit it. */
 async function rollBackOrHold(version: number, options: Options, io: Io): Promise<void> {
-  await withPeer(options, io, async client => {
+  await withControlClient(options, io, async client => {
     try {
       await client.rollBack(version)
     } catch (thrown) {
@@ -116,20 +121,21 @@ async function rollBackOrHold(version: number, options: Options, io: Io): Promis
  * Whether the peer runs a version or a later one. An update of Instar counts only if it is on trial or committed, because a peer can pass
  * its number without installing it.
  */
-function hasReached({ versions, running }: PeerStatus, version: number): boolean {
+function hasReachedVersion({ versions, running }: PeerStatus, version: number): boolean {
   const update = versions.find(each => each.version === version && each.instar !== undefined)
   return update ? update.phase === 'trial' || update.phase === 'committed' : version <= running.version
 }
 
-async function resumeHere(target: HoldTarget, options: Options, io: Io): Promise<void> {
+async function resumeLocally(target: HoldTarget, options: Options, io: Io): Promise<void> {
   const { dryRun = false } = options
-  const { warnings = [], versions } = await statusWith(target, options, io)
-  if (!dryRun) await withPeer(options, io, client => client.resume(target))
+  const { warnings = [], versions } = await fetchStatusForTarget(target, options, io)
+  if (!dryRun) await withControlClient(options, io, client => client.resume(target))
   // During a rollback, this command only retries the rollback. A remaining halt is then not an error.
   const isRollingBack = versions.some(({ version, phase }) => version === target && phase === 'rollingBack')
-  const error = dryRun || isRollingBack ? undefined : remainingStop(target, await statusWith(target, options, io))
+  const error =
+    dryRun || isRollingBack ? undefined : describeRemainingStop(target, await fetchStatusForTarget(target, options, io))
   io.result({ resume: target, dryRun, warnings, error }, () =>
-    doneText(target, isRollingBack ? 'being rolled back again' : 'allowed', dryRun, warnings).slice(
+    formatHoldResult(target, isRollingBack ? 'being rolled back again' : 'allowed', dryRun, warnings).slice(
       error === undefined ? 0 : 1
     )
   )
@@ -137,7 +143,7 @@ async function resumeHere(target: HoldTarget, options: Options, io: Io): Promise
 }
 
 /** Describes a halt or another stop that still blocks the target after `instar resume --local`. Returns undefined if there is none. */
-function remainingStop(target: HoldTarget, { trust, versions, running }: PeerStatus): string | undefined {
+function describeRemainingStop(target: HoldTarget, { trust, versions, running }: PeerStatus): string | undefined {
   if (trust.halts.some(each => each.version === target))
     return `v${target} is still halted in the whole network: run instar resume ${target}.`
   const stopped = versions.find(
@@ -152,13 +158,13 @@ function remainingStop(target: HoldTarget, { trust, versions, running }: PeerSta
  * Fetches the peer's status, and checks that the peer knows the target version, so that a dry run also detects a wrong version.
  * @throws InstarError UnknownVersion
  */
-async function statusWith(target: HoldTarget, options: Options, io: Io): Promise<PeerStatus> {
-  const status = await withPeer(options, io, client => client.status())
+async function fetchStatusForTarget(target: HoldTarget, options: Options, io: Io): Promise<PeerStatus> {
+  const status = await withControlClient(options, io, client => client.status())
   if (target === 'all' || target <= status.newest) return status
   throw new InstarError('UnknownVersion', `Version ${target} is not known here; the newest is ${status.newest}.`)
 }
 
-function doneText(
+function formatHoldResult(
   target: HoldTarget,
   outcome: string,
   dryRun: boolean,
@@ -174,11 +180,11 @@ function doneText(
  * Shows what the rollback would lose at this peer, and asks for confirmation.
  * @throws Refused if the user declines, InstarError BadInput without a terminal
  */
-async function confirmLoss(version: number, options: Options, io: Io): Promise<void> {
-  const { versions } = await withPeer(options, io, client => client.why())
+async function confirmRollbackLoss(version: number, options: Options, io: Io): Promise<void> {
+  const { versions } = await withControlClient(options, io, client => client.why())
   const trial = versions.find(each => each.version === version && each.phase === 'trial')
   if (trial?.backLosesWrites !== true) return
-  const words = `The rollback from version ${version} does not keep all writes (${trial.back})`
-  if (options.yes === true || options.dryRun === true) io.line(`${words}.`)
-  await confirm(`${words}. Roll back?`, options, io, 'Nothing was rolled back.')
+  const message = `The rollback from version ${version} does not keep all writes (${trial.back})`
+  if (options.yes === true || options.dryRun === true) io.line(`${message}.`)
+  await confirm(`${message}. Roll back?`, options, io, 'Nothing was rolled back.')
 }

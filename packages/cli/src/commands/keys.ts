@@ -1,48 +1,53 @@
 import { resolve } from 'node:path'
-import { InstarError, plural } from '@instar/core'
-import type { MetadataRole, Scheme, KeyProtection, NewKey, KeyPair, PublicKey } from '@instar/signer'
+import { formatCount, InstarError } from '@instar/core'
+import type { KeyPair, KeyProtection, MetadataRole, NewKey, PublicKey, SignatureScheme } from '@instar/signer'
 import { readInputFile } from '../files.js'
-import type { Command } from '../command.js'
+import type { CliCommand } from '../command.js'
 import type { Io } from '../io.js'
-import { addDryRunOption, type JsonOptions, type WriteOptions } from '../options/global.js'
+import { addDryRunOption, type DryRunOptions, type JsonOptions } from '../options/global.js'
 import {
-  parseScheme,
-  rolesHelp,
-  parseRole,
   addNewPassphraseOptions,
-  newProtectionOf,
-  unencryptedWords,
-  type NewPassphraseOptions
+  keyRolesHelpText,
+  type NewPassphraseOptions,
+  parseKeyRole,
+  parseSignatureScheme,
+  resolveNewKeyProtection,
+  unencryptedKeysWarning
 } from '../options/keystore.js'
-import { maybeHideFromGit } from '../trust/keystore.js'
-import { repeated } from '../options/values.js'
+import { maybeGitignoreKeystore } from '../trust/keystore.js'
+import { toRepeatableParser } from '../options/values.js'
 
-export function addKeysCommands(keys: Command): void {
+export function addKeysCommands(keys: CliCommand): void {
   for (const add of [addKeysCreate, addKeysList, addKeysImport, addKeysExport]) add(keys)
 }
 
-interface CreateOptions extends JsonOptions, WriteOptions, NewPassphraseOptions {
+interface CreateOptions extends JsonOptions, DryRunOptions, NewPassphraseOptions {
   readonly keys: string
   readonly role: readonly MetadataRole[]
-  readonly scheme: Scheme
+  readonly scheme: SignatureScheme
 }
 
-function addKeysCreate(keys: Command): void {
+function addKeysCreate(keys: CliCommand): void {
   const command = keys
     .command('create')
     .summary('create a key')
     .description(
       'Creates a key for a role and stores it in a keystore, encrypted with a passphrase. The network accepts the key only after the key has been added to the role. To have the key added, send the output of instar keys export to the holders of the root keys. For a halt or admission key, send the output to the holders of the targets keys instead.'
     )
-    .keys('the keystore; created if it does not exist')
+    .keysOption('the keystore; created if it does not exist')
     .requiredOption(
       '--role <role>',
       'the role of the key; repeat the option to create several keys',
-      repeated(parseRole)
+      toRepeatableParser(parseKeyRole)
     )
-    .option('--scheme <scheme>', 'ed25519, or ecdsa-sha2-nistp256 for hardware without ed25519', parseScheme, 'ed25519')
-    .without('--data', '--timeout')
-    .addHelpText('after', rolesHelp)
+    .option(
+      '--scheme <scheme>',
+      'ed25519, or ecdsa-sha2-nistp256 for hardware without ed25519',
+      parseSignatureScheme,
+      'ed25519'
+    )
+    .withoutGlobals('--data', '--timeout')
+    .addHelpText('after', keyRolesHelpText)
     .examples(
       'instar keys create --keys ./keys --role targets',
       'instar keys create --keys ./online --role snapshot --role timestamp --passphrase-file ./secret'
@@ -51,20 +56,20 @@ function addKeysCreate(keys: Command): void {
       const directory = resolve(io.cwd, options.keys)
       if (options.dryRun === true) {
         const record = { dryRun: true, roles: options.role, scheme: options.scheme, keys: directory }
-        io.result(record, () => `Would create ${plural(options.role.length, 'key')} in ${options.keys}.`)
+        io.result(record, () => `Would create ${formatCount(options.role.length, 'key')} in ${options.keys}.`)
         return
       }
-      const { addKeys, createKeyPair } = await import('@instar/signer')
-      const protection = await newProtectionOf(options, io)
+      const { addKeysToKeystore, createKeyPair } = await import('@instar/signer')
+      const protection = await resolveNewKeyProtection(options, io)
       const made = options.role.map(role => ({ role, pair: createKeyPair(options.scheme) }))
-      const files = await addKeys(directory, made, protection)
-      await maybeHideFromGit(options.keys, io)
+      const files = await addKeysToKeystore(directory, made, protection)
+      await maybeGitignoreKeystore(options.keys, io)
       made.forEach(({ role, pair }, i) => {
         const { keyId, scheme } = pair.key
         const record = { role, keyId, scheme, encrypted: protection !== 'unencrypted', file: files[i] }
         io.result(record, () => `Key ${keyId.slice(0, 8)} for ${role} is in ${files[i] ?? ''}.`)
       })
-      if (protection === 'unencrypted') io.line(io.style('yellow', unencryptedWords))
+      if (protection === 'unencrypted') io.line(io.style('yellow', unencryptedKeysWarning))
       io.line([
         'To have it added to the network, export its public key:',
         `  instar keys export --keys ${options.keys}`
@@ -73,15 +78,15 @@ function addKeysCreate(keys: Command): void {
   addDryRunOption(addNewPassphraseOptions(command))
 }
 
-function addKeysList(keys: Command): void {
+function addKeysList(keys: CliCommand): void {
   keys
     .command('list')
     .summary('list the keys of a keystore')
     .description(
       'Lists the keys of a keystore, and how each private key is protected. No passphrase is needed, and private keys are never printed. To see which keys the network accepts, use instar network show.'
     )
-    .keys('the keystore')
-    .without('--data', '--timeout')
+    .keysOption('the keystore')
+    .withoutGlobals('--data', '--timeout')
     .examples('instar keys list --keys ./keys')
     .run(async (io, options: JsonOptions & { keys: string }) => {
       const { loadKeystore } = await import('@instar/signer')
@@ -99,27 +104,27 @@ function addKeysList(keys: Command): void {
         io.line(
           io.table(
             ['ROLE', 'KEY ID', 'SCHEME', 'PROTECTED BY', 'FILE'],
-            rows.map(row => [row.role, row.keyId, row.scheme, protectionWords[row.protection], row.file])
+            rows.map(row => [row.role, row.keyId, row.scheme, protectionLabels[row.protection], row.file])
           )
         )
     })
 }
 
-const protectionWords: Readonly<Record<KeyProtection, string>> = {
+const protectionLabels: Readonly<Record<KeyProtection, string>> = {
   passphrase: 'a passphrase',
   none: 'file permissions only',
   command: 'the command that signs',
   elsewhere: 'public key only'
 }
 
-interface ImportOptions extends JsonOptions, WriteOptions, NewPassphraseOptions {
+interface ImportOptions extends JsonOptions, DryRunOptions, NewPassphraseOptions {
   readonly keys: string
   readonly role?: MetadataRole
   readonly oldPassphraseFile?: string
   readonly timeout: number
 }
 
-function addKeysImport(keys: Command): void {
+function addKeysImport(keys: CliCommand): void {
   const command = keys
     .command('import')
     .argument(
@@ -131,19 +136,19 @@ function addKeysImport(keys: Command): void {
     .description(
       'Adds a private or public key to a keystore. A private key is encrypted with the passphrase of the keystore. For a key in a hardware token or a signing agent, import the public key, and name a signing program after "--". That program must read the data from standard input, and write the signature to standard output, within --timeout. A public key without a signing program is stored for reference only.'
     )
-    .keys('the keystore; created if it does not exist')
+    .keysOption('the keystore; created if it does not exist')
     .option(
       '--role <role>',
       'the role of the key (default: the role in the file, if instar keys export wrote the file)',
-      parseRole
+      parseKeyRole
     )
     .option(
       '--old-passphrase-file <file>',
       'read the passphrase of the imported key from this private file (default: a prompt)'
     )
     .timeout('1m')
-    .without('--data')
-    .addHelpText('after', rolesHelp)
+    .withoutGlobals('--data')
+    .addHelpText('after', keyRolesHelpText)
     .examples(
       'instar keys import ./old-key.pem --role targets --keys ./keys',
       'instar keys import ./token.pub.pem --role targets --keys ./keys -- sign-with-token --slot 2',
@@ -151,27 +156,28 @@ function addKeysImport(keys: Command): void {
     )
     .run(async (io, file: string, program: readonly string[], options: ImportOptions) => {
       const material = await readKeyMaterial(resolve(io.cwd, file), options, io)
-      if (program.length === 0) command.refuse(['--timeout'], 'without a signing program')
-      if (material.pair === undefined) command.refuse(['--passphrase-file', '--old-passphrase-file'], 'on a public key')
+      if (program.length === 0) command.refuseOptions(['--timeout'], 'without a signing program')
+      if (material.pair === undefined)
+        command.refuseOptions(['--passphrase-file', '--old-passphrase-file'], 'on a public key')
       const role = options.role ?? material.role
       if (role === undefined)
         throw new InstarError('BadInput', `${file} does not name the role of the key: give it with --role.`)
-      const added = newKeyOf(material, program, options)
+      const added = toNewKey(material, program, options)
       const { keyId, scheme } = material.key
-      const how = howOf(added)
+      const how = classifyKeyProtection(added)
       const record = { role, keyId, scheme, protection: how }
       if (options.dryRun === true) {
         io.result({ dryRun: true, ...record }, () => `Would add key ${keyId.slice(0, 8)} for ${role} (${how}).`)
         return
       }
-      const { addKeys } = await import('@instar/signer')
-      const protection = 'pair' in added ? await newProtectionOf(options, io) : 'unencrypted'
-      const [kept] = await addKeys(resolve(io.cwd, options.keys), [{ role, ...added }], protection)
-      await maybeHideFromGit(options.keys, io)
+      const { addKeysToKeystore } = await import('@instar/signer')
+      const protection = 'pair' in added ? await resolveNewKeyProtection(options, io) : 'unencrypted'
+      const [kept] = await addKeysToKeystore(resolve(io.cwd, options.keys), [{ role, ...added }], protection)
+      await maybeGitignoreKeystore(options.keys, io)
       const isOpen = 'pair' in added && protection === 'unencrypted'
       io.result({ ...record, protection: isOpen ? 'none' : how, file: kept }, () => [
         `Key ${keyId.slice(0, 8)} for ${role} is in ${kept ?? ''}.`,
-        ...(isOpen ? [io.style('yellow', unencryptedWords)] : []),
+        ...(isOpen ? [io.style('yellow', unencryptedKeysWarning)] : []),
         ...('pair' in added
           ? [`${file} still contains the private key: delete it after you have backed up the keystore.`]
           : [])
@@ -180,7 +186,7 @@ function addKeysImport(keys: Command): void {
   addDryRunOption(addNewPassphraseOptions(command))
 }
 
-function newKeyOf({ pair, key }: KeyMaterial, program: readonly string[], { timeout }: ImportOptions): NewKey {
+function toNewKey({ pair, key }: KeyMaterial, program: readonly string[], { timeout }: ImportOptions): NewKey {
   if (pair !== undefined) {
     if (program.length === 0) return { pair }
     throw new InstarError(
@@ -191,7 +197,7 @@ function newKeyOf({ pair, key }: KeyMaterial, program: readonly string[], { time
   return program.length === 0 ? { key, elsewhere: true } : { key, command: program, timeoutMs: timeout }
 }
 
-function howOf(added: NewKey): 'passphrase' | 'command' | 'elsewhere' {
+function classifyKeyProtection(added: NewKey): 'passphrase' | 'command' | 'elsewhere' {
   if ('pair' in added) return 'passphrase'
   return 'command' in added ? 'command' : 'elsewhere'
 }
@@ -201,7 +207,7 @@ interface ExportOptions extends JsonOptions {
   readonly role?: MetadataRole
 }
 
-function addKeysExport(keys: Command): void {
+function addKeysExport(keys: CliCommand): void {
   keys
     .command('export')
     .argument('[key]', 'the first digits of a key id (default: all keys)')
@@ -209,9 +215,9 @@ function addKeysExport(keys: Command): void {
     .description(
       'Prints public keys as JSON, one per line. Send the output to the signers of the network, so that they can add your key with instar keys rotate. The output is not secret. The signers should confirm the key id with you over another channel, to be sure that the key is yours.'
     )
-    .keys('the keystore')
-    .option('--role <role>', 'only keys for this role', parseRole)
-    .without('--data', '--timeout')
+    .keysOption('the keystore')
+    .option('--role <role>', 'only keys for this role', parseKeyRole)
+    .withoutGlobals('--data', '--timeout')
     .examples('instar keys export --keys ./keys --role targets > alice.json', 'instar keys export 3fa9c1 --keys ./keys')
     .run(async (io, digits: string | undefined, options: ExportOptions) => {
       const { encodeExportedKey, loadKeystore } = await import('@instar/signer')
@@ -239,7 +245,7 @@ export interface KeyMaterial {
  * @throws InstarError BadInput for any other content, KeyUnsafe if other users can read the private key, KeyLocked for a wrong passphrase
  */
 async function readKeyMaterial(path: string, options: ImportOptions, io: Io): Promise<KeyMaterial> {
-  const { assertPrivate, importPublicKey, parseExportedKey } = await import('@instar/signer')
+  const { assertOwnerOnlyAccess, importPublicKey, parseExportedKey } = await import('@instar/signer')
   const text = (await readInputFile(path)).toString()
   if (text.trimStart().startsWith('{')) return parseExportedKey(text)
   if (!/-----BEGIN [A-Z0-9 ]*PRIVATE KEY-----/.test(text)) {
@@ -249,15 +255,15 @@ async function readKeyMaterial(path: string, options: ImportOptions, io: Io): Pr
       throw new InstarError('BadInput', `${path} contains no Ed25519 or ECDSA P-256 key in a supported format.`)
     }
   }
-  await assertPrivate(path)
-  const pair = await importPrivate(path, text, options, io)
+  await assertOwnerOnlyAccess(path)
+  const pair = await importPrivateKey(path, text, options, io)
   return { key: pair.key, pair }
 }
 
-async function importPrivate(path: string, pem: string, options: ImportOptions, io: Io): Promise<KeyPair> {
+async function importPrivateKey(path: string, pem: string, options: ImportOptions, io: Io): Promise<KeyPair> {
   const { importKeyPair } = await import('@instar/signer')
   const isEncrypted = /-----BEGIN ENCRYPTED |^Proc-Type: 4,ENCRYPTED/m.test(pem)
-  const passphrase = isEncrypted ? await oldPassphrase(path, options, io) : undefined
+  const passphrase = isEncrypted ? await readOldPassphrase(path, options, io) : undefined
   try {
     return importKeyPair(pem, passphrase)
   } catch {
@@ -268,7 +274,7 @@ async function importPrivate(path: string, pem: string, options: ImportOptions, 
   }
 }
 
-async function oldPassphrase(path: string, { oldPassphraseFile }: ImportOptions, io: Io): Promise<string> {
+async function readOldPassphrase(path: string, { oldPassphraseFile }: ImportOptions, io: Io): Promise<string> {
   if (oldPassphraseFile !== undefined) {
     const { readPassphraseFile } = await import('@instar/signer')
     return readPassphraseFile(resolve(io.cwd, oldPassphraseFile))

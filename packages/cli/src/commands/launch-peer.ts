@@ -2,55 +2,63 @@
 // delivered release.
 
 import { fileURLToPath } from 'node:url'
-import { defined, errorCodeOf, hasService, InstarError } from '@instar/core'
+import { errorCodeOf, hasService, InstarError, omitUndefined } from '@instar/core'
 import type { Peer, PeerOptions } from '@instar/node'
-import { assertNotRootIn, instarVersion, readControlAccess, type ControlEvent } from '@instar/node/control'
-import { withPeer } from '../control/connect.js'
+import { assertNotRootInUserDirectory, instarVersion, readControlAccess, type ControlEvent } from '@instar/node/control'
+import { withControlClient } from '../control/connect.js'
 import { createControlClient, type ControlClient } from '../control/control-client.js'
 import { interruptedExitCode } from '../exit-code.js'
-import { copyToJournal, maybeReportReady } from '../install/report-to-systemd.js'
-import { passphraseVariable, type Io, type Output } from '../io.js'
-import { countsText, createEventLines } from '../output/status-text.js'
-import { keepTicksFast } from './fast-ticks.js'
+import { copyLogLineToJournald, maybeNotifySystemdReady } from '../install/report-to-systemd.js'
+import { passphraseEnvVariable, type CommandOutput, type Io } from '../io.js'
+import { createEventFormatter, formatPeerCounts } from '../output/status-text.js'
+import { keepNextTickFast } from './fast-ticks.js'
 import { limitYoungGeneration } from './young-generation.js'
 
 /** With this exit code, a peer asks its launcher to start it again. */
 const restartExitCode = 75
-const answerMs = 5000
+const statusTimeoutMs = 5000
 
 /**
  * Runs a peer in this process, or replaces the process with the launcher script.
  * @param keyWords the command-line arguments for online keys, which the peer does not store
  */
 export async function launchPeer(io: Io, options: PeerOptions, keyWords: readonly string[]): Promise<void> {
-  const { isOptedIn, maybeExcuseStart, needsLauncher, summariseData } = await import('@instar/node')
+  const { isSelfUpdateEnabled, maybeClearStartMarker, needsLauncher, summarisePeerData } = await import('@instar/node')
   const { dataDirectory, onlineKeys, ...remembered } = options
-  const { INSTAR_RUNS_AS: role, INSTAR_OPTIONS: passed = '{}', [passphraseVariable]: passphrase, ...others } = io.env
+  const { INSTAR_RUNS_AS: role, INSTAR_OPTIONS: passed = '{}', [passphraseEnvVariable]: passphrase, ...others } = io.env
   if (role === 'rehearsal') {
-    io.out(`Instar ${instarVersion} ${await summariseData(dataDirectory)}`)
+    io.out(`Instar ${instarVersion} ${await summarisePeerData(dataDirectory)}`)
     return
   }
   if (role === 'installed' || role === 'current' || role === 'candidate') {
     const all = { ...(JSON.parse(passed) as object), ...options, runsAs: role } as const
     return runPeer(io, all, () => io.exit(restartExitCode)).catch(async (thrown: unknown) => {
-      await maybeExcuseStart(dataDirectory, thrown)
+      await maybeClearStartMarker(dataDirectory, thrown)
       throw thrown
     })
   }
   const { becomeScript } = io
-  if (becomeScript === undefined || !(await isOptedIn(options))) return runPeer(io, options)
+  if (becomeScript === undefined || !(await isSelfUpdateEnabled(options))) return runPeer(io, options)
 
   const inBin = (name: string): string => fileURLToPath(new URL(`../../bin/${name}`, import.meta.url))
   const launcher = [inBin('launcher.sh'), dataDirectory, process.execPath, inBin('instar.js')]
-  const words = [...launcher, 'peer', 'start', '--data', dataDirectory, ...keyWords, ...(io.isJson ? ['--json'] : [])]
+  const launcherArguments = [
+    ...launcher,
+    'peer',
+    'start',
+    '--data',
+    dataDirectory,
+    ...keyWords,
+    ...(io.isJson ? ['--json'] : [])
+  ]
   // Pass the passphrase to a delivered release only if it needs the passphrase to open the online keys.
-  const env = defined({ ...others, [passphraseVariable]: onlineKeys && passphrase }) as Record<string, string>
+  const env = omitUndefined({ ...others, [passphraseEnvVariable]: onlineKeys && passphrase }) as Record<string, string>
   if (!(await needsLauncher(options)))
-    return runPeer(io, { ...options, runsAs: 'installed' }, () => becomeScript(words, env))
+    return runPeer(io, { ...options, runsAs: 'installed' }, () => becomeScript(launcherArguments, env))
   // Refuse to run as root in another user's data directory, because the launcher would execute that user's files as root.
-  assertNotRootIn(dataDirectory, dataDirectory)
+  assertNotRootInUserDirectory(dataDirectory, dataDirectory)
   await assertNotRunning(dataDirectory, io)
-  becomeScript(words, { ...env, INSTAR_OPTIONS: JSON.stringify(remembered) })
+  becomeScript(launcherArguments, { ...env, INSTAR_OPTIONS: JSON.stringify(remembered) })
 }
 
 /**
@@ -58,7 +66,7 @@ export async function launchPeer(io: Io, options: PeerOptions, keyWords: readonl
  * release on trial.
  */
 async function assertNotRunning(data: string, io: Io): Promise<void> {
-  const isRunning = await withPeer({ data, timeout: answerMs }, io, client => client.status()).then(
+  const isRunning = await withControlClient({ data, timeout: statusTimeoutMs }, io, client => client.status()).then(
     () => true,
     (thrown: unknown) => errorCodeOf(thrown) === 'Timeout'
   )
@@ -71,7 +79,7 @@ const codeCachedAfterMs = 3100
 
 /** Runs a peer until it stops. Calls `restart` if the peer has stopped in order to restart with another release of Instar. */
 async function runPeer(io: Io, peerOptions: PeerOptions, restart?: () => void): Promise<void> {
-  keepTicksFast()
+  keepNextTickFast()
   // Install the signal handlers first, so that a signal during the start also stops the peer gracefully.
   const firstInterrupt = Promise.withResolvers<undefined>()
   let interrupts = 0
@@ -83,14 +91,14 @@ async function runPeer(io: Io, peerOptions: PeerOptions, restart?: () => void): 
   try {
     // Load the large node package only here, so that all other commands start quickly.
     const { createPeer } = await import('@instar/node')
-    const onLog = usesJournal(io) ? (line: string) => copyToJournal(line, io) : undefined
-    const peer = await createPeer({ ...peerOptions, ...defined({ onLog }) })
+    const onLog = logsToSystemdJournal(io) ? (line: string) => copyLogLineToJournald(line, io) : undefined
+    const peer = await createPeer({ ...peerOptions, ...omitUndefined({ onLog }) })
     // The peer can fail before the `await` below. Without this handler, Node would then end the process.
     peer.stopped.catch(() => undefined)
     // Ignore errors of `stop` here, because `peer.stopped` reports them too.
     firstInterrupt.promise.then(() => peer.stop()).catch(() => undefined)
     if (interrupts === 0) {
-      await serve(peer, peerOptions.dataDirectory, io).catch((thrown: unknown) => {
+      await startAndFollowPeer(peer, peerOptions.dataDirectory, io).catch((thrown: unknown) => {
         // If Ctrl-C interrupts the start, errors of the start are expected. `peer.stopped` still reports real failures.
         if (interrupts === 0 && !peer.wantsRestart) throw thrown
       })
@@ -108,27 +116,27 @@ async function runPeer(io: Io, peerOptions: PeerOptions, restart?: () => void): 
   }
 }
 
-function usesJournal(io: Io): boolean {
+function logsToSystemdJournal(io: Io): boolean {
   return io.isJournal === true && !io.isJson
 }
 
-async function serve(peer: Peer, dataDirectory: string, output: Io): Promise<void> {
+async function startAndFollowPeer(peer: Peer, dataDirectory: string, output: Io): Promise<void> {
   const { setHeapGrowth } = await import('@instar/node')
   // Set this timer before the start, because the start loads the roster, which can take a long time.
   setTimeout(limitYoungGeneration, codeCachedAfterMs, peer, setHeapGrowth).unref()
   await peer.start()
   // Do not await the readiness report, because the command would miss the peer's first events meanwhile.
-  void maybeReportReady(output)
+  void maybeNotifySystemdReady(output)
   const client = createControlClient(await readControlAccess(dataDirectory))
-  await introduce(peer, client, dataDirectory, output)
+  await printStartBanner(peer, client, dataDirectory, output)
   // Under systemd, skip these warnings, because the peer's log already sends them to the systemd journal.
-  for (const warning of usesJournal(output) ? [] : peer.warnings())
+  for (const warning of logsToSystemdJournal(output) ? [] : peer.warnings())
     output.result({ type: 'warning', warning }, () => output.style('yellow', `! ${warning}`))
-  await Promise.race([peer.stopped, follow(client, output)])
+  await Promise.race([peer.stopped, printPeerEvents(client, output)])
 }
 
-async function introduce(local: Peer, client: ControlClient, dataDirectory: string, output: Io): Promise<void> {
-  const urls = defined({ http: local.httpUrl(), tcp: local.tcpUrl(), metrics: local.metricsUrl() })
+async function printStartBanner(local: Peer, client: ControlClient, dataDirectory: string, output: Io): Promise<void> {
+  const urls = omitUndefined({ http: local.httpUrl(), tcp: local.tcpUrl(), metrics: local.metricsUrl() })
   const [status, ticket] = [await client.status(), await client.ticket()]
   const { peer, name, network, addresses, running } = status
   const shown = { peer, name, network, class: status.class, addresses, running: running.version, ticket }
@@ -142,7 +150,7 @@ async function introduce(local: Peer, client: ControlClient, dataDirectory: stri
     ...Object.entries(urls).map(([kind, url]) => `${kind.padEnd(9)}${url}`),
     `ticket   ${ticket}`,
     `         (not secret; to admit new peers: instar invite --data ${dataDirectory} --keys <dir>)`,
-    usesJournal(output)
+    logsToSystemdJournal(output)
       ? []
       : [
           '',
@@ -153,10 +161,10 @@ async function introduce(local: Peer, client: ControlClient, dataDirectory: stri
 }
 
 /** Prints the peer's events. Skips `problem` events, because `status` events report the same problems. */
-async function follow(client: ControlClient, output: Io): Promise<void> {
-  const lineOf = createEventLines(output)
+async function printPeerEvents(client: ControlClient, output: Io): Promise<void> {
+  const formatEvent = createEventFormatter(output)
   const printProblems = createProblemPrinter(output)
-  const printPeers = createPeerSummary(output)
+  const printPeers = createPeerCountPrinter(output)
   for await (const event of client.events()) {
     if (!output.isJson) await output.names.refresh(client)
     if (event.type === 'status') {
@@ -164,7 +172,7 @@ async function follow(client: ControlClient, output: Io): Promise<void> {
       printPeers(event)
     }
     if (event.type === 'problem' || event.type === 'status') continue
-    const text = lineOf(event)
+    const text = formatEvent(event)
     if (output.isJson || text !== undefined) output.result(event, () => text ?? '')
   }
 }
@@ -186,7 +194,7 @@ function createProblemPrinter(output: Io): (problems: readonly string[], at: str
     }
     for (const problem of problems.filter(each => !known.has(each))) {
       const print = (): void =>
-        usesJournal(output)
+        logsToSystemdJournal(output)
           ? output.err(problem)
           : output.result({ type: 'problem', at, problem }, () => output.style('red', `! ${problem}`))
       known.set(problem, setTimeout(print, output.isJson ? 0 : problemDelayMs).unref())
@@ -200,11 +208,11 @@ const summaryEveryMs = 60_000
  * Prints the peer counts when they change, at most once a minute. A large network needs this summary, because events report only some of
  * its peers.
  */
-function createPeerSummary(output: Output): (event: Extract<ControlEvent, { type: 'status' }>) => void {
+function createPeerCountPrinter(output: CommandOutput): (event: Extract<ControlEvent, { type: 'status' }>) => void {
   let last = ''
   let lastMs = -Infinity
   return ({ at, status: { peers, peerCounts } }) => {
-    const text = countsText(peerCounts, output)
+    const text = formatPeerCounts(peerCounts, output)
     if (peerCounts.known <= peers.length || text === last || Date.parse(at) - lastMs < summaryEveryMs) return
     last = text
     lastMs = Date.parse(at)

@@ -1,13 +1,13 @@
 import { setTimeout as delay } from 'node:timers/promises'
-import { InstarError, maybeParseJson, plural, unlessCode } from '@instar/core'
-import { auditTail, checkAudit } from '@instar/node/control'
-import { between, parseDuration } from '../options/values.js'
-import type { Command } from '../command.js'
-import { acrossRestarts, withPeer } from '../control/connect.js'
+import { formatCount, ignoreErrorCode, InstarError, maybeParseJson } from '@instar/core'
+import { checkPeerAuditLog, loadAuditLogTail } from '@instar/node/control'
+import { createIntegerRangeParser, parseDuration } from '../options/values.js'
+import type { CliCommand } from '../command.js'
+import { retryAcrossPeerRestarts, withControlClient } from '../control/connect.js'
 import type { Io } from '../io.js'
-import { type PeerOptions, dataDirectoryOf } from '../options/global.js'
+import { type PeerCommandOptions, resolveDataDirectory } from '../options/global.js'
 
-interface LogOptions extends PeerOptions {
+interface LogOptions extends PeerCommandOptions {
   readonly limit?: number
   readonly since?: string
   readonly follow?: true
@@ -18,14 +18,18 @@ interface LogOptions extends PeerOptions {
 const linesMax = 9999
 const followEveryMs = 250
 
-export function addLog(program: Command): void {
+export function addLogCommand(program: CliCommand): void {
   program
     .command('log')
     .argument('[process]', 'print only the lines of this process')
     .description(
       'Prints the last lines of the log of a running peer, oldest first. Each line names its process, and --json prints it as it is stored. With --audit, it prints the audit log instead, which records what the peer trusted, refused and signed. The audit log can also be read while the peer is stopped.'
     )
-    .option('-n, --limit <count>', 'number of lines (default: 50, or 9999 with --since)', between(1, linesMax))
+    .option(
+      '-n, --limit <count>',
+      'number of lines (default: 50, or 9999 with --since)',
+      createIntegerRangeParser(1, linesMax)
+    )
     .option('-f, --follow', 'keep printing new lines until Ctrl-C')
     .option('--since <time>', 'leave out older lines, such as 10m or 2027-01-31T12:00')
     .option('--audit', 'print the audit log')
@@ -45,27 +49,27 @@ export function addLog(program: Command): void {
       if (!options.check && !options.audit) return printLog(process, options, io)
       if (process !== undefined)
         throw new InstarError('BadInput', `The audit log has no processes: leave out ${process}.`)
-      if (options.check) return checkLog(options, io)
-      for (const line of await auditTail(dataDirectoryOf(options, io), options.limit ?? 50))
+      if (options.check) return checkAuditLog(options, io)
+      for (const line of await loadAuditLogTail(resolveDataDirectory(options, io), options.limit ?? 50))
         io.result({ line }, () => line)
     })
 }
 
 async function printLog(process: string | undefined, options: LogOptions, io: Io): Promise<void> {
-  const since = options.since && timeOf(options.since, io.now())
+  const since = options.since && resolveSinceOption(options.since, io.now())
   const print = async (lines: number, after?: string): Promise<string> => {
-    const found = await withPeer(options, io, client => client.searchLog({ lines, after, since, process }))
-    for (const line of found.lines) io.result({ line }, () => toPlain(line))
+    const found = await withControlClient(options, io, client => client.searchLog({ lines, after, since, process }))
+    for (const line of found.lines) io.result({ line }, () => formatLogLine(line))
     return found.next
   }
   let next = await print(options.limit ?? (since ? linesMax : 50))
   while (options.follow) {
     await delay(followEveryMs)
-    next = await acrossRestarts(() => print(linesMax, next), io)
+    next = await retryAcrossPeerRestarts(() => print(linesMax, next), io)
   }
 }
 
-function timeOf(text: string, nowMs: number): string {
+function resolveSinceOption(text: string, nowMs: number): string {
   try {
     return new Date(/^\d{4}-/.test(text) ? text : nowMs - parseDuration(text)).toISOString()
   } catch (cause) {
@@ -76,7 +80,7 @@ function timeOf(text: string, nowMs: number): string {
 }
 
 /** Formats a JSON log line as the local time, the writing process and the message. Only the peer's own lines have further fields. */
-function toPlain(line: string): string {
+function formatLogLine(line: string): string {
   const {
     time,
     level,
@@ -92,11 +96,13 @@ function toPlain(line: string): string {
   return `${at} instar ${Number(level) >= 40 ? '!' : '-'} ${msg}${details.join('')}`
 }
 
-async function checkLog(options: PeerOptions, io: Io): Promise<void> {
-  const directory = dataDirectoryOf(options, io)
+async function checkAuditLog(options: PeerCommandOptions, io: Io): Promise<void> {
+  const directory = resolveDataDirectory(options, io)
   // Fetch the last audit entry from a running peer before reading the files, so that the files are sure to contain that entry.
-  const running = await withPeer(options, io, client => client.status()).catch(unlessCode('PeerNotRunning'))
-  const { flaw, head, ...check } = await checkAudit(directory, running?.audit)
+  const running = await withControlClient(options, io, client => client.status()).catch(
+    ignoreErrorCode('PeerNotRunning')
+  )
+  const { flaw, head, ...check } = await checkPeerAuditLog(directory, running?.audit)
   if (flaw !== undefined) {
     const place = flaw.line === 0 ? flaw.file : `${flaw.file}, line ${flaw.line}`
     throw new InstarError(
@@ -106,7 +112,7 @@ async function checkLog(options: PeerOptions, io: Io): Promise<void> {
     )
   }
   io.result({ whole: true, ...check, head }, () => [
-    `The audit log is intact: ${check.lines} lines in ${plural(check.files, 'file')}, line ${check.first ?? 0} to line ${head?.seq ?? 0}.`,
+    `The audit log is intact: ${check.lines} lines in ${formatCount(check.files, 'file')}, line ${check.first ?? 0} to line ${head?.seq ?? 0}.`,
     ...(check.first === 1
       ? []
       : [`Lines before ${check.first ?? 0} were not checked, because their files are not here.`]),

@@ -1,18 +1,18 @@
-import { InstarError, namePeers, reportsFailure, shortPeer, defined, hasService } from '@instar/core'
-import type { PeerStatus, Why } from '@instar/node/control'
-import type { AdmissionChange, AdmissionMetadata, TrustState, Exclusion, GroupConfiguration } from '@instar/signer'
-import type { Command } from '../command.js'
-import { withPeer } from '../control/connect.js'
-import type { Io, Output } from '../io.js'
-import { parseVersion, collect, parseCount } from '../options/values.js'
-import { resolveForSigning } from '../control/resolve-peer.js'
-import { membersWith } from '../signing/certificates.js'
-import { type SignAndPublishOptions, addAdmissionOptions, changeAdmission } from '../signing/sign-and-publish.js'
+import { formatShortPeerIds, hasService, InstarError, omitUndefined, reportsFailure, shortenPeerId } from '@instar/core'
+import type { PeerStatus, WhyReport } from '@instar/node/control'
+import type { AdmissionChange, AdmissionMetadata, GroupConfiguration, PeerExclusion, TrustState } from '@instar/signer'
+import type { CliCommand } from '../command.js'
+import { withControlClient } from '../control/connect.js'
+import type { CommandOutput, Io } from '../io.js'
+import { collectOptionValues, parseCount, parseVersion } from '../options/values.js'
+import { resolvePeerIdsForSigning } from '../control/resolve-peer.js'
+import { selectMembersByCertificate } from '../signing/certificates.js'
+import { addAdmissionOptions, publishAdmissionChange, type SignAndPublishOptions } from '../signing/sign-and-publish.js'
 import { renewMembers } from '../signing/renew.js'
 import { maybeOpenKeystore } from '../trust/keystore.js'
-import { withAllExcluded } from '../trust/read-trust.js'
+import { addOmittedExcludedPeers } from '../trust/read-trust.js'
 
-export function addMemberCommands(member: Command): void {
+export function addMemberCommands(member: CliCommand): void {
   for (const add of [addRevoke, addGone, addGroup]) add(member)
 }
 
@@ -23,7 +23,7 @@ interface RevokeOptions extends SignAndPublishOptions {
   readonly blocking?: number
 }
 
-function addRevoke(member: Command): void {
+function addRevoke(member: CliCommand): void {
   const command = member
     .command('revoke')
     .argument('[peers...]', 'names or ids of peers, or serial numbers of certificates or invitations')
@@ -60,35 +60,39 @@ function addRevoke(member: Command): void {
           'BadInput',
           'Name the peers or serials to revoke, or give a version with --failed or --blocking.'
         )
-      if (options.undo === true && given.length > 0 && given.every(each => pageText.test(each))) {
-        await changeAdmission(trusted => withoutPages(given, trusted, io), options, io)
+      if (options.undo === true && given.length > 0 && given.every(each => pageHashPattern.test(each))) {
+        await publishAdmissionChange(trusted => buildPageRemoval(given, trusted, io), options, io)
         return
       }
-      const { admissionOf, latestAdmission } = await import('@instar/signer')
-      const { status, names } = await withPeer(options, io, async client => {
-        const status = await withAllExcluded(await client.wholeStatus(), client)
+      const { effectiveAdmissionRules, latestAdmissionRules } = await import('@instar/signer')
+      const { status, names } = await withControlClient(options, io, async client => {
+        const status = await addOmittedExcludedPeers(await client.wholeStatus(), client)
         const names = [...given]
-        if (failed !== undefined) names.push(...failedAt(failed, status))
+        if (failed !== undefined) names.push(...listFailedPeers(failed, status))
         if (blocking !== undefined)
-          names.push(...waitedFor(blocking, await client.why(undefined, knownPeersMax), status))
+          names.push(...listBlockingPeers(blocking, await client.why(undefined, knownPeersMax), status))
         return { status, names }
       })
-      const named = await parseNames(names, status, io)
+      const named = await resolveRevocationTargets(names, status, io)
       if (options.support === true) {
-        await changeAdmission(trusted => withoutSupport(named, latestAdmission(trusted)), options, io)
+        await publishAdmissionChange(trusted => buildSupportRemoval(named, latestAdmissionRules(trusted)), options, io)
         return
       }
       if (options.undo === true) {
-        await changeAdmission(trusted => undone(named, admissionOf(trusted)), options, io)
+        await publishAdmissionChange(
+          trusted => buildRevocationUndo(named, effectiveAdmissionRules(trusted)),
+          options,
+          io
+        )
         if (named.peers.length > 0)
           io.line('An invitation stays revoked. To readmit a peer that joined with it, run instar member admit.')
         return
       }
-      const change = revoked(named, status, io)
-      const signing = await admitWitnessed(named, status, options, io)
+      const change = buildRevocation(named, status, io)
+      const signing = await readmitWitnessedMembers(named, status, options, io)
       // Keep expired serials in the revocation list. Otherwise their holders would look like members with an expired certificate, and a
       // renewal would admit them again.
-      await changeAdmission(() => change, signing, io)
+      await publishAdmissionChange(() => change, signing, io)
     })
   addAdmissionOptions(command, 'revocation.json')
 }
@@ -97,14 +101,14 @@ function addRevoke(member: Command): void {
  * Signs new certificates for the members whose use of an invitation was confirmed by a peer that is being revoked. Otherwise their
  * membership would end when the invitation expires. Returns the options for the revocation, which reuse the open keystore.
  */
-async function admitWitnessed(
-  { peers, serials }: Named,
+async function readmitWitnessedMembers(
+  { peers, serials }: RevocationTargets,
   status: PeerStatus,
   options: RevokeOptions,
   io: Io
 ): Promise<RevokeOptions> {
   const named = new Set([...peers, ...serials])
-  const members = membersWith(
+  const members = selectMembersByCertificate(
     status,
     ({ witness = '', invitation = '', serial }) => named.has(witness) && !named.has(invitation) && !named.has(serial)
   ).filter(({ peer }) => !named.has(peer))
@@ -112,13 +116,13 @@ async function admitWitnessed(
   io.line(
     'These members joined through a peer that you revoke, so they need new certificates. Revoke any that you do not know.'
   )
-  const signing = { ...options, ...defined({ keystore: await maybeOpenKeystore(options, io) }) }
+  const signing = { ...options, ...omitUndefined({ keystore: await maybeOpenKeystore(options, io) }) }
   await renewMembers(members, signing, io)
   return signing
 }
 
 /** Returns the other admitted peers that report a failure of a version. @throws InstarError BadInput if there are no such peers */
-function failedAt(version: number, { peers }: PeerStatus): readonly string[] {
+function listFailedPeers(version: number, { peers }: PeerStatus): readonly string[] {
   const failed = peers.filter(
     ({ admitted, versions }) => admitted && versions.some(each => each.version === version && reportsFailure(each))
   )
@@ -137,7 +141,7 @@ const knownPeersMax = 100_000
  *
  * @throws InstarError BadInput if there are no such peers, or if they are most of the network, because the version is then still spreading
  */
-function waitedFor(version: number, { versions }: Why, status: PeerStatus): readonly string[] {
+function listBlockingPeers(version: number, { versions }: WhyReport, status: PeerStatus): readonly string[] {
   const gates = versions.find(each => each.version === version)?.gates ?? []
   // Use only the first closed gate. The peers that later gates wait for may be honest, and merely blocked by the same first gate.
   const peers = (gates.find(({ open }) => !open)?.waitsFor ?? []).filter(peer => peer !== status.peer)
@@ -150,20 +154,28 @@ function waitedFor(version: number, { versions }: Why, status: PeerStatus): read
   throw new InstarError('BadInput', `Nothing was changed, because ${reason}.`)
 }
 
-const serialText = /^[0-9a-f]{32}$/
-const pageText = /^[0-9a-f]{64}$/
+const serialPattern = /^[0-9a-f]{32}$/
+const pageHashPattern = /^[0-9a-f]{64}$/
 
-interface Named {
+interface RevocationTargets {
   readonly serials: readonly string[]
   readonly peers: readonly string[]
 }
 
-async function parseNames(names: readonly string[], status: PeerStatus, io: Io): Promise<Named> {
-  const { serials = [], peers = [] } = Object.groupBy(names, name => (serialText.test(name) ? 'serials' : 'peers'))
-  return { serials: [...new Set(serials)], peers: await resolveForSigning(peers, status, io) }
+async function resolveRevocationTargets(
+  names: readonly string[],
+  status: PeerStatus,
+  io: Io
+): Promise<RevocationTargets> {
+  const { serials = [], peers = [] } = Object.groupBy(names, name => (serialPattern.test(name) ? 'serials' : 'peers'))
+  return { serials: [...new Set(serials)], peers: await resolvePeerIdsForSigning(peers, status, io) }
 }
 
-function revoked({ serials, peers }: Named, status: PeerStatus, output: Output): AdmissionChange {
+function buildRevocation(
+  { serials, peers }: RevocationTargets,
+  status: PeerStatus,
+  output: CommandOutput
+): AdmissionChange {
   const known = [{ peer: status.peer, certificate: status.admission.certificate }, ...status.peers]
   const named = new Set([...peers, ...serials])
   const guests = Map.groupBy(
@@ -177,14 +189,17 @@ function revoked({ serials, peers }: Named, status: PeerStatus, output: Output):
   const shared = new Set(invitations.filter(each => !named.has(each) && guests.has(each)))
   for (const invitation of shared)
     output.line(
-      `The invitation of a revoked peer can still admit new peers. It was not revoked, because ${namePeers(guestsOf(invitation))} joined with it too. Admit those peers by name (instar member admit --all), then revoke the invitation (instar member revoke ${invitation}).`
+      `The invitation of a revoked peer can still admit new peers. It was not revoked, because ${formatShortPeerIds(guestsOf(invitation))} joined with it too. Admit those peers by name (instar member admit --all), then revoke the invitation (instar member revoke ${invitation}).`
     )
   const revoke = [...serials, ...invitations.filter(each => !shared.has(each))]
   return { revoke: [...new Set(revoke)], exclude: peers.map(peer => ({ peer })) }
 }
 
 /** Builds the admission change for `instar member revoke --undo`. @throws InstarError BadInput if a name is neither revoked nor declared gone */
-function undone({ serials, peers }: Named, { revoked: held, excluded }: AdmissionMetadata): AdmissionChange {
+function buildRevocationUndo(
+  { serials, peers }: RevocationTargets,
+  { revoked: held, excluded }: AdmissionMetadata
+): AdmissionChange {
   const counts = [...serials.filter(each => !held.has(each)), ...peers.filter(each => !excluded.has(each))]
   if (counts.length === 0) return { forget: serials, readmit: peers }
   throw new InstarError(
@@ -198,19 +213,19 @@ function undone({ serials, peers }: Named, { revoked: held, excluded }: Admissio
  * this peer still has from earlier pages.
  * @throws InstarError BadInput if a page is not missing
  */
-async function withoutPages(
+async function buildPageRemoval(
   forgetPages: readonly string[],
   trusted: TrustState,
-  output: Output
+  output: CommandOutput
 ): Promise<AdmissionChange> {
-  const { latestAdmission, listedAdmission, missingPages } = await import('@instar/signer')
-  const other = forgetPages.find(hash => !missingPages(trusted).includes(hash))
+  const { latestAdmissionRules, admissionWithListedPages, missingAdmissionPages } = await import('@instar/signer')
+  const other = forgetPages.find(hash => !missingAdmissionPages(trusted).includes(hash))
   if (other !== undefined)
     throw new InstarError(
       'BadInput',
       `Nothing was changed, because ${other} is not a missing page: instar network show lists those.`
     )
-  const [known, listed] = [latestAdmission(trusted), listedAdmission(trusted)]
+  const [known, listed] = [latestAdmissionRules(trusted), admissionWithListedPages(trusted)]
   const revoke = [...known.revoked].filter(each => !listed.revoked.has(each))
   const exclude = [...known.excluded.values()].filter(each => listed.excluded.get(each.peer) !== each)
   if (revoke.length + exclude.length === 0)
@@ -221,7 +236,7 @@ async function withoutPages(
 }
 
 /** Builds the admission change for `instar member revoke --support`. @throws InstarError BadInput if a peer is not a support member */
-function withoutSupport({ serials, peers }: Named, { support }: AdmissionMetadata): AdmissionChange {
+function buildSupportRemoval({ serials, peers }: RevocationTargets, { support }: AdmissionMetadata): AdmissionChange {
   const others = [...serials, ...peers.filter(each => !support.has(each))]
   if (others.length === 0) return { unmark: peers }
   throw new InstarError(
@@ -230,7 +245,7 @@ function withoutSupport({ serials, peers }: Named, { support }: AdmissionMetadat
   )
 }
 
-function addGone(member: Command): void {
+function addGone(member: CliCommand): void {
   const command = member
     .command('gone')
     .argument('<peers...>', 'names or ids of peers')
@@ -240,16 +255,18 @@ function addGone(member: Command): void {
     )
     .examples('instar member gone berlin --keys ./keys')
     .run(async (io, names: readonly string[], options: SignAndPublishOptions) => {
-      const status = await withPeer(options, io, async client => withAllExcluded(await client.wholeStatus(), client))
-      const peers = await resolveForSigning(names, status, io)
+      const status = await withControlClient(options, io, async client =>
+        addOmittedExcludedPeers(await client.wholeStatus(), client)
+      )
+      const peers = await resolvePeerIdsForSigning(names, status, io)
       const named = new Set(peers)
       const up = status.peers.filter(({ peer, reachable }) => reachable && named.has(peer)).map(({ peer }) => peer)
       if (up.length > 0)
         io.line(
-          `${namePeers(up)} ${up.length === 1 ? 'seems' : 'seem'} to be up. If a gone peer is still running, other peers ignore it until it restarts.`
+          `${formatShortPeerIds(up)} ${up.length === 1 ? 'seems' : 'seem'} to be up. If a gone peer is still running, other peers ignore it until it restarts.`
         )
       const exclude = toGoneEntries(peers, status)
-      await changeAdmission(() => ({ exclude }), options, io)
+      await publishAdmissionChange(() => ({ exclude }), options, io)
     })
   addAdmissionOptions(command, 'gone.json')
 }
@@ -260,17 +277,17 @@ function addGone(member: Command): void {
  *
  * @throws InstarError BadInput if a peer cannot be declared gone
  */
-function toGoneEntries(named: readonly string[], { peer: self, peers, admission }: PeerStatus): Exclusion[] {
+function toGoneEntries(named: readonly string[], { peer: self, peers, admission }: PeerStatus): PeerExclusion[] {
   const excluded = new Map(admission.excluded.map(each => [each.peer, each.upToEpoch]))
   const epochs = new Map(peers.map(each => [each.peer, each.epoch]))
   return named.map(peer => {
-    if (peer === self) throw new InstarError('BadInput', `${shortPeer(peer)} is the local peer, and it is running.`)
+    if (peer === self) throw new InstarError('BadInput', `${shortenPeerId(peer)} is the local peer, and it is running.`)
     if (excluded.has(peer) && excluded.get(peer) === undefined)
-      throw new InstarError('BadInput', `${shortPeer(peer)} is revoked, so no peer waits for it.`)
+      throw new InstarError('BadInput', `${shortenPeerId(peer)} is revoked, so no peer waits for it.`)
     // Fall back to the existing entry, because the local peer deletes the announcements of gone members, and the user may name such a member again.
     const upToEpoch = epochs.get(peer) ?? excluded.get(peer)
     if (upToEpoch !== undefined) return { peer, upToEpoch }
-    throw new InstarError('BadInput', `${shortPeer(peer)} has never sent an announcement, so no peer waits for it.`)
+    throw new InstarError('BadInput', `${shortenPeerId(peer)} has never sent an announcement, so no peer waits for it.`)
   })
 }
 
@@ -280,7 +297,7 @@ interface GroupOptions extends SignAndPublishOptions {
   readonly limit?: number
 }
 
-function addGroup(member: Command): void {
+function addGroup(member: CliCommand): void {
   const command = member
     .command('group')
     .argument('<name>', 'the name of the group')
@@ -288,23 +305,23 @@ function addGroup(member: Command): void {
     .description(
       'Sets which peers belong to a replica group, and how many of them may be down at the same time. When that limit is reached, no upgrade, revert or change of the configuration takes another member down. Without a group, only one peer of a replicated program may be down at a time. Once one such peer is in a group, the other peers do not upgrade until they are in a group too. The command creates the group if it does not exist. It signs and publishes the new settings of the group.'
     )
-    .option('--add <peer>', 'add this peer; may be repeated', collect)
-    .option('--remove <peer>', 'remove this peer; may be repeated', collect)
+    .option('--add <peer>', 'add this peer; may be repeated', collectOptionValues)
+    .option('--remove <peer>', 'remove this peer; may be repeated', collectOptionValues)
     .option('--limit <n>', 'how many members may be down at the same time (default: as before, or 1)', parseCount)
     .examples(
       'instar member group north --add oslo --add turku --limit 1 --keys ./keys',
       'instar member group north --remove turku --keys ./keys'
     )
     .run(async (io, name: string, options: GroupOptions) => {
-      const status = await withPeer(options, io, client => client.wholeStatus())
-      const add = await resolveForSigning(options.add ?? [], status, io)
-      const remove = await resolveForSigning(options.remove ?? [], status, io)
+      const status = await withControlClient(options, io, client => client.wholeStatus())
+      const add = await resolvePeerIdsForSigning(options.add ?? [], status, io)
+      const remove = await resolvePeerIdsForSigning(options.remove ?? [], status, io)
       // A peer without a service never grants another member a slot to go down, so it would block the whole group.
       const idle = [status, ...status.peers].find(each => add.includes(each.peer) && !hasService(each))
       if (idle !== undefined)
         throw new InstarError('BadInput', `${idle.peer} has no service, so it cannot be in a group.`)
-      await changeAdmission(
-        async trusted => ({ groups: [await changed(name, { ...options, add, remove }, trusted)] }),
+      await publishAdmissionChange(
+        async trusted => ({ groups: [await buildNextGroup(name, { ...options, add, remove }, trusted)] }),
         options,
         io
       )
@@ -313,13 +330,13 @@ function addGroup(member: Command): void {
 }
 
 /** Returns the new members and limit of a group. @throws InstarError BadInput if the options do not fit the group */
-async function changed(
+async function buildNextGroup(
   group: string,
   { add = [], remove = [], limit }: GroupOptions,
   trusted: TrustState
 ): Promise<GroupConfiguration> {
-  const { admissionOf, nextGroup } = await import('@instar/signer')
-  const known = admissionOf(trusted).groups.get(group)
+  const { effectiveAdmissionRules, buildNextGroupConfiguration } = await import('@instar/signer')
+  const known = effectiveAdmissionRules(trusted).groups.get(group)
   const notMember = remove.find(each => known?.members.includes(each) !== true)
   if (notMember !== undefined) throw new InstarError('BadInput', `${notMember} is not in group ${group}.`)
   const members = [...(known?.members ?? []), ...add].filter(each => !remove.includes(each))
@@ -331,5 +348,5 @@ async function changed(
       'BadInput',
       `The limit of group ${group} must be between 1 and its number of members, ${members.length}.`
     )
-  return nextGroup(trusted, next)
+  return buildNextGroupConfiguration(trusted, next)
 }

@@ -1,38 +1,43 @@
 import { readdir, rm, writeFile } from 'node:fs/promises'
 import { join, resolve } from 'node:path'
-import { InstarError, defined, foldersOf, noClass } from '@instar/core'
-import type { Workplace } from '@instar/images'
-import { dataPaths, isThere } from '@instar/node/control'
+import { InstarError, listFolderVolumes, noServiceClassName, omitUndefined } from '@instar/core'
+import type { ImageBuildContext } from '@instar/images'
+import { dataPaths, pathExists } from '@instar/node/control'
 import { buildClass } from '../authoring/build-class.js'
-import { buildGenesis, type Genesis, type GenesisInit } from '../authoring/build-genesis.js'
-import { fileChangesText } from '../authoring/file-changes.js'
-import { assertOutside, buildFolder, contains, routelessProgram } from '../authoring/program-folder.js'
-import { buildImages, sourceAt, withWorkplace } from '../authoring/program-images.js'
-import type { Command } from '../command.js'
+import { buildGenesis, type BuiltGenesis, type GenesisInit } from '../authoring/build-genesis.js'
+import { formatProgramFileChanges } from '../authoring/file-changes.js'
+import {
+  assertNoPrivateFolderInside,
+  buildClassFromFolder,
+  buildClassFromProgram,
+  isSameOrInsideFolder
+} from '../authoring/program-folder.js'
+import { buildProgramFromImages, classifySourceArgument, withImageWorkspace } from '../authoring/program-images.js'
+import type { CliCommand } from '../command.js'
 import { assertInstallable, installPeer } from '../install/install-peer.js'
 import type { Io } from '../io.js'
-import { addDryRunOption, type JsonOptions, addNameOption, newDirectoryOf } from '../options/global.js'
-import { addInstallOptions, installFlags, type InstallOptions } from '../options/install.js'
+import { addDryRunOption, addPeerNameOption, type JsonOptions, resolveNewDataDirectory } from '../options/global.js'
+import { addInstallOptions, installOnlyFlags, type InstallOptions } from '../options/install.js'
 import {
   addNewPassphraseOptions,
-  newProtectionOf,
-  unencryptedWords,
+  resolveNewKeyProtection,
+  unencryptedKeysWarning,
   type NewPassphraseOptions
 } from '../options/keystore.js'
 import { addAddressOptions } from '../options/listeners.js'
 import {
   addAdoptOptions,
-  maybeAdopt,
-  type AdoptOptions,
   addProgramOptions,
-  programSettingsOf,
-  type ProgramOptions
+  type AdoptOptions,
+  maybeAdoptFolders,
+  type ProgramCommandOptions,
+  toProgramSettings
 } from '../options/program.js'
-import { collect } from '../options/values.js'
-import { maybeHideFromGit } from '../trust/keystore.js'
+import { collectOptionValues } from '../options/values.js'
+import { maybeGitignoreKeystore } from '../trust/keystore.js'
 import { createToken } from '../trust/new-token.js'
 
-interface Options extends AdoptOptions, JsonOptions, InstallOptions, NewPassphraseOptions, ProgramOptions {
+interface Options extends AdoptOptions, JsonOptions, InstallOptions, NewPassphraseOptions, ProgramCommandOptions {
   readonly class?: readonly string[]
   readonly token?: string
   readonly private?: true
@@ -46,9 +51,9 @@ interface Options extends AdoptOptions, JsonOptions, InstallOptions, NewPassphra
   readonly durability: 'os' | 'disk'
 }
 
-type BuildOptions = Options & { readonly workplace: Workplace; readonly isWithoutService: boolean }
+type BuildOptions = Options & { readonly workplace: ImageBuildContext; readonly isWithoutService: boolean }
 
-export function addNetworkCreate(network: Command): void {
+export function addNetworkCreateCommand(network: CliCommand): void {
   const command = network
     .command('create')
     .argument(
@@ -62,13 +67,13 @@ export function addNetworkCreate(network: Command): void {
     .option(
       '--class <[name=]module>',
       'the module that defines a class of version 1; may be repeated; add --class none for a first peer without a service',
-      collect
+      collectOptionValues
     )
     .option(
       '--program <dir>',
       'instead of --class: the folder, .tar.gz, container image or compose file of an existing program, which runs unchanged'
     )
-  addProgramOptions(addNameOption(command), 'port').keys('folder for the new private keys')
+  addProgramOptions(addPeerNameOption(command), 'port').keysOption('folder for the new private keys')
   addAddressOptions(addInstallOptions(addAdoptOptions(command)))
     .option(
       '--token <name>',
@@ -85,7 +90,7 @@ export function addNetworkCreate(network: Command): void {
       'os'
     )
     .onlyWith('--adopt', ['--copy'])
-    .onlyWith('--install', [...installFlags, '--listen', '--announce'])
+    .onlyWith('--install', [...installOnlyFlags, '--listen', '--announce'])
     .addHelpText(
       'after',
       `
@@ -104,27 +109,27 @@ In a script, where you cannot type a passphrase:
   $ instar network create --class ./int-set.ts --data ./one --keys ./keys --passphrase-file ./secret`
     )
     .run((io, run: readonly string[], options: Options) =>
-      withWorkplace(io, workplace => create(run, { ...withoutNoClass(options), workplace }, io))
+      withImageWorkspace(io, workplace => runNetworkCreate(run, { ...extractNoClassOption(options), workplace }, io))
     )
   addDryRunOption(addNewPassphraseOptions(command))
 }
 
 /** Separates `--class none` from the modules. @throws InstarError BadInput */
-function withoutNoClass({ class: given = [], ...options }: Options): Omit<BuildOptions, 'workplace'> {
-  const modules = given.filter(each => each !== noClass)
+function extractNoClassOption({ class: given = [], ...options }: Options): Omit<BuildOptions, 'workplace'> {
+  const modules = given.filter(each => each !== noServiceClassName)
   const isWithoutService = modules.length < given.length
   if (isWithoutService && options.adopt !== undefined)
-    throw new InstarError('BadInput', `A peer with --class ${noClass} has no data, so leave out --adopt.`)
+    throw new InstarError('BadInput', `A peer with --class ${noServiceClassName} has no data, so leave out --adopt.`)
   return { ...options, ...(modules.length > 0 && { class: modules }), isWithoutService }
 }
 
-function foldersIn(adopt: Options['adopt']): string[] {
+function listAdoptedFolders(adopt: Options['adopt']): string[] {
   return [adopt?.data ?? [], Object.values(adopt?.volumes ?? {})].flat()
 }
 
 /** Refuses to adopt a folder for a volume that no program declares, because the program would never see that folder. */
 function assertVolumesDeclared({ adopt }: Options, modules: GenesisInit['modules']): void {
-  const declared = modules.flatMap(({ module }) => foldersOf(module.builtProgram?.program))
+  const declared = modules.flatMap(({ module }) => listFolderVolumes(module.builtProgram?.program))
   const name = Object.keys(adopt?.volumes ?? {}).find(each => !declared.includes(each))
   if (name !== undefined)
     throw new InstarError(
@@ -134,54 +139,54 @@ function assertVolumesDeclared({ adopt }: Options, modules: GenesisInit['modules
 }
 
 /** Checks early that the folders of `--adopt` exist. The adoption checks this too, but only after the passphrase prompt and the slow build. */
-async function assertAdoptedExist({ adopt }: Options, io: Io): Promise<void> {
-  for (const folder of foldersIn(adopt))
-    if (!(await isThere(resolve(io.cwd, folder))))
+async function assertAdoptedFoldersExist({ adopt }: Options, io: Io): Promise<void> {
+  for (const folder of listAdoptedFolders(adopt))
+    if (!(await pathExists(resolve(io.cwd, folder))))
       throw new InstarError('BadInput', `The folder ${folder} does not exist: create it, or correct --adopt.`)
 }
 
-async function assertOwnersFit({ adopt, install }: Options, io: Io): Promise<void> {
-  const { assertShifted } = await import('../install/users.js')
-  assertShifted(
-    foldersIn(adopt).map(each => dataPaths(resolve(io.cwd, each)).root),
+async function assertAdoptedOwnersShifted({ adopt, install }: Options, io: Io): Promise<void> {
+  const { assertOwnerIdsShifted } = await import('../install/users.js')
+  assertOwnerIdsShifted(
+    listAdoptedFolders(adopt).map(each => dataPaths(resolve(io.cwd, each)).root),
     install === true
   )
 }
 
 function assertKeysOutsideData({ adopt, copy, keys }: Options, io: Io): void {
-  const inPlace = foldersIn(adopt).filter(each => copy !== true || each !== adopt?.data)
-  if (!inPlace.some(each => contains(resolve(io.cwd, each), resolve(io.cwd, keys)))) return
+  const inPlace = listAdoptedFolders(adopt).filter(each => copy !== true || each !== adopt?.data)
+  if (!inPlace.some(each => isSameOrInsideFolder(resolve(io.cwd, each), resolve(io.cwd, keys)))) return
   throw new InstarError(
     'BadInput',
     `The service could read the keys, because ${keys} is inside the folder of --adopt: name another folder with --keys.`
   )
 }
 
-async function create(run: readonly string[], options: BuildOptions, io: Io): Promise<void> {
-  const isClass = options.class !== undefined && Object.keys(programSettingsOf(options, run)).length === 0
-  const kind = options.program && (await sourceAt(options.program, io.cwd)).kind
+async function runNetworkCreate(run: readonly string[], options: BuildOptions, io: Io): Promise<void> {
+  const isClass = options.class !== undefined && Object.keys(toProgramSettings(options, run)).length === 0
+  const kind = options.program && (await classifySourceArgument(options.program, io.cwd)).kind
   const isProgram = options.class === undefined && (run.length > 0 || (kind !== 'folder' && kind !== 'module'))
   if (!(options.program === undefined ? isClass : isProgram))
     throw new InstarError(
       'BadInput',
       'Specify what the network runs: either --class <module>, or --program <dir> with its options, followed by -- and its command.'
     )
-  const directory = newDirectoryOf(options, io)
+  const directory = resolveNewDataDirectory(options, io)
   const install = options.install && prepareInstall(directory, options, io)
-  if ((await isThere(directory)) && (await readdir(directory)).length > 0) {
+  if ((await pathExists(directory)) && (await readdir(directory)).length > 0) {
     const other = install === undefined ? '' : ' To start the peer that is there, run instar peer start --install.'
     throw new InstarError('BadInput', `${directory} is not empty: name a new folder for the first peer.${other}`)
   }
   assertKeysOutsideData(options, io)
-  await assertAdoptedExist(options, io)
-  if (kind === 'image' || kind === 'compose') await assertOwnersFit(options, io)
+  await assertAdoptedFoldersExist(options, io)
+  if (kind === 'image' || kind === 'compose') await assertAdoptedOwnersShifted(options, io)
   const first = options.token === undefined ? undefined : createToken({ name: options.token, scope: 'write' }, io.now())
   // Ask for the passphrase before the slow build, so that the user learns at once if it is missing.
-  const protection = options.dryRun === true ? 'unencrypted' : await newProtectionOf(options, io)
+  const protection = options.dryRun === true ? 'unencrypted' : await resolveNewKeyProtection(options, io)
   const modules = await buildModules(run, options, io)
   assertVolumesDeclared(options, modules)
   const genesis = buildGenesis({ ...options, token: first?.token, modules, nowMs: io.now() })
-  for (const line of fileChangesText(genesis.files, io)) io.line(line)
+  for (const line of formatProgramFileChanges(genesis.files, io)) io.line(line)
   for (const hint of genesis.hints) io.line(io.style('yellow', `Note: ${hint}`))
   const record = {
     classes: genesis.classes,
@@ -196,7 +201,7 @@ async function create(run: readonly string[], options: BuildOptions, io: Io): Pr
     )
     return install?.()
   }
-  const network = await maybeAdopt(options, directory, io)
+  const network = await maybeAdoptFolders(options, directory, io)
     .then(() => genesis.write(directory, resolve(io.cwd, options.keys), protection))
     .catch(async (thrown: unknown) => {
       // Remove the data that `--adopt` copied, because the next attempt needs an empty folder.
@@ -205,25 +210,25 @@ async function create(run: readonly string[], options: BuildOptions, io: Io): Pr
           await rm(dataPaths(directory)[name], { recursive: true, force: true })
       throw thrown
     })
-  await maybeHideFromGit(options.keys, io)
+  await maybeGitignoreKeystore(options.keys, io)
   // `--program` implies `allowPrograms` for the first peer, because its operator has typed the program's command.
-  const config = defined({
+  const config = omitUndefined({
     name: options.name,
     ...(options.isWithoutService
-      ? { className: noClass }
+      ? { className: noServiceClassName }
       : { allowPrograms: options.program !== undefined || undefined })
   })
   if (Object.keys(config).length > 0)
     await writeFile(join(directory, 'config.json'), `${JSON.stringify(config)}\n`, { mode: 0o600 })
-  io.result({ network, ...record, ...defined({ secret: first?.secret }) }, () => [
+  io.result({ network, ...record, ...omitUndefined({ secret: first?.secret }) }, () => [
     `Created the network ${network}.`,
     `Its private keys are in ${options.keys}. Keep them safe: their holder decides which code all peers run.`,
-    ...(protection === 'unencrypted' ? [io.style('yellow', unencryptedWords)] : []),
+    ...(protection === 'unencrypted' ? [io.style('yellow', unencryptedKeysWarning)] : []),
     `The first peer stores its identity and its data in ${options.data ?? directory}. Do not delete that folder.`,
     ...(first === undefined ? [] : [`The secret of the token ${first.token.name}, shown only now: ${first.secret}`]),
     'One stolen key is enough to control this network. Require several signers with instar keys rotate: with a threshold of 3 of 4 keys, one dishonest key holder can do no harm.',
     '',
-    install === undefined ? nextCommands(options.data ?? directory, options, genesis) : []
+    install === undefined ? formatNextCommands(options.data ?? directory, options, genesis) : []
   ])
   await install?.()
 }
@@ -231,38 +236,41 @@ async function create(run: readonly string[], options: BuildOptions, io: Io): Pr
 /** Checks that the machine allows an installation, before any key is created. The returned function installs the first peer. */
 function prepareInstall(dataDirectory: string, options: Options, io: Io): () => Promise<void> {
   assertInstallable(dataDirectory, options)
-  if (contains(dataDirectory, resolve(io.cwd, options.keys)))
+  if (isSameOrInsideFolder(dataDirectory, resolve(io.cwd, options.keys)))
     throw new InstarError(
       'BadInput',
       `The peer's user would own the keys in ${dataDirectory}: name another folder with --keys.`
     )
-  const addresses = defined({ listen: options.listen, announce: options.announce?.filter(each => each !== 'none') })
+  const addresses = omitUndefined({
+    listen: options.listen,
+    announce: options.announce?.filter(each => each !== 'none')
+  })
   return () => installPeer({ peer: { dataDirectory, ...addresses }, options, isFirstPeer: true }, io)
 }
 
 async function buildModules(run: readonly string[], options: BuildOptions, io: Io): Promise<GenesisInit['modules']> {
-  const settings = programSettingsOf(options, run)
+  const settings = toProgramSettings(options, run)
   if (options.program !== undefined) {
-    const source = await sourceAt(options.program, io.cwd)
-    const given = [options.keys, ...foldersIn(options.adopt)].map(each => resolve(io.cwd, each))
-    const privateFolders = [newDirectoryOf(options, io), ...given]
+    const source = await classifySourceArgument(options.program, io.cwd)
+    const given = [options.keys, ...listAdoptedFolders(options.adopt)].map(each => resolve(io.cwd, each))
+    const privateFolders = [resolveNewDataDirectory(options, io), ...given]
     if (source.kind !== 'folder' && source.kind !== 'module') {
-      const built = await buildImages(source, { ...options, privateFolders, given: settings })
-      return [{ name: undefined, module: await routelessProgram(built, source.path) }]
+      const built = await buildProgramFromImages(source, { ...options, privateFolders, given: settings })
+      return [{ name: undefined, module: await buildClassFromProgram(built, source.path) }]
     }
-    assertOutside(source.path, privateFolders)
-    return [{ name: undefined, module: await buildFolder(source.path, settings) }]
+    assertNoPrivateFolderInside(source.path, privateFolders)
+    return [{ name: undefined, module: await buildClassFromFolder(source.path, settings) }]
   }
   const modules = []
-  for (const { name, entry } of (options.class ?? []).map(text => parseClass(text, io.cwd)))
+  for (const { name, entry } of (options.class ?? []).map(text => parseClassOption(text, io.cwd)))
     modules.push({ name, module: await buildClass(entry) })
   return modules
 }
 
-function nextCommands(
+function formatNextCommands(
   at: string,
   { keys, program, isWithoutService }: BuildOptions,
-  { classes, hasPrograms }: Genesis
+  { classes, hasPrograms }: BuiltGenesis
 ): readonly string[] {
   const allow = hasPrograms ? ' --allow-programs' : ''
   const named = classes.length === 1 ? [''] : classes.map(each => ` --class ${each}`)
@@ -275,7 +283,7 @@ function nextCommands(
   ]
 }
 
-function parseClass(text: string, cwd: string): { name: string | undefined; entry: string } {
+function parseClassOption(text: string, cwd: string): { name: string | undefined; entry: string } {
   const [, name, path = ''] = /^(?:([A-Za-z][A-Za-z0-9._-]*)=)?(.+)$/.exec(text) ?? []
   if (path === '')
     throw new InstarError('BadInput', `--class ${text} names no module: write --class IntSet=./int-set.ts.`)

@@ -1,20 +1,24 @@
-import { defined, sha256Hex, InstarError } from '@instar/core'
+import { InstarError, omitUndefined, sha256Hex } from '@instar/core'
 import type { TrustState } from '@instar/signer'
-import type { Command } from '../command.js'
-import { withPeer } from '../control/connect.js'
-import type { PeerOptions } from '../options/global.js'
+import type { CliCommand } from '../command.js'
+import { withControlClient } from '../control/connect.js'
+import type { PeerCommandOptions } from '../options/global.js'
 import { keystoreFlags } from '../options/keystore.js'
-import { addOfferOptions, addWaitOption, addYesOption, type OfferOptions } from '../options/proposal.js'
-import { oneOf, parseVersion } from '../options/values.js'
-import { proposeRenewal, renewedRoles as roles, renewEverything, type RenewedRole } from '../signing/renew.js'
-import { offerProposal, type MakeProposal, type SignAndPublishOptions } from '../signing/sign-and-publish.js'
-import { readAnyTrust, withAllExcluded } from '../trust/read-trust.js'
+import { addProposalOptions, addSigningOptions, addWaitOption, type ProposalOptions } from '../options/proposal.js'
+import { createChoiceParser, parseVersion } from '../options/values.js'
+import { proposeRenewal, type RenewableRole, renewAllExpiring, renewableRoles as roles } from '../signing/renew.js'
+import {
+  writeProposalForSigners,
+  type ProposalFactory,
+  type SignAndPublishOptions
+} from '../signing/sign-and-publish.js'
+import { addOmittedExcludedPeers, fetchTrustWithOptionalVersions } from '../trust/read-trust.js'
 
-export function addNetworkCommands(network: Command): void {
+export function addNetworkCommands(network: CliCommand): void {
   for (const add of [addNetworkShow, addNetworkRenew, addNetworkResolve]) add(network)
 }
 
-function addNetworkShow(network: Command): void {
+function addNetworkShow(network: CliCommand): void {
   network
     .command('show')
     .summary('show the versions and trust documents of the network')
@@ -22,10 +26,10 @@ function addNetworkShow(network: Command): void {
       'Shows the network as a running peer knows it: its id, its versions, the keys of each role, what expires next, and which peers are admitted.'
     )
     .examples('instar network show --data ./one')
-    .run(async (io, options: PeerOptions) => {
-      const { read, status } = await withPeer(options, io, async client => ({
-        read: await readAnyTrust(client, io.now()),
-        status: await withAllExcluded(await client.status(), client)
+    .run(async (io, options: PeerCommandOptions) => {
+      const { read, status } = await withControlClient(options, io, async client => ({
+        read: await fetchTrustWithOptionalVersions(client, io.now()),
+        status: await addOmittedExcludedPeers(await client.status(), client)
       }))
       const { network, trusted, upgrades, lines } = read
       const { excluded, groups } = status.admission
@@ -33,7 +37,7 @@ function addNetworkShow(network: Command): void {
       const peers = status.peers.map(({ peer, admitted, notAdmitted, certificate }) => ({
         peer,
         admitted,
-        ...defined({ notAdmitted, expires: certificate?.expires, serial: certificate?.serial })
+        ...omitUndefined({ notAdmitted, expires: certificate?.expires, serial: certificate?.serial })
       }))
       const versions = upgrades.map(({ version, descriptor, bytes, forked }) => ({
         version,
@@ -53,7 +57,7 @@ function addNetworkShow(network: Command): void {
         ])
         const table = io.table(['VERSION', 'TITLE', 'CREATED', 'CLASSES', 'DESCRIPTOR'], rows)
         const admissions = peers.map(each => [
-          io.names.withId(each.peer),
+          io.names.formatNameAndId(each.peer),
           each.admitted ? 'admitted' : io.style('yellow', 'not admitted'),
           each.expires ?? '',
           each.notAdmitted ?? ''
@@ -79,19 +83,19 @@ function addNetworkShow(network: Command): void {
 }
 
 interface RenewOptions extends SignAndPublishOptions {
-  readonly role?: RenewedRole
+  readonly role?: RenewableRole
   readonly to?: number
 }
 
-function addNetworkRenew(network: Command): void {
+function addNetworkRenew(network: CliCommand): void {
   const command = network
     .command('renew')
     .summary('renew everything that expires')
     .description(
       'Renews the timestamp, and all trust documents, tokens and memberships that expire within 400 days. Run it when instar status asks for it. The command signs what the keystore can sign, and writes a proposal if more signatures are needed. It exits with 5 if other signers must still renew something. If the keystore has only the online keys, it does so only once such a renewal is due. Tokens that have expired, or have a shorter lifetime than the default, need `instar service token renew`.\n\nWith --role, the command only writes a proposal that renews one trust document. Use this when a key rotation invalidates a document. To keep the document valid throughout a rotation, prepare the renewal before you publish the rotation. Pass the rotation proposal to --after, then publish the two proposals together.'
     )
-    .keys('the keystore to sign with')
-    .option('--role <role>', `the document to renew: ${roles.join(', ')}`, oneOf('role', roles))
+    .keysOption('the keystore to sign with')
+    .option('--role <role>', `the document to renew: ${roles.join(', ')}`, createChoiceParser('role', roles))
     .option(
       '--to <version>',
       'with --role targets, after a key rotation: drop all versions above this one',
@@ -106,13 +110,16 @@ function addNetworkRenew(network: Command): void {
     )
     .run(async (io, options: RenewOptions) => {
       const { role, to } = options
-      if (role !== undefined) return offerProposal(init => proposeRenewal(init, role, to), options, io)
-      return renewEverything(options, io)
+      if (role !== undefined) return writeProposalForSigners(init => proposeRenewal(init, role, to), options, io)
+      return renewAllExpiring(options, io)
     })
-  addOfferOptions(addWaitOption(addYesOption(command), 'until other peers have received the change'), 'renewal.json')
+  addProposalOptions(
+    addWaitOption(addSigningOptions(command), 'until other peers have received the change'),
+    'renewal.json'
+  )
 }
 
-function addNetworkResolve(network: Command): void {
+function addNetworkResolve(network: CliCommand): void {
   const command = network
     .command('resolve')
     .argument('<version>', 'the forked version', parseVersion)
@@ -122,19 +129,19 @@ function addNetworkResolve(network: Command): void {
     )
     .argument('<keep>', 'the hash (at least 8 digits) of the upgrade to keep, or "none" to reject both upgrades')
     .examples('instar network resolve 4 9f31aa20', 'instar network resolve 4 none -o decision.json')
-    .run(async (io, version: number, keep: string, options: OfferOptions) => {
-      const { propose } = await import('@instar/signer')
-      const make: MakeProposal = async init => {
-        const decisions = [{ version, keep: descriptorMeant(keep, version, init.trusted) }]
-        return propose('root', { roles: {}, decisions }, init)
+    .run(async (io, version: number, keep: string, options: ProposalOptions) => {
+      const { createProposal } = await import('@instar/signer')
+      const make: ProposalFactory = async init => {
+        const decisions = [{ version, keep: resolveDescriptorPrefix(keep, version, init.trusted) }]
+        return createProposal('root', { roles: {}, decisions }, init)
       }
-      await offerProposal(make, options, io)
+      await writeProposalForSigners(make, options, io)
     })
-  addOfferOptions(command, 'decision.json')
+  addProposalOptions(command, 'decision.json')
 }
 
 /** Returns the descriptor hash that starts with the given prefix. @throws InstarError BadInput if no hash or several hashes match */
-function descriptorMeant(text: string, version: number, { named, descriptors }: TrustState): string {
+function resolveDescriptorPrefix(text: string, version: number, { named, descriptors }: TrustState): string {
   const digits = text.toLowerCase()
   if (digits === 'none' || /^[0-9a-f]{64}$/.test(digits)) return digits
   const known = new Set([

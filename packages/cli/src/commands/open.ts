@@ -1,10 +1,10 @@
 import { serveDashboard } from '@instar/dashboard'
-import type { Command } from '../command.js'
-import { withPeer } from '../control/connect.js'
-import { dataDirectoryOf, type PeerOptions } from '../options/global.js'
+import type { CliCommand } from '../command.js'
+import { withControlClient } from '../control/connect.js'
+import { type PeerCommandOptions, resolveDataDirectory } from '../options/global.js'
 import { parseCount } from '../options/values.js'
 
-export function addOpen(program: Command): void {
+export function addOpenCommand(program: CliCommand): void {
   program
     .command('open')
     .description(
@@ -12,10 +12,13 @@ export function addOpen(program: Command): void {
     )
     .option('--port <number>', 'the port on 127.0.0.1 (default: a free one)', parseCount)
     .examples('instar open --data ./one', 'ssh -t -L 7070:127.0.0.1:7070 my-server instar open --port 7070')
-    .run(async (io, options: PeerOptions & { readonly port?: number }) => {
+    .run(async (io, options: PeerCommandOptions & { readonly port?: number }) => {
       // Contact the peer first, so that a wrong data directory causes an error instead of a page that never loads.
-      await withPeer(options, io, client => client.status())
-      const { url, close } = await serveDashboard({ dataDirectory: dataDirectoryOf(options, io), port: options.port })
+      await withControlClient(options, io, client => client.status())
+      const { url, close } = await serveDashboard({
+        dataDirectory: resolveDataDirectory(options, io),
+        port: options.port
+      })
       const interrupted = Promise.withResolvers<undefined>()
       const stopListening = io.onInterrupt(() => interrupted.resolve(undefined))
       io.result({ url }, () => [

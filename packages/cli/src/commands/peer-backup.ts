@@ -1,19 +1,31 @@
 import { existsSync } from 'node:fs'
 import { access, constants, lstat, open, stat, type FileHandle } from 'node:fs/promises'
 import { dirname, join, resolve } from 'node:path'
-import { closing, durationWords, firstStartWait, InstarError, sizeWords, unlessMissing } from '@instar/core'
+import {
+  firstStartWaitReason,
+  formatDuration,
+  formatSize,
+  ignoreMissingFile,
+  InstarError,
+  useAndClose
+} from '@instar/core'
 import { dataPaths } from '@instar/node/control'
-import type { Command } from '../command.js'
-import { withPeer } from '../control/connect.js'
+import type { CliCommand } from '../command.js'
+import { withControlClient } from '../control/connect.js'
 import { isFolder } from '../files.js'
-import { installPeer, prepareDirectory } from '../install/install-peer.js'
+import { installPeer, prepareDirectoryForRestore } from '../install/install-peer.js'
 import type { Io } from '../io.js'
 import { confirm } from '../options/confirm.js'
-import { dataDirectoryOf, newDirectoryOf, type JsonOptions, type PeerOptions } from '../options/global.js'
+import {
+  resolveDataDirectory,
+  resolveNewDataDirectory,
+  type JsonOptions,
+  type PeerCommandOptions
+} from '../options/global.js'
 import type { InstallOptions } from '../options/install.js'
-import { asOwnerOf, asPeerUser } from '../options/installed-peer.js'
+import { runAsDirectoryOwner, runAsPeerUser } from '../options/installed-peer.js'
 
-export function addPeerBackup(peer: Command): void {
+export function addPeerBackupCommand(peer: CliCommand): void {
   peer
     .command('backup')
     .argument('<file>', 'the file to write; an existing file is replaced only by a complete backup')
@@ -21,12 +33,12 @@ export function addPeerBackup(peer: Command): void {
     .description(
       "Writes the state, code, identity and configuration of a running peer to one file, for instar peer restore. The service restarts once, and its calls wait as in an upgrade. The data directory needs free space for a copy of the service's files. The file is not encrypted and contains secrets. Signing keys are not included."
     )
-    .without('--timeout')
+    .withoutGlobals('--timeout')
     .examples('instar peer backup /backup/peer.tar.gz')
-    .run(backUp)
+    .run(runBackup)
 }
 
-async function backUp(io: Io, name: string, options: PeerOptions): Promise<void> {
+async function runBackup(io: Io, name: string, options: PeerCommandOptions): Promise<void> {
   const file = resolve(io.cwd, name)
   if (isFolder(file)) throw new InstarError('BadInput', `${name} is a folder: name a file in it.`)
   await access(`${dirname(file)}/`, constants.W_OK | constants.X_OK).catch((cause: unknown) => {
@@ -34,38 +46,39 @@ async function backUp(io: Io, name: string, options: PeerOptions): Promise<void>
     throw new InstarError('BadInput', message, { cause })
   })
   // Refuse anything but an ordinary file. The backup would replace a path such as /dev/stdout or a symbolic link, instead of writing to its target.
-  if ((await lstat(file).catch(unlessMissing))?.isFile() === false)
+  if ((await lstat(file).catch(ignoreMissingFile))?.isFile() === false)
     throw new InstarError('BadInput', `${name} is a link, a pipe or a device: name an ordinary file.`)
   const { writeBackup } = await import('@instar/node/backup')
   io.line('Copying the data of the peer.')
-  const { folder, version, pauseMs, coverage } = await withPeer(
+  const { folder, version, pauseMs, coverage } = await withControlClient(
     options,
     io,
     async client => {
-      if ((await client.status()).host.isInFirstStart) io.line(`The backup waits, because ${firstStartWait.words}.`)
+      if ((await client.status()).host.isInFirstStart)
+        io.line(`The backup waits, because ${firstStartWaitReason.words}.`)
       return client.copyForBackup()
     },
     'endless'
   )
-  io.line(`Calls have waited for ${durationWords(pauseMs)}. Writing ${name}.`)
+  io.line(`Calls have waited for ${formatDuration(pauseMs)}. Writing ${name}.`)
   const interrupted = new AbortController()
-  const forget = io.onInterrupt(() => interrupted.abort())
+  const unsubscribe = io.onInterrupt(() => interrupted.abort())
   try {
-    const directory = dataDirectoryOf(options, io)
-    await writeBackup(join(directory, folder), file, interrupted.signal, work => asPeerUser(directory, work))
+    const directory = resolveDataDirectory(options, io)
+    await writeBackup(join(directory, folder), file, interrupted.signal, work => runAsPeerUser(directory, work))
   } catch (thrown) {
     throw interrupted.signal.aborted ? new InstarError('Stopped', 'The backup was interrupted.') : thrown
   } finally {
-    forget()
+    unsubscribe()
   }
   const { size: bytes } = await stat(file)
   io.result({ file, bytes, version, pauseMs, coverage }, () => [
-    `Wrote ${name}: version ${version}, ${sizeWords(bytes)}. It contains the key and the secrets of the peer, so keep it private.`,
-    ...coverageLines(coverage)
+    `Wrote ${name}: version ${version}, ${formatSize(bytes)}. It contains the key and the secrets of the peer, so keep it private.`,
+    ...formatBackupCoverage(coverage)
   ])
 }
 
-export interface RestoreOptions extends JsonOptions, InstallOptions {
+export interface RestoreCommandOptions extends JsonOptions, InstallOptions {
   readonly data?: string
   readonly yes?: true
   readonly asIs?: true
@@ -73,16 +86,16 @@ export interface RestoreOptions extends JsonOptions, InstallOptions {
 }
 
 /** Runs `instar peer restore --as-is`, which accepts a data folder that the operator has restored by hand. */
-export async function restoreAsIs(io: Io, name: string | undefined, options: RestoreOptions): Promise<void> {
+export async function runRestoreAsIs(io: Io, name: string | undefined, options: RestoreCommandOptions): Promise<void> {
   if (name !== undefined) throw new InstarError('BadInput', `--as-is takes no file or version: leave out ${name}.`)
   const { acceptDataFolder } = await import('@instar/node/backup')
   const isDry = options.dryRun === true
-  const directory = dataDirectoryOf(options, io)
-  const ask = async (folder: string): Promise<boolean> => {
+  const directory = resolveDataDirectory(options, io)
+  const confirmFolder = async (folder: string): Promise<boolean> => {
     const question = `The service will run on ${folder} as it is now, without a migration. Accept it?`
     return confirm(question, options, io)
   }
-  const result = await asPeerUser(directory, () => acceptDataFolder(directory, ask))
+  const result = await runAsPeerUser(directory, () => acceptDataFolder(directory, confirmFolder))
   io.result(
     result,
     () => `${isDry ? 'Would accept' : 'Accepted'} ${result.folder}. A running peer then starts the service by itself.`
@@ -90,13 +103,16 @@ export async function restoreAsIs(io: Io, name: string | undefined, options: Res
 }
 
 /** Runs `instar peer restore` with a backup file. */
-export async function restoreFile(io: Io, name: string, options: RestoreOptions): Promise<void> {
+export async function runRestoreFromBackup(io: Io, name: string, options: RestoreCommandOptions): Promise<void> {
   const installs = options.install === true
-  const [file, dataDirectory] = [resolve(io.cwd, name), (installs ? newDirectoryOf : dataDirectoryOf)(options, io)]
+  const [file, dataDirectory] = [
+    resolve(io.cwd, name),
+    (installs ? resolveNewDataDirectory : resolveDataDirectory)(options, io)
+  ]
   if (!existsSync(file) || isFolder(file)) throw new InstarError('BadInput', `${name} is not a version or a file.`)
   const { restoreBackup } = await import('@instar/node/backup')
-  if (installs) await prepareDirectory(dataDirectory, options)
-  const asUser = installs ? asOwnerOf : asPeerUser
+  if (installs) await prepareDirectoryForRestore(dataDirectory, options)
+  const asUser = installs ? runAsDirectoryOwner : runAsPeerUser
   io.line(`Unpacking and checking ${name}.`)
   const restore = (opened: FileHandle) =>
     restoreBackup({
@@ -123,11 +139,11 @@ export async function restoreFile(io: Io, name: string, options: RestoreOptions)
       }
     })
   // Open the file before switching to the peer's user, who may not be allowed to read it.
-  const result = await closing(await open(file), opened => asUser(dataDirectory, () => restore(opened)))
+  const result = await useAndClose(await open(file), opened => asUser(dataDirectory, () => restore(opened)))
   const { restored, aside, peer, version, made } = result
   io.result(result, () => [
     `${restored ? 'Restored' : 'The backup is intact. Would restore'} ${peer} at version ${version}, as it was at ${made}.`,
-    ...coverageLines(result.coverage),
+    ...formatBackupCoverage(result.coverage),
     ...(aside === undefined ? [] : [`The replaced files are in ${aside}.`]),
     ...(restored
       ? [
@@ -144,6 +160,6 @@ export async function restoreFile(io: Io, name: string, options: RestoreOptions)
   if (installs) await installPeer({ peer: { dataDirectory }, options }, io)
 }
 
-function coverageLines(coverage: string | undefined): string[] {
+function formatBackupCoverage(coverage: string | undefined): string[] {
   return coverage === undefined ? [] : [`The backup ${coverage}.`]
 }

@@ -1,18 +1,29 @@
 import { join, resolve } from 'node:path'
-import { defined, InstarError, parseTicket, flawOfLabels, noClass, type Labels } from '@instar/core'
+import { InstarError, type Labels, noServiceClassName, omitUndefined, parseTicket, validateLabels } from '@instar/core'
 import type { PeerOptions as NodeOptions } from '@instar/node'
-import { isThere } from '@instar/node/control'
+import { pathExists } from '@instar/node/control'
 import { InvalidArgumentError } from 'commander'
-import type { Command } from '../command.js'
-import { needsSudo } from '../control/connect.js'
+import type { CliCommand } from '../command.js'
+import { createSudoRequiredError } from '../control/connect.js'
 import type { Io } from '../io.js'
-import { type JsonOptions, dataDirectoryOf, addDryRunOption, addNameOption, newDirectoryOf } from '../options/global.js'
-import { addInstallOptions, installFlags, type InstallOptions } from '../options/install.js'
-import { isInstalled, isInUnit, optionsLeftForUnit } from '../options/installed-peer.js'
-import { addPassphraseOption, passphraseOf, type PassphraseOptions } from '../options/keystore.js'
-import { addAddressOptions, addListenerOptions, listenersOf, type ListenerOptions } from '../options/listeners.js'
-import { addAdoptOptions, maybeAdopt, type AdoptOptions } from '../options/program.js'
-import { collect, parseCount, parseChannel } from '../options/values.js'
+import {
+  addDryRunOption,
+  addPeerNameOption,
+  type JsonOptions,
+  resolveDataDirectory,
+  resolveNewDataDirectory
+} from '../options/global.js'
+import { addInstallOptions, installOnlyFlags, type InstallOptions } from '../options/install.js'
+import { isInstalledPeerDirectory, isRunningInSystemdUnit, loadUnitStartOptions } from '../options/installed-peer.js'
+import { addPassphraseOption, createPassphraseSource, type PassphraseOptions } from '../options/keystore.js'
+import {
+  addAddressOptions,
+  addListenerOptions,
+  toListenerSettings,
+  type ListenerOptions
+} from '../options/listeners.js'
+import { addAdoptOptions, maybeAdoptFolders, type AdoptOptions } from '../options/program.js'
+import { collectOptionValues, parseChannel, parseCount } from '../options/values.js'
 import { launchPeer } from './launch-peer.js'
 
 interface Options extends JsonOptions, InstallOptions, ListenerOptions, PassphraseOptions {
@@ -31,14 +42,14 @@ interface Options extends JsonOptions, InstallOptions, ListenerOptions, Passphra
   readonly signer?: { readonly index: number; readonly signers: number }
 }
 
-export function addPeerStart(peer: Command): void {
+export function addPeerStartCommand(peer: CliCommand): void {
   const command = peer
     .command('start')
     .summary('start a peer')
     .description(
       'Runs a peer in the foreground and prints its events. Ctrl-C stops the peer once the calls in progress have ended. A second Ctrl-C stops it immediately. In both cases, the peer keeps its state. The peer remembers all options except those for online keys, so you need to give them only once.\n\nFor a peer that was installed with --install, the command restarts its systemd unit with the given options, and also remembers those for online keys.'
     )
-  addSettings(command)
+  addPeerSettingOptions(command)
     .examples(
       'instar peer start --data ./one',
       'instar peer start --install --data /srv/one',
@@ -49,16 +60,20 @@ export function addPeerStart(peer: Command): void {
       'instar peer start --data ./one --online-keys ./online --passphrase-file ./secret --signer 1/2'
     )
     .run(async (io, options: Options) => {
-      const dataDirectory = (options.install === true ? newDirectoryOf : dataDirectoryOf)(options, io)
+      const dataDirectory = (options.install === true ? resolveNewDataDirectory : resolveDataDirectory)(options, io)
       const installs = usesSystemd(command, dataDirectory, options)
       // Under the launcher, ignore the options that `--install` has left for the unit, because the launcher passes them in `INSTAR_OPTIONS`.
-      const left = io.env['INSTAR_RUNS_AS'] === undefined ? optionsLeftForUnit(dataDirectory) : {}
-      if (left.ticket === undefined) await assertBegun(dataDirectory)
-      await (installs ? install : start)({ ...left, dataDirectory, ...settingsOf(options, io) }, options, io)
+      const left = io.env['INSTAR_RUNS_AS'] === undefined ? loadUnitStartOptions(dataDirectory) : {}
+      if (left.ticket === undefined) await assertPeerExists(dataDirectory)
+      await (installs ? installWithSystemd : startInForeground)(
+        { ...left, dataDirectory, ...toPeerSettings(options, io) },
+        options,
+        io
+      )
     })
 }
 
-export function addJoin(program: Command): void {
+export function addJoinCommand(program: CliCommand): void {
   const command = program
     .command('join')
     .argument(
@@ -79,7 +94,7 @@ export function addJoin(program: Command): void {
     'the channel whose releases the peer installs (default: the channel in the invitation or ticket, or stable)',
     parseChannel
   )
-  addSettings(command)
+  addPeerSettingOptions(command)
     .onlyWith('--adopt', ['--copy', '--at-version'])
     .examples(
       'instar invite --data ./one --keys ./keys | instar join - --data ./two',
@@ -89,13 +104,20 @@ export function addJoin(program: Command): void {
       // Several error messages tell the user to run `instar join` again for an existing peer. When root does that, the default data
       // directory may be that of the installed peer.
       const isForExisting = options.install !== true && process.geteuid?.() === 0
-      const dataDirectory = (isForExisting ? dataDirectoryOf : newDirectoryOf)(options, io)
+      const dataDirectory = (isForExisting ? resolveDataDirectory : resolveNewDataDirectory)(options, io)
       const installs = usesSystemd(command, dataDirectory, options)
       if (installs) (await import('../install/install-peer.js')).assertInstallable(dataDirectory, options)
-      const ticket = await ticketOf(argument, options, io)
-      if (options.adopt !== undefined && options.class === noClass)
-        throw new InstarError('BadInput', `A peer with --class ${noClass} has no data, so leave out --adopt.`)
-      await (installs ? install : start)({ dataDirectory, ticket, ...settingsOf(options, io) }, options, io)
+      const ticket = await readJoinTicket(argument, options, io)
+      if (options.adopt !== undefined && options.class === noServiceClassName)
+        throw new InstarError(
+          'BadInput',
+          `A peer with --class ${noServiceClassName} has no data, so leave out --adopt.`
+        )
+      await (installs ? installWithSystemd : startInForeground)(
+        { dataDirectory, ticket, ...toPeerSettings(options, io) },
+        options,
+        io
+      )
     })
 }
 
@@ -103,23 +125,27 @@ export function addJoin(program: Command): void {
  * Whether systemd must run the peer. That is also true for a peer that is already installed: a second process could not use its directory,
  * so the command restarts its unit.
  */
-function usesSystemd(command: Command, directory: string, { install: isAsked }: Options): boolean {
-  if (isAsked !== true && (!isInstalled(directory) || isInUnit())) {
-    command.refuse(installFlags, 'without --install')
+function usesSystemd(command: CliCommand, directory: string, { install: isAsked }: Options): boolean {
+  if (isAsked !== true && (!isInstalledPeerDirectory(directory) || isRunningInSystemdUnit())) {
+    command.refuseOptions(installOnlyFlags, 'without --install')
     return false
   }
-  if (isInstalled(directory) && process.geteuid?.() !== 0) throw needsSudo()
+  if (isInstalledPeerDirectory(directory) && process.geteuid?.() !== 0) throw createSudoRequiredError()
   return true
 }
 
-async function install({ onlineKeys, ...peer }: NodeOptions, options: Options & AdoptOptions, io: Io): Promise<void> {
+async function installWithSystemd(
+  { onlineKeys, ...peer }: NodeOptions,
+  options: Options & AdoptOptions,
+  io: Io
+): Promise<void> {
   const { installPeer } = await import('../install/install-peer.js')
   const keyWords =
-    options.onlineKeys === undefined ? undefined : onlineKeys === undefined ? [] : keyWordsOf(options, io)
+    options.onlineKeys === undefined ? undefined : onlineKeys === undefined ? [] : formatOnlineKeyArguments(options, io)
   return installPeer({ peer, keyWords, options }, io)
 }
 
-async function start(peer: NodeOptions, options: Options & AdoptOptions, io: Io): Promise<void> {
+async function startInForeground(peer: NodeOptions, options: Options & AdoptOptions, io: Io): Promise<void> {
   const { dryRun, adopt } = options
   const data = peer.dataDirectory
   if (dryRun === true || adopt !== undefined) await (await import('@instar/node')).assertPeerOptions(peer)
@@ -127,16 +153,16 @@ async function start(peer: NodeOptions, options: Options & AdoptOptions, io: Io)
     io.result({ dryRun, data }, () => `The options are valid. Would run a peer in ${data}.`)
     return
   }
-  await maybeAdopt(options, data, io)
+  await maybeAdoptFolders(options, data, io)
   if (peer.onlineKeys === undefined) return launchPeer(io, peer, [])
-  const { isOptedIn } = await import('@instar/node')
+  const { isSelfUpdateEnabled } = await import('@instar/node')
   // With `selfUpdate`, never prompt for the passphrase, because an update restarts the peer when no operator is present to type it.
-  const keys = onlineKeysOf(options, { ...io, canAsk: io.canAsk && !(await isOptedIn(peer)) })
-  return launchPeer(io, { ...peer, ...keys }, keyWordsOf(options, io))
+  const keys = resolveOnlineKeys(options, { ...io, canAsk: io.canAsk && !(await isSelfUpdateEnabled(peer)) })
+  return launchPeer(io, { ...peer, ...keys }, formatOnlineKeyArguments(options, io))
 }
 
 /** Returns the command-line arguments for online keys. Their paths are absolute, because systemd starts the peer in another folder. */
-function keyWordsOf({ onlineKeys = '', passphraseFile, signer }: Options, io: Io): string[] {
+function formatOnlineKeyArguments({ onlineKeys = '', passphraseFile, signer }: Options, io: Io): string[] {
   return [
     ...['--online-keys', resolve(io.cwd, onlineKeys)],
     ...(passphraseFile === undefined ? [] : ['--passphrase-file', resolve(io.cwd, passphraseFile)]),
@@ -148,7 +174,7 @@ function keyWordsOf({ onlineKeys = '', passphraseFile, signer }: Options, io: Io
  * Reads the ticket or invitation from the argument or from standard input.
  * @throws InstarError BadTicket, or BadInput for an invitation on the command line, or if `--file` also needs standard input
  */
-async function ticketOf(argument: string, { file }: Options, io: Io): Promise<string> {
+async function readJoinTicket(argument: string, { file }: Options, io: Io): Promise<string> {
   if (argument === '-') {
     if (!io.canAsk && (file === '-' || file === '/dev/stdin'))
       throw new InstarError(
@@ -168,13 +194,13 @@ async function ticketOf(argument: string, { file }: Options, io: Io): Promise<st
   return argument
 }
 
-function addSettings(command: Command): Command {
-  addAddressOptions(addNameOption(addDryRunOption(addInstallOptions(command))))
+function addPeerSettingOptions(command: CliCommand): CliCommand {
+  addAddressOptions(addPeerNameOption(addDryRunOption(addInstallOptions(command))))
     .option(
       '--class <name>',
       'the class that the peer runs, or "none" for no service; it cannot change after the peer has joined (default: as before, the class in the invitation, or the only class of the network)'
     )
-    .option('--group <name>', 'a replica group that the peer belongs to; may be repeated', collect)
+    .option('--group <name>', 'a replica group that the peer belongs to; may be repeated', collectOptionValues)
     .option(
       '--label <name=value>',
       'a label that upgrade schedules can use to select peers, for example region=eu, or "none"; may be repeated (default: as before)',
@@ -192,7 +218,11 @@ function addSettings(command: Command): Command {
       parseSigner
     )
   return addListenerOptions(addPassphraseOption(command))
-    .option('--set <name=value>', 'store one of the settings below in config.json; may be repeated', collect)
+    .option(
+      '--set <name=value>',
+      'store one of the settings below in config.json; may be repeated',
+      collectOptionValues
+    )
     .addHelpText('after', settingsHelp)
     .showHelpAfterError('(--help lists the options, and the settings that --set <name=value> changes)')
 }
@@ -224,14 +254,14 @@ Settings, with examples (an empty value, as in --set metrics=, restores the defa
   notify=/usr/local/bin/on-event  run this shell command with each event as JSON
   timing.heapMiB=1024             see docs/reference/configuration.md for timing, queue and policy`
 
-function settingsOf(options: Options, io: Io): Omit<NodeOptions, 'dataDirectory'> {
+function toPeerSettings(options: Options, io: Io): Omit<NodeOptions, 'dataDirectory'> {
   return {
-    ...defined({
+    ...omitUndefined({
       name: options.name,
       listen: options.listen,
       announce: options.announce?.filter(each => each !== 'none'),
       className: options.class,
-      ...listenersOf(options),
+      ...toListenerSettings(options),
       groups: options.group,
       labels: options.label,
       allowPrograms: options.allowPrograms,
@@ -239,14 +269,16 @@ function settingsOf(options: Options, io: Io): Omit<NodeOptions, 'dataDirectory'
       settings:
         options.channel === undefined ? options.set : [`policy.channel=${options.channel}`, ...(options.set ?? [])]
     }),
-    ...onlineKeysOf(options, io)
+    ...resolveOnlineKeys(options, io)
   }
 }
 
-function onlineKeysOf(options: Options, io: Io): Pick<NodeOptions, 'onlineKeys'> {
+function resolveOnlineKeys(options: Options, io: Io): Pick<NodeOptions, 'onlineKeys'> {
   const { onlineKeys, signer } = options
   if (onlineKeys !== undefined && onlineKeys !== 'none')
-    return { onlineKeys: { directory: resolve(io.cwd, onlineKeys), passphrase: passphraseOf(options, io), ...signer } }
+    return {
+      onlineKeys: { directory: resolve(io.cwd, onlineKeys), passphrase: createPassphraseSource(options, io), ...signer }
+    }
   if (signer === undefined && options.passphraseFile === undefined) return {}
   throw new InstarError('BadInput', '--signer and --passphrase-file work only together with --online-keys: add it.')
 }
@@ -267,9 +299,9 @@ function parseSigner(text: string): { index: number; signers: number } {
 }
 
 /** Checks that the folder is an existing peer's data directory. Otherwise a typo in `--data` would create a new data directory. */
-async function assertBegun(dataDirectory: string): Promise<void> {
-  const signs = ['config.json', join('genesis', 'genesis.json')]
-  if ((await Promise.all(signs.map(sign => isThere(join(dataDirectory, sign))))).includes(true)) return
+async function assertPeerExists(dataDirectory: string): Promise<void> {
+  const markerFiles = ['config.json', join('genesis', 'genesis.json')]
+  if ((await Promise.all(markerFiles.map(sign => pathExists(join(dataDirectory, sign))))).includes(true)) return
   throw new InstarError(
     'BadInput',
     `There is no peer in ${dataDirectory}: join a network with instar join, or create one with instar network create. If a peer was there, mount its disk.`
@@ -283,7 +315,7 @@ function collectLabels(text: string, before: Labels = {}): Labels {
   if (name === undefined || value === undefined)
     throw new InvalidArgumentError('A label has the form <name>=<value>, for example region=eu.')
   const labels = { ...before, [name]: value }
-  const flaw = flawOfLabels(labels)
-  if (flaw !== undefined) throw new InvalidArgumentError(flaw)
+  const problem = validateLabels(labels)
+  if (problem !== undefined) throw new InvalidArgumentError(problem)
   return labels
 }

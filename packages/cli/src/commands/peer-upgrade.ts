@@ -1,24 +1,24 @@
 import { setTimeout as pause } from 'node:timers/promises'
-import { durationWords, InstarError, sizeWords, defined, isBlocking } from '@instar/core'
+import { formatDuration, formatSize, InstarError, isLocalBlockerCode, omitUndefined } from '@instar/core'
 import type { RehearsalReport } from '@instar/node/control'
 import type { Io } from '../io.js'
-import type { Command } from '../command.js'
-import { withPeer } from '../control/connect.js'
+import type { CliCommand } from '../command.js'
+import { withControlClient } from '../control/connect.js'
 import type { ControlClient } from '../control/control-client.js'
 import { CheckFailed } from '../exit-code.js'
-import type { Output } from '../io.js'
-import { addDryRunOption, type PeerOptions, type WriteOptions } from '../options/global.js'
+import type { CommandOutput } from '../io.js'
+import { addDryRunOption, type DryRunOptions, type PeerCommandOptions } from '../options/global.js'
 import { parseVersion } from '../options/values.js'
-import type { Lines } from '../output/lines.js'
+import type { OutputLines } from '../output/lines.js'
 import { confirm, type ConfirmOptions } from '../options/confirm.js'
-import { countLines, replayLines } from '../output/rehearsal-text.js'
-import { approvalText } from '../output/status-text.js'
+import { formatDataCountResult, formatReplayResult } from '../output/rehearsal-text.js'
+import { formatApprovalRequest } from '../output/status-text.js'
 
-export function addPeerUpgradeCommands(peer: Command): void {
+export function addPeerUpgradeCommands(peer: CliCommand): void {
   for (const add of [addPeerApprove, addPeerRehearse, addPeerRetire]) add(peer)
 }
 
-function addPeerApprove(peer: Command): void {
+function addPeerApprove(peer: CliCommand): void {
   const command = peer
     .command('approve')
     .argument('<version>', 'the version to upgrade to', parseVersion)
@@ -28,9 +28,9 @@ function addPeerApprove(peer: Command): void {
     )
     .option('--now', 'do not wait for the schedule')
     .examples('instar peer approve 2 --data ./one', 'instar peer approve 2 --now --data ./one')
-    .run(async (io, version: number, options: PeerOptions & WriteOptions & { readonly now?: boolean }) => {
+    .run(async (io, version: number, options: PeerCommandOptions & DryRunOptions & { readonly now?: boolean }) => {
       const { dryRun: isDry = false, now = false } = options
-      const { floor, versions, joined, asks } = await withPeer(options, io, client => client.status())
+      const { floor, versions, joined, asks } = await withControlClient(options, io, client => client.status())
       const shown = versions.find(each => each.version === version)
       if (joined && version <= floor && (shown?.instar === undefined || shown.phase === 'committed'))
         throw new CheckFailed(
@@ -40,19 +40,19 @@ function addPeerApprove(peer: Command): void {
         throw new InstarError('BadInput', `Version ${version} cannot be approved here: ${shown.stop}.`)
       const { approval } = shown ?? {}
       if (shown !== undefined && approval !== undefined) {
-        io.line(approvalText(shown))
+        io.line(formatApprovalRequest(shown))
         if ((asks || shown.losesData) && io.canAsk && !io.isJson)
           await confirm(`Approve version ${version}?`, options, io)
       }
-      await withPeer(options, io, async client => {
+      await withControlClient(options, io, async client => {
         await (isDry
           ? client.rollOut(version)
-          : client.approve(version, { now, ...defined({ chainId: approval?.chainId }) }))
+          : client.approve(version, { now, ...omitUndefined({ chainId: approval?.chainId }) }))
       })
       const what = `v${version} at this peer${now ? ', without waiting for the schedule' : ''}`
-      const blocked = await whyStillBlocked(version, now && !isDry ? machineCheckMs : 0, options, io)
+      const blocked = await findLocalBlocker(version, now && !isDry ? machineCheckWaitMs : 0, options, io)
       io.result(
-        { approved: version, now, dryRun: isDry, ...defined({ approval, blocked }) },
+        { approved: version, now, dryRun: isDry, ...omitUndefined({ approval, blocked }) },
         () =>
           `${isDry ? 'Would approve' : 'Approved'} ${what}${blocked === undefined ? '.' : `, but the upgrade cannot begin yet. ${blocked}`}`
       )
@@ -64,26 +64,26 @@ function addPeerApprove(peer: Command): void {
  * How long `approve --now` waits for the peer to check its machine, such as the free disk space. A peer runs that check only when it is
  * about to upgrade.
  */
-const machineCheckMs = 2000
+const machineCheckWaitMs = 2000
 
 /** Returns a local problem, such as a full disk, that blocks the upgrade despite the approval. Polls for up to `waitMs`. */
-async function whyStillBlocked(
+async function findLocalBlocker(
   version: number,
   waitMs: number,
-  options: PeerOptions,
+  options: PeerCommandOptions,
   io: Io
 ): Promise<string | undefined> {
-  for (let leftMs = waitMs; ; leftMs -= lookEveryMs) {
+  for (let leftMs = waitMs; ; leftMs -= pollIntervalMs) {
     // Ignore a failed status request, for example while an update restarts the peer. The approval has already succeeded.
-    const status = await withPeer(options, io, client => client.status()).catch(() => undefined)
-    const problem = status?.problemRecords.find(each => isBlocking(each.code) && (each.version ?? 0) <= version)
+    const status = await withControlClient(options, io, client => client.status()).catch(() => undefined)
+    const problem = status?.problemRecords.find(each => isLocalBlockerCode(each.code) && (each.version ?? 0) <= version)
     const isWaiting = status?.versions.some(each => each.version === version && each.phase === 'waiting')
     if (problem !== undefined || isWaiting !== true || leftMs <= 0) return problem?.text
-    await pause(lookEveryMs)
+    await pause(pollIntervalMs)
   }
 }
 
-function addPeerRehearse(peer: Command): void {
+function addPeerRehearse(peer: CliCommand): void {
   peer
     .command('rehearse')
     .argument('[version]', 'the version to try (default: the next one)', parseVersion)
@@ -91,10 +91,10 @@ function addPeerRehearse(peer: Command): void {
     .description(
       'Shows how long calls will wait during an upgrade, how much disk space the upgrade needs, and whether the upgrade works with the real data. The peer continues to serve calls during this test. The command copies the state of the peer, and runs the upgrade on the copied state. It counts the data before and after. For a program, it replays recent requests. For a class, it passes every entry to the new readEntry. The command also tests the conversion back to the old state, if the upgrade has one. Peers run this test automatically before each upgrade that converts the state. Ctrl-C ends the test.'
     )
-    .without('--timeout')
+    .withoutGlobals('--timeout')
     .examples('instar peer rehearse --data ./one', 'instar peer rehearse 2 --json | jq .pauseMs')
-    .run(async (io, version: number | undefined, options: PeerOptions) => {
-      const report = await withPeer(
+    .run(async (io, version: number | undefined, options: PeerCommandOptions) => {
+      const report = await withControlClient(
         options,
         io,
         async client => {
@@ -104,17 +104,17 @@ function addPeerRehearse(peer: Command): void {
         },
         'endless'
       )
-      io.result(report, () => reportText(report))
+      io.result(report, () => formatRehearsalReport(report))
       if (report.skipped !== undefined) throw new CheckFailed(`The rehearsal of v${report.version} was skipped.`)
     })
 }
 
-const lookEveryMs = 500
+const pollIntervalMs = 500
 
-async function showProgress(client: ControlClient, rehearsing: Promise<unknown>, output: Output): Promise<void> {
+async function showProgress(client: ControlClient, rehearsing: Promise<unknown>, output: CommandOutput): Promise<void> {
   const over = Promise.allSettled([rehearsing]).then(() => true)
   let shown = ''
-  while (!(await Promise.race([over, pause(lookEveryMs, false)]))) {
+  while (!(await Promise.race([over, pause(pollIntervalMs, false)]))) {
     const { versions } = await client.status()
     const stage = versions
       .map(each => each.progress?.stage ?? '')
@@ -129,12 +129,12 @@ async function showProgress(client: ControlClient, rehearsing: Promise<unknown>,
   }
 }
 
-function backText({ pauseMs, entries, differs }: NonNullable<RehearsalReport['back']>): string {
+function formatRollbackTest({ pauseMs, entries, differs }: NonNullable<RehearsalReport['back']>): string {
   const same = differs === 0 ? 'all as before the upgrade' : `${differs} of them changed`
-  return `  rolling back        about ${durationWords(Math.max(1, pauseMs))}, tested on the copy: ${entries} entries, ${same}`
+  return `  rolling back        about ${formatDuration(Math.max(1, pauseMs))}, tested on the copy: ${entries} entries, ${same}`
 }
 
-function roundTripLines({ calls, unchecked, failures }: NonNullable<RehearsalReport['roundTrip']>): string[] {
+function formatRoundTrip({ calls, unchecked, failures }: NonNullable<RehearsalReport['roundTrip']>): string[] {
   const verdict =
     failures.length === 0
       ? `exact: old → new → old on the copy changed no response (calls compared: ${calls})`
@@ -148,40 +148,40 @@ function roundTripLines({ calls, unchecked, failures }: NonNullable<RehearsalRep
   ]
 }
 
-function pauseLines({ pauseMs, skipped, overlaps, whyNoOverlap }: RehearsalReport): string[] {
+function formatExpectedPause({ pauseMs, skipped, overlaps, whyNoOverlap }: RehearsalReport): string[] {
   if (overlaps === true) return ['  calls will not wait, because the releases overlap']
   const rest = skipped === undefined ? '' : ', plus the migration and the start of the program'
   return [
-    `  calls will wait     about ${durationWords(Math.max(1, pauseMs))}${rest}`,
+    `  calls will wait     about ${formatDuration(Math.max(1, pauseMs))}${rest}`,
     ...(whyNoOverlap === undefined ? [] : [`  no overlap          ${whyNoOverlap}`])
   ]
 }
 
-function reportText(report: RehearsalReport): Lines {
+function formatRehearsalReport(report: RehearsalReport): OutputLines {
   const { version, entries, files, bytesBefore, bytesAfter, diskBytes, transformMs, elapsedMs, unread } = report
   if (report.skipped !== undefined)
     return [
       `The upgrade to v${version} was NOT tested, because ${report.skipped}.`,
-      ...pauseLines(report),
-      `  needed on disk      ${sizeWords(diskBytes)} in addition`
+      ...formatExpectedPause(report),
+      `  needed on disk      ${formatSize(diskBytes)} in addition`
     ]
   const filesWords = files === 0 ? '' : ` and ${files} files`
   return [
     `The upgrade to v${version} works on a copy of the state of v${report.stateVersion}.`,
-    ...pauseLines(report),
-    `  transform           ${durationWords(Math.max(1, transformMs))}`,
-    `  state               ${entries} entries${filesWords}, ${sizeWords(bytesBefore)}; afterwards ${report.entriesAfter} entries, ${sizeWords(bytesAfter)}`,
-    `  needed on disk      ${sizeWords(diskBytes)} in addition`,
-    ...(report.back === undefined ? [] : [backText(report.back)]),
-    ...(report.roundTrip === undefined ? [] : roundTripLines(report.roundTrip)),
-    ...(report.replay === undefined ? [] : replayLines('  replay              ', report.replay)),
-    ...(report.count === undefined ? [] : countLines('  count               ', report.count)),
-    `  took                ${durationWords(elapsedMs)}`,
+    ...formatExpectedPause(report),
+    `  transform           ${formatDuration(Math.max(1, transformMs))}`,
+    `  state               ${entries} entries${filesWords}, ${formatSize(bytesBefore)}; afterwards ${report.entriesAfter} entries, ${formatSize(bytesAfter)}`,
+    `  needed on disk      ${formatSize(diskBytes)} in addition`,
+    ...(report.back === undefined ? [] : [formatRollbackTest(report.back)]),
+    ...(report.roundTrip === undefined ? [] : formatRoundTrip(report.roundTrip)),
+    ...(report.replay === undefined ? [] : formatReplayResult('  replay              ', report.replay)),
+    ...(report.count === undefined ? [] : formatDataCountResult('  count               ', report.count)),
+    `  took                ${formatDuration(elapsedMs)}`,
     ...(unread.length === 0 ? [] : [`  not checked         ${unread.join(', ')}: the class has no readEntry for it`])
   ]
 }
 
-function addPeerRetire(peer: Command): void {
+function addPeerRetire(peer: CliCommand): void {
   const command = peer
     .command('retire')
     .argument('<version>', 'the newest version to retire', parseVersion)
@@ -189,14 +189,14 @@ function addPeerRetire(peer: Command): void {
     .description(
       'Stops serving an old version and all older ones on this peer, even if callers still use them. Use it if the simulation object of that version makes commands fail. You cannot undo this. If the peer has already stopped serving the version after a failure, the command removes that problem from the status.'
     )
-    .confirms()
+    .yesOption()
     .examples('instar peer retire 1 --data ./one')
-    .run(async (io, version: number, options: PeerOptions & ConfirmOptions) => {
-      await withPeer(options, io, client => client.retire(version, true))
+    .run(async (io, version: number, options: PeerCommandOptions & ConfirmOptions) => {
+      await withControlClient(options, io, client => client.retire(version, true))
       const what = `v${version} and all older versions at this peer`
       const loss = 'Their calls and timers will no longer run, and a revert cannot return to a retired twin.'
       const isConfirmed = await confirm(`${loss} Retire ${what} for good?`, options, io)
-      if (isConfirmed) await withPeer(options, io, client => client.retire(version, false))
+      if (isConfirmed) await withControlClient(options, io, client => client.retire(version, false))
       io.result(
         { retired: version, dryRun: !isConfirmed },
         () => `${isConfirmed ? 'Retired' : 'Would retire'} ${what}.`

@@ -2,44 +2,60 @@ import { existsSync } from 'node:fs'
 import { mkdir, readdir } from 'node:fs/promises'
 import { join } from 'node:path'
 import {
-  bundlesOfVersion,
-  defined,
-  durationWords,
-  entryOf,
+  formatCount,
+  formatDuration,
+  formatSize,
   InstarError,
-  plural,
+  listVersionBundles,
+  omitUndefined,
   routelessBundleId,
-  sizeWords,
-  toIsoTime
+  toIsoTime,
+  versionEntryOf
 } from '@instar/core'
-import type { Workplace } from '@instar/images'
-import type { RestoreOffer } from '@instar/node'
-import type { Garbage, GarbageReport } from '@instar/node/control'
+import type { ImageBuildContext } from '@instar/images'
+import type { RestorePreview } from '@instar/node'
+import type { GarbageItem, GarbageReport } from '@instar/node/control'
 import { Option } from 'commander'
 import { buildClass } from '../authoring/build-class.js'
-import { routelessBundle } from '../authoring/program-folder.js'
-import { programFilesAt, sourceAt, withWorkplace, type NamedSource } from '../authoring/program-images.js'
+import { buildGeneratedModuleBundle } from '../authoring/program-folder.js'
+import {
+  buildProgramBundles,
+  classifySourceArgument,
+  withImageWorkspace,
+  type SourceArgument
+} from '../authoring/program-images.js'
 import { uploadBundles } from '../authoring/upload-bundles.js'
-import type { Command } from '../command.js'
-import { withPeer } from '../control/connect.js'
+import type { CliCommand } from '../command.js'
+import { withControlClient } from '../control/connect.js'
 import type { ControlClient } from '../control/control-client.js'
 import { isFolder } from '../files.js'
 import type { Io } from '../io.js'
 import { confirm, type ConfirmOptions } from '../options/confirm.js'
-import { type PeerOptions, addDryRunOption, type WriteOptions, dataDirectoryOf } from '../options/global.js'
-import { addInstallOptions, installFlags } from '../options/install.js'
-import { asPeerUser } from '../options/installed-peer.js'
-import type { Lines } from '../output/lines.js'
-import { readTrust } from '../trust/read-trust.js'
-import { addPeerBackup, restoreAsIs, restoreFile, type RestoreOptions } from './peer-backup.js'
+import {
+  addDryRunOption,
+  type DryRunOptions,
+  type PeerCommandOptions,
+  resolveDataDirectory
+} from '../options/global.js'
+import { addInstallOptions, installOnlyFlags } from '../options/install.js'
+import { runAsPeerUser } from '../options/installed-peer.js'
+import type { OutputLines } from '../output/lines.js'
+import { fetchVerifiedTrust } from '../trust/read-trust.js'
+import {
+  addPeerBackupCommand,
+  type RestoreCommandOptions,
+  runRestoreAsIs,
+  runRestoreFromBackup
+} from './peer-backup.js'
 
-export function addPeerCommands(peer: Command): void {
-  for (const add of [addPeerStop, addGc, addPeerAddBundle, addPeerBackup, addPeerRestore, addPeerReset]) add(peer)
+export function addPeerCommands(peer: CliCommand): void {
+  for (const add of [addPeerStop, addGc, addPeerAddBundle, addPeerBackupCommand, addPeerRestore, addPeerReset])
+    add(peer)
 }
 
 const progressEveryMs = 5000
 
-function addPeerStop(peer: Command): void {
+function addPeerStop(peer: CliCommand): void {
   const command = peer
     .command('stop')
     .summary('stop a running peer')
@@ -47,19 +63,19 @@ function addPeerStop(peer: Command): void {
       'Stops a running peer and waits until its process has ended. Calls in progress finish first. At its next start, the peer continues with the same state.'
     )
     .examples('instar peer stop --data ./one')
-    .run(async (io, options: PeerOptions) => {
+    .run(async (io, options: PeerCommandOptions) => {
       const startMs = io.now()
       const progress = setInterval(() => {
         io.line(
-          `The peer is still stopping after ${durationWords(io.now() - startMs)}, because calls are running, or a new release may be migrating.`
+          `The peer is still stopping after ${formatDuration(io.now() - startMs)}, because calls are running, or a new release may be migrating.`
         )
       }, progressEveryMs)
       try {
-        await withPeer(options, io, client => client.stop())
+        await withControlClient(options, io, client => client.stop())
       } catch (cause) {
         if (!(cause instanceof InstarError) || cause.code !== 'Timeout') throw cause
-        const directory = dataDirectoryOf(options, io)
-        const message = `The peer in ${directory} has not stopped within ${durationWords(options.timeout)}. It continues to stop: wait longer with --timeout, because a program may still be migrating or saving its data.`
+        const directory = resolveDataDirectory(options, io)
+        const message = `The peer in ${directory} has not stopped within ${formatDuration(options.timeout)}. It continues to stop: wait longer with --timeout, because a program may still be migrating or saving its data.`
         throw new InstarError('Timeout', message, { detail: { directory }, cause })
       } finally {
         clearInterval(progress)
@@ -69,54 +85,61 @@ function addPeerStop(peer: Command): void {
   command.timeout('2m')
 }
 
-function addGc(peer: Command): void {
+function addGc(peer: CliCommand): void {
   const command = peer
     .command('gc')
     .summary('delete unused code and old states')
     .description(
       'Frees disk space immediately, and lists what is kept and why. A running peer also cleans up by itself every ten minutes, but that automatic cleanup deletes only data that has been unused for a day. The command deletes three things: code that no upgrade or rollback needs, old states that exceed the limits of the policy rule "old-states", and files left by killed processes. The command keeps files from the last hour, because they may belong to an upgrade that is being published. To delete more old states, first lower the limits with instar peer policy old-states.'
     )
-    .without('--timeout')
+    .withoutGlobals('--timeout')
     .examples('instar peer gc --dry-run --data ./one', 'instar peer gc --json | jq "[.removed[].bytes] | add"')
-    .run(async (io, options: PeerOptions & WriteOptions) => {
+    .run(async (io, options: PeerCommandOptions & DryRunOptions) => {
       const dryRun = options.dryRun === true
       // The command has no timeout, because deleting can take long on a slow disk. Ctrl-C ends the command, but the peer continues to
       // delete.
-      const report = await withPeer(options, io, client => client.collectGarbage({ dryRun }), 'endless')
-      io.result(report, () => garbageText(report))
+      const report = await withControlClient(options, io, client => client.collectGarbage({ dryRun }), 'endless')
+      io.result(report, () => formatGarbageReport(report))
       const { length } = report.failed
       if (length > 0)
         throw new InstarError(
           'DataDirectoryDamaged',
-          `${plural(length, 'unused item')} could not be deleted. The peer retries at its next cleanup.`
+          `${formatCount(length, 'unused item')} could not be deleted. The peer retries at its next cleanup.`
         )
     })
   addDryRunOption(command)
 }
 
-function garbageText({ dryRun, removed, later, kept, failed }: GarbageReport): Lines {
-  const total = sizeWords(removed.reduce((sum, each) => sum + each.bytes, 0))
+function formatGarbageReport({ dryRun, removed, later, kept, failed }: GarbageReport): OutputLines {
+  const total = formatSize(removed.reduce((sum, each) => sum + each.bytes, 0))
   const isNothing = removed.length === 0 && failed.length === 0
   return [
     ...(isNothing ? ['There is nothing to delete.'] : []),
-    ...part(dryRun ? `Would delete ${total}:` : `Deleted ${total}:`, removed),
-    ...part('Could not be deleted:', failed),
-    ...part('Unused, but too new to delete:', later, each => `; can be deleted from ${each.from}`),
-    ...part('Kept:', kept)
+    ...formatGarbageSection(dryRun ? `Would delete ${total}:` : `Deleted ${total}:`, removed),
+    ...formatGarbageSection('Could not be deleted:', failed),
+    ...formatGarbageSection('Unused, but too new to delete:', later, each => `; can be deleted from ${each.from}`),
+    ...formatGarbageSection('Kept:', kept)
   ]
 }
 
-function part<Of extends Garbage>(title: string, all: readonly Of[], end: (each: Of) => string = () => ''): string[] {
+function formatGarbageSection<Of extends GarbageItem>(
+  title: string,
+  all: readonly Of[],
+  end: (each: Of) => string = () => ''
+): string[] {
   if (all.length === 0) return []
-  return [title, ...all.map(each => `  ${nameOf(each)}, ${sizeWords(each.bytes)}: ${each.because}${end(each)}`)]
+  return [
+    title,
+    ...all.map(each => `  ${formatGarbageName(each)}, ${formatSize(each.bytes)}: ${each.because}${end(each)}`)
+  ]
 }
 
-function nameOf({ kind, name }: Garbage): string {
+function formatGarbageName({ kind, name }: GarbageItem): string {
   if (kind === 'bundle' && /^[0-9a-f]{64}$/.test(name)) return `bundle ${name.slice(0, 12)}…`
   return kind === 'state' && name.startsWith('version') ? `state of ${name}` : name
 }
 
-function addPeerRestore(peer: Command): void {
+function addPeerRestore(peer: CliCommand): void {
   const command = peer
     .command('restore')
     .summary('restore a backup, or the state from before an upgrade')
@@ -133,38 +156,38 @@ function addPeerRestore(peer: Command): void {
         'drop'
       ])
     )
-    .confirms()
-    .onlyWith('--install', installFlags)
+    .yesOption()
+    .onlyWith('--install', installOnlyFlags)
     .notWith('--install', ['--dry-run', '--as-is'])
     .addHelpText(
       'after',
       '\nExample:\n  $ instar peer stop --data ./one\n  $ instar peer restore 1 --data ./one\n  $ instar peer restore /backup/peer.tar.gz'
     )
-    .run(async (io, text: string | undefined, options: RestoreOptions) => {
-      if (options.asIs === true) return restoreAsIs(io, text, options)
-      if (text !== undefined && !/^\d+$/.test(text)) return restoreFile(io, text, options)
-      command.refuse(['--queued-calls', '--install'], 'without the file of a backup')
-      if (text === undefined) command.refuse(['--yes'], 'without a file or a version to restore')
-      const dataDirectory = dataDirectoryOf(options, io)
+    .run(async (io, text: string | undefined, options: RestoreCommandOptions) => {
+      if (options.asIs === true) return runRestoreAsIs(io, text, options)
+      if (text !== undefined && !/^\d+$/.test(text)) return runRestoreFromBackup(io, text, options)
+      command.refuseOptions(['--queued-calls', '--install'], 'without the file of a backup')
+      if (text === undefined) command.refuseOptions(['--yes'], 'without a file or a version to restore')
+      const dataDirectory = resolveDataDirectory(options, io)
       const version = text === undefined ? undefined : Number(text)
       if (version !== undefined && (!Number.isSafeInteger(version) || version < 1))
         throw new InstarError('BadInput', `${text} is not a version.`)
       const { restorePeer } = await import('@instar/node')
-      const ask = (offer: RestoreOffer) =>
-        confirm(`${lossOf(offer)} Restore the state of version ${offer.version}?`, options, io)
-      const { offer, done } = await asPeerUser(dataDirectory, () =>
+      const confirmRestore = (offer: RestorePreview) =>
+        confirm(`${describeRestoreLoss(offer)} Restore the state of version ${offer.version}?`, options, io)
+      const { offer, done } = await runAsPeerUser(dataDirectory, () =>
         restorePeer({
           dataDirectory,
           version,
           now: io.now,
-          ...defined({ confirm: version === undefined ? undefined : ask })
+          ...omitUndefined({ confirm: version === undefined ? undefined : confirmRestore })
         })
       )
       if (!done) {
         io.result({ ...offer, restored: false }, () => [
           `${offer.peer} runs version ${offer.running}. Available states:`,
           ...offer.states.map(each => `  version ${each.version}, from ${toIsoTime(each.sinceMs)}`),
-          `To restore version ${offer.version}: instar peer restore ${offer.version}. ${lossOf(offer)}`
+          `To restore version ${offer.version}: instar peer restore ${offer.version}. ${describeRestoreLoss(offer)}`
         ])
         return
       }
@@ -177,24 +200,24 @@ function addPeerRestore(peer: Command): void {
   addDryRunOption(addInstallOptions(command))
 }
 
-function lossOf({ running, version, sinceMs, coverage }: RestoreOffer): string {
+function describeRestoreLoss({ running, version, sinceMs, coverage }: RestorePreview): string {
   const covered = coverage === undefined ? '' : ` The restore ${coverage}.`
   const back = running > version ? ` The peer goes from version ${running} back to ${version}.` : ''
   return `All calls that this peer has served since ${toIsoTime(sinceMs)} will be LOST.${back}${covered} Calls that it has sent to other peers are not undone, and may be sent again. Peers that have retired version ${version} will refuse its calls.`
 }
 
-function addPeerReset(peer: Command): void {
+function addPeerReset(peer: CliCommand): void {
   const command = peer
     .command('reset')
     .summary('reset a stopped peer to its initial state')
     .description(
       'Use this if a peer has the status "diverged": the peer has committed an upgrade that the network has rejected. Also use it if the state and the journal of a peer contradict each other. At its next start, the peer joins the network like a new one, and its service starts from the initial state. The command deletes nothing: it moves the old state and journal to another folder in the data directory. The peer keeps its identity, trust documents, bundles, audit log, channel, holds, and the rules "ask", "highest-version" and "keep-out". It loses the other rules from "instar peer policy" and its public access. It also stops using an adopted folder, whose files stay where they are.'
     )
-    .confirms()
-    .without('--timeout')
+    .yesOption()
+    .withoutGlobals('--timeout')
     .addHelpText('after', '\nExample:\n  $ instar peer stop --data ./one\n  $ instar peer reset --data ./one')
-    .run(async (io, options: PeerOptions & ConfirmOptions) => {
-      const dataDirectory = dataDirectoryOf(options, io)
+    .run(async (io, options: PeerCommandOptions & ConfirmOptions) => {
+      const dataDirectory = resolveDataDirectory(options, io)
       const question = `The object of this peer will start again with its initial state. Reset the peer in ${dataDirectory}?`
       if (!(await confirm(question, options, io))) {
         io.result(
@@ -204,7 +227,7 @@ function addPeerReset(peer: Command): void {
         return
       }
       const { resetPeer } = await import('@instar/node')
-      const reset = await asPeerUser(dataDirectory, () => resetPeer({ dataDirectory, now: io.now }))
+      const reset = await runAsPeerUser(dataDirectory, () => resetPeer({ dataDirectory, now: io.now }))
       const { peer, aside, moved, adopted, closed, joinsAsNewcomer } = reset
       const next = joinsAsNewcomer
         ? 'At its next start, the peer connects to another one and joins the network again'
@@ -224,7 +247,7 @@ function addPeerReset(peer: Command): void {
   addDryRunOption(command)
 }
 
-function addPeerAddBundle(peer: Command): void {
+function addPeerAddBundle(peer: CliCommand): void {
   const command = peer
     .command('add-bundle')
     .argument(
@@ -240,13 +263,13 @@ function addPeerAddBundle(peer: Command): void {
   addDryRunOption(command)
 }
 
-async function addBundle(io: Io, path: string, options: PeerOptions & WriteOptions): Promise<void> {
-  const { log } = await withPeer(options, io, client => readTrust(client, io.now()))
+async function addBundle(io: Io, path: string, options: PeerCommandOptions & DryRunOptions): Promise<void> {
+  const { log } = await withControlClient(options, io, client => fetchVerifiedTrust(client, io.now()))
   const dryRun = options.dryRun === true
-  await withWorkplace(io, async workplace => {
-    const folder = await bundlesIn(await sourceAt(path, io.cwd), workplace)
+  await withImageWorkspace(io, async workplace => {
+    const folder = await prepareBundlesFolder(await classifySourceArgument(path, io.cwd), workplace)
     const bundles = (await readdir(folder)).flatMap(bundle => {
-      const user = log.find(({ descriptor }) => bundlesOfVersion(descriptor).includes(bundle))
+      const user = log.find(({ descriptor }) => listVersionBundles(descriptor).includes(bundle))
       return user === undefined ? [] : [{ bundle, version: user.version }]
     })
     if (bundles.length === 0)
@@ -258,10 +281,14 @@ async function addBundle(io: Io, path: string, options: PeerOptions & WriteOptio
     const upload = async (client: ControlClient): Promise<void> => {
       await uploadBundles(client, ids, folder, () => undefined)
       // The folder of a program lacks the generated module, which can be damaged too.
-      if (bundles.some(({ version }) => bundlesOfVersion(entryOf(log, version).descriptor).includes(routelessBundleId)))
+      if (
+        bundles.some(({ version }) =>
+          listVersionBundles(versionEntryOf(log, version).descriptor).includes(routelessBundleId)
+        )
+      )
         await uploadRoutelessBundle(client, workplace.newPath())
     }
-    if (!dryRun) await withPeer(options, io, upload, 'endless')
+    if (!dryRun) await withControlClient(options, io, upload, 'endless')
     io.result({ dryRun, bundles }, () =>
       bundles.map(
         each => `${dryRun ? 'Would add' : 'Added'} the bundle ${each.bundle.slice(0, 12)}… of version ${each.version}.`
@@ -273,7 +300,7 @@ async function addBundle(io: Io, path: string, options: PeerOptions & WriteOptio
 async function uploadRoutelessBundle(client: ControlClient, scratch: string): Promise<void> {
   const { writeBundle } = await import('@instar/bundler')
   await mkdir(scratch)
-  await writeBundle(join(scratch, routelessBundleId), await routelessBundle())
+  await writeBundle(join(scratch, routelessBundleId), await buildGeneratedModuleBundle())
   await uploadBundles(client, [routelessBundleId], scratch, () => undefined)
 }
 
@@ -281,7 +308,7 @@ async function uploadRoutelessBundle(client: ControlClient, scratch: string): Pr
  * Returns a folder that contains all bundles of a source, each in a subfolder named after its id. Bundles that must be built first are
  * written to a temporary folder.
  */
-async function bundlesIn(source: NamedSource, workplace: Workplace): Promise<string> {
+async function prepareBundlesFolder(source: SourceArgument, workplace: ImageBuildContext): Promise<string> {
   const { kind, path } = source
   if (existsSync(join(path, 'descriptor.json')) && isFolder(join(path, 'bundles'))) return join(path, 'bundles')
   const { writeBundle, writeProgramFiles } = await import('@instar/bundler')
@@ -289,7 +316,8 @@ async function bundlesIn(source: NamedSource, workplace: Workplace): Promise<str
   await mkdir(scratch)
   const module = kind === 'module' ? await buildClass(path) : undefined
   if (module !== undefined) await writeBundle(join(scratch, module.built.bundle), module.built)
-  const programs = module === undefined ? await programFilesAt(source, workplace) : (module.builtProgram?.bundles ?? [])
+  const programs =
+    module === undefined ? await buildProgramBundles(source, workplace) : (module.builtProgram?.bundles ?? [])
   for (const files of programs) await writeProgramFiles(join(scratch, files.bundle), files)
   return scratch
 }

@@ -1,26 +1,26 @@
 import {
-  defined,
-  durationWords,
+  formatDuration,
+  formatSize,
   InstarError,
   type Json,
   type LocalPolicy,
   type MaintenanceWindow,
-  type PolicyOverrides,
-  sizeWords
+  omitUndefined,
+  type PolicyOverrides
 } from '@instar/core'
-import type { PolicyChange, ShownRule, PolicyRule } from '@instar/node/control'
-import type { Command } from '../command.js'
-import { withPeer } from '../control/connect.js'
-import type { Output } from '../io.js'
-import { addDryRunOption, type PeerOptions, type WriteOptions } from '../options/global.js'
-import { parseWindow, windowWords } from '../options/schedule.js'
+import type { PolicyChange, PolicyRuleName, PolicyRuleStatus } from '@instar/node/control'
+import type { CliCommand } from '../command.js'
+import { withControlClient } from '../control/connect.js'
+import type { CommandOutput } from '../io.js'
+import { addDryRunOption, type DryRunOptions, type PeerCommandOptions } from '../options/global.js'
+import { formatMaintenanceWindow, parseMaintenanceWindow } from '../options/schedule.js'
 import { parseDuration, parseChannel } from '../options/values.js'
 
-type Options = PeerOptions & WriteOptions & { readonly remove?: readonly string[] }
+type Options = PeerCommandOptions & DryRunOptions & { readonly remove?: readonly string[] }
 
-const sources = { default: 'the default', file: 'config.json', operator: 'instar peer policy' } as const
+const ruleSourceLabels = { default: 'the default', file: 'config.json', operator: 'instar peer policy' } as const
 
-export function addPeerPolicy(peer: Command): void {
+export function addPeerPolicyCommand(peer: CliCommand): void {
   const command = peer
     .command('policy')
     .argument('[rule]', 'the rule to set; see the list below')
@@ -58,53 +58,55 @@ Examples:
     .run(async (io, name: string | undefined, words: readonly string[], options: Options) => {
       const { remove = [] } = options
       if (name === undefined && remove.length === 0) {
-        show(await withPeer(options, io, client => client.policy()), io)
+        printPolicy(await withControlClient(options, io, client => client.policy()), io)
         return
       }
-      const wanted = defined({
-        set: name === undefined ? undefined : (parseRule(name, words) as PolicyChange['set']),
-        unset: options.remove?.map(each => ruleNamed(each).rule)
+      const wanted = omitUndefined({
+        set: name === undefined ? undefined : (parsePolicyRule(name, words) as PolicyChange['set']),
+        unset: options.remove?.map(each => findPolicyRule(each).rule)
       })
       const isDry = options.dryRun === true
-      const rules = await withPeer(options, io, client => (isDry ? client.policy() : client.changePolicy(wanted)))
+      const rules = await withControlClient(options, io, client =>
+        isDry ? client.policy() : client.changePolicy(wanted)
+      )
       if (isDry) io.line(`Dry run: ${[name ?? [], remove].flat().join(' and ')} would be changed. Now:`)
-      show(rules, io)
+      printPolicy(rules, io)
     })
   addDryRunOption(command)
 }
 
-function show(rules: readonly ShownRule[], output: Output): void {
+function printPolicy(rules: readonly PolicyRuleStatus[], output: CommandOutput): void {
   output.result({ rules }, () =>
     output.table(
       ['RULE', 'VALUE', 'FROM'],
       rules.map(({ rule, value, from }) => {
-        const name = ruleName(rule)
-        return [name, value === undefined ? 'none' : ruleNamed(name).show(value), sources[from]]
+        const name = toPolicyRuleCliName(rule)
+        return [name, value === undefined ? 'none' : findPolicyRule(name).show(value), ruleSourceLabels[from]]
       })
     )
   )
 }
 
-interface RuleWords {
-  readonly rule: PolicyRule
+interface PolicyRuleSyntax {
+  readonly rule: PolicyRuleName
   readonly form: string
   readonly parse: (words: readonly string[]) => PolicyOverrides
   readonly show: (value: Json) => string
 }
 
-const isOn = (words: readonly string[]): boolean => one(words, { on: true, off: false })
-const onOff = (value: Json): string => (value === true ? 'on' : 'off')
+const parseOnOff = (words: readonly string[]): boolean => parseChoice(words, { on: true, off: false })
+const formatOnOff = (value: Json): string => (value === true ? 'on' : 'off')
 
-const policyRules: Readonly<Record<string, RuleWords>> = {
+const policyRules: Readonly<Record<string, PolicyRuleSyntax>> = {
   hold: {
     rule: 'hold',
     form: 'on | unload | off',
-    parse: words => ({ hold: one(words, { on: true, unload: 'unload', off: false } as const) }),
-    show: value => (value === 'unload' ? value : onOff(value))
+    parse: words => ({ hold: parseChoice(words, { on: true, unload: 'unload', off: false } as const) }),
+    show: value => (value === 'unload' ? value : formatOnOff(value))
   },
-  ask: { rule: 'ask', form: 'on | off', parse: words => ({ ask: isOn(words) }), show: onOff },
-  approve: { rule: 'approve', form: 'on | off', parse: words => ({ approve: isOn(words) }), show: onOff },
-  'go-now': { rule: 'goNow', form: 'on | off', parse: words => ({ goNow: isOn(words) }), show: onOff },
+  ask: { rule: 'ask', form: 'on | off', parse: words => ({ ask: parseOnOff(words) }), show: formatOnOff },
+  approve: { rule: 'approve', form: 'on | off', parse: words => ({ approve: parseOnOff(words) }), show: formatOnOff },
+  'go-now': { rule: 'goNow', form: 'on | off', parse: words => ({ goNow: parseOnOff(words) }), show: formatOnOff },
   channel: {
     rule: 'channel',
     form: 'a name, like beta or stable',
@@ -114,34 +116,39 @@ const policyRules: Readonly<Record<string, RuleWords>> = {
   'highest-version': {
     rule: 'highestVersion',
     form: 'a version, or none',
-    parse: words => ({ highestVersion: count(words) }),
+    parse: words => ({ highestVersion: parseVersionOrNone(words) }),
     show: value => `v${JSON.stringify(value)}`
   },
-  'keep-out': { rule: 'keepOut', form: 'on | off', parse: words => ({ keepOut: isOn(words) }), show: onOff },
+  'keep-out': {
+    rule: 'keepOut',
+    form: 'on | off',
+    parse: words => ({ keepOut: parseOnOff(words) }),
+    show: formatOnOff
+  },
   windows: {
     rule: 'windows',
     form: 'one or more like "mon-fri 22:00-06:00 Europe/Berlin", or none',
-    parse: words => ({ windows: isNone(words) ? null : words.map(parseWindow) }),
-    show: value => (value as unknown as readonly MaintenanceWindow[]).map(windowWords).join('; ')
+    parse: words => ({ windows: isNone(words) ? null : words.map(parseMaintenanceWindow) }),
+    show: value => (value as unknown as readonly MaintenanceWindow[]).map(formatMaintenanceWindow).join('; ')
   },
   'old-states': {
     rule: 'oldStates',
     form: 'a duration and a size, like 7d 10GiB',
     parse: words => ({ oldStates: parseOldStates(words) }),
-    show: value => oldStatesWords(value as unknown as LocalPolicy['oldStates'])
+    show: value => formatOldStates(value as unknown as LocalPolicy['oldStates'])
   }
 }
 
 /** Returns the policy setting with this name. @throws InstarError BadInput */
-function ruleNamed(name: string): RuleWords {
+function findPolicyRule(name: string): PolicyRuleSyntax {
   const found = Object.hasOwn(policyRules, name) ? policyRules[name] : undefined
   if (found !== undefined) return found
   throw new InstarError('BadInput', `There is no rule ${name}. The rules are ${Object.keys(policyRules).join(', ')}.`)
 }
 
 /** Parses the value of a policy setting. @throws InstarError BadInput */
-export function parseRule(name: string, words: readonly string[]): PolicyOverrides {
-  const rule = ruleNamed(name)
+export function parsePolicyRule(name: string, words: readonly string[]): PolicyOverrides {
+  const rule = findPolicyRule(name)
   try {
     return rule.parse(words)
   } catch (thrown) {
@@ -151,7 +158,7 @@ export function parseRule(name: string, words: readonly string[]): PolicyOverrid
   }
 }
 
-export function ruleName(rule: PolicyRule): string {
+export function toPolicyRuleCliName(rule: PolicyRuleName): string {
   return Object.entries(policyRules).find(([, words]) => words.rule === rule)?.[0] ?? rule
 }
 
@@ -159,14 +166,14 @@ function isNone(words: readonly string[]): boolean {
   return words.length === 1 && words[0] === 'none'
 }
 
-function one<T>(words: readonly string[], choices: Readonly<Record<string, T>>): T {
+function parseChoice<T>(words: readonly string[], choices: Readonly<Record<string, T>>): T {
   const word = words.join(' ')
   const chosen = Object.hasOwn(choices, word) ? choices[word] : undefined
   if (chosen === undefined) throw new TypeError('no such choice')
   return chosen
 }
 
-function count(words: readonly string[]): number | null {
+function parseVersionOrNone(words: readonly string[]): number | null {
   if (isNone(words)) return null
   const digits = words.length === 1 ? /^v?([1-9]\d{0,6})$/.exec(words[0] ?? '')?.[1] : undefined
   if (digits === undefined) throw new TypeError('no number')
@@ -192,6 +199,6 @@ function parseOldStates(words: readonly string[]): LocalPolicy['oldStates'] {
   return { keepMs: parseDuration(keep), bytesMax: Math.round(Number(digits) * (unitBytes[unit] ?? 1)) }
 }
 
-function oldStatesWords({ keepMs, bytesMax }: LocalPolicy['oldStates']): string {
-  return `kept for ${durationWords(keepMs)}, up to ${sizeWords(bytesMax)}`
+function formatOldStates({ keepMs, bytesMax }: LocalPolicy['oldStates']): string {
+  return `kept for ${formatDuration(keepMs)}, up to ${formatSize(bytesMax)}`
 }

@@ -1,13 +1,13 @@
-import { draftPromotion, type RepairOptions } from '@instar/planner'
+import { draftPromotion, type SourceVersionOptions } from '@instar/planner'
 import { buildSchedule } from '../authoring/build-schedule.js'
-import { proposeDraft, readNetwork } from '../authoring/build-upgrade.js'
-import type { Command } from '../command.js'
+import { createProposalFromDraft, readAuthoringContext } from '../authoring/build-upgrade.js'
+import type { CliCommand } from '../command.js'
 import { addReleaseOptions, addRepairOptions, type ReleaseOptions } from '../options/upgrade.js'
 import { parseChannels, parseVersion } from '../options/values.js'
 import { releaseUpgrade } from '../signing/release-upgrade.js'
-import { addTicketOption, maybeVisit, type TicketOptions } from '../signing/visit-network.js'
+import { addTicketOption, runWithLocalOrVisitorPeer, type TicketOptions } from '../signing/visit-network.js'
 
-export function addPromote(program: Command): void {
+export function addPromoteCommand(program: CliCommand): void {
   const command = program
     .command('promote')
     .argument('<version>', 'the version whose code the channel gets', parseVersion)
@@ -17,12 +17,13 @@ export function addPromote(program: Command): void {
     )
   addReleaseOptions(addTicketOption(addRepairOptions(command)))
     .examples('instar promote 7 stable --keys ./keys', 'instar promote 7 stable --from 8')
-    .run((io, version: number, channel: readonly string[], given: ReleaseOptions & RepairOptions & TicketOptions) =>
-      maybeVisit(given, io, async options => {
-        const view = await readNetwork(options, io)
-        const schedule = await buildSchedule(options.schedule, io)
-        const draft = await draftPromotion(version, { ...options, channel, schedule, nowMs: io.now() }, view)
-        await releaseUpgrade(await proposeDraft(draft, view.trust), view, options, io)
-      })
+    .run(
+      (io, version: number, channel: readonly string[], given: ReleaseOptions & SourceVersionOptions & TicketOptions) =>
+        runWithLocalOrVisitorPeer(given, io, async options => {
+          const view = await readAuthoringContext(options, io)
+          const schedule = await buildSchedule(options.schedule, io)
+          const draft = await draftPromotion(version, { ...options, channel, schedule, nowMs: io.now() }, view)
+          await releaseUpgrade(await createProposalFromDraft(draft, view.trust), view, options, io)
+        })
     )
 }

@@ -2,32 +2,42 @@ import { dirname, resolve } from 'node:path'
 import { InstarError } from '@instar/core'
 import type { UpgradeChange } from '@instar/signer'
 import { describeFailedChecks } from '../authoring/check-record.js'
-import { fileChangesText, proposedFileChanges } from '../authoring/file-changes.js'
-import { planUpgrade, planText, type UpgradePlan } from '../authoring/plan-upgrade.js'
-import { scheduleCodeOf, readFunctions } from '../authoring/schedule-code.js'
-import { compareSources } from '../authoring/verify-bundles.js'
-import type { Command } from '../command.js'
-import { withPeer } from '../control/connect.js'
+import { computeProposalFileChanges, formatProgramFileChanges } from '../authoring/file-changes.js'
+import { formatUpgradePlan, planUpgrade, type UpgradePlan } from '../authoring/plan-upgrade.js'
+import { formatSchedulingFunctionCode, readSchedulingFunctions } from '../authoring/schedule-code.js'
+import { verifyVersionAgainstSources } from '../authoring/verify-bundles.js'
+import type { CliCommand } from '../command.js'
+import { withControlClient } from '../control/connect.js'
 import type { Io } from '../io.js'
-import { addDryRunOption, type PeerOptions } from '../options/global.js'
+import { addDryRunOption, type PeerCommandOptions } from '../options/global.js'
 import { addKeystoreOptions } from '../options/keystore.js'
-import { addAfterOption, addNumberOption, addWaitOption, addYesOption } from '../options/proposal.js'
-import { deliverCertificates, holdsCertificates, readCertificates, signCertificates } from '../signing/certificates.js'
-import { publishProposals, type PublishOptions, type ReadyProposal } from '../signing/publish-proposals.js'
-import { addTicketOption, maybeVisit, type TicketOptions } from '../signing/visit-network.js'
+import {
+  addAfterProposalOption,
+  addDocumentNumberOption,
+  addSigningOptions,
+  addWaitOption
+} from '../options/proposal.js'
+import {
+  deliverCertificates,
+  isCertificatePath,
+  readCertificateFiles,
+  signCertificateFiles
+} from '../signing/certificates.js'
+import { publishProposals, type PublishProposalOptions, type SignedProposalFile } from '../signing/publish-proposals.js'
+import { addTicketOption, runWithLocalOrVisitorPeer, type TicketOptions } from '../signing/visit-network.js'
 import {
   discardProposal,
   type DiscardOptions,
   signProposalFile,
   type SignProposalOptions
 } from '../signing/sign-proposal.js'
-import { readProposal, readTrustAfter, readAnyTrust } from '../trust/read-trust.js'
+import { fetchTrustWithOptionalVersions, predictTrustAfterProposals, readProposal } from '../trust/read-trust.js'
 
-export function addProposalCommands(proposal: Command): void {
+export function addProposalCommands(proposal: CliCommand): void {
   for (const add of [addProposalShow, addProposalSign, addProposalDiscard, addProposalPublish]) add(proposal)
 }
 
-function addProposalShow(proposal: Command): void {
+function addProposalShow(proposal: CliCommand): void {
   const command = proposal
     .command('show')
     .argument('<proposal>', 'a proposal or certificates; with sources, also the number of a published version')
@@ -45,14 +55,14 @@ function addProposalShow(proposal: Command): void {
       'instar proposal show 3 ./gitea-1.25.5'
     )
     .run((io, file: string, sources: readonly string[], options: ShowOptions) => {
-      if (sources.length === 0 && !/^v?\d+$/.test(file)) return show(file, options, io)
-      command.refuse(['--after'], 'on a comparison with sources')
-      return compareSources(file, sources, options, io)
+      if (sources.length === 0 && !/^v?\d+$/.test(file)) return showProposal(file, options, io)
+      command.refuseOptions(['--after'], 'on a comparison with sources')
+      return verifyVersionAgainstSources(file, sources, options, io)
     })
-  addAfterOption(command)
+  addAfterProposalOption(command)
 }
 
-function addProposalSign(proposal: Command): void {
+function addProposalSign(proposal: CliCommand): void {
   const command = proposal
     .command('sign')
     .argument('<proposal>', 'the file of the proposal, or certificates from instar member admit --out')
@@ -60,7 +70,7 @@ function addProposalSign(proposal: Command): void {
     .description(
       'Shows what a proposal changes, asks for confirmation, and adds the signatures of your keys. For an upgrade, the command also says whether the code was checked. Before signing, the command rebuilds the proposed document from the trust documents of your own peer, and checks that the result matches the proposal. The keystore remembers each document that you sign, and refuses to sign a different document with the same number. The command exits with 5 while the proposal needs more signatures.'
     )
-    .keys('the keystore with your key')
+    .keysOption('the keystore with your key')
     .option('--irreversible', 'do not ask before signing an upgrade that cannot be rolled back')
     .option('--rebase', 'update an outdated proposal to the newest trust documents; all signers must sign again')
     .onlyWith('--rebase', ['--number'])
@@ -69,14 +79,14 @@ function addProposalSign(proposal: Command): void {
       'instar proposal sign targets.json --after rotation.json --keys ./keys'
     )
     .run(async (io, file: string, options: SignProposalOptions) => {
-      if (!(await holdsCertificates(file, io))) return signProposalFile(file, options, io)
-      command.refuse(['--rebase'], 'on certificates')
-      return signCertificates(file, options, io)
+      if (!(await isCertificatePath(file, io))) return signProposalFile(file, options, io)
+      command.refuseOptions(['--rebase'], 'on certificates')
+      return signCertificateFiles(file, options, io)
     })
-  addDryRunOption(addNumberOption(addAfterOption(addYesOption(command))))
+  addDryRunOption(addDocumentNumberOption(addAfterProposalOption(addSigningOptions(command))))
 }
 
-function addProposalDiscard(proposal: Command): void {
+function addProposalDiscard(proposal: CliCommand): void {
   const command = proposal
     .command('discard')
     .argument('<proposal>', 'the file of the old proposal or of its replacement; the command frees its version number')
@@ -84,14 +94,14 @@ function addProposalDiscard(proposal: Command): void {
     .description(
       'Use this if you find a fault after you have signed an upgrade. Your keystore then lets you sign another upgrade with the same version number. The command says whose signatures are already on the old proposal. Signatures cannot be taken back: if the old proposal has enough signatures, anyone who has the file can still publish it. If both upgrades are published, the version is forked, and no peer upgrades to it until the holders of the root keys choose one.'
     )
-    .keys('the keystore with your key')
-    .confirms()
+    .keysOption('the keystore with your key')
+    .yesOption()
     .examples('instar proposal discard upgrade/proposal.json --keys ./keys')
     .run(async (io, file: string, options: DiscardOptions) => discardProposal(file, options, io))
   addDryRunOption(command)
 }
 
-function addProposalPublish(proposal: Command): void {
+function addProposalPublish(proposal: CliCommand): void {
   const command = proposal
     .command('publish')
     .argument(
@@ -102,34 +112,34 @@ function addProposalPublish(proposal: Command): void {
     .description(
       'Publishes proposals that have enough signatures. You can publish through any peer, without a key. For an upgrade, the command uploads the code and then shows how many peers have received the new version. You can publish several proposals together, such as a key rotation and the documents signed with the new keys. Publishing also needs a new snapshot and timestamp. The command signs these two documents with the keys in --keys, or waits until a peer with online keys has signed them. It is safe to run the command again.'
     )
-    .keys('a keystore with the snapshot key and the timestamp key, if you have them')
+    .keysOption('a keystore with the snapshot key and the timestamp key, if you have them')
     .option('--irreversible', 'do not ask before publishing an upgrade that cannot be rolled back')
     .examples(
       'instar proposal publish upgrade/proposal.json --keys ./keys',
       'instar proposal publish halt.json',
       'instar proposal publish rotation.json targets.json --wait 1m'
     )
-    .run(async (io, files: readonly string[], given: PublishOptions & TicketOptions) => {
+    .run(async (io, files: readonly string[], given: PublishProposalOptions & TicketOptions) => {
       if (given.ticket !== undefined && given.wait === 0)
         throw new InstarError(
           'BadInput',
           'With --ticket, the command must wait until a member has the change: leave out --wait 0s.'
         )
-      const ready: ReadyProposal[] = []
+      const ready: SignedProposalFile[] = []
       const certificates: string[] = []
       for (const file of files) {
         const path = resolve(io.cwd, file)
-        if (await holdsCertificates(file, io)) certificates.push(file)
+        if (await isCertificatePath(file, io)) certificates.push(file)
         else ready.push({ path, proposal: await readProposal(path) })
       }
-      const publish = async (options: PublishOptions): Promise<void> => {
+      const publish = async (options: PublishProposalOptions): Promise<void> => {
         if (ready.length > 0) await publishProposals(ready, options, io)
         if (options.wait === 0 && options.dryRun !== true && ready.some(each => each.proposal.kind === 'upgrade'))
           io.line('Note: no other member may have the code yet. Keep this peer running.')
         // Certificates come last, because a proposal may introduce the key that has signed them.
         for (const path of certificates) await deliverCertificates(path, options, io)
       }
-      await (given.ticket === undefined ? publish(given) : maybeVisit(given, io, publish))
+      await (given.ticket === undefined ? publish(given) : runWithLocalOrVisitorPeer(given, io, publish))
     })
     .option('--late', 'publish an upgrade even if the time of its schedule at: or bigFlip: has passed')
     .timeout('1m')
@@ -140,26 +150,28 @@ function addProposalPublish(proposal: Command): void {
   )
 }
 
-type ShowOptions = PeerOptions & { readonly after?: readonly string[] }
+type ShowOptions = PeerCommandOptions & { readonly after?: readonly string[] }
 
-async function show(file: string, options: ShowOptions, io: Io): Promise<void> {
-  const { describeProposal, isComplete } = await import('@instar/signer')
+async function showProposal(file: string, options: ShowOptions, io: Io): Promise<void> {
+  const { describeProposal, hasEnoughSignatures } = await import('@instar/signer')
   const path = resolve(io.cwd, file)
-  const read = (await holdsCertificates(file, io)) ? undefined : await readProposal(path)
-  const trusted = await withPeer(options, io, client => readTrustAfter(client, options.after ?? [], io))
+  const read = (await isCertificatePath(file, io)) ? undefined : await readProposal(path)
+  const trusted = await withControlClient(options, io, client =>
+    predictTrustAfterProposals(client, options.after ?? [], io)
+  )
   if (read === undefined) {
-    const words = (await readCertificates(file, trusted.network, io)).map(each => each.words)
+    const words = (await readCertificateFiles(file, trusted.network, io)).map(each => each.words)
     io.result({ kind: 'certificate', words }, () => words)
     return
   }
-  const words = [...describeProposal(read, trusted), ...(await scheduleCodeOf(read, path))]
-  const plan = read.kind === 'upgrade' ? await maybePlan(read.change, path, options, io) : undefined
-  const files = await proposedFileChanges(read, path, options, io)
+  const words = [...describeProposal(read, trusted), ...(await formatSchedulingFunctionCode(read, path))]
+  const plan = read.kind === 'upgrade' ? await maybePlanUpgrade(read.change, path, options, io) : undefined
+  const files = await computeProposalFileChanges(read, path, options, io)
   const hints = read.kind === 'upgrade' ? await describeFailedChecks(read.change.descriptor, dirname(path), io.cwd) : []
-  io.result({ kind: read.kind, words, files, complete: isComplete(read, trusted), plan, hints }, () => [
+  io.result({ kind: read.kind, words, files, complete: hasEnoughSignatures(read, trusted), plan, hints }, () => [
     words,
-    fileChangesText(files, io),
-    plan === undefined ? [] : ['', planText(plan, io)],
+    formatProgramFileChanges(files, io),
+    plan === undefined ? [] : ['', formatUpgradePlan(plan, io)],
     hints.map(hint => io.style('yellow', `Warning: ${hint}`))
   ])
 }
@@ -168,17 +180,17 @@ async function show(file: string, options: ShowOptions, io: Io): Promise<void> {
  * Returns the plan of a proposed upgrade. For an outdated proposal, it only prints a warning, because signers must still be able to read
  * that proposal.
  */
-async function maybePlan(
+async function maybePlanUpgrade(
   change: UpgradeChange,
   path: string,
-  options: PeerOptions,
+  options: PeerCommandOptions,
   io: Io
 ): Promise<UpgradePlan | undefined> {
-  const [{ upgrades, trusted }, status] = await withPeer(options, io, client =>
-    Promise.all([readAnyTrust(client, io.now()), client.wholeStatus()])
+  const [{ upgrades, trusted }, status] = await withControlClient(options, io, client =>
+    Promise.all([fetchTrustWithOptionalVersions(client, io.now()), client.wholeStatus()])
   )
   const known = upgrades.map(each => each.descriptor)
-  const codeOf = await readFunctions(change.descriptor, path)
+  const codeOf = await readSchedulingFunctions(change.descriptor, path)
   try {
     return await planUpgrade(change, { known, trusted: trusted.state, status, nowMs: io.now(), codeOf })
   } catch (thrown) {

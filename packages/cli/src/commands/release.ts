@@ -1,12 +1,12 @@
 import { parse } from 'node:path'
-import type { RepairOptions } from '@instar/planner'
-import { buildUpdate } from '../authoring/build-update.js'
-import { buildNext, readNetwork, writeUpgrade } from '../authoring/build-upgrade.js'
-import { sourceAt, withWorkplace } from '../authoring/program-images.js'
-import type { Command } from '../command.js'
-import { archiveSuffix } from '../files.js'
+import type { SourceVersionOptions } from '@instar/planner'
+import { buildInstarUpdate } from '../authoring/build-update.js'
+import { buildAndWriteUpgrade, buildNextVersion, readAuthoringContext } from '../authoring/build-upgrade.js'
+import { classifySourceArgument, withImageWorkspace } from '../authoring/program-images.js'
+import type { CliCommand } from '../command.js'
+import { archiveSuffixPattern } from '../files.js'
 import type { Io } from '../io.js'
-import { addProgramOptions, programSettingsOf, type ProgramOptions } from '../options/program.js'
+import { addProgramOptions, toProgramSettings, type ProgramCommandOptions } from '../options/program.js'
 import {
   addReleaseOptions,
   addRepairOptions,
@@ -15,18 +15,18 @@ import {
   type UpgradeOptions
 } from '../options/upgrade.js'
 import { releaseUpgrade } from '../signing/release-upgrade.js'
-import { addTicketOption, maybeVisit, type TicketOptions } from '../signing/visit-network.js'
+import { addTicketOption, runWithLocalOrVisitorPeer, type TicketOptions } from '../signing/visit-network.js'
 import { parseChannels } from '../options/values.js'
 
-interface SourceOptions extends RepairOptions, ProgramOptions {
+interface SourceOptions extends SourceVersionOptions, ProgramCommandOptions {
   readonly title?: string
   readonly instar?: true
 }
 
-type Words = readonly [string, ...string[]]
+type SourceArguments = readonly [string, ...string[]]
 
 /** The options that apply only to a release of the service, and not to an update of Instar. */
-const serviceFlags = [
+const serviceOnlyFlags = [
   'before-last',
   'needs',
   'health',
@@ -56,15 +56,15 @@ const serviceFlags = [
   'stop-timeout'
 ].map(name => `--${name}`)
 
-export function addRelease(program: Command): void {
+export function addReleaseCommand(program: CliCommand): void {
   const command = program
     .command('release')
     .description(
       'Builds the next version, shows the plan, signs and publishes it, and follows the roll-out. A module with only a class, or the folder of a program, becomes a patch. A class that only adds to its contract becomes an extension. If an earlier release has failed or is halted, the new one supersedes it. The command exits with 0 when all live peers have committed. Otherwise it names the peer, its error and the next command. If more signatures are needed, it leaves a proposal for the other signers and exits with 5.'
     )
     .option('--instar', 'update Instar itself: name the archives of npm run pack server, one for each platform')
-    .notWith('--instar', serviceFlags)
-  addReleaseOptions(addTicketOption(addSources(command)))
+    .notWith('--instar', serviceOnlyFlags)
+  addReleaseOptions(addTicketOption(addSourceOptions(command)))
     .examples(
       'instar release ./counter.ts --keys ./keys',
       'instar release ./color-set.ts --title Colours --yes --no-wait',
@@ -76,32 +76,32 @@ export function addRelease(program: Command): void {
       'instar release --instar ./instar-0.5.0-linux-x64.tgz',
       'instar release ./notes-2 -- ./notes serve --dir {data} --port {port}'
     )
-    .run(async (io, words: Words, given: ReleaseOptions & SourceOptions & TicketOptions) => {
+    .run(async (io, words: SourceArguments, given: ReleaseOptions & SourceOptions & TicketOptions) => {
       if (given.instar === true)
-        return maybeVisit(given, io, async options => {
-          const view = await readNetwork(options, io)
+        return runWithLocalOrVisitorPeer(given, io, async options => {
+          const view = await readAuthoringContext(options, io)
           io.line(`Reading ${words.join(', ')}…`)
-          await releaseUpgrade(await buildUpdate(words, view, options, io), view, options, io)
+          await releaseUpgrade(await buildInstarUpdate(words, view, options, io), view, options, io)
         })
-      const { modules, ...source } = await sourcesOf(words, given, io)
-      await maybeVisit({ ...given, ...source }, io, async options => {
-        const view = await readNetwork(options, io)
+      const { modules, ...source } = await resolveReleaseSources(words, given, io)
+      await runWithLocalOrVisitorPeer({ ...given, ...source }, io, async options => {
+        const view = await readAuthoringContext(options, io)
         io.line(`Building ${modules.join(', ')}…`)
-        await withWorkplace(io, async workplace =>
-          releaseUpgrade(await buildNext(modules, view, { ...options, workplace }, io), view, options, io)
+        await withImageWorkspace(io, async workplace =>
+          releaseUpgrade(await buildNextVersion(modules, view, { ...options, workplace }, io), view, options, io)
         )
       })
     })
 }
 
-export function addUpgradeBuild(upgrade: Command): void {
+export function addUpgradeBuildCommand(upgrade: CliCommand): void {
   const command = upgrade
     .command('build')
     .summary('build the next version as a proposal, without signing it')
     .description(
       'Builds the next version as instar release does, but needs no key and publishes nothing. It writes the code (reproducible bundles), a description of the upgrade (the descriptor), and a proposal for instar proposal sign. A module with only a class, or the folder of a program, becomes a patch. The build runs your modules in a sandbox, where they have no access to the network, the environment, or other files.'
     )
-  addUpgradeOptions(addSources(command))
+  addUpgradeOptions(addSourceOptions(command))
     .examples(
       'instar upgrade build ./color-set.ts --title Colours',
       'instar upgrade build ./color-set.ts --schedule rolling:2 --deadline 3d --stable 10m -o out',
@@ -109,13 +109,13 @@ export function addUpgradeBuild(upgrade: Command): void {
       'instar upgrade build ./color-set.ts --schedule ./europe-first.ts',
       'instar upgrade build ./mend-3.ts --supersedes 3 --from 2=./from-2.ts --title Repair'
     )
-    .run(async (io, words: Words, given: UpgradeOptions & SourceOptions) => {
-      const { modules, ...source } = await sourcesOf(words, given, io)
-      await withWorkplace(io, workplace => writeUpgrade(modules, { ...given, ...source, workplace }, io))
+    .run(async (io, words: SourceArguments, given: UpgradeOptions & SourceOptions) => {
+      const { modules, ...source } = await resolveReleaseSources(words, given, io)
+      await withImageWorkspace(io, workplace => buildAndWriteUpgrade(modules, { ...given, ...source, workplace }, io))
     })
 }
 
-function addSources(command: Command): Command {
+function addSourceOptions(command: CliCommand): CliCommand {
   command
     .argument(
       '<modules...>',
@@ -130,11 +130,11 @@ function addSources(command: Command): Command {
   return addRepairOptions(addProgramOptions(command, 'as before'))
 }
 
-async function sourcesOf([first, ...rest]: Words, options: SourceOptions, io: Io) {
-  const { kind, path } = await sourceAt(first, io.cwd)
+async function resolveReleaseSources([first, ...rest]: SourceArguments, options: SourceOptions, io: Io) {
+  const { kind, path } = await classifySourceArgument(first, io.cwd)
   const { name, base } = parse(path)
   if (kind === 'module')
-    return { modules: [first, ...rest], title: options.title ?? name, program: programSettingsOf(options, []) }
-  const title = options.title ?? base.replace(archiveSuffix, '').replace(/\.(tar|ya?ml)$|@sha256:.*/, '')
-  return { modules: [first], title, program: programSettingsOf(options, rest) }
+    return { modules: [first, ...rest], title: options.title ?? name, program: toProgramSettings(options, []) }
+  const title = options.title ?? base.replace(archiveSuffixPattern, '').replace(/\.(tar|ya?ml)$|@sha256:.*/, '')
+  return { modules: [first], title, program: toProgramSettings(options, rest) }
 }

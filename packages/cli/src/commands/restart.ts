@@ -1,10 +1,10 @@
 import { setTimeout as delay } from 'node:timers/promises'
-import type { Command } from '../command.js'
-import { withPeer } from '../control/connect.js'
+import type { CliCommand } from '../command.js'
+import { withControlClient } from '../control/connect.js'
 import { CheckFailed } from '../exit-code.js'
-import type { PeerOptions } from '../options/global.js'
+import type { PeerCommandOptions } from '../options/global.js'
 
-export function addRestart(program: Command): void {
+export function addRestartCommand(program: CliCommand): void {
   program
     .command('restart')
     .argument('[process]', 'the process to restart (default: all)')
@@ -13,8 +13,8 @@ export function addRestart(program: Command): void {
     )
     .timeout('10m')
     .examples('instar restart', 'instar restart worker')
-    .run((io, process: string | undefined, options: PeerOptions) =>
-      withPeer(options, io, async client => {
+    .run((io, process: string | undefined, options: PeerCommandOptions) =>
+      withControlClient(options, io, async client => {
         let shown = ''
         for (let report = await client.restart(process); report.pending !== undefined; report = await client.config()) {
           if (report.hasFailed)

@@ -1,39 +1,46 @@
 import { mkdir } from 'node:fs/promises'
 import { join, resolve } from 'node:path'
-import { entryOf, InstarError, occupiesLimit, revertMark, type VersionLog, updateAt } from '@instar/core'
+import {
+  findInstarUpdate,
+  InstarError,
+  isSwitchingOrOnTrial,
+  revertHaltReasonPrefix,
+  versionEntryOf,
+  type VersionLog
+} from '@instar/core'
 import type { PeerStatus } from '@instar/node/control'
 import {
-  channelsNamed,
-  channelsToRevert,
+  describeVersionHalt,
   draftRevert,
-  haltOf,
+  findRevertTarget,
   isReverted,
-  livePeersOf,
-  revertData,
-  revertTargetOf,
-  type RevertData
+  listChannelsToRevert,
+  listLiveServiceMembers,
+  resolveChannelNames,
+  revertDataDescriptions,
+  type RevertDataChoice
 } from '@instar/planner'
 import { Option } from 'commander'
 import { buildSchedule } from '../authoring/build-schedule.js'
-import { proposeDraft, readNetwork, type NetworkView } from '../authoring/build-upgrade.js'
-import type { Command } from '../command.js'
-import { withPeer } from '../control/connect.js'
+import { createProposalFromDraft, readAuthoringContext, type AuthoringContext } from '../authoring/build-upgrade.js'
+import type { CliCommand } from '../command.js'
+import { withControlClient } from '../control/connect.js'
 import { CheckFailed, SignaturesNeeded } from '../exit-code.js'
 import type { Io } from '../io.js'
 import { addReleaseOptions, type ReleaseOptions } from '../options/upgrade.js'
-import { releaseUpgrade, type OpenedOptions } from '../signing/release-upgrade.js'
-import { proposeOrder, signAndPublish } from '../signing/sign-and-publish.js'
-import { withKeystore } from '../trust/keystore.js'
-import { pauseAfter } from '../trust/follow-roll-out.js'
+import { releaseUpgrade, type ReleaseWithKeystoreOptions } from '../signing/release-upgrade.js'
+import { createHaltProposalFactory, signAndPublish } from '../signing/sign-and-publish.js'
+import { withOpenedKeystore } from '../trust/keystore.js'
+import { waitBeforeNextStatusPoll } from '../trust/follow-roll-out.js'
 import { parseChannels } from '../options/values.js'
 
-type Options = OpenedOptions & {
+type Options = ReleaseWithKeystoreOptions & {
   readonly reason?: string
-  readonly on?: RevertData
+  readonly on?: RevertDataChoice
   readonly channel?: readonly string[]
 }
 
-export function addRevert(program: Command): void {
+export function addRevertCommand(program: CliCommand): void {
   const command = program
     .command('revert')
     .description(
@@ -48,8 +55,8 @@ export function addRevert(program: Command): void {
     .addOption(
       new Option(
         '--on <data>',
-        `for a program that peers have committed: "current" ${revertData.current}; "snapshot" ${revertData.snapshot}`
-      ).choices(Object.keys(revertData))
+        `for a program that peers have committed: "current" ${revertDataDescriptions.current}; "snapshot" ${revertDataDescriptions.snapshot}`
+      ).choices(Object.keys(revertDataDescriptions))
     )
   addReleaseOptions(command)
     .examples(
@@ -58,44 +65,45 @@ export function addRevert(program: Command): void {
       'instar revert --reason "loses orders" --schedule eager --yes'
     )
     .run(async (io, options: ReleaseOptions & Pick<Options, 'reason' | 'on' | 'channel'>) => {
-      command.refuse(['--drops'], 'on a revert, which is never stopped by a loss of data')
-      await revert(await withKeystore(options, io), io)
+      command.refuseOptions(['--drops'], 'on a revert, which is never stopped by a loss of data')
+      await revert(await withOpenedKeystore(options, io), io)
     })
 }
 
 async function revert(options: Options, io: Io): Promise<void> {
-  let view: NetworkView | undefined = await readNetwork(options, io)
-  const named = options.channel && channelsNamed(options.channel, view.log, view.status)
+  let view: AuthoringContext | undefined = await readAuthoringContext(options, io)
+  const named = options.channel && resolveChannelNames(options.channel, view.log, view.status)
   // Each channel returns to its own previous code, so each needs its own new version.
-  for (const channel of channelsToRevert(view.log, named)) {
-    await revertIn(channel, view ?? (await readNetwork(options, io)), options, io)
+  for (const channel of listChannelsToRevert(view.log, named)) {
+    await revertChannel(channel, view ?? (await readAuthoringContext(options, io)), options, io)
     view = undefined
   }
 }
 
-async function revertIn(channel: string, before: NetworkView, options: Options, io: Io): Promise<void> {
+async function revertChannel(channel: string, before: AuthoringContext, options: Options, io: Io): Promise<void> {
   const { log, status } = before
-  const target = revertTargetOf(before, options.on, channel)
+  const target = findRevertTarget(before, options.on, channel)
   const { version } = target
-  if (updateAt(log, log.length) !== undefined)
+  if (findInstarUpdate(log, log.length) !== undefined)
     io.line(
       `Version ${log.length} updates Instar, so this command applies to version ${version}. To stop the update instead, run instar halt ${log.length}.`
     )
-  if (haltOf(status, version) === undefined) await halt(log, version, options, io)
+  if (describeVersionHalt(status, version) === undefined) await haltForRevert(log, version, options, io)
   if (options.dryRun !== true) await awaitRollbacks(version, options, io)
 
-  const view = await readNetwork(options, io)
+  const view = await readAuthoringContext(options, io)
   if (view.log.length !== log.length)
     throw new InstarError('ProposalOutdated', `Version ${view.log.length} was published meanwhile: see instar status.`)
   const schedule = await buildSchedule(options.schedule, io)
   const result = await draftRevert(target, { ...options, schedule, nowMs: io.now() }, view)
   if (result.outcome === 'publish')
-    return releaseUpgrade(await proposeDraft(result.draft, view.trust), view, options, io)
+    return releaseUpgrade(await createProposalFromDraft(result.draft, view.trust), view, options, io)
   if (result.outcome === 'done') {
     // If the version has only an ordinary halt, halt it again as a revert. Otherwise the next release would inherit the version's settings.
-    if (haltOf(status, version) !== undefined && !isReverted(status, version)) await halt(log, version, options, io)
-    const words = `No known peer has committed version ${version}, so the halt is enough. The next release supersedes it.`
-    io.result({ reverted: version, done: true }, () => words)
+    if (describeVersionHalt(status, version) !== undefined && !isReverted(status, version))
+      await haltForRevert(log, version, options, io)
+    const message = `No known peer has committed version ${version}, so the halt is enough. The next release supersedes it.`
+    io.result({ reverted: version, done: true }, () => message)
     return
   }
   const { peer, error, next } = result
@@ -106,12 +114,12 @@ async function revertIn(channel: string, before: NetworkView, options: Options, 
   throw new CheckFailed(`${error}. ${next}`)
 }
 
-async function halt(log: VersionLog, version: number, options: Options, io: Io): Promise<void> {
-  const { classes } = entryOf(log, version).descriptor
+async function haltForRevert(log: VersionLog, version: number, options: Options, io: Io): Promise<void> {
+  const { classes } = versionEntryOf(log, version).descriptor
   // Unloading is needed only if the release has a future simulation object, because no other code of a release runs before the upgrade.
   const unload = classes.some(each => each.future !== undefined)
-  const reason = options.reason === undefined ? revertMark : `${revertMark}: ${options.reason}`
-  const make = proposeOrder({ version, order: 'halt', reason, unload }, options, io)
+  const reason = options.reason === undefined ? revertHaltReasonPrefix : `${revertHaltReasonPrefix}: ${options.reason}`
+  const make = createHaltProposalFactory({ version, order: 'halt', reason, unload }, options, io)
   if (options.dryRun !== true) await mkdir(resolve(io.cwd, options.out), { recursive: true })
   await signAndPublish(make, { ...options, out: join(options.out, 'halt.json'), wait: 0, reachMs: 10_000 }, io).catch(
     (thrown: unknown) => {
@@ -125,12 +133,12 @@ async function halt(log: VersionLog, version: number, options: Options, io: Io):
 async function awaitRollbacks(version: number, options: Options, io: Io): Promise<void> {
   const endMs = io.now() + options.timeout
   const isUndecided = (status: PeerStatus): boolean =>
-    livePeersOf(status)
+    listLiveServiceMembers(status)
       .flatMap(each => each.versions)
-      .some(each => each.version === version && occupiesLimit(each.phase))
+      .some(each => each.version === version && isSwitchingOrOnTrial(each.phase))
   for (;;) {
-    const status = await withPeer(options, io, client => client.wholeStatus())
+    const status = await withControlClient(options, io, client => client.wholeStatus())
     if (!isUndecided(status) || io.now() > endMs) return
-    await pauseAfter(status)
+    await waitBeforeNextStatusPoll(status)
   }
 }

@@ -1,18 +1,18 @@
-import { mainEndpoint } from '@instar/core'
-import type { Command } from '../command.js'
-import { addDryRunOption, type PeerOptions } from '../options/global.js'
-import { listEndpoints, planEndpointBinding, planEndpointReset, planPin } from '../settings/endpoints.js'
+import { mainEndpointName } from '@instar/core'
+import type { CliCommand } from '../command.js'
+import { addDryRunOption, type PeerCommandOptions } from '../options/global.js'
+import { listEndpoints, planEndpointBinding, planEndpointReset, planPortPin } from '../settings/endpoints.js'
 import {
   addSettingOptions,
-  applySetting,
-  loadReleases,
-  loadSettings,
-  maybeLoadReleases,
-  type SettingOptions
+  applySettingChange,
+  loadPeerProgramSettings,
+  loadProgramReleases,
+  maybeLoadProgramReleases,
+  type SettingCommandOptions
 } from '../settings/peer-settings.js'
 
 /** Adds `instar service endpoint`. */
-export function addEndpointCommands(service: Command): void {
+export function addEndpointCommands(service: CliCommand): void {
   const endpoint = service
     .command('endpoint')
     .description("choose the addresses and ports of the program's endpoints")
@@ -21,7 +21,7 @@ export function addEndpointCommands(service: Command): void {
     add(endpoint)
 }
 
-function addEndpointList(endpoint: Command): void {
+function addEndpointList(endpoint: CliCommand): void {
   endpoint
     .command('list')
     .summary('list the endpoints, and the addresses that you have chosen')
@@ -29,14 +29,14 @@ function addEndpointList(endpoint: Command): void {
       'Lists the endpoints of the running release and of pending releases, with your choices. The peer may be running or stopped. For the addresses that are in use now, run instar status.'
     )
     .examples('instar service endpoint list')
-    .run(async (io, options: PeerOptions) => {
-      const { values } = await loadSettings(io, options)
-      const endpoints = listEndpoints(await loadReleases(io, options), values)
+    .run(async (io, options: PeerCommandOptions) => {
+      const { values } = await loadPeerProgramSettings(io, options)
+      const endpoints = listEndpoints(await loadProgramReleases(io, options), values)
       const rows = endpoints.map(({ name, kind = '', declaredBy, address, isPublic, pinnedPort = '' }) => [
         name,
         kind,
         declaredBy.map(version => `v${version}`).join(', ') || 'no release',
-        address ?? (name === mainEndpoint ? '(an option of peer start)' : 'not bound'),
+        address ?? (name === mainEndpointName ? '(an option of peer start)' : 'not bound'),
         isPublic ? 'yes' : '',
         String(pinnedPort)
       ])
@@ -48,7 +48,7 @@ function addEndpointList(endpoint: Command): void {
     })
 }
 
-function addEndpointBind(endpoint: Command): void {
+function addEndpointBind(endpoint: CliCommand): void {
   const command = endpoint
     .command('bind')
     .argument('<endpoint>', 'the name of the endpoint')
@@ -60,9 +60,14 @@ function addEndpointBind(endpoint: Command): void {
     .option('--public', "require no token, so that only the program's own logins protect the endpoint")
     .examples('instar service endpoint bind admin 9001', 'instar service endpoint bind s3 0.0.0.0:8333 --public')
   addSettingOptions(command).run(
-    async (io, name: string, address: string, options: SettingOptions & { readonly public?: true }) => {
-      const change = planEndpointBinding(await maybeLoadReleases(io, options), name, address, options.public === true)
-      await applySetting(
+    async (io, name: string, address: string, options: SettingCommandOptions & { readonly public?: true }) => {
+      const change = planEndpointBinding(
+        await maybeLoadProgramReleases(io, options),
+        name,
+        address,
+        options.public === true
+      )
+      await applySettingChange(
         io,
         options,
         change,
@@ -72,7 +77,7 @@ function addEndpointBind(endpoint: Command): void {
   )
 }
 
-function addEndpointUnbind(endpoint: Command): void {
+function addEndpointUnbind(endpoint: CliCommand): void {
   const command = endpoint
     .command('unbind')
     .argument('<endpoint>', 'an endpoint that you have bound')
@@ -81,33 +86,33 @@ function addEndpointUnbind(endpoint: Command): void {
       'Removes the address of an endpoint. For http, grpc and tcp, the peer stops listening. For direct and udp, the program restarts with its default address.'
     )
     .examples('instar service endpoint unbind s3')
-  addDryRunOption(command).run(async (io, name: string, options: SettingOptions) => {
-    const change = planEndpointReset((await loadSettings(io, options)).values, name, 'address')
-    await applySetting(io, options, change, `no longer binds the endpoint ${name}`)
+  addDryRunOption(command).run(async (io, name: string, options: SettingCommandOptions) => {
+    const change = planEndpointReset((await loadPeerProgramSettings(io, options)).values, name, 'address')
+    await applySettingChange(io, options, change, `no longer binds the endpoint ${name}`)
   })
 }
 
-function addEndpointPin(endpoint: Command): void {
+function addEndpointPin(endpoint: CliCommand): void {
   const command = endpoint
     .command('pin')
-    .argument('<endpoint>', `the name of the endpoint; the main one is called ${mainEndpoint}`)
+    .argument('<endpoint>', `the name of the endpoint; the main one is called ${mainEndpointName}`)
     .argument('<port>', 'a free port of this machine')
     .summary('choose the port on which the program listens behind the peer')
     .description(
       'Chooses the port on which the program listens behind the peer, and restarts the program. Use this if another server needs the current port. Releases cannot overlap while a port is pinned. To undo it, run instar service endpoint unpin.'
     )
     .examples('instar service endpoint pin s3 9000')
-  addSettingOptions(command).run(async (io, name: string, port: string, options: SettingOptions) => {
-    await applySetting(
+  addSettingOptions(command).run(async (io, name: string, port: string, options: SettingCommandOptions) => {
+    await applySettingChange(
       io,
       options,
-      planPin(await maybeLoadReleases(io, options), name, port),
+      planPortPin(await maybeLoadProgramReleases(io, options), name, port),
       `pins the endpoint ${name} to port ${port}`
     )
   })
 }
 
-function addEndpointUnpin(endpoint: Command): void {
+function addEndpointUnpin(endpoint: CliCommand): void {
   const command = endpoint
     .command('unpin')
     .argument('<endpoint>', 'an endpoint whose port you have pinned')
@@ -116,8 +121,8 @@ function addEndpointUnpin(endpoint: Command): void {
       'Lets the release or the peer choose the port on which the program listens. The program restarts if the port changes.'
     )
     .examples('instar service endpoint unpin s3')
-  addDryRunOption(command).run(async (io, name: string, options: SettingOptions) => {
-    const change = planEndpointReset((await loadSettings(io, options)).values, name, 'port')
-    await applySetting(io, options, change, `no longer pins the endpoint ${name} to a port`)
+  addDryRunOption(command).run(async (io, name: string, options: SettingCommandOptions) => {
+    const change = planEndpointReset((await loadPeerProgramSettings(io, options)).values, name, 'port')
+    await applySettingChange(io, options, change, `no longer pins the endpoint ${name} to a port`)
   })
 }

@@ -1,18 +1,18 @@
-import { grantWords, toGrantCommands } from '@instar/core'
-import type { Command } from '../command.js'
-import { addDryRunOption, type PeerOptions } from '../options/global.js'
-import { listGrants, planGrant, planWithdrawal } from '../settings/grants.js'
+import { describeGrant, formatGrantCommands } from '@instar/core'
+import type { CliCommand } from '../command.js'
+import { addDryRunOption, type PeerCommandOptions } from '../options/global.js'
+import { listGrants, planGrant, planGrantWithdrawal } from '../settings/grants.js'
 import {
   addSettingOptions,
-  applySetting,
-  loadReleases,
-  loadSettings,
-  maybeLoadReleases,
-  type SettingOptions
+  applySettingChange,
+  loadPeerProgramSettings,
+  loadProgramReleases,
+  maybeLoadProgramReleases,
+  type SettingCommandOptions
 } from '../settings/peer-settings.js'
 
 /** Adds `instar service grant`. */
-export function addGrantCommands(service: Command): void {
+export function addGrantCommands(service: CliCommand): void {
   const grant = service
     .command('grant')
     .description("let containers use the machine's network, capabilities or devices")
@@ -20,7 +20,7 @@ export function addGrantCommands(service: Command): void {
   for (const add of [addGrantList, addGrantAdd, addGrantRemove]) add(grant)
 }
 
-function addGrantList(grant: Command): void {
+function addGrantList(grant: CliCommand): void {
   grant
     .command('list')
     .summary('list what releases request, and what you have granted')
@@ -28,9 +28,9 @@ function addGrantList(grant: Command): void {
       'Lists your grants, and the permissions that the running release and pending releases request. A release waits until you have granted all its requests. The peer may be running or stopped.'
     )
     .examples('instar service grant list')
-    .run(async (io, options: PeerOptions) => {
-      const { values } = await loadSettings(io, options)
-      const grants = listGrants(await loadReleases(io, options), values)
+    .run(async (io, options: PeerCommandOptions) => {
+      const { values } = await loadPeerProgramSettings(io, options)
+      const grants = listGrants(await loadProgramReleases(io, options), values)
       const rows = grants.map(({ process, permission, isGranted, requestedBy, effect = '' }) => [
         process,
         permission,
@@ -38,7 +38,7 @@ function addGrantList(grant: Command): void {
         requestedBy.map(version => `v${version}`).join(', ') || 'no release',
         effect
       ])
-      const commands = toGrantCommands(grants.filter(each => !each.isGranted))
+      const commands = formatGrantCommands(grants.filter(each => !each.isGranted))
       io.result({ grants }, () =>
         rows.length === 0
           ? 'No release requests a permission, and none is granted.'
@@ -50,7 +50,7 @@ function addGrantList(grant: Command): void {
     })
 }
 
-function addGrantAdd(grant: Command): void {
+function addGrantAdd(grant: CliCommand): void {
   const command = grant
     .command('add')
     .argument('<process>', 'the process, which is a service of the compose file')
@@ -64,20 +64,20 @@ function addGrantAdd(grant: Command): void {
       'instar service grant add vpn NET_ADMIN /dev/net/tun',
       'instar service grant add web /dev/dri --in-advance'
     )
-  addSettingOptions(command).run(async (io, process: string, permissions: string[], options: SettingOptions) => {
-    const change = planGrant(await maybeLoadReleases(io, options), process, permissions)
-    await applySetting(
+  addSettingOptions(command).run(async (io, process: string, permissions: string[], options: SettingCommandOptions) => {
+    const change = planGrant(await maybeLoadProgramReleases(io, options), process, permissions)
+    await applySettingChange(
       io,
       options,
       change,
       Object.keys(change.set ?? {})
-        .map(grantWords)
+        .map(describeGrant)
         .join(', and ')
     )
   })
 }
 
-function addGrantRemove(grant: Command): void {
+function addGrantRemove(grant: CliCommand): void {
   const command = grant
     .command('remove')
     .argument('<process>', 'the process that has the grants')
@@ -87,8 +87,8 @@ function addGrantRemove(grant: Command): void {
       'Withdraws permissions from a process. If the running release uses one of them, stop the peer first. A release that requests a withdrawn permission does not start until you grant it again.'
     )
     .examples('instar service grant remove web /dev/dri')
-  addDryRunOption(command).run(async (io, process: string, permissions: string[], options: SettingOptions) => {
-    const change = planWithdrawal((await loadSettings(io, options)).values, process, permissions)
-    await applySetting(io, options, change, `no longer grants ${permissions.join(' and ')} to ${process}`)
+  addDryRunOption(command).run(async (io, process: string, permissions: string[], options: SettingCommandOptions) => {
+    const change = planGrantWithdrawal((await loadPeerProgramSettings(io, options)).values, process, permissions)
+    await applySettingChange(io, options, change, `no longer grants ${permissions.join(' and ')} to ${process}`)
   })
 }

@@ -1,22 +1,22 @@
-import type { Command } from '../command.js'
-import { addDryRunOption, type PeerOptions } from '../options/global.js'
-import { describeScope, planMount, planUnmount } from '../settings/mounts.js'
+import type { CliCommand } from '../command.js'
+import { addDryRunOption, type PeerCommandOptions } from '../options/global.js'
+import { describeMountScope, planMount, planUnmount } from '../settings/mounts.js'
 import {
   addSettingOptions,
-  applySetting,
-  loadSettings,
-  maybeLoadReleases,
-  type SettingOptions
+  applySettingChange,
+  loadPeerProgramSettings,
+  maybeLoadProgramReleases,
+  type SettingCommandOptions
 } from '../settings/peer-settings.js'
-import { toMachinePath } from '../settings/stored-names.js'
+import { normalizeAbsolutePath } from '../settings/stored-names.js'
 
-interface MountOptions extends SettingOptions {
+interface MountOptions extends SettingCommandOptions {
   readonly process?: string
   readonly writable?: true
 }
 
 /** Adds `instar service mount`. */
-export function addMountCommands(service: Command): void {
+export function addMountCommands(service: CliCommand): void {
   const mount = service
     .command('mount')
     .description('give the program access to files and folders of this machine')
@@ -24,7 +24,7 @@ export function addMountCommands(service: Command): void {
   for (const add of [addMountList, addMountAdd, addMountRemove]) add(mount)
 }
 
-function addMountList(mount: Command): void {
+function addMountList(mount: CliCommand): void {
   mount
     .command('list')
     .summary('list the mounts that you have added')
@@ -32,8 +32,8 @@ function addMountList(mount: Command): void {
       'Lists the mounts that you have added. For the folders that a release declares, run instar service volume list. The peer may be running or stopped.'
     )
     .examples('instar service mount list')
-    .run(async (io, options: PeerOptions) => {
-      const { mounts } = await loadSettings(io, options)
+    .run(async (io, options: PeerCommandOptions) => {
+      const { mounts } = await loadPeerProgramSettings(io, options)
       const rows = mounts.map(each => [
         each.source,
         each.target,
@@ -46,7 +46,7 @@ function addMountList(mount: Command): void {
     })
 }
 
-function addMountAdd(mount: Command): void {
+function addMountAdd(mount: CliCommand): void {
   const command = mount
     .command('add')
     .argument('<source>', 'the absolute path of an existing file or folder of this machine')
@@ -63,15 +63,25 @@ function addMountAdd(mount: Command): void {
     )
   addSettingOptions(command).run(async (io, path: string, target: string, options: MountOptions) => {
     const { process, writable: isWritable = false } = options
-    const source = toMachinePath(path, io.cwd)
-    const { mounts } = await loadSettings(io, options)
-    const change = planMount(await maybeLoadReleases(io, options), mounts, { source, target, process, isWritable })
+    const source = normalizeAbsolutePath(path, io.cwd)
+    const { mounts } = await loadPeerProgramSettings(io, options)
+    const change = planMount(await maybeLoadProgramReleases(io, options), mounts, {
+      source,
+      target,
+      process,
+      isWritable
+    })
     const access = isWritable ? 'writable' : 'read-only'
-    await applySetting(io, options, change, `mounts ${source} at ${target}, ${access} ${describeScope(process)}`)
+    await applySettingChange(
+      io,
+      options,
+      change,
+      `mounts ${source} at ${target}, ${access} ${describeMountScope(process)}`
+    )
   })
 }
 
-function addMountRemove(mount: Command): void {
+function addMountRemove(mount: CliCommand): void {
   const command = mount
     .command('remove')
     .argument('<target>', 'the path at which the program sees the mount')
@@ -80,7 +90,7 @@ function addMountRemove(mount: Command): void {
     .option('--process <name>', 'the process for which you have added the mount')
     .examples('instar service mount remove /photos', 'instar service mount remove /exports --process worker')
   addDryRunOption(command).run(async (io, target: string, options: MountOptions) => {
-    const change = planUnmount((await loadSettings(io, options)).mounts, target, options.process)
-    await applySetting(io, options, change, `no longer mounts ${target} ${describeScope(options.process)}`)
+    const change = planUnmount((await loadPeerProgramSettings(io, options)).mounts, target, options.process)
+    await applySettingChange(io, options, change, `no longer mounts ${target} ${describeMountScope(options.process)}`)
   })
 }

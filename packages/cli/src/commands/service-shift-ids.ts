@@ -3,14 +3,14 @@ import { resolve } from 'node:path'
 import { InstarError, invariant, messageOf } from '@instar/core'
 import { Argument } from 'commander'
 import { quote } from 'shlex'
-import type { Command } from '../command.js'
-import { needsSudo } from '../control/connect.js'
+import type { CliCommand } from '../command.js'
+import { createSudoRequiredError } from '../control/connect.js'
 import { isFolder } from '../files.js'
-import { findUser } from '../install/machine.js'
+import { findSystemUser } from '../install/machine.js'
 import type { Io } from '../io.js'
-import { addDryRunOption, newDirectoryOf, type WriteOptions } from '../options/global.js'
+import { addDryRunOption, type DryRunOptions, resolveNewDataDirectory } from '../options/global.js'
 
-export function addServiceShiftIds(service: Command): void {
+export function addShiftIdsCommand(service: CliCommand): void {
   const command = service
     .command('shift-ids')
     .addArgument(
@@ -25,7 +25,7 @@ export function addServiceShiftIds(service: Command): void {
     .description(
       "The users in a peer's containers have other ids on the machine than those in Docker's. This command changes the owner of each file, so that the containers see the same owners as before. It gives subordinate ids to the user if necessary. Stop the containers first, and name all folders at once. The command needs root, and can be repeated."
     )
-    .without('--timeout', '--data')
+    .withoutGlobals('--timeout', '--data')
     .examples('instar service shift-ids in instar /srv/db /srv/html')
     .run(shiftIds)
   addDryRunOption(command)
@@ -36,29 +36,30 @@ async function shiftIds(
   way: 'in' | 'out',
   given: string,
   names: string[],
-  { dryRun }: WriteOptions
+  { dryRun }: DryRunOptions
 ): Promise<void> {
-  const { addIds, createUser, idMapsOf, standardUser, systemFolders } = await import('../install/users.js')
-  const { shiftOwners } = await import('@instar/program')
+  const { allocateSubordinateIds, createSystemUser, findUserIdMaps, defaultPeerUser, systemFolderPattern } =
+    await import('../install/users.js')
+  const { shiftOwnerIds } = await import('@instar/program')
   const folders = names.map(name => {
     const path = resolve(io.cwd, name)
-    if (isFolder(path) && !systemFolders.test(realpathSync(path))) return realpathSync(path)
+    if (isFolder(path) && !systemFolderPattern.test(realpathSync(path))) return realpathSync(path)
     throw new InstarError('BadInput', `${name} is not the folder of a volume: name only such folders.`)
   })
-  const found = await findUser(given)
+  const found = await findSystemUser(given)
   const user = found ?? given
-  if (way === 'out' ? !(await idMapsOf(user)) : user === 'root' || (!found && user !== standardUser))
+  if (way === 'out' ? !(await findUserIdMaps(user)) : user === 'root' || (!found && user !== defaultPeerUser))
     throw new InstarError('BadInput', `${user} has no containers with shifted ids: name the user who runs the peer.`)
   if (dryRun) {
     io.result({ dryRun, folders }, () => `Would change the owners in ${folders.join(', ')}.`)
     return
   }
-  if (process.geteuid?.() !== 0) throw needsSudo()
-  if (!found) await createUser(user, newDirectoryOf({ install: true }, io))
-  const ids = (await idMapsOf(user)) ?? (await addIds(user).then(() => idMapsOf(user)))
+  if (process.geteuid?.() !== 0) throw createSudoRequiredError()
+  if (!found) await createSystemUser(user, resolveNewDataDirectory({ install: true }, io))
+  const ids = (await findUserIdMaps(user)) ?? (await allocateSubordinateIds(user).then(() => findUserIdMaps(user)))
   invariant(ids !== undefined, 'the user has got subordinate ids')
   io.line(`Changing the owners in ${folders.join(', ')}.`)
-  await shiftOwners(folders, way, ids).catch((cause: unknown) => {
+  await shiftOwnerIds(folders, way, ids).catch((cause: unknown) => {
     throw new InstarError('BadInput', `The owners cannot be changed: ${messageOf(cause)}.`, { cause })
   })
   const undo = `sudo instar service shift-ids ${way === 'in' ? 'out' : 'in'} ${user} ${folders.map(quote).join(' ')}`

@@ -1,26 +1,26 @@
 import { dataPaths } from '@instar/node/control'
-import type { Command } from '../command.js'
-import { addDryRunOption, dataDirectoryOf, type PeerOptions } from '../options/global.js'
+import type { CliCommand } from '../command.js'
+import { addDryRunOption, type PeerCommandOptions, resolveDataDirectory } from '../options/global.js'
 import {
   addSettingOptions,
-  applySetting,
-  loadReleases,
-  loadSettings,
-  maybeLoadReleases,
-  type SettingOptions
+  applySettingChange,
+  loadPeerProgramSettings,
+  loadProgramReleases,
+  maybeLoadProgramReleases,
+  type SettingCommandOptions
 } from '../settings/peer-settings.js'
-import { toMachinePath } from '../settings/stored-names.js'
+import { normalizeAbsolutePath } from '../settings/stored-names.js'
 import {
-  listKeepingVersions,
+  listVersionsKeepingVolume,
   listVolumes,
-  planKeep,
-  planUnkeep,
+  planMarkVolumeKept,
+  planUnmarkVolumeKept,
   planVolumeBinding,
   planVolumeUnbinding
 } from '../settings/volumes.js'
 
 /** Adds `instar service volume`. */
-export function addVolumeCommands(service: Command): void {
+export function addVolumeCommands(service: CliCommand): void {
   const volume = service
     .command('volume')
     .description('choose where volumes are stored, and which ones are never copied')
@@ -28,7 +28,7 @@ export function addVolumeCommands(service: Command): void {
   for (const add of [addVolumeList, addVolumeKeep, addVolumeUnkeep, addVolumeBind, addVolumeUnbind]) add(volume)
 }
 
-function addVolumeList(volume: Command): void {
+function addVolumeList(volume: CliCommand): void {
   volume
     .command('list')
     .summary('list the volumes, their folders, and which ones are kept')
@@ -36,12 +36,12 @@ function addVolumeList(volume: Command): void {
       'Lists the volumes of the running release and of pending releases, besides the data folder. Rollbacks and backups omit a volume that you or the release have marked as kept. The peer may be running or stopped.'
     )
     .examples('instar service volume list')
-    .run(async (io, options: PeerOptions) => {
-      const { values } = await loadSettings(io, options)
+    .run(async (io, options: PeerCommandOptions) => {
+      const { values } = await loadPeerProgramSettings(io, options)
       const volumes = listVolumes(
-        await loadReleases(io, options),
+        await loadProgramReleases(io, options),
         values,
-        dataPaths(dataDirectoryOf(options, io)).volumes
+        dataPaths(resolveDataDirectory(options, io)).volumes
       )
       const rows = volumes.map(({ name, kind, declaredBy, isKeptByOperator, keptByVersions, folder }) => {
         const keepers = [...(isKeptByOperator ? ['you'] : []), ...keptByVersions.map(version => `v${version}`)]
@@ -57,7 +57,7 @@ function addVolumeList(volume: Command): void {
     })
 }
 
-function addVolumeKeep(volume: Command): void {
+function addVolumeKeep(volume: CliCommand): void {
   const command = volume
     .command('keep')
     .argument('<volume>', 'the name of a folder volume')
@@ -65,14 +65,19 @@ function addVolumeKeep(volume: Command): void {
     .description(
       'Marks a volume as kept, so that the peer never copies it. Use this for large media that do not fit on the disk twice. Rollbacks and backups then omit the volume, so you must back it up yourself. No older snapshot or backup overwrites it. To undo it, run instar service volume unkeep.'
     )
-    .confirms()
+    .yesOption()
     .examples('instar service volume keep media')
-  addSettingOptions(command).run(async (io, name: string, options: SettingOptions) => {
-    await applySetting(io, options, planKeep(await maybeLoadReleases(io, options), name), `keeps the volume ${name}`)
+  addSettingOptions(command).run(async (io, name: string, options: SettingCommandOptions) => {
+    await applySettingChange(
+      io,
+      options,
+      planMarkVolumeKept(await maybeLoadProgramReleases(io, options), name),
+      `keeps the volume ${name}`
+    )
   })
 }
 
-function addVolumeUnkeep(volume: Command): void {
+function addVolumeUnkeep(volume: CliCommand): void {
   const command = volume
     .command('unkeep')
     .argument('<volume>', 'a volume that you have marked as kept')
@@ -81,19 +86,19 @@ function addVolumeUnkeep(volume: Command): void {
       'Removes your mark from a kept volume, and deletes no files. Later snapshots and backups include the volume, and need disk space for it. A volume that the release itself declares as kept stays kept.'
     )
     .examples('instar service volume unkeep media')
-  addDryRunOption(command).run(async (io, name: string, options: SettingOptions) => {
-    const { values } = await loadSettings(io, options)
-    const releases = await loadReleases(io, options)
-    const [version] = listKeepingVersions(releases, name)
+  addDryRunOption(command).run(async (io, name: string, options: SettingCommandOptions) => {
+    const { values } = await loadPeerProgramSettings(io, options)
+    const releases = await loadProgramReleases(io, options)
+    const [version] = listVersionsKeepingVolume(releases, name)
     const effect =
       version === undefined
         ? `includes the volume ${name} in later snapshots and backups`
         : `no longer has your mark on ${name}, but version ${version} itself declares it as kept`
-    await applySetting(io, options, planUnkeep(releases, values, name), effect)
+    await applySettingChange(io, options, planUnmarkVolumeKept(releases, values, name), effect)
   })
 }
 
-function addVolumeBind(volume: Command): void {
+function addVolumeBind(volume: CliCommand): void {
   const command = volume
     .command('bind')
     .argument('<volume>', 'the name of a folder volume')
@@ -103,10 +108,10 @@ function addVolumeBind(volume: Command): void {
       'Stores a volume in a folder of your choice, and restarts the program. The peer moves no files: if the volume has some, stop the peer and move them first. All files in the folder then belong to the volume, so a rollback can set them aside. To undo it, run instar service volume unbind. Under systemd, bind the volume while the peer is stopped, and then run sudo instar peer start.'
     )
     .examples('instar service volume bind media /srv/media')
-  addSettingOptions(command).run(async (io, name: string, path: string, options: SettingOptions) => {
-    const folder = toMachinePath(path, io.cwd)
-    const change = planVolumeBinding(await maybeLoadReleases(io, options), name, folder)
-    await applySetting(
+  addSettingOptions(command).run(async (io, name: string, path: string, options: SettingCommandOptions) => {
+    const folder = normalizeAbsolutePath(path, io.cwd)
+    const change = planVolumeBinding(await maybeLoadProgramReleases(io, options), name, folder)
+    await applySettingChange(
       io,
       options,
       change,
@@ -115,7 +120,7 @@ function addVolumeBind(volume: Command): void {
   })
 }
 
-function addVolumeUnbind(volume: Command): void {
+function addVolumeUnbind(volume: CliCommand): void {
   const command = volume
     .command('unbind')
     .argument('<volume>', 'a volume that you have bound to a folder')
@@ -124,8 +129,8 @@ function addVolumeUnbind(volume: Command): void {
       "Stores a volume in volumes/<volume>/data in the peer's directory again. The peer moves no files: if the volume has some, stop the peer and move them there first."
     )
     .examples('instar service volume unbind media')
-  addDryRunOption(command).run(async (io, name: string, options: SettingOptions) => {
-    const change = planVolumeUnbinding((await loadSettings(io, options)).values, name)
-    await applySetting(io, options, change, `stores the volume ${name} in its own directory`)
+  addDryRunOption(command).run(async (io, name: string, options: SettingCommandOptions) => {
+    const change = planVolumeUnbinding((await loadPeerProgramSettings(io, options)).values, name)
+    await applySettingChange(io, options, change, `stores the volume ${name} in its own directory`)
   })
 }

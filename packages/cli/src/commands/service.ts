@@ -1,25 +1,25 @@
-import { durationWords, InstarError, plural } from '@instar/core'
-import type { TimerTarget, QueuedCallTarget, ShownQueuedCall } from '@instar/node/control'
-import type { Command } from '../command.js'
-import { withPeer } from '../control/connect.js'
+import { formatCount, formatDuration, InstarError } from '@instar/core'
+import type { QueuedCallSummary, QueuedCallTarget, TimerTarget } from '@instar/node/control'
+import type { CliCommand } from '../command.js'
+import { withControlClient } from '../control/connect.js'
 import { CheckFailed } from '../exit-code.js'
-import type { Output, Io } from '../io.js'
-import type { PeerOptions } from '../options/global.js'
+import type { CommandOutput, Io } from '../io.js'
+import type { PeerCommandOptions } from '../options/global.js'
 import { parseCount, parseVersion } from '../options/values.js'
-import type { Lines } from '../output/lines.js'
-import { resolvePeer } from '../control/resolve-peer.js'
-import { addDeadLetters } from './dead-letters.js'
+import type { OutputLines } from '../output/lines.js'
+import { resolvePeerId } from '../control/resolve-peer.js'
+import { addDeadLettersCommand } from './dead-letters.js'
 
-export function addServiceCommands(service: Command): void {
-  for (const add of [addTimers, addOutbox, addDeadLetters]) add(service)
+export function addServiceCommands(service: CliCommand): void {
+  for (const add of [addTimers, addOutbox, addDeadLettersCommand]) add(service)
 }
 
-interface ListOptions extends PeerOptions {
+interface ListOptions extends PeerCommandOptions {
   readonly limit: number
   readonly remove?: true
 }
 
-function addTimers(service: Command): void {
+function addTimers(service: CliCommand): void {
   service
     .command('timers')
     .argument('[name]', 'with --remove: the name of one timer')
@@ -34,9 +34,9 @@ function addTimers(service: Command): void {
     .examples('instar service timers', 'instar service timers --remove --at-version 2')
     .run(async (io, named: string | undefined, options: ListOptions & { readonly atVersion?: number }) => {
       if (options.remove === true) {
-        const target = timersMeant(named, options.atVersion)
-        const cleared = await withPeer(options, io, client => client.clearTimers(target))
-        io.result({ cleared }, () => `Removed ${plural(cleared, 'timer')}.`)
+        const target = toTimerTarget(named, options.atVersion)
+        const cleared = await withControlClient(options, io, client => client.clearTimers(target))
+        io.result({ cleared }, () => `Removed ${formatCount(cleared, 'timer')}.`)
         if (cleared === 0) throw new CheckFailed('No such timer is set: instar service timers lists them.')
         return
       }
@@ -45,9 +45,9 @@ function addTimers(service: Command): void {
           'BadInput',
           'A name or a version selects timers to remove: add --remove, or leave it out.'
         )
-      const timers = await withPeer(options, io, client => client.timers(options.limit))
+      const timers = await withControlClient(options, io, client => client.timers(options.limit))
       const rows = timers.map(({ name, method, version = 'any', next, everyMs, attempts }) =>
-        [name, method, version, next, everyMs === undefined ? '' : durationWords(everyMs), attempts].map(String)
+        [name, method, version, next, everyMs === undefined ? '' : formatDuration(everyMs), attempts].map(String)
       )
       io.result({ timers }, () =>
         rows.length === 0
@@ -57,13 +57,13 @@ function addTimers(service: Command): void {
     })
 }
 
-function timersMeant(name: string | undefined, version: number | undefined): TimerTarget {
+function toTimerTarget(name: string | undefined, version: number | undefined): TimerTarget {
   if (name !== undefined && version === undefined) return { name }
   if (name === undefined && version !== undefined) return { version }
   throw new InstarError('BadInput', 'Give either the name of a timer or --at-version.')
 }
 
-function addOutbox(service: Command): void {
+function addOutbox(service: CliCommand): void {
   service
     .command('outbox')
     .argument('[ids...]', 'with --remove: the ids of calls')
@@ -77,19 +77,21 @@ function addOutbox(service: Command): void {
     .notWith('--remove', ['--limit', '--timeout'])
     .examples('instar service outbox', 'instar service outbox --remove 3f9a1c07b2e4')
     .run(async (io, ids: readonly string[], options: ListOptions & { readonly to?: string }) => {
-      const to = options.to === undefined ? undefined : await receiverOf(options.to, options, io)
+      const to = options.to === undefined ? undefined : await resolveReceiver(options.to, options, io)
       if (options.remove !== true) {
         if (ids.length > 0)
           throw new InstarError('BadInput', 'Ids select calls to remove: add --remove, or leave them out.')
-        const calls = await withPeer(options, io, client => client.queuedCalls(options.limit, to))
+        const calls = await withControlClient(options, io, client => client.queuedCalls(options.limit, to))
         const none = to === undefined ? 'No call is queued.' : `No call to ${options.to} is queued.`
-        io.result({ calls }, () => (calls.length === 0 ? none : tableOf(calls, io)))
+        io.result({ calls }, () => (calls.length === 0 ? none : formatQueuedCallTable(calls, io)))
         return
       }
-      const target = callsMeant(ids, to)
-      const calls = await withPeer(options, io, client => client.clearQueuedCalls(target), 'endless')
+      const target = toQueuedCallTarget(ids, to)
+      const calls = await withControlClient(options, io, client => client.clearQueuedCalls(target), 'endless')
       io.result({ calls }, () =>
-        calls.length === 0 ? 'Removed nothing.' : [`Removed ${plural(calls.length, 'call')}:`, tableOf(calls, io)]
+        calls.length === 0
+          ? 'Removed nothing.'
+          : [`Removed ${formatCount(calls.length, 'call')}:`, formatQueuedCallTable(calls, io)]
       )
       if (calls.length < Math.max(1, new Set(ids).size))
         throw new CheckFailed(
@@ -98,17 +100,17 @@ function addOutbox(service: Command): void {
     })
 }
 
-function callsMeant(ids: readonly string[], peer: string | undefined): QueuedCallTarget {
+function toQueuedCallTarget(ids: readonly string[], peer: string | undefined): QueuedCallTarget {
   if (ids.length > 0 && peer === undefined) return { ids: [...ids] }
   if (ids.length === 0 && peer !== undefined) return { peer }
   throw new InstarError('BadInput', 'Give either the ids of calls or --to. `instar service outbox` shows both.')
 }
 
-function tableOf(calls: readonly ShownQueuedCall[], output: Output): Lines {
+function formatQueuedCallTable(calls: readonly QueuedCallSummary[], output: CommandOutput): OutputLines {
   const rows = calls.map(({ id, peer, className, method, version, queued, attempts, lastError = '', mayHaveRun }) =>
     [
       id,
-      output.names.withId(peer),
+      output.names.formatNameAndId(peer),
       `${className}.${method}`,
       version,
       queued,
@@ -124,8 +126,8 @@ function tableOf(calls: readonly ShownQueuedCall[], output: Output): Lines {
  * Resolves the value of `--to`. The service can queue calls to any string, such as a mistyped id. So an exact match among the queued
  * receivers takes priority over a peer's name.
  */
-function receiverOf(text: string, options: PeerOptions, io: Io): Promise<string> {
-  return withPeer(options, io, async client =>
-    (await client.queuedCalls(1, text)).length > 0 ? text : resolvePeer(text, await client.wholeStatus())
+function resolveReceiver(text: string, options: PeerCommandOptions, io: Io): Promise<string> {
+  return withControlClient(options, io, async client =>
+    (await client.queuedCalls(1, text)).length > 0 ? text : resolvePeerId(text, await client.wholeStatus())
   )
 }

@@ -1,26 +1,40 @@
-import { InstarError, defined, hasService, plural, reportsFailure, shortPeer, toClause } from '@instar/core'
-import type { PeerStatus, RollOutPeer, NeededVersion, ControlEvent } from '@instar/node/control'
+import {
+  formatCount,
+  hasService,
+  InstarError,
+  omitUndefined,
+  reportsFailure,
+  shortenPeerId,
+  stripFullStop
+} from '@instar/core'
+import type { ControlEvent, NeededOldVersion, PeerStatus, RollOutPeer } from '@instar/node/control'
 import { Option } from 'commander'
-import type { Command } from '../command.js'
-import { withPeer } from '../control/connect.js'
+import type { CliCommand } from '../command.js'
+import { withControlClient } from '../control/connect.js'
 import type { ControlClient } from '../control/control-client.js'
 import { CheckFailed } from '../exit-code.js'
-import type { Io, Output } from '../io.js'
-import type { PeerOptions } from '../options/global.js'
+import type { CommandOutput, Io } from '../io.js'
+import type { PeerCommandOptions } from '../options/global.js'
 import { parseVersion } from '../options/values.js'
-import type { Lines } from '../output/lines.js'
-import { resolvePeer } from '../control/resolve-peer.js'
-import { peerTable, statusText, peerRowsMax, createEventLines, paintState } from '../output/status-text.js'
-import { lastLines, whyText } from '../output/why-text.js'
+import type { OutputLines } from '../output/lines.js'
+import { resolvePeerId } from '../control/resolve-peer.js'
+import {
+  colourVersionState,
+  createEventFormatter,
+  formatPeerStatus,
+  formatPeerTable,
+  peerRowsMax
+} from '../output/status-text.js'
+import { formatVersionFailureOutput, formatWhyReport } from '../output/why-text.js'
 
-interface Options extends PeerOptions {
+interface Options extends PeerCommandOptions {
   readonly watch?: true
   readonly check?: true
   readonly peers?: true
   readonly history?: true
 }
 
-export function addStatus(program: Command): void {
+export function addStatusCommand(program: CliCommand): void {
   program
     .command('status')
     .argument('[version]', 'show the roll-out of this version, or of the "newest"', text =>
@@ -50,25 +64,25 @@ export function addStatus(program: Command): void {
         return
       }
       if (options.watch === true) {
-        await withPeer(options, io, async client => watchStatus(client, io), 'endless')
+        await withControlClient(options, io, async client => watchStatus(client, io), 'endless')
         return
       }
       if (options.peers === true) {
-        const peers = await withPeer(options, io, async client => client.peers())
+        const peers = await withControlClient(options, io, async client => client.peers())
         if (io.isJson) for (const peer of peers) io.result(peer, () => '')
-        else io.line(peerTable(peers, io, { withIds: true }))
+        else io.line(formatPeerTable(peers, io, { withIds: true }))
         return
       }
-      const status = await withPeer(options, io, async client => client.status())
-      const releases = options.history && (await withPeer(options, io, client => client.overview())).releases
+      const status = await withControlClient(options, io, async client => client.status())
+      const releases = options.history && (await withControlClient(options, io, client => client.overview())).releases
       // A member without a service has no versions of its own to show.
       const rollOut =
         status.joined && !hasService(status)
-          ? await withPeer(options, io, client => client.rollOut(undefined, 1))
+          ? await withControlClient(options, io, client => client.rollOut(undefined, 1))
           : undefined
-      const failure = io.isJson ? [] : await failureLines(status, options, io)
+      const failure = io.isJson ? [] : await fetchMemberFailureLines(status, options, io)
       io.result({ ...status, releases }, () => [
-        statusText(status, io, io.now(), releases),
+        formatPeerStatus(status, io, io.now(), releases),
         rollOut === undefined ? [] : ['', `${rollOut.summary} See instar status ${rollOut.version}.`],
         failure
       ])
@@ -84,26 +98,30 @@ export function addStatus(program: Command): void {
  * If the local peer is a support member, returns the cause and the last output lines of one other member's failure. If that member shares
  * no output, the text says why.
  */
-async function failureLines({ admission, peers }: PeerStatus, options: Options, io: Io): Promise<readonly string[]> {
-  const troubled = peers.flatMap(({ peer, admitted, reachable, versions }) => {
+async function fetchMemberFailureLines(
+  { admission, peers }: PeerStatus,
+  options: Options,
+  io: Io
+): Promise<readonly string[]> {
+  const unhealthy = peers.flatMap(({ peer, admitted, reachable, versions }) => {
     const found = versions.findLast(each => reportsFailure(each) || each.doubt !== undefined)
     return admitted && found !== undefined ? { peer, reachable, version: found.version } : []
   })
-  const first = troubled.find(each => each.reachable) ?? troubled[0]
+  const first = unhealthy.find(each => each.reachable) ?? unhealthy[0]
   if (admission.isMarked !== true || first === undefined) return []
   // Ignore a failure of this request, because the status must be shown anyway.
-  const why = await withPeer(options, io, client => client.why(first.peer)).catch(() => undefined)
+  const why = await withControlClient(options, io, client => client.why(first.peer)).catch(() => undefined)
   const cause = why?.versions.find(each => each.version === first.version)?.summary
   if (why === undefined || cause === undefined) return []
   return [
     '',
-    `v${first.version} at ${shortPeer(first.peer)}: ${toClause(cause)}. ${why.noOutput ?? ''}`.trimEnd(),
-    ...lastLines(why, first.version, io.now()),
-    ...(troubled.length > 1 ? ['', 'For the other peers: instar why <peer>'] : [])
+    `v${first.version} at ${shortenPeerId(first.peer)}: ${stripFullStop(cause)}. ${why.noOutput ?? ''}`.trimEnd(),
+    ...formatVersionFailureOutput(why, first.version, io.now()),
+    ...(unhealthy.length > 1 ? ['', 'For the other peers: instar why <peer>'] : [])
   ]
 }
 
-export function addWhy(program: Command): void {
+export function addWhyCommand(program: CliCommand): void {
   program
     .command('why')
     .argument('[peer]', 'the name of a peer, its id, or the end of its id (default: the local peer)')
@@ -111,19 +129,19 @@ export function addWhy(program: Command): void {
       'Explains for each version what the peer is waiting for. An upgrade must pass four checks, called gates: trust, health, limit and schedule. For each failing (closed) gate, the command shows what and which peers block the upgrade. The command also lists methods that have failed since the peer started.'
     )
     .examples('instar why', 'instar why berlin --data ./one')
-    .run(async (io, peer: string | undefined, options: PeerOptions) => {
-      const why = await withPeer(options, io, async client =>
-        client.why(peer === undefined ? undefined : resolvePeer(peer, await client.wholeStatus()))
+    .run(async (io, peer: string | undefined, options: PeerCommandOptions) => {
+      const why = await withControlClient(options, io, async client =>
+        client.why(peer === undefined ? undefined : resolvePeerId(peer, await client.wholeStatus()))
       )
-      io.result(why, () => whyText(why, io, io.now()))
+      io.result(why, () => formatWhyReport(why, io, io.now()))
     })
 }
 
 /** Prints the roll-out state of a version at all members. */
-async function showRollOut(asked: number | 'newest', options: Options, io: Io): Promise<void> {
+async function showRollOut(requested: number | 'newest', options: Options, io: Io): Promise<void> {
   const limit = options.peers === true ? undefined : peerRowsMax
-  const [rollOut, status] = await withPeer(options, io, client =>
-    Promise.all([client.rollOut(asked === 'newest' ? undefined : asked, limit), client.status()])
+  const [rollOut, status] = await withControlClient(options, io, client =>
+    Promise.all([client.rollOut(requested === 'newest' ? undefined : requested, limit), client.status()])
   )
   const { version, title, summary, states, expectedEnd } = rollOut
   const peers = rollOut.peers.slice(0, limit)
@@ -137,35 +155,35 @@ async function showRollOut(asked: number | 'newest', options: Options, io: Io): 
     `v${version} ${title}: ${counts.join(', ')}`,
     expectedEnd === undefined ? summary : `${summary} It should end at about ${expectedEnd.slice(0, 16)}Z.`,
     '',
-    table(peers, io),
+    formatRollOutTable(peers, io),
     ...(unlisted === 0 ? [] : [`and ${unlisted} more: instar status ${version} --peers`]),
-    ...explained.flatMap(each => ['', neededText(each)]),
-    ...(more > 0 ? [`and ${plural(more, 'later version')}: instar status ${version} --history`] : [])
+    ...explained.flatMap(each => ['', formatNeededVersion(each)]),
+    ...(more > 0 ? [`and ${formatCount(more, 'later version')}: instar status ${version} --history`] : [])
   ])
 }
 
-function table(peers: readonly RollOutPeer[], output: Output): Lines {
+function formatRollOutTable(peers: readonly RollOutPeer[], output: CommandOutput): OutputLines {
   const rows = peers.map(each => [
-    shortPeer(each.peer),
+    shortenPeerId(each.peer),
     each.class,
     `v${each.running}`,
-    paintState(each.state, output),
+    colourVersionState(each.state, output),
     each.detail ?? ''
   ])
   return output.table(['PEER', 'CLASS', 'RUNS', 'STATE', 'REASON'], rows)
 }
 
 /** Describes which peers and callers still need an old version, and when the peer will retire it (§14). */
-function neededText(needed: NeededVersion): Lines {
+function formatNeededVersion(needed: NeededOldVersion): OutputLines {
   const { version, reason, peers, peersCount, callers, callersCount, lastUse, quietUntil, retiredBy } = needed
   const lines = [`v${version} is still served here: ${reason}.`]
   for (const { peer, class: name, floor, countsUntil } of peers)
     lines.push(
-      `  peer ${shortPeer(peer)} ${name ?? ''} needs v${floor} and later${countsUntil === undefined ? '' : `; if it stays silent, it is ignored from ${countsUntil}`}`
+      `  peer ${shortenPeerId(peer)} ${name ?? ''} needs v${floor} and later${countsUntil === undefined ? '' : `; if it stays silent, it is ignored from ${countsUntil}`}`
     )
   if (peersCount > peers.length) lines.push(`  and ${peersCount - peers.length} more peers`)
   for (const { peer, class: name, calls, last } of callers)
-    lines.push(`  called by ${shortPeer(peer)} (${name ?? 'not a peer'}), ${calls} times, last at ${last}`)
+    lines.push(`  called by ${shortenPeerId(peer)} (${name ?? 'not a peer'}), ${calls} times, last at ${last}`)
   if (callersCount > callers.length) lines.push(`  and by ${callersCount - callers.length} more`)
   if (callersCount === 0 && lastUse !== undefined) lines.push(`  last called at ${lastUse}, before this peer started`)
   if (quietUntil !== undefined) lines.push(`  can be retired at ${quietUntil} if it is not called until then`)
@@ -177,7 +195,7 @@ function neededText(needed: NeededVersion): Lines {
   return lines
 }
 
-const recentMax = 8
+const recentEventsMax = 8
 
 /**
  * Shows the status of a peer until the peer stops. On a terminal, the status is redrawn in place. Otherwise the command prints the phase
@@ -186,16 +204,16 @@ const recentMax = 8
 async function watchStatus(client: ControlClient, io: Io): Promise<void> {
   const recent: string[] = []
   const page = io.isJson ? undefined : await io.openPage?.()
-  let status: Lines = ''
-  const lineOf = createEventLines(io)
+  let status: OutputLines = ''
+  const formatEvent = createEventFormatter(io)
   for await (const event of client.events()) {
     if (!io.isJson) await io.names.refresh(client)
-    const text = lineOf(status === '' ? toNewestPhase(event) : event)
+    const text = formatEvent(status === '' ? toNewestPhase(event) : event)
     if (io.isJson) io.result(event, () => '')
     else if (page === undefined && text !== undefined) io.line(text)
     if (text !== undefined) recent.push(text)
-    if (recent.length > recentMax) recent.shift()
-    if (event.type === 'status') status = statusText(event.status, io, io.now())
+    if (recent.length > recentEventsMax) recent.shift()
+    if (event.type === 'status') status = formatPeerStatus(event.status, io, io.now())
     page?.draw([status, '', ...recent])
   }
   page?.close()
@@ -210,5 +228,5 @@ function toNewestPhase(event: ControlEvent): ControlEvent {
   const newest = event.type === 'status' ? event.status.versions.at(-1) : undefined
   if (newest === undefined) return event
   const { version, phase, reason } = newest
-  return { type: 'phase', at: event.at, version, phase, ...defined({ reason }) }
+  return { type: 'phase', at: event.at, version, phase, ...omitUndefined({ reason }) }
 }

@@ -1,16 +1,16 @@
-import { encodeTicket, finite, parseTicket, classesAt, noClass } from '@instar/core'
-import type { Command } from '../command.js'
-import { withPeer } from '../control/connect.js'
+import { classesAtVersion, encodeTicket, finiteOrUndefined, noServiceClassName, parseTicket } from '@instar/core'
+import type { CliCommand } from '../command.js'
+import { withControlClient } from '../control/connect.js'
 import type { ControlClient } from '../control/control-client.js'
 import { SignaturesNeeded } from '../exit-code.js'
 import type { Io } from '../io.js'
-import { addKeystoreOptions, type KeystoreOptions, keystoreFlags } from '../options/keystore.js'
-import { collect, parseDuration, parseChannel } from '../options/values.js'
-import { localClass } from '../signing/certificates.js'
-import { admissionKeysOf, assertClassIsKnown } from '../trust/keystore.js'
-import { readTrust } from '../trust/read-trust.js'
+import { addKeystoreOptions, type KeystoreCommandOptions, keystoreFlags } from '../options/keystore.js'
+import { collectOptionValues, parseChannel, parseDuration } from '../options/values.js'
+import { resolveDefaultClass } from '../signing/certificates.js'
+import { assertClassIsKnown, loadAdmissionKeys } from '../trust/keystore.js'
+import { fetchVerifiedTrust } from '../trust/read-trust.js'
 
-interface InviteOptions extends KeystoreOptions {
+interface InviteOptions extends KeystoreCommandOptions {
   readonly channel?: string
   readonly class?: string
   readonly group?: readonly string[]
@@ -21,13 +21,13 @@ interface InviteOptions extends KeystoreOptions {
 /** The options that only an invitation has, besides `--keys`. */
 const invitationFlags = ['--class', '--group', '--expires', '--member-for', ...keystoreFlags]
 
-export function addInvite(program: Command): void {
+export function addInvite(program: CliCommand): void {
   const command = program
     .command('invite')
     .description(
       'Prints an invitation for instar join. A peer that joins with the invitation becomes a member. Keep the invitation secret: its holder can add any number of members until it expires, and they stay members afterwards. To revoke the invitation, run instar member revoke <serial>. That also revokes all peers that have joined with it, unless you run instar member admit --all beforehand. The invitation includes the network id and the addresses that instar ticket prints. For a client, use instar service token create --ticket.'
     )
-    .keys('the keystore with an admission key')
+    .keysOption('the keystore with an admission key')
   addInvitationOptions(command)
     .examples(
       'instar invite --data ./one --keys ./keys | instar join - --data ./two',
@@ -36,7 +36,7 @@ export function addInvite(program: Command): void {
     .run(printInvitation)
 }
 
-export function addTicket(program: Command): void {
+export function addTicketCommand(program: CliCommand): void {
   const command = program
     .command('ticket')
     .description(
@@ -52,14 +52,14 @@ export function addTicket(program: Command): void {
         io.err('Note: with --keys, this command prints a secret invitation. Use instar invite for that.')
         return printInvitation(io, { ...options, keys })
       }
-      command.refuse(invitationFlags, 'on a ticket, only on an invitation (see instar invite)')
-      const ticket = await withPeer(options, io, client => readTicket(client, options.channel))
+      command.refuseOptions(invitationFlags, 'on a ticket, only on an invitation (see instar invite)')
+      const ticket = await withControlClient(options, io, client => readTicket(client, options.channel))
       io.result({ ticket }, () => ticket)
     })
   for (const option of command.options) option.hideHelp(['--keys', ...invitationFlags].includes(option.long ?? ''))
 }
 
-function addInvitationOptions(command: Command): Command {
+function addInvitationOptions(command: CliCommand): CliCommand {
   command
     .option(
       '--channel <name>',
@@ -70,8 +70,8 @@ function addInvitationOptions(command: Command): Command {
       '--class <name>',
       'the class that invited peers run, or "none" (default: the class of the local peer, or the only one)'
     )
-    .option('--group <name>', 'a replica group that invited peers may join; may be repeated', collect)
-    .duration('--expires <duration>', 'how long the invitation admits new peers; at most 90d', '30d')
+    .option('--group <name>', 'a replica group that invited peers may join; may be repeated', collectOptionValues)
+    .durationOption('--expires <duration>', 'how long the invitation admits new peers; at most 90d', '30d')
     .option(
       '--member-for <duration>',
       'how long invited peers are members (default: until they are revoked)',
@@ -85,9 +85,9 @@ async function readTicket(client: ControlClient, channel: string | undefined): P
 }
 
 async function printInvitation(io: Io, options: InviteOptions): Promise<void> {
-  await withPeer(options, io, async client => {
+  await withControlClient(options, io, async client => {
     const ticket = await readTicket(client, options.channel)
-    const { invitation, serial, expiresMs } = await invite(client, ticket, options, io)
+    const { invitation, serial, expiresMs } = await signInvitation(client, ticket, options, io)
     const whole = encodeTicket({ ...parseTicket(ticket), invitation })
     const expires = new Date(expiresMs).toISOString()
     io.err(
@@ -102,17 +102,17 @@ async function printInvitation(io: Io, options: InviteOptions): Promise<void> {
  * time.
  * @throws InstarError BadInput, KeyNotAuthorized
  */
-async function invite(client: ControlClient, ticket: string, options: InviteOptions, io: Io) {
+async function signInvitation(client: ControlClient, ticket: string, options: InviteOptions, io: Io) {
   const { createInvitation } = await import('@instar/signer')
   const { group = [], memberFor: memberMs = Infinity } = options
   const status = await client.wholeStatus()
   const { addresses } = parseTicket(ticket)
   const named = status.peers.filter(({ peer, admitted }) => admitted && addresses.some(each => each.endsWith(peer)))
   const witnesses = [status, ...named].map(({ peer }) => peer)
-  const { network, trusted, log } = await readTrust(client, io.now())
-  const className = options.class ?? localClass(status, [...classesAt(log, log.length).keys()])
-  if (className !== noClass) assertClassIsKnown(className, log)
-  const { signers, threshold, ledger } = await admissionKeysOf(options, trusted.state, io)
+  const { network, trusted, log } = await fetchVerifiedTrust(client, io.now())
+  const className = options.class ?? resolveDefaultClass(status, [...classesAtVersion(log, log.length).keys()])
+  if (className !== noServiceClassName) assertClassIsKnown(className, log)
+  const { signers, threshold, ledger } = await loadAdmissionKeys(options, trusted.state, io)
   if (signers.length < threshold)
     throw new SignaturesNeeded(
       `An invitation needs signatures of ${threshold} admission keys, and this keystore has ${signers.length}: admit peers by name instead (instar member admit --out, instar proposal sign).`
@@ -126,7 +126,7 @@ async function invite(client: ControlClient, ticket: string, options: InviteOpti
     serial,
     class: className,
     groups: [...group],
-    expiresMs: finite(expiresMs + memberMs),
+    expiresMs: finiteOrUndefined(expiresMs + memberMs),
     atMs: io.now()
   })
   const document = Buffer.from(bearer.document).toString('base64')

@@ -1,17 +1,17 @@
-import { defined, encodeTicket, InstarError, parseTicket, scopeWords, type Token } from '@instar/core'
+import { describeTokenScope, encodeTicket, InstarError, omitUndefined, parseTicket, type Token } from '@instar/core'
 import type { TrustState } from '@instar/signer'
 import { Option } from 'commander'
-import type { Command } from '../command.js'
-import { withPeer } from '../control/connect.js'
+import type { CliCommand } from '../command.js'
+import { withControlClient } from '../control/connect.js'
 import type { ControlClient } from '../control/control-client.js'
 import type { Io } from '../io.js'
-import type { PeerOptions } from '../options/global.js'
-import { collect, parseDuration } from '../options/values.js'
-import { createOutput } from '../output/output.js'
-import { addAdmissionOptions, changeAdmission, type SignAndPublishOptions } from '../signing/sign-and-publish.js'
+import type { PeerCommandOptions } from '../options/global.js'
+import { collectOptionValues, parseDuration } from '../options/values.js'
+import { createCommandOutput } from '../output/output.js'
+import { addAdmissionOptions, publishAdmissionChange, type SignAndPublishOptions } from '../signing/sign-and-publish.js'
 import { assertClassIsKnown } from '../trust/keystore.js'
-import { assertTokenName, createToken, withLife } from '../trust/new-token.js'
-import { readTrust, readTrustState } from '../trust/read-trust.js'
+import { assertTokenName, createToken, withTokenLifetime } from '../trust/new-token.js'
+import { fetchTrustState, fetchVerifiedTrust } from '../trust/read-trust.js'
 
 interface RenewOptions extends SignAndPublishOptions {
   readonly expires?: number
@@ -24,12 +24,12 @@ interface CreateOptions extends RenewOptions {
   readonly ticket?: true
 }
 
-export function addTokenCommands(service: Command): void {
+export function addTokenCommands(service: CliCommand): void {
   const token = service.command('token').description('manage the tokens with which clients call').helpCommand(false)
   for (const add of [addTokenCreate, addTokenList, addTokenRenew, addTokenRevoke]) add(token)
 }
 
-function addTokenCreate(token: Command): void {
+function addTokenCreate(token: CliCommand): void {
   const command = token
     .command('create')
     .argument('<name>', 'a name for the caller, for example shop; the service sees it as token:shop')
@@ -43,7 +43,7 @@ function addTokenCreate(token: Command): void {
         'read allows all queries, write all methods (default: write, unless you give --method)'
       ).choices(['read', 'write'])
     )
-    .option('--method <name>', 'allow this method; may be repeated', collect)
+    .option('--method <name>', 'allow this method; may be repeated', collectOptionValues)
     .option('--class <name>', 'allow calls to this class only (default: any class)')
     .option('--expires <duration>', 'how long the token is valid (default: two years)', parseDuration)
     .option(
@@ -54,39 +54,39 @@ function addTokenCreate(token: Command): void {
       'instar service token create reader --scope read --keys ./keys',
       'instar service token create shop --method order --expires 30d --ticket --keys ./keys > shop.ticket'
     )
-    .run(create)
+    .run(runTokenCreate)
   addAdmissionOptions(command, 'token.json')
 }
 
-async function create(io: Io, name: string, options: CreateOptions): Promise<void> {
+async function runTokenCreate(io: Io, name: string, options: CreateOptions): Promise<void> {
   const { method: methods, scope = methods === undefined ? 'write' : undefined } = options
   if (scope === 'write' && methods !== undefined)
     throw new InstarError('BadInput', '--scope write allows all methods: leave it out to allow only those of --method.')
   const { token, secret } = createToken(
-    { name, ...defined({ scope, methods, class: options.class }) },
+    { name, ...omitUndefined({ scope, methods, class: options.class }) },
     io.now(),
     options.expires
   )
-  const ticket = await withPeer(options, io, async client => {
-    if (options.class !== undefined) assertClassIsKnown(options.class, (await readTrust(client, io.now())).log)
+  const ticket = await withControlClient(options, io, async client => {
+    if (options.class !== undefined) assertClassIsKnown(options.class, (await fetchVerifiedTrust(client, io.now())).log)
     if (methods !== undefined) await assertMethodsExist(methods, client, options)
     return encodeTicket({ ...parseTicket(await client.ticket()), token: secret })
   })
   const change = async (trusted: TrustState) => {
-    if ((await tokensOf(trusted)).has(name))
+    if ((await loadTokens(trusted)).has(name))
       throw new InstarError(
         'BadInput',
         `The token ${name} exists already: renew it, revoke it, or choose another name.`
       )
     return { tokens: [token] }
   }
-  const aside = io.isJson ? io : { ...io, out: io.err, ...createOutput({ ...io, out: io.err }, {}) }
+  const stderrIo = io.isJson ? io : { ...io, out: io.err, ...createCommandOutput({ ...io, out: io.err }, {}) }
   // Print the secret before the proposal is published. If that step fails, the user can repeat it with the saved file.
   const onSaved = (): void => {
-    aside.line('Keep this secret. It works once the proposal is published, and cannot be shown again.')
+    stderrIo.line('Keep this secret. It works once the proposal is published, and cannot be shown again.')
     io.result({ ...token, secret, ticket }, () => (options.ticket === true ? ticket : secret))
   }
-  await changeAdmission(change, { ...options, onSaved }, aside)
+  await publishAdmissionChange(change, { ...options, onSaved }, stderrIo)
 }
 
 /**
@@ -116,29 +116,34 @@ async function assertMethodsExist(
     )
 }
 
-function addTokenList(token: Command): void {
+function addTokenList(token: CliCommand): void {
   token
     .command('list')
     .summary('list the tokens and what they may call')
     .description('Lists the tokens of the network, without their secrets.')
     .examples('instar service token list --data ./one')
-    .run(async (io, options: PeerOptions) => {
-      const trusted = await withPeer(options, io, readTrustState)
-      const tokens = [...(await tokensOf(trusted)).values()]
-      const flawOf = ({ expires }: Token): string =>
+    .run(async (io, options: PeerCommandOptions) => {
+      const trusted = await withControlClient(options, io, fetchTrustState)
+      const tokens = [...(await loadTokens(trusted)).values()]
+      const describeProblem = ({ expires }: Token): string =>
         Date.parse(expires) <= io.now()
           ? 'expired'
           : trusted.admission === undefined
             ? 'waits for instar network renew --role admission'
             : ''
-      const rows = tokens.map(each => [each.name, scopeWords(each), each.expires, io.style('yellow', flawOf(each))])
+      const rows = tokens.map(each => [
+        each.name,
+        describeTokenScope(each),
+        each.expires,
+        io.style('yellow', describeProblem(each))
+      ])
       io.result({ tokens }, () =>
         rows.length === 0 ? 'The network has no token.' : io.table(['NAME', 'MAY CALL', 'EXPIRES', ''], rows)
       )
     })
 }
 
-function addTokenRenew(token: Command): void {
+function addTokenRenew(token: CliCommand): void {
   const command = token
     .command('renew')
     .argument('<name>', 'the name of the token')
@@ -153,8 +158,8 @@ function addTokenRenew(token: Command): void {
     )
     .examples('instar service token renew reader --keys ./keys')
     .run(async (io, name: string, options: RenewOptions) => {
-      await changeAdmission(
-        async trusted => ({ tokens: [withLife(await findToken(name, trusted), io.now(), options.expires)] }),
+      await publishAdmissionChange(
+        async trusted => ({ tokens: [withTokenLifetime(await findToken(name, trusted), io.now(), options.expires)] }),
         options,
         io
       )
@@ -162,7 +167,7 @@ function addTokenRenew(token: Command): void {
   addAdmissionOptions(command, 'token.json')
 }
 
-function addTokenRevoke(token: Command): void {
+function addTokenRevoke(token: CliCommand): void {
   const command = token
     .command('revoke')
     .argument('<name>', 'the name of the token')
@@ -172,18 +177,18 @@ function addTokenRevoke(token: Command): void {
     )
     .examples('instar service token revoke reader --keys ./keys')
     .run((io, name: string, options: SignAndPublishOptions) =>
-      changeAdmission(async trusted => ({ revokeTokens: [(await findToken(name, trusted)).name] }), options, io)
+      publishAdmissionChange(async trusted => ({ revokeTokens: [(await findToken(name, trusted)).name] }), options, io)
     )
   addAdmissionOptions(command, 'token.json')
 }
 
-async function tokensOf(trusted: TrustState): Promise<ReadonlyMap<string, Token>> {
-  return (await import('@instar/signer')).latestAdmission(trusted).tokens
+async function loadTokens(trusted: TrustState): Promise<ReadonlyMap<string, Token>> {
+  return (await import('@instar/signer')).latestAdmissionRules(trusted).tokens
 }
 
 async function findToken(name: string, trusted: TrustState): Promise<Token> {
   assertTokenName(name)
-  const token = (await tokensOf(trusted)).get(name)
+  const token = (await loadTokens(trusted)).get(name)
   if (token !== undefined) return token
   throw new InstarError('BadInput', `The network has no token ${name}: instar service token list shows the names.`)
 }

@@ -1,27 +1,32 @@
 import { resolve } from 'node:path'
-import { closing, InstarError, plural } from '@instar/core'
-import { bundlesFolderOf } from '@instar/node/control'
-import type { Carried, CarriedPeer } from '@instar/node/mirror'
-import type { Command } from '../command.js'
-import { withPeer } from '../control/connect.js'
+import { formatCount, InstarError, useAndClose } from '@instar/core'
+import { bundleStoreFolderOf } from '@instar/node/control'
+import type { MirrorImportResult, MirrorTransferPeer } from '@instar/node/mirror'
+import type { CliCommand } from '../command.js'
+import { withControlClient } from '../control/connect.js'
 import { CheckFailed } from '../exit-code.js'
 import type { Io } from '../io.js'
-import { addDryRunOption, type PeerOptions, type WriteOptions, dataDirectoryOf } from '../options/global.js'
-import { asPeerUser } from '../options/installed-peer.js'
+import {
+  addDryRunOption,
+  type DryRunOptions,
+  type PeerCommandOptions,
+  resolveDataDirectory
+} from '../options/global.js'
+import { runAsPeerUser } from '../options/installed-peer.js'
 import { parseVersion } from '../options/values.js'
-import type { Lines } from '../output/lines.js'
+import type { OutputLines } from '../output/lines.js'
 
-export function addTransferCommands(network: Command): void {
+export function addTransferCommands(network: CliCommand): void {
   for (const add of [addExport, addImport]) add(network)
 }
 
-interface ExportOptions extends PeerOptions, WriteOptions {
+interface ExportOptions extends PeerCommandOptions, DryRunOptions {
   readonly mirror?: true
   readonly from?: number
   readonly bundles: boolean
 }
 
-function addExport(network: Command): void {
+function addExport(network: CliCommand): void {
   const command = network
     .command('export')
     .argument('<path>', 'the file to write, or the folder of the mirror; it may exist already')
@@ -32,34 +37,34 @@ function addExport(network: Command): void {
     .option('--mirror', 'write a folder for a web server')
     .option('--from <version>', 'leave out the code of earlier versions', parseVersion)
     .option('--no-bundles', 'leave out the code')
-    .without('--timeout')
+    .withoutGlobals('--timeout')
     .examples('instar network export network.tar --from 7', 'instar network export --mirror /srv/www/upgrades')
-    .run(writeMirror)
+    .run(runExport)
   addDryRunOption(command)
 }
 
-async function writeMirror(io: Io, path: string, options: ExportOptions): Promise<void> {
-  const { exportMirror, exportTar } = await import('@instar/node/mirror')
-  const exported = await withAnyPeer(options, io, peer =>
-    (options.mirror ? exportMirror : exportTar)({
+async function runExport(io: Io, path: string, options: ExportOptions): Promise<void> {
+  const { exportMirror, exportMirrorAsTar } = await import('@instar/node/mirror')
+  const exported = await withRunningOrStoppedPeer(options, io, peer =>
+    (options.mirror ? exportMirror : exportMirrorAsTar)({
       peer,
       path: resolve(io.cwd, path),
       nowMs: io.now(),
-      bundles: options.bundles ? bundlesFolderOf(dataDirectoryOf(options, io)) : undefined,
+      bundles: options.bundles ? bundleStoreFolderOf(resolveDataDirectory(options, io)) : undefined,
       from: options.from,
       dryRun: options.dryRun === true
     })
   )
   io.result({ [options.mirror ? 'directory' : 'file']: path, ...exported }, () => [
-    `${options.dryRun === true ? 'Would write' : 'Wrote'} ${path}: versions 1 to ${exported.to}, ${plural(exported.bundles.length, 'bundle')}.`,
+    `${options.dryRun === true ? 'Would write' : 'Wrote'} ${path}: versions 1 to ${exported.to}, ${formatCount(exported.bundles.length, 'bundle')}.`,
     `Peers can import it until ${new Date(exported.freshUntilMs).toISOString()}. Export it again for a later import.`,
     ...exported.missingBundles.map(id => `It lacks the bundle ${id.slice(0, 16)}, because this peer does not have it.`)
   ])
 }
 
-type ImportOptions = PeerOptions & WriteOptions & { readonly bundles: boolean }
+type ImportOptions = PeerCommandOptions & DryRunOptions & { readonly bundles: boolean }
 
-function addImport(network: Command): void {
+function addImport(network: CliCommand): void {
   const command = network
     .command('import')
     .argument('<source>', 'a file, or the folder or HTTP address of a mirror')
@@ -68,16 +73,16 @@ function addImport(network: Command): void {
       'Imports what instar network export wrote. The peer may be running or stopped. Imported data is verified as strictly as data from the network, and the peer keeps its newer documents. You can interrupt the command and run it again. It trusts the certificates of the system, and obeys HTTPS_PROXY, HTTP_PROXY and NO_PROXY.'
     )
     .option('--no-bundles', 'leave out the code')
-    .without('--timeout')
+    .withoutGlobals('--timeout')
     .examples('instar network import network.tar', 'instar network import https://upgrades.example.org/')
-    .run(readMirror)
+    .run(runImport)
   addDryRunOption(command)
 }
 
-async function readMirror(io: Io, source: string, options: ImportOptions): Promise<void> {
+async function runImport(io: Io, source: string, options: ImportOptions): Promise<void> {
   const { importMirror, openMirror } = await import('@instar/node/mirror')
   const dryRun = options.dryRun === true
-  const changes = await withAnyPeer(options, io, peer =>
+  const changes = await withRunningOrStoppedPeer(options, io, peer =>
     importMirror({
       peer,
       mirror: openMirror(source, { cwd: io.cwd, env: io.env }),
@@ -87,30 +92,33 @@ async function readMirror(io: Io, source: string, options: ImportOptions): Promi
       onStep: step => io.line(`  ${step}`)
     })
   )
-  io.result({ source, ...changes }, () => importText(changes, dryRun))
-  assertUsed(changes)
+  io.result({ source, ...changes }, () => formatImportResult(changes, dryRun))
+  assertSomethingImported(changes)
 }
 
 /**
  * Checks that an import has had an effect.
  * @throws CheckFailed if the source has new documents, but the peer has accepted no document and no bundle
  */
-function assertUsed({ documents, unused, bundles }: Carried): void {
+function assertSomethingImported({ documents, unused, bundles }: MirrorImportResult): void {
   if (unused > 0 && documents + bundles.length === 0)
     throw new CheckFailed('Nothing was imported, because the peer cannot verify the new documents: export them again.')
 }
 
-function importText({ documents, known, unused, heard, bundles, missingBundles }: Carried, dryRun = false): Lines {
+function formatImportResult(
+  { documents, known, unused, heard, bundles, missingBundles }: MirrorImportResult,
+  dryRun = false
+): OutputLines {
   const verb = dryRun ? 'would accept' : 'accepted'
   return [
-    `The peer ${verb} ${plural(documents, 'new document')}. It knew ${known} already.`,
+    `The peer ${verb} ${formatCount(documents, 'new document')}. It knew ${known} already.`,
     ...(unused === 0
       ? []
-      : [`It ignored ${plural(unused, 'document')} that it cannot verify with its trusted documents.`]),
-    ...(heard === 0 ? [] : [`It received announcements of ${plural(heard, 'peer')}.`]),
+      : [`It ignored ${formatCount(unused, 'document')} that it cannot verify with its trusted documents.`]),
+    ...(heard === 0 ? [] : [`It received announcements of ${formatCount(heard, 'peer')}.`]),
     ...(bundles.length === 0
       ? []
-      : [`It ${dryRun ? 'would receive' : 'received'} ${plural(bundles.length, 'bundle')}.`]),
+      : [`It ${dryRun ? 'would receive' : 'received'} ${formatCount(bundles.length, 'bundle')}.`]),
     ...missingBundles.map(
       id => `The bundle ${id.slice(0, 16)} is missing. If the peer needs the bundle, it fetches it from other peers.`
     )
@@ -121,10 +129,14 @@ function importText({ documents, known, unused, heard, bundles, missingBundles }
  * Runs an operation with a peer, whether it is running or not. If it is running, the operation uses its control API. Otherwise it uses the
  * data directory.
  */
-async function withAnyPeer<T>(options: PeerOptions, io: Io, operation: (peer: CarriedPeer) => Promise<T>): Promise<T> {
+async function withRunningOrStoppedPeer<T>(
+  options: PeerCommandOptions,
+  io: Io,
+  operation: (peer: MirrorTransferPeer) => Promise<T>
+): Promise<T> {
   const asked = { done: false }
   try {
-    return await withPeer(
+    return await withControlClient(
       options,
       io,
       async client => {
@@ -138,6 +150,6 @@ async function withAnyPeer<T>(options: PeerOptions, io: Io, operation: (peer: Ca
     if (asked.done || !(thrown instanceof InstarError) || thrown.code !== 'PeerNotRunning') throw thrown
   }
   const { openStoppedPeer } = await import('@instar/node/mirror')
-  const directory = dataDirectoryOf(options, io)
-  return asPeerUser(directory, async () => closing(await openStoppedPeer(directory), operation))
+  const directory = resolveDataDirectory(options, io)
+  return runAsPeerUser(directory, async () => useAndClose(await openStoppedPeer(directory), operation))
 }

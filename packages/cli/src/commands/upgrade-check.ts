@@ -3,17 +3,17 @@ import { mkdtemp, rm } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { relative, resolve, extname, join } from 'node:path'
 import type { CheckGap, CheckReport, CheckUpgradeInit } from '@instar/check'
-import { defined, InstarError } from '@instar/core'
+import { InstarError, omitUndefined } from '@instar/core'
 import { instarVersion } from '@instar/node/control'
 import { InvalidArgumentError } from 'commander'
-import { inspectClass } from '../authoring/build-class.js'
+import { inspectClassBundle } from '../authoring/build-class.js'
 import { writeCheckRecord } from '../authoring/check-record.js'
-import type { Command } from '../command.js'
+import type { CliCommand } from '../command.js'
 import { Refused } from '../exit-code.js'
 import type { Io } from '../io.js'
 import type { JsonOptions } from '../options/global.js'
 import { defaultProposalFolder } from '../options/upgrade.js'
-import { collect, parseCount } from '../options/values.js'
+import { collectOptionValues, parseCount } from '../options/values.js'
 
 /** The random seed of a check. If `path` is set, the check repeats only that one history (sequence of calls and events). */
 type Seed = Pick<CheckUpgradeInit, 'seed' | 'path'>
@@ -26,7 +26,7 @@ interface Options extends JsonOptions {
   readonly out: string
 }
 
-export function addUpgradeCheck(upgrade: Command): void {
+export function addUpgradeCheckCommand(upgrade: CliCommand): void {
   upgrade
     .command('check')
     .argument('<genesis>', 'the module of version 1')
@@ -38,17 +38,17 @@ export function addUpgradeCheck(upgrade: Command): void {
     .option(
       '--specification <file>',
       'a file with a specification, a network or opening calls; may be repeated (default: <module>.specification.ts next to each module)',
-      collect
+      collectOptionValues
     )
     .option(
       '--seed <number>[:<path>]',
       'repeat an earlier run, or only the history whose path a failure report names (default: a new seed)',
       parseSeed
     )
-    .duration('--budget <duration>', 'start no new history after this time', '60s')
+    .durationOption('--budget <duration>', 'start no new history after this time', '60s')
     .option('--histories <number>', 'maximum number of histories to run', parseCount, 400)
     .option('-o, --out <dir>', 'the folder of the proposal, in which the result is saved', defaultProposalFolder)
-    .without('--data', '--timeout')
+    .withoutGlobals('--data', '--timeout')
     .examples(
       'instar upgrade check ./counter.ts ./counter-with-history.ts',
       'instar upgrade check ./v1.ts ./v2.ts ./v3.ts --budget 10m --histories 20000',
@@ -63,7 +63,8 @@ export function addUpgradeCheck(upgrade: Command): void {
       try {
         const entries = [genesis, ...upgrades].map(each => resolve(io.cwd, each))
         const specifications =
-          options.specification?.map(each => resolve(io.cwd, each)) ?? entries.flatMap(each => besideOf(each) ?? [])
+          options.specification?.map(each => resolve(io.cwd, each)) ??
+          entries.flatMap(each => findAdjacentSpecification(each) ?? [])
         const checked = await checkModules(entries, specifications, {
           budget: { histories: options.histories, timeMs: options.budget },
           ...options.seed,
@@ -74,7 +75,7 @@ export function addUpgradeCheck(upgrade: Command): void {
         page?.clear()
         // A path repeats a single history. That does not test the whole upgrade, so do not record it as a check for signers.
         if (options.seed?.path === undefined) {
-          await writeRecords(checked, resolve(io.cwd, options.out), io)
+          await writeCheckRecords(checked, resolve(io.cwd, options.out), io)
           io.line(
             `Saved the result for the signers in ${join(options.out, 'checks/')}. You may delete that folder after the release.`
           )
@@ -90,7 +91,7 @@ export function addUpgradeCheck(upgrade: Command): void {
 function parseSeed(text: string): Seed {
   const [, seed, path] = /^(\d{1,10})(?::(\w+))?$/.exec(text) ?? []
   if (seed === undefined) throw new InvalidArgumentError('Copy the value from the report, such as 7 or 7:12.')
-  return { seed: Number(seed), ...defined({ path }) }
+  return { seed: Number(seed), ...omitUndefined({ path }) }
 }
 
 /** The gaps in test coverage that cause a warning for signers. Each means that a whole method or upgrade was not tested. */
@@ -102,7 +103,7 @@ const seriousGaps: ReadonlyArray<CheckGap['kind']> = [
   'neverFinished'
 ]
 
-async function writeRecords({ report, bundles }: CheckedModules, out: string, io: Io): Promise<void> {
+async function writeCheckRecords({ report, bundles }: CheckedModules, out: string, io: Io): Promise<void> {
   const { describeGaps } = await import('@instar/check')
   const { failure, seed, histories, unspecified } = report
   const gaps = describeGaps(report.gaps.filter(gap => seriousGaps.includes(gap.kind)))
@@ -158,7 +159,9 @@ async function checkModules(
       const bundle = await buildBundle({ entry, outDir: join(folder, String(i)) })
       // The check record needs the id that the bundle will have when released, which depends on its assets. Ignore a failure to build them,
       // because the check itself needs no assets.
-      const released = mayHaveAssets(bundle) ? await inspectClass(bundle, entry).catch(() => undefined) : undefined
+      const released = mayHaveAssets(bundle)
+        ? await inspectClassBundle(bundle, entry).catch(() => undefined)
+        : undefined
       built.push({ id: (released?.built ?? bundle).bundle, path: join(folder, String(i), 'files', bundle.entry) })
     }
     const modules = specifications.map((_, i) => join(folder, `specification-${i}.mjs`))
@@ -177,7 +180,7 @@ async function checkModules(
   }
 }
 
-function besideOf(entry: string): string | undefined {
+function findAdjacentSpecification(entry: string): string | undefined {
   const stem = entry.slice(0, -extname(entry).length)
   return ['.ts', '.mts', '.js', '.mjs'].map(end => `${stem}.specification${end}`).find(existsSync)
 }

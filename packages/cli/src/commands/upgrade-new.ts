@@ -3,13 +3,13 @@ import { basename, join, resolve } from 'node:path'
 import { fileURLToPath } from 'node:url'
 import { InstarError } from '@instar/core'
 import { quote } from 'shlex'
-import type { Command } from '../command.js'
-import { addDryRunOption, type JsonOptions, type WriteOptions } from '../options/global.js'
-import { findPackage, packPackage, type InstalledPackage } from '../project/pack-package.js'
+import type { CliCommand } from '../command.js'
+import { addDryRunOption, type DryRunOptions, type JsonOptions } from '../options/global.js'
+import { findInstarPackage, packInstarPackage, type InstalledPackage } from '../project/pack-package.js'
 
 /** The project template that this command copies. It is compiled with this package, which catches type errors in the template. */
-const skeleton = fileURLToPath(new URL('../../src/skeleton/', import.meta.url))
-const sources = [
+const templateFolder = fileURLToPath(new URL('../../src/skeleton/', import.meta.url))
+const templateFiles = [
   'tasks.ts',
   'tasks-v2.ts',
   'tasks-upgrade.ts',
@@ -20,7 +20,7 @@ const sources = [
   'counter-test.ts'
 ]
 
-export function addUpgradeNew(upgrade: Command): void {
+export function addUpgradeNewCommand(upgrade: CliCommand): void {
   const command = upgrade
     .command('new')
     .argument('[folder]', 'a new or empty folder', '.')
@@ -28,28 +28,28 @@ export function addUpgradeNew(upgrade: Command): void {
     .description(
       "Creates a small, commented project as a starting point for your own service. The project contains a list of tasks whose upgrade is derived from a changed type, a counter whose upgrade is a twin, their tests, and a packed copy of Instar's library for authors. The command then prints the steps to the first upgrade."
     )
-    .without('--data', '--timeout')
+    .withoutGlobals('--data', '--timeout')
     .examples('instar upgrade new my-service && cd my-service && npm install && npm run check && npm test')
-    .run(async (io, name: string, options: JsonOptions & WriteOptions) => {
+    .run(async (io, name: string, options: JsonOptions & DryRunOptions) => {
       const folder = resolve(io.cwd, name)
       await assertEmpty(folder)
-      const library = await findPackage('@instar/simulator-runtime')
-      const checker = await findPackage('@instar/check')
-      const settings = projectSettings(basename(folder), library, checker)
-      const files = [...sources, ...Object.keys(settings), library.packedFile, checker.packedFile]
+      const library = await findInstarPackage('@instar/simulator-runtime')
+      const checker = await findInstarPackage('@instar/check')
+      const settings = buildProjectConfigFiles(basename(folder), library, checker)
+      const files = [...templateFiles, ...Object.keys(settings), library.packedFile, checker.packedFile]
       const dryRun = options.dryRun === true
       if (!dryRun) {
         await mkdir(folder, { recursive: true })
         io.line("Packing Instar's libraries…")
         // Pack the libraries before writing other files. If npm is missing, the folder is still empty and the user can retry.
-        for (const { manifest } of [library, checker]) await packPackage(manifest.name, folder)
+        for (const { manifest } of [library, checker]) await packInstarPackage(manifest.name, folder)
         for (const [file, text] of Object.entries(settings)) await writeFile(join(folder, file), text)
-        for (const file of sources) await cp(join(skeleton, file), join(folder, file))
+        for (const file of templateFiles) await cp(join(templateFolder, file), join(folder, file))
       }
       io.result({ folder, files, dryRun }, () =>
         dryRun
           ? [`Would write ${files.join(', ')} to ${folder}.`]
-          : [`Created a project in ${folder}.`, ...nextSteps(folder)]
+          : [`Created a project in ${folder}.`, ...formatNextSteps(folder)]
       )
     })
   addDryRunOption(command)
@@ -66,7 +66,7 @@ async function assertEmpty(folder: string): Promise<void> {
     throw new InstarError('BadInput', `${folder} is not empty: name a new folder.`)
 }
 
-function nextSteps(folder: string): readonly string[] {
+function formatNextSteps(folder: string): readonly string[] {
   return [
     'Read tasks.ts, and then tasks-upgrade.ts, which changes the type of a task.',
     'If the meaning of methods changes, you need a twin: see counter-with-history.ts.',
@@ -94,7 +94,7 @@ function nextSteps(folder: string): readonly string[] {
 }
 
 /** Returns the settings files of a new project, by file name. The project installs `library` and `checker` from their packed files. */
-export function projectSettings(
+export function buildProjectConfigFiles(
   name: string,
   library: InstalledPackage,
   checker: InstalledPackage
@@ -118,8 +118,8 @@ export function projectSettings(
     overrides: { 'msgpackr-extract': '3.0.4' }
   }
   return {
-    'package.json': toText(packageJson),
-    'tsconfig.json': toText(tsconfig),
+    'package.json': formatJsonFile(packageJson),
+    'tsconfig.json': formatJsonFile(tsconfig),
     '.gitignore': gitignore,
     '.npmrc': npmrc,
     'check-node.js': checkNode
@@ -164,6 +164,6 @@ if (!process.features.typescript) {
 }
 `
 
-function toText(value: object): string {
+function formatJsonFile(value: object): string {
   return `${JSON.stringify(value, undefined, 2)}\n`
 }

@@ -11,12 +11,12 @@ import { getHeapSpaceStatistics, setFlagsFromString } from 'node:v8'
 import type { Peer } from '@instar/node'
 
 /** The process counts as busy if it has had this many garbage collections within this time. */
-const busy = { collections: 50, withinMs: 5000 }
+const busyThreshold = { collections: 50, withinMs: 5000 }
 /**
  * While the peer installs a release or mostly handles gossip, only the collections within this shorter window count. Such background work
  * would otherwise count as busy, but gains little from more memory.
  */
-const backgroundWithinMs = 500
+const backgroundWindowMs = 500
 /**
  * The heap limits under light load. By default, V8 may let the heap grow to four times its live size. Unreachable objects also hold native
  * memory, which `malloc` does not return to the system later.
@@ -44,11 +44,11 @@ export function limitYoungGeneration(
   apply()
   setFlagsFromString('--no-allocation-site-pretenuring')
   new PerformanceObserver(list => {
-    timesMs = [...timesMs, ...list.getEntries().map(each => each.startTime)].slice(-busy.collections)
+    timesMs = [...timesMs, ...list.getEntries().map(each => each.startTime)].slice(-busyThreshold.collections)
     const isGossiping = peer.isMostlyGossiping()
     if (isGossiping || peer.isInstalling())
-      timesMs = timesMs.filter(each => performance.now() - each < backgroundWithinMs)
-    const isBusy = performance.now() - (timesMs.at(-busy.collections) ?? -Infinity) < busy.withinMs
+      timesMs = timesMs.filter(each => performance.now() - each < backgroundWindowMs)
+    const isBusy = performance.now() - (timesMs.at(-busyThreshold.collections) ?? -Infinity) < busyThreshold.withinMs
     // Also check the size of the young generation. If it is large, collections are rare even under full load, so their rate does not show the load.
     const youngBytes = getHeapSpaceStatistics().find(each => each.space_name === 'new_space')?.space_size ?? 0
     const usual = youngBytes > lightLoad.youngBytesMax ? 0 : lightLoad.heapGrowthPercent

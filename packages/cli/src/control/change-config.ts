@@ -1,31 +1,35 @@
 import { glob } from 'node:fs/promises'
 import { join } from 'node:path'
-import { InstarError, unlessCode } from '@instar/core'
+import { ignoreErrorCode, InstarError } from '@instar/core'
 import type { ConfigChange, ConfigReport } from '@instar/node/control'
 import type { Io } from '../io.js'
 import { confirm, type ConfirmOptions } from '../options/confirm.js'
-import { dataDirectoryOf, type PeerOptions } from '../options/global.js'
-import { asPeerUser } from '../options/installed-peer.js'
-import { withPeer } from './connect.js'
+import { type PeerCommandOptions, resolveDataDirectory } from '../options/global.js'
+import { runAsPeerUser } from '../options/installed-peer.js'
+import { withControlClient } from './connect.js'
 
 /** Reads or changes a peer's configuration. Uses the control API if the peer is running, and its data directory otherwise. */
-export async function requestConfig(io: Io, options: PeerOptions, wanted?: ConfigChange): Promise<ConfigReport> {
-  const report = await withPeer(options, io, client =>
+export async function requestPeerConfig(
+  io: Io,
+  options: PeerCommandOptions,
+  wanted?: ConfigChange
+): Promise<ConfigReport> {
+  const report = await withControlClient(options, io, client =>
     wanted === undefined ? client.config() : client.changeConfig(wanted)
-  ).catch(unlessCode('PeerNotRunning'))
+  ).catch(ignoreErrorCode('PeerNotRunning'))
   if (report !== undefined) return report
-  const { stoppedPeerConfig } = await import('@instar/node')
-  const directory = dataDirectoryOf(options, io)
-  return asPeerUser(directory, () => stoppedPeerConfig(directory, wanted))
+  const { configureStoppedPeer } = await import('@instar/node')
+  const directory = resolveDataDirectory(options, io)
+  return runAsPeerUser(directory, () => configureStoppedPeer(directory, wanted))
 }
 
 /**
  * Changes a peer's configuration, or only validates the change in a dry run. Asks for confirmation before it marks a volume as kept,
  * because backups omit such a volume.
  */
-export async function changeConfig(
+export async function changePeerConfig(
   io: Io,
-  options: PeerOptions & ConfirmOptions,
+  options: PeerCommandOptions & ConfirmOptions,
   wanted: ConfigChange
 ): Promise<ConfigReport> {
   for (const [name, value] of Object.entries(wanted.set ?? {})) {
@@ -36,7 +40,7 @@ export async function changeConfig(
     io.line(io.style('yellow', `Rollbacks and backups OMIT a kept volume. You must back up ${volume} yourself.`))
     await confirm('Mark the volume as kept?', options, io)
   }
-  return requestConfig(io, options, { ...wanted, dryRun: options.dryRun === true })
+  return requestPeerConfig(io, options, { ...wanted, dryRun: options.dryRun === true })
 }
 
 /**

@@ -1,9 +1,9 @@
 import { setTimeout } from 'node:timers/promises'
-import { durationWords, errorCodeOf, InstarError, restartMsMax } from '@instar/core'
+import { errorCodeOf, formatDuration, InstarError, updateDowntimeMsMax } from '@instar/core'
 import { readControlAccess, toPathError } from '@instar/node/control'
 import type { Io } from '../io.js'
-import { type PeerOptions, dataDirectoryOf } from '../options/global.js'
-import { isInstalled } from '../options/installed-peer.js'
+import { type PeerCommandOptions, resolveDataDirectory } from '../options/global.js'
+import { isInstalledPeerDirectory } from '../options/installed-peer.js'
 import { createControlClient, type ControlClient } from './control-client.js'
 
 /**
@@ -12,40 +12,40 @@ import { createControlClient, type ControlClient } from './control-client.js'
  *
  * @throws InstarError `PeerNotRunning`, `AccessDenied` or `Timeout`, or the error of the peer
  */
-export async function withPeer<T>(
-  options: PeerOptions,
+export async function withControlClient<T>(
+  options: PeerCommandOptions,
   io: Io,
   operation: (client: ControlClient) => Promise<T>,
   limit: 'timed' | 'endless' = 'timed'
 ): Promise<T> {
-  const directory = dataDirectoryOf(options, io)
+  const directory = resolveDataDirectory(options, io)
   const signal = limit === 'timed' ? AbortSignal.timeout(options.timeout) : undefined
   try {
     const client = createControlClient(await readControlAccess(directory), signal)
     if (!io.isJson) await io.names.refresh(client)
     return await operation(client)
   } catch (thrown) {
-    if (signal?.aborted === true && isAbort(thrown))
+    if (signal?.aborted === true && isAbortError(thrown))
       throw new InstarError(
         'Timeout',
-        `The peer in ${directory} did not respond within ${durationWords(options.timeout)}.`,
+        `The peer in ${directory} did not respond within ${formatDuration(options.timeout)}.`,
         {
           cause: thrown
         }
       )
-    if (isNotListening(thrown)) throw notRunning(directory, thrown)
+    if (isNotListening(thrown)) throw createPeerNotRunningError(directory, thrown)
     if (!isAccessDenied(directory, thrown)) throw thrown
-    throw isInstalled(directory) ? needsSudo() : (toPathError(directory, thrown) ?? thrown)
+    throw isInstalledPeerDirectory(directory) ? createSudoRequiredError() : (toPathError(directory, thrown) ?? thrown)
   }
 }
 
 /** Returns the error for a user who may not control the installed peer. */
-export function needsSudo(): InstarError {
+export function createSudoRequiredError(): InstarError {
   return new InstarError('AccessDenied', 'Only root may install a peer or manage it: run the command with sudo.')
 }
 
-function notRunning(directory: string, cause: unknown): InstarError {
-  const remedy = isInstalled(directory)
+function createPeerNotRunningError(directory: string, cause: unknown): InstarError {
+  const remedy = isInstalledPeerDirectory(directory)
     ? 'start it with sudo instar peer start. If it has failed, journalctl -u instar says why'
     : `start it with instar peer start --data ${directory}, or choose another one with --data`
   const message = `No peer is running in ${directory}: ${remedy}.`
@@ -65,18 +65,18 @@ function isAccessDenied(directory: string, thrown: unknown): boolean {
 }
 
 /** Whether a request was aborted or timed out. Node reports a timeout in the middle of a response as a connection reset. */
-function isAbort(thrown: unknown): boolean {
+function isAbortError(thrown: unknown): boolean {
   const { name, code } = (thrown ?? {}) as { name?: unknown; code?: unknown }
   return name === 'AbortError' || name === 'TimeoutError' || code === 'ECONNRESET'
 }
 
 /** Retries an operation while the local peer restarts for an update of Instar. The operation must be idempotent. */
-export async function acrossRestarts<T>(operation: () => Promise<T>, io: Io): Promise<T> {
+export async function retryAcrossPeerRestarts<T>(operation: () => Promise<T>, io: Io): Promise<T> {
   for (let sinceMs: number | undefined; ;)
     try {
       return await operation()
     } catch (thrown) {
-      if (!isPeerAway(thrown) || io.now() - (sinceMs ?? Infinity) > restartMsMax) throw thrown
+      if (!isPeerRestartError(thrown) || io.now() - (sinceMs ?? Infinity) > updateDowntimeMsMax) throw thrown
       if (sinceMs === undefined) io.line('Waiting for the local peer to restart…')
       sinceMs ??= io.now()
       await setTimeout(500)
@@ -87,6 +87,6 @@ export async function acrossRestarts<T>(operation: () => Promise<T>, io: Io): Pr
  * Whether a restart of the local peer can cause this error. That includes `AccessDenied`, because the control API gets a new secret at each
  * start.
  */
-export function isPeerAway(thrown: unknown): boolean {
+export function isPeerRestartError(thrown: unknown): boolean {
   return /^(PeerNotRunning|Stopped|AccessDenied|ECONNRESET|EPIPE)$/.test(errorCodeOf(thrown))
 }

@@ -1,4 +1,4 @@
-import { InstarError, peerIdText, shortPeer } from '@instar/core'
+import { InstarError, peerIdSchema, shortenPeerId } from '@instar/core'
 import type { PeerStatus } from '@instar/node/control'
 import type { Io } from '../io.js'
 import { confirm } from '../options/confirm.js'
@@ -10,16 +10,16 @@ import { confirm } from '../options/confirm.js'
  * @param status the status with all known peers
  * @throws InstarError `BadInput` if no peer or several peers match, or for the bare name of a peer that is not admitted
  */
-export function resolvePeer(text: string, status: PeerStatus): string {
-  return find(text, indexPeers(status)).peer
+export function resolvePeerId(text: string, status: PeerStatus): string {
+  return findMatchingPeer(text, indexPeers(status)).peer
 }
 
 /**
- * Like {@link resolvePeer}, for peers that the user names in a signed document. Any peer can announce any name, including the name of a
+ * Like {@link resolvePeerId}, for peers that the user names in a signed document. Any peer can announce any name, including the name of a
  * member that the local peer does not know. So the user must confirm the id behind a bare name, even with `--yes`.
  * @throws Refused if the user declines, InstarError `BadInput` without a terminal
  */
-export async function resolveForSigning(
+export async function resolvePeerIdsForSigning(
   texts: readonly string[],
   status: PeerStatus,
   io: Io
@@ -27,18 +27,21 @@ export async function resolveForSigning(
   const peers = new Set<string>()
   const index = indexPeers(status)
   for (const text of texts) {
-    const { peer, isByName } = find(text, index)
+    const { peer, isByName } = findMatchingPeer(text, index)
     peers.add(peer)
     if (!isByName || peer === status.peer) continue
     const claim = `The peer ${peer} matches ${text}, but any peer can choose that name`
     if (!io.canAsk)
-      throw new InstarError('BadInput', `${claim}: if you mean this peer, write ${text}${shortPeer(peer)} or its id.`)
+      throw new InstarError(
+        'BadInput',
+        `${claim}: if you mean this peer, write ${text}${shortenPeerId(peer)} or its id.`
+      )
     await confirm(`${claim}. Do you mean this peer?`, {}, io, 'Nothing was signed.')
   }
   return [...peers]
 }
 
-const endingLengthMin = 4
+const idSuffixLengthMin = 4
 
 /** Indexes the peers by name and by id suffix, because one command can look up thousands of peers. */
 function indexPeers(status: PeerStatus) {
@@ -48,16 +51,19 @@ function indexPeers(status: PeerStatus) {
   return {
     byName: Map.groupBy(announced, ({ name }) => name),
     byEnding: Map.groupBy([...announced, ...status.admission.excluded, ...listed], ({ peer }) =>
-      peer.slice(-endingLengthMin)
+      peer.slice(-idSuffixLengthMin)
     )
   }
 }
 
-function find(text: string, { byName, byEnding }: ReturnType<typeof indexPeers>): { peer: string; isByName: boolean } {
-  if (peerIdText.safeParse(text).success) return { peer: text, isByName: false }
-  const ending = text.replace(/^.*…/, '')
+function findMatchingPeer(
+  text: string,
+  { byName, byEnding }: ReturnType<typeof indexPeers>
+): { peer: string; isByName: boolean } {
+  if (peerIdSchema.safeParse(text).success) return { peer: text, isByName: false }
+  const suffix = text.replace(/^.*…/, '')
   const named = byName.get(text) ?? []
-  const byId = byEnding.get(ending.slice(-endingLengthMin))?.filter(({ peer }) => peer.endsWith(ending)) ?? []
+  const byId = byEnding.get(suffix.slice(-idSuffixLengthMin))?.filter(({ peer }) => peer.endsWith(suffix)) ?? []
   const found = [...new Set([...named, ...byId].map(({ peer }) => peer))]
   const [peer] = found
   if (peer === undefined)

@@ -3,20 +3,20 @@ import { isDeepStrictEqual } from 'node:util'
 import { CallError, errorCodeOf, isRetryable } from '@instar/core'
 import type { WatchedResult, WatchQuery } from '@instar/node/control'
 import type { Io } from '../io.js'
-import type { PeerOptions } from '../options/global.js'
-import { isPeerAway, withPeer } from './connect.js'
+import type { PeerCommandOptions } from '../options/global.js'
+import { isPeerRestartError, withControlClient } from './connect.js'
 
-const retryEveryMs = 500
+const retryDelayMs = 500
 
 /**
  * Watches a query through the local peer until the signal aborts. After the first result, it reconnects whenever that peer restarts, and
  * resumes with the same target peer and version.
  *
- * @throws CallError, InstarError as `withPeer`, and any error after the abort
+ * @throws CallError, InstarError as `withControlClient`, and any error after the abort
  */
-export async function* watchAcrossRestarts(
+export async function* watchQueryAcrossRestarts(
   query: WatchQuery,
-  options: PeerOptions,
+  options: PeerCommandOptions,
   io: Io,
   signal: AbortSignal
 ): AsyncGenerator<WatchedResult> {
@@ -27,24 +27,26 @@ export async function* watchAcrossRestarts(
     const attempt = new AbortController()
     const until = AbortSignal.any([signal, attempt.signal])
     try {
-      for await (const event of await withPeer(options, io, client => client.watch({ ...query, ...resumed }, until))) {
+      for await (const event of await withControlClient(options, io, client =>
+        client.watch({ ...query, ...resumed }, until)
+      )) {
         if (event.isReset || !isDeepStrictEqual(event.result, last?.result)) yield event
         last = event
         isWaiting = false
       }
     } catch (thrown) {
-      if (last === undefined || !isTemporary(thrown)) throw thrown
+      if (last === undefined || !isTransientError(thrown)) throw thrown
     } finally {
       attempt.abort()
     }
     signal.throwIfAborted()
     if (!isWaiting) io.err('Waiting for the local peer to restart…')
     isWaiting = true
-    await delay(retryEveryMs, undefined, { signal })
+    await delay(retryDelayMs, undefined, { signal })
   }
 }
 
-function isTemporary(thrown: unknown): boolean {
+function isTransientError(thrown: unknown): boolean {
   if (thrown instanceof CallError) return isRetryable(thrown.code) || thrown.code === 'DeadlineExceeded'
-  return isPeerAway(thrown) || errorCodeOf(thrown) === 'Timeout'
+  return isPeerRestartError(thrown) || errorCodeOf(thrown) === 'Timeout'
 }

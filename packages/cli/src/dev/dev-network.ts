@@ -7,24 +7,24 @@ import { mkdir, rm, writeFile } from 'node:fs/promises'
 import { createServer } from 'node:net'
 import { basename, join, resolve } from 'node:path'
 import { compareContracts } from '@instar/bundler'
-import { InstarError, invariant, stableChannel, toPeerName, upgradePathOf } from '@instar/core'
+import { InstarError, invariant, listChannelUpgradePath, stableChannel, toPeerName } from '@instar/core'
 import { dataPaths } from '@instar/node/control'
-import { assertNotBlocked, draftUpgrade, placeAfter, type BuiltClass } from '@instar/planner'
+import { assertReleaseNotBlocked, computeReleasePosition, draftUpgrade, type BuiltClass } from '@instar/planner'
 import { finishProposals, loadKeystore } from '@instar/signer'
 import { buildGenesis } from '../authoring/build-genesis.js'
-import { proposeDraft, writeBuilt } from '../authoring/build-upgrade.js'
-import { newBundlesOf, uploadBundles } from '../authoring/upload-bundles.js'
+import { createProposalFromDraft, writeProposalFolder } from '../authoring/build-upgrade.js'
+import { listBundlesToUpload, uploadBundles } from '../authoring/upload-bundles.js'
 import type { ControlClient } from '../control/control-client.js'
 import type { Io } from '../io.js'
 import { runInstar } from '../local/local-peer.js'
-import { parseEnvFile, readText } from '../options/env-file.js'
+import { parseEnvFile, readTextFileOrStdin } from '../options/env-file.js'
 import { submitDocuments } from '../signing/publish-proposals.js'
-import { addSignatures } from '../signing/sign-proposal.js'
-import { onlineKeysOf } from '../trust/keystore.js'
-import { readTrust } from '../trust/read-trust.js'
-import { DevPeer, type PeerPlace } from './dev-peer.js'
-import { followLog, type PeerOutput } from './follow-log.js'
-import type { Code } from './sources.js'
+import { signProposalWithKeystore } from '../signing/sign-proposal.js'
+import { requireOnlineKeys } from '../trust/keystore.js'
+import { fetchVerifiedTrust } from '../trust/read-trust.js'
+import { DevPeer, type DevPeerSetup } from './dev-peer.js'
+import { followPeerLog, type PeerOutput } from './follow-log.js'
+import type { BuiltDevModules } from './sources.js'
 
 /** The options of `instar dev`. */
 export interface DevOptions {
@@ -50,17 +50,17 @@ export class DevNetwork {
   /** The version of the upgrade, if one is published. */
   upgrade: number | undefined
   readonly #init: DevNetworkInit
-  readonly #publisher: Publisher
-  readonly #unfollow: Array<() => void> = []
+  readonly #publisher: DevPublisher
+  readonly #logFollowerStops: Array<() => void> = []
   /** The peers that the author has upgraded. */
-  readonly #chosen = new Set<DevPeer>()
+  readonly #upgradedPeers = new Set<DevPeer>()
   #config: Record<string, string> = {}
-  #code: Code
+  #code: BuiltDevModules
 
-  constructor(classes: Code['classes'], init: DevNetworkInit) {
+  constructor(classes: BuiltDevModules['classes'], init: DevNetworkInit) {
     this.#init = init
     this.#code = { classes, upgrade: [] }
-    this.#publisher = new Publisher(init.directory, init.io)
+    this.#publisher = new DevPublisher(init.directory, init.io)
   }
 
   get running(): DevPeer[] {
@@ -84,28 +84,31 @@ export class DevNetwork {
   async start(): Promise<void> {
     const { directory, io, signal, config, onOutput } = this.#init
     const { classes } = this.#code
-    if (config !== undefined) this.#config = parseEnvFile(await readText(io, resolve(io.cwd, config)))
+    if (config !== undefined) this.#config = parseEnvFile(await readTextFileOrStdin(io, resolve(io.cwd, config)))
     this.#assertConfig(classes)
     const modules = classes.map(module => ({ name: undefined, module }))
-    const genesis = buildGenesis({ modules, title: titleOf(classes), durability: 'os', nowMs: io.now() })
-    for (const [i, place] of (await placePeers(classes, this.#init)).entries()) {
-      const peer = new DevPeer(place, i === 0 ? undefined : () => this.#invite(place.className), signal)
+    const genesis = buildGenesis({ modules, title: formatReleaseTitle(classes), durability: 'os', nowMs: io.now() })
+    for (const [i, place] of (await allocatePeerSetups(classes, this.#init)).entries()) {
+      const peer = new DevPeer(place, i === 0 ? undefined : () => this.#createInvitation(place.className), signal)
       this.peers.push(peer)
       await mkdir(place.data, { recursive: true, mode: 0o700 })
       if (i === 0) await genesis.write(place.data, join(directory, 'keys'), 'unencrypted')
       await writeFile(dataPaths(place.data).serviceConfig, JSON.stringify(this.#config), { mode: 0o600 })
-      this.#unfollow.push(followLog(place.data, output => onOutput(peer, output)))
+      this.#logFollowerStops.push(followPeerLog(place.data, output => onOutput(peer, output)))
     }
     for (const group of [this.peers.slice(0, 1), this.peers.slice(1)])
-      await forAll(group, peer => peer.launch(this.#init.set))
-    await forAll(this.peers, async peer => {
-      await peer.waitTo('find the other peers', ({ peerCounts }) => peerCounts.admitted === this.peers.length - 1)
+      await runOnAllPeers(group, peer => peer.launch(this.#init.set))
+    await runOnAllPeers(this.peers, async peer => {
+      await peer.pollStatusUntil(
+        'find the other peers',
+        ({ peerCounts }) => peerCounts.admitted === this.peers.length - 1
+      )
       await peer.install(1)
     })
   }
 
   /** Describes why the given classes cannot be released as patches or extensions of the running classes. Returns undefined if they can. */
-  differenceTo({ classes }: Code): string | undefined {
+  describeIncompatibility({ classes }: BuiltDevModules): string | undefined {
     if (classes.length !== this.#code.classes.length) return 'The list of classes has changed'
     for (const [i, { facts: old }] of this.#code.classes.entries()) {
       const { contract, state } = (classes[i] as BuiltClass).facts
@@ -118,7 +121,7 @@ export class DevNetwork {
   }
 
   /** Whether one of the given classes extends the contract of the running class with the same name. */
-  isExtendedBy({ classes }: Code): boolean {
+  isExtendedBy({ classes }: BuiltDevModules): boolean {
     return classes.some(
       ({ facts }) =>
         compareContracts(findClass(this.#code.classes, facts.newClass).facts.contract, facts.contract).additions !==
@@ -127,7 +130,7 @@ export class DevNetwork {
   }
 
   /** Releases the modules that have changed, and waits until the running peers have them. Returns false if there is nothing to do. */
-  async release(code: Code): Promise<boolean> {
+  async release(code: BuiltDevModules): Promise<boolean> {
     const { classes, upgrade } = code
     const changed = [...classes, ...upgrade].filter(
       each => ![...this.#code.classes, ...this.#code.upgrade].includes(each)
@@ -135,58 +138,59 @@ export class DevNetwork {
     const { newest } = this.#publisher
     if (changed.length === 0 && newest === (this.upgrade ?? this.base)) return false
     this.#assertConfig(changed)
-    if (this.running.length === 0 || this.upgrade !== undefined) await forAll(this.peers, peer => this.restart(peer))
+    if (this.running.length === 0 || this.upgrade !== undefined)
+      await runOnAllPeers(this.peers, peer => this.restart(peer))
     await this.#withdrawUpgrade()
     const patches = newest > this.base ? classes : classes.filter(each => changed.includes(each))
     if (patches.length > 0) {
       const version = await this.#publish(patches, false)
-      await forAll(this.running, peer => peer.install(version))
+      await runOnAllPeers(this.running, peer => peer.install(version))
       this.base = version
     }
     this.#code = { classes, upgrade: [] }
     if (upgrade.length === 0) return true
     const version = await this.#publish(upgrade, true)
     this.upgrade = version
-    await forAll(this.running, peer => peer.introduce(version))
+    await runOnAllPeers(this.running, peer => peer.waitUntilIntroduced(version))
     this.#code = code
-    await forAll(
-      this.running.filter(each => this.#chosen.has(each)),
+    await runOnAllPeers(
+      this.running.filter(each => this.#upgradedPeers.has(each)),
       peer => peer.install(version)
     )
     return true
   }
 
   /** Whether the upgrade changes the class of a peer. */
-  isAffected({ place }: DevPeer): boolean {
+  isAffectedByUpgrade({ place }: DevPeer): boolean {
     return this.#code.upgrade.some(({ facts }) => (facts.oldClass ?? facts.newClass) === place.className)
   }
 
   async upgradePeer(peer: DevPeer, version: number): Promise<void> {
-    await peer.retry(version)
+    await peer.clearFailure(version)
     await peer.install(version)
-    this.#chosen.add(peer)
+    this.#upgradedPeers.add(peer)
   }
 
   /** Rolls a peer back, and waits until it serves both versions again. */
   async rollBack(peer: DevPeer): Promise<void> {
     const { version } = peer
     await peer.rollBackTo(this.base)
-    this.#chosen.delete(peer)
-    await peer.retry(version)
-    await peer.introduce(version)
+    this.#upgradedPeers.delete(peer)
+    await peer.clearFailure(version)
+    await peer.waitUntilIntroduced(version)
   }
 
   /** Starts a killed peer again, and waits until it has installed the patches that it has missed. */
   async restart(peer: DevPeer): Promise<void> {
     if (peer.running) return
     await peer.launch(this.#init.set)
-    await peer.install(Math.max(this.base, await peer.refresh()))
+    await peer.install(Math.max(this.base, await peer.refreshVersion()))
   }
 
   /** Stops all peers, and deletes their data and the keys. */
   async stop(): Promise<void> {
-    for (const unfollow of this.#unfollow.splice(0)) unfollow()
-    await forAll(this.peers, peer => peer.end())
+    for (const unfollow of this.#logFollowerStops.splice(0)) unfollow()
+    await runOnAllPeers(this.peers, peer => peer.shutDown())
     for (const folder of [...this.peers.map(each => each.dataDirectory), join(this.#init.directory, 'keys')])
       await rm(folder, { recursive: true, force: true, maxRetries: 5 })
   }
@@ -194,21 +198,21 @@ export class DevNetwork {
   async #withdrawUpgrade(): Promise<void> {
     const { upgrade } = this
     if (upgrade === undefined) return
-    await forAll(this.peers, async peer => {
-      await peer.allow(this.base)
-      await peer.refresh()
+    await runOnAllPeers(this.peers, async peer => {
+      await peer.allowVersionsUpTo(this.base)
+      await peer.refreshVersion()
       if (peer.version === upgrade) await peer.rollBackTo(this.base)
     })
-    await this.#first().waitTo('receive the announcements of the rollbacks', ({ peers }) =>
+    await this.#firstRunningPeer().pollStatusUntil('receive the announcements of the rollbacks', ({ peers }) =>
       peers.every(each => each.running !== upgrade)
     )
     this.upgrade = undefined
   }
 
   async #publish(modules: readonly BuiltClass[], staysOnTrial: boolean): Promise<number> {
-    const peer = this.#first()
+    const peer = this.#firstRunningPeer()
     return this.#publisher.publish(peer.control, {
-      title: titleOf(modules),
+      title: formatReleaseTitle(modules),
       modules,
       after: this.base,
       classes: this.#code.classes,
@@ -216,14 +220,14 @@ export class DevNetwork {
     })
   }
 
-  #first(): DevPeer {
+  #firstRunningPeer(): DevPeer {
     const [peer] = this.running
     invariant(peer !== undefined, 'a peer runs')
     return peer
   }
 
-  async #invite(className: string): Promise<string> {
-    const places = ['--data', this.#first().dataDirectory, '--keys', join(this.#init.directory, 'keys')]
+  async #createInvitation(className: string): Promise<string> {
+    const places = ['--data', this.#firstRunningPeer().dataDirectory, '--keys', join(this.#init.directory, 'keys')]
     const { code, out, err } = await runInstar(['invite', ...places, '--class', className])
     this.#init.signal.throwIfAborted()
     if (code !== 0) throw new Error(`of ${className} got no invitation: ${err}`)
@@ -244,30 +248,30 @@ export class DevNetwork {
 }
 
 /** Runs `work` for all peers concurrently. It waits for all of them even if one fails, so that no work overlaps with the next operation. */
-async function forAll(peers: readonly DevPeer[], work: (peer: DevPeer) => Promise<void>): Promise<void> {
+async function runOnAllPeers(peers: readonly DevPeer[], work: (peer: DevPeer) => Promise<void>): Promise<void> {
   const all = peers.map(work)
   await Promise.allSettled(all)
   await Promise.all(all)
 }
 
-function titleOf(modules: readonly BuiltClass[]): string {
+function formatReleaseTitle(modules: readonly BuiltClass[]): string {
   return modules
     .map(each => basename(each.source))
     .join(', ')
     .slice(0, 80)
 }
 
-async function placePeers(classes: Code['classes'], init: DevNetworkInit): Promise<PeerPlace[]> {
+async function allocatePeerSetups(classes: BuiltDevModules['classes'], init: DevNetworkInit): Promise<DevPeerSetup[]> {
   const taken = new Set<number>()
   const take = async (from: number): Promise<number> => {
     for (let port = from; port < from + 400; port++) {
-      if (taken.has(port) || !(await isFree(port))) continue
+      if (taken.has(port) || !(await isPortFree(port))) continue
       taken.add(port)
       return port
     }
     throw new InstarError('BadInput', `No port from ${from} on is free on 127.0.0.1: choose another one.`)
   }
-  const places: PeerPlace[] = []
+  const places: DevPeerSetup[] = []
   for (const [i, { facts }] of classes.entries())
     for (let count = i === 0 ? init.peers : 1; count > 0; count--) {
       const name = `${toPeerName(facts.newClass.slice(0, 24))}-${places.length + 1}`
@@ -278,14 +282,14 @@ async function placePeers(classes: Code['classes'], init: DevNetworkInit): Promi
   return places
 }
 
-async function isFree(port: number): Promise<boolean> {
+async function isPortFree(port: number): Promise<boolean> {
   const server = createServer().listen(port, '127.0.0.1')
   const [listening] = await Promise.allSettled([once(server, 'listening')])
   await once(server.close(), 'close')
   return listening.status === 'fulfilled'
 }
 
-interface Release {
+interface DevRelease {
   readonly title: string
   readonly modules: readonly BuiltClass[]
   /** The version that the peers run. The release supersedes all later ones. */
@@ -303,7 +307,7 @@ const yearMs = 365 * dayMs
  * The settings of every release in `instar dev`. Errors cause no rollback, because the author wants to see the errors of new code. No
  * version retires, so clients keep working.
  */
-const terms = {
+const devReleaseSettings = {
   notes: '',
   schedule: { strategy: { type: 'eager' }, bundles: [], hints: [] },
   health: { off: true },
@@ -314,7 +318,7 @@ const terms = {
 } as const
 
 /** Signs and publishes the versions of `instar dev` with the functions of `instar release`, but without a plan and without deltas. */
-class Publisher {
+class DevPublisher {
   /** The newest published version. */
   newest = 1
   readonly #directory: string
@@ -326,37 +330,37 @@ class Publisher {
   }
 
   /** Publishes the next version through a peer that already has the newest version. Returns the new version's number. @throws InstarError BadInput */
-  async publish(client: ControlClient, { title, modules, after, classes, staysOnTrial }: Release): Promise<number> {
+  async publish(client: ControlClient, { title, modules, after, classes, staysOnTrial }: DevRelease): Promise<number> {
     const io = this.#io
-    const trust = await readTrust(client, io.now())
+    const trust = await fetchVerifiedTrust(client, io.now())
     const { log, trusted } = trust
     const [status, keystore] = await Promise.all([client.status(), loadKeystore(join(this.#directory, 'keys'), {})])
-    const from = upgradePathOf(log, stableChannel).findLast(each => each <= after) ?? 1
+    const from = listChannelUpgradePath(log, stableChannel).findLast(each => each <= after) ?? 1
     const draft = await draftUpgrade({
-      ...terms,
+      ...devReleaseSettings,
       title,
       log,
       status,
       // No peer runs a superseded version, so the modules need no other source version.
       modules: modules.map(module => ({ ...module, from, isImplied: true })),
       published: { at: async name => findClass(classes, name) },
-      place: placeAfter(log, { [stableChannel]: from }),
+      place: computeReleasePosition(log, { [stableChannel]: from }),
       // A release without a trial gets no rollback. To support one, the new host would also load the old code, whose output would then appear again.
       ...(staysOnTrial ? { stable: dayMs } : { stable: 0, back: 'none' }),
       nowMs: io.now()
     })
-    assertNotBlocked(draft.log, status)
-    const built = await proposeDraft(draft, trust)
+    assertReleaseNotBlocked(draft.log, status)
+    const built = await createProposalFromDraft(draft, trust)
     const out = join(this.#directory, 'upgrade')
     await rm(out, { recursive: true, force: true })
-    await writeBuilt(out, built)
+    await writeProposalFolder(out, built)
     const bundles = join(out, 'bundles')
-    await uploadBundles(client, newBundlesOf(built.descriptor, log, bundles), bundles, () => undefined)
-    const signed = await addSignatures(built.proposal, trusted.state, keystore, io)
+    await uploadBundles(client, listBundlesToUpload(built.descriptor, log, bundles), bundles, () => undefined)
+    const signed = await signProposalWithKeystore(built.proposal, trusted.state, keystore, io)
     const finished = await finishProposals(
       [signed],
       trusted.state,
-      await onlineKeysOf(keystore, trusted.state),
+      await requireOnlineKeys(keystore, trusted.state),
       io.now()
     )
     await submitDocuments(client, finished, io)

@@ -1,30 +1,30 @@
 import { setTimeout as pause } from 'node:timers/promises'
-import { InstarError, isFailurePhase, maybeParseJson, toClause } from '@instar/core'
+import { InstarError, isFailurePhase, maybeParseJson, stripFullStop } from '@instar/core'
 import type { PeerStatus } from '@instar/node/control'
 import { LocalPeer } from '../local/local-peer.js'
 
 /** The name, class, data directory and ports of a peer in `instar dev`. They stay the same across restarts. */
-export interface PeerPlace {
+export interface DevPeerSetup {
   readonly name: string
   readonly className: string
   readonly data: string
   readonly ports: { readonly http: number; readonly peers: number; readonly inspect: number | undefined }
 }
 
-const lookEveryMs = 50
-const patienceMs = 120_000
+const pollIntervalMs = 50
+const waitTimeoutMs = 120_000
 /** How long a stopping peer has to finish its running calls before it is killed. A call that is paused at a breakpoint would never finish. */
-const stopMs = 3000
+const stopTimeoutMs = 3000
 
 /** One peer of `instar dev`. It would install each release at once, so this class controls its upgrades through the policy rule `highestVersion`. */
 export class DevPeer extends LocalPeer {
-  readonly place: PeerPlace
+  readonly place: DevPeerSetup
   /** The version that the peer ran when its status was last fetched. */
   version = 1
   readonly #signal: AbortSignal
 
   /** @param signal aborts all methods that wait for the peer */
-  constructor(place: PeerPlace, ticket: (() => Promise<string>) | undefined, signal: AbortSignal) {
+  constructor(place: DevPeerSetup, ticket: (() => Promise<string>) | undefined, signal: AbortSignal) {
     super(place.name, place.data, ticket)
     this.place = place
     this.#signal = signal
@@ -51,7 +51,7 @@ export class DevPeer extends LocalPeer {
    * Fetches the running version, and stores it in `version`. The stored value can be stale, because the author can also upgrade the peer
    * with the dashboard or other commands.
    */
-  async refresh(): Promise<number> {
+  async refreshVersion(): Promise<number> {
     this.version = (await this.status()).running.version
     return this.version
   }
@@ -59,30 +59,34 @@ export class DevPeer extends LocalPeer {
   /** Lets the peer install a version and no later one, and waits until it runs. @throws InstarError HostFailed, Timeout */
   async install(version: number): Promise<void> {
     // Wait before raising the limit. A peer that has not received this version yet would install an older version that this one supersedes.
-    await this.waitTo(`learn of version ${version}`, ({ newest }) => newest >= version)
-    await this.allow(version)
-    await this.#reach(version, 'run', ({ running, host }) => running.version === version && host.pid !== undefined)
+    await this.pollStatusUntil(`learn of version ${version}`, ({ newest }) => newest >= version)
+    await this.allowVersionsUpTo(version)
+    await this.#waitForVersion(
+      version,
+      'run',
+      ({ running, host }) => running.version === version && host.pid !== undefined
+    )
   }
 
   /** Waits until the peer has introduced a version (serves its calls), while its policy still forbids installing that version. */
-  introduce(version: number): Promise<void> {
-    return this.#reach(version, 'introduce', status => progressOf(status, version)?.phase === 'waiting')
+  waitUntilIntroduced(version: number): Promise<void> {
+    return this.#waitForVersion(version, 'introduce', status => findVersionStatus(status, version)?.phase === 'waiting')
   }
 
   /** Rolls the running version back. */
   async rollBackTo(version: number): Promise<void> {
-    await this.allow(version)
+    await this.allowVersionsUpTo(version)
     await this.control.rollBack(this.version)
-    await this.waitTo('roll back', ({ running }) => running.version === version)
+    await this.pollStatusUntil('roll back', ({ running }) => running.version === version)
   }
 
   /** Clears the recorded failure of a version, so that the peer serves it again, and other peers do not pause their upgrades. */
-  async retry(version: number): Promise<void> {
-    const phase = progressOf(await this.status(), version)?.phase
+  async clearFailure(version: number): Promise<void> {
+    const phase = findVersionStatus(await this.status(), version)?.phase
     if (phase !== undefined && isFailurePhase(phase)) await this.control.resume(version)
   }
 
-  async allow(highestVersion: number): Promise<void> {
+  async allowVersionsUpTo(highestVersion: number): Promise<void> {
     await this.control.changePolicy({ set: { highestVersion } })
   }
 
@@ -90,14 +94,15 @@ export class DevPeer extends LocalPeer {
    * Polls the peer's status until it meets a condition. The peer's event stream has too much latency for interactive use.
    * @throws InstarError Timeout
    */
-  async waitTo(what: string, isDone: (status: PeerStatus) => boolean): Promise<void> {
-    for (let waitedMs = 0; ; waitedMs += lookEveryMs) {
+  async pollStatusUntil(what: string, isDone: (status: PeerStatus) => boolean): Promise<void> {
+    for (let waitedMs = 0; ; waitedMs += pollIntervalMs) {
       const status = await this.status()
       this.version = status.running.version
       if (isDone(status)) return
       const reason = status.host.lastError ?? status.versions.at(-1)?.reason ?? 'see instar why'
-      if (waitedMs > patienceMs) throw new InstarError('Timeout', `${this.name} does not ${what}: ${toClause(reason)}.`)
-      await pause(lookEveryMs, undefined, { signal: this.#signal })
+      if (waitedMs > waitTimeoutMs)
+        throw new InstarError('Timeout', `${this.name} does not ${what}: ${stripFullStop(reason)}.`)
+      await pause(pollIntervalMs, undefined, { signal: this.#signal })
     }
   }
 
@@ -105,8 +110,8 @@ export class DevPeer extends LocalPeer {
    * Stops the peer through its control API, and kills it if it is slow or still starting. This sends no SIGINT, because a second signal
    * after the terminal's Ctrl-C would cut the graceful stop short.
    */
-  async end(): Promise<void> {
-    const timer = setTimeout(() => void this.kill(), stopMs)
+  async shutDown(): Promise<void> {
+    const timer = setTimeout(() => void this.kill(), stopTimeoutMs)
     try {
       await this.control.stop()
     } catch {
@@ -116,17 +121,17 @@ export class DevPeer extends LocalPeer {
     clearTimeout(timer)
   }
 
-  #reach(version: number, verb: string, isDone: (status: PeerStatus) => boolean): Promise<void> {
-    return this.waitTo(`${verb} version ${version}`, status => {
+  #waitForVersion(version: number, verb: string, isDone: (status: PeerStatus) => boolean): Promise<void> {
+    return this.pollStatusUntil(`${verb} version ${version}`, status => {
       if (isDone(status)) return true
-      const { phase = 'known', reason = phase } = progressOf(status, version) ?? {}
+      const { phase = 'known', reason = phase } = findVersionStatus(status, version) ?? {}
       const failure = isFailurePhase(phase) ? reason : version === 1 ? status.host.lastError : undefined
       if (failure === undefined) return false
-      throw new InstarError('HostFailed', `${this.name} cannot ${verb} version ${version}: ${toClause(failure)}.`)
+      throw new InstarError('HostFailed', `${this.name} cannot ${verb} version ${version}: ${stripFullStop(failure)}.`)
     })
   }
 }
 
-function progressOf({ versions }: PeerStatus, version: number): PeerStatus['versions'][number] | undefined {
+function findVersionStatus({ versions }: PeerStatus, version: number): PeerStatus['versions'][number] | undefined {
   return versions.find(each => each.version === version)
 }

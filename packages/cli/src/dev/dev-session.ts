@@ -1,30 +1,30 @@
 import { mkdtempSync, rmSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join, resolve, sep } from 'node:path'
-import { excerptsOf } from '@instar/bundler'
-import { defined, InstarError, messageOf } from '@instar/core'
+import { formatBuildErrorExcerpts } from '@instar/bundler'
+import { InstarError, messageOf, omitUndefined } from '@instar/core'
 import { serveDashboard } from '@instar/dashboard'
 import pLimit from 'p-limit'
 import { interruptedExitCode } from '../exit-code.js'
 import { isFolderOrArchive } from '../files.js'
 import type { Io } from '../io.js'
-import { splitListing, type Lines, type Style } from '../output/lines.js'
+import { splitErrorMessageLines, type OutputLines, type TextStyle } from '../output/lines.js'
 import { DevNetwork, type DevOptions } from './dev-network.js'
 import type { DevPeer } from './dev-peer.js'
 import type { PeerOutput } from './follow-log.js'
-import { Sources, type Code } from './sources.js'
+import { SourceWatcher, type BuiltDevModules } from './sources.js'
 
 /** One run of `instar dev`. It handles file saves and key presses sequentially, and removes all its processes and files when it ends. */
 export class DevSession {
   readonly #options: DevOptions
   readonly #io: Io
   readonly #screen: DevScreen
-  readonly #sources: Sources
+  readonly #sources: SourceWatcher
   readonly #directory: string
   readonly #stopping = new AbortController()
   /** Cancels the newest build at the next save. Otherwise a module with an endless loop would block the build of its fix. */
-  #build = new AbortController()
-  readonly #inTurn = pLimit(1)
+  #buildAbort = new AbortController()
+  readonly #serialize = pLimit(1)
   #network: DevNetwork | undefined
   /** The dashboard's server. Undefined until the network has started. */
   #dashboard: Awaited<ReturnType<typeof serveDashboard>> | undefined
@@ -43,7 +43,7 @@ export class DevSession {
     this.#io = io
     this.#screen = new DevScreen(io)
     this.#directory = mkdtempSync(join(tmpdir(), 'instar-dev-'))
-    this.#sources = new Sources({
+    this.#sources = new SourceWatcher({
       directory: join(this.#directory, 'built'),
       entries,
       forDebugger: options.inspect !== undefined,
@@ -71,13 +71,13 @@ export class DevSession {
     }
     process.on('exit', abandon).on('SIGHUP', exit)
     try {
-      const started = this.#inTurn(async () => this.#startAfresh(await this.#sources.build(signal)))
+      const started = this.#serialize(async () => this.#startAfresh(await this.#sources.build(signal)))
       await Promise.race([started, stopped])
       this.#sources.prepare()
       await stopped
     } finally {
       this.#stopping.abort()
-      await this.#inTurn(() => undefined)
+      await this.#serialize(() => undefined)
       await this.#stopNetwork()
       abandon()
       process.off('exit', abandon).off('SIGHUP', exit)
@@ -88,7 +88,7 @@ export class DevSession {
 
   #enqueue(work: () => Promise<void>): void {
     const { signal } = this.#stopping
-    void this.#inTurn(async () => {
+    void this.#serialize(async () => {
       try {
         if (!signal.aborted) await work()
       } catch (thrown) {
@@ -100,15 +100,15 @@ export class DevSession {
 
   #onSave(): void {
     const savedMs = performance.now()
-    this.#build.abort()
-    this.#build = new AbortController()
-    const { signal } = this.#build
+    this.#buildAbort.abort()
+    this.#buildAbort = new AbortController()
+    const { signal } = this.#buildAbort
     this.#enqueue(async () => {
       const code = await this.#maybeBuild(signal)
       const network = this.#network
       if (code === undefined) return
       if (network === undefined || this.#dashboard === undefined) return this.#startAfresh(code)
-      const difference = network.differenceTo(code)
+      const difference = network.describeIncompatibility(code)
       if (difference !== undefined) {
         this.#screen.notice(
           `${difference}.`,
@@ -133,7 +133,7 @@ export class DevSession {
   }
 
   /** Builds the modules. If the build fails, prints the error and returns undefined. Also returns undefined if a newer save cancels the build. */
-  async #maybeBuild(cancelled: AbortSignal): Promise<Code | undefined> {
+  async #maybeBuild(cancelled: AbortSignal): Promise<BuiltDevModules | undefined> {
     const signal = AbortSignal.any([cancelled, this.#stopping.signal])
     try {
       signal.throwIfAborted()
@@ -144,7 +144,7 @@ export class DevSession {
     }
   }
 
-  async #startAfresh(code: Code): Promise<void> {
+  async #startAfresh(code: BuiltDevModules): Promise<void> {
     const { signal } = this.#stopping
     this.#screen.progress('Starting the peers…')
     await this.#stopNetwork()
@@ -178,14 +178,14 @@ export class DevSession {
     this.#digits = /^\d$/.test(key) ? digits + key : ''
     this.#enqueue(async () => {
       if (key === 'f') {
-        const code = await this.#maybeBuild(this.#build.signal)
+        const code = await this.#maybeBuild(this.#buildAbort.signal)
         return code && this.#startAfresh(code)
       }
       const network = this.#network
       if (network === undefined || this.#dashboard === undefined) return
-      await Promise.all(network.running.map(peer => peer.refresh()))
+      await Promise.all(network.running.map(peer => peer.refreshVersion()))
       if (key === 'h' || key === '?') this.#screen.overview(network, this.#dashboard.url)
-      const action = actionsOf(network)[key]
+      const action = buildKeyActions(network)[key]
       if (action === undefined) return
       const peer = action.peers.find(each => digits === '' || each === network.peers[Number(digits) - 1])
       if (peer === undefined) {
@@ -206,14 +206,14 @@ interface PeerAction {
   readonly run: (peer: DevPeer) => Promise<void>
 }
 
-function actionsOf(network: DevNetwork): Readonly<Record<string, PeerAction>> {
+function buildKeyActions(network: DevNetwork): Readonly<Record<string, PeerAction>> {
   const { peers, running, upgrade = 0 } = network
   const main = running.filter(each => each.place.className === peers[0]?.place.className)
   return {
     u: {
       type: 'upgraded',
       done: 'upgraded',
-      peers: running.filter(each => each.version < upgrade && network.isAffected(each)),
+      peers: running.filter(each => each.version < upgrade && network.isAffectedByUpgrade(each)),
       run: peer => network.upgradePeer(peer, upgrade)
     },
     r: {
@@ -233,7 +233,7 @@ function actionsOf(network: DevNetwork): Readonly<Record<string, PeerAction>> {
   }
 }
 
-const nameColours: readonly Style[] = ['cyan', 'magenta', 'blue', 'green', 'yellow']
+const nameColours: readonly TextStyle[] = ['cyan', 'magenta', 'blue', 'green', 'yellow']
 const outputColours = { stdout: 'reset', stderr: 'yellow', warning: 'yellow', error: 'red' } as const
 
 /** Prints all output of `instar dev`. With `--json`, each report is one object with a `type`. */
@@ -248,7 +248,7 @@ class DevScreen {
   overview(network: DevNetwork, dashboard: string): void {
     const io = this.#io
     const peers = network.peers.map(toRecord)
-    const key = (letter: string, words: string) => `${io.style('bold', `[${letter}]`)} ${words}`
+    const key = (letter: string, text: string) => `${io.style('bold', `[${letter}]`)} ${text}`
     const upgradeKeys = network.upgrade === undefined ? [] : [key('u', 'upgrade'), key('r', 'roll back')]
     io.result({ type: 'ready', peers, dashboard, upgrade: network.upgrade, pages: network.pages }, () => [
       '',
@@ -256,11 +256,11 @@ class DevScreen {
         ['PEER', 'RUNS', 'HTTP', 'DEBUGGER'],
         network.peers.map(peer => {
           const { http, inspect = '' } = toRecord(peer)
-          return [this.#name(network, peer), stateOf(peer), http, inspect]
+          return [this.#formatPeerName(network, peer), formatPeerState(peer), http, inspect]
         })
       ),
       '',
-      this.#pageLines(network.pages),
+      this.#formatPageLinks(network.pages),
       `${io.style('dim', 'Dashboard')}  ${dashboard}`,
       `${io.style('dim', 'Methods')}    instar call --data ${peers[0]?.data}`,
       '',
@@ -272,35 +272,35 @@ class DevScreen {
   }
 
   /** Reports a finished operation, with the version of each peer unless all run the newest one. */
-  done(type: string, words: string, { peers, base, upgrade, pages }: DevNetwork): void {
+  done(type: string, text: string, { peers, base, upgrade, pages }: DevNetwork): void {
     const io = this.#io
     const isEven = upgrade === undefined && peers.every(each => each.running)
-    const states = isEven ? '' : peers.map(each => `  ${each.name} ${stateOf(each)}`).join('')
+    const states = isEven ? '' : peers.map(each => `  ${each.name} ${formatPeerState(each)}`).join('')
     const record = { type, version: base, upgrade, peers: peers.map(toRecord), pages }
     io.result(record, () => [
-      `${io.style('green', '✓')} ${words}${io.style('dim', states)}`,
+      `${io.style('green', '✓')} ${text}${io.style('dim', states)}`,
       // Print the page URLs again, because they contain the upgrade's version number, which changes with each release.
-      type === 'released' && upgrade !== undefined ? this.#pageLines(pages) : []
+      type === 'released' && upgrade !== undefined ? this.#formatPageLinks(pages) : []
     ])
   }
 
-  progress(words: string): void {
-    this.#io.line(this.#io.style('dim', words))
+  progress(text: string): void {
+    this.#io.line(this.#io.style('dim', text))
   }
 
-  notice(message: string, advice: Lines = []): void {
+  notice(message: string, advice: OutputLines = []): void {
     this.#io.result({ type: 'notice', message, advice }, () => [this.#io.style('yellow', `! ${message}`), advice])
   }
 
-  failure(thrown: unknown, advice: Lines = []): void {
+  failure(thrown: unknown, advice: OutputLines = []): void {
     const io = this.#io
     const message = messageOf(thrown).replaceAll(` ${io.cwd}${sep}`, ' ').replace(`${io.cwd}${sep}`, '')
     const code = thrown instanceof InstarError ? thrown.code : 'Internal'
-    const [first, ...listing] = splitListing(thrown, message)
+    const [first, ...listing] = splitErrorMessageLines(thrown, message)
     io.result({ type: 'failed', code, message }, () => [
       io.style('red', `✗ ${first}`),
       listing,
-      excerptsOf(thrown),
+      formatBuildErrorExcerpts(thrown),
       advice
     ])
   }
@@ -310,24 +310,26 @@ class DevScreen {
     const padding = ' '.repeat(Math.max(...network.peers.map(each => each.name.length)) - peer.name.length)
     const lines = [output.text, ...output.stack.map(frame => `    at ${frame}`)]
     io.result({ type: 'output', peer: peer.name, ...output }, () =>
-      lines.map(line => `${this.#name(network, peer)}${padding} │ ${io.style(outputColours[output.kind], line)}`)
+      lines.map(
+        line => `${this.#formatPeerName(network, peer)}${padding} │ ${io.style(outputColours[output.kind], line)}`
+      )
     )
   }
 
-  #pageLines(pages: DevNetwork['pages']): string[] {
+  #formatPageLinks(pages: DevNetwork['pages']): string[] {
     return pages.map(({ version, url }) => `${this.#io.style('dim', `Page v${version}`.padEnd(9))}  ${url}`)
   }
 
-  #name({ peers }: DevNetwork, peer: DevPeer): string {
+  #formatPeerName({ peers }: DevNetwork, peer: DevPeer): string {
     return this.#io.style(nameColours[peers.indexOf(peer) % nameColours.length] ?? 'cyan', peer.name)
   }
 }
 
-function stateOf({ running, version }: DevPeer): string {
+function formatPeerState({ running, version }: DevPeer): string {
   return running ? `v${version}` : 'down'
 }
 
 function toRecord({ place: { name, data, ports }, running, version }: DevPeer) {
   const inspect = ports.inspect === undefined ? undefined : `127.0.0.1:${ports.inspect}`
-  return { name, data, running, version, http: `http://127.0.0.1:${ports.http}`, ...defined({ inspect }) }
+  return { name, data, running, version, http: `http://127.0.0.1:${ports.http}`, ...omitUndefined({ inspect }) }
 }

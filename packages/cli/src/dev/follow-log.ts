@@ -23,12 +23,13 @@ const levels = { warning: 40, error: 50 }
  * Log messages that `instar dev` hides: Node's debugger banner at each switch, and the peer's warning about a rollback that `instar dev`
  * itself requested.
  */
-const noise = /^(Debugger (listening|ending) on|For help, see: https:..nodejs)|an operator requested a rollback$/
+const ignoredMessagePattern =
+  /^(Debugger (listening|ending) on|For help, see: https:..nodejs)|an operator requested a rollback$/
 /** Matches the JSON that the host appends to its warnings about calls. It only repeats the message, so it is removed. */
-const repetition = / \{"class":.*"err":.*$/
+const jsonSuffixPattern = / \{"class":.*"err":.*$/
 
 /** Tails a peer's log, also across restarts, and reports the service's output, warnings and errors. The returned function stops it. */
-export function followLog(dataDirectory: string, onOutput: (output: PeerOutput) => void): () => void {
+export function followPeerLog(dataDirectory: string, onOutput: (output: PeerOutput) => void): () => void {
   const path = join(dataDirectory, 'log')
   const buffer = Buffer.alloc(64 * 1024)
   const decoder = new StringDecoder()
@@ -56,7 +57,7 @@ export function followLog(dataDirectory: string, onOutput: (output: PeerOutput) 
 
 function toOutput(line: string): PeerOutput[] {
   const { level = 0, msg = '', stream, cause, stack = [] } = (maybeParseJson(line) ?? {}) as LogLine
-  if ((stream === undefined && level < levels.warning) || noise.test(msg)) return []
+  if ((stream === undefined && level < levels.warning) || ignoredMessagePattern.test(msg)) return []
   const kind = stream ?? (level < levels.error ? 'warning' : 'error')
-  return [{ kind, text: cause === undefined ? msg.replace(repetition, '') : `${msg}: ${cause}`, stack }]
+  return [{ kind, text: cause === undefined ? msg.replace(jsonSuffixPattern, '') : `${msg}: ${cause}`, stack }]
 }

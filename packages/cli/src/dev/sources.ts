@@ -1,29 +1,29 @@
 import { existsSync, mkdirSync, watch, writeFileSync, type FSWatcher } from 'node:fs'
 import { dirname, join, sep } from 'node:path'
-import { buildBundle, missingImportsOf, prepareInspection, type Inspection } from '@instar/bundler'
+import { buildBundle, listMissingImports, prepareInspection, type PreparedInspection } from '@instar/bundler'
 import { InstarError, isSameJson, messageOf } from '@instar/core'
 import type { BuiltClass } from '@instar/planner'
 import { toBuiltClass } from '../authoring/build-class.js'
 
 /** The built modules of `instar dev`. */
-export interface Code {
+export interface BuiltDevModules {
   /** For each class, the first module that defines it. These modules form the base version. */
   readonly classes: readonly BuiltClass[]
   /** All modules that are not in `classes`. They are released together as one upgrade. */
   readonly upgrade: readonly BuiltClass[]
 }
 
-interface Module {
+interface WatchedModule {
   readonly entry: string
   /** The path to which the built module is written, so that a separate process can inspect it. */
   readonly copy: string
-  spare?: Inspection | undefined
+  spare?: PreparedInspection | undefined
   last?: BuiltClass
   /** The id of the last bundle without its assets. */
   lastCode?: string
 }
 
-interface SourcesInit {
+interface SourceWatcherInit {
   /** A new folder for the built modules. */
   readonly directory: string
   readonly entries: readonly string[]
@@ -33,19 +33,19 @@ interface SourcesInit {
 }
 
 /** An editor can save a file in several steps. The build begins when no file has changed for this long. */
-const quietMs = 15
+const debounceMs = 15
 
 /** Builds the author's modules, and watches their assets and all files that they import, except installed packages. */
-export class Sources {
-  readonly #init: SourcesInit
-  readonly #modules: readonly Module[]
+export class SourceWatcher {
+  readonly #init: SourceWatcherInit
+  readonly #modules: readonly WatchedModule[]
   readonly #files = new Set<string>()
   readonly #assetFolders = new Set<string>()
   readonly #watchers = new Map<string, FSWatcher>()
   #isBroken = false
   #timer: NodeJS.Timeout | undefined
 
-  constructor(init: SourcesInit) {
+  constructor(init: SourceWatcherInit) {
     this.#init = init
     this.#modules = init.entries.map((entry, i) => ({ entry, copy: join(init.directory, `${i}.mjs`) }))
     mkdirSync(init.directory)
@@ -57,10 +57,10 @@ export class Sources {
   }
 
   /** Builds all modules. An unchanged module is the same object as before. @throws InstarError BundleBuildFailed, BundleLoadFailed, BadInput */
-  async build(signal: AbortSignal): Promise<Code> {
+  async build(signal: AbortSignal): Promise<BuiltDevModules> {
     const builds = this.#modules.map(module => this.#buildOne(module, signal))
     this.#isBroken = (await Promise.allSettled(builds)).some(each => each.status === 'rejected')
-    return toCode(await Promise.all(builds))
+    return groupBuiltModules(await Promise.all(builds))
   }
 
   close(): void {
@@ -69,7 +69,7 @@ export class Sources {
     for (const { spare } of this.#modules) spare?.cancel()
   }
 
-  async #rebuild(module: Module, signal: AbortSignal): Promise<BuiltClass> {
+  async #rebuild(module: WatchedModule, signal: AbortSignal): Promise<BuiltClass> {
     const { entry, copy, last } = module
     const onSource = (path: string): void => this.#watch(path)
     const code = await buildBundle({ entry, forDebugger: this.#init.forDebugger, onSource })
@@ -84,12 +84,12 @@ export class Sources {
     return module.last
   }
 
-  async #buildOne(module: Module, signal: AbortSignal): Promise<BuiltClass> {
+  async #buildOne(module: WatchedModule, signal: AbortSignal): Promise<BuiltClass> {
     try {
       return await this.#rebuild(module, signal)
     } catch (thrown) {
       const watched = this.#files.size + this.#watchers.size
-      for (const path of missingImportsOf(thrown, module.entry)) this.#watch(firstMissing(path))
+      for (const path of listMissingImports(thrown, module.entry)) this.#watch(findOutermostMissingPath(path))
       if (this.#files.size + this.#watchers.size === watched) throw thrown
       // Build again, because the missing file may have been created before its watcher started.
       return this.#buildOne(module, signal)
@@ -105,7 +105,7 @@ export class Sources {
 
   /** Watches the parent too, because another build tool may remove the folder and create it again. */
   #watchAssets(folder: string): void {
-    this.#watch(firstMissing(folder))
+    this.#watch(findOutermostMissingPath(folder))
     this.#assetFolders.add(folder)
     if (existsSync(folder)) this.#watchFolder(folder)
   }
@@ -115,13 +115,13 @@ export class Sources {
     const fail = (thrown: unknown) =>
       this.#init.onProblem(`Changes in ${folder} are not noticed: ${messageOf(thrown)}.`)
     try {
-      this.#watchers.set(folder, watch(folder, (_, name) => this.#changed(folder, name ?? '')).on('error', fail))
+      this.#watchers.set(folder, watch(folder, (_, name) => this.#onFileChange(folder, name ?? '')).on('error', fail))
     } catch (thrown) {
       fail(thrown)
     }
   }
 
-  #changed(folder: string, name: string): void {
+  #onFileChange(folder: string, name: string): void {
     // A watcher reports the folder's own name when the folder is removed, as in a `git checkout`. The next build watches the recreated folder.
     const isRemoved = join(dirname(folder), name) === folder
     if (isRemoved) {
@@ -129,16 +129,16 @@ export class Sources {
       this.#watchers.delete(folder)
     }
     // After a failed build, any source file triggers a rebuild, because it may be the import that was missing.
-    const mayMend = this.#isBroken && /\.([cm]?[jt]sx?|json)$/.test(name)
+    const mayFixBuild = this.#isBroken && /\.([cm]?[jt]sx?|json)$/.test(name)
     // Hidden files normally trigger no build, because editors create them as swap files beside an open file.
     const isAsset = this.#assetFolders.has(folder) && (this.#isBroken || !name.startsWith('.'))
-    if (!isRemoved && !mayMend && !isAsset && !this.#files.has(join(folder, name))) return
+    if (!isRemoved && !mayFixBuild && !isAsset && !this.#files.has(join(folder, name))) return
     clearTimeout(this.#timer)
-    this.#timer = setTimeout(this.#init.onSave, quietMs)
+    this.#timer = setTimeout(this.#init.onSave, debounceMs)
   }
 }
 
-function inspect(module: Module, code: BuiltClass['built'], signal: AbortSignal): Promise<BuiltClass['facts']> {
+function inspect(module: WatchedModule, code: BuiltClass['built'], signal: AbortSignal): Promise<BuiltClass['facts']> {
   writeFileSync(module.copy, code.files.get(code.entry) ?? '')
   const { run, cancel } = module.spare ?? prepareInspection(module.copy)
   module.spare = undefined
@@ -147,11 +147,11 @@ function inspect(module: Module, code: BuiltClass['built'], signal: AbortSignal)
 }
 
 /** Returns the outermost missing folder of a path, or else the path. */
-function firstMissing(path: string): string {
-  return existsSync(dirname(path)) ? path : firstMissing(dirname(path))
+function findOutermostMissingPath(path: string): string {
+  return existsSync(dirname(path)) ? path : findOutermostMissingPath(dirname(path))
 }
 
-function toCode(modules: readonly BuiltClass[]): Code {
+function groupBuiltModules(modules: readonly BuiltClass[]): BuiltDevModules {
   const plain = modules.filter(each => each.facts.kind === 'class')
   const classes = plain.filter(each => each === plain.find(other => other.facts.newClass === each.facts.newClass))
   const upgrade = modules.filter(each => !classes.includes(each))

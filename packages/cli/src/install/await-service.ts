@@ -2,32 +2,32 @@
 
 import { setTimeout as delay } from 'node:timers/promises'
 import {
-  classesAt,
-  durationWords,
+  classesAtVersion,
+  describeGrant,
   errorCodeOf,
-  grantWords,
+  formatDuration,
+  formatGrantCommands,
   hasService,
+  ignoreErrorCode,
   InstarError,
+  listRequiredConfigNames,
   messageOf,
-  requiredConfigOf,
-  toGrant,
-  toGrantCommands,
-  unlessCode
+  splitGrantName
 } from '@instar/core'
 import type { PeerStatus } from '@instar/node/control'
-import { withPeer } from '../control/connect.js'
+import { withControlClient } from '../control/connect.js'
 import type { ControlClient } from '../control/control-client.js'
 import { CheckFailed } from '../exit-code.js'
 import type { Io } from '../io.js'
 import { confirm } from '../options/confirm.js'
-import type { PeerOptions } from '../options/global.js'
-import { readAnyTrust } from '../trust/read-trust.js'
+import type { PeerCommandOptions } from '../options/global.js'
+import { fetchTrustWithOptionalVersions } from '../trust/read-trust.js'
 
 const pollMs = 500
 /** A problem is printed only after it has lasted this long, because a starting peer reports some problems briefly. */
 const problemDelayMs = 3000
 /** The timeout of one request to the peer. It is long, because a configuration change waits for the service to restart. */
-const requestMs = 60_000
+const requestTimeoutMs = 60_000
 
 /**
  * Waits until the service responds, and prints the result. The timeout restarts after each prompt that the operator answers, and while a
@@ -35,9 +35,13 @@ const requestMs = 60_000
  * @param allowPrograms restarts the peer with the permission to run programs
  * @throws InstarError Timeout, or BadInput if it must ask and has no terminal; Refused, CheckFailed
  */
-export async function awaitService(options: PeerOptions, io: Io, allowPrograms: () => Promise<void>): Promise<void> {
-  const ask = <T>(operation: (client: ControlClient) => Promise<T>) =>
-    withPeer({ ...options, timeout: requestMs }, io, operation)
+export async function waitForInstalledService(
+  options: PeerCommandOptions,
+  io: Io,
+  allowPrograms: () => Promise<void>
+): Promise<void> {
+  const request = <T>(operation: (client: ControlClient) => Promise<T>) =>
+    withControlClient({ ...options, timeout: requestTimeoutMs }, io, operation)
   const printProblems = createProblemPrinter(io)
   let [sinceMs, lastStep] = [io.now(), '']
   let status: PeerStatus | undefined
@@ -45,7 +49,7 @@ export async function awaitService(options: PeerOptions, io: Io, allowPrograms: 
   while (io.now() - sinceMs < options.timeout) {
     await delay(pollMs)
     // The peer may restart for an update of Instar.
-    const seen = await ask(client => client.status()).catch(unlessAway)
+    const seen = await request(client => client.status()).catch(ignorePeerRestartError)
     if (seen === undefined) continue
     status = seen
     if (isServing(seen)) {
@@ -54,22 +58,24 @@ export async function awaitService(options: PeerOptions, io: Io, allowPrograms: 
     }
     const step = JSON.stringify([seen.joined, seen.versions.map(each => each.progress?.done)])
     if (step !== lastStep) [sinceMs, lastStep] = [io.now(), step]
-    const { isProgram, names, refused } = seen.joined ? await ask(client => needsOf(client, seen, io)) : nothing
+    const { isProgram, names, refused } = seen.joined
+      ? await request(client => fetchServiceRequirements(client, seen, io))
+      : noRequirements
     // Missing `programLimits` mean that the peer may not run programs yet, because only a peer with that permission reports them.
-    if (isProgram && seen.programLimits === undefined) await askForConsent(seen, io).then(allowPrograms)
+    if (isProgram && seen.programLimits === undefined) await askToAllowPrograms(seen, io).then(allowPrograms)
     else if (names.length + refused.length > 0)
-      await askForValues(names, refused, io, set => ask(client => client.changeConfig({ set })))
-    else if (seen.host.crashLoop !== undefined) throw new CheckFailed(notAnswering('', seen))
+      await askForConfigValues(names, refused, io, set => request(client => client.changeConfig({ set })))
+    else if (seen.host.crashLoop !== undefined) throw new CheckFailed(describeUnreadyService('', seen))
     else {
       printProblems(seen.problems)
       continue
     }
     sinceMs = io.now()
   }
-  throw new InstarError('Timeout', notAnswering(` after ${durationWords(options.timeout)}`, status))
+  throw new InstarError('Timeout', describeUnreadyService(` after ${formatDuration(options.timeout)}`, status))
 }
 
-function unlessAway(thrown: unknown): undefined {
+function ignorePeerRestartError(thrown: unknown): undefined {
   if (/^(PeerNotRunning|Stopped|AccessDenied|ECONNRESET|EPIPE)$/.test(errorCodeOf(thrown))) return undefined
   throw thrown
 }
@@ -79,28 +85,33 @@ function isServing(status: PeerStatus): boolean {
   return joined && (!hasService(status) || (served !== undefined && host.unready === undefined))
 }
 
-const nothing = { isProgram: false, names: [], refused: [] }
+const noRequirements = { isProgram: false, names: [], refused: [] }
 
 /** Returns whether the running version is a program, and the names of the configuration values that are missing or invalid. */
-async function needsOf(client: ControlClient, status: PeerStatus, io: Io) {
-  const { log } = await readAnyTrust(client, io.now())
-  const { program, needs } = classesAt(log, status.running.version).get(status.class) ?? {}
+async function fetchServiceRequirements(client: ControlClient, status: PeerStatus, io: Io) {
+  const { log } = await fetchTrustWithOptionalVersions(client, io.now())
+  const { program, needs } = classesAtVersion(log, status.running.version).get(status.class) ?? {}
   const { names: stored, pending = '' } = await client.config()
-  const required = new Set([...(needs?.config ?? []), ...requiredConfigOf(program)])
+  const required = new Set([...(needs?.config ?? []), ...listRequiredConfigNames(program)])
   // While its class is not running, a peer stores values without validating them. The next start of the class reports the invalid ones in `pending`.
   const refused = stored.filter(name => ` ${pending}`.includes(` ${name} is not valid`))
   return { isProgram: program !== undefined, names: [...required].filter(name => !stored.includes(name)), refused }
 }
 
-async function askForConsent({ warnings = [] }: PeerStatus, io: Io): Promise<void> {
+async function askToAllowPrograms({ warnings = [] }: PeerStatus, io: Io): Promise<void> {
   const remedy = 'run `sudo instar peer start --allow-programs`, or remove the peer with `sudo instar peer uninstall`.'
-  const waits = `The peer is installed, but its service is a program, and needs your consent: ${remedy}`
-  if (!io.canAsk) throw new InstarError('BadInput', waits)
+  const blockedMessage = `The peer is installed, but its service is a program, and needs your consent: ${remedy}`
+  if (!io.canAsk) throw new InstarError('BadInput', blockedMessage)
   for (const warning of warnings) io.err(`! ${warning}`)
-  await confirm('The service is a program. May this peer run the programs that its authors sign?', {}, io, waits)
+  await confirm(
+    'The service is a program. May this peer run the programs that its authors sign?',
+    {},
+    io,
+    blockedMessage
+  )
 }
 
-async function askForValues(
+async function askForConfigValues(
   missing: readonly string[],
   refused: readonly string[],
   io: Io,
@@ -108,16 +119,17 @@ async function askForValues(
 ): Promise<void> {
   const names = [...missing, ...refused]
   for (const name of refused) io.err(`The value of ${name} is not valid for this service.`)
-  const waits = describeNeeds(names)
-  if (!io.canAsk) throw new InstarError('BadInput', waits)
+  const blockedMessage = describeMissingConfig(names)
+  if (!io.canAsk) throw new InstarError('BadInput', blockedMessage)
   io.err('The service needs these values. Your input is not shown.')
   const values: Record<string, string> = {}
   for (const name of names) {
     const form = name.startsWith('database.') ? ' (such as own:postgresql://user:password@host/name)' : ''
-    const allowed = grantWords(name)
-    if (allowed !== undefined) await confirm(`The service needs a grant that ${allowed}. Grant it?`, {}, io, waits)
-    const value = allowed ? 'yes' : await io.askSecret(`${name}${form}: `).catch(unlessCode('Stopped'))
-    if (!value) throw new InstarError('BadInput', waits)
+    const allowed = describeGrant(name)
+    if (allowed !== undefined)
+      await confirm(`The service needs a grant that ${allowed}. Grant it?`, {}, io, blockedMessage)
+    const value = allowed ? 'yes' : await io.askSecret(`${name}${form}: `).catch(ignoreErrorCode('Stopped'))
+    if (!value) throw new InstarError('BadInput', blockedMessage)
     values[name] = value
   }
   await store(values).catch((thrown: unknown) => {
@@ -128,9 +140,11 @@ async function askForValues(
 }
 
 /** Returns a message that lists missing configuration values and grants, with the commands that give them to an installed peer. */
-export function describeNeeds(names: readonly string[]): string {
-  const values = names.filter(name => toGrant(name) === undefined)
-  const commands = toGrantCommands(names.flatMap(name => toGrant(name) ?? [])).map(each => `\`sudo ${each}\``)
+export function describeMissingConfig(names: readonly string[]): string {
+  const values = names.filter(name => splitGrantName(name) === undefined)
+  const commands = formatGrantCommands(names.flatMap(name => splitGrantName(name) ?? [])).map(
+    each => `\`sudo ${each}\``
+  )
   const needs = [
     values.length > 0 &&
       `the values ${values.join(', ')}: write NAME=value lines into a private file, and run \`sudo instar service config --file <path>\``,
@@ -151,7 +165,7 @@ function createProblemPrinter(io: Io): (problems: readonly string[]) => void {
   }
 }
 
-function notAnswering(when: string, status: PeerStatus | undefined): string {
+function describeUnreadyService(when: string, status: PeerStatus | undefined): string {
   const problems = status?.problems.map(each => ` ${each}`).join('') ?? ''
   return `The peer is installed and keeps trying, but its service does not respond${when}: see \`sudo instar status\` and \`journalctl -u instar\`.${problems}`
 }

@@ -1,40 +1,54 @@
 // Installs a peer as a systemd unit. Each step is idempotent, so the command can be repeated after any failure.
 //
-// The peer itself stores its options and uses its ticket, as at every start. So the installer passes the options through `startFile`, and
+// The peer itself stores its options and uses its ticket, as at every start. So the installer passes the options through `startOptionsFile`, and
 // the service never runs outside its unit.
 
 import { existsSync, lstatSync, readdirSync, statSync } from 'node:fs'
 import { chown, copyFile, mkdir, rm, symlink, writeFile } from 'node:fs/promises'
 import { EOL } from 'node:os'
 import { dirname } from 'node:path'
-import { InstarError, unlessCode } from '@instar/core'
+import { ignoreErrorCode, InstarError } from '@instar/core'
 import { dataPaths, type ConfigChange } from '@instar/node/control'
-import { isShifted, shiftOwners, snapshotsName } from '@instar/program'
-import { missingPackages } from '@instar/sandbox'
-import { withPeer } from '../control/connect.js'
+import { hasShiftedOwnerIds, shiftOwnerIds, snapshotsFolderName } from '@instar/program'
+import { listMissingContainerPackages } from '@instar/sandbox'
+import { withControlClient } from '../control/connect.js'
 import { CheckFailed } from '../exit-code.js'
 import { writeAtomically } from '../files.js'
 import type { Io } from '../io.js'
-import { valuesInFile } from '../options/env-file.js'
+import { loadEnvFileValues } from '../options/env-file.js'
 import type { InstallOptions } from '../options/install.js'
 import {
-  asOwnerOf,
   findInstalledPeer,
-  startFile,
-  unitFile,
-  unitName,
-  type StartOptions
+  runAsDirectoryOwner,
+  startOptionsFile,
+  systemdUnitFile,
+  systemdUnitName,
+  type UnitStartOptions
 } from '../options/installed-peer.js'
-import { adoptedInPlace, maybeAdopt, type AdoptOptions } from '../options/program.js'
-import { describeSkipped } from '../settings/imports.js'
-import { prepareImport } from '../settings/peer-settings.js'
-import { awaitService } from './await-service.js'
-import { assertMayInstall, findInstallation, findUser, prepareCopy, runTool, serverFolder } from './machine.js'
-import { unitLines } from './unit.js'
-import { addIds, assertShifted, createUser, idMapsOf, standardUser, systemFolders } from './users.js'
+import { listFoldersAdoptedInPlace, maybeAdoptFolders, type AdoptOptions } from '../options/program.js'
+import { describeSkippedEnvValues } from '../settings/imports.js'
+import { prepareEnvFileImport } from '../settings/peer-settings.js'
+import { waitForInstalledService } from './await-service.js'
+import {
+  assertMayInstall,
+  findInstarInstallation,
+  findSystemUser,
+  instarInstallFolder,
+  runSystemTool,
+  stageInstarCopy
+} from './machine.js'
+import { renderSystemdUnit } from './unit.js'
+import {
+  allocateSubordinateIds,
+  assertOwnerIdsShifted,
+  createSystemUser,
+  defaultPeerUser,
+  findUserIdMaps,
+  systemFolderPattern
+} from './users.js'
 
 interface InstallInit {
-  readonly peer: StartOptions
+  readonly peer: UnitStartOptions
   /** The command-line arguments for online keys. Default: the arguments in the existing unit. */
   readonly keyWords?: readonly string[] | undefined
   readonly options: InstallOptions & AdoptOptions
@@ -45,22 +59,22 @@ interface InstallInit {
   readonly isFirstPeer?: boolean
 }
 
-interface Step {
+interface InstallStep {
   /** The description of the step for the operator, such as "create the user instar". */
   readonly text: string
   readonly run: () => Promise<unknown>
 }
 
-const link = '/usr/local/bin/instar'
-const stopMsMax = 10 * 60_000
+const commandSymlinkPath = '/usr/local/bin/instar'
+const stopTimeoutMs = 10 * 60_000
 
 /** Checks that a peer can be installed on this machine with this data directory. @throws InstarError BadInput, AccessDenied */
 export function assertInstallable(directory: string, { dryRun }: InstallOptions): void {
   if (dryRun !== true) assertMayInstall()
   const { root, config, genesis, identityKey, state, restoring } = dataPaths(directory)
   const installed = findInstalledPeer()
-  if (existsSync(unitFile) && installed === undefined)
-    throw new InstarError('BadInput', `Instar has not written ${unitFile}: stop that unit, and remove the file.`)
+  if (existsSync(systemdUnitFile) && installed === undefined)
+    throw new InstarError('BadInput', `Instar has not written ${systemdUnitFile}: stop that unit, and remove the file.`)
   if (installed !== undefined && dataPaths(installed.data).root !== root)
     throw new InstarError(
       'BadInput',
@@ -78,18 +92,18 @@ export async function installPeer(init: InstallInit, io: Io): Promise<void> {
   const data = dataPaths(init.peer.dataDirectory).root
   assertInstallable(data, options)
   const { file, timeout } = options
-  const values = file === undefined ? undefined : await valuesInFile(io, file)
-  const selectValues = async () => values && prepareImport(io, { data, timeout }, values, file ?? '-')
+  const values = file === undefined ? undefined : await loadEnvFileValues(io, file)
+  const selectValues = async () => values && prepareEnvFileImport(io, { data, timeout }, values, file ?? '-')
   const imported = await selectValues()
-  const { steps, unit, start } = await plan(init, data, imported?.change, io)
-  for (const line of describeSkipped(imported?.skipped ?? [])) io.line(line)
+  const { steps, unit, start } = await planInstallation(init, data, imported?.change, io)
+  for (const line of describeSkippedEnvValues(imported?.skipped ?? [])) io.line(line)
   if (options.dryRun === true) {
     const [texts, lines] = [steps.map(each => each.text), await unit()]
     io.result({ dryRun: true, data, steps: texts, unit: lines }, () => [
       'The command would:',
       ...texts.map(each => `  ${each}`),
       '',
-      `${unitFile}:`,
+      `${systemdUnitFile}:`,
       ...lines
     ])
     return
@@ -98,94 +112,98 @@ export async function installPeer(init: InstallInit, io: Io): Promise<void> {
     io.line(`- ${text}`)
     await run()
   }
-  const missing = missingPackages().join(' ')
+  const missing = listMissingContainerPackages().join(' ')
   if (missing !== '') io.line(`Note: to run images, this machine also needs \`sudo apt install ${missing}\`.`)
-  await awaitService({ data, timeout }, io, async () => {
-    await runTool('systemctl', 'stop', unitName)
+  await waitForInstalledService({ data, timeout }, io, async () => {
+    await runSystemTool('systemctl', 'stop', systemdUnitName)
     await start({ dataDirectory: data, allowPrograms: true })
   })
   // Check the values again: a joining peer has only now received its release, which decides which values are skipped.
   if (imported?.skipped.length === 0)
-    for (const line of describeSkipped((await selectValues())?.skipped ?? [])) io.line(line)
+    for (const line of describeSkippedEnvValues((await selectValues())?.skipped ?? [])) io.line(line)
 }
 
 /** Creates the user and an empty directory for a peer, so that a backup can be restored with the rights of that user. */
-export async function prepareDirectory(directory: string, options: InstallOptions): Promise<void> {
+export async function prepareDirectoryForRestore(directory: string, options: InstallOptions): Promise<void> {
   assertInstallable(directory, options)
   if (existsSync(directory) && statSync(directory).uid !== 0) return
-  if ((await findUser(standardUser)) === undefined) await createUser(standardUser, directory)
+  if ((await findSystemUser(defaultPeerUser)) === undefined) await createSystemUser(defaultPeerUser, directory)
   await createDirectory(directory)
-  await runTool('chown', '-R', `${standardUser}:`, directory)
+  await runSystemTool('chown', '-R', `${defaultPeerUser}:`, directory)
 }
 
 /** Validates all input, and returns the steps of the installation without running them. */
-async function plan(
+async function planInstallation(
   { peer, keyWords, options, isFirstPeer }: InstallInit,
   data: string,
   change: ConfigChange | undefined,
   io: Io
 ) {
   const node = await import('@instar/node')
-  const asOwner = <T>(work: () => Promise<T>): Promise<T> => asOwnerOf(data, work)
+  const asOwner = <T>(work: () => Promise<T>): Promise<T> => runAsDirectoryOwner(data, work)
   await asOwner(async () => {
     // Skip the validation if the peer runs a release of Instar from an update. That release may have written settings that this one does not know.
     if (isFirstPeer !== true && !(await node.needsLauncher(peer))) await node.assertPeerOptions(peer)
-    if (change !== undefined) await node.configBeforeStart(data, { ...change, dryRun: true })
+    if (change !== undefined) await node.configureBeforeStart(data, { ...change, dryRun: true })
   })
-  const { command, copyFrom } = findInstallation()
+  const { command, copyFrom } = findInstarInstallation()
   const uid = statSync(data, { throwIfNoEntry: false })?.uid ?? 0
-  const owner = uid === 0 ? undefined : await findUser(uid)
-  const user = owner ?? standardUser
+  const owner = uid === 0 ? undefined : await findSystemUser(uid)
+  const user = owner ?? defaultPeerUser
   // A peer that has run keeps its data when the command is repeated.
   const isNew = !existsSync(dataPaths(data).journal)
-  const adopted = isNew ? adoptedInPlace(options, io) : []
-  await assertMayGive(adopted, user)
+  const adopted = isNew ? listFoldersAdoptedInPlace(options, io) : []
+  await assertMayChownAdopted(adopted, user)
   const words = keyWords ?? findInstalledPeer()?.words ?? []
   const unit = async () => {
-    const ids = await idMapsOf(user)
+    const ids = await findUserIdMaps(user)
     return asOwner(async () => {
-      const writable = [...new Set([...(await node.writableFolders(data)), ...adopted])]
-      const granted = await node.grantedPaths(data, peer.settings)
-      return unitLines({ instar: command, user, data, words, writable, granted, ids })
+      const writable = [...new Set([...(await node.listWritableFolders(data)), ...adopted])]
+      const granted = await node.loadGrantedPaths(data, peer.settings)
+      return renderSystemdUnit({ instar: command, user, data, words, writable, granted, ids })
     })
   }
-  const start = (given: StartOptions) =>
+  const start = (given: UnitStartOptions) =>
     startUnit(
       { ...given, dataDirectory: data },
       isFirstPeer === true ? '`sudo instar peer start`' : 'the command again'
     )
 
-  const steps: Step[] = []
-  const add = (isNeeded: boolean, text: string, run: Step['run']): void => {
+  const steps: InstallStep[] = []
+  const add = (isNeeded: boolean, text: string, run: InstallStep['run']): void => {
     if (isNeeded) steps.push({ text, run })
   }
   let replaceInstar: (() => Promise<void>) | undefined
-  const hasUser = owner !== undefined || (await findUser(user)) !== undefined
-  add(!hasUser, `create the user ${user}`, () => createUser(user, data))
-  add((await idMapsOf(user)) === undefined, `give subordinate ids to ${user}, for containers`, () => addIds(user))
-  add(copyFrom !== undefined, `copy Instar to ${serverFolder}`, async () => {
-    replaceInstar = await prepareCopy(copyFrom ?? '')
+  const hasUser = owner !== undefined || (await findSystemUser(user)) !== undefined
+  add(!hasUser, `create the user ${user}`, () => createSystemUser(user, data))
+  add((await findUserIdMaps(user)) === undefined, `give subordinate ids to ${user}, for containers`, () =>
+    allocateSubordinateIds(user)
+  )
+  add(copyFrom !== undefined, `copy Instar to ${instarInstallFolder}`, async () => {
+    replaceInstar = await stageInstarCopy(copyFrom ?? '')
   })
-  add(existsSync(unitFile) || existsSync(dataPaths(data).config), 'stop the peer if it runs', () => stopPeer(data, io))
+  add(existsSync(systemdUnitFile) || existsSync(dataPaths(data).config), 'stop the peer if it runs', () =>
+    stopPeer(data, io)
+  )
   add(!existsSync(data), `create ${data}`, () => createDirectory(data))
   const adopts = options.adopt !== undefined && isFirstPeer !== true
-  add(adopts && isNew, 'adopt the data', () => asOwner(() => maybeAdopt(options, data, io)))
+  add(adopts && isNew, 'adopt the data', () => asOwner(() => maybeAdoptFolders(options, data, io)))
   add(adopts && !isNew, "keep the peer's data, and adopt nothing", () => Promise.resolve())
   const given = [...(owner === undefined ? [data] : []), ...adopted]
-  add(given.length > 0, `give ${given.join(' and ')} to the user ${user}`, () => giveFolders(given, data, user))
+  add(given.length > 0, `give ${given.join(' and ')} to the user ${user}`, () => chownFolders(given, data, user))
   const names = Object.keys(change?.set ?? {})
   add(names.length > 0, `store the values ${names.join(', ')}`, () =>
-    asOwner(() => node.configBeforeStart(data, change))
+    asOwner(() => node.configureBeforeStart(data, change))
   )
   const [script = ''] = command
-  const hasLink = lstatSync(link, { throwIfNoEntry: false }) !== undefined
-  add(command.length === 1 && !hasLink, `link ${link}`, async () => {
-    await mkdir(dirname(link), { recursive: true })
-    await symlink(script, link)
+  const hasLink = lstatSync(commandSymlinkPath, { throwIfNoEntry: false }) !== undefined
+  add(command.length === 1 && !hasLink, `link ${commandSymlinkPath}`, async () => {
+    await mkdir(dirname(commandSymlinkPath), { recursive: true })
+    await symlink(script, commandSymlinkPath)
   })
-  const kept = `${unitFile}.old`
-  add(findInstalledPeer()?.isOurs === false, `keep the old unit as ${kept}`, () => copyFile(unitFile, kept))
-  add(true, `write ${unitFile}`, async () => writeUnit(await unit()))
+  const kept = `${systemdUnitFile}.old`
+  add(findInstalledPeer()?.isOurs === false, `keep the old unit as ${kept}`, () => copyFile(systemdUnitFile, kept))
+  add(true, `write ${systemdUnitFile}`, async () => writeUnit(await unit()))
   add(true, 'start the peer, now and at each boot', async () => {
     await replaceInstar?.()
     await start(peer)
@@ -193,8 +211,8 @@ async function plan(
   return { steps, unit, start }
 }
 
-async function assertMayGive(adopted: readonly string[], user: string): Promise<void> {
-  const shared = adopted.find(each => systemFolders.test(each))
+async function assertMayChownAdopted(adopted: readonly string[], user: string): Promise<void> {
+  const shared = adopted.find(each => systemFolderPattern.test(each))
   if (shared !== undefined)
     throw new InstarError(
       'BadInput',
@@ -202,70 +220,76 @@ async function assertMayGive(adopted: readonly string[], user: string): Promise<
     )
   // A joining peer does not know yet whether its service runs in containers. So a folder whose owner has no account is assumed to come from Docker.
   for (const folder of adopted.filter(existsSync))
-    if ((await findUser(statSync(folder).uid)) === undefined) assertShifted(adopted.filter(existsSync), true)
+    if ((await findSystemUser(statSync(folder).uid)) === undefined)
+      assertOwnerIdsShifted(adopted.filter(existsSync), true)
 }
 
 /**
  * Makes the peer's user the owner of the folders. In folders with files of containers, only root's files change owner, because the
  * containers depend on the other owners.
  */
-async function giveFolders(folders: readonly string[], data: string, user: string): Promise<void> {
+async function chownFolders(folders: readonly string[], data: string, user: string): Promise<void> {
   for (const folder of folders) {
-    const hasOwners = folder === data ? existsSync(dataPaths(data).images) : isShifted(folder)
+    const hasOwners = folder === data ? existsSync(dataPaths(data).images) : hasShiftedOwnerIds(folder)
     // If the peer has run as root, its containers used the machine's own user ids. Shift these ids into the new user's subordinate range.
-    const ids = hasOwners && existsSync(dataPaths(folder).journal) && folder === data && (await idMapsOf(user))
-    if (ids) await shiftOwners([folder], 'in', ids)
-    await runTool('chown', '-R', ...(hasOwners ? ['--from=0'] : []), `${user}:`, folder)
+    const ids = hasOwners && existsSync(dataPaths(folder).journal) && folder === data && (await findUserIdMaps(user))
+    if (ids) await shiftOwnerIds([folder], 'in', ids)
+    await runSystemTool('chown', '-R', ...(hasOwners ? ['--from=0'] : []), `${user}:`, folder)
     // The snapshots folder belongs to root if root has adopted data on another disk, so it needs the new owner too.
-    const snapshots = folder + snapshotsName
-    if (existsSync(snapshots)) await runTool('chown', '-R', '--from=0', `${user}:`, snapshots)
+    const snapshots = folder + snapshotsFolderName
+    if (existsSync(snapshots)) await runSystemTool('chown', '-R', '--from=0', `${user}:`, snapshots)
   }
 }
 
 async function createDirectory(data: string): Promise<void> {
   // `install` ignores root's umask. A strict umask would keep the peer's user from entering newly created parent folders.
-  await runTool('install', '--directory', '--mode=700', data)
+  await runSystemTool('install', '--directory', '--mode=700', data)
 }
 
 /** Stops the unit, and also a peer that runs in a terminal, because the unit cannot start while that peer uses the data directory. */
 async function stopPeer(data: string, io: Io): Promise<void> {
-  if (existsSync(unitFile)) await runTool('systemctl', 'stop', unitName)
-  await withPeer({ data, timeout: stopMsMax }, io, client => client.stop()).catch(unlessCode('PeerNotRunning'))
+  if (existsSync(systemdUnitFile)) await runSystemTool('systemctl', 'stop', systemdUnitName)
+  await withControlClient({ data, timeout: stopTimeoutMs }, io, client => client.stop()).catch(
+    ignoreErrorCode('PeerNotRunning')
+  )
 }
 
 async function writeUnit(lines: readonly string[]): Promise<void> {
-  await writeAtomically(unitFile, `${lines.join(EOL)}${EOL}`)
+  await writeAtomically(systemdUnitFile, `${lines.join(EOL)}${EOL}`)
   // The unit file must be readable for all users, because their `instar` commands find the installed peer through it.
-  await runTool('chmod', '644', unitFile)
-  await runTool('systemctl', 'daemon-reload')
-  await runTool('systemctl', 'enable', unitName)
+  await runSystemTool('chmod', '644', systemdUnitFile)
+  await runSystemTool('systemctl', 'daemon-reload')
+  await runSystemTool('systemctl', 'enable', systemdUnitName)
 }
 
 /** Starts the stopped unit with these options. @throws CheckFailed with the peer's own message */
-async function startUnit(peer: StartOptions, again: string): Promise<void> {
+async function startUnit(peer: UnitStartOptions, again: string): Promise<void> {
   const { uid, gid } = statSync(peer.dataDirectory)
   const since = `--since=@${(Date.now() / 1000).toFixed(3)}`
-  await rm(startFile, { force: true })
+  await rm(startOptionsFile, { force: true })
   try {
-    await writeFile(startFile, JSON.stringify(peer), { mode: 0o600, flag: 'wx' })
-    await chown(startFile, uid, gid)
+    await writeFile(startOptionsFile, JSON.stringify(peer), { mode: 0o600, flag: 'wx' })
+    await chown(startOptionsFile, uid, gid)
     // Reset systemd's limit on repeated starts. `reset-failed` fails if systemd has not loaded the unit yet, which is harmless.
-    await runTool('systemctl', 'reset-failed', unitName).catch(() => undefined)
-    await runTool('systemctl', 'start', unitName)
+    await runSystemTool('systemctl', 'reset-failed', systemdUnitName).catch(() => undefined)
+    await runSystemTool('systemctl', 'start', systemdUnitName)
   } catch (cause) {
-    await runTool('journalctl', '--sync')
-    const said = await runTool(
+    await runSystemTool('journalctl', '--sync')
+    const journalText = await runSystemTool(
       'journalctl',
-      `--unit=${unitName}`,
+      `--unit=${systemdUnitName}`,
       since,
       '--priority=warning',
       '--output=cat',
       '--lines=5'
     )
-    throw new CheckFailed(`The peer does not start. Fix the cause, and run ${again}. The journal says: ${said}`, {
-      cause
-    })
+    throw new CheckFailed(
+      `The peer does not start. Fix the cause, and run ${again}. The journal says: ${journalText}`,
+      {
+        cause
+      }
+    )
   } finally {
-    await rm(startFile, { force: true })
+    await rm(startOptionsFile, { force: true })
   }
 }

@@ -7,11 +7,11 @@ import { join, resolve } from 'node:path'
 import { fileURLToPath } from 'node:url'
 import { promisify } from 'node:util'
 import { InstarError, messageOf } from '@instar/core'
-import { needsSudo } from '../control/connect.js'
+import { createSudoRequiredError } from '../control/connect.js'
 import { CheckFailed } from '../exit-code.js'
 
 /** The folder into which `--install` copies an unpacked archive of Instar. */
-export const serverFolder = '/opt/instar'
+export const instarInstallFolder = '/opt/instar'
 
 /**
  * Checks that systemd runs, and that this process is root.
@@ -23,33 +23,33 @@ export function assertMayInstall(): void {
       'BadInput',
       'systemd does not run on this machine: leave out --install, and let your service manager run instar peer start.'
     )
-  if (process.geteuid?.() !== 0) throw needsSudo()
+  if (process.geteuid?.() !== 0) throw createSudoRequiredError()
 }
 
 /** Runs a tool of the system, and returns its output. @throws CheckFailed with the tool's own message */
-export async function runTool(tool: string, ...words: readonly string[]): Promise<string> {
+export async function runSystemTool(tool: string, ...args: readonly string[]): Promise<string> {
   // Add the system folders, because `su` keeps the caller's PATH, which lacks administration tools such as `useradd`.
   const env = { ...process.env, PATH: `/usr/sbin:/usr/bin:/sbin:/bin:${process.env['PATH'] ?? ''}` }
   try {
-    return (await promisify(execFile)(tool, words, { env, cwd: '/' })).stdout.trim()
+    return (await promisify(execFile)(tool, args, { env, cwd: '/' })).stdout.trim()
   } catch (cause) {
-    const said = (cause as { stderr?: string }).stderr?.trim() || messageOf(cause)
-    throw new CheckFailed(`\`${[tool, ...words].join(' ')}\` has failed: ${said}`, { cause })
+    const message = (cause as { stderr?: string }).stderr?.trim() || messageOf(cause)
+    throw new CheckFailed(`\`${[tool, ...args].join(' ')}\` has failed: ${message}`, { cause })
   }
 }
 
 /** Looks a user up by name or id, and returns the name. */
-export async function findUser(key: string | number): Promise<string | undefined> {
+export async function findSystemUser(key: string | number): Promise<string | undefined> {
   // `getent` fails for an unknown user.
-  const [name] = (await runTool('getent', 'passwd', String(key)).catch(() => '')).split(':')
+  const [name] = (await runSystemTool('getent', 'passwd', String(key)).catch(() => '')).split(':')
   return name === '' ? undefined : name
 }
 
 /** Where the files of Instar are, and how the unit runs them. */
-export interface Installation {
+export interface InstarInstallation {
   /** The command line that runs `instar`, as an array of arguments. */
   readonly command: readonly string[]
-  /** An unpacked archive that must be copied to {@link serverFolder}. */
+  /** An unpacked archive that must be copied to {@link instarInstallFolder}. */
   readonly copyFrom?: string
 }
 
@@ -58,37 +58,38 @@ export interface Installation {
  * because it often lies in a home folder that the peer's user cannot enter.
  * @throws InstarError BadInput if the copy would replace something else
  */
-export function findInstallation(): Installation {
+export function findInstarInstallation(): InstarInstallation {
   const entry = fileURLToPath(new URL('../../bin/instar.js', import.meta.url))
   const root = resolve(entry, '../../../..')
-  if (!isArchive(root)) {
+  if (!isUnpackedInstarArchive(root)) {
     const script = join(root, 'bin/instar')
     return { command: existsSync(script) && process.execPath.startsWith(root) ? [script] : [process.execPath, entry] }
   }
-  const command = [join(serverFolder, 'bin/instar')]
-  if (existsSync(serverFolder) && realpathSync(serverFolder) === root) return { command }
-  if (!existsSync(serverFolder) || isArchive(serverFolder)) return { command, copyFrom: root }
-  throw new InstarError('BadInput', `${serverFolder} is not an unpacked archive of Instar: move it away first.`)
+  const command = [join(instarInstallFolder, 'bin/instar')]
+  if (existsSync(instarInstallFolder) && realpathSync(instarInstallFolder) === root) return { command }
+  if (!existsSync(instarInstallFolder) || isUnpackedInstarArchive(instarInstallFolder))
+    return { command, copyFrom: root }
+  throw new InstarError('BadInput', `${instarInstallFolder} is not an unpacked archive of Instar: move it away first.`)
 }
 
-function isArchive(folder: string): boolean {
+function isUnpackedInstarArchive(folder: string): boolean {
   const has = (path: string): boolean => existsSync(join(folder, path))
   return has('bin/instar') && has('packages/cli/bin/instar.js') && !has('package.json')
 }
 
 /**
- * Copies an unpacked archive of Instar to a temporary folder beside {@link serverFolder}. The returned function renames the copy to
- * {@link serverFolder}.
+ * Copies an unpacked archive of Instar to a temporary folder beside {@link instarInstallFolder}. The returned function renames the copy to
+ * {@link instarInstallFolder}.
  */
-export async function prepareCopy(from: string): Promise<() => Promise<void>> {
-  const [next, old] = [`${serverFolder}.new`, `${serverFolder}.old-copy`]
+export async function stageInstarCopy(from: string): Promise<() => Promise<void>> {
+  const [next, old] = [`${instarInstallFolder}.new`, `${instarInstallFolder}.old-copy`]
   for (const each of [next, old]) await rm(each, { recursive: true, force: true })
-  await runTool('cp', '-RP', from, next)
-  await runTool('chmod', '-R', 'go=rX', next)
-  await runTool('sync', '--file-system', next)
+  await runSystemTool('cp', '-RP', from, next)
+  await runSystemTool('chmod', '-R', 'go=rX', next)
+  await runSystemTool('sync', '--file-system', next)
   return async () => {
-    if (existsSync(serverFolder)) await rename(serverFolder, old)
-    await rename(next, serverFolder)
+    if (existsSync(instarInstallFolder)) await rename(instarInstallFolder, old)
+    await rename(next, instarInstallFolder)
     await rm(old, { recursive: true, force: true })
   }
 }

@@ -9,7 +9,7 @@ import type { Io } from '../io.js'
  * Notifies systemd that the peer is ready, so that `systemctl start` returns. It runs `systemd-notify`, because Node cannot write to a Unix
  * datagram socket. Without systemd, does nothing.
  */
-export async function maybeReportReady(io: Io): Promise<void> {
+export async function maybeNotifySystemdReady(io: Io): Promise<void> {
   if (io.env['NOTIFY_SOCKET'] === undefined) return
   await promisify(execFile)('systemd-notify', ['--ready'], { env: io.env }).catch((thrown: unknown) => {
     io.err(`The peer runs, but could not report that to systemd: ${messageOf(thrown)}`)
@@ -29,7 +29,7 @@ interface LogLine {
 const warningLevel = 40
 
 /** Prints a line of the log if it is a warning or output of the service. */
-export function copyToJournal(line: string, io: Pick<Io, 'out' | 'err'>): void {
+export function copyLogLineToJournald(line: string, io: Pick<Io, 'out' | 'err'>): void {
   const { level, msg = '', err, stream, source = 'host', version } = JSON.parse(line) as LogLine
   // systemd's journal reads a priority from the beginning of a line. The prefix keeps the service from setting that priority through its output.
   if (stream !== undefined) io.out(`${source}${version === undefined ? '' : ` v${version}`}: ${msg}`)

@@ -1,9 +1,9 @@
 // Writes the systemd unit of a peer.
 
 import { readdirSync } from 'node:fs'
-import { idMapLines, preparedNamespace, type IdMap } from '@instar/sandbox'
+import { formatIdMap, preparedUserNamespacePath, type IdMap } from '@instar/sandbox'
 import { isFolder } from '../files.js'
-import { unitHead } from '../options/installed-peer.js'
+import { systemdUnitHeader } from '../options/installed-peer.js'
 
 interface UnitInit {
   /** The command line that runs `instar`, as an array of arguments. */
@@ -26,7 +26,7 @@ interface UnitInit {
  * the service's files. Any RestrictNamespaces forbids the form of `setns` with which crun starts a health check or `instar exec` in a
  * container.
  */
-const restrictions = [
+const hardeningDirectives = [
   'NoNewPrivileges=yes',
   '# Lets the peer use ports below 1024. The sandbox has no capability.',
   'CapabilityBoundingSet=CAP_NET_BIND_SERVICE',
@@ -45,23 +45,23 @@ const restrictions = [
   'ProtectSystem=strict'
 ]
 
-export function unitLines({ instar, user, data, words, writable, granted, ids }: UnitInit): string[] {
+export function renderSystemdUnit({ instar, user, data, words, writable, granted, ids }: UnitInit): string[] {
   const { read, write } = granted
   const devices = granted.devices.flatMap(path =>
     isFolder(path) ? readdirSync(path).map(name => `${path}/${name}`) : path
   )
   const command = (...rest: readonly string[]): string =>
-    [...instar, 'peer', ...rest, '--data', data].map(word => quoted(word).replaceAll('$', '$$$$')).join(' ')
+    [...instar, 'peer', ...rest, '--data', data].map(word => quoteForSystemd(word).replaceAll('$', '$$$$')).join(' ')
   const uses = (folder: RegExp): boolean =>
     [...instar, ...writable, ...read, ...write, ...words].some(path => folder.test(path))
   return [
-    unitHead,
+    systemdUnitHeader,
     '[Unit]',
     'Description=Instar peer',
     'Wants=network-online.target',
     '# A database on this machine starts before the service, and stops after it.',
     'After=network-online.target postgresql.service mariadb.service mysql.service',
-    `RequiresMountsFor=${writable.map(quoted).join(' ')}`,
+    `RequiresMountsFor=${writable.map(quoteForSystemd).join(' ')}`,
     '',
     '[Service]',
     `User=${user}`,
@@ -71,7 +71,7 @@ export function unitLines({ instar, user, data, words, writable, granted, ids }:
     'NotifyAccess=all',
     '# The peer checks its whole state at each start.',
     'TimeoutStartSec=infinity',
-    ...(ids === undefined ? [] : namespaceLines(ids)),
+    ...(ids === undefined ? [] : renderUserNamespaceSetup(ids)),
     `ExecStart=${command('start', ...words)}`,
     '# The peer ends running calls first, and then stops its service.',
     `ExecStop=-${command('stop', '--timeout', '10m')}`,
@@ -86,13 +86,13 @@ export function unitLines({ instar, user, data, words, writable, granted, ids }:
     '# Lets the peer limit its programs. A program that runs out of memory must not stop the peer.',
     'Delegate=yes',
     'OOMPolicy=continue',
-    ...restrictions,
-    ...devices.map(path => `DeviceAllow=${quoted(path)} rw`),
+    ...hardeningDirectives,
+    ...devices.map(path => `DeviceAllow=${quoteForSystemd(path)} rw`),
     uses(/^(\/var)?\/tmp\//) ? 'ReadWritePaths=/tmp' : 'PrivateTmp=yes',
     `ProtectHome=${uses(/(^|=)\/(home|root|run\/user)\b/) ? 'read-only' : 'yes'}`,
-    `ReadWritePaths=${writable.map(quoted).join(' ')}`,
+    `ReadWritePaths=${writable.map(quoteForSystemd).join(' ')}`,
     // The leading dash makes systemd ignore a granted path that does not exist.
-    ...write.map(path => `ReadWritePaths=${quoted(`-${path}`)}`),
+    ...write.map(path => `ReadWritePaths=${quoteForSystemd(`-${path}`)}`),
     '',
     '[Install]',
     'WantedBy=multi-user.target'
@@ -103,20 +103,20 @@ export function unitLines({ instar, user, data, words, writable, granted, ids }:
  * Returns the `ExecStartPre` lines that create the user namespace for containers. They run as root, so they use only system tools, which
  * the peer's user cannot change. Each command of a unit has its own mount namespace, so the script mounts in that of process 1.
  */
-function namespaceLines([users, groups]: readonly [IdMap, IdMap]): string[] {
+function renderUserNamespaceSetup([users, groups]: readonly [IdMap, IdMap]): string[] {
   const create = `setpriv --reuid=${users.own} --regid=${groups.own} --clear-groups unshare --user sleep 30 & p=$!`
   const wait = 'while [ /proc/$p/ns/user -ef /proc/self/ns/user ]; do sleep 0.01; done'
   const write = (map: IdMap, kind: string): string =>
-    `env printf '${idMapLines(map).join('\\n')}' > /proc/$p/${kind}_map`
+    `env printf '${formatIdMap(map).join('\\n')}' > /proc/$p/${kind}_map`
   const keep = `${write(users, 'uid')} && ${write(groups, 'gid')} && mount -N 1 --bind /proc/$p/ns/user $0; kill $p; wait`
-  const script = quoted(`touch $0; umount -qN 1 $0; ${create}; ${wait}; ${keep}`).replaceAll('$', '$$$$')
+  const script = quoteForSystemd(`touch $0; umount -qN 1 $0; ${create}; ${wait}; ${keep}`).replaceAll('$', '$$$$')
   return [
     '# Root prepares the user namespace of containers, because NoNewPrivileges stops newuidmap.',
-    `ExecStartPre=-+/bin/sh -c ${script} ${preparedNamespace}`
+    `ExecStartPre=-+/bin/sh -c ${script} ${preparedUserNamespacePath}`
   ]
 }
 
 /** Quotes one argument for a unit file, because systemd splits at spaces and expands `%`. */
-function quoted(word: string): string {
+function quoteForSystemd(word: string): string {
   return /^[\w/.:=@+-]+$/.test(word) ? word : JSON.stringify(word).replaceAll('%', '%%')
 }

@@ -9,7 +9,7 @@ import { unlessAborted, type Timing } from '@instar/core'
 import { readControlAccess, type PeerStatus } from '@instar/node/control'
 import { createControlClient, type ControlClient } from '../control/control-client.js'
 
-export interface StartOptions {
+export interface LocalPeerStartOptions {
   /** Faults to inject, in the format of `INSTAR_FAULTS`. */
   readonly faults?: string
   /** The `instar` command of another installation. */
@@ -28,7 +28,7 @@ export interface StartOptions {
   readonly onLine?: (line: string) => void
 }
 
-export interface ProcessEnd {
+export interface PeerProcessExit {
   readonly code: number | null
   readonly signal: NodeJS.Signals | null
 }
@@ -42,12 +42,12 @@ export class LocalPeer {
   readonly dataDirectory: string
   /** All lines that the processes of this peer have printed. */
   readonly output: string[] = []
-  readonly #ticket: ((options: StartOptions) => Promise<string>) | undefined
+  readonly #ticket: ((options: LocalPeerStartOptions) => Promise<string>) | undefined
   #child: ChildProcess | undefined
   #control: ControlClient | undefined
   #statusAtStart: PeerStatus | undefined
   #ended: Promise<void> = Promise.resolve()
-  #lastEnd: ProcessEnd | undefined
+  #lastExit: PeerProcessExit | undefined
   #hasStarted = false
 
   /**
@@ -55,7 +55,7 @@ export class LocalPeer {
    *
    * @param ticket - creates the ticket for the first start. Absent for the first peer, whose data directory already exists
    */
-  constructor(name: string, dataDirectory: string, ticket?: (options: StartOptions) => Promise<string>) {
+  constructor(name: string, dataDirectory: string, ticket?: (options: LocalPeerStartOptions) => Promise<string>) {
     this.name = name
     this.dataDirectory = dataDirectory
     this.#ticket = ticket
@@ -87,8 +87,8 @@ export class LocalPeer {
   }
 
   /** How the last process of this peer ended. Undefined if none has ended yet. */
-  get lastEnd(): ProcessEnd | undefined {
-    return this.#lastEnd
+  get lastEnd(): PeerProcessExit | undefined {
+    return this.#lastExit
   }
 
   get control(): ControlClient {
@@ -97,7 +97,7 @@ export class LocalPeer {
   }
 
   /** Starts or restarts the process and waits until it is ready. @throws Error with the last output lines if the process exits */
-  async start(options: StartOptions = {}): Promise<void> {
+  async start(options: LocalPeerStartOptions = {}): Promise<void> {
     if (this.#child !== undefined) throw new Error(`${this.name} is already running`)
     if (!this.#hasStarted && options.timing !== undefined) await writeTiming(this.dataDirectory, options.timing)
     const input = this.#hasStarted ? undefined : await this.#ticket?.(options)
@@ -108,7 +108,7 @@ export class LocalPeer {
     for (const group of options.groups ?? []) args.push('--group', group)
     args.push(...(options.words ?? []))
     const env = { ...process.env, ...options.env, INSTAR_FAULTS: options.faults ?? '' }
-    const [program, ...rest] = [...(options.enter ?? []), process.execPath, options.instar ?? instarPath]
+    const [program, ...rest] = [...(options.enter ?? []), process.execPath, options.instar ?? instarExecutablePath]
     const started = spawn(program, [...rest, ...args], {
       env,
       stdio: [input === undefined ? 'ignore' : 'pipe', 'pipe', 'pipe'],
@@ -126,9 +126,9 @@ export class LocalPeer {
     for (const stream of [started.stdout, started.stderr])
       if (stream !== null) createInterface(stream).on('line', onLine)
     this.#ended = once(started, 'close').then(values => {
-      const [code, signal] = values as [ProcessEnd['code'], ProcessEnd['signal']]
+      const [code, signal] = values as [PeerProcessExit['code'], PeerProcessExit['signal']]
       this.#child = undefined
-      this.#lastEnd = { code, signal }
+      this.#lastExit = { code, signal }
       this.#control = undefined
       ready.reject(
         new Error(
@@ -150,12 +150,12 @@ export class LocalPeer {
 
   /** Sends SIGINT, like Ctrl-C, and waits for the end of the process. */
   stop(): Promise<void> {
-    return this.#end('SIGINT')
+    return this.#signalAndWait('SIGINT')
   }
 
   /** Sends SIGKILL and waits for the end of the process. */
   kill(): Promise<void> {
-    return this.#end('SIGKILL')
+    return this.#signalAndWait('SIGKILL')
   }
 
   async status(): Promise<PeerStatus> {
@@ -184,7 +184,7 @@ export class LocalPeer {
     throw new Error(`${this.name}: ${what}: ${why}; last seen: ${JSON.stringify(last)}`)
   }
 
-  async #end(signal: NodeJS.Signals): Promise<void> {
+  async #signalAndWait(signal: NodeJS.Signals): Promise<void> {
     this.#child?.kill(signal)
     await this.#ended
   }
@@ -196,7 +196,7 @@ async function writeTiming(dataDirectory: string, timing: Partial<Timing>): Prom
 }
 
 /** The `instar` command of this installation. */
-export const instarPath = fileURLToPath(new URL('../../bin/instar.js', import.meta.url))
+export const instarExecutablePath = fileURLToPath(new URL('../../bin/instar.js', import.meta.url))
 
 export interface CommandResult {
   readonly code: number | null
@@ -214,7 +214,7 @@ export async function runInstar(
   env: Readonly<Record<string, string>> = {},
   input = ''
 ): Promise<CommandResult> {
-  const child = spawn(process.execPath, [instarPath, ...args], {
+  const child = spawn(process.execPath, [instarExecutablePath, ...args], {
     env: { ...process.env, ...env },
     stdio: 'pipe'
   })

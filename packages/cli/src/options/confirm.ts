@@ -1,10 +1,10 @@
-import { InstarError, upgradeWords, type Descriptor } from '@instar/core'
+import { describeClassUpgrade, InstarError, type Descriptor } from '@instar/core'
 import { Refused } from '../exit-code.js'
 import type { Io } from '../io.js'
-import type { WriteOptions } from './global.js'
+import type { DryRunOptions } from './global.js'
 
 /** The options of a command that asks for confirmation before it changes something. */
-export interface ConfirmOptions extends WriteOptions {
+export interface ConfirmOptions extends DryRunOptions {
   readonly yes?: true
 }
 
@@ -17,13 +17,13 @@ export async function confirm(
   question: string,
   { yes, dryRun }: ConfirmOptions,
   io: Pick<Io, 'ask' | 'canAsk'>,
-  refusal = 'Nothing was changed.'
+  declinedMessage = 'Nothing was changed.'
 ): Promise<boolean> {
   if (dryRun === true) return false
   if (yes === true) return true
   if (!io.canAsk) throw new InstarError('BadInput', `There is no terminal to ask "${question}": confirm with --yes.`)
   if (/^\s*y(es)?\s*$/i.test(await io.ask(`${question} [y/N] `))) return true
-  throw new Refused(refusal)
+  throw new Refused(declinedMessage)
 }
 
 /**
@@ -31,7 +31,7 @@ export async function confirm(
  *
  * @throws Refused if the user declines, InstarError BadInput without a terminal
  */
-export async function askIfIrreversible(
+export async function confirmIfIrreversible(
   { version, classes }: Descriptor,
   { irreversible }: IrreversibleOptions,
   io: Pick<Io, 'ask' | 'canAsk'>,
@@ -39,24 +39,24 @@ export async function askIfIrreversible(
 ): Promise<boolean> {
   const final = classes.filter(each => each.oldClass !== undefined && each.back === 'none')
   if (final.length === 0 || irreversible === true) return false
-  const refusal = `Nothing was ${act}ed.`
+  const declinedMessage = `Nothing was ${act}ed.`
   const names = final.map(each => each.newClass).join(', ')
   const [first] = final
-  const words =
-    first === undefined ? '' : upgradeWords(first, { old: 'the old version', new: `version ${version}` }).back
+  const reason =
+    first === undefined ? '' : describeClassUpgrade(first, { old: 'the old version', new: `version ${version}` }).back
   if (!io.canAsk)
     throw new InstarError(
       'BadInput',
-      `Version ${version} cannot be rolled back for ${names} (${words}), and there is no terminal to ask for confirmation: add --irreversible if you want to ${act} it.`
+      `Version ${version} cannot be rolled back for ${names} (${reason}), and there is no terminal to ask for confirmation: add --irreversible if you want to ${act} it.`
     )
   await confirm(
-    `Version ${version} cannot be rolled back for ${names}: ${words}. ${act === 'sign' ? 'Sign' : 'Publish'} it?`,
+    `Version ${version} cannot be rolled back for ${names}: ${reason}. ${act === 'sign' ? 'Sign' : 'Publish'} it?`,
     {},
     io,
-    refusal
+    declinedMessage
   )
   const again = await io.ask(`Only a later version can repair its faults. Type ${version} to ${act} it: `)
-  if (again.trim() !== String(version)) throw new Refused(refusal)
+  if (again.trim() !== String(version)) throw new Refused(declinedMessage)
   return true
 }
 
@@ -66,6 +66,6 @@ export interface IrreversibleOptions {
 }
 
 /** Asks the user for confirmation before a command signs a document. See {@link confirm}. */
-export function askToSign(options: ConfirmOptions, io: Io): Promise<boolean> {
+export function confirmSigning(options: ConfirmOptions, io: Io): Promise<boolean> {
   return confirm('Sign this?', options, io, 'Nothing was signed.')
 }

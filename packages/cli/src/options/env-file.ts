@@ -34,14 +34,14 @@ export function parseEnvFile(content: string): Record<string, string> {
 }
 
 /** Returns the values of a .env file, or of standard input for `-`. @throws InstarError BadInput */
-export async function valuesInFile(io: Io, file: string): Promise<Record<string, string>> {
-  const values = parseEnvFile(await readText(io, file))
+export async function loadEnvFileValues(io: Io, file: string): Promise<Record<string, string>> {
+  const values = parseEnvFile(await readTextFileOrStdin(io, file))
   if (Object.keys(values).length > 0) return values
   throw new InstarError('BadInput', 'The input contains no values: write one NAME=value on each line.')
 }
 
 /** Reads a file, or standard input for `-`. @throws InstarError BadInput */
-export async function readText(io: Io, file: string): Promise<string> {
+export async function readTextFileOrStdin(io: Io, file: string): Promise<string> {
   const decoder = new TextDecoder('utf-8', { fatal: true })
   let text = ''
   try {

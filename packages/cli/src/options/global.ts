@@ -1,8 +1,8 @@
 import { existsSync } from 'node:fs'
 import { resolve } from 'node:path'
-import { flawOfPeerName } from '@instar/core'
+import { validatePeerName } from '@instar/core'
 import { InvalidArgumentError } from 'commander'
-import type { Command } from '../command.js'
+import type { CliCommand } from '../command.js'
 import type { Io } from '../io.js'
 import { findInstalledPeer } from './installed-peer.js'
 
@@ -10,39 +10,39 @@ export interface JsonOptions {
   readonly json?: true
 }
 
-export interface PeerOptions extends JsonOptions {
+export interface PeerCommandOptions extends JsonOptions {
   readonly data?: string
   readonly timeout: number
 }
 
-export interface WriteOptions {
+export interface DryRunOptions {
   readonly dryRun?: true
 }
 
-export function addDryRunOption(command: Command): Command {
+export function addDryRunOption(command: CliCommand): CliCommand {
   return command.option('--dry-run', 'show what the command would do, and change nothing')
 }
 
 /** Returns the directory of an existing peer, from `--data` or INSTAR_DATA. The default is `.instar` if that exists, or else the installed peer. */
-export function dataDirectoryOf(options: { readonly data?: string }, io: Io): string {
+export function resolveDataDirectory(options: { readonly data?: string }, io: Io): string {
   const given = options.data ?? io.env['INSTAR_DATA']
   const local = resolve(io.cwd, given ?? '.instar')
   return given !== undefined || existsSync(local) ? local : (findInstalledPeer()?.data ?? local)
 }
 
 /** Returns the directory for a command that creates or installs a peer. Only `--install` takes the installed peer as its default. */
-export function newDirectoryOf(options: { readonly data?: string; readonly install?: true }, io: Io): string {
+export function resolveNewDataDirectory(options: { readonly data?: string; readonly install?: true }, io: Io): string {
   const standard = options.install === true ? (findInstalledPeer()?.data ?? '/var/lib/instar') : '.instar'
   return resolve(io.cwd, options.data ?? io.env['INSTAR_DATA'] ?? standard)
 }
 
-export function addNameOption(command: Command): Command {
+export function addPeerNameOption(command: CliCommand): CliCommand {
   return command.option(
     '--name <name>',
     'the name under which all operators see this peer (default: as before, or the name of the data directory; for .instar, the name of the machine)',
     name => {
-      const flaw = flawOfPeerName(name)
-      if (flaw !== undefined) throw new InvalidArgumentError(flaw)
+      const problem = validatePeerName(name)
+      if (problem !== undefined) throw new InvalidArgumentError(problem)
       return name
     }
   )

@@ -1,17 +1,17 @@
-import type { Command } from '../command.js'
-import type { WriteOptions } from './global.js'
+import type { CliCommand } from '../command.js'
+import type { DryRunOptions } from './global.js'
 
-export interface InstallOptions extends WriteOptions {
+export interface InstallOptions extends DryRunOptions {
   readonly install?: true
   readonly file?: string
   readonly timeout: number
 }
 
 /** The options that have an effect only when a command installs a peer. */
-export const installFlags = ['--file', '--timeout']
+export const installOnlyFlags = ['--file', '--timeout']
 
 /** Adds `--install` and `--file`. The timeout of the command then limits the wait for the service. */
-export function addInstallOptions(command: Command): Command {
+export function addInstallOptions(command: CliCommand): CliCommand {
   return command
     .timeout('5m')
     .option(

@@ -6,19 +6,19 @@ import { maybeParseJson } from '@instar/core'
 import type { PeerOptions } from '@instar/node'
 import { dataPaths } from '@instar/node/control'
 
-export const unitName = 'instar.service'
-export const unitFile = `/etc/systemd/system/${unitName}`
+export const systemdUnitName = 'instar.service'
+export const systemdUnitFile = `/etc/systemd/system/${systemdUnitName}`
 /** The first line of each unit that `--install` writes. */
-export const unitHead = '# Instar replaces this file. Make your changes with `systemctl edit instar`.'
+export const systemdUnitHeader = '# Instar replaces this file. Make your changes with `systemctl edit instar`.'
 
 /**
  * The file through which `--install` passes options to one start of the unit. It is on a memory file system, because the options can
  * contain an invitation.
  */
-export const startFile = '/run/instar-start.json'
+export const startOptionsFile = '/run/instar-start.json'
 
 /** The peer's start options that can be serialized as JSON, so that `--install` can pass them to the unit. */
-export type StartOptions = Omit<PeerOptions, 'onlineKeys'>
+export type UnitStartOptions = Omit<PeerOptions, 'onlineKeys'>
 
 /** The facts about the installed peer that its systemd unit file contains. */
 interface InstalledPeer {
@@ -31,40 +31,44 @@ interface InstalledPeer {
 
 /** Returns the peer that this machine's systemd unit runs, or undefined if no peer is installed. */
 export function findInstalledPeer(): InstalledPeer | undefined {
-  return peerOfUnit(textOf(unitFile))
+  return extractPeerFromUnit(readFileOrEmpty(systemdUnitFile))
 }
 
 /**
  * Extracts a peer's data directory and arguments from the text of a systemd unit. Undefined if `ExecStart` does not have the form that
  * Instar writes.
  */
-export function peerOfUnit(text: string): InstalledPeer | undefined {
+export function extractPeerFromUnit(text: string): InstalledPeer | undefined {
   const [, line = ''] = /^ExecStart=.*? peer start (.*)$/m.exec(text) ?? []
   const words = (line.match(/"(?:\\.|[^"\\])*"|\S+/g) ?? []).map(word =>
     (word.startsWith('"') ? String(maybeParseJson(word)) : word).replaceAll(/([%$])\1/g, '$1')
   )
   const [flag, data] = words.splice(-2)
-  return flag === '--data' && data !== undefined ? { data, words, isOurs: text.startsWith(unitHead) } : undefined
+  return flag === '--data' && data !== undefined
+    ? { data, words, isOurs: text.startsWith(systemdUnitHeader) }
+    : undefined
 }
 
 /** Whether the peer in this directory was installed as a systemd unit by `--install`. */
-export function isInstalled(directory: string): boolean {
+export function isInstalledPeerDirectory(directory: string): boolean {
   const installed = findInstalledPeer()
   return installed?.isOurs === true && installed.data === dataPaths(directory).root
 }
 
 /** Whether this process runs inside the peer's systemd unit. */
-export function isInUnit(): boolean {
-  return textOf('/proc/self/cgroup').split(/[/\n]/).includes(unitName)
+export function isRunningInSystemdUnit(): boolean {
+  return readFileOrEmpty('/proc/self/cgroup').split(/[/\n]/).includes(systemdUnitName)
 }
 
 /** Returns the options that `--install` has left for this start of the unit. */
-export function optionsLeftForUnit(dataDirectory: string): Partial<StartOptions> {
-  const left = maybeParseJson(isInUnit() ? textOf(startFile) : '') as StartOptions | undefined
+export function loadUnitStartOptions(dataDirectory: string): Partial<UnitStartOptions> {
+  const left = maybeParseJson(isRunningInSystemdUnit() ? readFileOrEmpty(startOptionsFile) : '') as
+    | UnitStartOptions
+    | undefined
   return left?.dataDirectory === dataDirectory ? left : {}
 }
 
-function textOf(path: string): string {
+function readFileOrEmpty(path: string): string {
   try {
     return readFileSync(path, 'utf8')
   } catch {
@@ -74,8 +78,8 @@ function textOf(path: string): string {
 }
 
 /** Runs `work`, which accesses a peer's files. If the peer is installed and this process is root, `work` runs with the rights of the peer's user. */
-export function asPeerUser<T>(directory: string, work: () => Promise<T>): Promise<T> {
-  return isInstalled(directory) ? asOwnerOf(directory, work) : work()
+export function runAsPeerUser<T>(directory: string, work: () => Promise<T>): Promise<T> {
+  return isInstalledPeerDirectory(directory) ? runAsDirectoryOwner(directory, work) : work()
 }
 
 /**
@@ -83,12 +87,12 @@ export function asPeerUser<T>(directory: string, work: () => Promise<T>): Promis
  * could redirect root's file access with symbolic links. The whole process changes its user, so nothing else may run meanwhile. `work` must
  * start no shell, which would become root again.
  */
-export async function asOwnerOf<T>(directory: string, work: () => Promise<T>): Promise<T> {
+export async function runAsDirectoryOwner<T>(directory: string, work: () => Promise<T>): Promise<T> {
   const owner = process.geteuid?.() === 0 ? statSync(directory, { throwIfNoEntry: false }) : undefined
   if (owner === undefined || owner.uid === 0) return work()
   // Load the native modules while still root. The directory's owner may be unable to read this installation, such as an archive in root's home.
-  const { loadNativeCode } = await import('@instar/node/backup')
-  loadNativeCode()
+  const { preloadXattrAddon } = await import('@instar/node/backup')
+  preloadXattrAddon()
   const [gid = 0, groups = []] = [process.getegid?.(), process.getgroups?.()]
   process.setgroups?.([owner.gid])
   process.setegid?.(owner.gid)

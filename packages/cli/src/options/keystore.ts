@@ -1,13 +1,13 @@
 import { resolve } from 'node:path'
 import { InstarError } from '@instar/core'
-import type { Keystore, NewProtection, PassphraseSource, MetadataRole, Scheme } from '@instar/signer'
-import { oneOf } from './values.js'
-import type { Command } from '../command.js'
-import { type Io, passphraseVariable } from '../io.js'
-import type { PeerOptions } from './global.js'
+import type { Keystore, MetadataRole, NewKeyProtection, PassphraseSource, SignatureScheme } from '@instar/signer'
+import { createChoiceParser } from './values.js'
+import type { CliCommand } from '../command.js'
+import { type Io, passphraseEnvVariable } from '../io.js'
+import type { PeerCommandOptions } from './global.js'
 
 /** Options of a command that signs documents. Such a command needs a running peer. */
-export interface KeystoreOptions extends PeerOptions, PassphraseOptions {
+export interface KeystoreCommandOptions extends PeerCommandOptions, PassphraseOptions {
   readonly keys: string
   readonly trustClock?: true
   /** The keystore of `--keys`, if an earlier step of the command has opened it. */
@@ -17,7 +17,7 @@ export interface KeystoreOptions extends PeerOptions, PassphraseOptions {
 /** The options that only signing needs, besides `--keys`. */
 export const keystoreFlags = ['--passphrase-file', '--trust-clock']
 
-export function addKeystoreOptions(command: Command): Command {
+export function addKeystoreOptions(command: CliCommand): CliCommand {
   return addPassphraseOption(command).option(
     '--trust-clock',
     'sign even if the clock of this machine differs from the clocks of other peers'
@@ -33,34 +33,34 @@ export interface NewPassphraseOptions extends PassphraseOptions {
   readonly passphrase: boolean
 }
 
-export function addPassphraseOption(command: Command): Command {
+export function addPassphraseOption(command: CliCommand): CliCommand {
   return command.option(
     '--passphrase-file <file>',
     'read the passphrase of the keys from the first line of this file, which must be private (default: $INSTAR_PASSPHRASE, or a prompt)'
   )
 }
 
-export function addNewPassphraseOptions(command: Command): Command {
+export function addNewPassphraseOptions(command: CliCommand): CliCommand {
   return addPassphraseOption(command).option(
     '--no-passphrase',
     'do not encrypt the private keys; only for experiments, because anyone who can read the files can sign'
   )
 }
 
-export const unencryptedWords = 'The private keys are not encrypted: anyone who can read these files can sign.'
+export const unencryptedKeysWarning = 'The private keys are not encrypted: anyone who can read these files can sign.'
 
 /**
  * Returns a callback that supplies a key's passphrase on demand. The callback reads the passphrase file or the environment, and otherwise
  * prompts the user.
  */
-export function passphraseOf(options: PassphraseOptions, io: Io): PassphraseSource {
+export function createPassphraseSource(options: PassphraseOptions, io: Io): PassphraseSource {
   return async ({ file, wrong }) => {
-    const given = await givenPassphrase(options, io)
+    const given = await findConfiguredPassphrase(options, io)
     if (given !== undefined) return given
     if (io.canAsk) return io.askSecret(`${wrong === 0 ? '' : 'The passphrase is wrong. '}Passphrase of ${file}: `)
     throw new InstarError(
       'KeyLocked',
-      `${file} is encrypted, and there is no terminal to ask for its passphrase: use --passphrase-file <file> or set ${passphraseVariable}.`,
+      `${file} is encrypted, and there is no terminal to ask for its passphrase: use --passphrase-file <file> or set ${passphraseEnvVariable}.`,
       { detail: { path: file } }
     )
   }
@@ -71,7 +71,7 @@ export function passphraseOf(options: PassphraseOptions, io: Io): PassphraseSour
  *
  * @throws InstarError BadInput if there is no passphrase, or if the user types two different ones
  */
-export async function newProtectionOf(options: NewPassphraseOptions, io: Io): Promise<NewProtection> {
+export async function resolveNewKeyProtection(options: NewPassphraseOptions, io: Io): Promise<NewKeyProtection> {
   const { assertUsablePassphrase } = await import('@instar/signer')
   if (!options.passphrase) {
     if (options.passphraseFile === undefined) return 'unencrypted'
@@ -80,25 +80,26 @@ export async function newProtectionOf(options: NewPassphraseOptions, io: Io): Pr
       '--passphrase-file and --no-passphrase contradict each other: use only one of them.'
     )
   }
-  const passphrase = (await givenPassphrase(options, io)) ?? (await askTwice(io, assertUsablePassphrase))
+  const passphrase =
+    (await findConfiguredPassphrase(options, io)) ?? (await askForNewPassphrase(io, assertUsablePassphrase))
   assertUsablePassphrase(passphrase)
   return { passphrase }
 }
 
-async function givenPassphrase(options: PassphraseOptions, io: Io): Promise<string | undefined> {
+async function findConfiguredPassphrase(options: PassphraseOptions, io: Io): Promise<string | undefined> {
   if (options.passphraseFile !== undefined) {
     const { readPassphraseFile } = await import('@instar/signer')
     return readPassphraseFile(resolve(io.cwd, options.passphraseFile))
   }
-  const set = io.env[passphraseVariable]
+  const set = io.env[passphraseEnvVariable]
   return set === '' ? undefined : set
 }
 
-async function askTwice(io: Io, check: (passphrase: string) => void): Promise<string> {
+async function askForNewPassphrase(io: Io, check: (passphrase: string) => void): Promise<string> {
   if (!io.canAsk)
     throw new InstarError(
       'BadInput',
-      `The new private keys need a passphrase, and there is no terminal to ask for one: use --passphrase-file <file>, set ${passphraseVariable}, or leave the keys unencrypted with --no-passphrase.`
+      `The new private keys need a passphrase, and there is no terminal to ask for one: use --passphrase-file <file>, set ${passphraseEnvVariable}, or leave the keys unencrypted with --no-passphrase.`
     )
   const first = await io.askSecret('New passphrase for the private keys: ')
   check(first)
@@ -110,7 +111,7 @@ async function askTwice(io: Io, check: (passphrase: string) => void): Promise<st
  * All key roles, in the order in which a keystore lists them. The signer package has the same list, but loading that package would slow
  * down the help.
  */
-const roles: Readonly<Record<MetadataRole, string>> = {
+const roleDescriptions: Readonly<Record<MetadataRole, string>> = {
   root: 'authorizes the keys of the other roles',
   targets: 'signs upgrades; held by the authors',
   snapshot: 'signs the list of the current trust documents (online key)',
@@ -118,14 +119,14 @@ const roles: Readonly<Record<MetadataRole, string>> = {
   halt: 'halts and resumes versions',
   admission: 'admits and revokes peers'
 }
-const schemes: Readonly<Record<Scheme, true>> = { ed25519: true, 'ecdsa-sha2-nistp256': true }
+const schemes: Readonly<Record<SignatureScheme, true>> = { ed25519: true, 'ecdsa-sha2-nistp256': true }
 
-export const rolesHelp = [
+export const keyRolesHelpText = [
   '',
   'Roles:',
-  ...Object.entries(roles).map(([role, words]) => `  ${role.padEnd(11)}${words}`)
+  ...Object.entries(roleDescriptions).map(([role, description]) => `  ${role.padEnd(11)}${description}`)
 ].join('\n')
 
-export const parseRole = oneOf('role', Object.keys(roles) as MetadataRole[])
+export const parseKeyRole = createChoiceParser('role', Object.keys(roleDescriptions) as MetadataRole[])
 
-export const parseScheme = oneOf('scheme', Object.keys(schemes) as Scheme[])
+export const parseSignatureScheme = createChoiceParser('scheme', Object.keys(schemes) as SignatureScheme[])

@@ -1,7 +1,7 @@
-import { defined, InstarError } from '@instar/core'
+import { InstarError, omitUndefined } from '@instar/core'
 import type { PeerOptions } from '@instar/node'
-import type { Command } from '../command.js'
-import { collect, orNone } from './values.js'
+import type { CliCommand } from '../command.js'
+import { collectOptionValues, noneToFalse } from './values.js'
 
 export interface ListenerOptions {
   readonly http?: string | false
@@ -11,27 +11,27 @@ export interface ListenerOptions {
 }
 
 /** Adds the options for the addresses at which other peers connect. */
-export function addAddressOptions(command: Command): Command {
+export function addAddressOptions(command: CliCommand): CliCommand {
   return command
     .option(
       '--listen <multiaddr>',
       'address to listen on; may be repeated (default: as before, or a free port on all interfaces)',
-      collect
+      collectOptionValues
     )
     .option(
       '--announce <multiaddr>',
       'address at which other peers reach this peer, for example behind a router, or "none"; may be repeated (default: as before, or the addresses that it listens on)',
-      collect
+      collectOptionValues
     )
 }
 
 /** Adds the options of the HTTP and TCP listeners to a command that starts a peer. */
-export function addListenerOptions(command: Command): Command {
+export function addListenerOptions(command: CliCommand): CliCommand {
   return command
     .option(
       '--http <[host:]port>',
       'accept HTTP or gRPC calls to the service at this address, or "none"; the default host is 127.0.0.1; cancels an earlier --http-public (default: as before, or none)',
-      orNone
+      noneToFalse
     )
     .option(
       '--http-public',
@@ -40,7 +40,7 @@ export function addListenerOptions(command: Command): Command {
     .option(
       '--tcp <[host:]port>',
       'pass TCP connections at this address to a program that does not speak HTTP/1.1, or "none"; the default host is 127.0.0.1 (default: as before, or none)',
-      orNone
+      noneToFalse
     )
     .option(
       '--tcp-public',
@@ -53,15 +53,15 @@ export function addListenerOptions(command: Command): Command {
  * settings.
  * @throws InstarError BadInput
  */
-export function listenersOf(options: ListenerOptions): { http: PeerOptions['http']; tcp: PeerOptions['tcp'] } {
+export function toListenerSettings(options: ListenerOptions): { http: PeerOptions['http']; tcp: PeerOptions['tcp'] } {
   return {
-    http: listenerOf('http', options.http, options.httpPublic),
-    tcp: listenerOf('tcp', options.tcp, options.tcpPublic)
+    http: toListenerSetting('http', options.http, options.httpPublic),
+    tcp: toListenerSetting('tcp', options.tcp, options.tcpPublic)
   }
 }
 
-function listenerOf(kind: 'http' | 'tcp', address?: string | false, isPublic?: true): PeerOptions['tcp'] {
-  if (typeof address === 'string') return { address, ...defined({ public: isPublic }) }
+function toListenerSetting(kind: 'http' | 'tcp', address?: string | false, isPublic?: true): PeerOptions['tcp'] {
+  if (typeof address === 'string') return { address, ...omitUndefined({ public: isPublic }) }
   if (isPublic === undefined) return address
   throw new InstarError(
     'BadInput',

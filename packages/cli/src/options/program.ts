@@ -1,18 +1,18 @@
 import { posix, resolve } from 'node:path'
-import { defined, InstarError, type Program } from '@instar/core'
+import { InstarError, omitUndefined, type Program } from '@instar/core'
 import { dataPaths } from '@instar/node/control'
 import { InvalidArgumentError, Option } from 'commander'
 import { split } from 'shlex'
-import type { Command } from '../command.js'
+import type { CliCommand } from '../command.js'
 import type { Io } from '../io.js'
-import { parseDuration, collect } from './values.js'
+import { collectOptionValues, parseDuration } from './values.js'
 
 type Endpoints = NonNullable<Program['endpoints']>
 
 /** The program settings whose command-line option has the same name as the setting. */
-type SameName = 'ready' | 'settled' | 'overlap' | 'config' | 'afterRestore' | 'migrations' | 'onUpgrade'
+type SameNameSetting = 'ready' | 'settled' | 'overlap' | 'config' | 'afterRestore' | 'migrations' | 'onUpgrade'
 
-export interface ProgramOptions extends Pick<ProgramSettings, SameName> {
+export interface ProgramCommandOptions extends Pick<ProgramCommandSettings, SameNameSetting> {
   readonly endpoint?: Endpoints
   readonly public?: readonly string[]
   readonly startTimeout?: number
@@ -21,17 +21,17 @@ export interface ProgramOptions extends Pick<ProgramSettings, SameName> {
 }
 
 /** Adds the options for a program that is given as a folder. @param readyDefault the help text for the default of `--ready` */
-export function addProgramOptions(command: Command, readyDefault: string): Command {
+export function addProgramOptions(command: CliCommand, readyDefault: string): CliCommand {
   return addMigrationOptions(command)
     .option(
       '--ready <check>',
       `for a folder or an image: its health check; an HTTP path such as /healthz, "port" for an open port, "grpc" for gRPC's health service, or a command in quotes (default: ${readyDefault})`,
-      parseReady
+      parseReadyCheck
     )
     .option(
       '--settled <check>',
       `for a folder or an image: a path or a command in quotes that fails while the program has work in progress; later releases wait for it (default: as before, or "none")`,
-      text => (text === 'none' ? text : parseReady(text))
+      text => (text === 'none' ? text : parseReadyCheck(text))
     )
     .option(
       '--overlap [none]',
@@ -46,7 +46,7 @@ export function addProgramOptions(command: Command, readyDefault: string): Comma
     .option(
       '--config <name>',
       'for a folder or an image: a value that each operator must set with instar service config --set; may be repeated',
-      collect
+      collectOptionValues
     )
     .option(
       '--volume <name:kind>',
@@ -56,12 +56,12 @@ export function addProgramOptions(command: Command, readyDefault: string): Comma
     .option(
       '--public <path>',
       'publish this file or folder of a program, although it is a .env file or only its owner can read it; may be repeated',
-      collect
+      collectOptionValues
     )
     .option(
       '--after-restore <command>',
       'for a folder or an image: a command in quotes that runs on restored data, before the program starts (default: as before)',
-      parseCommand
+      parseShellCommand
     )
     .option(
       '--start-timeout <duration>',
@@ -75,7 +75,7 @@ export function addProgramOptions(command: Command, readyDefault: string): Comma
     )
 }
 
-function addMigrationOptions(command: Command): Command {
+function addMigrationOptions(command: CliCommand): CliCommand {
   const refuse = (): never => {
     throw new InstarError(
       'BadInput',
@@ -91,15 +91,15 @@ function addMigrationOptions(command: Command): Command {
     .option(
       '--on-upgrade <command>',
       'for a folder or an image: a command in quotes that runs at every upgrade after the steps, and before the first start on new data; for a tool that tracks its own migrations (default: as before, or "none")',
-      parseCommand
+      parseShellCommand
     )
     .addOption(new Option('--migrate [command]').preset('').argParser(refuse).hideHelp())
 }
 
 /** Converts command-line options into the settings of a program. @param run the arguments after `--` */
-export function programSettingsOf(options: ProgramOptions, run: readonly string[]): ProgramSettings {
+export function toProgramSettings(options: ProgramCommandOptions, run: readonly string[]): ProgramCommandSettings {
   const { ready, settled, overlap, endpoint, config, afterRestore, startTimeout, stopTimeout, volume } = options
-  return defined({
+  return omitUndefined({
     migrations: options.migrations,
     onUpgrade: options.onUpgrade,
     ready,
@@ -130,7 +130,10 @@ function collectEndpoint(text: string, earlier: Endpoints | undefined): Endpoint
       'Give a name and one of the kinds http, grpc, tcp, direct and udp, as in s3:http, sync:direct:22000 or admin:http:/healthz.'
     )
   if (Object.hasOwn(earlier ?? {}, name)) throw new InvalidArgumentError(`Give the endpoint ${name} only once.`)
-  const rest = defined({ port: port === undefined ? undefined : Number(port), ready: check && parseReady(check) })
+  const rest = omitUndefined({
+    port: port === undefined ? undefined : Number(port),
+    ready: check && parseReadyCheck(check)
+  })
   return { ...earlier, [name]: { kind: kind as Endpoints[string]['kind'], ...rest } }
 }
 
@@ -139,13 +142,13 @@ function parseOverlap(text: string): false {
   throw new InvalidArgumentError('Only the word none may follow it. Put the folder or the image before --overlap.')
 }
 
-function parseReady(text: string): Program['ready'] {
+function parseReadyCheck(text: string): Program['ready'] {
   if (/^(port|grpc|\/\S*)$/.test(text)) return text
-  return parseCommand(text)
+  return parseShellCommand(text)
 }
 
 /** Splits a command line into arguments like a shell, but expands no variables or globs. @throws InvalidArgumentError */
-export function parseCommand(text: string): string[] {
+export function parseShellCommand(text: string): string[] {
   let words: string[]
   try {
     words = split(text)
@@ -159,20 +162,20 @@ export function parseCommand(text: string): string[] {
   throw new InvalidArgumentError('The command would lose a backslash or a $: put that word between single quotes.')
 }
 
-interface Adopted {
+interface AdoptedFolders {
   readonly data?: string
   /** Further folders, by the names of their volumes. */
   readonly volumes: Readonly<Record<string, string>>
 }
 
 export interface AdoptOptions {
-  readonly adopt?: Adopted
+  readonly adopt?: AdoptedFolders
   readonly copy?: true
   readonly atVersion?: number
 }
 
 /** Adds `--adopt` and `--copy`. */
-export function addAdoptOptions(command: Command): Command {
+export function addAdoptOptions(command: CliCommand): CliCommand {
   return command
     .option(
       '--adopt <dir>',
@@ -182,7 +185,7 @@ export function addAdoptOptions(command: Command): Command {
     .option('--copy', 'with --adopt: copy the data folder into the peer, and leave the original unchanged')
 }
 
-function collectAdopted(text: string, earlier: Adopted = { volumes: {} }): Adopted {
+function collectAdopted(text: string, earlier: AdoptedFolders = { volumes: {} }): AdoptedFolders {
   const [, name, folder = ''] = /^(\w+)=(.+)$/s.exec(text) ?? []
   if (name !== undefined && name !== 'data') return { ...earlier, volumes: { ...earlier.volumes, [name]: folder } }
   if (earlier.data === undefined) return { ...earlier, data: name ? folder : text }
@@ -190,13 +193,13 @@ function collectAdopted(text: string, earlier: Adopted = { volumes: {} }): Adopt
 }
 
 /** Lists the folders of `--adopt` that the peer will use at their current location, without copying them. */
-export function adoptedInPlace({ adopt, copy }: AdoptOptions, io: Io): string[] {
+export function listFoldersAdoptedInPlace({ adopt, copy }: AdoptOptions, io: Io): string[] {
   const folders = [copy === true ? [] : (adopt?.data ?? []), Object.values(adopt?.volumes ?? {})].flat()
   return folders.map(each => dataPaths(resolve(io.cwd, each)).root)
 }
 
 /** Makes the peer take over the existing folders that `--adopt` names. Does nothing without that option. @throws InstarError BadInput */
-export async function maybeAdopt(
+export async function maybeAdoptFolders(
   { adopt, copy, atVersion }: AdoptOptions,
   dataDirectory: string,
   io: Io
@@ -213,4 +216,6 @@ export async function maybeAdopt(
 }
 
 /** The settings of a program that the command line can give. */
-export type ProgramSettings = Partial<Pick<Program, SameName | 'run' | 'readyMs' | 'stopMs' | 'volumes' | 'endpoints'>>
+export type ProgramCommandSettings = Partial<
+  Pick<Program, SameNameSetting | 'run' | 'readyMs' | 'stopMs' | 'volumes' | 'endpoints'>
+>

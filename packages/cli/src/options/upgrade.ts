@@ -1,23 +1,35 @@
 import { basename } from 'node:path'
-import { defined, flawOfHealth, validateDrops, type Health, type Needs, type ClassUpgrade } from '@instar/core'
-import { otherSteps, type NamedSourceVersion, type RepairOptions, type UpgradeTerms } from '@instar/planner'
+import {
+  type ClassUpgrade,
+  type DeclaredHealthPolicy,
+  omitUndefined,
+  type SystemRequirements,
+  validateDrops,
+  validateHealthPolicy
+} from '@instar/core'
+import {
+  allOtherStepsKey,
+  type NamedSourceVersion,
+  type SourceVersionOptions,
+  type UpgradeSettings
+} from '@instar/planner'
 import { Option, InvalidArgumentError } from 'commander'
-import type { Command } from '../command.js'
+import type { CliCommand } from '../command.js'
 import type { IrreversibleOptions } from './confirm.js'
-import { addDryRunOption, type PeerOptions, type WriteOptions } from './global.js'
-import { addYesOption, type SigningOptions } from './proposal.js'
-import { parseStrategy, type WrittenStrategy } from './schedule.js'
-import { oneOf, parseCount, parseDuration, parseVersion, repeated } from './values.js'
+import { addDryRunOption, type DryRunOptions, type PeerCommandOptions } from './global.js'
+import { addSigningOptions, type SigningOptions } from './proposal.js'
+import { parseStrategy, type StrategyArgument } from './schedule.js'
+import { createChoiceParser, parseCount, parseDuration, parseVersion, toRepeatableParser } from './values.js'
 
 /** The default folder for a release's proposal and the records of its checks. `--out` overrides it. */
 export const defaultProposalFolder = 'upgrade'
 
-export interface UpgradeOptions extends PeerOptions, WriteOptions, UpgradeTerms {
-  readonly schedule: WrittenStrategy
+export interface UpgradeOptions extends PeerCommandOptions, DryRunOptions, UpgradeSettings {
+  readonly schedule: StrategyArgument
   readonly out: string
 }
 
-export function addUpgradeOptions(command: Command): Command {
+export function addUpgradeOptions(command: CliCommand): CliCommand {
   const { io } = command
   command
     .option('--notes <text>', 'notes for signers and operators', '')
@@ -29,12 +41,12 @@ export function addUpgradeOptions(command: Command): Command {
         .argParser((text: string) => parseStrategy(text, io.now()))
         .default({ type: 'waves' }, 'waves')
     )
-    .duration(
+    .durationOption(
       '--deadline <duration>',
       'a peer that has been ready for this long upgrades regardless of the schedule; the deadline does not replace a manual approval, and does not resume a roll-out that is paused after a failure or an inconclusive result',
       '7d'
     )
-    .duration(
+    .durationOption(
       '--deadline-spread <duration>',
       'spread the upgrades of overdue peers over this period after the deadline',
       '1h'
@@ -44,28 +56,32 @@ export function addUpgradeOptions(command: Command): Command {
       'what the last member of a group or cluster waits for: "approval", or a duration for which the upgraded members must be up',
       (text: string) => (text === 'approval' ? text : Math.max(1, parseDuration(text)))
     )
-    .duration('--stable <duration>', 'minimum length of the trial, in which a peer can still roll back', '1m')
+    .durationOption('--stable <duration>', 'minimum length of the trial, in which a peer can still roll back', '1m')
     .option(
       '--health <policy>',
-      `the rules that decide whether a trial passes; overrides the health policy in the module; for example ${healthExample}; "replay:off" skips the replay of recent requests or stored entries; with "off", crashes and errors do not stop the version`,
-      parseHealth
+      `the rules that decide whether a trial passes; overrides the health policy in the module; for example ${healthPolicyExample}; "replay:off" skips the replay of recent requests or stored entries; with "off", crashes and errors do not stop the version`,
+      parseHealthPolicy
     )
     .option(
       '--drops <names>',
       'data that this release removes on purpose: a table (comments), a column (users.email), a folder (data/uploads), or all names with a prefix (stats_*); any other loss stops the release before its switch; separate names with commas, or repeat the option',
       parseDrops
     )
-    .duration(
+    .durationOption(
       '--probation <duration>',
       'how long a peer watches a newly loaded future simulation object before it serves the version and the next wave loads it; with 0s, all peers load it at once',
       '1m'
     )
     .option(
       '--needs <requirements>',
-      `what a machine must have for this upgrade; for example ${needsExample}. Add pause=5m to allow a pause that is longer than callers can wait`,
-      parseNeeds
+      `what a machine must have for this upgrade; for example ${requirementsExample}. Add pause=5m to allow a pause that is longer than callers can wait`,
+      parseRequirements
     )
-    .duration('--retire-after <duration>', 'stop serving the old version once it has been unused for this long', '1d')
+    .durationOption(
+      '--retire-after <duration>',
+      'stop serving the old version once it has been unused for this long',
+      '1d'
+    )
     .option(
       '--retire-by <duration>',
       'stop serving the old version this long after a peer was ready for the new one, even if it is in use',
@@ -84,11 +100,11 @@ export function addUpgradeOptions(command: Command): Command {
       ).choices(['exact', 'transform', 'copy', 'none'] satisfies Array<ClassUpgrade['back']>)
     )
     .option('-o, --out <dir>', 'the folder for proposal.json, descriptor.json and bundles/', defaultProposalFolder)
-  return addDryRunOption(command).rareOptions(headings)
+  return addDryRunOption(command).rareOptions(rareOptionsByHeading)
 }
 
 /** The rarer options of a release, under their headings in `--help --all`. */
-const headings: Readonly<Record<string, readonly string[]>> = {
+const rareOptionsByHeading: Readonly<Record<string, readonly string[]>> = {
   'Roll-out:': ['deadline', 'deadline-spread', 'before-last', 'needs'],
   'Health and data:': ['health', 'drops', 'probation', 'durability', 'irreversible'],
   'Older versions:': ['supersedes', 'reads', 'from', 'ends', 'retire-after', 'retire-by'],
@@ -112,15 +128,15 @@ export interface ReleaseOptions extends UpgradeOptions, SigningOptions, Irrevers
   readonly wait: boolean
 }
 
-export function addReleaseOptions(command: Command): Command {
+export function addReleaseOptions(command: CliCommand): CliCommand {
   command
-    .keys('the keystore with your keys')
+    .keysOption('the keystore with your keys')
     .option('--no-wait', 'exit when another member has the code, and do not follow the roll-out')
     .option('--irreversible', 'do not ask before signing an upgrade that cannot be rolled back')
-  return addUpgradeOptions(addYesOption(command))
+  return addUpgradeOptions(addSigningOptions(command))
 }
 
-export function addRepairOptions(command: Command): Command {
+export function addRepairOptions(command: CliCommand): CliCommand {
   return command
     .option(
       '--supersedes <version>',
@@ -130,7 +146,7 @@ export function addRepairOptions(command: Command): Command {
     .option(
       '--reads <version>',
       'declare that your code can read the data of this version, so that peers on that version get the release; a superseded version stays superseded; may be repeated',
-      repeated(parseVersion)
+      toRepeatableParser(parseVersion)
     )
     .option(
       '--ends <version>',
@@ -140,19 +156,19 @@ export function addRepairOptions(command: Command): Command {
     .option(
       '--had <file>=<earlier>',
       'skip the step <file> on data on which this earlier step, or the --migrate command of this version, has already run; version 1 means all data; may be repeated, and later releases inherit it; <file>=none removes an inherited entry, "none" declares all other steps as new, and <volume>=none declares a volume as new',
-      collectHad
+      collectHadOption
     )
     .option(
       '--from <version>[=<module>]',
       'upgrade from this version; may be repeated. A version alone declares that your code is based on that version. The release then supersedes later versions of its own channel, and requires the steps of a version from another channel. With a module or folder, the peers on that version get that code, which must read or convert their state. With "none", those peers get no upgrade',
-      repeated(parseSourceVersion)
+      toRepeatableParser(parseSourceVersion)
     )
 }
 
-function collectHad(text: string, before: RepairOptions['had'] = {}): RepairOptions['had'] {
+function collectHadOption(text: string, before: SourceVersionOptions['had'] = {}): SourceVersionOptions['had'] {
   const [, file, earlier = ''] = /^([^=]+)=(.+)$/.exec(text) ?? []
   if (file !== undefined) return { ...before, [basename(file)]: basename(earlier) }
-  if (text === 'none') return { ...before, [otherSteps]: text }
+  if (text === 'none') return { ...before, [allOtherStepsKey]: text }
   throw new InvalidArgumentError('Write <new name>=<old name> for a renamed step, <file>=<version>, or the word none.')
 }
 
@@ -166,41 +182,42 @@ function parseSourceVersion(text: string): NamedSourceVersion {
 
 function parseDrops(names: string, earlier: readonly string[] = []): string[] {
   const drops = [...earlier, ...names.split(',').map(each => each.trim())]
-  const flaw = validateDrops(drops)
-  if (flaw !== undefined) throw new InvalidArgumentError(`This name is not valid: ${flaw}.`)
+  const problem = validateDrops(drops)
+  if (problem !== undefined) throw new InvalidArgumentError(`This name is not valid: ${problem}.`)
   return drops
 }
 
 /** The parser for each field of a health policy (§15), by the field's name on the command line. */
-const words: Readonly<Record<string, (text: string) => Health>> = {
+const healthFieldParsers: Readonly<Record<string, (text: string) => DeclaredHealthPolicy>> = {
   wait: text => ({ waitMs: parseDuration(text) }),
   timeout: text => ({ timeoutMs: parseDuration(text) }),
-  'on-failure': text => ({ onFailure: oneOf('value of on-failure', ['back', 'hold'])(text) }),
+  'on-failure': text => ({ onFailure: createChoiceParser('value of on-failure', ['back', 'hold'])(text) }),
   'min-calls': text => ({ minCalls: parseCount(text) }),
   errors: text => ({ errorPercent: parsePercent(text) }),
   'idle-commit': text => ({ idleCommitMs: parseDuration(text) }),
   abort: text => ({ abortPercent: parsePercent(text) }),
   probe: text => ({ probe: parseProbe(text) }),
-  replay: text => ({ replay: oneOf('value of replay', ['on', 'off'])(text) === 'on' })
+  replay: text => ({ replay: createChoiceParser('value of replay', ['on', 'off'])(text) === 'on' })
 }
 
-export const healthExample = 'wait:10s,errors:2%,min-calls:100,idle-commit:1h,probe:size/5s,timeout:6h,on-failure:back'
+export const healthPolicyExample =
+  'wait:10s,errors:2%,min-calls:100,idle-commit:1h,probe:size/5s,timeout:6h,on-failure:back'
 
 /** Parses `off`, or a health policy such as `wait:10s,errors:2%,probe:size/5s/1s/3,on-failure:hold`. @throws InvalidArgumentError */
-export function parseHealth(text: string): Health {
+export function parseHealthPolicy(text: string): DeclaredHealthPolicy {
   if (text === 'off') return { off: true }
-  const policy: Health = {}
+  const policy: DeclaredHealthPolicy = {}
   for (const part of text.split(',')) {
     const [word = '', ...rest] = part.trim().split(':')
-    const parse = words[word]
+    const parse = healthFieldParsers[word]
     if (parse === undefined || rest.length !== 1)
       throw new InvalidArgumentError(
-        `A health policy is "off", or a list of <field>:<value>, separated by commas. The fields are ${Object.keys(words).join(', ')}.`
+        `A health policy is "off", or a list of <field>:<value>, separated by commas. The fields are ${Object.keys(healthFieldParsers).join(', ')}.`
       )
     Object.assign(policy, parse(rest[0] ?? ''))
   }
-  const flaw = flawOfHealth(policy)
-  if (flaw !== undefined) throw new InvalidArgumentError(`This health policy is not valid: ${flaw}.`)
+  const problem = validateHealthPolicy(policy)
+  if (problem !== undefined) throw new InvalidArgumentError(`This health policy is not valid: ${problem}.`)
   return policy
 }
 
@@ -208,7 +225,7 @@ export function parseHealth(text: string): Health {
  * Parses a health probe `<query>/<interval>/<timeout>/<allowed misses in a row>`, for example `size/5s/2s/3`.
  * The query must have no arguments.
  */
-function parseProbe(text: string): NonNullable<Health['probe']> {
+function parseProbe(text: string): NonNullable<DeclaredHealthPolicy['probe']> {
   const [method = '', every, timeout, misses, ...rest] = text.split('/')
   if (method === '' || rest.length > 0)
     throw new InvalidArgumentError(
@@ -216,7 +233,7 @@ function parseProbe(text: string): NonNullable<Health['probe']> {
     )
   return {
     method,
-    ...defined({
+    ...omitUndefined({
       everyMs: every === undefined ? undefined : parseDuration(every),
       timeoutMs: timeout === undefined ? undefined : parseDuration(timeout),
       missesMax: misses === undefined ? undefined : parseCount(misses)
@@ -229,13 +246,13 @@ function parsePercent(text: string): number {
   throw new InvalidArgumentError('A percentage has the form 5%.')
 }
 
-export const needsExample = 'disk=4GiB,memory=512MiB,node=24.1,platform=linux-x64+linux-arm64'
+export const requirementsExample = 'disk=4GiB,memory=512MiB,node=24.1,platform=linux-x64+linux-arm64'
 
 const unitBytes: Readonly<Record<string, number>> = { MiB: 1024 ** 2, GiB: 1024 ** 3, TiB: 1024 ** 4 }
 
-/** Parses an upgrade's system requirements, such as {@link needsExample}. @throws InvalidArgumentError */
-export function parseNeeds(text: string): Needs {
-  const needs: { -readonly [Field in keyof Needs]: Needs[Field] } = {}
+/** Parses an upgrade's system requirements, such as {@link requirementsExample}. @throws InvalidArgumentError */
+export function parseRequirements(text: string): SystemRequirements {
+  const needs: { -readonly [Field in keyof SystemRequirements]: SystemRequirements[Field] } = {}
   for (const word of text.split(',')) {
     const [, name = '', value = ''] = /^([a-z]+)=(.+)$/.exec(word) ?? []
     if (name === 'disk') needs.diskBytes = parseSize(value)
@@ -244,7 +261,7 @@ export function parseNeeds(text: string): Needs {
     else if (name === 'node' && /^\d{1,5}(\.\d{1,5}){0,2}$/.test(value)) needs.node = `>=${value}`
     else if (name === 'platform' && /^[a-z0-9]+-[a-z0-9]+(\+[a-z0-9]+-[a-z0-9]+)*$/.test(value))
       needs.platforms = value.split('+')
-    else throw new InvalidArgumentError(`The requirements have the form ${needsExample}.`)
+    else throw new InvalidArgumentError(`The requirements have the form ${requirementsExample}.`)
   }
   return needs
 }

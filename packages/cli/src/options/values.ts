@@ -13,15 +13,17 @@ export function parseCount(text: string): number {
   return Number(text)
 }
 
-export const collect = repeated(text => text)
+export const collectOptionValues = toRepeatableParser(text => text)
 
 /** Turns the parser of one value into the parser of an option that may be repeated. */
-export function repeated<T>(parse: (text: string) => T): (text: string, before?: readonly T[]) => readonly T[] {
+export function toRepeatableParser<T>(
+  parse: (text: string) => T
+): (text: string, before?: readonly T[]) => readonly T[] {
   return (text, before = []) => [...before, parse(text)]
 }
 
 /** Parses the value of an option that the peer persists across starts. The value `none` becomes false, which turns the option off. */
-export function orNone(text: string): string | false {
+export function noneToFalse(text: string): string | false {
   return text !== 'none' && text
 }
 
@@ -38,7 +40,7 @@ export function parseDuration(text: string): number {
 }
 
 /** Parses an ISO time in UTC, or a duration from now such as `7d`, and returns an ISO time. @throws InvalidArgumentError */
-export function parseMoment(text: string, nowMs: number): string {
+export function parseTimeOrDelay(text: string, nowMs: number): string {
   if (/^\d+(\.\d+)?(ms|s|m|h|d)$/.test(text)) return new Date(nowMs + parseDuration(text)).toISOString()
   const ms = Date.parse(text)
   if (!/^\d{4}-\d{2}-\d{2}T.*Z$/.test(text) || Number.isNaN(ms))
@@ -60,7 +62,7 @@ export function parseChannels(text: string, before: readonly string[] = []): rea
 }
 
 /** Creates a parser for whole numbers in a range. */
-export function between(min: number, max: number): (text: string) => number {
+export function createIntegerRangeParser(min: number, max: number): (text: string) => number {
   return text => {
     if (/^\d+$/.test(text) && Number(text) >= min && Number(text) <= max) return Number(text)
     throw new InvalidArgumentError(`The value must be a number from ${min} to ${max}.`)
@@ -68,7 +70,10 @@ export function between(min: number, max: number): (text: string) => number {
 }
 
 /** Creates a parser for an option that accepts only the given choices. */
-export function oneOf<Choice extends string>(what: string, choices: readonly Choice[]): (text: string) => Choice {
+export function createChoiceParser<Choice extends string>(
+  what: string,
+  choices: readonly Choice[]
+): (text: string) => Choice {
   return text => {
     if (choices.includes(text as Choice)) return text as Choice
     throw new InvalidArgumentError(`The ${what} must be one of ${choices.join(', ')}.`)

@@ -3,12 +3,12 @@
 
 import {
   coverageStatements,
-  namePeers,
+  formatShortPeerIds,
   noReplayReasons,
-  shortPeer,
-  toClause,
-  type Coverage,
-  type CoverageKind
+  shortenPeerId,
+  stripFullStop,
+  type CoverageKind,
+  type RehearsalCoverage
 } from '@instar/core'
 import type { PeerProgress } from '@instar/planner'
 
@@ -22,7 +22,7 @@ export interface CoverageLine {
 }
 
 const labels = { tested: 'Tested', untested: 'Not tested', accepted: 'Accepted', unknown: 'Unknown' }
-const askedPeersMax = 5
+const queriedPeersMax = 5
 
 /**
  * Returns one line for each coverage result that at least one peer reports for a version.
@@ -32,30 +32,33 @@ const askedPeersMax = 5
 export async function summariseCoverage(
   peers: ReadonlyArray<Pick<PeerProgress, 'peer' | 'running' | 'coverage'>>,
   version: number,
-  ask: (peer: string) => Promise<Coverage | undefined>
+  fetchCoverage: (peer: string) => Promise<RehearsalCoverage | undefined>
 ): Promise<CoverageLine[]> {
   const select = (isMatch: (letters: string | undefined) => boolean): string[] =>
     peers.flatMap(each => (isMatch(each.running === version ? each.coverage : undefined) ? each.peer : []))
-  const answers = new Map<string, Promise<Coverage | undefined>>()
+  const coverageByPeer = new Map<string, Promise<RehearsalCoverage | undefined>>()
   const lines = coverageStatements.map(async ({ kind, letter, result, words }): Promise<CoverageLine[]> => {
     const ids = select(letters => letters?.includes(letter) === true)
     const [example] = ids
     if (example === undefined) return []
     const line = (text: string) => [
-      { kind, result, peers: ids.length, text: `${labels[result]}: ${namePeers(ids)} ${text}.` }
+      { kind, result, peers: ids.length, text: `${labels[result]}: ${formatShortPeerIds(ids)} ${text}.` }
     ]
     if (kind in noReplayReasons) return line(words)
-    if (!answers.has(example) && answers.size < askedPeersMax) answers.set(example, ask(example))
-    const answer = await answers.get(example)
-    const detail = answer?.version === version ? answer.details[kind] : undefined
+    if (!coverageByPeer.has(example) && coverageByPeer.size < queriedPeersMax)
+      coverageByPeer.set(example, fetchCoverage(example))
+    const coverage = await coverageByPeer.get(example)
+    const detail = coverage?.version === version ? coverage.details[kind] : undefined
     if (!detail) return line(result === 'tested' ? words : `${words}; instar status there has the details`)
     return line(
-      ids.length === 1 ? toClause(detail) : `${words}. For example, ${shortPeer(example)} ${toClause(detail)}`
+      ids.length === 1
+        ? stripFullStop(detail)
+        : `${words}. For example, ${shortenPeerId(example)} ${stripFullStop(detail)}`
     )
   })
   const known = (await Promise.all(lines)).flat()
   const others = select(letters => letters === undefined)
   if (others.length === 0) return known
-  const text = `${labels.unknown}: there is no report of the tests at ${namePeers(others)}. A report needs Instar 0.5.0 at both the reporting peer and this one.`
+  const text = `${labels.unknown}: there is no report of the tests at ${formatShortPeerIds(others)}. A report needs Instar 0.5.0 at both the reporting peer and this one.`
   return [...known, { kind: 'unknown', result: 'unknown', peers: others.length, text }]
 }

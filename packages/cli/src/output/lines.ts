@@ -6,47 +6,47 @@ import stringWidth from 'string-width'
 /**
  * Human-readable output, with one string per line. Line breaks inside a string print as spaces, so that untrusted text cannot forge lines.
  */
-export type Lines = string | readonly Lines[]
+export type OutputLines = string | readonly OutputLines[]
 
-export type Style = Parameters<typeof styleText>[0]
+export type TextStyle = Parameters<typeof styleText>[0]
 
 /**
  * A random marker that identifies this program's own colour codes. Other peers and authors cannot guess the marker, so they cannot inject
  * colours. The marker is removed before printing.
  */
-const ours = randomInt(2 ** 47)
-const coloursOfOurs = new RegExp(`(\\u001b\\[${ours};[\\d;]+m)`)
+const trustedColourMarker = randomInt(2 ** 47)
+const trustedColourPattern = new RegExp(`(\\u001b\\[${trustedColourMarker};[\\d;]+m)`)
 
 /** Colours a text. The colour codes are marked as trusted, so {@link toTerminalText} does not strip them. */
-export function paint(style: Style, text: string): string {
+export function colourText(style: TextStyle, text: string): string {
   const [begin = '', end = ''] = styleText(style, '|', { validateStream: false }).split('|')
-  return `${keepColours(begin)}${text}${keepColours(end)}`
+  return `${markColoursTrusted(begin)}${text}${markColoursTrusted(end)}`
 }
 
 /**
  * Marks the colour codes in a library's output as trusted, so that they are printed. The text must contain no untrusted escape sequences.
  */
-export function keepColours(text: string): string {
-  return text.replaceAll('\u001b[', `\u001b[${ours};`)
+export function markColoursTrusted(text: string): string {
+  return text.replaceAll('\u001b[', `\u001b[${trustedColourMarker};`)
 }
 
 /** Removes all control characters and escape sequences from a line, except the colours of this program. */
-export function cleanLine(text: string): string {
+export function sanitizeLine(text: string): string {
   return text
-    .split(coloursOfOurs)
+    .split(trustedColourPattern)
     .map((part, i) => (i % 2 === 0 ? toOneLine(part) : part))
     .join('')
 }
 
-/** Returns how many terminal columns a line takes. The line must already be sanitized with {@link cleanLine}. */
-export function measureWidth(line: string): number {
+/** Returns how many terminal columns a line takes. The line must already be sanitized with {@link sanitizeLine}. */
+export function measureTerminalWidth(line: string): number {
   // Plain text takes a fast path, because `stringWidth` needs microseconds per call, and a table can have 100,000 cells.
   return /^[ -~–…]*$/.test(line) ? line.length : stringWidth(toTerminalText(line))
 }
 
 /** Converts lines to terminal text. Removes all escape sequences except this program's own colour codes. */
-export function toTerminalText(lines: Lines): string {
-  if (typeof lines === 'string') return cleanLine(lines).replaceAll(`\u001b[${ours};`, '\u001b[')
+export function toTerminalText(lines: OutputLines): string {
+  if (typeof lines === 'string') return sanitizeLine(lines).replaceAll(`\u001b[${trustedColourMarker};`, '\u001b[')
   return lines
     .filter(each => each === '' || each.length > 0)
     .map(toTerminalText)
@@ -54,6 +54,6 @@ export function toTerminalText(lines: Lines): string {
 }
 
 /** Splits an error message into lines if it lists the differences between the author's contracts. Any other message stays one line. */
-export function splitListing(thrown: unknown, message: string): string[] {
+export function splitErrorMessageLines(thrown: unknown, message: string): string[] {
   return thrown instanceof InstarError && thrown.detail['isListing'] === true ? thrown.message.split('\n') : [message]
 }

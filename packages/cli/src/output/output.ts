@@ -1,13 +1,23 @@
 import { toPrintableJson } from '@instar/core'
-import type { Io, Output, ProcessIo } from '../io.js'
-import { cleanLine, measureWidth, paint, type Lines, type Style, toTerminalText } from './lines.js'
+import type { CommandOutput, Io, ProcessIo } from '../io.js'
+import {
+  colourText,
+  measureTerminalWidth,
+  type OutputLines,
+  sanitizeLine,
+  type TextStyle,
+  toTerminalText
+} from './lines.js'
 import { PeerNames } from './peer-names.js'
 
-export function createOutput(io: Pick<Io, 'out' | 'hasColours' | 'names'>, options: { readonly json?: true }): Output {
+export function createCommandOutput(
+  io: Pick<Io, 'out' | 'hasColours' | 'names'>,
+  options: { readonly json?: true }
+): CommandOutput {
   const isJson = options.json === true
-  const style = (format: Style, text: string) =>
-    io.hasColours && text !== '' ? paint(format, io.names.inText(text)) : text
-  const line = (text: Lines = '') => {
+  const style = (format: TextStyle, text: string) =>
+    io.hasColours && text !== '' ? colourText(format, io.names.replaceShortIds(text)) : text
+  const line = (text: OutputLines = '') => {
     if (!isJson) io.out(text)
   }
   return {
@@ -25,7 +35,7 @@ export function createOutput(io: Pick<Io, 'out' | 'hasColours' | 'names'>, optio
       const filled = (row: readonly string[]) => row.filter((_, column) => isFilled[column])
       return alignColumns([
         filled(head).map(name => style('dim', name)),
-        ...rows.map(row => filled(row).map(cell => io.names.inText(cleanLine(cell))))
+        ...rows.map(row => filled(row).map(cell => io.names.replaceShortIds(sanitizeLine(cell))))
       ])
     }
   }
@@ -34,8 +44,10 @@ export function createOutput(io: Pick<Io, 'out' | 'hasColours' | 'names'>, optio
 function alignColumns(rows: readonly string[][]): string[] {
   const widths: number[] = []
   for (const row of rows)
-    for (const [column, cell] of row.entries()) widths[column] = Math.max(widths[column] ?? 0, measureWidth(cell))
-  const pad = (cell: string, column: number): string => cell + ' '.repeat((widths[column] ?? 0) - measureWidth(cell))
+    for (const [column, cell] of row.entries())
+      widths[column] = Math.max(widths[column] ?? 0, measureTerminalWidth(cell))
+  const pad = (cell: string, column: number): string =>
+    cell + ' '.repeat((widths[column] ?? 0) - measureTerminalWidth(cell))
   return rows.map(row => row.map(pad).join('  ').trimEnd())
 }
 
@@ -43,11 +55,11 @@ function alignColumns(rows: readonly string[][]): string[] {
 export function createIo(process: ProcessIo): Io {
   const { openPage } = process
   const names = new PeerNames()
-  const toText = (lines: Lines) => names.inText(toTerminalText(lines))
+  const toText = (lines: OutputLines) => names.replaceShortIds(toTerminalText(lines))
   const out: Io['out'] = lines => process.out(`${toText(lines)}\n`)
   return {
     ...process,
-    ...createOutput({ ...process, out, names }, {}),
+    ...createCommandOutput({ ...process, out, names }, {}),
     out,
     err: lines => process.err(`${toText(lines)}\n`),
     ask: question => process.ask(toTerminalText(question)),

@@ -1,7 +1,7 @@
-import { createNamer } from '@instar/core'
+import { createPeerIdReplacer } from '@instar/core'
 
 /** How long the names are cached, per known peer. A large network thus fetches them less often: every 50 s with 5,000 peers. */
-const keepMsPerPeer = 10
+const cacheTtlMsPerPeer = 10
 
 /**
  * A cache of the peers' display names. Messages of all packages refer to a peer by its short id, which the CLI replaces with the name when
@@ -9,27 +9,27 @@ const keepMsPerPeer = 10
  */
 export class PeerNames {
   #byId = new Map<string, string>()
-  #namer = createNamer(this.#byId)
-  #keepUntilMs = 0
+  #namer = createPeerIdReplacer(this.#byId)
+  #cachedUntilMs = 0
 
   /** Fetches the names from a peer, unless the cached ones are still fresh. Never fails, because every command also works with short ids. */
   async refresh(client: { readonly names: () => Promise<Record<string, string>> }): Promise<void> {
-    if (performance.now() < this.#keepUntilMs) return
+    if (performance.now() < this.#cachedUntilMs) return
     this.#byId = await client.names().then(
       names => new Map(Object.entries(names)),
       () => this.#byId
     )
-    this.#namer = createNamer(this.#byId)
-    this.#keepUntilMs = performance.now() + keepMsPerPeer * this.#byId.size
+    this.#namer = createPeerIdReplacer(this.#byId)
+    this.#cachedUntilMs = performance.now() + cacheTtlMsPerPeer * this.#byId.size
   }
 
   /** Replaces short ids by names, except in suggested commands. */
-  inText(text: string): string {
+  replaceShortIds(text: string): string {
     return this.#namer(text)
   }
 
   /** Returns the name of a peer, if it is known, followed by the full id. */
-  withId(peer: string): string {
+  formatNameAndId(peer: string): string {
     return `${this.#byId.get(peer) ?? ''} ${peer}`.trim()
   }
 }

@@ -1,16 +1,16 @@
-import { durationWords, plural, shortPeer, toClause, type ClassUpgrade } from '@instar/core'
+import { formatCount, formatDuration, shortenPeerId, stripFullStop, type ClassUpgrade } from '@instar/core'
 import type { NeighbourStatus, RollOut, RollOutPeer } from '@instar/node/control'
-import type { Output, Page } from '../io.js'
-import type { Lines } from './lines.js'
+import type { CommandOutput, RedrawableArea } from '../io.js'
+import type { OutputLines } from './lines.js'
 
-type Terms = Pick<ClassUpgrade, 'probationMs' | 'stableMs'>
-type State = RollOutPeer['state']
-type Announced = Pick<NeighbourStatus, 'peer' | 'versions'>
+type UpgradeDurations = Pick<ClassUpgrade, 'probationMs' | 'stableMs'>
+type RollOutPeerState = RollOutPeer['state']
+type AnnouncedVersions = Pick<NeighbourStatus, 'peer' | 'versions'>
 
 /** A roll-out counts as stalled if no peer changes its phase for this long, plus the duration of a running probation or trial. */
-const patienceMs = 10_000
-const namedMax = 3
-const begunStates: readonly State[] = ['upgrading', 'trial', 'committed']
+const stallTimeoutMs = 10_000
+const listedItemsMax = 3
+const begunStates: readonly RollOutPeerState[] = ['upgrading', 'trial', 'committed']
 /** In a network of up to this many peers, each peer announces every step of its upgrade immediately (§13). */
 const smallNetworkMax = 5
 
@@ -18,10 +18,10 @@ const smallNetworkMax = 5
  * Shows the progress of a roll-out: as one updating line on a terminal, and otherwise as one line for each wave. When the roll-out stalls,
  * it also prints what the peers wait for.
  */
-export class RollOutProgress {
-  readonly #terms: readonly Terms[]
-  readonly #output: Output
-  readonly #page: Page<Lines> | undefined
+export class RollOutProgressPrinter {
+  readonly #durations: readonly UpgradeDurations[]
+  readonly #output: CommandOutput
+  readonly #page: RedrawableArea<OutputLines> | undefined
   readonly #printedWaves = new Set<number>()
   readonly #printedReasons = new Set<string>()
   /** The members in the last call of `show`. `waves` has the live ones. */
@@ -30,14 +30,18 @@ export class RollOutProgress {
   #lastStep: { readonly phases: string; readonly atMs: number } | undefined
 
   /** @param page the updating line, if the output is a terminal */
-  constructor(terms: readonly Terms[], output: Output, page: Page<Lines> | undefined) {
-    this.#terms = terms
+  constructor(
+    durations: readonly UpgradeDurations[],
+    output: CommandOutput,
+    page: RedrawableArea<OutputLines> | undefined
+  ) {
+    this.#durations = durations
     this.#output = output
     this.#page = page
   }
 
   /** Prints the progress since the last call. @param announced the announced versions of the live peers */
-  show(rollOut: RollOut, announced: readonly Announced[], nowMs: number): void {
+  show(rollOut: RollOut, announced: readonly AnnouncedVersions[], nowMs: number): void {
     const { version } = rollOut
     const live = rollOut.peers.filter(each => each.reachable).sort((a, b) => a.wave - b.wave)
     const waves = [...Map.groupBy(live, each => each.wave).values()]
@@ -45,8 +49,10 @@ export class RollOutProgress {
     const begun = waves.map(wave => wave.some(each => begunStates.includes(each.state)))
     if (this.#page === undefined) this.#printWaves(version, begun)
     this.#printSkippedRehearsal(version, announced)
-    if (this.#standsStill(announced, nowMs)) this.#printReasons(version, live)
-    this.#page?.draw(progressLine(live.length, state => countIn(live, state), begun, rollOut.expectedEnd, nowMs))
+    if (this.#isStalled(announced, nowMs)) this.#printReasons(version, live)
+    this.#page?.draw(
+      formatProgressLine(live.length, state => countPeersInState(live, state), begun, rollOut.expectedEnd, nowMs)
+    )
   }
 
   /**
@@ -57,8 +63,8 @@ export class RollOutProgress {
     const { waves, silent } = this.#members
     const begun = waves.map(([first]) => begunStates.some(state => counts[first?.wave ?? 0]?.[state] !== undefined))
     if (this.#page === undefined) this.#printWaves(version, begun)
-    const count = (state: State): number => Math.max(0, states[state] - countIn(silent, state))
-    this.#page?.draw(progressLine(waves.flat().length, count, begun, expectedEnd, nowMs))
+    const count = (state: RollOutPeerState): number => Math.max(0, states[state] - countPeersInState(silent, state))
+    this.#page?.draw(formatProgressLine(waves.flat().length, count, begun, expectedEnd, nowMs))
   }
 
   /** Removes the updating line. Can be called twice. */
@@ -74,30 +80,30 @@ export class RollOutProgress {
       this.#printedWaves.add(index)
       this.#output.result(
         { version, wave: index + 1, waves: waves.length, members: peers.map(each => each.peer) },
-        () => `Wave ${index + 1} of ${waves.length} has begun: ${namesOf(peers)}.`
+        () => `Wave ${index + 1} of ${waves.length} has begun: ${formatPeerList(peers)}.`
       )
     }
   }
 
-  #printSkippedRehearsal(version: number, announced: readonly Announced[]): void {
+  #printSkippedRehearsal(version: number, announced: readonly AnnouncedVersions[]): void {
     const at = announced.find(({ versions }) => versions.some(each => each.version === version && each.isUnrehearsed))
     if (at === undefined || this.#hasPrintedSkip) return
     this.#hasPrintedSkip = true
     this.#page?.clear()
-    const words = `  The rehearsal was skipped at ${shortPeer(at.peer)}: instar status there says why.`
-    this.#output.result({ version, unrehearsed: at.peer }, () => this.#output.style('yellow', words))
+    const text = `  The rehearsal was skipped at ${shortenPeerId(at.peer)}: instar status there says why.`
+    this.#output.result({ version, unrehearsed: at.peer }, () => this.#output.style('yellow', text))
   }
 
-  #standsStill(announced: readonly Announced[], nowMs: number): boolean {
+  #isStalled(announced: readonly AnnouncedVersions[], nowMs: number): boolean {
     const all = announced.flatMap(({ versions }) => versions.map(each => each.phase)).sort()
     const phases = all.join()
     if (this.#lastStep?.phases !== phases) this.#lastStep = { phases, atMs: nowMs }
-    const plannedMs = this.#terms.flatMap(({ probationMs, stableMs }) => [
+    const plannedMs = this.#durations.flatMap(({ probationMs, stableMs }) => [
       all.includes('probation') ? probationMs : 0,
       // `preparing` counts as a possible trial, because a member of a larger network may announce the start of its trial late.
       all.includes('trial') || (all.includes('preparing') && announced.length > smallNetworkMax) ? stableMs : 0
     ])
-    return nowMs - this.#lastStep.atMs > patienceMs + Math.max(0, ...plannedMs)
+    return nowMs - this.#lastStep.atMs > stallTimeoutMs + Math.max(0, ...plannedMs)
   }
 
   /** Prints why the peers of the earliest waves are waiting. Later waves only wait for the earlier ones, so their reasons are omitted. */
@@ -105,30 +111,30 @@ export class RollOutProgress {
     const pending = live.filter(each => each.state !== 'committed' && each.detail !== undefined)
     // Group the reasons without their numbers. Otherwise each change of a countdown or a rate would print a new line.
     const byReason = Map.groupBy(pending, ({ detail = '' }) => detail.replace(/( ?\b\d[\d.]*( [a-zA-Z]+)?)+/g, ''))
-    for (const [key, peers] of [...byReason].slice(0, namedMax)) {
+    for (const [key, peers] of [...byReason].slice(0, listedItemsMax)) {
       if (this.#printedReasons.has(key)) continue
       this.#printedReasons.add(key)
-      const reason = toClause(peers[0]?.detail ?? '')
+      const reason = stripFullStop(peers[0]?.detail ?? '')
       this.#page?.clear()
       this.#output.result({ version, waiting: peers.map(each => each.peer), reason }, () =>
-        this.#output.style('yellow', `  Waiting at ${namesOf(peers)}: ${reason}.`)
+        this.#output.style('yellow', `  Waiting at ${formatPeerList(peers)}: ${reason}.`)
       )
     }
   }
 }
 
-function countIn(peers: readonly RollOutPeer[], state: State): number {
+function countPeersInState(peers: readonly RollOutPeer[], state: RollOutPeerState): number {
   return peers.filter(each => each.state === state).length
 }
 
-function namesOf(peers: readonly RollOutPeer[]): string {
-  const names = peers.slice(0, namedMax).map(each => shortPeer(each.peer))
-  return `${names.join(', ')}${peers.length > namedMax ? ` and ${peers.length - namedMax} more` : ''}`
+function formatPeerList(peers: readonly RollOutPeer[]): string {
+  const names = peers.slice(0, listedItemsMax).map(each => shortenPeerId(each.peer))
+  return `${names.join(', ')}${peers.length > listedItemsMax ? ` and ${peers.length - listedItemsMax} more` : ''}`
 }
 
-function progressLine(
+function formatProgressLine(
   peersCount: number,
-  count: (state: State) => number,
+  count: (state: RollOutPeerState) => number,
   begun: readonly boolean[],
   expectedEnd: string | undefined,
   nowMs: number
@@ -136,11 +142,11 @@ function progressLine(
   const wave = begun.lastIndexOf(true) + 1
   const leftMs = expectedEnd === undefined ? 0 : Date.parse(expectedEnd) - nowMs
   const parts = [
-    `${count('committed')} of ${plural(peersCount, 'peer')} committed`,
+    `${count('committed')} of ${formatCount(peersCount, 'peer')} committed`,
     ...(['trial', 'upgrading', 'failed'] as const).flatMap(state =>
       count(state) === 0 ? [] : `${count(state)} ${state === 'trial' ? 'on trial' : state}`
     ),
-    ...(leftMs < 1000 ? [] : [`about ${durationWords(leftMs)} left`])
+    ...(leftMs < 1000 ? [] : [`about ${formatDuration(leftMs)} left`])
   ]
   return `${wave === 0 ? 'Preparing' : `Wave ${wave} of ${begun.length}`}: ${parts.join(', ')}`
 }

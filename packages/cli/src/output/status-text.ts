@@ -1,64 +1,69 @@
 import {
   channelOf,
-  durationWords,
+  formatCount,
+  formatDuration,
+  formatSize,
   hasService,
-  isDirect,
-  mainEndpoint,
-  plural,
-  setNewest,
-  shortPeer,
-  sizeWords,
+  isDirectEndpoint,
+  mainEndpointName,
+  setAndEvictOldest,
+  shortenPeerId,
   stableChannel,
-  stateOf,
   toOneLine,
+  toVersionState,
   type Phase,
   type VersionState
 } from '@instar/core'
 import {
-  detailOf,
-  reachWords,
-  trialSummary,
-  untestedWords,
-  versionWords,
+  type ControlEvent,
+  describeReachability,
+  describeStateDetail,
+  describeVersionProgress,
+  formatTrialCounts,
   type NeighbourStatus,
-  type Overview,
+  type NetworkOverview,
   type PeerCounts,
   type PeerStatus,
-  type ControlEvent
+  untestedVersionText
 } from '@instar/node/control'
-import type { Output } from '../io.js'
-import type { Lines } from './lines.js'
-import { countLines, replayLines } from './rehearsal-text.js'
+import type { CommandOutput } from '../io.js'
+import type { OutputLines } from './lines.js'
+import { formatDataCountResult, formatReplayResult } from './rehearsal-text.js'
 
 /** Maximum number of rows in a table of peers, unless the user passes `--peers`. */
 export const peerRowsMax = 40
 
 /** To suppress duplicate event lines, the formatter caches the last line for up to this many subjects (peers or event types). */
-const subjectsMax = 100
+const dedupedSubjectsMax = 100
 
 /** The status lists only this many peers and this many entries of each history, so that it fits a screen. */
-const shownMax = { peers: 10, history: 3, notes: 12 }
+const statusEntriesMax = { peers: 10, history: 3, notes: 12 }
 
 /**
  * Returns the output of `instar status`: the peer, its current versions, the most important other peers, and all problems.
  *
  * @param releases all releases of the network. If given, the text contains the whole history
  */
-export function statusText(status: PeerStatus, output: Output, nowMs: number, releases?: Overview['releases']): Lines {
-  const peers = status.peers.slice(0, shownMax.peers)
+export function formatPeerStatus(
+  status: PeerStatus,
+  output: CommandOutput,
+  nowMs: number,
+  releases?: NetworkOverview['releases']
+): OutputLines {
+  const peers = status.peers.slice(0, statusEntriesMax.peers)
   const more = status.peerCounts.known - peers.length
-  const versions = releases === undefined ? currentVersions(status) : status.versions
+  const versions = releases === undefined ? selectCurrentVersions(status) : status.versions
   const hidden = releases === undefined ? status.versions.length - versions.length : 0
   const sections = [
-    peerLines(status, output, releases === undefined ? shownMax.history : Infinity),
+    formatPeerSummary(status, output, releases === undefined ? statusEntriesMax.history : Infinity),
     [
-      ...versionTable({ ...status, versions }, releases ?? [], output, nowMs),
+      ...formatVersionTable({ ...status, versions }, releases ?? [], output, nowMs),
       ...(hidden > 0 ? [`and ${hidden} more: instar status --history`] : [])
     ],
-    [peerTable(peers, output), ...(more > 0 ? [`and ${more} more: instar status --peers`] : [])]
+    [formatPeerTable(peers, output), ...(more > 0 ? [`and ${more} more: instar status --peers`] : [])]
   ]
-  sections.push(...status.versions.map(each => approvalText(each, shownMax.notes)))
-  if (status.banned !== undefined) sections.push(bannedTable(status.banned, output))
+  sections.push(...status.versions.map(each => formatApprovalRequest(each, statusEntriesMax.notes)))
+  if (status.banned !== undefined) sections.push(formatBannedTable(status.banned, output))
   if (status.problems.length > 0) sections.push(status.problems.map(problem => output.style('red', `! ${problem}`)))
   return sections
     .filter(section => section.length > 0)
@@ -67,24 +72,27 @@ export function statusText(status: PeerStatus, output: Output, nowMs: number, re
 }
 
 /** Returns the running version, the next one that the peer must install, and the newest ones. */
-function currentVersions({ versions, running }: PeerStatus): PeerStatus['versions'] {
+function selectCurrentVersions({ versions, running }: PeerStatus): PeerStatus['versions'] {
   const next = versions.find(
     ({ version, phase }) => version > running.version && phase !== 'superseded' && phase !== 'committed'
   )
   const update = versions.findLast(({ instar, phase }) => instar !== undefined && phase !== 'committed')
   return versions.filter(
     (each, i) =>
-      each.version === running.version || each === next || each === update || i >= versions.length - shownMax.history
+      each.version === running.version ||
+      each === next ||
+      each === update ||
+      i >= versions.length - statusEntriesMax.history
   )
 }
 
 /** Returns the first `countMax` entries of a history, followed by a hint to use `--history` if there are more. */
-function shortened(entries: readonly string[], countMax: number, indent = ' '.repeat(9)): readonly string[] {
+function truncateHistory(entries: readonly string[], countMax: number, indent = ' '.repeat(9)): readonly string[] {
   const more = entries.length - countMax
   return more > 0 ? [...entries.slice(0, countMax), `${indent}and ${more} more (--history)`] : entries
 }
 
-function peerLines(status: PeerStatus, output: Output, historyMax: number): Lines {
+function formatPeerSummary(status: PeerStatus, output: CommandOutput, historyMax: number): OutputLines {
   const { trust, host } = status
   const freshness = trust.fresh
     ? `fresh until ${trust.freshUntil ?? 'further notice'}`
@@ -99,81 +107,93 @@ function peerLines(status: PeerStatus, output: Output, historyMax: number): Line
   return [
     `peer     ${status.name === undefined ? '' : `${status.name}  `}${status.peer}  ${status.class}${groups}${labels.join('')}`,
     `network  ${status.network.slice(0, 16)}…  newest v${status.newest}  trust ${freshness}`,
-    `runs     ${runsWords(status)}  instar ${status.instar}${status.selfUpdate ? ' (updates itself)' : ''}${status.asks ? '  asks before each version' : ''}`,
+    `runs     ${formatRunningVersion(status)}  instar ${status.instar}${status.selfUpdate ? ' (updates itself)' : ''}${status.asks ? '  asks before each version' : ''}`,
     ...(status.channel === undefined && status.channelWait === undefined
       ? []
       : [`channel  ${channelOf(status)}${status.channelWait === undefined ? '' : `: ${status.channelWait}`}`]),
-    ...(status.untested === undefined ? [] : [`untested v${status.untested}: ${untestedWords}`]),
-    ...(status.replay === undefined ? [] : replayLines(`replay   v${status.replay.version}: `, status.replay)),
-    ...(status.count === undefined ? [] : countLines(`count    v${status.count.version}: `, status.count)),
+    ...(status.untested === undefined ? [] : [`untested v${status.untested}: ${untestedVersionText}`]),
+    ...(status.replay === undefined ? [] : formatReplayResult(`replay   v${status.replay.version}: `, status.replay)),
+    ...(status.count === undefined ? [] : formatDataCountResult(`count    v${status.count.version}: `, status.count)),
     ...(hasService(status)
       ? [
-          `host     ${host.pid === undefined ? (host.isIdle ? 'none (the program runs)' : output.style('red', 'not running')) : `pid ${host.pid}, up ${durationWords(host.uptimeMs)}`}, plan ${host.plan}, ${host.restarts} restarts, ${host.heldCalls} calls queued${host.stateBytes === undefined ? '' : `, state ${sizeWords(host.stateBytes)}`}`,
-          ...(status.endpoints ?? []).map(endpointLine),
-          `calls    ${shortened(calls.toReversed(), historyMax, '').join('; ') || 'none yet'}`
+          `host     ${host.pid === undefined ? (host.isIdle ? 'none (the program runs)' : output.style('red', 'not running')) : `pid ${host.pid}, up ${formatDuration(host.uptimeMs)}`}, plan ${host.plan}, ${host.restarts} restarts, ${host.heldCalls} calls queued${host.stateBytes === undefined ? '' : `, state ${formatSize(host.stateBytes)}`}`,
+          ...(status.endpoints ?? []).map(formatEndpointLine),
+          `calls    ${truncateHistory(calls.toReversed(), historyMax, '').join('; ') || 'none yet'}`
         ]
       : []),
-    ...shortened(kept.map(keptLine), historyMax),
-    `peers    ${countsText(status.peerCounts, output)}`,
+    ...truncateHistory(kept.map(formatOldVersionCallers), historyMax),
+    `peers    ${formatPeerCounts(status.peerCounts, output)}`,
     ...(status.limits ?? []).map(
       ({ group, limit, membersCount, down }) =>
-        `limit    ${limit} of ${membersCount} in ${group === undefined ? 'the cluster' : `group ${group}`} may be down; down now: ${down.map(shortPeer).join(', ') || 'none'}`
+        `limit    ${limit} of ${membersCount} in ${group === undefined ? 'the cluster' : `group ${group}`} may be down; down now: ${down.map(shortenPeerId).join(', ') || 'none'}`
     ),
-    ...reachLines(status),
-    ...renewalLine(trust),
+    ...formatReachabilityLines(status),
+    ...formatRenewalLine(trust),
     `audit    line ${status.audit.seq}, head ${status.audit.hash.slice(0, 16)}`,
-    ...programLimitsLines(status, output),
-    ...shortened((status.setAside ?? []).toSorted((a, b) => b.version - a.version).map(setAsideLine), historyMax),
+    ...formatProgramLimits(status, output),
+    ...truncateHistory(
+      (status.setAside ?? []).toSorted((a, b) => b.version - a.version).map(formatSetAsideLine),
+      historyMax
+    ),
     ...(status.keeps === undefined ? [] : [`keeps    ${status.keeps}`]),
     ...(status.warnings ?? []).map(each => `warning  ${each}`),
-    ...outboxLine(host, output),
+    ...formatOutboxLine(host, output),
     ...((host.timers ?? 0) === 0 ? [] : [`timers   ${host.timers} set`]),
-    ...admissionLines(status, output)
+    ...formatAdmissionLines(status, output)
   ]
 }
 
-function runsWords(status: PeerStatus): string {
+function formatRunningVersion(status: PeerStatus): string {
   if (!hasService(status)) return 'no service'
   return status.joined
-    ? `v${status.runs ?? status.running.version}  serves ${rangeWords(status.served)}`
+    ? `v${status.runs ?? status.running.version}  serves ${formatVersionRange(status.served)}`
     : 'nothing yet'
 }
 
-function endpointLine({ name, kind, host, port, listeners }: NonNullable<PeerStatus['endpoints']>[number]): string {
+function formatEndpointLine({
+  name,
+  kind,
+  host,
+  port,
+  listeners
+}: NonNullable<PeerStatus['endpoints']>[number]): string {
   const inner = host === undefined ? `port ${port}` : `port ${port} of ${host}`
-  if (isDirect({ kind })) return `endpoint ${name}: ${kind}, ${inner}`
+  if (isDirectEndpoint({ kind })) return `endpoint ${name}: ${kind}, ${inner}`
   if (listeners.length > 0) return `endpoint ${name}: ${listeners.join(' and ')} → ${inner}`
   const command =
-    name === mainEndpoint ? `peer start --${kind === 'tcp' ? kind : 'http'} ` : `service endpoint bind ${name} `
+    name === mainEndpointName ? `peer start --${kind === 'tcp' ? kind : 'http'} ` : `service endpoint bind ${name} `
   return `endpoint ${name}: ${inner}, no listener yet (instar ${command}<address>)`
 }
 
 /** Formats how other peers reach this peer. If the peer has no connection, also lists the addresses that it has tried. */
-function reachLines({ reach, unreachable = [], peerCounts }: PeerStatus): string[] {
+function formatReachabilityLines({ reach, unreachable = [], peerCounts }: PeerStatus): string[] {
   const tried =
     peerCounts.connected > 0
       ? []
       : unreachable.map(({ address, error }) => `tried    ${address.replace(/\/p2p\/\w+/g, '')}: ${error}`)
   if (reach === undefined) return tried
   const { relaying, upnpError } = reach
-  const lines = [`reached  ${reachWords(reach)}`]
+  const lines = [`reached  ${describeReachability(reach)}`]
   if (relaying !== undefined) {
     const { members, connections, bytes } = relaying
-    lines.push(`relays   members: ${members}, connections: ${connections}, ${sizeWords(bytes)} so far`)
+    lines.push(`relays   members: ${members}, connections: ${connections}, ${formatSize(bytes)} so far`)
   }
   if (upnpError !== undefined) lines.push(`upnp     no port is forwarded: ${upnpError}`)
   return [...lines, ...tried]
 }
 
 /** Formats the status line that lists the latest callers of an old version. */
-function keptLine({ version, callers, callersCount }: PeerStatus['needed'][number]): string {
-  const shown = callers.slice(0, 3).map(({ peer, calls }) => `${shortPeer(peer)} (${plural(calls, 'call')})`)
+function formatOldVersionCallers({ version, callers, callersCount }: PeerStatus['needed'][number]): string {
+  const shown = callers.slice(0, 3).map(({ peer, calls }) => `${shortenPeerId(peer)} (${formatCount(calls, 'call')})`)
   const more = callersCount > shown.length ? ` and ${callersCount - shown.length} more` : ''
   return `keeps    v${version}, which was last called by ${shown.join(', ')}${more}`
 }
 
 /** Formats the numbers of peers, for example `5000 known, 12 connected, 3 failing`. It leaves out numbers that are zero. */
-export function countsText({ known, admitted, connected, silent, failing }: PeerCounts, output: Output): string {
+export function formatPeerCounts(
+  { known, admitted, connected, silent, failing }: PeerCounts,
+  output: CommandOutput
+): string {
   return [
     `${known} known`,
     ...(connected > 0 ? [`${connected} connected`] : []),
@@ -184,14 +204,14 @@ export function countsText({ known, admitted, connected, silent, failing }: Peer
 }
 
 /** Formats the status line that shows when this peer will sign the next timestamp. Empty if the peer has no keys for that. */
-function renewalLine({ renewal }: PeerStatus['trust']): readonly string[] {
+function formatRenewalLine({ renewal }: PeerStatus['trust']): readonly string[] {
   if (renewal === undefined) return []
   const one = renewal.signers === 1 ? '' : ` as one of ${renewal.signers} signers`
   return [`signs    ${renewal.next === undefined ? 'nothing now' : `a new timestamp at ${renewal.next}`}${one}`]
 }
 
 /** Formats the status lines that show whether this peer is admitted, and which peers are excluded (R21). */
-function admissionLines({ admission }: PeerStatus, output: Output): readonly string[] {
+function formatAdmissionLines({ admission }: PeerStatus, output: CommandOutput): readonly string[] {
   const { admitted, reason, certificate, revoked, excluded, excludedCounts, groups } = admission
   const until = certificate?.expires === undefined ? '' : `, its certificate expires at ${certificate.expires}`
   const self = admitted
@@ -200,44 +220,44 @@ function admissionLines({ admission }: PeerStatus, output: Output): readonly str
   const { forGood = [], gone = [] } = Object.groupBy(excluded, each =>
     each.upToEpoch === undefined ? 'forGood' : 'gone'
   )
-  const taken = revoked === 0 ? '' : `, ${plural(revoked, 'certificate')} revoked`
+  const taken = revoked === 0 ? '' : `, ${formatCount(revoked, 'certificate')} revoked`
   return [
     `admits   by certificate${taken}; ${self}`,
-    ...excludedLine('revoked ', forGood, excludedCounts?.revoked),
-    ...excludedLine('gone    ', gone, excludedCounts?.gone),
+    ...formatExcludedPeers('revoked ', forGood, excludedCounts?.revoked),
+    ...formatExcludedPeers('gone    ', gone, excludedCounts?.gone),
     ...groups.map(
       ({ group, configuration, membersCount, members, limit }) =>
-        `group    ${group}, configuration ${configuration}: ${members.map(shortPeer).join(', ')}${membersCount > members.length ? ` and ${membersCount - members.length} more` : ''}; at most ${limit} down at once`
+        `group    ${group}, configuration ${configuration}: ${members.map(shortenPeerId).join(', ')}${membersCount > members.length ? ` and ${membersCount - members.length} more` : ''}; at most ${limit} down at once`
     )
   ]
 }
 
-function excludedLine(
+function formatExcludedPeers(
   title: string,
   peers: readonly { readonly peer: string }[],
   count = peers.length
 ): readonly string[] {
-  const shown = peers.slice(0, 20).map(({ peer }) => shortPeer(peer))
+  const shown = peers.slice(0, 20).map(({ peer }) => shortenPeerId(peer))
   return count === 0
     ? []
     : [`${title} ${shown.join(', ')}${count > shown.length ? ` and ${count - shown.length} more` : ''}`]
 }
 
 /** Formats the status line that counts the outbox's waiting, delivered and failed calls. Empty if none are waiting or have failed. */
-function outboxLine({ outbox }: PeerStatus['host'], output: Output): readonly string[] {
+function formatOutboxLine({ outbox }: PeerStatus['host'], output: CommandOutput): readonly string[] {
   if (outbox === undefined || outbox.waiting + outbox.refused + outbox.givenUp === 0) return []
   const { waiting, delivered, refused, givenUp } = outbox
   const lost = `${refused} refused, ${givenUp} given up`
-  const words = refused + givenUp > 0 ? output.style('yellow', lost) : lost
-  return [`outbox   ${waiting} calls wait, ${delivered} delivered, ${words}`]
+  const text = refused + givenUp > 0 ? output.style('yellow', lost) : lost
+  return [`outbox   ${waiting} calls wait, ${delivered} delivered, ${text}`]
 }
 
-function versionTable(
+function formatVersionTable(
   status: PeerStatus,
-  releases: Overview['releases'],
-  output: Output,
+  releases: NetworkOverview['releases'],
+  output: CommandOutput,
   nowMs: number
-): readonly Lines[] {
+): readonly OutputLines[] {
   // The status has no entry for a version that is retired, or that is older than this peer.
   const past = releases
     .filter(({ version }) => status.versions.every(each => each.version !== version))
@@ -247,11 +267,11 @@ function versionTable(
   const rows = status.versions.map(each => [
     `v${each.version}`,
     each.title,
-    stateText(each.phase, output) + (each.held && stateOf(each.phase) !== 'committed' ? held : ''),
-    durationWords(Math.max(0, nowMs - Date.parse(each.since))),
-    each.lastPauseMs === undefined ? '' : durationWords(each.lastPauseMs),
-    spreadWords(each, status, output),
-    versionWords(each)
+    formatPhaseAsState(each.phase, output) + (each.held && toVersionState(each.phase) !== 'committed' ? held : ''),
+    formatDuration(Math.max(0, nowMs - Date.parse(each.since))),
+    each.lastPauseMs === undefined ? '' : formatDuration(each.lastPauseMs),
+    formatVersionAdoption(each, status, output),
+    describeVersionProgress(each)
   ])
   if (past.length + rows.length === 0) return []
   const all = [...past, ...rows].sort(([a = ''], [b = '']) => Number(a.slice(1)) - Number(b.slice(1)))
@@ -259,10 +279,10 @@ function versionTable(
 }
 
 /** Formats the number of other peers that run a version. Counts only admitted, reachable peers. */
-function spreadWords(
+function formatVersionAdoption(
   { spread: { running, failing }, instar }: PeerStatus['versions'][number],
   { peerCounts: { admitted, silent, withoutService = 0, inOtherChannels = 0 } }: PeerStatus,
-  output: Output
+  output: CommandOutput
 ): string {
   const live = admitted - silent - (instar === undefined ? withoutService + inOtherChannels : 0)
   if (live === 0) return ''
@@ -270,30 +290,34 @@ function spreadWords(
   return `${running}/${live}${failed}`
 }
 
-function bannedTable(banned: NonNullable<PeerStatus['banned']>, output: Output): Lines {
-  const rows = banned.map(({ peer, until, reason }) => [shortPeer(peer), until, reason])
+function formatBannedTable(banned: NonNullable<PeerStatus['banned']>, output: CommandOutput): OutputLines {
+  const rows = banned.map(({ peer, until, reason }) => [shortenPeerId(peer), until, reason])
   return output.table(['BANNED', 'UNTIL', 'REASON'], rows)
 }
 
-export function peerTable(peers: readonly NeighbourStatus[], output: Output, { withIds = false } = {}): Lines {
+export function formatPeerTable(
+  peers: readonly NeighbourStatus[],
+  output: CommandOutput,
+  { withIds = false } = {}
+): OutputLines {
   if (peers.length === 0) return 'No other peer is known yet.'
   const showsChannels = peers.some(each => each.channel !== undefined)
   const rows = peers.map(each => [
-    shortPeer(each.peer),
+    shortenPeerId(each.peer),
     withIds ? each.peer : '',
     each.class,
     each.channel ?? (hasService(each) && showsChannels ? stableChannel : ''),
     hasService(each) ? `v${each.runs ?? each.running}` : '',
-    rangeWords(each.served),
+    formatVersionRange(each.served),
     each.versions
       .map(
         ({ version, phase, hasFailed, doubt }) =>
-          `v${version} ${hasFailed ? output.style('red', failureWords[phase] ?? 'failed to start') : stateText(phase, output)}${doubt === undefined ? '' : ' (inconclusive)'}`
+          `v${version} ${hasFailed ? output.style('red', failureLabels[phase] ?? 'failed to start') : formatPhaseAsState(phase, output)}${doubt === undefined ? '' : ' (inconclusive)'}`
       )
       .join(', '),
-    reachability(each, output),
+    formatLastHeard(each, output),
     each.instar,
-    reasonOf(each, output)
+    formatPeerReason(each, output)
   ])
   return output.table(
     ['PEER', 'ID', 'CLASS', 'CHANNEL', 'RUNS', 'SERVES', 'PENDING', 'HEARD', 'INSTAR', 'REASON'],
@@ -302,48 +326,48 @@ export function peerTable(peers: readonly NeighbourStatus[], output: Output, { w
 }
 
 /** Returns the reason shown beside another peer in the status table. "Not admitted" comes first, and then a failure. */
-function reasonOf({ notAdmitted, versions }: NeighbourStatus, output: Output): string {
+function formatPeerReason({ notAdmitted, versions }: NeighbourStatus, output: CommandOutput): string {
   if (notAdmitted !== undefined) return output.style('yellow', `not admitted: ${notAdmitted}`)
-  const failed = versions.filter(each => stateOf(each.phase) === 'failed' || each.hasFailed)
+  const failed = versions.filter(each => toVersionState(each.phase) === 'failed' || each.hasFailed)
   return [...failed, ...versions].find(each => each.reason !== undefined)?.reason ?? ''
 }
 
-function reachability(peer: NeighbourStatus, output: Output): string {
-  const heard = peer.lastHeardMs === 0 ? 'now' : `${durationWords(peer.lastHeardMs)} ago`
+function formatLastHeard(peer: NeighbourStatus, output: CommandOutput): string {
+  const heard = peer.lastHeardMs === 0 ? 'now' : `${formatDuration(peer.lastHeardMs)} ago`
   if (!peer.reachable) return output.style('red', `${heard}, unreachable`)
   return peer.connected ? heard : `${heard}, not connected`
 }
 
 /** Formats a range of versions, such as `v1–v3`. */
-export function rangeWords(range: Readonly<PeerStatus['served']>): string {
+export function formatVersionRange(range: Readonly<PeerStatus['served']>): string {
   if (range === undefined) return 'nothing'
   return range[0] === range[1] ? `v${range[0]}` : `v${range[0]}–v${range[1]}`
 }
 
 /** Upgrades in progress are not red, because they must not look like failures (R18). */
-const colours = { upgrading: 'cyan', trial: 'cyan', committed: 'green', failed: 'red', stopped: 'red' } as const
+const stateColours = { upgrading: 'cyan', trial: 'cyan', committed: 'green', failed: 'red', stopped: 'red' } as const
 
 /** Converts an internal upgrade phase into the coloured name of the state that users see, such as `trial`. */
-export function stateText(phase: Phase, output: Output): string {
-  return paintState(stateOf(phase), output)
+export function formatPhaseAsState(phase: Phase, output: CommandOutput): string {
+  return colourVersionState(toVersionState(phase), output)
 }
 
-export function paintState(state: VersionState, output: Output): string {
-  return state === 'waiting' ? state : output.style(colours[state], state)
+export function colourVersionState(state: VersionState, output: CommandOutput): string {
+  return state === 'waiting' ? state : output.style(stateColours[state], state)
 }
 
-function setAsideLine({ version, path, isComplete }: NonNullable<PeerStatus['setAside']>[number]): string {
+function formatSetAsideLine({ version, path, isComplete }: NonNullable<PeerStatus['setAside']>[number]): string {
   return isComplete
     ? `aside    data of version ${version} is kept in ${path}; use only a copy (cp -a), and delete it by hand when you no longer need it`
     : `aside    data of version ${version} is being written to ${path}; if this line stays, free some disk space`
 }
 
 /** Describes which restrictions the kernel enforces on external programs. */
-function programLimitsLines({ programLimits }: PeerStatus, output: Output): readonly string[] {
+function formatProgramLimits({ programLimits }: PeerStatus, output: CommandOutput): readonly string[] {
   if (programLimits === undefined) return []
   const { memoryMiB, cpus, noNewPrivileges } = programLimits
-  const shown = (words: string, { enforced, reason = '' }: typeof noNewPrivileges): string =>
-    enforced ? words : output.style('red', `${words} NOT enforced (${reason})`)
+  const shown = (text: string, { enforced, reason = '' }: typeof noNewPrivileges): string =>
+    enforced ? text : output.style('red', `${text} NOT enforced (${reason})`)
   const parts = [
     memoryMiB === undefined ? 'no memory limit' : shown(`memory limit ${memoryMiB.max} MiB`, memoryMiB),
     cpus === undefined ? 'no processor limit' : shown(`processor limit ${cpus.max}`, cpus),
@@ -352,34 +376,35 @@ function programLimitsLines({ programLimits }: PeerStatus, output: Output): read
   return [`programs ${parts.join(', ')}`]
 }
 
-type Trial = NonNullable<PeerStatus['versions'][number]['trial']>
+type TrialStatus = NonNullable<PeerStatus['versions'][number]['trial']>
 
 /** Describes the results and the remaining time of a trial (§15). */
-export function trialLines(trial: Trial): readonly string[] {
+export function formatTrialProgress(trial: TrialStatus): readonly string[] {
   const { before, crashes, probes, remarks } = trial
   const usual = before === undefined ? '' : `; ${before.errorPercent} % of ${before.calls} failed before the switch`
   return [
-    `trial so far: ${trialSummary(trial)}${usual}`,
-    ...(trial.outgoing === undefined ? [] : [outgoingLine(trial.outgoing)]),
+    `trial so far: ${formatTrialCounts(trial)}${usual}`,
+    ...(trial.outgoing === undefined ? [] : [formatOutgoingCalls(trial.outgoing)]),
     ...(crashes === 0 ? [] : [`crashes so far: ${crashes}`]),
     ...(probes === undefined
       ? []
       : [`probe ${probes.method}: ${probes.answered} answered, ${probes.missedInARow} missed in a row`]),
-    `time left: ${timesLeft(trial)}`,
+    `time left: ${formatTrialTimeLeft(trial)}`,
     ...remarks
   ]
 }
 
-function outgoingLine({ calls, errors, lastError: last }: NonNullable<Trial['outgoing']>): string {
-  const where = last === undefined ? '' : `, last in ${last.method} at ${shortPeer(last.receiver)} with ${last.code}`
+function formatOutgoingCalls({ calls, errors, lastError: last }: NonNullable<TrialStatus['outgoing']>): string {
+  const where =
+    last === undefined ? '' : `, last in ${last.method} at ${shortenPeerId(last.receiver)} with ${last.code}`
   return `outgoing calls so far: ${errors} of ${calls} failed${where}`
 }
 
-function timesLeft({ stableLeftMs, timeoutLeftMs, idleLeftMs }: Trial): string {
+function formatTrialTimeLeft({ stableLeftMs, timeoutLeftMs, idleLeftMs }: TrialStatus): string {
   return [
-    `${durationWords(stableLeftMs)} until the minimum duration`,
-    ...(idleLeftMs === undefined ? [] : [`${durationWords(idleLeftMs)} until it can succeed without more calls`]),
-    ...(timeoutLeftMs === undefined ? [] : [`${durationWords(timeoutLeftMs)} until it fails`])
+    `${formatDuration(stableLeftMs)} until the minimum duration`,
+    ...(idleLeftMs === undefined ? [] : [`${formatDuration(idleLeftMs)} until it can succeed without more calls`]),
+    ...(timeoutLeftMs === undefined ? [] : [`${formatDuration(timeoutLeftMs)} until it fails`])
   ].join(', ')
 }
 
@@ -387,22 +412,22 @@ function timesLeft({ stableLeftMs, timeoutLeftMs, idleLeftMs }: Trial): string {
  * Returns a function that formats each event as one line. It returns undefined if the line would duplicate the last one for the same peer
  * or event type.
  */
-export function createEventLines(output: Output): (event: ControlEvent) => string | undefined {
+export function createEventFormatter(output: CommandOutput): (event: ControlEvent) => string | undefined {
   const last = new Map<string, string>()
   return event => {
     const subject = event.type === 'peer' ? event.peer.peer : event.type
-    const text = eventText(event, output)
+    const text = formatEvent(event, output)
     if (text === undefined || (text === last.get(subject) && event.type !== 'problem')) return undefined
-    setNewest(last, subject, text, subjectsMax)
+    setAndEvictOldest(last, subject, text, dedupedSubjectsMax)
     return `${event.at.slice(11, 23)} ${text}`
   }
 }
 
-function eventText(event: ControlEvent, output: Output): string | undefined {
+function formatEvent(event: ControlEvent, output: CommandOutput): string | undefined {
   switch (event.type) {
     case 'phase': {
-      const detail = detailOf(event)
-      return `v${event.version} ${stateText(event.phase, output)}${detail === undefined ? '' : `: ${detail}`}`
+      const detail = describeStateDetail(event)
+      return `v${event.version} ${formatPhaseAsState(event.phase, output)}${detail === undefined ? '' : `: ${detail}`}`
     }
     case 'stage':
       return event.done === undefined || (event.total ?? 0) === 0
@@ -410,9 +435,12 @@ function eventText(event: ControlEvent, output: Output): string | undefined {
         : output.style('dim', `v${event.version}   ${event.done} of ${event.total} done`)
     case 'peer': {
       const { peer, running, versions, reachable } = event.peer
-      const pending = versions.map(({ version, phase }) => `, v${version} ${stateOf(phase)}`).join('')
+      const pending = versions.map(({ version, phase }) => `, v${version} ${toVersionState(phase)}`).join('')
       const runs = hasService(event.peer) ? `v${running}` : 'no service'
-      return output.style('dim', `peer ${shortPeer(peer)} runs ${runs}${pending}${reachable ? '' : ', unreachable'}`)
+      return output.style(
+        'dim',
+        `peer ${shortenPeerId(peer)} runs ${runs}${pending}${reachable ? '' : ', unreachable'}`
+      )
     }
     case 'problem':
       return output.style('red', `! ${event.problem}`)
@@ -423,20 +451,26 @@ function eventText(event: ControlEvent, output: Output): string | undefined {
   }
 }
 
-const failureWords: Partial<Record<string, string>> = { committed: 'failed after its commit', trial: 'failed on trial' }
+const failureLabels: Partial<Record<string, string>> = {
+  committed: 'failed after its commit',
+  trial: 'failed on trial'
+}
 
 /**
  * Formats the details of a version that waits for the operator's approval. Empty for any other version. Each line of the authors' notes
  * begins with `|`, and is too short to wrap, so that the notes cannot imitate Instar's own output.
  */
-export function approvalText({ version, title, approval }: PeerStatus['versions'][number], notesMax = Infinity): Lines {
+export function formatApprovalRequest(
+  { version, title, approval }: PeerStatus['versions'][number],
+  notesMax = Infinity
+): OutputLines {
   if (approval === undefined) return []
   const { notes, pause, back, includes, skips, loss, warnings = [] } = approval
-  const lines = notes === '' ? [] : notes.trimEnd().split('\n').flatMap(wrapped)
+  const lines = notes === '' ? [] : notes.trimEnd().split('\n').flatMap(wrapLine)
   const more = lines.length - notesMax
   return [
     `Version ${version} waits for your approval: instar peer approve ${version}`,
-    ...wrapped(title).map((line, i) => `  ${i === 0 ? 'title' : '     '}     | ${line}`),
+    ...wrapLine(title).map((line, i) => `  ${i === 0 ? 'title' : '     '}     | ${line}`),
     ...lines.slice(0, notesMax).map((line, i) => `  ${i === 0 ? 'notes' : '     '}     | ${line}`),
     ...(more > 0 ? [`            and more: instar peer approve ${version} --dry-run`] : []),
     ...(includes === undefined ? [] : [`  includes  ${includes}`]),
@@ -448,6 +482,6 @@ export function approvalText({ version, title, approval }: PeerStatus['versions'
   ]
 }
 
-function wrapped(line: string): string[] {
+function wrapLine(line: string): string[] {
   return (toOneLine(line).match(/.{1,66}(?=\s|$)|.{66}/gu) ?? ['']).map(each => each.trim())
 }

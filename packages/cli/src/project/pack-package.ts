@@ -10,7 +10,7 @@ import { InstarError, messageOf } from '@instar/core'
 
 type Dependencies = Readonly<Record<string, string>>
 
-interface Manifest {
+interface PackageManifest {
   readonly name: string
   readonly version: string
   readonly files: readonly string[]
@@ -22,16 +22,16 @@ interface Manifest {
 /** An Instar package of this installation. */
 export interface InstalledPackage {
   readonly folder: string
-  readonly manifest: Manifest
+  readonly manifest: PackageManifest
   readonly dependencies: Dependencies
-  /** The name of the file that {@link packPackage} writes. */
+  /** The name of the file that {@link packInstarPackage} writes. */
   readonly packedFile: string
 }
 
 /** Finds an Instar package by its full name, such as `@instar/client`. */
-export async function findPackage(name: string): Promise<InstalledPackage> {
+export async function findInstarPackage(name: string): Promise<InstalledPackage> {
   const file = createRequire(import.meta.url).resolve(`${name}/package.json`)
-  const manifest = JSON.parse(await readFile(file, 'utf8')) as Manifest
+  const manifest = JSON.parse(await readFile(file, 'utf8')) as PackageManifest
   return {
     folder: dirname(file),
     manifest,
@@ -46,9 +46,9 @@ export async function findPackage(name: string): Promise<InstalledPackage> {
  * @param destination the absolute path of an existing folder
  * @throws InstarError PackFailed
  */
-export async function packPackage(name: string, destination: string): Promise<string> {
-  const main = await findPackage(name)
-  const bundled = await packagesUsedBy(main)
+export async function packInstarPackage(name: string, destination: string): Promise<string> {
+  const main = await findInstarPackage(name)
+  const bundled = await collectInstarDependencies(main)
   const stage = await mkdtemp(join(tmpdir(), 'instar-pack-'))
   try {
     await copyPackage(main, stage, {
@@ -77,11 +77,11 @@ export async function packPackage(name: string, destination: string): Promise<st
 }
 
 /** Finds the Instar packages that a package uses, directly or through others. */
-async function packagesUsedBy(main: InstalledPackage): Promise<readonly InstalledPackage[]> {
+async function collectInstarDependencies(main: InstalledPackage): Promise<readonly InstalledPackage[]> {
   const found = new Map([[main.manifest.name, main]])
   for (const { dependencies } of found.values())
     for (const name of Object.keys(dependencies))
-      if (name.startsWith('@instar/') && !found.has(name)) found.set(name, await findPackage(name))
+      if (name.startsWith('@instar/') && !found.has(name)) found.set(name, await findInstarPackage(name))
   return [...found.values()].slice(1)
 }
 

@@ -1,10 +1,15 @@
 // The operator's choices for an endpoint are stored as the values `endpoint.<name>=[public:]<address>` and `port.<name>=<port>`. The peer
 // validates the address and the port.
 
-import { endpointsOf, InstarError, mainEndpoint, type Program } from '@instar/core'
+import { endpointsOf, InstarError, mainEndpointName, type Program } from '@instar/core'
 import type { ConfigChange } from '@instar/node/control'
-import { assertDeclared, collectNames, type KnownReleases, type ProgramRelease } from './releases.js'
-import { listNamesAfter, toValueName, type SettingValues } from './stored-names.js'
+import {
+  assertNameDeclared,
+  collectDeclaredNames,
+  type ProgramRelease,
+  type ReleasesForValidation
+} from './releases.js'
+import { listNamesWithKeyPrefix, toSettingKey, type SettingValues } from './stored-names.js'
 
 interface ListedEndpoint {
   readonly name: string
@@ -18,34 +23,37 @@ interface ListedEndpoint {
 }
 
 const publicPrefix = 'public:'
-const namesIn = (program: Program): string[] => endpointsOf(program).map(each => each.name)
+const listEndpointNames = (program: Program): string[] => endpointsOf(program).map(each => each.name)
 
 /** Lists the endpoints that the releases declare, and then those that appear only in the operator's settings. */
 export function listEndpoints(releases: readonly ProgramRelease[], values: SettingValues): ListedEndpoint[] {
-  return [...new Set([...collectNames(releases, namesIn), ...listNamesAfter(['endpoint', 'port'], values)])].map(
-    name => {
-      const { [`endpoint.${name}`]: binding, [`port.${name}`]: port } = values
-      return {
-        name,
-        kind: releases.flatMap(each => endpointsOf(each.program)).find(each => each.name === name)?.kind,
-        declaredBy: releases.filter(each => namesIn(each.program).includes(name)).map(each => each.version),
-        address: binding?.replace(publicPrefix, '').replace(/^\d+$/, '127.0.0.1:$&'),
-        isPublic: binding?.startsWith(publicPrefix) === true,
-        pinnedPort: port === undefined ? undefined : Number(port)
-      }
+  return [
+    ...new Set([
+      ...collectDeclaredNames(releases, listEndpointNames),
+      ...listNamesWithKeyPrefix(['endpoint', 'port'], values)
+    ])
+  ].map(name => {
+    const { [`endpoint.${name}`]: binding, [`port.${name}`]: port } = values
+    return {
+      name,
+      kind: releases.flatMap(each => endpointsOf(each.program)).find(each => each.name === name)?.kind,
+      declaredBy: releases.filter(each => listEndpointNames(each.program).includes(name)).map(each => each.version),
+      address: binding?.replace(publicPrefix, '').replace(/^\d+$/, '127.0.0.1:$&'),
+      isPublic: binding?.startsWith(publicPrefix) === true,
+      pinnedPort: port === undefined ? undefined : Number(port)
     }
-  )
+  })
 }
 
 /** Returns the configuration change that binds an endpoint to an address for callers. @throws InstarError BadInput */
 export function planEndpointBinding(
-  releases: KnownReleases,
+  releases: ReleasesForValidation,
   name: string,
   address: string,
   isPublic: boolean
 ): ConfigChange {
-  assertDeclared(releases, namesIn, name, `The program has no endpoint ${name}`)
-  if (name === mainEndpoint)
+  assertNameDeclared(releases, listEndpointNames, name, `The program has no endpoint ${name}`)
+  if (name === mainEndpointName)
     throw new InstarError(
       'BadInput',
       'The main endpoint has options of its own: stop the peer, and run instar peer start --http <address>, or --tcp for a tcp endpoint.'
@@ -55,13 +63,13 @@ export function planEndpointBinding(
       'BadInput',
       `${address} is not an address: write ${address.slice(publicPrefix.length)} --public.`
     )
-  return { set: { [toValueName('endpoint', name)]: isPublic ? publicPrefix + address : address } }
+  return { set: { [toSettingKey('endpoint', name)]: isPublic ? publicPrefix + address : address } }
 }
 
 /** Returns the configuration change that pins the port on which the program listens. @throws InstarError BadInput */
-export function planPin(releases: KnownReleases, name: string, port: string): ConfigChange {
-  assertDeclared(releases, namesIn, name, `The program has no endpoint ${name}`)
-  return { set: { [toValueName('port', name)]: port } }
+export function planPortPin(releases: ReleasesForValidation, name: string, port: string): ConfigChange {
+  assertNameDeclared(releases, listEndpointNames, name, `The program has no endpoint ${name}`)
+  return { set: { [toSettingKey('port', name)]: port } }
 }
 
 /** Returns the configuration change that removes the address or the pinned port of an endpoint. @throws InstarError BadInput */

@@ -1,11 +1,24 @@
 // A grant is an operator's permission for one process of a program. It is stored as the configuration value `grant.<process>.<permission>=yes`.
 
-import { grantsOf, grantWords, InstarError, toGrant, type Grant, type Program } from '@instar/core'
+import {
+  describeGrant,
+  InstarError,
+  listRequiredGrants,
+  splitGrantName,
+  type ContainerGrant,
+  type Program
+} from '@instar/core'
 import type { ConfigChange } from '@instar/node/control'
-import { assertDeclared, assertProcess, collectNames, type KnownReleases, type ProgramRelease } from './releases.js'
+import {
+  assertNameDeclared,
+  assertProcessDeclared,
+  collectDeclaredNames,
+  type ProgramRelease,
+  type ReleasesForValidation
+} from './releases.js'
 import type { SettingValues } from './stored-names.js'
 
-interface ListedGrant extends Grant {
+interface ListedGrant extends ContainerGrant {
   readonly isGranted: boolean
   /** The versions that do not start without the grant. */
   readonly requestedBy: readonly number[]
@@ -14,24 +27,30 @@ interface ListedGrant extends Grant {
 
 /** Lists the permissions that releases request, and then any other permissions that the operator has granted. */
 export function listGrants(releases: readonly ProgramRelease[], values: SettingValues): ListedGrant[] {
-  return [...new Set([...collectNames(releases, grantsOf), ...Object.keys(values)])].flatMap(name => {
-    const grant = toGrant(name)
+  return [...new Set([...collectDeclaredNames(releases, listRequiredGrants), ...Object.keys(values)])].flatMap(name => {
+    const grant = splitGrantName(name)
     if (grant === undefined) return []
-    const requestedBy = releases.filter(each => grantsOf(each.program).includes(name)).map(each => each.version)
-    return { ...grant, isGranted: name in values, requestedBy, effect: grantWords(name) }
+    const requestedBy = releases
+      .filter(each => listRequiredGrants(each.program).includes(name))
+      .map(each => each.version)
+    return { ...grant, isGranted: name in values, requestedBy, effect: describeGrant(name) }
   })
 }
 
 /** Returns the configuration change that grants permissions to a process. @throws InstarError BadInput */
-export function planGrant(releases: KnownReleases, process: string, permissions: readonly string[]): ConfigChange {
-  assertProcess(releases, process)
+export function planGrant(
+  releases: ReleasesForValidation,
+  process: string,
+  permissions: readonly string[]
+): ConfigChange {
+  assertProcessDeclared(releases, process)
   const requestsIn = (program: Program): string[] =>
-    grantsOf(program)
-      .map(toGrant)
+    listRequiredGrants(program)
+      .map(splitGrantName)
       .flatMap(each => (each?.process === process ? each.permission : []))
   for (const permission of permissions) {
-    assertDeclared(releases, requestsIn, permission, `No release requests ${permission} for ${process}`)
-    if (toGrant(`grant.${process}.${permission}`)?.permission !== permission)
+    assertNameDeclared(releases, requestsIn, permission, `No release requests ${permission} for ${process}`)
+    if (splitGrantName(`grant.${process}.${permission}`)?.permission !== permission)
       throw new InstarError(
         'BadInput',
         `${permission} is not a permission: write network, a capability such as NET_ADMIN, or a device such as /dev/dri.`
@@ -41,7 +60,11 @@ export function planGrant(releases: KnownReleases, process: string, permissions:
 }
 
 /** Returns the configuration change that withdraws permissions from a process. @throws InstarError BadInput */
-export function planWithdrawal(values: SettingValues, process: string, permissions: readonly string[]): ConfigChange {
+export function planGrantWithdrawal(
+  values: SettingValues,
+  process: string,
+  permissions: readonly string[]
+): ConfigChange {
   const missing = permissions.find(each => !(`grant.${process}.${each}` in values))
   if (missing === undefined) return { unset: permissions.map(each => `grant.${process}.${each}`) }
   throw new InstarError(

@@ -1,9 +1,9 @@
-import { getsImportedValue, listsEnvFiles, processesOf, type Program } from '@instar/core'
+import { declaresEnvFiles, listProgramProcesses, type Program, receivesImportedEnvValue } from '@instar/core'
 import type { ConfigChange } from '@instar/node/control'
 import type { ProgramRelease } from './releases.js'
 
 /** The plan for importing a .env file with `--file`: the configuration change, and the variables that are skipped. */
-export interface PlannedImport {
+export interface EnvFileImportPlan {
   readonly change: ConfigChange
   /** The variables that are not imported, because Docker Compose would pass them to no service. */
   readonly skipped: readonly string[]
@@ -14,17 +14,18 @@ export interface PlannedImport {
  * @param releases undefined if the peer does not know its service yet. The peer then stores all values, and selects them at each start
  * @param envFile the absolute path of the file
  */
-export function planImport(
+export function planEnvFileImport(
   releases: readonly ProgramRelease[] | undefined,
   values: Readonly<Record<string, string>>,
   envFile: string
-): PlannedImport {
+): EnvFileImportPlan {
   if (releases === undefined) return { change: { set: values, envFile }, skipped: [] }
   const programs = releases.map(each => each.program)
-  if (!programs.some(listsEnvFiles)) return { change: { set: values }, skipped: [] }
+  if (!programs.some(declaresEnvFiles)) return { change: { set: values }, skipped: [] }
   const uses = (program: Program, name: string): boolean =>
     program.config.includes(name) ||
-    (listsEnvFiles(program) && processesOf(program).some(each => getsImportedValue(program, each, name, envFile)))
+    (declaresEnvFiles(program) &&
+      listProgramProcesses(program).some(each => receivesImportedEnvValue(program, each, name, envFile)))
   // A name with a dot is a setting of Instar, such as `database.db`.
   const skipped = Object.keys(values).filter(name => !name.includes('.') && !programs.some(each => uses(each, name)))
   const set = Object.fromEntries(Object.entries(values).filter(([name]) => !skipped.includes(name)))
@@ -35,7 +36,7 @@ export function planImport(
  * Returns a message that lists the variables of a .env file that were not imported.
  * @param stored the names of the values that the peer already stores
  */
-export function describeSkipped(skipped: readonly string[], stored: readonly string[] = []): string[] {
+export function describeSkippedEnvValues(skipped: readonly string[], stored: readonly string[] = []): string[] {
   if (skipped.length === 0) return []
   const lines = [
     `Skipped ${skipped.join(', ')}, which the compose file does not take from this file. To set or override a variable anyway, use instar service config --set.`

@@ -2,10 +2,10 @@
 // process, and choose the label themselves.
 
 import { basename, isAbsolute, resolve } from 'node:path'
-import { InstarError, processesOf, releasePath } from '@instar/core'
+import { InstarError, listProgramProcesses, sandboxReleasePath } from '@instar/core'
 import type { StoredMount } from '@instar/node'
 import type { ConfigChange } from '@instar/node/control'
-import { assertHasProgram, assertProcess, type KnownReleases } from './releases.js'
+import { assertHasProgram, assertProcessDeclared, type ReleasesForValidation } from './releases.js'
 
 /**
  * Returns the configuration change that adds a mount, or replaces the mount with the same target and process. The peer validates the source
@@ -13,12 +13,12 @@ import { assertHasProgram, assertProcess, type KnownReleases } from './releases.
  * @throws InstarError BadInput
  */
 export function planMount(
-  releases: KnownReleases,
+  releases: ReleasesForValidation,
   mounts: readonly StoredMount[],
   wanted: Omit<StoredMount, 'name'>
 ): ConfigChange {
   const { source, process, isWritable } = wanted
-  const target = toTarget(wanted.target)
+  const target = normalizeMountTarget(wanted.target)
   const withColon = [source, target].find(path => path.includes(':'))
   if (withColon !== undefined)
     throw new InstarError(
@@ -26,17 +26,17 @@ export function planMount(
       `The path ${withColon} has a colon: give two paths without one, and add --writable to allow writes.`
     )
   if (process === undefined) assertHasProgram(releases)
-  else assertProcess(releases, process)
+  else assertProcessDeclared(releases, process)
 
   const atTarget = mounts.filter(each => each.target === target)
-  const rival = atTarget.find(each => (each.process === undefined) !== (process === undefined))
-  if (rival !== undefined)
+  const conflicting = atTarget.find(each => (each.process === undefined) !== (process === undefined))
+  if (conflicting !== undefined)
     throw new InstarError(
       'BadInput',
-      `${target} has a mount ${describeScope(rival.process)} already: choose another path, or first run ${toRemoveCommand(rival)}.`
+      `${target} has a mount ${describeMountScope(conflicting.process)} already: choose another path, or first run ${toRemoveCommand(conflicting)}.`
     )
-  if (!atTarget.some(each => each.process === process)) assertCoversNothing(releases, target, process)
-  const [name = chooseName(mounts, target, process), ...unset] = atTarget
+  if (!atTarget.some(each => each.process === process)) assertMountHidesNoData(releases, target, process)
+  const [name = chooseMountKey(mounts, target, process), ...unset] = atTarget
     .filter(each => each.process === process)
     .map(each => each.name)
   return { set: { [name]: `${source}:${target}${isWritable ? ':rw' : ''}` }, unset }
@@ -44,18 +44,18 @@ export function planMount(
 
 /** Returns the configuration change that removes a mount. @throws InstarError BadInput */
 export function planUnmount(mounts: readonly StoredMount[], path: string, process: string | undefined): ConfigChange {
-  const target = toTarget(path)
+  const target = normalizeMountTarget(path)
   const unset = mounts.filter(each => each.target === target && each.process === process).map(each => each.name)
   if (unset.length > 0) return { unset }
   const similar = mounts.find(each => each.target === target || each.source === target)
   const remedy = similar
     ? `for the mount of ${similar.source}, run ${toRemoveCommand(similar)}`
     : 'instar service mount list shows the mounts'
-  throw new InstarError('BadInput', `This peer has no mount at ${target} ${describeScope(process)}: ${remedy}.`)
+  throw new InstarError('BadInput', `This peer has no mount at ${target} ${describeMountScope(process)}: ${remedy}.`)
 }
 
 /** Describes which processes get a mount, such as "for web" or "for all processes". */
-export function describeScope(process: string | undefined): string {
+export function describeMountScope(process: string | undefined): string {
   return `for ${process ?? 'all processes'}`
 }
 
@@ -63,13 +63,13 @@ export function describeScope(process: string | undefined): string {
  * Throws if a mount's target is exactly the path of the release or of a writable volume, which the mount would hide. A mount inside them,
  * or over a read-only volume, can be intentional. A mount on a parent folder hides neither.
  */
-function assertCoversNothing(releases: KnownReleases, target: string, process: string | undefined): void {
-  if (target === releasePath)
+function assertMountHidesNoData(releases: ReleasesForValidation, target: string, process: string | undefined): void {
+  if (target === sandboxReleasePath)
     throw new InstarError(
       'BadInput',
       `A mount at ${target} would hide the files of every release: choose another path.`
     )
-  const processes = releases === 'unchecked' ? [] : releases.flatMap(each => processesOf(each.program))
+  const processes = releases === 'unchecked' ? [] : releases.flatMap(each => listProgramProcesses(each.program))
   for (const { name, image } of processes.filter(each => each.name === (process ?? each.name))) {
     const { volume, readOnly } = image?.mounts?.[target] ?? {}
     if (volume === undefined || readOnly === true) continue
@@ -86,7 +86,7 @@ function toRemoveCommand({ target, process }: StoredMount): string {
   return `instar service mount remove ${word}${process === undefined ? '' : ` --process ${process}`}`
 }
 
-function toTarget(path: string): string {
+function normalizeMountTarget(path: string): string {
   if (isAbsolute(path) && resolve(path) !== '/') return resolve(path)
   throw new InstarError(
     'BadInput',
@@ -94,7 +94,7 @@ function toTarget(path: string): string {
   )
 }
 
-function chooseName(mounts: readonly StoredMount[], target: string, process: string | undefined): string {
+function chooseMountKey(mounts: readonly StoredMount[], target: string, process: string | undefined): string {
   const label = /[A-Za-z]\w{0,49}/.exec(basename(target))?.[0] ?? 'path'
   const first = process === undefined ? `mount.${label}` : `mount.${process}.${label}`
   for (let count = 1; ; count++) {

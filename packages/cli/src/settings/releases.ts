@@ -1,16 +1,16 @@
 import {
-  classesAt,
-  classNameAt,
+  classesAtVersion,
+  classNameAtVersion,
   findLineage,
   InstarError,
-  processesOf,
+  listChannelUpgradePath,
+  listProgramProcesses,
   processNamePattern,
   stableChannel,
-  upgradePathOf,
   type Program,
   type VersionLog
 } from '@instar/core'
-import type { PeerPosition } from '@instar/node'
+import type { PeerVersionPosition } from '@instar/node'
 
 /** A program that the peer runs, will run, or may roll back to. */
 export interface ProgramRelease {
@@ -22,28 +22,31 @@ export interface ProgramRelease {
  * The releases against which a setting's names, such as a volume's, are validated. It is `unchecked` with `--in-advance`, which skips the
  * validation.
  */
-export type KnownReleases = readonly ProgramRelease[] | 'unchecked'
+export type ReleasesForValidation = readonly ProgramRelease[] | 'unchecked'
 
 /** Lists the programs that a peer's settings apply to, oldest first. A version that leaves the program unchanged is omitted. */
-export function selectReleases(log: VersionLog, position: PeerPosition): ProgramRelease[] {
+export function selectProgramReleases(log: VersionLog, position: PeerVersionPosition): ProgramRelease[] {
   const { className, channel = stableChannel, running = 0, floor = running } = position
   const lineage = className === undefined ? undefined : findLineage(log, className)
-  const versions = [floor, running, ...upgradePathOf(log, channel, running)].filter(each => each <= log.length)
+  const versions = [floor, running, ...listChannelUpgradePath(log, channel, running)].filter(each => each <= log.length)
   const releases = versions.flatMap(version =>
-    [...classesAt(log, version)]
-      .filter(([name]) => className === undefined || name === (lineage && classNameAt(log, lineage, version)))
+    [...classesAtVersion(log, version)]
+      .filter(([name]) => className === undefined || name === (lineage && classNameAtVersion(log, lineage, version)))
       .flatMap(([, { program }]) => (program === undefined ? [] : { version, program }))
   )
   return releases.filter((each, i) => releases.findIndex(({ program }) => program === each.program) === i)
 }
 
 /** Returns the distinct names, such as those of volumes or endpoints, that `namesIn` finds in any of the releases. */
-export function collectNames(releases: readonly ProgramRelease[], namesIn: (program: Program) => string[]): string[] {
+export function collectDeclaredNames(
+  releases: readonly ProgramRelease[],
+  namesIn: (program: Program) => string[]
+): string[] {
   return [...new Set(releases.flatMap(({ program }) => namesIn(program)))]
 }
 
 /** Checks that the peer's service is a program, because only programs have these settings. @throws InstarError BadInput if the peer has no program */
-export function assertHasProgram(releases: KnownReleases): void {
+export function assertHasProgram(releases: ReleasesForValidation): void {
   if (releases === 'unchecked' || releases.length > 0) return
   throw new InstarError(
     'BadInput',
@@ -56,24 +59,24 @@ export function assertHasProgram(releases: KnownReleases): void {
  * @param problem the start of the error message
  * @throws InstarError BadInput if no release has this name
  */
-export function assertDeclared(
-  releases: KnownReleases,
+export function assertNameDeclared(
+  releases: ReleasesForValidation,
   namesIn: (program: Program) => string[],
   name: string,
-  flaw: string
+  problem: string
 ): void {
   if (releases === 'unchecked') return
   assertHasProgram(releases)
-  const names = collectNames(releases, namesIn)
+  const names = collectDeclaredNames(releases, namesIn)
   if (names.includes(name)) return
   const choose = names.length === 0 ? '' : `choose from ${names.join(', ')}, or `
-  throw new InstarError('BadInput', `${flaw}: ${choose}add --in-advance if it is for a future release.`)
+  throw new InstarError('BadInput', `${problem}: ${choose}add --in-advance if it is for a future release.`)
 }
 
 /** Checks that at least one release declares a process with this name. @throws InstarError BadInput if none does */
-export function assertProcess(releases: KnownReleases, process: string): void {
-  const namesIn = (program: Program): string[] => processesOf(program).map(each => each.name)
-  assertDeclared(releases, namesIn, process, `The program has no process ${process}`)
+export function assertProcessDeclared(releases: ReleasesForValidation, process: string): void {
+  const namesIn = (program: Program): string[] => listProgramProcesses(program).map(each => each.name)
+  assertNameDeclared(releases, namesIn, process, `The program has no process ${process}`)
   if (!processNamePattern.test(process))
     throw new InstarError('BadInput', `No process can have the name ${process}: write a host name such as worker.`)
 }

@@ -1,13 +1,13 @@
 import { isAbsolute, resolve } from 'node:path'
 import { InstarError } from '@instar/core'
-import type { ProgramSettings } from '@instar/node'
+import type { StoredProgramSettings } from '@instar/node'
 import { configNamePattern } from '@instar/node/control'
 
 /** A peer's stored configuration values, by key, without the secret ones. */
-export type SettingValues = ProgramSettings['values']
+export type SettingValues = StoredProgramSettings['values']
 
 /** Lists the names of volumes or endpoints that appear in a stored key `<prefix>.<name>` with one of these prefixes. */
-export function listNamesAfter(prefixes: readonly string[], values: SettingValues): string[] {
+export function listNamesWithKeyPrefix(prefixes: readonly string[], values: SettingValues): string[] {
   return Object.keys(values).flatMap(key => {
     const [prefix = '', name = ''] = key.split('.')
     return prefixes.includes(prefix) ? name : []
@@ -15,7 +15,7 @@ export function listNamesAfter(prefixes: readonly string[], values: SettingValue
 }
 
 /** Returns the configuration key `<prefix>.<name>` for a volume or an endpoint. @throws InstarError BadInput if that is not a valid key */
-export function toValueName(prefix: string, name: string): string {
+export function toSettingKey(prefix: string, name: string): string {
   if (configNamePattern.test(`${prefix}.${name}`)) return `${prefix}.${name}`
   throw new InstarError(
     'BadInput',
@@ -24,7 +24,7 @@ export function toValueName(prefix: string, name: string): string {
 }
 
 /** Normalises a path of this machine. @throws InstarError BadInput if it is relative */
-export function toMachinePath(path: string, cwd: string): string {
+export function normalizeAbsolutePath(path: string, cwd: string): string {
   if (isAbsolute(path)) return resolve(path)
   throw new InstarError(
     'BadInput',

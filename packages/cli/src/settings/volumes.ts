@@ -1,10 +1,15 @@
 // The operator's choices for a folder volume are stored as the values `kept.<volume>=yes` and `folder.<volume>=<path>`.
 
 import { join } from 'node:path'
-import { databasesOf, foldersOf, InstarError } from '@instar/core'
+import { InstarError, listDatabaseVolumes, listFolderVolumes } from '@instar/core'
 import type { ConfigChange } from '@instar/node/control'
-import { assertDeclared, collectNames, type KnownReleases, type ProgramRelease } from './releases.js'
-import { listNamesAfter, toValueName, type SettingValues } from './stored-names.js'
+import {
+  assertNameDeclared,
+  collectDeclaredNames,
+  type ProgramRelease,
+  type ReleasesForValidation
+} from './releases.js'
+import { listNamesWithKeyPrefix, toSettingKey, type SettingValues } from './stored-names.js'
 
 interface ListedVolume {
   readonly name: string
@@ -27,8 +32,8 @@ export function listVolumes(
   values: SettingValues,
   directory: string
 ): ListedVolume[] {
-  const declared = collectNames(releases, ({ volumes = {} }) => Object.keys(volumes))
-  return [...new Set([...declared, ...listNamesAfter(['kept', 'folder'], values)])].map(name => {
+  const declared = collectDeclaredNames(releases, ({ volumes = {} }) => Object.keys(volumes))
+  return [...new Set([...declared, ...listNamesWithKeyPrefix(['kept', 'folder'], values)])].map(name => {
     const declaring = releases.filter(({ program }) => Object.hasOwn(program.volumes ?? {}, name))
     const kind = declaring[0]?.program.volumes?.[name]?.kind ?? 'folder'
     return {
@@ -36,30 +41,37 @@ export function listVolumes(
       kind,
       declaredBy: declaring.map(each => each.version),
       isKeptByOperator: `kept.${name}` in values,
-      keptByVersions: listKeepingVersions(releases, name),
+      keptByVersions: listVersionsKeepingVolume(releases, name),
       folder: kind === 'folder' ? (values[`folder.${name}`] ?? join(directory, name, 'data')) : undefined
     }
   })
 }
 
 /** Lists the versions that declare a volume as kept (never copied for rollbacks or backups). */
-export function listKeepingVersions(releases: readonly ProgramRelease[], name: string): number[] {
+export function listVersionsKeepingVolume(releases: readonly ProgramRelease[], name: string): number[] {
   return releases
-    .filter(({ program }) => foldersOf(program).includes(name) && !foldersOf(program, 'rolled back').includes(name))
+    .filter(
+      ({ program }) =>
+        listFolderVolumes(program).includes(name) && !listFolderVolumes(program, 'rolled back').includes(name)
+    )
     .map(each => each.version)
 }
 
 /** Returns the configuration change that marks a volume as kept, so that rollbacks and backups omit it. @throws InstarError BadInput */
-export function planKeep(releases: KnownReleases, name: string): ConfigChange {
+export function planMarkVolumeKept(releases: ReleasesForValidation, name: string): ConfigChange {
   if (name === 'data') throw new InstarError('BadInput', 'The data folder cannot be kept: name another volume.')
   assertFolderVolume(releases, name)
-  return { set: { [toValueName('kept', name)]: 'yes' } }
+  return { set: { [toSettingKey('kept', name)]: 'yes' } }
 }
 
 /** Returns the configuration change that removes the operator's `kept` mark from a volume. @throws InstarError BadInput */
-export function planUnkeep(releases: readonly ProgramRelease[], values: SettingValues, name: string): ConfigChange {
+export function planUnmarkVolumeKept(
+  releases: readonly ProgramRelease[],
+  values: SettingValues,
+  name: string
+): ConfigChange {
   if (`kept.${name}` in values) return { unset: [`kept.${name}`] }
-  const [version] = listKeepingVersions(releases, name)
+  const [version] = listVersionsKeepingVolume(releases, name)
   throw new InstarError(
     'BadInput',
     version === undefined
@@ -69,14 +81,14 @@ export function planUnkeep(releases: readonly ProgramRelease[], values: SettingV
 }
 
 /** Returns the configuration change that binds a volume to a folder. The peer validates the folder. @throws InstarError BadInput */
-export function planVolumeBinding(releases: KnownReleases, name: string, folder: string): ConfigChange {
+export function planVolumeBinding(releases: ReleasesForValidation, name: string, folder: string): ConfigChange {
   if (name === 'data')
     throw new InstarError(
       'BadInput',
       'The data folder never moves: choose it with --adopt when you create or join a network.'
     )
   assertFolderVolume(releases, name)
-  return { set: { [toValueName('folder', name)]: folder } }
+  return { set: { [toSettingKey('folder', name)]: folder } }
 }
 
 /**
@@ -91,12 +103,12 @@ export function planVolumeUnbinding(values: SettingValues, name: string): Config
   )
 }
 
-function assertFolderVolume(releases: KnownReleases, name: string): void {
-  if (releases === 'unchecked' || collectNames(releases, foldersOf).includes(name)) return
-  if (releases.some(({ program }) => databasesOf(program).some(([each]) => each === name)))
+function assertFolderVolume(releases: ReleasesForValidation, name: string): void {
+  if (releases === 'unchecked' || collectDeclaredNames(releases, listFolderVolumes).includes(name)) return
+  if (releases.some(({ program }) => listDatabaseVolumes(program).some(([each]) => each === name)))
     throw new InstarError(
       'BadInput',
       `The volume ${name} is a database: bind it as own or shared with instar service config --set database.${name}.`
     )
-  assertDeclared(releases, foldersOf, name, `The program has no volume ${name}`)
+  assertNameDeclared(releases, listFolderVolumes, name, `The program has no volume ${name}`)
 }

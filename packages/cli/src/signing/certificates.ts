@@ -1,32 +1,45 @@
 import { mkdir, readdir, readFile } from 'node:fs/promises'
 import { join, resolve } from 'node:path'
-import { certificateBytesMax, defined, durationWords, InstarError, noClass, shortPeer, toIsoEnd } from '@instar/core'
-import type { CertificateAnswer, CertificateStatus, PeerStatus } from '@instar/node/control'
+import {
+  certificateBytesMax,
+  formatDuration,
+  InstarError,
+  noServiceClassName,
+  omitUndefined,
+  shortenPeerId,
+  toIsoExpiry
+} from '@instar/core'
+import type { CertificateResponse, CertificateStatus, PeerStatus } from '@instar/node/control'
 import type { Certificate, TrustState } from '@instar/signer'
-import { withPeer } from '../control/connect.js'
+import { withControlClient } from '../control/connect.js'
 import { SignaturesNeeded } from '../exit-code.js'
 import { isFolder, readInputFile, writeAtomically } from '../files.js'
 import type { Io } from '../io.js'
-import { askToSign } from '../options/confirm.js'
-import type { PeerOptions, WriteOptions } from '../options/global.js'
-import { signCertificate, type AdmissionKeys, admissionKeysOf, recordCertificate } from '../trust/keystore.js'
-import { readTrustAfter, readTrustState } from '../trust/read-trust.js'
+import { confirmSigning } from '../options/confirm.js'
+import type { DryRunOptions, PeerCommandOptions } from '../options/global.js'
+import {
+  type AdmissionKeys,
+  loadAdmissionKeys,
+  recordCertificate,
+  signAndRecordCertificate
+} from '../trust/keystore.js'
+import { fetchTrustState, predictTrustAfterProposals } from '../trust/read-trust.js'
 import type { SignProposalOptions } from './sign-proposal.js'
 
-export interface Issue {
+export interface CertificateBatch {
   readonly admittees: readonly Admittee[]
   readonly keys: AdmissionKeys
   readonly network: string
 }
 
-export function admittanceWords({ peer, class: name, groups, lifeMs = Infinity }: Admittee): string {
-  return `${peer} as ${name}${groups.length > 0 ? ` in ${groups.join(', ')}` : ''} ${lifeMs === Infinity ? 'until it is revoked' : `for ${durationWords(lifeMs)}`}`
+export function describeAdmittee({ peer, class: name, groups, lifeMs = Infinity }: Admittee): string {
+  return `${peer} as ${name}${groups.length > 0 ? ` in ${groups.join(', ')}` : ''} ${lifeMs === Infinity ? 'until it is revoked' : `for ${formatDuration(lifeMs)}`}`
 }
 
 /** Formats the peers that are about to get a certificate. */
-export function admitteesTable(admittees: readonly Admittee[], io: Io) {
+export function formatAdmitteesTable(admittees: readonly Admittee[], io: Io) {
   const rows = admittees.map(each => [
-    io.names.withId(each.peer),
+    io.names.formatNameAndId(each.peer),
     each.class,
     each.groups.join(', '),
     each.until ?? 'never'
@@ -35,73 +48,80 @@ export function admitteesTable(admittees: readonly Admittee[], io: Io) {
 }
 
 /** Number of certificates delivered concurrently. Sequential delivery would be slow: each unreachable peer costs several seconds. */
-const atOnce = 16
+const deliveryConcurrency = 16
 
 /** Signs certificates and gives them to the local peer, which delivers them. Prints the result for each. */
-export async function issueToPeers(issue: Issue, options: PeerOptions, io: Io): Promise<void> {
-  for (let from = 0; from < issue.admittees.length; from += atOnce) {
-    const signed = await signAll({ ...issue, admittees: issue.admittees.slice(from, from + atOnce) }, io)
-    const answers = signed.map(async each => {
-      const { outcome } = await withPeer(options, io, client => client.submitCertificate(each.bytes))
+export async function issueCertificatesToPeers(
+  batch: CertificateBatch,
+  options: PeerCommandOptions,
+  io: Io
+): Promise<void> {
+  for (let from = 0; from < batch.admittees.length; from += deliveryConcurrency) {
+    const signed = await signCertificateBatch(
+      { ...batch, admittees: batch.admittees.slice(from, from + deliveryConcurrency) },
+      io
+    )
+    const responses = signed.map(async each => {
+      const { outcome } = await withControlClient(options, io, client => client.submitCertificate(each.bytes))
       return { ...each, outcome }
     })
-    for (const { admittee, record, outcome } of await Promise.all(answers)) {
+    for (const { admittee, record, outcome } of await Promise.all(responses)) {
       io.result(
         { ...record, outcome },
-        () => `Admitted ${admittanceWords(admittee)}, certificate ${record.serial}. ${deliveryWords[outcome]}`
+        () => `Admitted ${describeAdmittee(admittee)}, certificate ${record.serial}. ${deliveryMessages[outcome]}`
       )
     }
   }
 }
 
 /** Signs certificates and writes them to files. `path` is the file, or a folder that gets one file `<peer>.json` for each certificate. */
-export async function issueToFiles(
-  issue: Issue,
+export async function issueCertificatesToFiles(
+  batch: CertificateBatch,
   { path, isFolder }: { readonly path: string; readonly isFolder: boolean },
   io: Io
 ): Promise<void> {
-  const { signers, threshold } = issue.keys
+  const { signers, threshold } = batch.keys
   const complete = signers.length >= threshold
   if (isFolder) await mkdir(resolve(io.cwd, path), { recursive: true })
-  for (const { admittee, record, bytes } of await signAll(issue, io)) {
+  for (const { admittee, record, bytes } of await signCertificateBatch(batch, io)) {
     const out = isFolder ? join(path, `${admittee.peer}.json`) : path
     await writeAtomically(resolve(io.cwd, out), bytes)
     io.result({ ...record, out, complete }, () =>
       complete
-        ? `Signed a certificate for ${admittanceWords(admittee)}. Deliver it: instar proposal publish ${out}`
+        ? `Signed a certificate for ${describeAdmittee(admittee)}. Deliver it: instar proposal publish ${out}`
         : `Signed ${out} with ${signers.length} of ${threshold} keys. The next signer runs: instar proposal sign ${out} --keys <dir>`
     )
   }
-  assertEnough(path, { signed: signers.length, threshold })
+  assertEnoughSignatures(path, { signed: signers.length, threshold })
 }
 
-function assertEnough(path: string, { signed, threshold }: { signed: number; threshold: number }): void {
+function assertEnoughSignatures(path: string, { signed, threshold }: { signed: number; threshold: number }): void {
   if (signed >= threshold) return
   throw new SignaturesNeeded(
     `${path} admits no peer yet, because ${signed} of ${threshold} admission keys have signed: the next signer runs instar proposal sign ${path}.`
   )
 }
 
-async function signAll({ admittees, keys, network }: Issue, io: Io) {
+async function signCertificateBatch({ admittees, keys, network }: CertificateBatch, io: Io) {
   const signed = []
   for (const admittee of admittees) {
     const { peer, class: name, groups, lifeMs = Infinity } = admittee
     const init = { network, peer, class: name, groups, nowMs: io.now(), lifeMs }
-    const { bytes, certificate } = await signCertificate(init, keys)
+    const { bytes, certificate } = await signAndRecordCertificate(init, keys)
     const { serial, expiresMs } = certificate
     signed.push({
       admittee,
       bytes,
-      record: { peer, serial, class: name, groups, expires: toIsoEnd(expiresMs) }
+      record: { peer, serial, class: name, groups, expires: toIsoExpiry(expiresMs) }
     })
   }
   return signed
 }
 
 /** Whether a path names a certificate or a folder of certificates, as `instar member admit --out` writes them. */
-export async function holdsCertificates(path: string, io: Io): Promise<boolean> {
+export async function isCertificatePath(path: string, io: Io): Promise<boolean> {
   try {
-    const [first = path] = await filesIn(path, io)
+    const [first = path] = await listCertificateFiles(path, io)
     return 'signed' in (JSON.parse(await readFile(resolve(io.cwd, first), 'utf8')) as object)
   } catch {
     // An unreadable path counts as no certificate. The caller then reads it as a proposal, and reports the error.
@@ -110,23 +130,27 @@ export async function holdsCertificates(path: string, io: Io): Promise<boolean> 
 }
 
 /** Passes certificates to the local peer, which delivers each as soon as its owner is connected. */
-export async function deliverCertificates(path: string, options: PeerOptions & WriteOptions, io: Io): Promise<void> {
-  const { signatureCount } = await import('@instar/signer')
-  const trusted = await withPeer(options, io, readTrustState)
-  for (const file of await filesIn(path, io)) {
+export async function deliverCertificates(
+  path: string,
+  options: PeerCommandOptions & DryRunOptions,
+  io: Io
+): Promise<void> {
+  const { countCertificateSignatures } = await import('@instar/signer')
+  const trusted = await withControlClient(options, io, fetchTrustState)
+  for (const file of await listCertificateFiles(path, io)) {
     const bytes = await readInputFile(resolve(io.cwd, file), certificateBytesMax)
-    const count = signatureCount(trusted, bytes)
+    const count = countCertificateSignatures(trusted, bytes)
     // Skip the check if no signature is from a known key, because the certificate may belong to a key rotation that is not published yet.
-    if (count.signed > 0) assertEnough(file, count)
+    if (count.signed > 0) assertEnoughSignatures(file, count)
     if (options.dryRun === true) {
       io.result({ dryRun: true, file }, () => `Would deliver ${file}.`)
       continue
     }
-    const answer = await withPeer(options, io, async client => client.submitCertificate(bytes))
-    const { peer, certificate, outcome } = answer
+    const response = await withControlClient(options, io, async client => client.submitCertificate(bytes))
+    const { peer, certificate, outcome } = response
     io.result(
-      answer,
-      () => `${file} admits ${peer} until ${certificate.expires ?? 'it is revoked'}. ${deliveryWords[outcome]}`
+      response,
+      () => `${file} admits ${peer} until ${certificate.expires ?? 'it is revoked'}. ${deliveryMessages[outcome]}`
     )
   }
 }
@@ -140,52 +164,54 @@ interface CertificateFile {
 }
 
 /** Reads a certificate or a folder of certificates. @throws InstarError BadInput, WrongNetwork */
-export async function readCertificates(path: string, network: string, io: Io): Promise<readonly CertificateFile[]> {
+export async function readCertificateFiles(path: string, network: string, io: Io): Promise<readonly CertificateFile[]> {
   const { parseCertificate } = await import('@instar/signer')
   const read: CertificateFile[] = []
-  for (const file of await filesIn(path, io)) {
+  for (const file of await listCertificateFiles(path, io)) {
     const bytes = await readInputFile(resolve(io.cwd, file), certificateBytesMax)
     const certificate = parseCertificate(bytes, network)
     const { peer, class: name, groups, expiresMs } = certificate
-    const words = `${file} admits ${peer} as ${name}${groups.length > 0 ? ` in ${groups.join(', ')}` : ''} until ${toIsoEnd(expiresMs) ?? 'it is revoked'}.`
+    const words = `${file} admits ${peer} as ${name}${groups.length > 0 ? ` in ${groups.join(', ')}` : ''} until ${toIsoExpiry(expiresMs) ?? 'it is revoked'}.`
     read.push({ file, bytes, certificate, words })
   }
   return read
 }
 
 /** Shows certificates, asks for confirmation, and adds the signatures of the keystore's admission keys to their files. */
-export async function signCertificates(path: string, options: SignProposalOptions, io: Io): Promise<void> {
-  const trusted = await withPeer(options, io, client => readTrustAfter(client, options.after ?? [], io))
-  const keys = await admissionKeysOf(options, trusted, io)
-  const files = await readCertificates(path, trusted.network, io)
+export async function signCertificateFiles(path: string, options: SignProposalOptions, io: Io): Promise<void> {
+  const trusted = await withControlClient(options, io, client =>
+    predictTrustAfterProposals(client, options.after ?? [], io)
+  )
+  const keys = await loadAdmissionKeys(options, trusted, io)
+  const files = await readCertificateFiles(path, trusted.network, io)
   const words = files.map(each => each.words)
   io.line(words)
-  if (!(await askToSign(options, io))) {
+  if (!(await confirmSigning(options, io))) {
     io.result({ dryRun: true, words }, () => 'Dry run: nothing was signed.')
     return
   }
   let signed = keys.threshold
-  for (const file of files) signed = Math.min(signed, await signFile(file, trusted, keys, io))
-  assertEnough(path, { signed, threshold: keys.threshold })
+  for (const file of files) signed = Math.min(signed, await signCertificateFile(file, trusted, keys, io))
+  assertEnoughSignatures(path, { signed, threshold: keys.threshold })
 }
 
 /** Adds signatures to a certificate file, up to the threshold. Returns how many signatures the certificate has afterwards. */
-async function signFile(
+async function signCertificateFile(
   { file, bytes: before, certificate }: CertificateFile,
   trusted: TrustState,
   { signers, ledger }: AdmissionKeys,
   io: Io
 ): Promise<number> {
-  const { addSignature, signatureCount } = await import('@instar/signer')
+  const { addCertificateSignature, countCertificateSignatures } = await import('@instar/signer')
   const { peer, serial } = certificate
   await recordCertificate(certificate, ledger, io.now())
   let bytes = before
   for (const signer of signers) {
-    if (signatureCount(trusted, bytes).signed >= signatureCount(trusted, bytes).threshold) break
-    bytes = await addSignature(trusted, bytes, signer)
+    if (countCertificateSignatures(trusted, bytes).signed >= countCertificateSignatures(trusted, bytes).threshold) break
+    bytes = await addCertificateSignature(trusted, bytes, signer)
   }
   await writeAtomically(resolve(io.cwd, file), bytes)
-  const { signed, threshold } = signatureCount(trusted, bytes)
+  const { signed, threshold } = countCertificateSignatures(trusted, bytes)
   io.result({ peer, serial, signed, threshold }, () =>
     signed >= threshold
       ? `Signed by ${signed} of ${threshold} keys. Deliver it: instar proposal publish ${file}`
@@ -194,12 +220,12 @@ async function signFile(
   return signed
 }
 
-async function filesIn(path: string, io: Io): Promise<readonly string[]> {
+async function listCertificateFiles(path: string, io: Io): Promise<readonly string[]> {
   const at = resolve(io.cwd, path)
   return isFolder(at) ? (await readdir(at)).sort().map(name => join(path, name)) : [path]
 }
 
-const deliveryWords: Readonly<Record<CertificateAnswer['outcome'], string>> = {
+const deliveryMessages: Readonly<Record<CertificateResponse['outcome'], string>> = {
   kept: 'The local peer uses it from now on.',
   handedOver: 'It was delivered to the peer.',
   waits: 'The peer is not reachable now. The local peer will deliver the certificate as soon as it is connected to it.'
@@ -216,7 +242,7 @@ export interface Admittee {
   readonly until?: string
 }
 
-interface Terms {
+interface CertificateOverrides {
   readonly class?: string
   readonly group?: readonly string[]
 }
@@ -228,9 +254,9 @@ interface Terms {
  *
  * @throws InstarError BadInput if a peer is revoked
  */
-export function namedAdmittees(
+export function resolveAdmittees(
   peers: readonly string[],
-  terms: Terms,
+  terms: CertificateOverrides,
   status: PeerStatus,
   classes: readonly string[]
 ): readonly Admittee[] {
@@ -240,16 +266,16 @@ export function namedAdmittees(
   if (revoked.length > 0)
     throw new InstarError(
       'BadInput',
-      `${revoked.map(shortPeer).join(', ')} ${revoked.length === 1 ? 'is' : 'are'} revoked. Take back the revocation first: instar member revoke --undo ${revoked.join(' ')} --keys <dir>`
+      `${revoked.map(shortenPeerId).join(', ')} ${revoked.length === 1 ? 'is' : 'are'} revoked. Take back the revocation first: instar member revoke --undo ${revoked.join(' ')} --keys <dir>`
     )
   return peers.map(peer => {
-    const known = peer === status.peer ? selfOf(status) : status.peers.find(each => each.peer === peer)
+    const known = peer === status.peer ? localPeerAsMember(status) : status.peers.find(each => each.peer === peer)
     const certificate = known?.certificate
     return {
       peer,
-      class: terms.class ?? known?.class ?? localClass(status, classes),
+      class: terms.class ?? known?.class ?? resolveDefaultClass(status, classes),
       groups: terms.group ?? certificate?.groups ?? [],
-      ...defined({ until: certificate?.expires, lifeMs: certificate?.memberMs })
+      ...omitUndefined({ until: certificate?.expires, lifeMs: certificate?.memberMs })
     }
   })
 }
@@ -258,19 +284,19 @@ export function namedAdmittees(
  * Returns the members whose certificate satisfies `matches`, including unreachable members and those with an expired certificate. Each
  * keeps its current groups and lifetime.
  */
-export function membersWith(
+export function selectMembersByCertificate(
   status: PeerStatus,
   matches: (certificate: CertificateStatus) => boolean
 ): readonly Admittee[] {
   // The status shows the local peer's certificate even if it is revoked. So use `expiries` to tell, which lists only certificates that are
   // not revoked.
   const isMember = status.admission.admitted || status.expiries.some(({ name }) => name === status.peer)
-  const known = [...(isMember ? [selfOf(status)] : []), ...status.peers]
+  const known = [...(isMember ? [localPeerAsMember(status)] : []), ...status.peers]
   return known.flatMap(({ peer, class: name, admitted, certificate }) => {
     if (certificate === undefined || !matches(certificate)) return []
     const { groups, expires: until, memberMs: lifeMs } = certificate
     // Trust a peer's announced class only if the peer is admitted, because only then has the class been verified.
-    return { peer, class: admitted ? name : certificate.class, groups, ...defined({ until, lifeMs }) }
+    return { peer, class: admitted ? name : certificate.class, groups, ...omitUndefined({ until, lifeMs }) }
   })
 }
 
@@ -278,7 +304,7 @@ export function membersWith(
  * Whether a document, token or certificate expires within 400 days, and so is included in a renewal. With this margin, the next expiry
  * warning is at least a year away.
  */
-export function isRenewed(expires: string | undefined, nowMs: number): boolean {
+export function isDueForRenewal(expires: string | undefined, nowMs: number): boolean {
   return expires !== undefined && Date.parse(expires) - nowMs <= 400 * 86_400_000
 }
 
@@ -287,13 +313,13 @@ export function isRenewed(expires: string | undefined, nowMs: number): boolean {
  * of `classes`.
  * @throws InstarError BadInput if there is no such class
  */
-export function localClass({ joined, class: name }: PeerStatus, classes: readonly string[] = []): string {
-  const [only, other] = name === noClass ? classes : [name]
+export function resolveDefaultClass({ joined, class: name }: PeerStatus, classes: readonly string[] = []): string {
+  const [only, other] = name === noServiceClassName ? classes : [name]
   if (joined && only !== undefined && other === undefined) return only
   const cause = joined ? 'has no service' : 'has not joined the network yet'
   throw new InstarError('BadInput', `The local peer ${cause}, so it has no class: give one with --class.`)
 }
 
-function selfOf({ peer, class: name, admission }: PeerStatus) {
+function localPeerAsMember({ peer, class: name, admission }: PeerStatus) {
   return { peer, class: name, admitted: admission.admitted, certificate: admission.certificate }
 }

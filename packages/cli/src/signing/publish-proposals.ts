@@ -3,45 +3,45 @@ import { dirname, join } from 'node:path'
 import { setTimeout as pause } from 'node:timers/promises'
 import {
   appendVersion,
-  bundlesOfVersion,
-  canRun,
-  durationWords,
   errorCodeOf,
+  flattenStrategy,
+  formatCount,
+  formatDuration,
+  formatShortPeerIds,
+  ignoreErrorCode,
   InstarError,
-  namePeers,
-  partsOf,
-  plural,
-  shortPeer,
-  toClause,
-  unlessCode,
+  listVersionBundles,
+  satisfiesRuntime,
+  shortenPeerId,
+  stripFullStop,
   type Descriptor
 } from '@instar/core'
-import type { DocumentVerdict, NeighbourHeads, PeerStatus, Submission } from '@instar/node/control'
+import type { DocumentVerdict, NeighbourHeads, PeerStatus, TrustDocumentSubmission } from '@instar/node/control'
 import { assertNotForked, assertPublishable } from '@instar/planner'
 import type { FinishedProposals, Proposal, TrustState } from '@instar/signer'
-import { basesOf, newBundlesOf, uploadBundles } from '../authoring/upload-bundles.js'
-import { handOverBundle, maybeFetchBundle } from '../control/bundle-copies.js'
-import { withPeer, acrossRestarts } from '../control/connect.js'
+import { findDeltaBases, listBundlesToUpload, uploadBundles } from '../authoring/upload-bundles.js'
+import { maybeFetchBundle, replicateBundleToMember } from '../control/bundle-copies.js'
+import { retryAcrossPeerRestarts, withControlClient } from '../control/connect.js'
 import type { ControlClient } from '../control/control-client.js'
 import { Refused, SignaturesNeeded } from '../exit-code.js'
-import type { Io, Output } from '../io.js'
-import { askIfIrreversible, type IrreversibleOptions } from '../options/confirm.js'
-import { type PeerOptions, type WriteOptions, dataDirectoryOf } from '../options/global.js'
-import type { KeystoreOptions } from '../options/keystore.js'
-import type { SpreadingOptions } from '../options/proposal.js'
-import { maybeOnlineKeysOf, maybeOpenKeystore } from '../trust/keystore.js'
-import { readAnyTrust, readTrustState, readTrustAfter } from '../trust/read-trust.js'
-import { checkOlderMembers, warnOfOlderMembers } from './older-members.js'
-import type { VisitOptions } from './visit-network.js'
+import type { CommandOutput, Io } from '../io.js'
+import { confirmIfIrreversible, type IrreversibleOptions } from '../options/confirm.js'
+import { type DryRunOptions, type PeerCommandOptions, resolveDataDirectory } from '../options/global.js'
+import type { KeystoreCommandOptions } from '../options/keystore.js'
+import type { PropagationWaitOptions } from '../options/proposal.js'
+import { findOnlineKeys, maybeOpenKeystore } from '../trust/keystore.js'
+import { fetchTrustState, fetchTrustWithOptionalVersions, predictTrustAfterProposals } from '../trust/read-trust.js'
+import { checkOutdatedMembers, warnOfOutdatedMembers } from './older-members.js'
+import type { VisitorPeerOptions } from './visit-network.js'
 
-export interface PublishOptions
-  extends WriteOptions, KeystoreOptions, SpreadingOptions, IrreversibleOptions, VisitOptions {
+export interface PublishProposalOptions
+  extends DryRunOptions, KeystoreCommandOptions, PropagationWaitOptions, IrreversibleOptions, VisitorPeerOptions {
   /** Publishes an upgrade even if the start of its schedule has passed. */
   readonly late?: true
 }
 
 /** A proposal that has enough signatures to be published, and its file. */
-export interface ReadyProposal {
+export interface SignedProposalFile {
   readonly proposal: Proposal
   readonly path: string
 }
@@ -55,61 +55,73 @@ export interface ReadyProposal {
  *
  * @throws InstarError ProposalOutdated, ProposalConflict, NotTrusted, or Timeout if no peer signs a new timestamp in time
  */
-export function publishProposals(ready: readonly ReadyProposal[], options: PublishOptions, io: Io): Promise<Finished> {
-  return publish(ready, options, io).catch(async (thrown: unknown) => {
+export function publishProposals(
+  ready: readonly SignedProposalFile[],
+  options: PublishProposalOptions,
+  io: Io
+): Promise<PublicationResult> {
+  return runPublication(ready, options, io).catch(async (thrown: unknown) => {
     // If publishing an upgrade fails, report a fork instead of the original error, because a fork can cause any of these failures. Other
     // kinds of proposals keep their error, because they may serve to resolve the fork.
     if (ready.every(each => each.proposal.kind === 'upgrade'))
-      await withPeer(options, io, client => client.status()).then(assertNotForked, () => undefined)
+      await withControlClient(options, io, client => client.status()).then(assertNotForked, () => undefined)
     throw thrown
   })
 }
 
-async function publish(ready: readonly ReadyProposal[], options: PublishOptions, io: Io): Promise<Finished> {
-  const { numberOf } = await import('@instar/signer')
+async function runPublication(
+  ready: readonly SignedProposalFile[],
+  options: PublishProposalOptions,
+  io: Io
+): Promise<PublicationResult> {
+  const { proposedDocumentNumber } = await import('@instar/signer')
   const isDry = options.dryRun === true
   const proposals = ready.map(each => each.proposal)
-  const [missed] = proposals.flatMap(proposal => missedStarts(proposal, io.now()))
+  const [missed] = proposals.flatMap(proposal => describeMissedStartTimes(proposal, io.now()))
   if (missed !== undefined && options.late !== true)
     throw new Refused(
       `Nothing was published: ${missed}. Build the release again with a later time, or run instar proposal publish with --late.`
     )
   for (const { proposal } of isDry ? [] : ready)
-    if (proposal.kind === 'upgrade') await askIfIrreversible(proposal.change.descriptor, options, io, 'publish')
-  if (!isDry) await uploadAll(ready, options, io)
-  const finished = await withPeer(options, io, async client => {
-    await catchUp(client, io)
-    const finished = await finish(proposals, client, options, io)
+    if (proposal.kind === 'upgrade') await confirmIfIrreversible(proposal.change.descriptor, options, io, 'publish')
+  if (!isDry) await uploadAllBundles(ready, options, io)
+  const finished = await withControlClient(options, io, async client => {
+    await syncWithNeighbours(client, io)
+    const finished = await finalizeProposals(proposals, client, options, io)
     if (!isDry) await submitDocuments(client, finished, io)
     return finished
   })
-  if (!isDry && options.isVisitor === true) await awaitDelivery(finished.state, options, io)
-  for (const { record, text } of ready.map(({ proposal }) => publishedWords(proposal, numberOf(proposal)))) {
+  if (!isDry && options.isVisitor === true) await waitUntilMemberHasDocuments(finished.state, options, io)
+  for (const { record, text } of ready.map(({ proposal }) =>
+    describePublishedProposal(proposal, proposedDocumentNumber(proposal))
+  )) {
     io.result(isDry ? { ...record, dryRun: true } : record, () =>
       isDry ? `Would publish ${text}.` : `${upperFirst(text)} is published.`
     )
   }
   if (isDry || options.wait === 0) return finished
   // Retry across restarts, because publishing an update of Instar, or a halt of that update, can restart the local peer.
-  const attempt = () => follow(proposals, finished, options, io)
-  await (existsSync(join(dataDirectoryOf(options, io), 'launcher')) ? acrossRestarts(attempt, io) : attempt())
+  const attempt = () => waitForPropagation(proposals, finished, options, io)
+  await (existsSync(join(resolveDataDirectory(options, io), 'launcher'))
+    ? retryAcrossPeerRestarts(attempt, io)
+    : attempt())
   return finished
 }
 
 /** A publication this soon after the start of a schedule still counts as on time. */
-const graceMs = 10 * 60_000
+const lateStartGraceMs = 10 * 60_000
 
 /**
  * Describes each fixed start time in a proposal's schedules that has passed since the proposal was built. Unlike a deadline, such a time is
  * absolute, so a late publication does not postpone it.
  */
-export function missedStarts(proposal: Proposal, nowMs: number): readonly string[] {
+export function describeMissedStartTimes(proposal: Proposal, nowMs: number): readonly string[] {
   if (proposal.kind !== 'upgrade') return []
   const { classes, createdAt, instar } = proposal.change.descriptor
   return (instar ? [instar] : classes)
-    .flatMap(({ schedule }) => partsOf(schedule.strategy))
+    .flatMap(({ schedule }) => flattenStrategy(schedule.strategy))
     .flatMap(part => ('time' in part ? part.time : []))
-    .filter(time => Date.parse(createdAt) < Date.parse(time) && Date.parse(time) + graceMs < nowMs)
+    .filter(time => Date.parse(createdAt) < Date.parse(time) && Date.parse(time) + lateStartGraceMs < nowMs)
     .map(time => `the schedule was to begin at ${time}, so peers would begin as soon as it is published`)
 }
 
@@ -117,93 +129,104 @@ export function missedStarts(proposal: Proposal, nowMs: number): readonly string
  * Waits until a member has the new documents. The temporary peer of `--ticket` loses its own copies when the command ends.
  * @throws InstarError Unreachable
  */
-async function awaitDelivery(state: TrustState, options: PeerOptions, io: Io): Promise<void> {
-  await withPeer(options, io, async client => {
+async function waitUntilMemberHasDocuments(state: TrustState, options: PeerCommandOptions, io: Io): Promise<void> {
+  await withControlClient(options, io, async client => {
     for (;;) {
       const holders = (await client.catchUp()).filter(each => isNeighbourUpToDate(each, state)).map(each => each.peer)
       if ((await client.wholeStatus()).peers.some(each => each.admitted && holders.includes(each.peer))) return
-      await pause(lookEveryMs)
+      await pause(pollIntervalMs)
     }
   }).catch((thrown: unknown) => {
     if (errorCodeOf(thrown) !== 'Timeout') throw thrown
-    const message = `No member has confirmed the signed documents within ${durationWords(options.timeout)}: try again with instar proposal publish.`
+    const message = `No member has confirmed the signed documents within ${formatDuration(options.timeout)}: try again with instar proposal publish.`
     throw new InstarError('Unreachable', message, { cause: thrown })
   })
 }
 
 /** Lets the local peer fetch the newest documents from its neighbours, and prints a note if some neighbours did not respond. */
-async function catchUp(client: ControlClient, output: Output): Promise<void> {
+async function syncWithNeighbours(client: ControlClient, output: CommandOutput): Promise<void> {
   const peers = await client.catchUp()
   const silent = peers.filter(each => each.heads === undefined)
   if (silent.length === 0) return
   output.line(output.style('yellow', `Note: ${silent.length} of ${peers.length} connected peers did not respond.`))
 }
 
-async function finish(
+async function finalizeProposals(
   proposals: readonly Proposal[],
   client: ControlClient,
-  options: PublishOptions,
+  options: PublishProposalOptions,
   io: Io
-): Promise<Finished> {
+): Promise<PublicationResult> {
   const { finishProposals } = await import('@instar/signer')
-  const trusted = await readTrustState(client)
-  const signed = await finishProposals(proposals, trusted, undefined, io.now()).catch(rethrowUnsigned)
+  const trusted = await fetchTrustState(client)
+  const signed = await finishProposals(proposals, trusted, undefined, io.now()).catch(rethrowAsSignaturesNeeded)
   for (const [i, proposal] of proposals.entries()) {
     if (proposal.kind !== 'admission') continue
     const { state } = await finishProposals(proposals.slice(0, i), trusted, undefined, io.now())
-    warnOfOlderMembers(await checkOlderMembers(proposal, state, options, io), io)
+    warnOfOutdatedMembers(await checkOutdatedMembers(proposal, state, options, io), io)
   }
   // Apply all proposals before searching the keystore for the snapshot and timestamp keys, because a proposal can replace those keys.
   const keystore = await maybeOpenKeystore(options, io)
-  const onlineKeys = keystore && (await maybeOnlineKeysOf(keystore, signed.state))
+  const onlineKeys = keystore && (await findOnlineKeys(keystore, signed.state))
   if (onlineKeys === undefined) return { ...signed, joined: false }
   const joined = await finishProposals(proposals, trusted, onlineKeys, io.now())
   return { ...joined, joined: joined.state.targets !== undefined }
 }
 
 /** Rethrows an error of `finishProposals`, as `SignaturesNeeded` if signatures are missing. Only that error has a `threshold` in its detail. */
-function rethrowUnsigned(thrown: unknown): never {
+function rethrowAsSignaturesNeeded(thrown: unknown): never {
   const isUnsigned = thrown instanceof InstarError && thrown.code === 'NotTrusted' && 'threshold' in thrown.detail
   throw isUnsigned ? new SignaturesNeeded(thrown.message) : thrown
 }
 
-export interface Finished extends FinishedProposals {
+export interface PublicationResult extends FinishedProposals {
   /** Whether this command signed the new timestamp itself. If false, the command waits for a peer to sign the timestamp. */
   readonly joined: boolean
 }
 
 /** Uploads the bundles of all upgrades. `--timeout` does not limit the upload, because the files of a program can take minutes. */
-async function uploadAll(ready: readonly ReadyProposal[], options: PublishOptions, io: Io): Promise<void> {
+async function uploadAllBundles(
+  ready: readonly SignedProposalFile[],
+  options: PublishProposalOptions,
+  io: Io
+): Promise<void> {
   const proposals = ready.map(each => each.proposal)
   if (proposals.every(each => each.kind !== 'upgrade')) return
   const { finishProposals } = await import('@instar/signer')
   // Check the proposals before the slow upload, so that the author learns at once if they cannot be published.
-  await withPeer(options, io, async client => {
+  await withControlClient(options, io, async client => {
     await client.catchUp()
-    await finishProposals(proposals, await readTrustState(client), undefined, io.now()).catch(rethrowUnsigned)
+    await finishProposals(proposals, await fetchTrustState(client), undefined, io.now()).catch(
+      rethrowAsSignaturesNeeded
+    )
     const status = await client.wholeStatus()
-    let { log } = await readAnyTrust(client, io.now())
+    let { log } = await fetchTrustWithOptionalVersions(client, io.now())
     for (const { kind, change } of proposals)
       if (kind === 'upgrade' && change.descriptor.version === log.length + 1)
         assertPublishable((log = appendVersion(log, change.descriptor)), status, options)
   })
   for (const { proposal, path } of ready)
-    await withPeer(options, io, client => upload({ proposal, path }, client, options, io), 'endless')
+    await withControlClient(
+      options,
+      io,
+      client => uploadProposalBundles({ proposal, path }, client, options, io),
+      'endless'
+    )
 }
 
-async function upload(
-  { proposal, path }: ReadyProposal,
+async function uploadProposalBundles(
+  { proposal, path }: SignedProposalFile,
   client: ControlClient,
-  options: PublishOptions,
+  options: PublishProposalOptions,
   io: Io
 ): Promise<void> {
   if (proposal.kind !== 'upgrade') return
   const folder = join(dirname(path), 'bundles')
-  const { log } = await readAnyTrust(client, io.now())
-  await uploadBundles(client, newBundlesOf(proposal.change.descriptor, log, folder), folder, (id, uploaded) =>
+  const { log } = await fetchTrustWithOptionalVersions(client, io.now())
+  await uploadBundles(client, listBundlesToUpload(proposal.change.descriptor, log, folder), folder, (id, uploaded) =>
     io.result({ bundle: id, uploadedFiles: uploaded })
   )
-  for (const [bundle, base] of basesOf(proposal.change.descriptor, log)) {
+  for (const [bundle, base] of findDeltaBases(proposal.change.descriptor, log)) {
     if (!(await client.bundle(bundle)).complete) continue
     await maybeFetchBundle(client, base, options.timeout, io)
     const slow = setTimeout(() => io.line('Comparing the code with the previous version…'), 2000)
@@ -217,10 +240,10 @@ async function upload(
  * peer keeps running, and no other member is connected or can read the version, only prints a note.
  * @throws InstarError BundleUnavailable if no member makes progress with a bundle for `idleTimeoutMs`, ProposalConflict for a fork
  */
-export function handOver(
+export function waitForBundleReplication(
   descriptor: Descriptor,
-  options: PeerOptions & VisitOptions,
-  patienceMs: number,
+  options: PeerCommandOptions & VisitorPeerOptions,
+  idleTimeoutMs: number,
   io: Io
 ): Promise<void> {
   const { version, instar } = descriptor
@@ -229,22 +252,22 @@ export function handOver(
     const holders = new Set<string>()
     // Do not wait for members whose Instar is too old. They read only the outline of the descriptor, which names no bundles (§16).
     if (isStaying && (await areLiveMembersTooOld(client, descriptor.runtime))) {
-      noteOnlyCopy(version, 'the live ones need a newer Instar', io)
+      warnOfSingleCopy(version, 'the live ones need a newer Instar', io)
       return
     }
     // Stop waiting if the version is forked, because members that have the other side of the fork never fetch this code.
     const assertWanted = async (): Promise<void> => assertNotForked(await client.status())
-    for (const bundle of new Set(bundlesOfVersion(descriptor))) {
+    for (const bundle of new Set(listVersionBundles(descriptor))) {
       if (!(await client.bundle(bundle)).complete) continue
-      const copies = await handOverBundle(client, bundle, patienceMs, io, assertWanted)
+      const copies = await replicateBundleToMember(client, bundle, idleTimeoutMs, io, assertWanted)
       const holder = copies.find(each => each.complete)?.peer
       if (holder !== undefined) holders.add(holder)
       else if (copies.length === 0 && isStaying && (await client.status()).admission.admitted) {
-        noteOnlyCopy(version, 'none is connected', io)
+        warnOfSingleCopy(version, 'none is connected', io)
         return
       } else {
         const causes = copies.flatMap(({ peer, reason }) =>
-          reason === undefined ? [] : [` (${shortPeer(peer)}: ${toClause(reason)})`]
+          reason === undefined ? [] : [` (${shortenPeerId(peer)}: ${stripFullStop(reason)})`]
         )
         throw new InstarError(
           'BundleUnavailable',
@@ -255,26 +278,29 @@ export function handOver(
     }
     if (holders.size > 0) io.result({ version, holders: [...holders] })
   }
-  const attempt = () => withPeer(options, io, operation, 'endless')
-  return instar === undefined ? attempt() : acrossRestarts(attempt, io)
+  const attempt = () => withControlClient(options, io, operation, 'endless')
+  return instar === undefined ? attempt() : retryAcrossPeerRestarts(attempt, io)
 }
 
 /** Whether other members are live, but none of them runs a release of Instar within the range `runtime`. */
 async function areLiveMembersTooOld(client: ControlClient, runtime: string): Promise<boolean> {
   const listLive = (peers: PeerStatus['peers']) => peers.filter(each => each.admitted && each.reachable)
-  const isTooOld = ({ instar }: { instar: string }): boolean => !canRun(runtime, instar)
+  const isTooOld = ({ instar }: { instar: string }): boolean => !satisfiesRuntime(runtime, instar)
   // Check the short peer list in the status first. It usually gives the result, and the complete list can have megabytes.
   if (!listLive((await client.status()).peers).every(isTooOld)) return false
   const live = listLive(await client.peers())
   return live.length > 0 && live.every(isTooOld)
 }
 
-function noteOnlyCopy(version: number, why: string, io: Io): void {
+function warnOfSingleCopy(version: number, why: string, io: Io): void {
   const note = `Note: no other member has the code of version ${version} yet, because ${why}. Keep this peer running.`
   io.result({ version, holders: [] }, () => io.style('yellow', note))
 }
 
-function publishedWords(proposal: Proposal, number: number): { readonly record: object; readonly text: string } {
+function describePublishedProposal(
+  proposal: Proposal,
+  number: number
+): { readonly record: object; readonly text: string } {
   if (proposal.kind === 'upgrade') {
     const { version, title } = proposal.change.descriptor
     return { record: { published: version }, text: `version ${version}, ${title},` }
@@ -282,19 +308,20 @@ function publishedWords(proposal: Proposal, number: number): { readonly record: 
   return { record: { published: proposal.kind, number }, text: `${proposal.kind} ${number}` }
 }
 
-async function follow(
+async function waitForPropagation(
   proposals: readonly Proposal[],
-  finished: Finished,
-  options: PublishOptions,
+  finished: PublicationResult,
+  options: PublishProposalOptions,
   io: Io
 ): Promise<void> {
   const upgrade = proposals.find(each => each.kind === 'upgrade')
   if (proposals.some(each => each.kind !== 'upgrade'))
-    await reportReach(proposals, finished.state, options.wait, options, io)
-  if (upgrade !== undefined) await tellWhoKnows(upgrade.change.descriptor.version, options, io)
+    await reportDocumentPropagation(proposals, finished.state, options.wait, options, io)
+  if (upgrade !== undefined) await reportVersionPropagation(upgrade.change.descriptor.version, options, io)
   for (const proposal of proposals)
-    if (proposal.kind === 'upgrade') await handOver(proposal.change.descriptor, options, options.wait, io)
-  await awaitTimestamp(finished, options, options.wait, io)
+    if (proposal.kind === 'upgrade')
+      await waitForBundleReplication(proposal.change.descriptor, options, options.wait, io)
+  await waitForFreshTimestamp(finished, options, options.wait, io)
 }
 
 /**
@@ -302,14 +329,14 @@ async function follow(
  *
  * @throws InstarError Timeout
  */
-export async function awaitTimestamp(
-  { state, joined, descriptor }: Finished,
-  options: PeerOptions,
+export async function waitForFreshTimestamp(
+  { state, joined, descriptor }: PublicationResult,
+  options: PeerCommandOptions,
   waitMs: number,
   io: Io
 ): Promise<void> {
-  const { rolesToSign } = await import('@instar/signer')
-  const missing = rolesToSign(state, io.now()).filter(role => role !== 'snapshot' && role !== 'timestamp')
+  const { listRolesNeedingRenewal } = await import('@instar/signer')
+  const missing = listRolesNeedingRenewal(state, io.now()).filter(role => role !== 'snapshot' && role !== 'timestamp')
   for (const role of missing) {
     io.line(
       `No upgrade starts until the holders of the ${role} keys sign the next document: instar network renew --role ${role}`
@@ -317,17 +344,17 @@ export async function awaitTimestamp(
   }
   // Do not wait for a new timestamp while another required document is still unsigned.
   if (joined || missing.length > 0) return
-  if (!(await watchJoin(options, io, waitMs, descriptor !== undefined)))
+  if (!(await waitUntilTrustIsFresh(options, io, waitMs, descriptor !== undefined)))
     throw new InstarError(
       'Timeout',
-      `The proposal is published, but no peer with online keys signed a new timestamp within ${durationWords(waitMs)}. Until then, no upgrade starts. Start a peer with --online-keys, or ask a holder of the online keys to run instar network renew --keys <dir>.`
+      `The proposal is published, but no peer with online keys signed a new timestamp within ${formatDuration(waitMs)}. Until then, no upgrade starts. Start a peer with --online-keys, or ask a holder of the online keys to run instar network renew --keys <dir>.`
     )
 }
 
-async function tellWhoKnows(version: number, options: PublishOptions, io: Io): Promise<void> {
+async function reportVersionPropagation(version: number, options: PublishProposalOptions, io: Io): Promise<void> {
   // Wait until all reachable admitted peers know the version. On timeout, show the most recent counts.
   let [known, peers] = [0, 0]
-  await awaitStatus({ ...options, timeout: options.wait }, io, status => {
+  await waitForStatus({ ...options, timeout: options.wait }, io, status => {
     assertNotForked(status)
     peers = status.peerCounts.admitted - status.peerCounts.silent
     // The status omits retired versions. Treat such a version as known to all peers.
@@ -337,7 +364,7 @@ async function tellWhoKnows(version: number, options: PublishOptions, io: Io): P
   io.result({ version, known, peers }, () =>
     known === peers
       ? `${peers === 0 ? 'This peer knows no other peers' : `All ${peers} other peers know the version`}. To follow the upgrade: instar status --watch`
-      : `${known} of ${peers} other peers know the version after ${durationWords(options.wait)}. To follow the upgrade: instar status --watch`
+      : `${known} of ${peers} other peers know the version after ${formatDuration(options.wait)}. To follow the upgrade: instar status --watch`
   )
 }
 
@@ -346,77 +373,90 @@ function upperFirst(text: string): string {
 }
 
 /** Syncs the local peer with its neighbours, and returns its trust state as it will be once the proposals of `--after` are published. */
-export function readNewestTrust(
-  options: PeerOptions & { readonly after?: readonly string[] },
+export function fetchNewestTrustState(
+  options: PeerCommandOptions & { readonly after?: readonly string[] },
   io: Io
 ): Promise<TrustState> {
-  return withPeer(options, io, async client => {
-    await catchUp(client, io)
-    return readTrustAfter(client, options.after ?? [], io)
+  return withControlClient(options, io, async client => {
+    await syncWithNeighbours(client, io)
+    return predictTrustAfterProposals(client, options.after ?? [], io)
   })
 }
 
 /** Sends documents to a peer. @throws Refused if the peer does not accept a document */
-export async function submitDocuments(client: ControlClient, submission: Submission, output: Output): Promise<void> {
+export async function submitDocuments(
+  client: ControlClient,
+  submission: TrustDocumentSubmission,
+  output: CommandOutput
+): Promise<void> {
   const verdicts = await client.submit(submission)
   for (const verdict of verdicts) output.result(verdict)
-  const refused = verdicts.find(isRefusal)
+  const refused = verdicts.find(isRejection)
   if (refused === undefined) return
   const why = [refused.code, refused.detail].filter(part => part !== undefined).join(': ')
   throw new Refused(`The peer refused ${refused.document}: ${refused.verdict}${why === '' ? '' : ` (${why})`}.`)
 }
 
 /** Whether the peer refused a document. A document that the peer already has does not count as refused. */
-function isRefusal({ verdict, code }: DocumentVerdict): boolean {
+function isRejection({ verdict, code }: DocumentVerdict): boolean {
   return verdict === 'reject' || (verdict === 'ignore' && code !== 'Known')
 }
 
 /** Waits until a fresh signed timestamp confirms the peer's trust documents. Returns false if that takes longer than `waitMs`. */
-function watchJoin(options: PeerOptions, io: Io, waitMs: number, isUpgrade: boolean): Promise<boolean> {
+function waitUntilTrustIsFresh(
+  options: PeerCommandOptions,
+  io: Io,
+  waitMs: number,
+  isUpgrade: boolean
+): Promise<boolean> {
   let isWaiting = false
-  return awaitStatus({ ...options, timeout: waitMs }, io, status => {
+  return waitForStatus({ ...options, timeout: waitMs }, io, status => {
     if (isUpgrade) assertNotForked(status)
     const { freshUntil } = status.trust
     if (freshUntil !== undefined) io.result({ freshUntil }, () => `The trust documents are fresh until ${freshUntil}.`)
     else if (!isWaiting)
-      io.line(`Waiting up to ${durationWords(waitMs)} for a timestamp from a peer with online keys …`)
+      io.line(`Waiting up to ${formatDuration(waitMs)} for a timestamp from a peer with online keys …`)
     isWaiting = true
     return freshUntil !== undefined
   })
 }
 
 /** Follows the peer's status until it meets a condition. Returns false if the timeout passes, or the peer stops first. */
-async function awaitStatus(options: PeerOptions, io: Io, isMet: (status: PeerStatus) => boolean): Promise<boolean> {
-  const wasMet = await withPeer(options, io, async client => {
+async function waitForStatus(
+  options: PeerCommandOptions,
+  io: Io,
+  isMet: (status: PeerStatus) => boolean
+): Promise<boolean> {
+  const wasMet = await withControlClient(options, io, async client => {
     for await (const event of client.events()) if (event.type === 'status' && isMet(event.status)) return true
     return false
-  }).catch(unlessCode('Timeout'))
+  }).catch(ignoreErrorCode('Timeout'))
   return wasMet ?? false
 }
 
-const lookEveryMs = 250
+const pollIntervalMs = 250
 
 /** Waits up to `waitMs` until all neighbours have the documents of `state`. Then prints the members that have not confirmed receiving them. */
-export async function reportReach(
+export async function reportDocumentPropagation(
   proposals: readonly Proposal[],
   state: TrustState,
   waitMs: number,
-  options: PeerOptions,
+  options: PeerCommandOptions,
   io: Io
 ): Promise<void> {
   // Offline members are normal, so the command waits only for connected neighbours, and does not fail.
   const neighbours = await pollNeighbours(state, { ...options, timeout: waitMs }, io)
   const reached = new Set(neighbours.filter(each => isNeighbourUpToDate(each, state)).map(each => each.peer))
-  const { peers } = await withPeer(options, io, client => client.wholeStatus())
+  const { peers } = await withControlClient(options, io, client => client.wholeStatus())
   const others = peers.filter(each => each.admitted && !reached.has(each.peer))
   const silentMembers = others.filter(each => !each.reachable).map(each => each.peer)
   const unconfirmedMembers = others.filter(each => each.reachable).map(each => each.peer)
   const lines = [
     silentMembers.length > 0 &&
-      `Not reached: ${plural(silentMembers.length, 'silent member')} (${namePeers(silentMembers)}). A member that is stopped or cut off gets it when it is connected again.`,
+      `Not reached: ${formatCount(silentMembers.length, 'silent member')} (${formatShortPeerIds(silentMembers)}). A member that is stopped or cut off gets it when it is connected again.`,
     unconfirmedMembers.length > 0 &&
-      `Not confirmed: ${plural(unconfirmedMembers.length, 'live member')} (${namePeers(unconfirmedMembers)}). Other peers pass it on within seconds, unless a member has just been cut off.`,
-    ...(others.length === 0 ? [] : proposals.flatMap(consequencesOf))
+      `Not confirmed: ${formatCount(unconfirmedMembers.length, 'live member')} (${formatShortPeerIds(unconfirmedMembers)}). Other peers pass it on within seconds, unless a member has just been cut off.`,
+    ...(others.length === 0 ? [] : proposals.flatMap(describePropagationGap))
   ].filter(each => each !== false)
   io.result({ heard: reached.size, connected: neighbours.length, silentMembers, unconfirmedMembers }, () => [
     neighbours.length === 0
@@ -427,7 +467,7 @@ export async function reportReach(
 }
 
 /** Describes the consequences for a member that has not yet received a proposal's document, such as a halt. */
-function consequencesOf(proposal: Proposal): string[] {
+function describePropagationGap(proposal: Proposal): string[] {
   if (proposal.kind === 'admission')
     return ['Until a member has it, that member still accepts the same peers and tokens as before.']
   if (proposal.kind !== 'halt') return []
@@ -439,18 +479,22 @@ function consequencesOf(proposal: Proposal): string[] {
 }
 
 /** Polls the neighbours' document versions until all are up to date or `--timeout` has passed. Returns the last responses. */
-async function pollNeighbours(state: TrustState, options: PeerOptions, io: Io): Promise<readonly NeighbourHeads[]> {
+async function pollNeighbours(
+  state: TrustState,
+  options: PeerCommandOptions,
+  io: Io
+): Promise<readonly NeighbourHeads[]> {
   let neighbours: readonly NeighbourHeads[] = []
-  await withPeer(options, io, async client => {
+  await withControlClient(options, io, async client => {
     // Start with the connected peers, so that they count as unconfirmed if the first poll times out.
     const { peers } = await client.status()
     neighbours = peers.filter(each => each.connected).map(({ peer }) => ({ peer }))
     for (;;) {
       neighbours = await client.catchUp()
       if (neighbours.every(each => isNeighbourUpToDate(each, state))) return
-      await pause(lookEveryMs)
+      await pause(pollIntervalMs)
     }
-  }).catch(unlessCode('Timeout'))
+  }).catch(ignoreErrorCode('Timeout'))
   return neighbours
 }
 

@@ -1,47 +1,57 @@
 import { rm } from 'node:fs/promises'
 import { join, resolve } from 'node:path'
 import {
-  bundlesOfUpgrade,
   comparePhases,
-  entryOf,
-  filesOfProgram,
-  getsVersion,
+  findSupersedingVersion,
   InstarError,
-  isOnSameState,
-  supersederOf,
+  listProcessBundles,
+  listUpgradeBundles,
+  takesPartInRollOut,
+  upgradeSharesState,
+  versionEntryOf,
   type CodeRef,
   type VersionLog
 } from '@instar/core'
 import type { PeerStatus } from '@instar/node/control'
 import {
-  assertNotBlocked,
   assertNotForked,
   assertPublishable,
-  isFork,
-  peersGetting,
-  stepPlansOf,
+  assertReleaseNotBlocked,
+  isForkError,
+  listLivePeersForVersion,
+  planStepsPerMember,
   type PeerProgress
 } from '@instar/planner'
-import { writeBuilt, writePrograms, type BuiltUpgrade, type NetworkView } from '../authoring/build-upgrade.js'
-import { checksOf, copyCheckRecords, describeFailedChecks } from '../authoring/check-record.js'
-import { fileChangesOf, fileChangesText } from '../authoring/file-changes.js'
-import { peerPlanText, planUpgrade } from '../authoring/plan-upgrade.js'
+import {
+  writeProgramBundles,
+  writeProposalFolder,
+  type AuthoringContext,
+  type ProposedUpgrade
+} from '../authoring/build-upgrade.js'
+import { copyCheckRecords, describeFailedChecks, describeUpgradeChecks } from '../authoring/check-record.js'
+import { computeProgramFileChanges, formatProgramFileChanges } from '../authoring/file-changes.js'
+import { formatPeerPlans, planUpgrade } from '../authoring/plan-upgrade.js'
 import { uploadProgramFiles } from '../authoring/upload-bundles.js'
 import type { ControlClient } from '../control/control-client.js'
-import { withPeer, acrossRestarts } from '../control/connect.js'
+import { retryAcrossPeerRestarts, withControlClient } from '../control/connect.js'
 import { SignaturesNeeded } from '../exit-code.js'
 import type { Io } from '../io.js'
-import { askIfIrreversible, askToSign } from '../options/confirm.js'
+import { confirmIfIrreversible, confirmSigning } from '../options/confirm.js'
 import type { ReleaseOptions } from '../options/upgrade.js'
-import type { OpenKeys } from '../trust/keystore.js'
-import { writeProposal, readTrust } from '../trust/read-trust.js'
+import type { OpenedKeystore } from '../trust/keystore.js'
+import { fetchVerifiedTrust, writeProposal } from '../trust/read-trust.js'
 import { followRollOut } from '../trust/follow-roll-out.js'
-import { awaitTimestamp, handOver, publishProposals, type Finished } from './publish-proposals.js'
-import { addSignatures, availableSigners, missingSignatures } from './sign-proposal.js'
-import type { VisitOptions } from './visit-network.js'
+import {
+  publishProposals,
+  waitForBundleReplication,
+  waitForFreshTimestamp,
+  type PublicationResult
+} from './publish-proposals.js'
+import { describeMissingSignatures, findAvailableSigners, signProposalWithKeystore } from './sign-proposal.js'
+import type { VisitorPeerOptions } from './visit-network.js'
 
 /** The options of a release, with its opened keystore. */
-export type OpenedOptions = ReleaseOptions & VisitOptions & OpenKeys
+export type ReleaseWithKeystoreOptions = ReleaseOptions & VisitorPeerOptions & OpenedKeystore
 
 /**
  * Shows the plan of a built upgrade, signs and publishes it, and follows its roll-out.
@@ -49,16 +59,16 @@ export type OpenedOptions = ReleaseOptions & VisitOptions & OpenKeys
  * @throws SignaturesNeeded, or CheckFailed if the roll-out fails
  */
 export async function releaseUpgrade(
-  built: BuiltUpgrade,
-  view: NetworkView,
-  options: OpenedOptions,
+  built: ProposedUpgrade,
+  view: AuthoringContext,
+  options: ReleaseWithKeystoreOptions,
   io: Io
 ): Promise<void> {
-  const { thresholdOf } = await import('@instar/signer')
+  const { signatureThresholdOf } = await import('@instar/signer')
   const { descriptor, log } = built
   const { version, instar } = descriptor
   const out = resolve(io.cwd, options.out)
-  await showPlan(built, view, options, io)
+  await printReleasePlan(built, view, options, io)
   if (options.dryRun === true) {
     io.result({ dryRun: true, version }, () => 'Dry run: nothing was signed.')
     return
@@ -68,32 +78,32 @@ export async function releaseUpgrade(
   // The code must be stored durably before it is signed. Copying a program's files beside the proposal is slow, so they are uploaded
   // directly to the local peer where possible.
   const { state } = view.trust.trusted
-  const signers = await availableSigners(built.proposal, state, options.keystore)
-  const isDirect = options.isVisitor !== true && signers.length >= thresholdOf(state, 'targets')
-  await writeBuilt(out, isDirect ? { ...built, programFiles: [] } : built)
+  const signers = await findAvailableSigners(built.proposal, state, options.keystore)
+  const isDirect = options.isVisitor !== true && signers.length >= signatureThresholdOf(state, 'targets')
+  await writeProposalFolder(out, isDirect ? { ...built, programFiles: [] } : built)
   await copyCheckRecords(descriptor, out, io.cwd)
   const folder = join(options.out, '/')
   let isConfirmed = false
-  let finished: Finished
+  let finished: PublicationResult
   try {
-    if (!(await askIfIrreversible(descriptor, options, io, 'sign'))) await askToSign(options, io)
+    if (!(await confirmIfIrreversible(descriptor, options, io, 'sign'))) await confirmSigning(options, io)
     isConfirmed = true
     for (const files of isDirect ? built.programFiles : [])
-      await withPeer(options, io, client => uploadProgramFiles(client, files), 'endless')
-    finished = await signAndHandOver(built, out, options, io)
+      await withControlClient(options, io, client => uploadProgramFiles(client, files), 'endless')
+    finished = await signAndPublishUpgrade(built, out, options, io)
   } catch (thrown) {
     // Copy the program's files beside the proposal after all, so that the author can continue with `instar proposal`. If the copy fails
     // too, report the original error.
-    if (isDirect) await writePrograms(out, built).catch(() => undefined)
+    if (isDirect) await writeProgramBundles(out, built).catch(() => undefined)
     if (!isConfirmed) io.line(`Saved the unsigned proposal and its code in ${folder}. You may delete these files.`)
     throw thrown
   }
   // Delete the files of programs, which would fill the folder with each release. Built modules stay for `instar peer add-bundle`, because
   // only the same release of Instar can build them again.
-  for (const { bundle: id } of [instar, ...descriptor.classes.map(each => each.program)].flatMap(filesOfProgram))
+  for (const { bundle: id } of [instar, ...descriptor.classes.map(each => each.program)].flatMap(listProcessBundles))
     await rm(join(out, 'bundles', id), { recursive: true, force: true })
-  const stamped = () => awaitTimestamp(finished, options, options.timeout, io)
-  await (instar === undefined ? stamped() : acrossRestarts(stamped, io))
+  const waitForTimestamp = () => waitForFreshTimestamp(finished, options, options.timeout, io)
+  await (instar === undefined ? waitForTimestamp() : retryAcrossPeerRestarts(waitForTimestamp, io))
   io.line(
     `Saved a copy of the proposal and of any built modules in ${folder}. You may delete these files, or keep them for instar peer add-bundle.`
   )
@@ -101,29 +111,34 @@ export async function releaseUpgrade(
   else io.line(`To see its progress: instar status ${version}`)
 }
 
-async function signAndHandOver(built: BuiltUpgrade, out: string, options: OpenedOptions, io: Io): Promise<Finished> {
-  const { isComplete } = await import('@instar/signer')
+async function signAndPublishUpgrade(
+  built: ProposedUpgrade,
+  out: string,
+  options: ReleaseWithKeystoreOptions,
+  io: Io
+): Promise<PublicationResult> {
+  const { hasEnoughSignatures } = await import('@instar/signer')
   const { descriptor, log } = built
   const { version, instar } = descriptor
   // Check the network again: during the build and the confirmation prompt, a version may have failed, or another author may have published.
-  const trusted = await withPeer(options, io, async client => {
+  const trusted = await withControlClient(options, io, async client => {
     await client.catchUp()
     const status = await client.wholeStatus()
     assertNotForked(status)
     // An update of Instar skips these checks, because it does not wait for pending versions of the service.
     if (instar === undefined) {
-      assertNotBlocked(log, status)
-      await assertCodeIsHeld(log, status, client)
+      assertReleaseNotBlocked(log, status)
+      await assertEarlierCodeAvailable(log, status, client)
     }
-    return (await readTrust(client, io.now())).trusted.state
+    return (await fetchVerifiedTrust(client, io.now())).trusted.state
   })
-  const proposal = await addSignatures(built.proposal, trusted, options.keystore, io)
+  const proposal = await signProposalWithKeystore(built.proposal, trusted, options.keystore, io)
   const path = join(out, 'proposal.json')
   await writeProposal(path, proposal)
   const file = join(options.out, 'proposal.json')
   const publish = `instar proposal publish ${file} --keys ${options.keys}${options.isVisitor === true ? ' --ticket <ticket>' : ''}`
-  if (!isComplete(proposal, trusted)) {
-    const missing = await missingSignatures(proposal, trusted)
+  if (!hasEnoughSignatures(proposal, trusted)) {
+    const missing = await describeMissingSignatures(proposal, trusted)
     io.result({ version, complete: false, proposal: path, missing }, () => [
       `Send the folder ${options.out} to the other signers. Each of them runs:`,
       `  instar proposal sign ${file} --keys <dir>`,
@@ -134,17 +149,17 @@ async function signAndHandOver(built: BuiltUpgrade, out: string, options: Opened
   }
 
   return publishProposals([{ proposal, path }], { ...options, irreversible: true, wait: 0 }, io)
-    .then(published => handOver(descriptor, options, options.timeout, io).then(() => published))
+    .then(published => waitForBundleReplication(descriptor, options, options.timeout, io).then(() => published))
     .catch((thrown: unknown) => {
-      if (!isFork(thrown)) io.line(`Version ${version} is signed. To try again: ${publish}`)
+      if (!isForkError(thrown)) io.line(`Version ${version} is signed. To try again: ${publish}`)
       throw thrown
     })
 }
 
-async function showPlan(
-  built: BuiltUpgrade,
-  { trust, status }: NetworkView,
-  options: OpenedOptions,
+async function printReleasePlan(
+  built: ProposedUpgrade,
+  { trust, status }: AuthoringContext,
+  options: ReleaseWithKeystoreOptions,
   io: Io
 ): Promise<void> {
   const { describeProposal } = await import('@instar/signer')
@@ -157,20 +172,23 @@ async function showPlan(
   const failures = await describeFailedChecks(descriptor, out, io.cwd)
   // A patch needs no `instar upgrade check`, and a program cannot have one. So the plan omits the hint about a missing check for both.
   const classes = descriptor.classes.filter(
-    each => each.program === undefined && !(each.compatible && isOnSameState(each))
+    each => each.program === undefined && !(each.compatible && upgradeSharesState(each))
   )
-  const checks = await checksOf({ ...descriptor, classes }, out, io.cwd)
-  const files = await fileChangesOf(
-    { ...built, liveVersions: peersGetting(built.log, status, descriptor.version).map(each => each.running) },
+  const checks = await describeUpgradeChecks({ ...descriptor, classes }, out, io.cwd)
+  const files = await computeProgramFileChanges(
+    {
+      ...built,
+      liveVersions: listLivePeersForVersion(built.log, status, descriptor.version).map(each => each.running)
+    },
     options,
     io
   )
   const hints = [...new Set([...built.hints, ...checks.map(each => each.text), ...failures])]
   io.result({ version: descriptor.version, descriptor, plan, files, hints }, () => [
     describeProposal(proposal, trust.trusted.state),
-    fileChangesText(files, io),
+    formatProgramFileChanges(files, io),
     '',
-    peerPlanText(plan, io),
+    formatPeerPlans(plan, io),
     '',
     hints.map(hint => io.style('yellow', `Note: ${hint}`))
   ])
@@ -182,17 +200,19 @@ async function showPlan(
  * @param log all versions, with the new one as the last
  * @throws InstarError BadInput
  */
-async function assertCodeIsHeld(log: VersionLog, status: PeerStatus, client: ControlClient): Promise<void> {
-  const next = entryOf(log, log.length).descriptor
-  const included = stepPlansOf(log, status).flatMap(({ plan }) => plan.run.map(each => each.version))
+async function assertEarlierCodeAvailable(log: VersionLog, status: PeerStatus, client: ControlClient): Promise<void> {
+  const next = versionEntryOf(log, log.length).descriptor
+  const included = planStepsPerMember(log, status).flatMap(({ plan }) => plan.run.map(each => each.version))
   for (const { version, descriptor } of log.slice(1, -1)) {
-    const peers = peersGetting(log, status, version).filter(each => getsVersion(log, each, next.version))
+    const peers = listLivePeersForVersion(log, status, version).filter(each =>
+      takesPartInRollOut(log, each, next.version)
+    )
     const hasFetched = ({ floor, versions }: PeerProgress): boolean =>
       floor >= version || versions.some(each => each.version === version && comparePhases(each.phase, 'fetching') > 0)
-    const isAwaited = peers.length > 0 && !peers.some(hasFetched) && supersederOf(log, version) === undefined
+    const isAwaited = peers.length > 0 && !peers.some(hasFetched) && findSupersedingVersion(log, version) === undefined
     if (!isAwaited && !included.includes(version)) continue
     const remedy = isAwaited ? `build again with --supersedes ${version}, or first` : 'first'
-    for (const bundle of new Set(descriptor.classes.flatMap(bundlesOfUpgrade))) {
+    for (const bundle of new Set(descriptor.classes.flatMap(listUpgradeBundles))) {
       if ((await client.bundle(bundle)).complete || (await client.copies(bundle)).some(each => each.complete)) continue
       throw new InstarError(
         'BadInput',

@@ -1,39 +1,51 @@
-import { defined, InstarError, toIsoTime } from '@instar/core'
-import type { Keystore, Proposal, ProposeInit, TrustState } from '@instar/signer'
-import { withPeer } from '../control/connect.js'
+import { InstarError, omitUndefined, toIsoTime } from '@instar/core'
+import type { Keystore, Proposal, ProposalInit, TrustState } from '@instar/signer'
+import { withControlClient } from '../control/connect.js'
 import { SignaturesNeeded } from '../exit-code.js'
 import type { Io } from '../io.js'
-import { askToSign } from '../options/confirm.js'
-import { admissionKeysOf, maybeOnlineKeysOf, onlineKeysOf, signersAmong, withKeystore } from '../trust/keystore.js'
-import { withLife } from '../trust/new-token.js'
-import { readTrustState } from '../trust/read-trust.js'
-import { admitteesTable, isRenewed, issueToPeers, membersWith, type Admittee } from './certificates.js'
-import { readNewestTrust, submitDocuments } from './publish-proposals.js'
+import { confirmSigning } from '../options/confirm.js'
+import {
+  findOnlineKeys,
+  findSignersByKeyId,
+  loadAdmissionKeys,
+  requireOnlineKeys,
+  withOpenedKeystore
+} from '../trust/keystore.js'
+import { withTokenLifetime } from '../trust/new-token.js'
+import { fetchTrustState } from '../trust/read-trust.js'
+import {
+  formatAdmitteesTable,
+  isDueForRenewal,
+  issueCertificatesToPeers,
+  selectMembersByCertificate,
+  type Admittee
+} from './certificates.js'
+import { fetchNewestTrustState, submitDocuments } from './publish-proposals.js'
 import { signAndPublish, type SignAndPublishOptions } from './sign-and-publish.js'
 
 /** The roles whose trust documents people sign by hand, unlike the snapshot and timestamp. They are renewed in this order. */
-export const renewedRoles = ['root', 'targets', 'halt', 'admission'] as const
-export type RenewedRole = (typeof renewedRoles)[number]
+export const renewableRoles = ['root', 'targets', 'halt', 'admission'] as const
+export type RenewableRole = (typeof renewableRoles)[number]
 
 /**
  * Renews the timestamp, and all documents, tokens and memberships that would otherwise need renewal within a year. It signs those that the
  * keystore has keys for, and lists the others.
  * @throws InstarError KeyNotAuthorized if the keystore can renew nothing, SignaturesNeeded if other keys must still sign a renewal
  */
-export async function renewEverything(given: SignAndPublishOptions, io: Io): Promise<void> {
-  const options = await withKeystore(given, io)
+export async function renewAllExpiring(given: SignAndPublishOptions, io: Io): Promise<void> {
+  const options = await withOpenedKeystore(given, io)
   const { keystore } = options
-  const trusted = await readNewestTrust(options, io)
-  const status = await withPeer(options, io, client => client.wholeStatus())
-  const members = membersWith(status, each => isRenewed(each.expires, io.now()))
-  const roles = renewedRoles.filter(role => needsRenewal(role, trusted, io.now()))
-  const hasOnlineKeys = (await maybeOnlineKeysOf(keystore, trusted)) !== undefined
+  const trusted = await fetchNewestTrustState(options, io)
+  const status = await withControlClient(options, io, client => client.wholeStatus())
+  const members = selectMembersByCertificate(status, each => isDueForRenewal(each.expires, io.now()))
+  const roles = renewableRoles.filter(role => needsRenewal(role, trusted, io.now()))
+  const hasOnlineKeys = (await findOnlineKeys(keystore, trusted)) !== undefined
   // The timestamp comes first, because it needs no confirmation. A script without --yes still renews it.
   if (roles.length + members.length === 0 || hasOnlineKeys) await renewTimestamp(trusted, options, io)
   const left: string[] = []
   if (members.length > 0 && !(await renewMembers(members, options, io))) left.push('the memberships')
   for (const role of roles) {
-    if ((await countKeys(role, trusted, keystore)) === 0) {
+    if ((await countAuthorizedKeys(role, trusted, keystore)) === 0) {
       io.line(`The ${role} document needs renewal too: a holder of its keys must run this command.`)
       left.push(`the ${role} document`)
       continue
@@ -53,36 +65,39 @@ export async function renewEverything(given: SignAndPublishOptions, io: Io): Pro
     throw new SignaturesNeeded(`The holders of other keys must still sign the renewal of ${left.join(', ')}.`)
 }
 
-function needsRenewal(role: RenewedRole, trusted: TrustState, nowMs: number): boolean {
+function needsRenewal(role: RenewableRole, trusted: TrustState, nowMs: number): boolean {
   const held = role === 'root' ? trusted.roots.at(-1) : trusted[role]
   // A document that a key rotation has invalidated may contain a thief's changes. Only `--role` renews it.
   if (held === undefined) return false
   return (
-    isRenewed(toIsoTime(held.expiresMs), nowMs) || (role === 'admission' && renewedTokens(trusted, nowMs).length > 0)
+    isDueForRenewal(toIsoTime(held.expiresMs), nowMs) ||
+    (role === 'admission' && listRenewedTokens(trusted, nowMs).length > 0)
   )
 }
 
 /** Returns the tokens that are due for renewal, with a later expiry. Omits short-lived and expired tokens, because their expiry may be intended. */
-function renewedTokens({ admission }: TrustState, nowMs: number) {
+function listRenewedTokens({ admission }: TrustState, nowMs: number) {
   return [...(admission?.model.tokens.values() ?? [])]
-    .filter(({ expires, lifeMs }) => lifeMs === undefined && nowMs < Date.parse(expires) && isRenewed(expires, nowMs))
-    .map(token => withLife(token, nowMs))
+    .filter(
+      ({ expires, lifeMs }) => lifeMs === undefined && nowMs < Date.parse(expires) && isDueForRenewal(expires, nowMs)
+    )
+    .map(token => withTokenLifetime(token, nowMs))
 }
 
 /** Proposes the same document with a later expiry. @param upTo the last version that the targets document keeps */
-export async function proposeRenewal(init: ProposeInit, role: RenewedRole, upTo?: number): Promise<Proposal> {
-  const { propose } = await import('@instar/signer')
+export async function proposeRenewal(init: ProposalInit, role: RenewableRole, upTo?: number): Promise<Proposal> {
+  const { createProposal } = await import('@instar/signer')
   if (upTo !== undefined && role !== 'targets')
     throw new InstarError('BadInput', '--to leaves out versions, so it works only with --role targets.')
   switch (role) {
     case 'root':
-      return propose('root', { roles: {}, decisions: [] }, init)
+      return createProposal('root', { roles: {}, decisions: [] }, init)
     case 'targets':
-      return propose('targets', { roles: {}, ...defined({ upTo }) }, init)
+      return createProposal('targets', { roles: {}, ...omitUndefined({ upTo }) }, init)
     case 'halt':
-      return propose('halt', { orders: [] }, init)
+      return createProposal('halt', { orders: [] }, init)
     case 'admission':
-      return propose('admission', { tokens: renewedTokens(init.trusted, init.nowMs) }, init)
+      return createProposal('admission', { tokens: listRenewedTokens(init.trusted, init.nowMs) }, init)
   }
 }
 
@@ -92,22 +107,25 @@ export async function renewMembers(
   options: SignAndPublishOptions,
   io: Io
 ): Promise<boolean> {
-  const { thresholdOf } = await import('@instar/signer')
+  const { signatureThresholdOf } = await import('@instar/signer')
   const { keystore } = options
-  const trusted = await withPeer(options, io, readTrustState)
-  io.line(admitteesTable(admittees, io))
-  if (keystore === undefined || (await countKeys('admission', trusted, keystore)) < thresholdOf(trusted, 'admission')) {
+  const trusted = await withControlClient(options, io, fetchTrustState)
+  io.line(formatAdmitteesTable(admittees, io))
+  if (
+    keystore === undefined ||
+    (await countAuthorizedKeys('admission', trusted, keystore)) < signatureThresholdOf(trusted, 'admission')
+  ) {
     io.line('The holders of the admission keys must renew these: instar member admit --all --keys <dir>')
     return false
   }
-  if (!(await askToSign(options, io))) return true
-  const keys = await admissionKeysOf(options, trusted, io)
-  await issueToPeers({ admittees, keys, network: trusted.network }, options, io)
+  if (!(await confirmSigning(options, io))) return true
+  const keys = await loadAdmissionKeys(options, trusted, io)
+  await issueCertificatesToPeers({ admittees, keys, network: trusted.network }, options, io)
   return true
 }
 
-async function countKeys(role: RenewedRole, trusted: TrustState, keystore: Keystore): Promise<number> {
-  return signersAmong((await import('@instar/signer')).authorizedKeys(trusted, role), keystore).length
+async function countAuthorizedKeys(role: RenewableRole, trusted: TrustState, keystore: Keystore): Promise<number> {
+  return findSignersByKeyId((await import('@instar/signer')).authorizedKeyIds(trusted, role), keystore).length
 }
 
 async function renewTimestamp(
@@ -115,15 +133,15 @@ async function renewTimestamp(
   options: SignAndPublishOptions & { readonly keystore: Keystore },
   io: Io
 ): Promise<void> {
-  const { freshUntilMs, refreshTimestamp } = await import('@instar/signer')
-  const { documents } = await refreshTimestamp(trusted, await onlineKeysOf(options.keystore, trusted), io.now())
+  const { trustFreshUntilMs, refreshTimestamp } = await import('@instar/signer')
+  const { documents } = await refreshTimestamp(trusted, await requireOnlineKeys(options.keystore, trusted), io.now())
   if (options.dryRun === true) {
     io.result({ dryRun: true }, () => `Would sign ${documents.length} documents.`)
     return
   }
-  await withPeer(options, io, async client => {
+  await withControlClient(options, io, async client => {
     await submitDocuments(client, { documents }, io)
-    const untilMs = freshUntilMs(await readTrustState(client))
+    const untilMs = trustFreshUntilMs(await fetchTrustState(client))
     const freshUntil = toIsoTime(untilMs)
     if (untilMs > io.now()) io.result({ freshUntil }, () => `The trust documents are fresh until ${freshUntil}.`)
   })

@@ -1,29 +1,37 @@
 import { existsSync } from 'node:fs'
 import { dirname, join, resolve } from 'node:path'
-import { appendVersion, defined, InstarError, type Descriptor, descriptorHash, plural } from '@instar/core'
-import { assertNotBlocked } from '@instar/planner'
-import type { Keystore, Ledger, Proposal, Signer, TrustState, DiscardedProposal, LedgerEntry } from '@instar/signer'
-import { checksOf } from '../authoring/check-record.js'
-import { fileChangesText, proposedFileChanges } from '../authoring/file-changes.js'
-import { scheduleCodeOf } from '../authoring/schedule-code.js'
-import { newBundlesOf, verifyNamedBundle } from '../authoring/upload-bundles.js'
-import { withPeer } from '../control/connect.js'
+import { appendVersion, type Descriptor, descriptorHash, formatCount, InstarError, omitUndefined } from '@instar/core'
+import { assertReleaseNotBlocked } from '@instar/planner'
+import type {
+  DiscardedProposal,
+  Keystore,
+  LedgerEntry,
+  Proposal,
+  Signer,
+  SigningLedger,
+  TrustState
+} from '@instar/signer'
+import { describeUpgradeChecks } from '../authoring/check-record.js'
+import { computeProposalFileChanges, formatProgramFileChanges } from '../authoring/file-changes.js'
+import { formatSchedulingFunctionCode } from '../authoring/schedule-code.js'
+import { listBundlesToUpload, verifyBundleWithId } from '../authoring/upload-bundles.js'
+import { withControlClient } from '../control/connect.js'
 import { SignaturesNeeded } from '../exit-code.js'
 import type { Io } from '../io.js'
 import {
-  askIfIrreversible,
-  askToSign,
   confirm,
+  confirmIfIrreversible,
   type ConfirmOptions,
+  confirmSigning,
   type IrreversibleOptions
 } from '../options/confirm.js'
-import type { WriteOptions, PeerOptions } from '../options/global.js'
+import type { DryRunOptions, PeerCommandOptions } from '../options/global.js'
 import type { SigningOptions } from '../options/proposal.js'
-import { openKeystore, signersAmong } from '../trust/keystore.js'
-import { readProposal, writeProposal, readAnyTrust } from '../trust/read-trust.js'
-import { missedStarts, readNewestTrust } from './publish-proposals.js'
+import { findSignersByKeyId, openKeystore } from '../trust/keystore.js'
+import { fetchTrustWithOptionalVersions, readProposal, writeProposal } from '../trust/read-trust.js'
+import { describeMissedStartTimes, fetchNewestTrustState } from './publish-proposals.js'
 
-export interface SignProposalOptions extends WriteOptions, SigningOptions, IrreversibleOptions {
+export interface SignProposalOptions extends DryRunOptions, SigningOptions, IrreversibleOptions {
   readonly rebase?: true
   readonly after?: readonly string[]
   /** The document number for the rebuilt proposal. Valid only together with `rebase`. */
@@ -32,59 +40,60 @@ export interface SignProposalOptions extends WriteOptions, SigningOptions, Irrev
 
 /** Shows a proposal, asks for confirmation, and adds the signatures of all suitable keys in the keystore to the file. */
 export async function signProposalFile(file: string, options: SignProposalOptions, io: Io): Promise<void> {
-  const { describeProposal, isComplete, rebaseProposal } = await import('@instar/signer')
+  const { describeProposal, hasEnoughSignatures, rebaseProposal } = await import('@instar/signer')
   const path = resolve(io.cwd, file)
   const read = await readProposal(path)
   const keystore = await openKeystore(options, io)
   // Fetch the newest documents first, because a newer document at another peer would make this proposal outdated.
-  const trusted = await readNewestTrust(options, io)
+  const trusted = await fetchNewestTrustState(options, io)
   const { number } = options
-  const init = { trusted, nowMs: io.now(), ...defined({ number }) }
+  const init = { trusted, nowMs: io.now(), ...omitUndefined({ number }) }
   const proposal = options.rebase === true ? rebaseProposal(read, init) : read
-  const signers = await availableSigners(proposal, trusted, keystore)
+  const signers = await findAvailableSigners(proposal, trusted, keystore)
   if (signers.length === 0)
     throw new InstarError(
       'KeyNotAuthorized',
       `${options.keys} contains no key that may sign this proposal (${proposal.kind}).`
     )
-  if (proposal.kind === 'upgrade') await assertInstallable(proposal.change.descriptor, path, options, io)
-  const words = [...describeProposal(proposal, trusted), ...(await scheduleCodeOf(proposal, path))]
-  const files = await proposedFileChanges(proposal, path, options, io)
-  io.line([words, fileChangesText(files, io)])
+  if (proposal.kind === 'upgrade') await assertUpgradeInstallable(proposal.change.descriptor, path, options, io)
+  const words = [...describeProposal(proposal, trusted), ...(await formatSchedulingFunctionCode(proposal, path))]
+  const files = await computeProposalFileChanges(proposal, path, options, io)
+  io.line([words, formatProgramFileChanges(files, io)])
   io.line()
-  const checks = proposal.kind === 'upgrade' ? await checksOf(proposal.change.descriptor, dirname(path), io.cwd) : []
-  for (const missed of missedStarts(proposal, io.now())) io.line(io.style('yellow', `Warning: ${missed}.`))
+  const checks =
+    proposal.kind === 'upgrade' ? await describeUpgradeChecks(proposal.change.descriptor, dirname(path), io.cwd) : []
+  for (const missed of describeMissedStartTimes(proposal, io.now())) io.line(io.style('yellow', `Warning: ${missed}.`))
   for (const { text, isWarning } of checks) io.line(isWarning ? io.style('yellow', `Warning: ${text}`) : text)
   if (proposal.kind === 'upgrade')
     io.line([`To compare its code with the source that you reviewed: instar proposal show ${file} <modules...>`, ''])
   if (options.dryRun === true) {
     io.result(
       { dryRun: true, words, files, checks },
-      () => `Would sign the proposal with ${plural(signers.length, 'key')} of ${options.keys}.`
+      () => `Would sign the proposal with ${formatCount(signers.length, 'key')} of ${options.keys}.`
     )
     return
   }
   const isConfirmed =
-    proposal.kind === 'upgrade' && (await askIfIrreversible(proposal.change.descriptor, options, io, 'sign'))
-  if (!isConfirmed) await askToSign(options, io)
-  const signed = await addSignatures(proposal, trusted, keystore, io)
+    proposal.kind === 'upgrade' && (await confirmIfIrreversible(proposal.change.descriptor, options, io, 'sign'))
+  if (!isConfirmed) await confirmSigning(options, io)
+  const signed = await signProposalWithKeystore(proposal, trusted, keystore, io)
   await writeProposal(path, signed)
   const publish = ['instar proposal publish', ...(options.after ?? []), file, '--keys', options.keys].join(' ')
-  const complete = isComplete(signed, trusted)
+  const complete = hasEnoughSignatures(signed, trusted)
   const record = { kind: signed.kind, signatures: signed.signatures.length, complete, checks }
   io.result(signed.kind === 'upgrade' ? { version: signed.change.descriptor.version, ...record } : record, () =>
     complete
       ? ['Signed. The proposal has enough signatures. To publish it:', `  ${publish}`]
       : `Signed. Send ${file} to the next signer.`
   )
-  await assertSigned(signed, trusted)
+  await assertFullySigned(signed, trusted)
 }
 
 /** Throws if a proposal does not have enough signatures to be published yet. @throws SignaturesNeeded */
-export async function assertSigned(proposal: Proposal, trusted: TrustState): Promise<void> {
-  if ((await import('@instar/signer')).isComplete(proposal, trusted)) return
+export async function assertFullySigned(proposal: Proposal, trusted: TrustState): Promise<void> {
+  if ((await import('@instar/signer')).hasEnoughSignatures(proposal, trusted)) return
   throw new SignaturesNeeded(
-    `The change is not in force yet, because it needs ${await missingSignatures(proposal, trusted)}.`
+    `The change is not in force yet, because it needs ${await describeMissingSignatures(proposal, trusted)}.`
   )
 }
 
@@ -92,50 +101,50 @@ export async function assertSigned(proposal: Proposal, trusted: TrustState): Pro
  * Checks that the upgrade is not blocked, and verifies the bundles beside the proposal. A missing bundle folder is not an error, because a
  * signer may receive only the proposal file.
  */
-async function assertInstallable(
+async function assertUpgradeInstallable(
   descriptor: Descriptor,
   path: string,
   options: SignProposalOptions,
   io: Io
 ): Promise<void> {
-  const [{ log }, status] = await withPeer(options, io, client =>
-    Promise.all([readAnyTrust(client, io.now()), client.wholeStatus()])
+  const [{ log }, status] = await withControlClient(options, io, client =>
+    Promise.all([fetchTrustWithOptionalVersions(client, io.now()), client.wholeStatus()])
   )
   // Only a descriptor that follows the newest version needs this check, because the signing step refuses any other descriptor.
   if (descriptor.version === log.length + 1 && descriptor.previous === log.at(-1)?.chainId)
-    assertNotBlocked(appendVersion(log, descriptor), status)
+    assertReleaseNotBlocked(appendVersion(log, descriptor), status)
   const folder = join(dirname(path), 'bundles')
   if (!existsSync(folder)) return
-  for (const id of newBundlesOf(descriptor, log, folder)) await verifyNamedBundle(id, join(folder, id))
+  for (const id of listBundlesToUpload(descriptor, log, folder)) await verifyBundleWithId(id, join(folder, id))
 }
 
 /** Describes how many signatures a proposal still needs, and which keys can give them. */
-export async function missingSignatures(proposal: Proposal, trusted: TrustState): Promise<string> {
-  const { quorumsOf } = await import('@instar/signer')
-  return quorumsOf(proposal, trusted)
+export async function describeMissingSignatures(proposal: Proposal, trusted: TrustState): Promise<string> {
+  const { listProposalQuorums } = await import('@instar/signer')
+  return listProposalQuorums(proposal, trusted)
     .filter(({ signed, threshold }) => signed.length < threshold)
     .map(({ keyIds, signed, threshold }) => {
       const others = keyIds.filter(id => !signed.some(each => each.keyId === id)).map(id => id.slice(0, 8))
-      return `${plural(threshold - signed.length, 'more signature')} from the holders of the keys ${others.join(', ')}`
+      return `${formatCount(threshold - signed.length, 'more signature')} from the holders of the keys ${others.join(', ')}`
     })
     .join(', and ')
 }
 
 /** Returns the signers of a keystore that may sign this proposal. */
-export async function availableSigners(
+export async function findAvailableSigners(
   proposal: Proposal,
   trusted: TrustState,
   keystore: Keystore
 ): Promise<readonly Signer[]> {
-  const { signersOf } = await import('@instar/signer')
-  return signersAmong(signersOf(proposal, trusted), keystore)
+  const { listAuthorizedKeyIds } = await import('@instar/signer')
+  return findSignersByKeyId(listAuthorizedKeyIds(proposal, trusted), keystore)
 }
 
 /**
  * Signs a proposal with all suitable keys. Each signature is first recorded in the keystore's ledger, so that a key never signs two documents
  * with the same number.
  */
-export async function addSignatures(
+export async function signProposalWithKeystore(
   proposal: Proposal,
   trusted: TrustState,
   keystore: Keystore,
@@ -144,21 +153,24 @@ export async function addSignatures(
   const { openLedger, signProposal } = await import('@instar/signer')
   const ledger = openLedger(join(keystore.directory, 'ledger'))
   let signed = proposal
-  for (const signer of await availableSigners(proposal, trusted, keystore))
+  for (const signer of await findAvailableSigners(proposal, trusted, keystore))
     signed = await signProposal(signed, { trusted, signer, ledger, nowMs: io.now() })
-  return signed.kind === 'upgrade' ? withDiscarded(signed, ledger) : signed
+  return signed.kind === 'upgrade' ? attachDiscardedProposals(signed, ledger) : signed
 }
 
 /** Records in the proposal which earlier proposals for this version were discarded, to inform the next signers. */
-async function withDiscarded(proposal: Extract<Proposal, { kind: 'upgrade' }>, ledger: Ledger): Promise<Proposal> {
-  const entries = (await ledger.signedFor(proposal.network, proposal.change.descriptor.version)).discarded
+async function attachDiscardedProposals(
+  proposal: Extract<Proposal, { kind: 'upgrade' }>,
+  ledger: SigningLedger
+): Promise<Proposal> {
+  const entries = (await ledger.listSignedUpgrades(proposal.network, proposal.change.descriptor.version)).discarded
   if (entries.length === 0) return proposal
-  const own = discardedOf(entries, proposal)
+  const own = listDiscardedProposals(entries, proposal)
   const others = (proposal.discarded ?? []).filter(({ hash }) => !own.some(each => each.hash === hash))
   return { ...proposal, discarded: [...others, ...own] }
 }
 
-export interface DiscardOptions extends PeerOptions, ConfirmOptions {
+export interface DiscardOptions extends PeerCommandOptions, ConfirmOptions {
   readonly keys: string
 }
 
@@ -171,7 +183,7 @@ type UpgradeProposal = Extract<Proposal, { kind: 'upgrade' }>
  * @throws InstarError BadInput if the version is published, or if the keys have not signed any upgrade for it
  */
 export async function discardProposal(file: string, options: DiscardOptions, io: Io): Promise<void> {
-  const { openLedger, thresholdOf } = await import('@instar/signer')
+  const { openLedger, signatureThresholdOf } = await import('@instar/signer')
   const read = await readProposal(resolve(io.cwd, file))
   if (read.kind !== 'upgrade')
     throw new InstarError(
@@ -179,18 +191,18 @@ export async function discardProposal(file: string, options: DiscardOptions, io:
       `${file} proposes no upgrade (${read.kind}). Its document can have another number: sign it with --rebase --number.`
     )
   const { version } = read.change.descriptor
-  const trusted = await readNewestTrust(options, io)
+  const trusted = await fetchNewestTrustState(options, io)
   await assertUnpublished(read, trusted)
   const ledger = openLedger(join(resolve(io.cwd, options.keys), 'ledger'))
-  const { signed } = await ledger.signedFor(read.network, version)
+  const { signed } = await ledger.listSignedUpgrades(read.network, version)
   if (signed.length === 0)
     throw new InstarError(
       'BadInput',
       `The keys in the folder ${options.keys} have signed nothing for version ${version}.`
     )
-  const given = discardedOf(signed, read)
+  const given = listDiscardedProposals(signed, read)
   io.line([
-    ...given.flatMap(each => describe(each, read, thresholdOf(trusted, 'targets'))),
+    ...given.flatMap(each => describeDiscardedProposal(each, read, signatureThresholdOf(trusted, 'targets'))),
     `You cannot take a signature back. Anyone who has a copy with enough signatures can still publish it. If another version ${version} is published too, the version is forked: no peer upgrades to it until the root keys decide. So ask the other signers to discard it as well, and delete all copies.`
   ])
   const record = { version, discarded: given }
@@ -213,7 +225,11 @@ async function assertUnpublished({ change: { descriptor } }: UpgradeProposal, tr
   )
 }
 
-function describe({ hash, keyIds }: DiscardedProposal, read: UpgradeProposal, threshold: number): readonly string[] {
+function describeDiscardedProposal(
+  { hash, keyIds }: DiscardedProposal,
+  read: UpgradeProposal,
+  threshold: number
+): readonly string[] {
   const { version, title } = read.change.descriptor
   const name = descriptorHash(read.change.descriptor) === hash ? ` "${title}"` : ''
   const signers = keyIds.map(each => each.slice(0, 8)).join(', ')
@@ -224,7 +240,7 @@ function describe({ hash, keyIds }: DiscardedProposal, read: UpgradeProposal, th
 }
 
 /** Lists the discarded proposals and who signed them, according to the keystore's ledger and the proposal file. */
-function discardedOf(entries: readonly LedgerEntry[], read: UpgradeProposal): readonly DiscardedProposal[] {
+function listDiscardedProposals(entries: readonly LedgerEntry[], read: UpgradeProposal): readonly DiscardedProposal[] {
   const keysOf = new Map<string, Set<string>>()
   const add = (hash: string, keyIds: readonly string[]): void =>
     void keysOf.set(hash, new Set([...(keysOf.get(hash) ?? []), ...keyIds]))

@@ -3,28 +3,28 @@ import { mkdtemp } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { setTimeout as pause } from 'node:timers/promises'
-import { durationWords, encodeTicket, InstarError, parseTicket } from '@instar/core'
+import { encodeTicket, formatDuration, InstarError, parseTicket } from '@instar/core'
 import type { Keystore, TrustState } from '@instar/signer'
-import type { Command } from '../command.js'
-import { withPeer } from '../control/connect.js'
+import type { CliCommand } from '../command.js'
+import { withControlClient } from '../control/connect.js'
 import { interruptedExitCode } from '../exit-code.js'
 import type { Io } from '../io.js'
-import type { PeerOptions } from '../options/global.js'
-import type { KeystoreOptions } from '../options/keystore.js'
-import { signersAmong, withKeystore, type OpenKeys } from '../trust/keystore.js'
-import { readTrustState } from '../trust/read-trust.js'
+import type { PeerCommandOptions } from '../options/global.js'
+import type { KeystoreCommandOptions } from '../options/keystore.js'
+import { findSignersByKeyId, withOpenedKeystore, type OpenedKeystore } from '../trust/keystore.js'
+import { fetchTrustState } from '../trust/read-trust.js'
 
 export interface TicketOptions {
   readonly ticket?: string
 }
 
-/** Only {@link maybeVisit} sets `isVisitor`. Code cannot test `ticket` instead, because other commands give `--ticket` another meaning. */
-export interface VisitOptions {
+/** Only {@link runWithLocalOrVisitorPeer} sets `isVisitor`. Code cannot test `ticket` instead, because other commands give `--ticket` another meaning. */
+export interface VisitorPeerOptions {
   /** Set if the command runs with a temporary peer (a visitor), whose documents and bundles are deleted when the command ends. */
   readonly isVisitor?: true
 }
 
-export function addTicketOption(command: Command): Command {
+export function addTicketOption(command: CliCommand): CliCommand {
   return command
     .option(
       '--ticket <ticket>',
@@ -39,12 +39,12 @@ export function addTicketOption(command: Command): Command {
  *
  * @throws InstarError BadTicket, Unreachable, KeyNotAuthorized
  */
-export async function maybeVisit<Options extends KeystoreOptions & TicketOptions>(
+export async function runWithLocalOrVisitorPeer<Options extends KeystoreCommandOptions & TicketOptions>(
   given: Options,
   io: Io,
-  operation: (options: Options & VisitOptions & OpenKeys) => Promise<void>
+  operation: (options: Options & VisitorPeerOptions & OpenedKeystore) => Promise<void>
 ): Promise<void> {
-  if (given.ticket === undefined) return operation(await withKeystore(given, io))
+  if (given.ticket === undefined) return operation(await withOpenedKeystore(given, io))
   const { invitation: _, ...ticket } = parseTicket(given.ticket)
   const [{ createPeer }, { isPrivateNetwork }] = await Promise.all([import('@instar/node'), import('@instar/signer')])
   const options = { ...given, isVisitor: true as const, data: await mkdtemp(join(tmpdir(), 'instar-visit-')) }
@@ -67,12 +67,12 @@ export async function maybeVisit<Options extends KeystoreOptions & TicketOptions
       await peer.start()
       // A private network reveals its members only to a visitor with a pass, which an author's key signs. So for such a network, wait only
       // for its trust documents.
-      const trusted = await awaitMember(options, io, isPrivateNetwork)
-      const opened = await withKeystore(options, io)
-      pass = await passFor(peer.peerId, trusted, opened.keystore)
+      const trusted = await waitForMemberConnection(options, io, isPrivateNetwork)
+      const opened = await withOpenedKeystore(options, io)
+      pass = await createVisitorPass(peer.peerId, trusted, opened.keystore)
       // Sync again, because members send the descriptors of a program only after the visitor has a pass.
-      await withPeer(options, io, client => client.catchUp())
-      if (isPrivateNetwork(trusted)) await awaitMember(options, io)
+      await withControlClient(options, io, client => client.catchUp())
+      if (isPrivateNetwork(trusted)) await waitForMemberConnection(options, io)
       await operation(opened)
     } finally {
       await Promise.all([peer.stop(), peer.stopped])
@@ -84,32 +84,32 @@ export async function maybeVisit<Options extends KeystoreOptions & TicketOptions
 }
 
 /** Waits until a member is connected, or until `isEnough` accepts the trust documents received so far. Returns the trust state. */
-async function awaitMember(
-  options: PeerOptions,
+async function waitForMemberConnection(
+  options: PeerCommandOptions,
   io: Io,
   isEnough?: (trusted: TrustState) => boolean
 ): Promise<TrustState> {
   for (const endMs = performance.now() + options.timeout; performance.now() < endMs;) {
-    const trusted = await withPeer(options, io, async client => {
+    const trusted = await withControlClient(options, io, async client => {
       if (!(await client.wholeStatus()).peers.some(each => each.admitted && each.connected)) {
-        const known = await readTrustState(client)
+        const known = await fetchTrustState(client)
         return isEnough?.(known) === true ? known : undefined
       }
       await client.catchUp()
-      return readTrustState(client)
+      return fetchTrustState(client)
     })
     if (trusted !== undefined) return trusted
     await pause(100)
   }
   throw new InstarError(
     'Unreachable',
-    `No member at the ticket's addresses responded within ${durationWords(options.timeout)}: check that one is running, or get a new ticket with instar ticket.`
+    `No member at the ticket's addresses responded within ${formatDuration(options.timeout)}: check that one is running, or get a new ticket with instar ticket.`
   )
 }
 
-async function passFor(peer: string, trusted: TrustState, keystore: Keystore): Promise<string> {
-  const { authorizedKeys, createAuthorPass } = await import('@instar/signer')
-  const [signer] = signersAmong(authorizedKeys(trusted, 'targets'), keystore)
+async function createVisitorPass(peer: string, trusted: TrustState, keystore: Keystore): Promise<string> {
+  const { authorizedKeyIds, createAuthorPass } = await import('@instar/signer')
+  const [signer] = findSignersByKeyId(authorizedKeyIds(trusted, 'targets'), keystore)
   if (signer !== undefined) return createAuthorPass(signer, trusted.network, peer)
   throw new InstarError(
     'KeyNotAuthorized',

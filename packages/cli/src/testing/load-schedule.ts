@@ -1,7 +1,7 @@
 import { fileURLToPath } from 'node:url'
 import type { ScheduleDecision } from '@instar/core'
-import { buildFunction } from '../authoring/build-schedule.js'
-import { defaultNowMs, type Situation } from '../authoring/situation.js'
+import { buildSchedulingFunction } from '../authoring/build-schedule.js'
+import { defaultSituationTimeMs, type Situation } from '../authoring/situation.js'
 
 export type { OtherPeers, Situation } from '../authoring/situation.js'
 
@@ -15,6 +15,9 @@ export type { OtherPeers, Situation } from '../authoring/situation.js'
 export async function loadSchedule(
   module: string | URL
 ): Promise<(situation?: Situation) => Promise<ScheduleDecision>> {
-  const { decide } = await buildFunction(typeof module === 'string' ? module : fileURLToPath(module), defaultNowMs)
+  const { decide } = await buildSchedulingFunction(
+    typeof module === 'string' ? module : fileURLToPath(module),
+    defaultSituationTimeMs
+  )
   return decide
 }

@@ -1,40 +1,40 @@
 import { setTimeout } from 'node:timers/promises'
 import {
-  entryOf,
-  InstarError,
-  plural,
-  toClause,
-  updateAt,
-  namePeers,
-  shortPeer,
-  type VersionLog,
-  getsVersion,
   channelOf,
+  describeRemoteProblem,
+  findInstarUpdate,
+  formatCount,
+  formatShortPeerIds,
+  InstarError,
   missesVersion,
-  wordsThere
+  shortenPeerId,
+  stripFullStop,
+  takesPartInRollOut,
+  versionEntryOf,
+  type VersionLog
 } from '@instar/core'
-import type { PeerStatus, RollOut, Why } from '@instar/node/control'
+import type { PeerStatus, RollOut, WhyReport } from '@instar/node/control'
 import {
-  admittedPeersOf,
-  allMembersOf,
-  awaitsConsent,
-  obstacleOf,
-  peersGetting,
-  pendingPeersOf,
-  type Obstacle,
-  type PeerProgress
+  findRollOutBlocker,
+  isAwaitingOperatorApproval,
+  listAllMembers,
+  listLivePeersForVersion,
+  listPendingPeers,
+  listServiceMembers,
+  type PeerProgress,
+  type RollOutBlocker
 } from '@instar/planner'
-import { withPeer, acrossRestarts } from '../control/connect.js'
+import { retryAcrossPeerRestarts, withControlClient } from '../control/connect.js'
 import { CheckFailed } from '../exit-code.js'
 import type { Io } from '../io.js'
-import type { PeerOptions } from '../options/global.js'
+import type { PeerCommandOptions } from '../options/global.js'
 import { summariseCoverage } from '../output/coverage-text.js'
-import { RollOutProgress } from '../output/roll-out-progress.js'
-import { lastLines } from '../output/why-text.js'
-import { createRollOutWatch } from './roll-out-watch.js'
+import { RollOutProgressPrinter } from '../output/roll-out-progress.js'
+import { formatVersionFailureOutput } from '../output/why-text.js'
+import { createRollOutPoller } from './roll-out-watch.js'
 
 /** Waits before the next poll of the peer's status. The delay grows with the number of peers. */
-export function pauseAfter(status: PeerStatus): Promise<void> {
+export function waitBeforeNextStatusPoll(status: PeerStatus): Promise<void> {
   return setTimeout(300 + status.peers.length)
 }
 
@@ -43,81 +43,88 @@ export function pauseAfter(status: PeerStatus): Promise<void> {
  * operator's consent.
  * @throws CheckFailed with the peer, its error and the next command, if the roll-out cannot finish
  */
-export async function followRollOut(log: VersionLog, options: PeerOptions, io: Io): Promise<void> {
+export async function followRollOut(log: VersionLog, options: PeerCommandOptions, io: Io): Promise<void> {
   io.line('Following the roll-out. It continues if you press Ctrl-C.')
   const page = io.isJson ? undefined : await io.openPage?.()
-  const { classes, instar } = entryOf(log, log.length).descriptor
-  const progress = new RollOutProgress(instar ? [{ ...instar, probationMs: 0 }] : classes, io, page)
-  await awaitEnd(log, progress, options, io).finally(() => progress.close())
+  const { classes, instar } = versionEntryOf(log, log.length).descriptor
+  const progress = new RollOutProgressPrinter(instar ? [{ ...instar, probationMs: 0 }] : classes, io, page)
+  await pollUntilRollOutEnds(log, progress, options, io).finally(() => progress.close())
 }
 
-async function awaitEnd(log: VersionLog, progress: RollOutProgress, options: PeerOptions, io: Io): Promise<void> {
+async function pollUntilRollOutEnds(
+  log: VersionLog,
+  progress: RollOutProgressPrinter,
+  options: PeerCommandOptions,
+  io: Io
+): Promise<void> {
   const version = log.length
-  const isUpdate = updateAt(log, version) !== undefined
-  const watch = createRollOutWatch(version)
-  let isHindered = false
-  const look = () => withPeer(options, io, client => watch(client, isHindered))
-  for (let unhinderedAtMs = io.now(); ;) {
-    const { rollOut, status, hasLists } = await (isUpdate ? acrossRestarts(look, io) : look())
+  const isUpdate = findInstarUpdate(log, version) !== undefined
+  const watch = createRollOutPoller(version)
+  let isBlocked = false
+  const poll = () => withControlClient(options, io, client => watch(client, isBlocked))
+  for (let unblockedAtMs = io.now(); ;) {
+    const { rollOut, status, hasLists } = await (isUpdate ? retryAcrossPeerRestarts(poll, io) : poll())
     if (!hasLists) {
       progress.showCounts(rollOut, io.now())
-      unhinderedAtMs = io.now()
-      await pauseAfter(status)
+      unblockedAtMs = io.now()
+      await waitBeforeNextStatusPoll(status)
       continue
     }
-    const asking = allMembersOf(status).flatMap(each =>
-      each.reachable && getsVersion(log, each, version) && awaitsConsent(log, each, version) ? each.peer : []
+    const asking = listAllMembers(status).flatMap(each =>
+      each.reachable && takesPartInRollOut(log, each, version) && isAwaitingOperatorApproval(log, each, version)
+        ? each.peer
+        : []
     )
-    const tally = isUpdate ? updateTally(rollOut, asking) : serviceTally(log, rollOut, status, asking)
+    const tally = isUpdate ? tallyUpdateRollOut(rollOut, asking) : tallyServiceRollOut(log, rollOut, status, asking)
     const counts = { version, committed: tally.committed, peers: tally.peers }
-    progress.show(tally.shown, peersGetting(log, status, version), io.now())
-    const obstacle = obstacleOf(log, status) ?? tally.stop
-    isHindered = obstacle !== undefined
-    if (obstacle === undefined) unhinderedAtMs = io.now()
-    else if (io.now() - unhinderedAtMs >= obstacle.patience * options.timeout) {
-      const why = obstacle.trouble && (await askPeer(obstacle.peer, options, io))
-      const { peer, error, next } = withWholeError(obstacle, why)
+    progress.show(tally.shown, listLivePeersForVersion(log, status, version), io.now())
+    const blocker = findRollOutBlocker(log, status) ?? tally.stop
+    isBlocked = blocker !== undefined
+    if (blocker === undefined) unblockedAtMs = io.now()
+    else if (io.now() - unblockedAtMs >= blocker.patience * options.timeout) {
+      const why = blocker.trouble && (await fetchPeerExplanation(blocker.peer, options, io))
+      const { peer, error, next } = addFullErrorToBlocker(blocker, why)
       const words = `${counts.committed} of ${counts.peers} peers have committed version ${version}.`
       progress.close()
       io.result({ ...counts, done: false, peer, error, next }, () => [
         words,
-        ...(why === undefined ? [] : lastLines(why, obstacle.trouble?.version, io.now()))
+        ...(why === undefined ? [] : formatVersionFailureOutput(why, blocker.trouble?.version, io.now()))
       ])
       throw new CheckFailed(`${error}. ${next}`)
     }
     // A member always sees itself as live. So this happens only if the command uses a temporary peer that is not a member.
-    if (!allMembersOf(status).some(each => each.reachable))
+    if (!listAllMembers(status).some(each => each.reachable))
       throw new InstarError('Unreachable', `No member responds any more: see instar status ${version} at one of them.`)
-    if (tally.end !== undefined && obstacle === undefined) {
+    if (tally.end !== undefined && blocker === undefined) {
       const { words, notes = [], ...details } = tally.end
-      const peers = peersGetting(log, status, version)
+      const peers = listLivePeersForVersion(log, status, version)
       const [differences, coverage] = await Promise.all([
-        differencesAt(peers, version, options, io),
-        coverageAt(log, peers, options, io)
+        describeReplayDifferences(peers, version, options, io),
+        fetchCoverageSummary(log, peers, options, io)
       ])
       progress.close()
-      const answer = `It waits for approval at ${namePeers(asking)}. The operator of each such peer must run instar peer approve; see instar status ${version}.`
+      const consentNote = `It waits for approval at ${formatShortPeerIds(asking)}. The operator of each such peer must run instar peer approve; see instar status ${version}.`
       const remarks = { ...(asking.length > 0 && { asking }), ...(differences.length > 0 && { differences }) }
       io.result({ ...counts, done: true, ...details, ...remarks, ...(coverage.length > 0 && { coverage }) }, () => [
         io.style('green', words),
         notes.map(each => io.style('yellow', each)),
         coverage.map(({ result, text }) => (result === 'tested' ? text : io.style('yellow', text))),
         differences.map(each => io.style('yellow', each)),
-        asking.length === 0 ? [] : io.style('yellow', answer)
+        asking.length === 0 ? [] : io.style('yellow', consentNote)
       ])
       return
     }
-    await pauseAfter(status)
+    await waitBeforeNextStatusPoll(status)
   }
 }
 
 /** The progress of a roll-out, counted over the peers that take part in it. */
-export interface Tally {
+export interface RollOutTally {
   readonly shown: RollOut
   readonly committed: number
   readonly peers: number
   /** Set if the version is stopped at all peers. */
-  readonly stop?: Obstacle
+  readonly stop?: RollOutBlocker
   /** The final summary. It is set once no participating peer is left to wait for. */
   readonly end?: {
     readonly words: string
@@ -131,30 +138,35 @@ export interface Tally {
 }
 
 /** Counts the peers of a release of the service, and words the ending once no peer is pending. */
-export function serviceTally(log: VersionLog, rollOut: RollOut, status: PeerStatus, asking: readonly string[]): Tally {
+export function tallyServiceRollOut(
+  log: VersionLog,
+  rollOut: RollOut,
+  status: PeerStatus,
+  asking: readonly string[]
+): RollOutTally {
   const { version } = rollOut
-  const live = peersGetting(log, status, version)
+  const live = listLivePeersForVersion(log, status, version)
   // These members count, but are in no wave. They must not block a fix for all others, so the command does not wait for them.
-  const left = admittedPeersOf(status).filter(each => missesVersion(log, each, version))
+  const left = listServiceMembers(status).filter(each => missesVersion(log, each, version))
   const leftIds = new Set(left.map(each => each.peer))
   const shown =
     left.length === 0 ? rollOut : { ...rollOut, peers: rollOut.peers.filter(each => !leftIds.has(each.peer)) }
   const peers = live.length + left.filter(each => each.reachable).length
-  const pending = pendingPeersOf(log, status, version)
+  const pending = listPendingPeers(log, status, version)
   const committed = live.length - pending.length
   const askers = new Set(asking)
   if (pending.some(each => !askers.has(each.peer))) return { shown, committed, peers }
-  const silent = admittedPeersOf(status).filter(
-    each => !each.reachable && each.floor < version && getsVersion(log, each, version)
+  const silent = listServiceMembers(status).filter(
+    each => !each.reachable && each.floor < version && takesPartInRollOut(log, each, version)
   ).length
   const untested = live.filter(each => each.untested === version).length
-  const later = silent === 0 ? '' : ` ${plural(silent, 'silent peer')} will get it later.`
+  const later = silent === 0 ? '' : ` ${formatCount(silent, 'silent peer')} will get it later.`
   const of = shown.channels === undefined ? '' : ` in ${shown.channels.join(' and ')}`
   const where =
     peers === 0
       ? 'is published, but no member with a service is live'
       : `is committed at ${committed} of ${peers} live peers`
-  const words = `Version ${version} ${where}${of}.${later}${untestedNote(untested, committed)}`
+  const words = `Version ${version} ${where}${of}.${later}${describeUntestedPeers(untested, committed)}`
   const missed = left.length > 0 && { leftBehind: [...leftIds], notes: describeLeftBehind(left, version) }
   return { shown, committed, peers, end: { words, silent, untested, ...missed } }
 }
@@ -164,20 +176,20 @@ function describeLeftBehind(members: readonly PeerProgress[], version: number): 
   const places = Map.groupBy(members, each => `${channelOf(each)} ${each.running}`)
   return [...places.values()].flatMap(same =>
     same.slice(0, 1).map(first => {
-      const [names, { running }] = [namePeers(same.map(each => each.peer)), first]
+      const [names, { running }] = [formatShortPeerIds(same.map(each => each.peer)), first]
       return `Version ${version} does not reach ${names}, because it has no upgrade path from version ${running}, which runs there. If your code reads the data of version ${running}, release again with --channel ${channelOf(first)} --reads ${running}. Otherwise use --from ${running}=<module> instead of --reads.`
     })
   )
 }
 
 /** Counts the progress of an update of Instar itself. A peer that has not opted in to updates has the state `stopped`, and is left out. */
-function updateTally(rollOut: RollOut, asking: readonly string[]): Tally {
+function tallyUpdateRollOut(rollOut: RollOut, asking: readonly string[]): RollOutTally {
   const { version, outcome, summary, states } = rollOut
   const peers = rollOut.peers.filter(each => each.state !== 'stopped')
   const tally = { shown: { ...rollOut, peers }, committed: states.committed, peers: peers.length }
   const see = `see instar status ${version}.`
   if (outcome === 'stopped')
-    return { ...tally, stop: { error: toClause(summary), next: `For the next step, ${see}`, patience: 0 } }
+    return { ...tally, stop: { error: stripFullStop(summary), next: `For the next step, ${see}`, patience: 0 } }
   const others = states.committed < rollOut.peers.length ? ` For the others, ${see}` : ''
   const askers = new Set(asking)
   const isLeft = ({ peer, state, reachable }: RollOut['peers'][number]): boolean =>
@@ -187,20 +199,20 @@ function updateTally(rollOut: RollOut, asking: readonly string[]): Tally {
     : tally
 }
 
-function untestedNote(untested: number, peers: number): string {
+function describeUntestedPeers(untested: number, peers: number): string {
   if (untested === 0) return ''
   const [where, who] = untested < peers ? [`At ${untested} of them, no`, 'those peers'] : ['No', 'the peers']
   return ` ${where} call has tested it yet, or too few for a verdict, so ${who} keep monitoring its health.`
 }
 
 /** Summarises which tests ran at the peers that have committed new code with the newest version in `log`. */
-function coverageAt(log: VersionLog, peers: readonly PeerProgress[], options: PeerOptions, io: Io) {
+function fetchCoverageSummary(log: VersionLog, peers: readonly PeerProgress[], options: PeerCommandOptions, io: Io) {
   const version = log.length
-  const changed = entryOf(log, version).descriptor.classes.flatMap(each =>
+  const changed = versionEntryOf(log, version).descriptor.classes.flatMap(each =>
     each.oldClass === undefined ? [] : each.newClass
   )
   const upgraded = peers.filter(each => each.floor >= version && changed.includes(each.class))
-  return summariseCoverage(upgraded, version, async peer => (await askPeer(peer, options, io))?.coverage)
+  return summariseCoverage(upgraded, version, async peer => (await fetchPeerExplanation(peer, options, io))?.coverage)
 }
 
 const differingPeersMax = 5
@@ -209,34 +221,44 @@ const differingPeersMax = 5
  * Returns a sentence for each distinct difference that peers found when they replayed requests against the new version. The sentence names
  * the routes if that peer shares its output.
  */
-async function differencesAt(peers: readonly PeerProgress[], version: number, options: PeerOptions, io: Io) {
+async function describeReplayDifferences(
+  peers: readonly PeerProgress[],
+  version: number,
+  options: PeerCommandOptions,
+  io: Io
+) {
   const found = peers.flatMap(({ peer, differences }) =>
     differences?.version === version ? { peer, ...differences } : []
   )
   const distinct = [...Map.groupBy(found, each => each.text).values()].flatMap(same => same.slice(0, 1))
   return Promise.all(
     distinct.slice(0, differingPeersMax).map(async ({ peer, text }) => {
-      const why = await askPeer(peer, options, io)
-      return `It responds differently at peer ${shortPeer(peer)}: ${toClause(why?.differences ?? text)}.`
+      const why = await fetchPeerExplanation(peer, options, io)
+      return `It responds differently at peer ${shortenPeerId(peer)}: ${stripFullStop(why?.differences ?? text)}.`
     })
   )
 }
 
 /** Fetches a peer's explanation (as for `instar why`), with the output that the peer shares. Returns undefined if the request fails. */
-function askPeer(peer: string | undefined, options: PeerOptions, io: Io): Promise<Why | undefined> {
+function fetchPeerExplanation(
+  peer: string | undefined,
+  options: PeerCommandOptions,
+  io: Io
+): Promise<WhyReport | undefined> {
   // The result of the roll-out must be reported even if this request fails.
-  return withPeer(options, io, client => client.why(peer)).catch(() => undefined)
+  return withControlClient(options, io, client => client.why(peer)).catch(() => undefined)
 }
 
 /**
  * Adds a failed peer's full error to a blocker, because announcements carry only the kind of a failure. If the peer does not share its
  * output, adds a hint on where to read the error.
  */
-function withWholeError(obstacle: Obstacle, why: Why | undefined): Obstacle {
-  const { trouble, peer = '', next } = obstacle
-  if (trouble === undefined || why?.self === true) return obstacle
+function addFullErrorToBlocker(blocker: RollOutBlocker, why: WhyReport | undefined): RollOutBlocker {
+  const { trouble, peer = '', next } = blocker
+  if (trouble === undefined || why?.self === true) return blocker
   const whole = why?.sharesOutput === true ? why.versions.find(each => each.version === trouble.version) : undefined
-  if (whole !== undefined) return { ...obstacle, error: wordsThere({ ...trouble, cause: whole.summary }, peer) }
+  if (whole !== undefined)
+    return { ...blocker, error: describeRemoteProblem({ ...trouble, cause: whole.summary }, peer) }
   const where = why?.noOutput?.replaceAll('`', '') ?? 'For the full error, run instar why at that peer.'
-  return { ...obstacle, next: `${where} ${next}` }
+  return { ...blocker, next: `${where} ${next}` }
 }

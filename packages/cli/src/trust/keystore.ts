@@ -1,6 +1,6 @@
 import { writeFile } from 'node:fs/promises'
 import { resolve, join } from 'node:path'
-import { durationWords, finite, InstarError, type VersionLog } from '@instar/core'
+import { finiteOrUndefined, formatDuration, InstarError, type VersionLog } from '@instar/core'
 import type {
   Keystore,
   OnlineKeys,
@@ -10,18 +10,18 @@ import type {
   CertificateInit,
   Signer
 } from '@instar/signer'
-import { withPeer } from '../control/connect.js'
+import { withControlClient } from '../control/connect.js'
 import { Refused } from '../exit-code.js'
 import { isFolder } from '../files.js'
-import { type Io, keysDefault } from '../io.js'
-import { type KeystoreOptions, passphraseOf } from '../options/keystore.js'
+import { defaultKeystoreFolder, type Io } from '../io.js'
+import { createPassphraseSource, type KeystoreCommandOptions } from '../options/keystore.js'
 
 /**
  * Opens the keystore of `--keys` for signing. It asks for the passphrase only when a key signs.
  *
  * @throws Refused if the clock of this machine is wrong
  */
-export async function openKeystore(options: KeystoreOptions, io: Io): Promise<Keystore> {
+export async function openKeystore(options: KeystoreCommandOptions, io: Io): Promise<Keystore> {
   if (options.keystore !== undefined) return options.keystore
   if (!isFolder(resolve(io.cwd, options.keys)))
     throw new InstarError(
@@ -29,23 +29,27 @@ export async function openKeystore(options: KeystoreOptions, io: Io): Promise<Ke
       `There are no keys in ${options.keys}: name their folder with --keys or INSTAR_KEYS.`
     )
   const { loadKeystore } = await import('@instar/signer')
-  const keystore = await loadKeystore(resolve(io.cwd, options.keys), { passphrase: passphraseOf(options, io) })
-  await assertClock(options, io)
+  const keystore = await loadKeystore(resolve(io.cwd, options.keys), {
+    passphrase: createPassphraseSource(options, io)
+  })
+  await assertClockIsCorrect(options, io)
   return keystore
 }
 
 /** Like {@link openKeystore}, for a command that also works without keys. Only the default folder may be missing. */
-export async function maybeOpenKeystore(options: KeystoreOptions, io: Io): Promise<Keystore | undefined> {
-  return options.keys === keysDefault && !isFolder(resolve(io.cwd, keysDefault)) ? undefined : openKeystore(options, io)
+export async function maybeOpenKeystore(options: KeystoreCommandOptions, io: Io): Promise<Keystore | undefined> {
+  return options.keys === defaultKeystoreFolder && !isFolder(resolve(io.cwd, defaultKeystoreFolder))
+    ? undefined
+    : openKeystore(options, io)
 }
 
 /** Writes a `.gitignore` into the keystore if it has the default location, which is often inside a project's repository. */
-export async function maybeHideFromGit(keys: string, io: Io): Promise<void> {
-  if (keys === keysDefault) await writeFile(resolve(io.cwd, keys, '.gitignore'), '*\n')
+export async function maybeGitignoreKeystore(keys: string, io: Io): Promise<void> {
+  if (keys === defaultKeystoreFolder) await writeFile(resolve(io.cwd, keys, '.gitignore'), '*\n')
 }
 
 /** An opened keystore and its folder. */
-export interface OpenKeys {
+export interface OpenedKeystore {
   readonly keys: string
   readonly keystore: Keystore
 }
@@ -54,15 +58,15 @@ export interface OpenKeys {
  * Returns the options with the opened keystore. Call it before the slow build, so that later steps reuse the keystore and the user types
  * the passphrase only once.
  */
-export async function withKeystore<Options extends KeystoreOptions>(
+export async function withOpenedKeystore<Options extends KeystoreCommandOptions>(
   options: Options,
   io: Io
-): Promise<Options & OpenKeys> {
+): Promise<Options & OpenedKeystore> {
   return { ...options, keystore: await openKeystore(options, io) }
 }
 
 /** Maximum allowed clock skew. Peers use the same limit. */
-const toleranceMs = 5 * 60_000
+const clockSkewMsMax = 5 * 60_000
 
 /**
  * Refuses to sign if this machine's clock is wrong, because the signed document would expire too late or too early. It compares the clock
@@ -70,31 +74,31 @@ const toleranceMs = 5 * 60_000
  *
  * @throws Refused if the clock differs by more than 5 minutes, unless `trustClock` is set
  */
-async function assertClock(options: KeystoreOptions, io: Io): Promise<void> {
+async function assertClockIsCorrect(options: KeystoreCommandOptions, io: Io): Promise<void> {
   if (options.trustClock === true) return
-  const { clock } = await withPeer(options, io, async client => client.status())
+  const { clock } = await withControlClient(options, io, async client => client.status())
   const aheadMs = io.now() - Date.parse(clock.now) + (clock.aheadMs ?? 0)
-  if (Math.abs(aheadMs) <= toleranceMs) return
+  if (Math.abs(aheadMs) <= clockSkewMsMax) return
   const others = clock.aheadMs === undefined ? 'that of the peer' : 'those of most neighbours of the peer'
   throw new Refused(
-    `The clock of this machine is ${durationWords(Math.abs(aheadMs))} ${aheadMs > 0 ? 'ahead of' : 'behind'} ${others}, so nothing was signed. Set the clock, or use --trust-clock if the other clocks are wrong.`
+    `The clock of this machine is ${formatDuration(Math.abs(aheadMs))} ${aheadMs > 0 ? 'ahead of' : 'behind'} ${others}, so nothing was signed. Set the clock, or use --trust-clock if the other clocks are wrong.`
   )
 }
 
 /** Returns the snapshot and timestamp keys of a keystore, or undefined if either key is missing or not accepted by the network. */
-export async function maybeOnlineKeysOf(keystore: Keystore, trusted: TrustState): Promise<OnlineKeys | undefined> {
-  const { authorizedKeys } = await import('@instar/signer')
+export async function findOnlineKeys(keystore: Keystore, trusted: TrustState): Promise<OnlineKeys | undefined> {
+  const { authorizedKeyIds } = await import('@instar/signer')
   const find = (role: 'snapshot' | 'timestamp') => {
-    const authorized = authorizedKeys(trusted, role)
+    const authorized = authorizedKeyIds(trusted, role)
     return keystore.keysFor(role).find(({ key }) => authorized.includes(key.keyId))
   }
   const [snapshot, timestamp] = [find('snapshot'), find('timestamp')]
   return snapshot === undefined || timestamp === undefined ? undefined : { snapshot, timestamp }
 }
 
-/** Like {@link maybeOnlineKeysOf}, but throws if a key is missing. @throws InstarError KeyNotAuthorized */
-export async function onlineKeysOf(keystore: Keystore, trusted: TrustState): Promise<OnlineKeys> {
-  const keys = await maybeOnlineKeysOf(keystore, trusted)
+/** Like {@link findOnlineKeys}, but throws if a key is missing. @throws InstarError KeyNotAuthorized */
+export async function requireOnlineKeys(keystore: Keystore, trusted: TrustState): Promise<OnlineKeys> {
+  const keys = await findOnlineKeys(keystore, trusted)
   if (keys !== undefined) return keys
   throw new InstarError(
     'KeyNotAuthorized',
@@ -117,12 +121,16 @@ export const admissionLedgerFile = 'admissions'
  *
  * @throws InstarError KeyNotAuthorized if the keystore has no admission key of this network
  */
-export async function admissionKeysOf(options: KeystoreOptions, trusted: TrustState, io: Io): Promise<AdmissionKeys> {
-  const { authorizedKeys, openAdmissionLedger, thresholdOf } = await import('@instar/signer')
+export async function loadAdmissionKeys(
+  options: KeystoreCommandOptions,
+  trusted: TrustState,
+  io: Io
+): Promise<AdmissionKeys> {
+  const { authorizedKeyIds, openAdmissionLedger, signatureThresholdOf } = await import('@instar/signer')
   const keystore = await openKeystore(options, io)
-  const holders = authorizedKeys(trusted, 'admission')
-  const threshold = thresholdOf(trusted, 'admission')
-  const signers = signersAmong(holders, keystore)
+  const holders = authorizedKeyIds(trusted, 'admission')
+  const threshold = signatureThresholdOf(trusted, 'admission')
+  const signers = findSignersByKeyId(holders, keystore)
   if (signers.length === 0)
     throw new InstarError(
       'KeyNotAuthorized',
@@ -136,7 +144,7 @@ export async function admissionKeysOf(options: KeystoreOptions, trusted: TrustSt
 }
 
 /** Signs a certificate and records it in the keystore's ledger. @throws InstarError BadInput */
-export async function signCertificate(
+export async function signAndRecordCertificate(
   init: CertificateInit,
   { signers, ledger }: Pick<AdmissionKeys, 'signers' | 'ledger'>
 ): Promise<{ readonly bytes: Uint8Array; readonly certificate: Certificate }> {
@@ -156,8 +164,8 @@ export async function recordCertificate(
   ledger: AdmissionLedger,
   atMs: number
 ): Promise<void> {
-  const terms = { class: name, groups: [...groups], expiresMs: finite(expiresMs) }
-  await ledger.record({ network, kind: 'certificate', serial, peer, ...terms, atMs })
+  const fields = { class: name, groups: [...groups], expiresMs: finiteOrUndefined(expiresMs) }
+  await ledger.record({ network, kind: 'certificate', serial, peer, ...fields, atMs })
 }
 
 /** Refuses a class name that the network does not have, which is usually a typing error. @throws InstarError BadInput */
@@ -168,6 +176,6 @@ export function assertClassIsKnown(className: string, log: VersionLog): void {
 }
 
 /** Returns a signer for each of the given key ids that the keystore can sign with. */
-export function signersAmong(keyIds: readonly string[], { keys }: Keystore): Signer[] {
+export function findSignersByKeyId(keyIds: readonly string[], { keys }: Keystore): Signer[] {
   return keys.flatMap(({ key, signer }) => (signer !== undefined && keyIds.includes(key.keyId) ? [signer] : []))
 }

@@ -1,26 +1,26 @@
-import { InstarError, toIsoTime, tokenLifeMs, tokenNamePattern, type Token } from '@instar/core'
-import { createTokenSecret, tokenKeyOf } from '@instar/node/control'
+import { defaultTokenLifetimeMs, InstarError, toIsoTime, tokenNamePattern, type Token } from '@instar/core'
+import { createTokenSecret, deriveTokenPublicKey } from '@instar/node/control'
 
 /** Creates a client token: a new secret, and the entry that the admission document lists for that secret. @throws InstarError BadInput */
 export function createToken(
-  terms: Omit<Token, 'key' | 'expires'>,
+  fields: Omit<Token, 'key' | 'expires'>,
   nowMs: number,
-  lifeMs = tokenLifeMs
+  lifeMs = defaultTokenLifetimeMs
 ): { token: Token; secret: string } {
-  assertTokenName(terms.name)
+  assertTokenName(fields.name)
   const secret = createTokenSecret()
-  return { token: withLife({ ...terms, key: tokenKeyOf(secret) }, nowMs, lifeMs), secret }
+  return { token: withTokenLifetime({ ...fields, key: deriveTokenPublicKey(secret) }, nowMs, lifeMs), secret }
 }
 
 /** Returns the token with an expiry of `lifeMs` from now. By default, the token keeps its previous lifetime. */
-export function withLife(
+export function withTokenLifetime(
   { lifeMs: before, ...token }: Omit<Token, 'expires'>,
   nowMs: number,
-  lifeMs = before ?? tokenLifeMs
+  lifeMs = before ?? defaultTokenLifetimeMs
 ): Token {
   if (lifeMs === 0)
     throw new InstarError('BadInput', 'The token would expire immediately: give --expires a longer duration.')
-  return { ...token, expires: toIsoTime(nowMs + lifeMs), ...(lifeMs < tokenLifeMs && { lifeMs }) }
+  return { ...token, expires: toIsoTime(nowMs + lifeMs), ...(lifeMs < defaultTokenLifetimeMs && { lifeMs }) }
 }
 
 /**

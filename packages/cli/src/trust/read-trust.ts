@@ -18,15 +18,15 @@ import { writeAtomically } from '../files.js'
 import type { Io } from '../io.js'
 
 /** The trust documents of the local peer. The command verifies them itself and does not rely on the peer (R19). */
-export interface ReadTrust {
+export interface VerifiedTrust {
   readonly network: string
   readonly trusted: { readonly state: TrustState; readonly freshUntilMs: number }
-  readonly upgrades: readonly ReadUpgrade[]
+  readonly upgrades: readonly VerifiedUpgrade[]
   readonly log: VersionLog
   readonly lines: readonly string[]
 }
 
-interface ReadUpgrade {
+interface VerifiedUpgrade {
   readonly version: number
   readonly descriptor: Descriptor
   readonly bytes: Uint8Array
@@ -37,7 +37,7 @@ interface ReadUpgrade {
  * Fetches and verifies a peer's trust documents. The result may list no versions, because a key rotation can invalidate the document that
  * lists them (`targets`).
  */
-export async function readTrustState(client: ControlClient): Promise<TrustState> {
+export async function fetchTrustState(client: ControlClient): Promise<TrustState> {
   const { restoreTrust } = await import('@instar/signer')
   const { network } = await client.status()
   const { documents, descriptors } = await client.trustDocuments()
@@ -48,15 +48,15 @@ export async function readTrustState(client: ControlClient): Promise<TrustState>
  * Completes the list of excluded peers, which a status truncates if it is long. The complete list comes from the trust documents, so it may
  * include members that were declared gone and have since returned.
  */
-export async function withAllExcluded(status: PeerStatus, client: ControlClient): Promise<PeerStatus> {
+export async function addOmittedExcludedPeers(status: PeerStatus, client: ControlClient): Promise<PeerStatus> {
   if (status.admission.excludedCounts === undefined) return status
-  const { excluded } = (await import('@instar/signer')).admissionOf(await readTrustState(client))
+  const { excluded } = (await import('@instar/signer')).effectiveAdmissionRules(await fetchTrustState(client))
   return { ...status, admission: { ...status.admission, excluded: [...excluded.values()] } }
 }
 
 /** Fetches and verifies the trust documents and all versions of a peer. @throws InstarError NotTrusted if the peer knows no complete version */
-export async function readTrust(client: ControlClient, nowMs: number): Promise<ReadTrust> {
-  const trust = await readAnyTrust(client, nowMs)
+export async function fetchVerifiedTrust(client: ControlClient, nowMs: number): Promise<VerifiedTrust> {
+  const trust = await fetchTrustWithOptionalVersions(client, nowMs)
   if (trust.upgrades.length > 0) return trust
   throw new InstarError(
     'NotTrusted',
@@ -64,27 +64,27 @@ export async function readTrust(client: ControlClient, nowMs: number): Promise<R
   )
 }
 
-/** Like {@link readTrust}, but succeeds even if the peer trusts no version. Used by commands that show or repair trust documents. */
-export async function readAnyTrust(client: ControlClient, nowMs: number): Promise<ReadTrust> {
-  return toReadTrust(await readTrustState(client), nowMs)
+/** Like {@link fetchVerifiedTrust}, but succeeds even if the peer trusts no version. Used by commands that show or repair trust documents. */
+export async function fetchTrustWithOptionalVersions(client: ControlClient, nowMs: number): Promise<VerifiedTrust> {
+  return toVerifiedTrust(await fetchTrustState(client), nowMs)
 }
 
 /** Parses the versions in verified trust documents. @throws InstarError NotTrusted if a descriptor cannot be read */
-export async function toReadTrust(state: TrustState, nowMs: number): Promise<ReadTrust> {
-  const { explainTrust, freshUntilMs, trustedUpgrades } = await import('@instar/signer')
-  const upgrades = trustedUpgrades(state).map(({ version, descriptorBytes, forked }) => {
+export async function toVerifiedTrust(state: TrustState, nowMs: number): Promise<VerifiedTrust> {
+  const { explainTrust, trustFreshUntilMs, listTrustedUpgrades } = await import('@instar/signer')
+  const upgrades = listTrustedUpgrades(state).map(({ version, descriptorBytes, forked }) => {
     const descriptor = parseDescriptorOrOutline(descriptorBytes)
     if (descriptor.verdict !== 'accept')
       throw new InstarError('NotTrusted', `The descriptor of version ${version} cannot be read: ${descriptor.detail}.`)
     return { version, descriptor: descriptor.value, bytes: descriptorBytes, forked }
   })
   const log = upgrades.map(each => each.descriptor).reduce<VersionLog>(appendVersion, [])
-  const trusted = { state, freshUntilMs: freshUntilMs(state) }
+  const trusted = { state, freshUntilMs: trustFreshUntilMs(state) }
   return { network: state.network, log, trusted, upgrades, lines: explainTrust(state, nowMs) }
 }
 
 /** Checks that this command can build the next version. @throws InstarError ProposalConflict for a fork, OtherRelease */
-export function assertCanBuildOn(log: VersionLog, status: PeerStatus): void {
+export function assertCanBuildNextVersion(log: VersionLog, status: PeerStatus): void {
   assertNotForked(status)
   const unread = log.find(each => each.descriptor.outlineOf !== undefined)?.descriptor
   if (unread === undefined) return
@@ -99,9 +99,13 @@ export function assertCanBuildOn(log: VersionLog, status: PeerStatus): void {
  *
  * @param after files of the signed proposals, in the order of publication
  */
-export async function readTrustAfter(client: ControlClient, after: readonly string[], io: Io): Promise<TrustState> {
+export async function predictTrustAfterProposals(
+  client: ControlClient,
+  after: readonly string[],
+  io: Io
+): Promise<TrustState> {
   const { finishProposals } = await import('@instar/signer')
-  const trusted = await readTrustState(client)
+  const trusted = await fetchTrustState(client)
   const proposals = await Promise.all(after.map(file => readProposal(resolve(io.cwd, file))))
   const { state } = await finishProposals(proposals, trusted, undefined, io.now())
   return state

@@ -3,7 +3,7 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import type { Descriptor } from '@instar/core'
 import { expect, it, onTestFinished } from 'vitest'
-import { checksOf, describeFailedChecks, writeCheckRecord } from '../../src/authoring/check-record.js'
+import { describeFailedChecks, describeUpgradeChecks, writeCheckRecord } from '../../src/authoring/check-record.js'
 
 it('warns signers about methods that a successful check never called', async () => {
   const folder = await mkdtemp(join(tmpdir(), 'instar-check-record-'))
@@ -12,7 +12,7 @@ it('warns signers about methods that a successful check never called', async () 
   const record = { format: 1, bundle: 'b', passed: true, specified: true, seed: 1, histories: 9 } as const
   await writeCheckRecord(folder, { ...record, gaps: [gap], instar: '0.0.0', checkedAt: 'today' })
   const descriptor = { classes: [{ oldClass: 'Rooms', newClass: 'Threads', bundle: 'b' }] } as unknown as Descriptor
-  const [check] = await checksOf(descriptor, folder, folder)
+  const [check] = await describeUpgradeChecks(descriptor, folder, folder)
   expect(check?.isWarning).toBe(true)
   expect(check?.text).toContain(gap)
 })

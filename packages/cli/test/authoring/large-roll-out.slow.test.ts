@@ -1,9 +1,9 @@
-import { placeOf, timeIn, type SimpleStrategy, type Strategy } from '@instar/core'
+import { computeRollOutPosition, toLocalTime, type SimpleStrategy, type Strategy } from '@instar/core'
 import { factsOf, go, wait, type ScheduleFunction } from '@instar/scheduler'
 import fc from 'fast-check'
 import { expect, test, vi } from 'vitest'
 import { propertyRuns } from '../../../../test/property-budget.js'
-import type { RollOutInit } from '../../src/authoring/planned-peer.js'
+import type { RollOutSimulationInit } from '../../src/authoring/planned-peer.js'
 import { simulateRollOut, type RollOutPlan } from '../../src/authoring/simulate-roll-out.js'
 
 const hourMs = 3_600_000
@@ -35,7 +35,12 @@ const exact: Strategy[] = [
 ]
 
 /** Each trial takes a minute. A quarter of the peers are servers, and each peer has a label of its own. */
-function createNetwork(strategy: Strategy, length: number, seed = 0, silent: readonly number[] = []): RollOutInit {
+function createNetwork(
+  strategy: Strategy,
+  length: number,
+  seed = 0,
+  silent: readonly number[] = []
+): RollOutSimulationInit {
   const schedule = { strategy, deadline: '2130-01-01T00:00:00Z', deadlineSpreadMs: 0 }
   const upgrade = { schedule, stableMs: 57_000, probationMs: 0 }
   const peers = Array.from({ length }, (_, i) => ({
@@ -48,7 +53,7 @@ function createNetwork(strategy: Strategy, length: number, seed = 0, silent: rea
       running: 1,
       load: 0,
       overstays: false,
-      place: placeOf(`p${i}`, String(seed)),
+      place: computeRollOutPosition(`p${i}`, String(seed)),
       reachable: !silent.includes(i)
     }
   }))
@@ -63,7 +68,7 @@ function createNetwork(strategy: Strategy, length: number, seed = 0, silent: rea
 }
 
 function toDecide(schedule: ScheduleFunction) {
-  return vi.fn<RollOutInit['decide']>(async (_, inputs) => schedule(factsOf(inputs, timeIn)))
+  return vi.fn<RollOutSimulationInit['decide']>(async (_, inputs) => schedule(factsOf(inputs, toLocalTime)))
 }
 
 function withoutWords({ waves, durationMs, approvals, warnings }: RollOutPlan) {

@@ -1,12 +1,12 @@
-import { defined, type ClassUpgrade, type Descriptor } from '@instar/core'
+import { omitUndefined, type ClassUpgrade, type Descriptor } from '@instar/core'
 import { describe, expect, it } from 'vitest'
-import { askIfIrreversible } from '../../src/options/confirm.js'
+import { confirmIfIrreversible } from '../../src/options/confirm.js'
 
 describe('publishing an upgrade without a rollback', () => {
   const upgrade = (back: ClassUpgrade['back'], oldClass?: string): Descriptor =>
     ({
       version: 7,
-      classes: [{ newClass: 'orders', back, ...defined({ oldClass }) }]
+      classes: [{ newClass: 'orders', back, ...omitUndefined({ oldClass }) }]
     }) as unknown as Descriptor
 
   const person = (...answers: string[]) => {
@@ -26,7 +26,7 @@ describe('publishing an upgrade without a rollback', () => {
     [['', ''], 1, /Nothing was published/]
   ])('needs two confirmations: %j', async (answers, times, refusal) => {
     const { asked, io } = person(...answers)
-    const asking = askIfIrreversible(upgrade('none', 'old'), {}, io, 'publish')
+    const asking = confirmIfIrreversible(upgrade('none', 'old'), {}, io, 'publish')
     if (refusal === undefined) await asking
     else await expect(asking).rejects.toThrow(refusal)
     expect(asked).toHaveLength(times)
@@ -34,17 +34,17 @@ describe('publishing an upgrade without a rollback', () => {
   })
 
   it('needs --irreversible without a terminal', async () => {
-    await expect(askIfIrreversible(upgrade('none', 'old'), {}, noTerminal, 'publish')).rejects.toThrow(
+    await expect(confirmIfIrreversible(upgrade('none', 'old'), {}, noTerminal, 'publish')).rejects.toThrow(
       /add --irreversible/
     )
-    await askIfIrreversible(upgrade('none', 'old'), { irreversible: true }, noTerminal, 'publish')
+    await confirmIfIrreversible(upgrade('none', 'old'), { irreversible: true }, noTerminal, 'publish')
   })
 
   it.each(['exact', 'transform', 'copy'] as const)('needs no confirmation for the rollback mode %s', async back => {
-    await askIfIrreversible(upgrade(back, 'old'), {}, noTerminal, 'publish')
+    await confirmIfIrreversible(upgrade(back, 'old'), {}, noTerminal, 'publish')
   })
 
   it('needs no confirmation for a new class', async () => {
-    await askIfIrreversible(upgrade('none'), {}, noTerminal, 'publish')
+    await confirmIfIrreversible(upgrade('none'), {}, noTerminal, 'publish')
   })
 })

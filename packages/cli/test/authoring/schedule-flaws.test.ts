@@ -1,7 +1,7 @@
 import type { Strategy } from '@instar/core'
 import { expect, it } from 'vitest'
 import { parseStrategy } from '../../src/options/schedule.js'
-import { flawOfSchedule } from '../../src/authoring/build-schedule.js'
+import { validateScheduleFeasibility } from '../../src/authoring/build-schedule.js'
 
 const hourMs = 3_600_000
 const north = { group: 'north', limit: 1, members: ['a', 'b', 'c'] }
@@ -12,7 +12,7 @@ const flaw = (text: string, over: Partial<typeof around> | { groups: (typeof nor
     deadline: '1970-01-02T00:00:00.000Z',
     deadlineSpreadMs: 0
   }
-  return flawOfSchedule(schedule, { ...around, ...over })
+  return validateScheduleFeasibility(schedule, { ...around, ...over })
 }
 
 it.each(['eager', 'at:23h', 'gradual:24h', 'canary:1%,10%,50%', 'afterClass:Storage', 'bigFlip:1h'])(

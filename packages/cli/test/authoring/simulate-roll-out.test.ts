@@ -1,7 +1,7 @@
 import type { Schedule, Strategy } from '@instar/core'
 import { go, wait } from '@instar/scheduler'
 import { expect, test } from 'vitest'
-import type { RollOutInit } from '../../src/authoring/planned-peer.js'
+import type { RollOutSimulationInit } from '../../src/authoring/planned-peer.js'
 import { simulateRollOut } from '../../src/authoring/simulate-roll-out.js'
 
 const hourMs = 3_600_000
@@ -10,7 +10,7 @@ const nowMs = Date.parse('2030-01-01T00:00:00Z')
 const ids = ['a', 'b', 'c', 'd', 'e', 'f', 'g', 'h']
 const own: Strategy = { type: 'function', bundle: '0'.repeat(64), entry: 'own.mjs' }
 
-interface Options extends Partial<RollOutInit> {
+interface Options extends Partial<RollOutSimulationInit> {
   readonly ids?: readonly string[]
   readonly silent?: string
   readonly schedule?: Partial<Schedule>
@@ -56,7 +56,7 @@ test('approvals are listed, and cause no warning', async () => {
 })
 
 test('a function is asked again as time passes', async () => {
-  const decide: RollOutInit['decide'] = (_, inputs) =>
+  const decide: RollOutSimulationInit['decide'] = (_, inputs) =>
     Promise.resolve(new Date(inputs.nowMs).getUTCHours() === 22 ? go() : wait('not at night'))
   const { waves } = await simulate(own, { decide })
   expect(waves.map(each => Math.floor(each.afterMs / hourMs))).toEqual([22])

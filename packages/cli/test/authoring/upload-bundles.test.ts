@@ -3,7 +3,7 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { text } from 'node:stream/consumers'
 import { readProgramFiles } from '@instar/bundler'
-import { chunkBytes } from '@instar/core'
+import { bundleChunkBytes } from '@instar/core'
 import { expect, it, onTestFinished } from 'vitest'
 import { uploadProgramFiles } from '../../src/authoring/upload-bundles.js'
 import type { ControlClient } from '../../src/control/control-client.js'
@@ -33,7 +33,9 @@ it.each([
 it('uploads files of any size, and one byte more of a file that has grown', async () => {
   const folder = await mkdtemp(join(tmpdir(), 'instar-upload-'))
   onTestFinished(() => rm(folder, { recursive: true }))
-  const contents = [chunkBytes, 0, chunkBytes - 1, 1, 2 * chunkBytes + 1, 5].map((bytes, i) => String(i).repeat(bytes))
+  const contents = [bundleChunkBytes, 0, bundleChunkBytes - 1, 1, 2 * bundleChunkBytes + 1, 5].map((bytes, i) =>
+    String(i).repeat(bytes)
+  )
   for (const [i, content] of contents.entries()) await writeFile(join(folder, String(i)), content)
   const files = await readProgramFiles(folder)
   await writeFile(join(folder, '5'), '55555+++')

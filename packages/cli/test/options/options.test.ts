@@ -1,12 +1,17 @@
-import { durationWords } from '@instar/core'
+import { formatDuration } from '@instar/core'
 import { InvalidArgumentError } from 'commander'
 import { describe, expect, it } from 'vitest'
-import { Command } from '../../src/command.js'
+import { CliCommand } from '../../src/command.js'
 import type { Io } from '../../src/io.js'
-import { addProgramOptions, parseCommand } from '../../src/options/program.js'
+import { addProgramOptions, parseShellCommand } from '../../src/options/program.js'
 import { parseStrategy } from '../../src/options/schedule.js'
-import { healthExample, parseHealth, needsExample, parseNeeds } from '../../src/options/upgrade.js'
-import { parseDuration, parseMoment, parseVersion } from '../../src/options/values.js'
+import {
+  healthPolicyExample,
+  parseHealthPolicy,
+  parseRequirements,
+  requirementsExample
+} from '../../src/options/upgrade.js'
+import { parseDuration, parseTimeOrDelay, parseVersion } from '../../src/options/values.js'
 
 describe('durations', () => {
   it.each([
@@ -27,17 +32,17 @@ describe('durations', () => {
     [120_000, '2 min'],
     [7_200_000, '2 h'],
     [604_800_000, '7 d']
-  ])('%d ms is printed as %s', (ms, words) => expect(durationWords(ms)).toBe(words))
+  ])('%d ms is printed as %s', (ms, words) => expect(formatDuration(ms)).toBe(words))
 })
 
 describe('times', () => {
   it.each([
     ['1s', '1970-01-01T00:00:01.000Z'],
     ['2026-03-01T12:00:00Z', '2026-03-01T12:00:00.000Z']
-  ])('%s is %s', (text, moment) => expect(parseMoment(text, 0)).toBe(moment))
+  ])('%s is %s', (text, moment) => expect(parseTimeOrDelay(text, 0)).toBe(moment))
 
   it.each(['soon', '2026-03-01', '2026-13-01T00:00:00Z', '2026-03-01T12:00:00+02:00'])('%s is refused', text =>
-    expect(() => parseMoment(text, 0)).toThrow('A time has the form')
+    expect(() => parseTimeOrDelay(text, 0)).toThrow('A time has the form')
   )
 })
 
@@ -106,7 +111,7 @@ it('versions may begin with a v', () => {
 
 describe('a health policy', () => {
   it('is parsed from fields and values', () => {
-    expect(parseHealth(healthExample)).toEqual({
+    expect(parseHealthPolicy(healthPolicyExample)).toEqual({
       waitMs: 10_000,
       errorPercent: 2,
       minCalls: 100,
@@ -115,7 +120,7 @@ describe('a health policy', () => {
       timeoutMs: 21_600_000,
       onFailure: 'back'
     })
-    expect(parseHealth('probe:size/5s/1s/4, abort:30%')).toEqual({
+    expect(parseHealthPolicy('probe:size/5s/1s/4, abort:30%')).toEqual({
       probe: { method: 'size', everyMs: 5000, timeoutMs: 1000, missesMax: 4 },
       abortPercent: 30
     })
@@ -124,20 +129,20 @@ describe('a health policy', () => {
   it.each(['', 'wait', 'wait:soon', 'errors:0%', 'errors:5', 'on-failure:go', 'probe:', 'min-calls:0', 'retry:1'])(
     'refuses %j',
     text => {
-      expect(() => parseHealth(text)).toThrow(InvalidArgumentError)
+      expect(() => parseHealthPolicy(text)).toThrow(InvalidArgumentError)
     }
   )
 })
 
 it.for(['db/steps', './db/steps/', 'db//steps'])('--migrations %s names the folder db/steps', folder => {
-  const command = addProgramOptions(new Command({} as Io), 'port')
+  const command = addProgramOptions(new CliCommand({} as Io), 'port')
   command.parseOptions(['--migrations', folder])
   expect(command.opts()).toMatchObject({ migrations: 'db/steps' })
 })
 
 describe('the requirements for a machine', () => {
   it('are parsed with their units', () => {
-    expect(parseNeeds(needsExample)).toEqual({
+    expect(parseRequirements(requirementsExample)).toEqual({
       diskBytes: 4 * 1024 ** 3,
       memoryMiB: 512,
       node: '>=24.1',
@@ -147,7 +152,7 @@ describe('the requirements for a machine', () => {
 
   it.each(['', 'disk', 'disk=4', 'disk=4GB', 'node=>=24', 'platform=linux', 'gpu=1', 'disk=1GiB,'])(
     '"%s" is refused',
-    text => expect(() => parseNeeds(text)).toThrow(/ha(s|ve) the form/)
+    text => expect(() => parseRequirements(text)).toThrow(/ha(s|ve) the form/)
   )
 })
 
@@ -156,13 +161,13 @@ describe('a command in an option', () => {
     ['a\t{data} $VAR *.js #b c#d e;f', ['a', '{data}', '$VAR', '*.js', '#b', 'c#d', 'e;f']],
     [`a --b="c d" '' "it's"`, ['a', '--b=c d', '', "it's"]],
     [String.raw`a '\d\\' "\d$"`, ['a', '\\d\\\\', '\\d$']]
-  ])('%s keeps its words', (text, words) => expect(parseCommand(text)).toEqual(words))
+  ])('%s keeps its words', (text, words) => expect(parseShellCommand(text)).toEqual(words))
 
   it.each(['a "b', "a it's"])('%s has an unclosed quote', text =>
-    expect(() => parseCommand(text)).toThrow('unclosed quote')
+    expect(() => parseShellCommand(text)).toThrow('unclosed quote')
   )
 
   it.each(['a \\d', 'a "\\\\"', "a b$'c'"])('%s is refused, because it would lose a character', text =>
-    expect(() => parseCommand(text)).toThrow('single quotes')
+    expect(() => parseShellCommand(text)).toThrow('single quotes')
   )
 })

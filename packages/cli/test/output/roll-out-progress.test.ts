@@ -1,29 +1,29 @@
-import { stateOf, type Phase } from '@instar/core'
+import { toVersionState, type Phase } from '@instar/core'
 import { expect, test } from 'vitest'
-import { someRollOut } from '../../../node/test/operator/control/fake-peer-control.js'
-import type { Lines } from '../../src/output/lines.js'
-import { createOutput } from '../../src/output/output.js'
+import { sampleRollOut } from '../../../node/test/operator/control/fake-peer-control.js'
+import type { OutputLines } from '../../src/output/lines.js'
+import { createCommandOutput } from '../../src/output/output.js'
 import { PeerNames } from '../../src/output/peer-names.js'
-import { RollOutProgress } from '../../src/output/roll-out-progress.js'
+import { RollOutProgressPrinter } from '../../src/output/roll-out-progress.js'
 
 type Moment = readonly [seconds: number, first: Phase, others: Phase, reason?: string]
 
 /** Shows moments of a roll-out at three peers, with a probation and a trial of one minute. */
 function follow(moments: readonly Moment[], isTerminal = false) {
-  const [printed, drawn]: [Lines[], Lines[]] = [[], []]
-  const output = createOutput({ out: line => printed.push(line), hasColours: false, names: new PeerNames() }, {})
-  const page = isTerminal ? { draw: (line: Lines) => drawn.push(line), clear() {}, close() {} } : undefined
-  const progress = new RollOutProgress([{ probationMs: 60_000, stableMs: 60_000 }], output, page)
+  const [printed, drawn]: [OutputLines[], OutputLines[]] = [[], []]
+  const output = createCommandOutput({ out: line => printed.push(line), hasColours: false, names: new PeerNames() }, {})
+  const page = isTerminal ? { draw: (line: OutputLines) => drawn.push(line), clear() {}, close() {} } : undefined
+  const progress = new RollOutProgressPrinter([{ probationMs: 60_000, stableMs: 60_000 }], output, page)
   for (const [seconds, first, others, detail = 'some internal step'] of moments) {
     const peers = [first, others, others].map((phase, i) => ({
-      ...someRollOut.peers[0]!,
+      ...sampleRollOut.peers[0]!,
       peer: 'abc'[i]!,
       wave: Math.min(i, 1),
-      state: stateOf(phase),
+      state: toVersionState(phase),
       detail,
       versions: [{ version: 2, phase }]
     }))
-    progress.show({ ...someRollOut, peers, expectedEnd: new Date(240_000).toISOString() }, peers, seconds * 1000)
+    progress.show({ ...sampleRollOut, peers, expectedEnd: new Date(240_000).toISOString() }, peers, seconds * 1000)
   }
   return { printed, drawn, progress }
 }
@@ -67,9 +67,9 @@ test.each([false, true])('a roll-out that stands still gives each reason once (t
 
 test('counts alone advance the waves and the updating line', () => {
   const [log, terminal] = [follow(good.slice(0, 3)), follow(good.slice(0, 3), true)]
-  const states = { ...someRollOut.states, committed: 1, upgrading: 2, trial: 0, failed: 0 }
+  const states = { ...sampleRollOut.states, committed: 1, upgrading: 2, trial: 0, failed: 0 }
   const counts = {
-    ...someRollOut,
+    ...sampleRollOut,
     peers: [],
     states,
     waves: [{ committed: 1 }, { upgrading: 2 }],

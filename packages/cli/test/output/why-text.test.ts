@@ -1,10 +1,10 @@
-import type { Why } from '@instar/node/control'
+import type { WhyReport } from '@instar/node/control'
 import { expect, it } from 'vitest'
-import type { Output } from '../../src/io.js'
+import type { CommandOutput } from '../../src/io.js'
 import { PeerNames } from '../../src/output/peer-names.js'
-import { whyText } from '../../src/output/why-text.js'
+import { formatWhyReport } from '../../src/output/why-text.js'
 
-const output = { style: (_: string, text: string) => text, names: new PeerNames() } as unknown as Output
+const output = { style: (_: string, text: string) => text, names: new PeerNames() } as unknown as CommandOutput
 
 it('follows a wait from peer to peer', () => {
   const gate = { gate: 'schedule', open: false, reason: 'rolling: 1 at a time', kind: 'peers' } as const
@@ -14,8 +14,8 @@ it('follows a wait from peer to peer', () => {
   ] as const
   const gates = [{ ...gate, waitsForCount: 1, waitsFor: [chain[0].peer], chain: [...chain] }]
   const version = { version: 2, title: 'Colours', phase: 'waiting', summary: 'It waits.', gates } as const
-  const why: Why = { peer: 'me', self: true, summary: '', facades: [], versions: [version], faults: [] }
-  const lines = whyText(why, output, 0) as readonly string[]
+  const why: WhyReport = { peer: 'me', self: true, summary: '', facades: [], versions: [version], faults: [] }
+  const lines = formatWhyReport(why, output, 0) as readonly string[]
   expect(lines.slice(-3)).toEqual([
     '  schedule closed rolling: 1 at a time. Waits for …enbenben.',
     '           …enbenben (waiting): it waits for cleo',

@@ -1,12 +1,12 @@
-import { adviceOn } from '@instar/core'
+import { buildProblemAdvice } from '@instar/core'
 import { expect, test } from 'vitest'
-import { classUpgrade, versions } from '../../../core/test/descriptors.js'
-import { newRequirements } from '../../src/authoring/requirements.js'
-import { describeNeeds } from '../../src/install/await-service.js'
-import { listGrants, planGrant, planWithdrawal } from '../../src/settings/grants.js'
-import { container, releasesWith } from './programs.js'
+import { classUpgrade, createVersionLog } from '../../../core/test/descriptors.js'
+import { listNewRequirements } from '../../src/authoring/requirements.js'
+import { describeMissingConfig } from '../../src/install/await-service.js'
+import { listGrants, planGrant, planGrantWithdrawal } from '../../src/settings/grants.js'
+import { container, createProgramReleases } from './programs.js'
 
-const releases = releasesWith(container({ hostNetwork: true }), {
+const releases = createProgramReleases(container({ hostNetwork: true }), {
   ...container({ hostNetwork: true, devices: { '/dev/gpu': '/dev/dri' } }),
   processes: { 'vpn.eu': container({ capabilities: ['NET_ADMIN'] }), db: container({}) }
 })
@@ -42,24 +42,24 @@ test.each([
 })
 
 test('only a stored grant can be withdrawn', () => {
-  expect(planWithdrawal(values, 'old', ['NET_RAW'])).toEqual({ unset: ['grant.old.NET_RAW'] })
-  expect(() => planWithdrawal(values, 'web', ['network', 'NET_RAW'])).toThrow('has not granted NET_RAW to web')
+  expect(planGrantWithdrawal(values, 'old', ['NET_RAW'])).toEqual({ unset: ['grant.old.NET_RAW'] })
+  expect(() => planGrantWithdrawal(values, 'web', ['network', 'NET_RAW'])).toThrow('has not granted NET_RAW to web')
 })
 
 test('the plan and the advice for authors name the commands for grants', () => {
-  const log = versions(2, version => ({
+  const log = createVersionLog(2, version => ({
     classes: [classUpgrade(version, { program: releases[version - 1]!.program })]
   }))
-  expect(newRequirements(log, log[1]!.descriptor)).toContain(
+  expect(listNewRequirements(log, log[1]!.descriptor)).toContain(
     'a grant that lets web read and write /dev/dri (instar service grant add web /dev/dri)'
   )
   const problem = { code: 'config', version: 2 } as const
-  expect(adviceOn(problem, { log, running: 1 }).next).toContain('instar service grant list')
-  expect(adviceOn(problem, { log: versions(2), running: 1 }).next).not.toContain('grant')
+  expect(buildProblemAdvice(problem, { log, running: 1 }).next).toContain('instar service grant list')
+  expect(buildProblemAdvice(problem, { log: createVersionLog(2), running: 1 }).next).not.toContain('grant')
 })
 
 test('an installation names one command for the grants of a process, and another for values', () => {
-  expect(describeNeeds(['grant.web.network', 'KEY', 'grant.web.NET_RAW'])).toMatch(
+  expect(describeMissingConfig(['grant.web.network', 'KEY', 'grant.web.NET_RAW'])).toMatch(
     /needs the values KEY: .*--file <path>`\. It also needs grants: run `sudo instar service grant add web network NET_RAW`\.$/
   )
 })

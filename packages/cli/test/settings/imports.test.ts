@@ -1,6 +1,6 @@
 import { expect, test } from 'vitest'
-import { describeSkipped, planImport } from '../../src/settings/imports.js'
-import { container, releasesWith } from './programs.js'
+import { describeSkippedEnvValues, planEnvFileImport } from '../../src/settings/imports.js'
+import { container, createProgramReleases } from './programs.js'
 
 const values = { DATA_DIR: '/srv', PASSWORD: 'a', MORE: 'b', 'env.web.LOG': 'c' }
 const envFile = '/srv/shop/.env'
@@ -17,7 +17,10 @@ test.each([
   ['fills the names of a coming release', [older, { ...compose(''), config: ['MORE'] }], ['DATA_DIR']]
 ])('a .env file %s', (_, programs, skipped) => {
   const set = Object.fromEntries(Object.entries(values).filter(([name]) => !skipped.includes(name)))
-  expect(planImport(releasesWith(...programs), values, envFile)).toEqual({ change: { set, envFile }, skipped })
+  expect(planEnvFileImport(createProgramReleases(...programs), values, envFile)).toEqual({
+    change: { set, envFile },
+    skipped
+  })
 })
 
 test.each([
@@ -25,13 +28,16 @@ test.each([
   ['a folder', [{}]],
   ['a compose file that Instar 0.4.0 has built', [older]]
 ])('%s gets all values of a file as overrides', (_, programs) => {
-  expect(planImport(releasesWith(...programs), values, envFile)).toEqual({ change: { set: values }, skipped: [] })
+  expect(planEnvFileImport(createProgramReleases(...programs), values, envFile)).toEqual({
+    change: { set: values },
+    skipped: []
+  })
 })
 
 test('a peer without a release gets all values with their file', () => {
-  expect(planImport(undefined, values, envFile).change).toEqual({ set: values, envFile })
+  expect(planEnvFileImport(undefined, values, envFile).change).toEqual({ set: values, envFile })
 })
 
 test('the list of skipped names says which of them have a stored value', () => {
-  expect(describeSkipped(['A', 'B'], ['B', 'C']).join()).toMatch(/^Skipped A, B, .*stay unchanged: B\.$/)
+  expect(describeSkippedEnvValues(['A', 'B'], ['B', 'C']).join()).toMatch(/^Skipped A, B, .*stay unchanged: B\.$/)
 })

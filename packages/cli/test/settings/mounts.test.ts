@@ -1,6 +1,6 @@
 import { expect, test } from 'vitest'
 import { planMount, planUnmount } from '../../src/settings/mounts.js'
-import { releasesWith } from './programs.js'
+import { createProgramReleases } from './programs.js'
 
 const mounts = [
   { name: 'mount.photos', source: '/srv/photos', target: '/photos', process: undefined, isWritable: true },
@@ -10,7 +10,7 @@ const image = {
   mounts: { '/db': { volume: 'db' }, '/my out': { volume: 'out' }, '/in': { volume: 'in', readOnly: true } }
 }
 const add = (wanted: object) =>
-  planMount(releasesWith({ image, processes: { db: { files: {} } } }), mounts, {
+  planMount(createProgramReleases({ image, processes: { db: { files: {} } } }), mounts, {
     source: '/a',
     target: '/b',
     process: undefined,

@@ -1,9 +1,9 @@
 import { mkdir, mkdtemp, readFile, realpath, rm, symlink, writeFile } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
-import { createFirstIdentity } from '@instar/node/control'
+import { createFirstPeerIdentity } from '@instar/node/control'
 import { expect, onTestFinished, test } from 'vitest'
-import { instarHere } from '../in-process.js'
+import { runInstarInProcess } from '../in-process.js'
 
 /** The first command loads the peer's code. */
 const options = { timeout: 60_000 }
@@ -15,12 +15,12 @@ async function createPeer() {
   onTestFinished(() => rm(cwd, { recursive: true }))
   const [disk, file] = [join(cwd, 'disk'), join(cwd, 'peer/service-config.json')]
   await mkdir(disk)
-  await createFirstIdentity(join(cwd, 'peer'))
+  await createFirstPeerIdentity(join(cwd, 'peer'))
   await writeFile(file, JSON.stringify(secret))
   return {
     disk,
     run: (line: string) =>
-      instarHere(
+      runInstarInProcess(
         cwd,
         `--data peer service ${line}`.split(' ').map(word => word.replace('DISK', disk)),
         'no'

@@ -9,5 +9,5 @@ export const program = (fields: object = {}) =>
 export const container = (settings: object) => ({ image: { container: settings } })
 
 /** Creates one release for each set of program fields. The releases get the versions 1, 2 and so on. */
-export const releasesWith = (...all: object[]): ProgramRelease[] =>
+export const createProgramReleases = (...all: object[]): ProgramRelease[] =>
   all.map((fields, i) => ({ version: i + 1, program: program(fields) }))

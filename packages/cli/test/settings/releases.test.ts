@@ -1,12 +1,15 @@
 import type { Descriptor } from '@instar/core'
 import { expect, test } from 'vitest'
-import { classUpgrade, versions } from '../../../core/test/descriptors.js'
-import { selectReleases } from '../../src/settings/releases.js'
+import { classUpgrade, createVersionLog } from '../../../core/test/descriptors.js'
+import { selectProgramReleases } from '../../src/settings/releases.js'
 import { program } from './programs.js'
 
 /** Three versions of a program, each of which renames its class. */
 const logWith = (third: Partial<Descriptor> = {}) =>
-  versions(3, version => ({ classes: [classUpgrade(version, { program: program() })], ...(version === 3 && third) }))
+  createVersionLog(3, version => ({
+    classes: [classUpgrade(version, { program: program() })],
+    ...(version === 3 && third)
+  }))
 const repair = { supersedes: [2], classes: [classUpgrade(3, { from: 1, oldClass: 'Counter1', program: program() })] }
 
 test.each([
@@ -18,8 +21,8 @@ test.each([
   ['no version of another channel', logWith({ channels: { beta: 2 } }), { running: 2 }, [2]],
   ["the versions of the peer's channel", logWith({ channels: { beta: 2 } }), { running: 2, channel: 'beta' }, [2, 3]],
   ['nothing at a peer without a service', logWith(), { className: 'none', running: 1 }, []],
-  ['nothing at the peer of a class', versions(2), { running: 1 }, []],
+  ['nothing at the peer of a class', createVersionLog(2), { running: 1 }, []],
   ['nothing while no version is trusted', [], { running: 1 }, []]
 ])('settings apply to %s', (_title, log, position, expected) => {
-  expect(selectReleases(log, { className: 'Counter1', ...position }).map(each => each.version)).toEqual(expected)
+  expect(selectProgramReleases(log, { className: 'Counter1', ...position }).map(each => each.version)).toEqual(expected)
 })

@@ -1,15 +1,15 @@
 import { expect, test } from 'vitest'
 import {
   listVolumes,
-  planKeep,
-  planUnkeep,
+  planMarkVolumeKept,
+  planUnmarkVolumeKept,
   planVolumeBinding,
   planVolumeUnbinding
 } from '../../src/settings/volumes.js'
-import { releasesWith } from './programs.js'
+import { createProgramReleases } from './programs.js'
 
 const folder = { kind: 'folder' }
-const releases = releasesWith(
+const releases = createProgramReleases(
   { volumes: { media: folder, films: folder } },
   { volumes: { media: folder, films: { ...folder, kept: true }, db: { kind: 'postgresql' } } }
 )
@@ -25,18 +25,26 @@ test('the list says which volumes exist, who keeps them, and where they lie', ()
 })
 
 test('the mark of a volume that no release has can be removed', () => {
-  expect(planUnkeep(releases, values, 'gone')).toEqual({ unset: ['kept.gone'] })
+  expect(planUnmarkVolumeKept(releases, values, 'gone')).toEqual({ unset: ['kept.gone'] })
 })
 
 test.each([
-  ['keep a mistyped volume', () => planKeep(releases, 'medai'), 'no volume medai: choose from media, films, or'],
-  ['keep a database', () => planKeep(releases, 'db'), 'db is a database'],
-  ['keep the data folder', () => planKeep('unchecked', 'data'), 'cannot be kept'],
-  ['store an unreadable name', () => planKeep('unchecked', 'my-media'), 'No release can declare my-media'],
+  [
+    'keep a mistyped volume',
+    () => planMarkVolumeKept(releases, 'medai'),
+    'no volume medai: choose from media, films, or'
+  ],
+  ['keep a database', () => planMarkVolumeKept(releases, 'db'), 'db is a database'],
+  ['keep the data folder', () => planMarkVolumeKept('unchecked', 'data'), 'cannot be kept'],
+  ['store an unreadable name', () => planMarkVolumeKept('unchecked', 'my-media'), 'No release can declare my-media'],
   ['bind a mistyped volume', () => planVolumeBinding(releases, 'flims', '/a'), 'no volume flims'],
   ['bind the data folder', () => planVolumeBinding(releases, 'data', '/a'), '--adopt'],
-  ["remove the authors' mark", () => planUnkeep(releases, values, 'films'), 'Version 2 itself declares films as kept'],
-  ['remove a missing mark', () => planUnkeep(releases, {}, 'media'), 'keeps no volume media'],
+  [
+    "remove the authors' mark",
+    () => planUnmarkVolumeKept(releases, values, 'films'),
+    'Version 2 itself declares films as kept'
+  ],
+  ['remove a missing mark', () => planUnmarkVolumeKept(releases, {}, 'media'), 'keeps no volume media'],
   ['remove a missing binding', () => planVolumeUnbinding(values, 'media'), 'has bound no volume media']
 ])('refuses to %s', (_title, plan, message) => {
   expect(plan).toThrow(message)

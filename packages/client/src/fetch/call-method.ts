@@ -1,7 +1,7 @@
 import { CallError, isRetryable } from '@instar/core'
 import type { Method } from '@instar/simulator-runtime'
-import { parseTaggedJson, toHttpRequest, toTaggedJson } from '@instar/simulator-runtime/web'
-import { backoffMs, encodeOrRefuse, type PeerRequest, type Transport } from './transport.js'
+import { parseTaggedJson, routeArgumentToHttpRequest, toTaggedJson } from '@instar/simulator-runtime/web'
+import { computeFetchBackoffMs, encodeArgumentsOrThrow, type FetchTransport, type PeerRequest } from './transport.js'
 
 interface Call {
   readonly name: string
@@ -10,11 +10,11 @@ interface Call {
 }
 
 /** Calls a method, and retries it until the deadline. All attempts of a command or flow send the same Idempotency-Key. @throws CallError */
-export async function callMethod(transport: Transport, call: Call, timeoutMs = 60_000): Promise<unknown> {
-  const request = toRequest(call)
+export async function callMethodOverHttp(transport: FetchTransport, call: Call, timeoutMs = 60_000): Promise<unknown> {
+  const request = toPeerRequest(call)
   const hasEffects = call.method.kind !== 'query'
   const headers: Record<string, string> = { ...request.headers }
-  if (hasEffects) headers['idempotency-key'] = createKey()
+  if (hasEffects) headers['idempotency-key'] = createIdempotencyKey()
   const signal = AbortSignal.timeout(timeoutMs)
   // Use the wall clock, because the monotonic clock stops while a laptop sleeps.
   const startMs = Date.now()
@@ -25,34 +25,34 @@ export async function callMethod(transport: Transport, call: Call, timeoutMs = 6
       const response = await transport.send({ ...request, headers, signal })
       return parseTaggedJson(await response.text())
     } catch (thrown) {
-      const error = signal.aborted ? timedOut(call, timeoutMs) : transport.toCallError(thrown)
+      const error = signal.aborted ? createTimeoutError(call, timeoutMs) : transport.toCallError(thrown)
       // The peer stores a `Failed` result and returns it to every retry. So this error is the outcome of all attempts.
       if (error.code === 'Failed') throw error
       mayHaveRun ||= hasEffects && error.detail.executed === 'unknown'
-      const pauseMs = backoffMs(failures, error)
-      if (!mayRetry(error) || Date.now() + pauseMs >= startMs + timeoutMs)
+      const retryDelayMs = computeFetchBackoffMs(failures, error)
+      if (!canRetry(error) || Date.now() + retryDelayMs >= startMs + timeoutMs)
         throw mayHaveRun ? new CallError(error.code, { ...error.detail, executed: 'unknown' }) : error
-      await new Promise(resolve => setTimeout(resolve, pauseMs))
+      await new Promise(resolve => setTimeout(resolve, retryDelayMs))
     }
   }
 }
 
 /** Builds the HTTP request for a call, at the URL path of its method. @throws CallError InvalidInput */
-export function toRequest(call: Call): Omit<PeerRequest, 'signal'> {
-  const route = encodeOrRefuse(call.name, () => toRoute(call))
+export function toPeerRequest(call: Call): Omit<PeerRequest, 'signal'> {
+  const route = encodeArgumentsOrThrow(call.name, () => toRoute(call))
   return { ...route, headers: { 'instar-method': encodeURIComponent(call.name) } }
 }
 
 function toRoute({ name, method: { http }, args }: Call): Pick<PeerRequest, 'verb' | 'path' | 'body'> {
   if (http === undefined) return { verb: 'POST', path: `/${encodeURIComponent(name)}`, body: toTaggedJson(args) }
   const { body, ...parameters } = (args[0] ?? {}) as Record<string, unknown>
-  const { verb, url } = toHttpRequest(http, parameters)
+  const { verb, url } = routeArgumentToHttpRequest(http, parameters)
   // `fetch` would resolve the segments "." and "..", and send the request to another path.
   if (/\/\.\.?($|[/?])/.test(url)) throw new TypeError('a path parameter cannot be "." or ".."')
   return { verb, path: url, body: body === undefined ? null : toTaggedJson(body) }
 }
 
-function mayRetry({ code, detail }: CallError): boolean {
+function canRetry({ code, detail }: CallError): boolean {
   // In a burst of commands, the peer can evict a session before its command has begun.
   if (code === 'SessionLost') return detail.executed === 'no'
   // `Upgrading` has a `reason` if the code of a committed version has failed. Do not retry then, because each attempt would repeat the
@@ -61,11 +61,11 @@ function mayRetry({ code, detail }: CallError): boolean {
 }
 
 /** Creates a random key. It avoids `crypto.randomUUID`, which a page without TLS does not have. */
-function createKey(): string {
+function createIdempotencyKey(): string {
   return Array.from(crypto.getRandomValues(new Uint8Array(16)), byte => byte.toString(16).padStart(2, '0')).join('')
 }
 
-function timedOut({ name }: Call, timeoutMs: number): CallError {
+function createTimeoutError({ name }: Call, timeoutMs: number): CallError {
   const message = `${name} got no response within ${timeoutMs} ms.`
   return new CallError('DeadlineExceeded', { message, executed: 'unknown' })
 }

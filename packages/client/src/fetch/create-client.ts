@@ -1,8 +1,8 @@
 import type { ClientOf, Contract, WatchOptions } from '@instar/simulator-runtime'
-import { callMethod, toRequest } from './call-method.js'
+import { callMethodOverHttp, toPeerRequest } from './call-method.js'
 import type { FetchClientOptions } from './options.js'
-import { SharedStream } from './shared-stream.js'
-import { Transport } from './transport.js'
+import { SharedEventStream } from './shared-stream.js'
+import { FetchTransport } from './transport.js'
 import { watchQuery } from './watch-query.js'
 
 /**
@@ -14,12 +14,13 @@ import { watchQuery } from './watch-query.js'
 export function createClient<C extends Contract>(contract: C, options: FetchClientOptions = {}): ClientOf<C> {
   // A watched query sees the cookies from the time when its stream was opened. So reconnect when a response sets cookies, such as after a
   // login or logout.
-  const transport: Transport = new Transport(contract, options, () => stream.reconnect())
-  const stream = new SharedStream(transport, options)
+  const transport: FetchTransport = new FetchTransport(contract, options, () => stream.reconnect())
+  const stream = new SharedEventStream(transport, options)
   const methods = Object.entries(contract.methods).map(([name, method]) => {
-    const call = (...args: unknown[]) => stream.track(callMethod(transport, { name, method, args }, options.timeoutMs))
+    const call = (...args: unknown[]) =>
+      stream.trackCall(callMethodOverHttp(transport, { name, method, args }, options.timeoutMs))
     const createOwnStream = (args: readonly unknown[]) =>
-      new SharedStream(transport, options, toRequest({ name, method, args }))
+      new SharedEventStream(transport, options, toPeerRequest({ name, method, args }))
     const watch = (args: unknown[] = [], own: WatchOptions = {}) => watchQuery(stream, createOwnStream, name, args, own)
     return [name, method.kind === 'query' ? Object.assign(call, { watch }) : call]
   })

@@ -6,10 +6,10 @@ import { CallError, isRetryable } from '@instar/core'
 import { toTaggedJson, watchesPerStreamMax, type WatchedQuery } from '@instar/simulator-runtime/web'
 import { createParser, type EventSourceMessage } from 'eventsource-parser'
 import type { FetchClientOptions } from './options.js'
-import { backoffMs, parseProblem, type PeerRequest, type Transport } from './transport.js'
+import { computeFetchBackoffMs, type FetchTransport, parseProblemJson, type PeerRequest } from './transport.js'
 
 /** The state of one watch. The stream writes it, and then calls `wake`. */
-export interface Watch extends WatchedQuery {
+export interface QueryWatchState extends WatchedQuery {
   args: readonly unknown[]
   lastEventId: string | undefined
   /** The newest result, as tagged JSON. */
@@ -21,30 +21,30 @@ export interface Watch extends WatchedQuery {
 }
 
 /** How long a stream may deliver no data before it counts as broken. The peer sends a heartbeat every 15 seconds. */
-const silenceMsMax = 40_000
+const idleTimeoutMs = 40_000
 
 const browser = globalThis as Partial<EventTarget> & { document?: EventTarget & { readonly hidden: boolean } }
 
 /** Keeps one event stream open for all watches of a client. */
-export class SharedStream {
-  readonly #transport: Transport
+export class SharedEventStream {
+  readonly #transport: FetchTransport
   readonly #options: FetchClientOptions
   readonly #ownRequest: Omit<PeerRequest, 'signal'> | undefined
-  readonly #watches = new Set<Watch>()
+  readonly #watches = new Set<QueryWatchState>()
   readonly #calls = new Set<Promise<unknown>>()
   #connection: AbortController | undefined
   #nextAttempt: ReturnType<typeof setTimeout> | undefined
   #failures = 0
 
   /** @param ownRequest the request for one query's URL path. If it is given, the stream serves only that watch. */
-  constructor(transport: Transport, options: FetchClientOptions, ownRequest?: Omit<PeerRequest, 'signal'>) {
+  constructor(transport: FetchTransport, options: FetchClientOptions, ownRequest?: Omit<PeerRequest, 'signal'>) {
     this.#ownRequest = ownRequest
     this.#transport = transport
     this.#options = options
   }
 
   /** Adds a watch, and reconnects to include it. @throws CallError Busy */
-  add(watch: Watch): void {
+  add(watch: QueryWatchState): void {
     if (this.#watches.size >= watchesPerStreamMax)
       throw new CallError('Busy', { message: `A client can have ${watchesPerStreamMax} watches: close some first.` })
     this.#watches.add(watch)
@@ -55,13 +55,13 @@ export class SharedStream {
    * Tracks a running call, so that `Failed` errors of watches wait until it ends. If the call replaces a login session, a watch can fail
    * with the old cookie before the new one arrives.
    */
-  track<T>(call: Promise<T>): Promise<T> {
+  trackCall<T>(call: Promise<T>): Promise<T> {
     this.#calls.add(call)
     return call.finally(() => this.#calls.delete(call))
   }
 
   /** Removes a watch, and reconnects without it. This method is idempotent. */
-  delete(watch: Watch): void {
+  delete(watch: QueryWatchState): void {
     if (this.#watches.delete(watch)) this.reconnect()
   }
 
@@ -88,8 +88,8 @@ export class SharedStream {
       connection.abort()
       this.#onError(watches, this.#transport.toCallError(thrown))
     }
-    const unlessSilent = <T>(step: Promise<T>): Promise<T> => {
-      const timer = setTimeout(onBroken, silenceMsMax, 'the peer is silent')
+    const withIdleTimeout = <T>(step: Promise<T>): Promise<T> => {
+      const timer = setTimeout(onBroken, idleTimeoutMs, 'the peer is silent')
       return step.finally(() => clearTimeout(timer))
     }
     this.#nextAttempt = undefined
@@ -98,10 +98,10 @@ export class SharedStream {
       const own = this.#ownRequest
       const headers = { ...own?.headers, accept: 'text/event-stream', 'last-event-id': watches[0]?.lastEventId ?? '' }
       const request = { verb: 'POST', path: '/', body, ...own, headers, signal }
-      const response = await unlessSilent(this.#transport.send(request))
+      const response = await withIdleTimeout(this.#transport.send(request))
       const reader = (response.body as ReadableStream<Uint8Array>).getReader()
       for (;;) {
-        const { done, value } = await unlessSilent(reader.read())
+        const { done, value } = await withIdleTimeout(reader.read())
         const text = decoder.decode(value, { stream: true })
         if (/^event: problem.*\n.*"Failed"/m.test(text)) await Promise.allSettled(this.#calls)
         if (done || signal.aborted) break
@@ -114,15 +114,15 @@ export class SharedStream {
   }
 
   /** Creates the handler that passes each server-sent event to its watch. The event's name ends with the index of that watch. */
-  #createReceiver(watches: readonly Watch[]): (event: EventSourceMessage) => void {
-    const resets = new Set<Watch>()
+  #createReceiver(watches: readonly QueryWatchState[]): (event: EventSourceMessage) => void {
+    const resets = new Set<QueryWatchState>()
     const unanswered = new Set(watches)
     return ({ event = '', id, data }) => {
       const [type, index] = event.split(' ')
       const watch = watches[Number(index)]
       if (watch === undefined) return
       if (type === 'reset') resets.add(watch)
-      if (type === 'problem') this.#onError([watch], this.#transport.toCallError(parseProblem(data) ?? data))
+      if (type === 'problem') this.#onError([watch], this.#transport.toCallError(parseProblemJson(data) ?? data))
       if (type === 'message') {
         if (resets.delete(watch)) watch.isReset = true
         watch.data = data
@@ -135,7 +135,7 @@ export class SharedStream {
   }
 
   #onConnected(): void {
-    if (this.#failures > 0) this.#report(undefined)
+    if (this.#failures > 0) this.#notifyConnectionChange(undefined)
     this.#failures = 0
   }
 
@@ -143,11 +143,11 @@ export class SharedStream {
    * Schedules a reconnect after a temporary error, or else ends the failed watches. Until the reconnect, the stream keeps serving the other
    * watches.
    */
-  #onError(watches: readonly Watch[], error: CallError): void {
+  #onError(watches: readonly QueryWatchState[], error: CallError): void {
     if (isRetryable(error.code) || error.detail.retryAfterMs !== undefined) {
       if (this.#nextAttempt !== undefined) return
-      this.#nextAttempt = setTimeout(this.reconnect, backoffMs(this.#failures++, error))
-      return this.#report(error)
+      this.#nextAttempt = setTimeout(this.reconnect, computeFetchBackoffMs(this.#failures++, error))
+      return this.#notifyConnectionChange(error)
     }
     for (const watch of watches) {
       this.#watches.delete(watch)
@@ -158,7 +158,7 @@ export class SharedStream {
   }
 
   /** Calls `onConnectionChange` in a microtask, so that an exception in that callback is not mistaken for a broken connection. */
-  #report(error: CallError | undefined): void {
+  #notifyConnectionChange(error: CallError | undefined): void {
     queueMicrotask(() => this.#options.onConnectionChange?.(error))
   }
 }

@@ -1,6 +1,6 @@
 import { CallError, isCallErrorCode, messageOf } from '@instar/core'
 import type { Contract } from '@instar/simulator-runtime'
-import { findOpaqueMethod, fingerprintContract } from '@instar/simulator-runtime/web'
+import { findMethodWithOpaqueSchema, fingerprintContract } from '@instar/simulator-runtime/web'
 import type { FetchClientOptions } from './options.js'
 
 /** One HTTP request. `path` is relative to the client's URL, and `body` is tagged JSON. */
@@ -13,7 +13,7 @@ export interface PeerRequest {
 }
 
 /** Sends the HTTP requests of one client. Each request carries the fingerprint of the client's contract. */
-export class Transport {
+export class FetchTransport {
   readonly #options: FetchClientOptions
   readonly #url: string
   readonly #fingerprint: string
@@ -29,7 +29,7 @@ export class Transport {
     const page = (globalThis as { location?: { href: string } }).location?.href
     if ((options.url ?? page) === undefined)
       throw new TypeError("Outside a page, createClient needs the peer's address: pass { url }.")
-    const opaque = options.version === undefined ? findOpaqueMethod(contract) : undefined
+    const opaque = options.version === undefined ? findMethodWithOpaqueSchema(contract) : undefined
     if (opaque !== undefined)
       throw new TypeError(
         `A peer cannot recognise ${contract.name}.${opaque.name}, because ${opaque.reason}: pass { version } to createClient.`
@@ -74,7 +74,7 @@ export class Transport {
   }
 
   #toError({ status, headers }: Response, body: string): CallError {
-    const problem = headers.get('content-type') === 'application/problem+json' ? parseProblem(body) : undefined
+    const problem = headers.get('content-type') === 'application/problem+json' ? parseProblemJson(body) : undefined
     const retryAfterMs = 1000 * Number(headers.get('retry-after'))
     if (problem !== undefined)
       return retryAfterMs > 0 ? new CallError(problem.code, { ...problem.detail, retryAfterMs }) : problem
@@ -89,7 +89,7 @@ export class Transport {
 }
 
 /** Converts a peer's problem JSON into an error with the codes that all clients share. Returns undefined for any other text. */
-export function parseProblem(text: string): CallError | undefined {
+export function parseProblemJson(text: string): CallError | undefined {
   try {
     const { title: _, status, code, detail: message, ...rest } = JSON.parse(text) as Record<string, unknown>
     if (typeof code !== 'string' || typeof message !== 'string' || !('executed' in rest)) return undefined
@@ -102,12 +102,12 @@ export function parseProblem(text: string): CallError | undefined {
 }
 
 /** Returns the delay before the next attempt: exponential backoff of up to five seconds, with jitter. */
-export function backoffMs(failures: number, { detail: { retryAfterMs = 0 } }: CallError): number {
+export function computeFetchBackoffMs(failures: number, { detail: { retryAfterMs = 0 } }: CallError): number {
   return retryAfterMs + Math.min(250 * 2 ** failures, 5000) * (0.5 + Math.random() / 2)
 }
 
 /** Runs a function that encodes arguments. @throws CallError InvalidInput */
-export function encodeOrRefuse<T>(method: string, encode: () => T): T {
+export function encodeArgumentsOrThrow<T>(method: string, encode: () => T): T {
   try {
     return encode()
   } catch (thrown) {

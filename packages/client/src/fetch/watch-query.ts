@@ -1,7 +1,7 @@
 import type { WatchEvent, WatchOptions } from '@instar/simulator-runtime'
 import { parseTaggedJson, toTaggedJson } from '@instar/simulator-runtime/web'
-import type { SharedStream, Watch } from './shared-stream.js'
-import { encodeOrRefuse } from './transport.js'
+import type { QueryWatchState, SharedEventStream } from './shared-stream.js'
+import { encodeArgumentsOrThrow } from './transport.js'
 
 /**
  * Returns the iterator of one watch. It subscribes at the first `next`, and keeps only the newest result.
@@ -9,13 +9,13 @@ import { encodeOrRefuse } from './transport.js'
  * @param createOwnStream creates a stream for this watch alone, which is used if the peer refuses the shared stream with `UnknownMethod`
  */
 export function watchQuery(
-  shared: SharedStream,
-  createOwnStream: (args: readonly unknown[]) => SharedStream,
+  shared: SharedEventStream,
+  createOwnStream: (args: readonly unknown[]) => SharedEventStream,
   method: string,
   args: readonly unknown[],
   { signal, lastEventId }: WatchOptions
 ): AsyncIterableIterator<WatchEvent<unknown>> {
-  const watch: Watch = { method, args, lastEventId, isReset: false }
+  const watch: QueryWatchState = { method, args, lastEventId, isReset: false }
   let stream = shared
   let isEnded = false
 
@@ -29,7 +29,7 @@ export function watchQuery(
   async function* iterate(): AsyncGenerator<WatchEvent<unknown>, undefined> {
     if (signal?.aborted === true) return
     // Copy the arguments. Each reconnection sends them again, and the caller may change the originals in the meantime.
-    watch.args = encodeOrRefuse(method, () => parseTaggedJson(toTaggedJson(args)) as unknown[])
+    watch.args = encodeArgumentsOrThrow(method, () => parseTaggedJson(toTaggedJson(args)) as unknown[])
     stream.add(watch)
     signal?.addEventListener('abort', end)
     try {

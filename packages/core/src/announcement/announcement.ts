@@ -1,21 +1,21 @@
 import * as z from 'zod'
 import { parseBoundedJson, toCanonicalJson, type Json } from '../codec/json.js'
 import {
-  chainIdPrefix,
-  className,
-  groupName,
-  hexDigest,
-  peerIdText,
-  versionNumber,
-  channelName
+  chainIdPrefixSchema,
+  channelNameSchema,
+  classNameSchema,
+  groupNameSchema,
+  hexDigestSchema,
+  peerIdSchema,
+  versionNumberSchema
 } from '../descriptor/fields.js'
-import { isFailurePhase, phases } from '../phase.js'
+import { isFailurePhase, versionPhases } from '../phase.js'
 import { accept, ignore, reject, type Verdict } from '../verdict.js'
 import { labelsSchema, peerNamePattern } from '../descriptor/labels.js'
 import { isNewerInstar } from '../descriptor/runtime.js'
-import { defined } from '../primitives/defined.js'
-import { runSchema } from './duplicate-run.js'
-import { reasonCodeOf, type Words } from '../reason.js'
+import { omitUndefined } from '../primitives/defined.js'
+import { announcedRunSchema } from './duplicate-run.js'
+import { reasonCodeOf, type ReasonOrText } from '../reason.js'
 
 /**
  * What a schedule is waiting for, in machine-readable form.
@@ -39,24 +39,24 @@ const certificateCharactersMax = Math.ceil(certificateBytesMax / 3) * 4
 export const epochMax = 1_000_000_000_000
 
 /** The upper bound of `load`, the number of calls per second that a peer announces. */
-export const loadMax = 1_000_000
+export const announcedLoadMax = 1_000_000
 
-const versionRef = z.object({ version: versionNumber, chainId: chainIdPrefix })
+const versionRef = z.object({ version: versionNumberSchema, chainId: chainIdPrefixSchema })
 
 /** When an upgrade is waiting for other peers, the announcement lists at most this many of those peers. */
-export const waitsForMax = 3
+export const awaitedPeersMax = 3
 
 const waitSchema = z.object({
   kind: z.enum(waitKinds),
   /** When the wait ends, in milliseconds since 1970. Present only if the wait depends on time alone. */
   untilMs: z.int().min(0).optional(),
   /** The ids of the peers that are holding up the upgrade. A long list is truncated. */
-  for: z.array(peerIdText).min(1).max(waitsForMax).optional()
+  for: z.array(peerIdSchema).min(1).max(awaitedPeersMax).optional()
 })
 
 const progressSchema = z.object({
-  version: versionNumber,
-  phase: z.enum(phases),
+  version: versionNumberSchema,
+  phase: z.enum(versionPhases),
   /** Set if the version has failed although its phase is not a failure phase, because the peer still runs it or keeps trying to start it. */
   hasFailed: z.literal(true).optional(),
   /**
@@ -74,7 +74,7 @@ const progressSchema = z.object({
 })
 
 const pendingSchema = progressSchema.extend({
-  chainId: chainIdPrefix,
+  chainId: chainIdPrefixSchema,
   reason: z.string().max(300).optional(),
   /** The `ReasonCode` of `reason`, if it has one. A later release may send codes that this one does not know. */
   code: z.string().max(40).optional().catch(undefined),
@@ -100,13 +100,13 @@ const pendingSchema = progressSchema.extend({
 })
 
 /** An announcement lists at most this many updates of Instar. */
-export const updatesMax = 4
+export const announcedUpdatesMax = 4
 
 /** An announcement lists at most this many failures of superseded versions. */
 export const pastFailuresMax = 4
 
 /** A member grants at most this many slot requests at once. Further requests wait until earlier ones have ended. */
-export const grantsMax = 16
+export const slotGrantsMax = 16
 /** A peer can be a member of at most this many signed groups. */
 export const groupsPerPeerMax = 16
 
@@ -128,35 +128,35 @@ const slotSchema = z.object({
    * A version to which the schedule lets this member upgrade. Another member is down and needs that version first, so it may upgrade in
    * this member's place.
    */
-  cedes: versionNumber.optional(),
+  cedes: versionNumberSchema.optional(),
   /** The ids of the other members' slot requests that this member has granted. */
-  grants: z.array(shortHash).max(grantsMax)
+  grants: z.array(shortHash).max(slotGrantsMax)
 })
 
 /** Unknown fields are dropped, so that a later release can add some (§16). */
 const announcementSchema = z.object({
   format: z.literal(1),
-  network: hexDigest,
-  peer: peerIdText,
+  network: hexDigestSchema,
+  peer: peerIdSchema,
   /** The name that the operator has given to the peer. It is only for display: any peer can announce any name. */
   name: z.string().regex(peerNamePattern).optional(),
-  class: className,
+  class: classNameSchema,
   /** The channel that the peer follows. Absent for the stable channel. */
-  channel: channelName.optional(),
-  groups: z.array(groupName).max(16),
+  channel: channelNameSchema.optional(),
+  groups: z.array(groupNameSchema).max(16),
   /** Present if the peer belongs to a group that limits how many members may be down at once (§3). */
   slot: slotSchema.optional(),
   /** The labels that the operator has given to the peer, if any. */
   labels: labelsSchema.optional(),
   /** The approximate number of calls to the object per second. Absent if the rate is below one call per second. */
-  load: z.int().min(1).max(loadMax).optional(),
+  load: z.int().min(1).max(announcedLoadMax).optional(),
   /** How often the peer has started. Announcements are ordered by `epoch` first and by `seq` second; higher means newer (§13). */
   epoch: z.int().min(1).max(epochMax),
   seq: z.int().min(1),
   /** Set in the last announcement before a clean stop. */
   hasStopped: z.literal(true).optional(),
   /** Identifies the process that made the announcement. If two processes use the same key, they are copies of one peer. */
-  run: runSchema.optional(),
+  run: announcedRunSchema.optional(),
   running: versionRef,
   /**
    * One digit for each optional migration step of the running version (its `accepted` list): `1` if the step has run on this peer's data.
@@ -167,9 +167,9 @@ const announcementSchema = z.object({
     .regex(/^[01]{1,1000}$/)
     .optional(),
   /** The lowest version that the peer can still run. During a trial, this is the version that the peer would roll back to. */
-  floor: versionNumber,
+  floor: versionNumberSchema,
   /** The lowest and highest version that the peer serves now. Absent if it serves no version. */
-  served: z.tuple([versionNumber, versionNumber]).optional(),
+  served: z.tuple([versionNumberSchema, versionNumberSchema]).optional(),
   /**
    * All versions that this peer has neither committed nor retired, in ascending order. The list also has the floor, if a repair has
    * superseded it. `reason` explains a delay or a failure (R18).
@@ -179,11 +179,11 @@ const announcementSchema = z.object({
    * A committed version that has received too few calls for a health verdict. It is not listed in `versions`, because a committed version
    * there signals a crash loop.
    */
-  untested: versionNumber.optional(),
+  untested: versionNumberSchema.optional(),
   /** The newest committed version that has passed the health evaluation with real calls at this peer. */
-  tested: versionNumber.optional(),
+  tested: versionNumberSchema.optional(),
   /** How the old and the new release responded differently in the peer's last replay of recent requests. It is only for display. */
-  differences: z.object({ version: versionNumber, text: z.string().max(300) }).optional(),
+  differences: z.object({ version: versionNumberSchema, text: z.string().max(300) }).optional(),
   /** What the peer has tested before its switch to the running version, only for display; see `coverageStatements`. */
   coverage: z.string().max(40).optional(),
   /**
@@ -192,7 +192,9 @@ const announcementSchema = z.object({
    */
   asks: z.literal(true).optional(),
   /** Present if the peer accepts updates of Instar itself. It contains the committed release of Instar, and the progress with later releases. */
-  updates: z.object({ committed: z.string().max(40), versions: z.array(pendingSchema).max(updatesMax) }).optional(),
+  updates: z
+    .object({ committed: z.string().max(40), versions: z.array(pendingSchema).max(announcedUpdatesMax) })
+    .optional(),
   /** The newest superseded versions that had failed at this peer. A peer that does not know the repair yet still needs these reports. */
   pastFailures: z
     .array(progressSchema.refine(({ phase }) => isFailurePhase(phase), 'not a failure'))
@@ -207,7 +209,7 @@ const announcementSchema = z.object({
     .regex(/^\d{1,7}( [a-z]\d{1,14}){1,12}$/)
     .optional(),
   /** The newest version whose descriptor the peer trusts. Neighbours use it to notice and fetch descriptors that they lack (R3). */
-  newest: versionNumber,
+  newest: versionNumberSchema,
   instar: z.string().max(40),
   /** The admission certificate of the peer in base64, if it has one (§5). It is verified separately. */
   certificate: z
@@ -239,7 +241,7 @@ export function reportsFailure({ phase, hasFailed }: Pick<AnnouncedProgress, 'ph
 }
 
 /** Whether a peer reports a failure or an inconclusive result. Both can pause a roll-out, until a resume order makes peers ignore them. */
-export function reportsTrouble(
+export function isFailedOrInconclusive(
   progress: Pick<AnnouncedProgress, 'phase' | 'hasFailed' | 'isCaught'> & { doubt?: unknown }
 ): boolean {
   return (
@@ -250,34 +252,38 @@ export function reportsTrouble(
 }
 
 /** Returns the failures and inconclusive results in an announcement: of pending versions, superseded versions and updates of Instar. */
-export function listTrouble({
+export function listFailedOrInconclusive({
   pastFailures = [],
   versions,
   updates
 }: Pick<Announcement, 'pastFailures' | 'versions' | 'updates'>): AnnouncedProgress[] {
-  return [...pastFailures, ...versions, ...(updates?.versions ?? [])].filter(reportsTrouble)
+  return [...pastFailures, ...versions, ...(updates?.versions ?? [])].filter(isFailedOrInconclusive)
 }
 
 /** The length limit of an announced `reason` or `doubt`. */
 export const reasonCharactersMax = 300
 
-/** Formats a reason as text. Use `ownWords` for text that other peers see, and `wholeWords` for text that only the operator sees. */
-export type ShowWords = (words: Words) => string
+/** Formats a reason as text. Use `publicTextOf` for text that other peers see, and `fullTextOf` for text that only the operator sees. */
+export type ReasonFormatter = (words: ReasonOrText) => string
 
 /** Builds the fields `reason`, `code` and `doubt` of an announced version, and truncates the texts to their length limit. */
-export function explanationOf(show: ShowWords, reason: Words | undefined, doubt?: Words) {
-  const text = (words: Words | undefined) =>
-    words === undefined ? undefined : show(words).slice(0, reasonCharactersMax)
-  return defined({ reason: text(reason), code: reasonCodeOf(reason), doubt: text(doubt) })
+export function buildExplanationFields(
+  format: ReasonFormatter,
+  reason: ReasonOrText | undefined,
+  doubt?: ReasonOrText
+) {
+  const text = (words: ReasonOrText | undefined) =>
+    words === undefined ? undefined : format(words).slice(0, reasonCharactersMax)
+  return omitUndefined({ reason: text(reason), code: reasonCodeOf(reason), doubt: text(doubt) })
 }
 
 /** If failures have paused the upgrade at the announcing peer, returns the first of the failed peers. */
-export function pausedByOf({ wait }: Announcement['versions'][number]): string | undefined {
+export function findPeerCausingPause({ wait }: Announcement['versions'][number]): string | undefined {
   return wait?.kind === 'failures' ? wait.for?.[0] : undefined
 }
 
 /** Returns the fields of an announced version that affect the decisions of other peers and of authors. The other fields are only for display. */
-export function decisivePartOf(progress: Announcement['versions'][number]): readonly unknown[] {
+export function selectDecisionFields(progress: Announcement['versions'][number]): readonly unknown[] {
   const { version, chainId, phase, hasFailed, afterResume, isExcused, isBlocked } = progress
   return [
     version,
@@ -287,7 +293,7 @@ export function decisivePartOf(progress: Announcement['versions'][number]): read
     afterResume,
     isExcused,
     isBlocked,
-    pausedByOf(progress),
+    findPeerCausingPause(progress),
     progress.needs,
     progress.isCaught,
     progress.losesData,
@@ -302,21 +308,21 @@ let compiledSchema: typeof announcementSchema | undefined
  * Parses an announcement, and merges in the fields that are sent outside its payload, such as the peer id. Verifies no signature, and never
  * throws.
  */
-export function parseAnnouncement(payload: Uint8Array, apart: object = {}): Verdict<Announcement> {
+export function parseAnnouncement(payload: Uint8Array, extraFields: object = {}): Verdict<Announcement> {
   // The limits leave room for the fields of later releases, because a peer bans a sender that exceeds them.
   const json = parseBoundedJson(payload, { bytesMax: announcementBytesMax, depthMax: 8, itemsMax: 800 })
   if (json.verdict !== 'accept') return json
   compiledSchema ??= z.compile(announcementSchema)
   const parsed = compiledSchema.safeParse(
-    typeof json.value === 'object' ? { ...(json.value as object), ...apart } : json.value
+    typeof json.value === 'object' ? { ...(json.value as object), ...extraFields } : json.value
   )
   if (parsed.success) return accept(parsed.data)
-  const flaw = z.prettifyError(parsed.error).replace(/\n/g, ' ').slice(0, 500)
+  const problem = z.prettifyError(parsed.error).replace(/\n/g, ' ').slice(0, 500)
   const instar = releaseSchema.safeParse(json.value).data?.instar
-  if (instar === undefined) return reject('NotAnAnnouncement', flaw)
+  if (instar === undefined) return reject('NotAnAnnouncement', problem)
   // Ignore the announcement instead of rejecting it. A neighbour with another release of Instar may consider it valid, and must not be
   // banned for relaying it.
-  return ignore(isNewerInstar(instar) ? 'NeedsNewerInstar' : 'NotAnAnnouncement', flaw)
+  return ignore(isNewerInstar(instar) ? 'NeedsNewerInstar' : 'NotAnAnnouncement', problem)
 }
 
 const releaseSchema = z.object({ instar: z.string() })

@@ -10,7 +10,7 @@ import * as z from 'zod'
 
 const runId = z.string().regex(/^[0-9a-f]{16}$/)
 
-export const runSchema = z.object({
+export const announcedRunSchema = z.object({
   /** A random id that is new at each start. */
   id: runId,
   /**
@@ -27,7 +27,7 @@ export const runSchema = z.object({
 })
 
 /** The part of an announcement that describes the process that made it. */
-export type Run = Readonly<z.infer<typeof runSchema>>
+export type AnnouncedRun = Readonly<z.infer<typeof announcedRunSchema>>
 
 /**
  * Whether this process accepts commands. That depends on whether other copies of the same peer are running.
@@ -37,30 +37,30 @@ export type Run = Readonly<z.infer<typeof runSchema>>
  * - `second`: refuses commands until an operator chooses one of the copies.
  * - `dismissed`: refuses commands, because the operator has chosen another copy.
  */
-export type CopyStanding = 'alone' | 'first' | 'second' | 'dismissed'
+export type DuplicateStatus = 'alone' | 'first' | 'second' | 'dismissed'
 
 /** The state that a peer process keeps to detect duplicates of itself and to decide which process accepts commands. */
-export interface OwnRun {
+export interface LocalRunState {
   readonly id: string
   readonly chosen: number
-  readonly standing: CopyStanding
+  readonly standing: DuplicateStatus
   readonly other?: string
   /** The highest `chosen` number in the announcements of all copies. */
   readonly chosenHeard: number
 }
 
 /** Whether this process refuses commands because a duplicate of the same peer exists. */
-export function refusesCommands({ standing }: Pick<OwnRun, 'standing'>): boolean {
+export function refusesCommands({ standing }: Pick<LocalRunState, 'standing'>): boolean {
   return standing === 'second' || standing === 'dismissed'
 }
 
 /** Handles an announcement from another process with this peer's key, and decides whether this process still accepts commands. */
-export function handleDuplicateRun(own: OwnRun, their: Run, startedMs: number): OwnRun {
+export function handleDuplicateRun(own: LocalRunState, their: AnnouncedRun, startedMs: number): LocalRunState {
   const met = { ...own, other: their.id, chosenHeard: Math.max(own.chosenHeard, their.chosen) }
-  return their.other === own.id ? { ...met, standing: standingBeside(own, their, startedMs) } : met
+  return their.other === own.id ? { ...met, standing: resolveDuplicateStatus(own, their, startedMs) } : met
 }
 
-function standingBeside(own: OwnRun, their: Run, startedMs: number): CopyStanding {
+function resolveDuplicateStatus(own: LocalRunState, their: AnnouncedRun, startedMs: number): DuplicateStatus {
   if (their.chosen !== own.chosen) return their.chosen > own.chosen ? 'dismissed' : own.standing
   if (refusesCommands(own)) return own.standing
   if (their.refusesCommands) return 'first'
@@ -69,6 +69,6 @@ function standingBeside(own: OwnRun, their: Run, startedMs: number): CopyStandin
 }
 
 /** Records that the operator has chosen this copy of the peer to accept commands. Overrides earlier choices. */
-export function chooseRun(own: OwnRun): OwnRun {
+export function markRunAsChosen(own: LocalRunState): LocalRunState {
   return { ...own, standing: 'alone', chosen: Math.max(own.chosen, own.chosenHeard) + 1 }
 }

@@ -1,6 +1,6 @@
 import * as z from 'zod'
 import { parseBoundedJson } from '../codec/json.js'
-import { hexDigest } from '../descriptor/fields.js'
+import { hexDigestSchema } from '../descriptor/fields.js'
 import { accept, reject, type Verdict } from '../verdict.js'
 
 /** The size limit for all assets of a class together. A peer verifies them whenever it starts a host. */
@@ -12,7 +12,7 @@ export const assetIndexPath = 'assets.json'
 /** The folder of a bundle that holds the assets. Each file is named by its hash, because a bundle of modules allows only portable names. */
 export const assetFolder = 'assets'
 /** The start of a pinned URL, `/_instar/<id>/<path>`, which names an asset of one release. */
-export const pinnedPrefix = '/_instar/'
+export const pinnedAssetUrlPrefix = '/_instar/'
 
 const assetIndexSchema = z.object({
   /** Identifies these assets in pinned URLs. Releases with equal assets share the id, so browsers keep their cached copies. */
@@ -20,7 +20,7 @@ const assetIndexSchema = z.object({
   /** The author's asset folder, relative to the module. A reviewer needs it to reproduce the build without running the code. */
   source: z.string(),
   /** Each `path` is the decoded path of a URL. */
-  files: z.array(z.object({ path: z.string().regex(/^(\/[^/\\\p{Cc}\p{Cs}]+)+$/u), sha256: hexDigest }))
+  files: z.array(z.object({ path: z.string().regex(/^(\/[^/\\\p{Cc}\p{Cs}]+)+$/u), sha256: hexDigestSchema }))
 })
 
 /** The list of the files that the gateway serves for a class. */

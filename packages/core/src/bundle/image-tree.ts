@@ -6,7 +6,7 @@ import * as z from 'zod'
 import { parseBoundedJson, type Json } from '../codec/json.js'
 import { invariant } from '../errors.js'
 import { accept, reject, type Verdict } from '../verdict.js'
-import { bundleBytesMax, type Manifest } from './manifest.js'
+import { bundleBytesMax, type BundleManifest } from './manifest.js'
 
 /** The maximum number of files, folders and links in an image. */
 export const imageEntriesMax = 300_000
@@ -45,19 +45,19 @@ type ImagePaths = ReadonlyMap<string, ImageEntry['kind']>
  * Parses the tree (the list of entries) of an image from untrusted bytes. Never throws. The parent of each accepted entry is a folder that
  * was listed earlier, so no path passes through a link.
  */
-export function parseImageTree(bytes: Uint8Array, { files }: Manifest): Verdict<ImagePaths> {
+export function parseImageTree(bytes: Uint8Array, { files }: BundleManifest): Verdict<ImagePaths> {
   if (bytes.byteLength > imageTreeBytesMax) return reject('TooLarge', `it has more than ${imageTreeBytesMax} bytes`)
   const sizes = new Map(files.map(each => [each.path, each.bytes]))
   const paths = new Map<string, ImageEntry['kind']>()
-  for (const json of partsOf(bytes)) {
+  for (const json of parseTreeInChunks(bytes)) {
     if (json.verdict !== 'accept') return json
     if (!Array.isArray(json.value) || paths.size + json.value.length > imageEntriesMax)
       return reject('NotAManifest', `it is not a list of at most ${imageEntriesMax} entries`)
     for (const each of json.value) {
       const entry = entrySchema.safeParse(each).data
       if (entry === undefined) return reject('NotAManifest', `its entry number ${paths.size + 1} is not valid`)
-      const flaw = flawOfPath(entry.path, paths) ?? flawOfContent(entry, paths, sizes)
-      if (flaw !== undefined) return reject('NotAManifest', `${JSON.stringify(entry.path.slice(0, 200))} ${flaw}`)
+      const problem = validateEntryPath(entry.path, paths) ?? validateEntryContent(entry, paths, sizes)
+      if (problem !== undefined) return reject('NotAManifest', `${JSON.stringify(entry.path.slice(0, 200))} ${problem}`)
       paths.set(entry.path, entry.kind)
     }
   }
@@ -65,8 +65,8 @@ export function parseImageTree(bytes: Uint8Array, { files }: Manifest): Verdict<
 }
 
 /** Yields the entries of a tree that {@link parseImageTree} has accepted. Keeps only a few of them in memory. */
-export function* imageEntriesOf(bytes: Uint8Array): Generator<ImageEntry> {
-  for (const json of partsOf(bytes)) {
+export function* iterateImageEntries(bytes: Uint8Array): Generator<ImageEntry> {
+  for (const json of parseTreeInChunks(bytes)) {
     invariant(json.verdict === 'accept', 'an accepted tree is JSON')
     yield* json.value as readonly ImageEntry[]
   }
@@ -76,7 +76,7 @@ export function* imageEntriesOf(bytes: Uint8Array): Generator<ImageEntry> {
  * Parses a tree in chunks, each as a short JSON list. It splits at a line break between `},` and `{`, which a valid tree has only between
  * two entries.
  */
-function* partsOf(bytes: Uint8Array): Generator<Verdict<Json>> {
+function* parseTreeInChunks(bytes: Uint8Array): Generator<Verdict<Json>> {
   const isBetweenEntries = (at: number): boolean => String.fromCharCode(...bytes.subarray(at - 2, at + 2)) === '},\n{'
   for (let start = 0, end; start >= 0; start = end) {
     end = bytes.indexOf(0x0a, start + 16 * 1024)
@@ -89,7 +89,7 @@ function* partsOf(bytes: Uint8Array): Generator<Verdict<Json>> {
   }
 }
 
-function flawOfPath(name: string, earlier: ImagePaths): string | undefined {
+function validateEntryPath(name: string, earlier: ImagePaths): string | undefined {
   const slash = name.lastIndexOf('/')
   // Refuse invalid Unicode, because the file system would store two different invalid names as the same name.
   if (/^\.{0,2}$|\p{Cs}/u.test(name.slice(slash + 1))) return 'is not a name'
@@ -97,7 +97,11 @@ function flawOfPath(name: string, earlier: ImagePaths): string | undefined {
   return slash < 0 || earlier.get(name.slice(0, slash)) === 'folder' ? undefined : 'lies in no listed folder'
 }
 
-function flawOfContent(entry: ImageEntry, earlier: ImagePaths, sizes: ReadonlyMap<string, number>): string | undefined {
+function validateEntryContent(
+  entry: ImageEntry,
+  earlier: ImagePaths,
+  sizes: ReadonlyMap<string, number>
+): string | undefined {
   if (entry.kind === 'hardlink') return earlier.get(entry.target) === 'file' ? undefined : 'names no listed file'
   if (entry.kind === 'symlink') return undefined
   if (entry.kind === 'folder') return (entry.mode & 0o700) === 0o700 ? undefined : 'is closed to its owner'

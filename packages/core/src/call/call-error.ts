@@ -81,11 +81,11 @@ export interface CallErrorDetail {
   /**
    * The HTTP error response, if an HTTP route refused the call. The status is 502 if the program closed the connection without responding.
    */
-  readonly http?: HttpAnswer
+  readonly http?: HttpErrorResponse
 }
 
 /** An HTTP response whose status is not 2xx. */
-export interface HttpAnswer {
+export interface HttpErrorResponse {
   readonly status: number
   /** The headers as a flat list, in which each name is followed by its value. */
   readonly headers: readonly string[]
@@ -93,12 +93,12 @@ export interface HttpAnswer {
   readonly body?: string
 }
 
-/** Whether a value from another process is an {@link HttpAnswer}. */
-export function isHttpAnswer(value: unknown): value is HttpAnswer {
+/** Whether a value from another process is an {@link HttpErrorResponse}. */
+export function isHttpErrorResponse(value: unknown): value is HttpErrorResponse {
   const { status, headers, body = '' } = (value ?? {}) as Record<string, unknown>
-  const isRefusal = typeof status === 'number' && Number.isInteger(status) && status >= 300 && status < 600
+  const isErrorStatus = typeof status === 'number' && Number.isInteger(status) && status >= 300 && status < 600
   const hasPairs = Array.isArray(headers) && headers.length % 2 === 0 && headers.every(each => typeof each === 'string')
-  return isRefusal && hasPairs && typeof body === 'string'
+  return isErrorStatus && hasPairs && typeof body === 'string'
 }
 
 /** A failed call. Both ends of the connection use this type. */
@@ -123,7 +123,7 @@ export function isRetryable(code: CallErrorCode): boolean {
  * Whether an error comes from the code that serves the version, so that the call might succeed after an upgrade or a rollback. `Failed`
  * does not count, because the contract declares that error.
  */
-export function dependsOnCode(code: CallErrorCode): boolean {
+export function isImplementationError(code: CallErrorCode): boolean {
   return ['Disallowed', 'InvalidInput', 'OutOfContract', 'OutgoingCallInCommand', 'UnknownMethod'].includes(code)
 }
 
@@ -140,9 +140,9 @@ export function isProvisionalRevision(revision: number, running: number, isChang
  * Adds `retryAfterMs` to an error that this peer's upgrade or rollback may fix. The sender of a queued call then retries it instead of
  * giving up (§9).
  */
-export function toProvisional(error: CallError): CallError {
+export function toProvisionalError(error: CallError): CallError {
   const { code, detail } = error
-  return dependsOnCode(code) ? new CallError(code, { ...detail, retryAfterMs: 1000 }) : error
+  return isImplementationError(code) ? new CallError(code, { ...detail, retryAfterMs: 1000 }) : error
 }
 
 const known: ReadonlySet<string> = new Set(callErrorCodes)

@@ -6,18 +6,18 @@ const trailCharactersMax = 120
  * bytes rather than characters, because callers can supply multi-byte characters.
  */
 const trailBytesMax = 180
-const mark = ' → '
-const left = '…'
+const hopSeparator = ' → '
+const ellipsis = '…'
 
 /**
  * Appends a hop to the human-readable trail of a forwarded call, for example `A.sum at …kWq3xYzA → B.sum`. Drops the oldest hops to keep
  * the trail within 180 bytes.
  */
-export function extendTrail(trail: string, step: string): string {
-  const steps = [...trail.split(mark).filter(each => each !== '' && each !== left), printable(step)]
+export function extendCallTrail(trail: string, step: string): string {
+  const steps = [...trail.split(hopSeparator).filter(each => each !== '' && each !== ellipsis), toAsciiHop(step)]
   let kept = steps.length
   const text = (): string =>
-    [...(kept < steps.length || trail.startsWith(left) ? [left] : []), ...steps.slice(-kept)].join(mark)
+    [...(kept < steps.length || trail.startsWith(ellipsis) ? [ellipsis] : []), ...steps.slice(-kept)].join(hopSeparator)
   while (kept > 1 && isTooLong(text())) kept--
   return text()
 }
@@ -29,7 +29,7 @@ function isTooLong(trail: string): boolean {
 const stepCharactersMax = 60
 
 /** Replaces characters outside ASCII, because each of them could take several bytes. */
-function printable(step: string): string {
+function toAsciiHop(step: string): string {
   const ascii = step.replace(/[^\x20-\x7e…]/g, '?')
-  return ascii.length > stepCharactersMax ? `${ascii.slice(0, stepCharactersMax - 1)}${left}` : ascii
+  return ascii.length > stepCharactersMax ? `${ascii.slice(0, stepCharactersMax - 1)}${ellipsis}` : ascii
 }

@@ -10,7 +10,7 @@ export const tokenPrefix = 'instar_'
 export const tokenSecretPattern = /^instar_[\w-]{43}$/
 
 /** How long a token is valid by default. */
-export const tokenLifeMs = 730 * 86_400_000
+export const defaultTokenLifetimeMs = 730 * 86_400_000
 
 /** The schema of a token in the admission document. */
 export const tokenSchema = z
@@ -19,7 +19,7 @@ export const tokenSchema = z
     /** The Ed25519 public key that belongs to the token's secret. */
     key: z.string().regex(/^[0-9a-f]{64}$/),
     expires: z.iso.datetime(),
-    /** The lifetime with which the token was signed, if that is less than {@link tokenLifeMs}. */
+    /** The lifetime with which the token was signed, if that is less than {@link defaultTokenLifetimeMs}. */
     lifeMs: z.int().min(0).exactOptional(),
     /** `read` allows all queries. `write` allows all methods. */
     scope: z.enum(['read', 'write']).exactOptional(),
@@ -34,7 +34,7 @@ export const tokenSchema = z
 export type Token = Readonly<z.infer<typeof tokenSchema>>
 
 /** Describes what a token may call, for example "queries, add of class Notes". */
-export function scopeWords({ scope, methods = [], class: className }: Token): string {
+export function describeTokenScope({ scope, methods = [], class: className }: Token): string {
   const allowed = scope === 'write' ? ['all methods'] : scope === 'read' ? ['queries', ...methods] : methods
   return `${allowed.join(', ')}${className === undefined ? '' : ` of class ${className}`}`
 }

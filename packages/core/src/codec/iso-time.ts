@@ -4,6 +4,6 @@ export function toIsoTime(ms: number): string {
 }
 
 /** Formats an expiry time like {@link toIsoTime}. Returns undefined for `Infinity`, which means that there is no expiry. */
-export function toIsoEnd(wallMs: number): string | undefined {
+export function toIsoExpiry(wallMs: number): string | undefined {
   return wallMs === Infinity ? undefined : toIsoTime(wallMs)
 }

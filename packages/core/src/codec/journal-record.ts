@@ -72,7 +72,7 @@ export function decodeJournal(bytes: Uint8Array): JournalContents {
     if (typeof read !== 'string') {
       records.push(read.record)
       offset = read.end
-    } else if (read === 'short' || isUnwritten(bytes, offset)) {
+    } else if (read === 'short' || hasZeroFilledTail(bytes, offset)) {
       return { outcome: 'torn', records, bytes: offset }
     } else {
       return { outcome: 'damaged', index: records.length, offset, detail: read }
@@ -108,7 +108,7 @@ function readRecord(
 }
 
 /** Whether the file ends with zero-filled sectors, as an interrupted write leaves them. A complete record never ends with a zero byte. */
-function isUnwritten(bytes: Uint8Array, offset: number): boolean {
+function hasZeroFilledTail(bytes: Uint8Array, offset: number): boolean {
   let zerosFrom = bytes.length
   while (zerosFrom > offset && bytes[zerosFrom - 1] === 0) zerosFrom--
   const lastSector = Math.floor((bytes.length - 1) / sectorBytes) * sectorBytes

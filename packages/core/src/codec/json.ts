@@ -43,7 +43,7 @@ export function parseBoundedJson(bytes: Uint8Array, limits: JsonLimits): Verdict
   if (bytes.byteLength > limits.bytesMax) {
     return reject('TooLarge', `${bytes.byteLength} bytes, but the limit is ${limits.bytesMax}`)
   }
-  const shape = scanShape(bytes, limits)
+  const shape = checkDepthAndItemLimits(bytes, limits)
   if (shape !== undefined) return shape
   try {
     return accept(JSON.parse(toString(bytes, 'utf8')) as Json)
@@ -55,7 +55,7 @@ export function parseBoundedJson(bytes: Uint8Array, limits: JsonLimits): Verdict
 const quote = 0x22
 const backslash = 0x5c
 
-function scanShape(bytes: Uint8Array, limits: JsonLimits): Verdict<never> | undefined {
+function checkDepthAndItemLimits(bytes: Uint8Array, limits: JsonLimits): Verdict<never> | undefined {
   let depth = 0
   let items = 1
   let inString = false

@@ -3,13 +3,13 @@
 // like any other value.
 
 import * as z from 'zod'
-import { absolutePath, processName, valueName } from './fields.js'
+import { absolutePathSchema, configValueNameSchema, processNameSchema } from './fields.js'
 
 /**
  * The Linux capabilities that a container gets by default. They are Docker's defaults without NET_RAW, with which a service could forge the
  * packets of other containers.
  */
-export const defaultCapabilities: readonly string[] = [
+export const defaultLinuxCapabilities: readonly string[] = [
   'AUDIT_WRITE',
   'CHOWN',
   'DAC_OVERRIDE',
@@ -28,12 +28,12 @@ export const defaultCapabilities: readonly string[] = [
 const capability = '[A-Z_]{3,30}'
 const device = String.raw`/dev(?:/\w[\w.:+-]{0,200}){1,5}`
 /** Matches the name of a grant, such as `grant.web.network`. The capture groups are the process and the requested permission. */
-export const grantPattern = new RegExp(String.raw`^grant\.([\w.-]{1,64}?)\.(network|${capability}|${device})$`)
+export const grantNamePattern = new RegExp(String.raw`^grant\.([\w.-]{1,64}?)\.(network|${capability}|${device})$`)
 
 const capabilities = z.array(z.string().regex(new RegExp(`^${capability}$`))).max(64)
 
 /** The settings of a container. Their meanings are those of a compose file. */
-export const containerSchema = z
+export const containerDeclarationSchema = z
   .strictObject({
     /** Whether the image or the compose file names a TCP port. */
     exposes: z.boolean(),
@@ -42,26 +42,29 @@ export const containerSchema = z
     /** The minimum timeout of one health check. */
     checkMs: z.int().min(1).max(3_600_000),
     /** The container's host name. Default: the machine's host name. */
-    hostname: processName,
+    hostname: processNameSchema,
     /** The supplementary group ids of the container's user. */
     groups: z.array(z.int().min(0).max(65_535)).max(64),
     /** The mount options of each tmpfs mount, by path. */
-    tmpfs: z.record(absolutePath, z.array(z.string().regex(/^((no)?(exec|suid|dev|atime)|r[ow]|\w+=[\w%]+)$/)).max(16)),
+    tmpfs: z.record(
+      absolutePathSchema,
+      z.array(z.string().regex(/^((no)?(exec|suid|dev|atime)|r[ow]|\w+=[\w%]+)$/)).max(16)
+    ),
     /** Extra host names with their addresses. The address `host-gateway` means the host machine. */
     hosts: z.record(z.string().regex(/^[\w.-]{1,253}$/), z.string().regex(/^([\da-fA-F.:]{2,45}|host-gateway)$/)),
     /** Maps the path of each secret file to the name of the configuration value that the file contains. */
-    secrets: z.record(absolutePath, valueName),
+    secrets: z.record(absolutePathSchema, configValueNameSchema),
     /** The mount paths at which an empty volume is initialised with the image's files. */
-    fills: z.array(absolutePath).max(64),
+    fills: z.array(absolutePathSchema).max(64),
     /** The process whose network this container shares. */
-    networkOf: processName,
+    networkOf: processNameSchema,
     hostNetwork: z.boolean(),
     /**
      * The networks that the container joins, each with the container's aliases there. The container reaches only other containers in these
      * networks. Default: the network `default`.
      */
     networks: z
-      .record(z.string().regex(/^[\w.-]{1,255}$/), z.array(processName).max(16))
+      .record(z.string().regex(/^[\w.-]{1,255}$/), z.array(processNameSchema).max(16))
       .refine(all => Object.keys(all).length > 0 && Object.keys(all).length <= 16, 'name 1 to 16 networks'),
     /** Whether all networks of the container are internal, so that it cannot open outside connections. */
     internal: z.boolean(),
@@ -73,25 +76,25 @@ export const containerSchema = z
     /** The resource limits for all processes of the container together. `pids` also counts threads, and 1000 `milliCpus` are one processor. */
     limits: z.strictObject({ memoryBytes: z.int().min(1), pids: z.int().min(1), milliCpus: z.int().min(10) }).partial(),
     /** Maps each path in the container to the host device that appears there. */
-    devices: z.record(absolutePath, z.string().regex(new RegExp(`^${device}$`), 'must be a path below /dev'))
+    devices: z.record(absolutePathSchema, z.string().regex(new RegExp(`^${device}$`), 'must be a path below /dev'))
   })
   .partial()
 
 /** The settings of a container, as the authors have signed them. */
-export type Container = Readonly<z.infer<typeof containerSchema>>
+export type ContainerDeclaration = Readonly<z.infer<typeof containerDeclarationSchema>>
 
 interface WithContainer {
-  readonly image?: { readonly container?: Container | undefined } | undefined
+  readonly image?: { readonly container?: ContainerDeclaration | undefined } | undefined
 }
 
 /** The fields of a program or its plan that describe containers. */
-export interface WithContainers extends WithContainer {
+export interface ProgramContainerFields extends WithContainer {
   readonly name?: string | undefined
   readonly processes?: Readonly<Record<string, WithContainer>> | undefined
 }
 
 /** Whether the processes of a program are containers. Either all are, or none is. */
-export function hasContainers(program: WithContainers | undefined): boolean {
+export function hasContainers(program: ProgramContainerFields | undefined): boolean {
   return program?.image?.container !== undefined
 }
 
@@ -99,7 +102,7 @@ export function hasContainers(program: WithContainers | undefined): boolean {
  * Lists the names of the grants that a program needs. `outside` selects only the grants for the machine's network and devices, which a
  * rehearsal does not get.
  */
-export function grantsOf(program: WithContainers = {}, which: 'all' | 'outside' = 'all'): string[] {
+export function listRequiredGrants(program: ProgramContainerFields = {}, which: 'all' | 'outside' = 'all'): string[] {
   return Object.entries({ [program.name ?? 'main']: program, ...program.processes }).flatMap(([name, { image }]) => {
     const { hostNetwork, capabilities = [], devices = {} } = image?.container ?? {}
     const outside = [...(hostNetwork ? ['network'] : []), ...Object.values(devices)]
@@ -108,20 +111,20 @@ export function grantsOf(program: WithContainers = {}, which: 'all' | 'outside' 
 }
 
 /** An operator's permission for one process to use the machine's network, a device or a Linux capability. */
-export interface Grant {
+export interface ContainerGrant {
   readonly process: string
   /** `network`, a capability, or the path of a device. */
   readonly permission: string
 }
 
 /** Splits the name of a grant into its process and its permission. Returns undefined if the name is not that of a grant. */
-export function toGrant(name: string): Grant | undefined {
-  const [, process, permission] = grantPattern.exec(name) ?? []
+export function splitGrantName(name: string): ContainerGrant | undefined {
+  const [, process, permission] = grantNamePattern.exec(name) ?? []
   return process === undefined || permission === undefined ? undefined : { process, permission }
 }
 
 /** Returns the command lines that give these grants, one for each process. */
-export function toGrantCommands(grants: readonly Grant[]): string[] {
+export function formatGrantCommands(grants: readonly ContainerGrant[]): string[] {
   return [...new Set(grants.map(each => each.process))].map(process => {
     const permissions = grants.filter(each => each.process === process).map(each => each.permission)
     return `instar service grant add ${process} ${permissions.join(' ')}`
@@ -129,14 +132,14 @@ export function toGrantCommands(grants: readonly Grant[]): string[] {
 }
 
 /** Returns the `instar` command with which an operator gives the grant, or sets the configuration value, of this name. */
-export function toConfigCommand(name: string): string {
-  const grant = toGrant(name)
-  return grant === undefined ? `instar service config --set ${name}` : toGrantCommands([grant]).join()
+export function formatConfigCommand(name: string): string {
+  const grant = splitGrantName(name)
+  return grant === undefined ? `instar service config --set ${name}` : formatGrantCommands([grant]).join()
 }
 
 /** Describes what a grant allows, as in "lets web use …". Returns undefined if the name is not that of a grant. */
-export function grantWords(name: string): string | undefined {
-  const [, process, request] = grantPattern.exec(name) ?? []
+export function describeGrant(name: string): string | undefined {
+  const [, process, request] = grantNamePattern.exec(name) ?? []
   if (request === undefined) return undefined
   if (request === 'network') return `lets ${process} open and reach all ports of this machine (also on its loopback)`
   if (request.startsWith('/')) return `lets ${process} read and write ${request}`

@@ -1,44 +1,44 @@
-import { traitsOf } from '../traits.js'
+import { serviceTraitsOf } from '../traits.js'
 import * as z from 'zod'
 import { parseBoundedJson, toCanonicalJson, type Json } from '../codec/json.js'
 import { sha256Hex } from '../codec/hash.js'
 import {
+  channelNameSchema,
+  classNameSchema,
+  type CodeRef,
+  durationUpToDaysSchema,
+  hexDigestSchema,
+  isoTimeSchema,
+  releaseNumberSchema,
   simulationModels,
   stateKinds,
   transformKinds,
-  type CodeRef,
-  className,
-  durationUpTo,
-  hexDigest,
-  isoTime,
-  versionNumber,
-  releaseNumber,
-  channelName
+  versionNumberSchema
 } from './fields.js'
 import { accept, reject, type Verdict } from '../verdict.js'
 import { dropsSchema } from '../health/data-count.js'
-import { healthSchema } from '../health/policy.js'
-import { filesOfProgram, flawOfReplicated, programSchema } from './program.js'
-import { capabilities, isAtLeast, runtimePattern } from './runtime.js'
-import { functionsOf, scheduleSchema, soakMsOf, partsOf } from './schedule.js'
-import { flawOfSourceVersions, flawOfChannels } from './source-versions.js'
-import { stepsSchema } from './steps.js'
+import { healthPolicySchema } from '../health/policy.js'
+import { listProcessBundles, programSchema, validateReplicatedUpgrade } from './program.js'
+import { hostCapabilities, isReleaseAtLeast, runtimeRequirementPattern } from './runtime.js'
+import { flattenStrategy, listSchedulingFunctions, requiredSoakMs, scheduleSchema } from './schedule.js'
+import { validateChannels, validateSourceVersions } from './source-versions.js'
+import { migrationStepsSchema } from './steps.js'
 
 /** The size limit of a descriptor. */
 export const descriptorBytesMax = 64 * 1024
 
 /** The maximum length of the `loses` field, which describes the data that a rollback loses. */
-export const losesLengthMax = 300
+export const lossDescriptionLengthMax = 300
 
 /** The maximum length of the `adds` field, which lists what an extension adds to the contract. */
-export const addsLengthMax = 400
+export const additionsTextLengthMax = 400
 
 /**
  * The contracts that a class or a simulation object declares in `calls`, in the same order. Each contract is identified by its class, and a
  * version at which the class has that contract.
  */
 const callsSchema = z
-  .array(z.strictObject({ className, version: versionNumber }))
+  .array(z.strictObject({ className: classNameSchema, version: versionNumberSchema }))
   .min(1)
   .max(64)
 
@@ -46,7 +46,7 @@ const callsSchema = z
 const nodePattern = /^>=\d{1,5}(?:\.\d{1,5}){0,2}$/
 
 /** The system requirements of a class upgrade, as its author has declared them. */
-const needsSchema = z.strictObject({
+const systemRequirementsSchema = z.strictObject({
   /** The free disk space required in the data directory. Set it only if the upgrade needs more space than the state occupies. */
   diskBytes: z.int().min(0).optional(),
   /** The free memory required to start an additional host process. */
@@ -70,11 +70,11 @@ const needsSchema = z.strictObject({
 })
 
 /** The system requirements of a class upgrade, such as free disk space, memory and platforms. */
-export type Needs = Readonly<z.infer<typeof needsSchema>>
+export type SystemRequirements = Readonly<z.infer<typeof systemRequirementsSchema>>
 
 /** Whether a release of Node is new enough. Pre-release tags are ignored. */
-export function canRunOn(node: string, needed: string): boolean {
-  return isAtLeast(node, /^>=([\d.]+)$/.exec(needed)?.[1]?.split('.').map(Number))
+export function satisfiesNodeRequirement(node: string, needed: string): boolean {
+  return isReleaseAtLeast(node, /^>=([\d.]+)$/.exec(needed)?.[1]?.split('.').map(Number))
 }
 
 /** How an upgrade changes one class: its code, the transform of the state, the simulation objects and the schedule. */
@@ -83,18 +83,18 @@ const classUpgradeSchema = z.strictObject({
    * The version from which the class upgrade starts. Defaults to the previous version. The field is needed if the descriptor replaces bad
    * versions. Such a descriptor has one class upgrade for each version that peers may still run (§4).
    */
-  from: versionNumber.optional(),
+  from: versionNumberSchema.optional(),
   /** The class before the upgrade. Absent if the class is new at this version. In the first descriptor, all classes are new. */
-  oldClass: className.optional(),
-  newClass: className,
+  oldClass: classNameSchema.optional(),
+  newClass: classNameSchema,
   /** The id of the bundle with the code: the SHA-256 hash of its canonical manifest. */
-  bundle: hexDigest,
+  bundle: hexDigestSchema,
   /** The path of the ES module in the bundle. Its default export is the class (version 1) or the definition of the upgrade. */
   entry: z.string().min(1).max(200),
   /** A hash of the new contract's name, methods and JSON Schemas. Only the build reads it, to find the contracts that a later release calls. */
-  contract: hexDigest.optional(),
+  contract: hexDigestSchema.optional(),
   /** The capabilities of the runtime that the code needs, sorted by name. */
-  uses: z.array(z.enum(capabilities)).min(1).max(64).optional(),
+  uses: z.array(z.enum(hostCapabilities)).min(1).max(64).optional(),
   /** The contracts that the new class calls, besides its own. */
   calls: callsSchema.optional(),
   /** The contracts that the simulation objects call, besides the old and the new one. */
@@ -104,7 +104,9 @@ const classUpgradeSchema = z.strictObject({
    * the new code in the class's `simulations`. It is absent if the module itself is the corrected upgrade.
    */
   simulations: z
-    .array(z.strictObject({ version: versionNumber, index: z.int().min(0).optional(), calls: callsSchema.optional() }))
+    .array(
+      z.strictObject({ version: versionNumberSchema, index: z.int().min(0).optional(), calls: callsSchema.optional() })
+    )
     .min(1)
     .max(64)
     .optional(),
@@ -117,7 +119,7 @@ const classUpgradeSchema = z.strictObject({
    * Present if the upgrade is an extension, whose contract only adds to the old one. The text lists the additions. The module is a plain
    * class that keeps the state, and the host derives both simulation objects (§7).
    */
-  adds: z.string().min(1).max(addsLengthMax).optional(),
+  adds: z.string().min(1).max(additionsTextLengthMax).optional(),
   /**
    * `future` is the kind of simulation object that serves the new version before the upgrade. `past` is the kind that serves the old
    * version afterwards (R11). If both are omitted, a peer serves only the version that it runs.
@@ -130,8 +132,8 @@ const classUpgradeSchema = z.strictObject({
    * Only Instar 0.3.0 writes this: the versions of other channels whose migrations run, in order. The list ends with this version if it has
    * a migration of its own. `transform` is then `whole`.
    */
-  migrations: z.array(versionNumber).min(1).max(64).optional(),
-  /** See {@link stateKinds}. In Instar 0.2.0, a class could also have a directory; see `removedFeatureOf`. */
+  migrations: z.array(versionNumberSchema).min(1).max(64).optional(),
+  /** See {@link stateKinds}. In Instar 0.2.0, a class could also have a directory; see `findRemovedFeature`. */
   state: z.enum(stateKinds),
   /**
    * Present if the new class is an external program that the peer starts. The module in `bundle` then contains only the contract and the
@@ -151,61 +153,61 @@ const classUpgradeSchema = z.strictObject({
    */
   back: z.enum(['exact', 'transform', 'copy', 'none']),
   /** What the reverse transform loses, described by the author (R22). Only with `back: 'transform'`. */
-  loses: z.string().min(1).max(losesLengthMax).optional(),
+  loses: z.string().min(1).max(lossDescriptionLengthMax).optional(),
   /** The data that the upgrade removes on purpose, by name. Any other loss stops the release before its switch (R28). */
   drops: dropsSchema.optional(),
   schedule: scheduleSchema,
   /** How long the new version's code must stay loaded without a failure before the peer accepts calls to that version (§2). */
-  probationMs: durationUpTo(1),
+  probationMs: durationUpToDaysSchema(1),
   /** The upgrade's extra system requirements. The peer already estimates basic requirements from the size of its state. */
-  needs: needsSchema.optional(),
+  needs: systemRequirementsSchema.optional(),
   /** How long the new object must run without a crash before the upgrade is committed. */
-  stableMs: durationUpTo(1),
+  stableMs: durationUpToDaysSchema(1),
   /** The health checks that decide whether the trial succeeds (§15). If omitted, the defaults apply. */
-  health: healthSchema.optional(),
+  health: healthPolicySchema.optional(),
   /** When peers stop serving the previous version (§14). */
   retirement: z.strictObject({
     /** The version can be retired after this time without a call. */
-    quietMs: durationUpTo(366),
+    quietMs: durationUpToDaysSchema(366),
     /** After this date, a peer retires the previous version even if callers still use it. Only a possible rollback delays this. */
-    notAfter: isoTime.optional()
+    notAfter: isoTimeSchema.optional()
   })
 })
 
 const updateSchema = z.strictObject({
-  release: releaseNumber,
+  release: releaseNumberSchema,
   /** The id of the bundle with the unpacked archive, for each platform such as `linux-x64`. */
-  files: z.record(z.string().regex(/^[a-z0-9]{1,20}-[a-z0-9]{1,20}$/), hexDigest),
+  files: z.record(z.string().regex(/^[a-z0-9]{1,20}-[a-z0-9]{1,20}$/), hexDigestSchema),
   schedule: scheduleSchema,
   /** How long the release must run on trial before a peer commits it. */
-  stableMs: durationUpTo(1)
+  stableMs: durationUpToDaysSchema(1)
 })
 
 /** The schema of a descriptor. Add an entry to `features` for each new field or value. */
 export const descriptorSchema = z.strictObject({
   format: z.literal(1),
-  network: hexDigest,
-  version: versionNumber,
+  network: hexDigestSchema,
+  version: versionNumberSchema,
   /**
    * The complete hash of the version history up to the previous version (its chain id). In the first descriptor, this is the network id.
    */
-  previous: hexDigest,
+  previous: hexDigestSchema,
   title: z.string().min(1).max(200),
   notes: z.string().max(4000),
-  createdAt: isoTime,
+  createdAt: isoTimeSchema,
   /** The releases of Instar that can run this version, for example `>=0.1.0` (§16). */
-  runtime: z.string().regex(runtimePattern),
+  runtime: z.string().regex(runtimeRequirementPattern),
   /**
    * The channels that get this version, each with the preceding version in that channel (§4). Absent in a network without channels, and in
    * an update of Instar.
    */
-  channels: z.record(channelName, versionNumber).optional(),
+  channels: z.record(channelNameSchema, versionNumberSchema).optional(),
   /** The versions of other channels whose changes this version contains. */
-  includes: z.array(versionNumber).min(1).max(64).optional(),
+  includes: z.array(versionNumberSchema).min(1).max(64).optional(),
   /** The bad versions that this version replaces, in descending order (§4). Without `channels`, they lie immediately before it. */
-  supersedes: z.array(versionNumber).max(64),
+  supersedes: z.array(versionNumberSchema).max(64),
   /** The superseded versions from which some class has no upgrade. A peer that has committed such a version stays there (§4). */
-  withoutUpgradeFrom: z.array(versionNumber).min(1).max(64).optional(),
+  withoutUpgradeFrom: z.array(versionNumberSchema).min(1).max(64).optional(),
   /**
    * Set by `instar revert`. A peer that has no upgrade to this version then rolls back even a committed version, using that version's
    * reverse transform or twin. With `snapshot`, a program is restored from its snapshot instead, once its operator has approved.
@@ -213,8 +215,8 @@ export const descriptorSchema = z.strictObject({
   reverts: z.literal([true, 'snapshot']).optional(),
   /** Present if the version is an update of Instar. Such a version changes no class. */
   instar: updateSchema.optional(),
-  /** The migration steps of each program that has any; see `stepsAt`. */
-  steps: z.array(stepsSchema).min(1).max(64).optional(),
+  /** The migration steps of each program that has any; see `migrationStepsAtVersion`. */
+  steps: z.array(migrationStepsSchema).min(1).max(64).optional(),
   classes: z.array(classUpgradeSchema).max(64)
 })
 
@@ -259,8 +261,8 @@ export function parseDescriptor(bytes: Uint8Array): Verdict<Descriptor> {
   if (sha256Hex(bytes) !== descriptorHash(descriptor)) {
     return reject('NotCanonical', 'the descriptor is not in canonical form')
   }
-  const flaw = flawOf(descriptor)
-  return flaw === undefined ? accept(descriptor) : reject('NotADescriptor', flaw)
+  const problem = validateDescriptor(descriptor)
+  return problem === undefined ? accept(descriptor) : reject('NotADescriptor', problem)
 }
 
 /**
@@ -272,14 +274,14 @@ export function parseDescriptorOrOutline(bytes: Uint8Array): Verdict<Descriptor>
   if (whole.verdict === 'accept') return whole
   const json = parseBoundedJson(bytes, bounds)
   const { data } = outlineSchema.safeParse(json.verdict === 'accept' ? json.value : undefined)
-  return data !== undefined && supersedesInOrder(data) ? accept(toOutline(data, sha256Hex(bytes))) : whole
+  return data !== undefined && hasValidSupersedes(data) ? accept(toDescriptorOutline(data, sha256Hex(bytes))) : whole
 }
 
 /**
  * Reduces a descriptor to its outline: the fields that every release can read, without class upgrades.
  * @param hash the hash of the complete descriptor
  */
-export function toOutline(whole: z.infer<typeof outlineSchema>, hash: string): Descriptor {
+export function toDescriptorOutline(whole: z.infer<typeof outlineSchema>, hash: string): Descriptor {
   return { format: 1, ...outlineSchema.parse(whole), notes: '', classes: [], outlineOf: hash }
 }
 
@@ -294,22 +296,22 @@ export function descriptorHash(descriptor: Descriptor): string {
 }
 
 /** Returns all modules that a class upgrade refers to: the class module, then the scheduling functions. */
-export function codeOfUpgrade(upgrade: ClassUpgrade): readonly CodeRef[] {
-  return [upgrade, ...functionsOf(upgrade.schedule.strategy)]
+export function listUpgradeModules(upgrade: ClassUpgrade): readonly CodeRef[] {
+  return [upgrade, ...listSchedulingFunctions(upgrade.schedule.strategy)]
 }
 
 /** Returns the ids of all bundles that a class upgrade names: its code, and a program's files for every platform. */
-export function bundlesOfUpgrade(upgrade: ClassUpgrade): readonly string[] {
-  return [...codeOfUpgrade(upgrade), ...filesOfProgram(upgrade.program)].map(each => each.bundle)
+export function listUpgradeBundles(upgrade: ClassUpgrade): readonly string[] {
+  return [...listUpgradeModules(upgrade), ...listProcessBundles(upgrade.program)].map(each => each.bundle)
 }
 
 /** Returns the ids of all bundles that a version names. */
-export function bundlesOfVersion({ classes, instar }: Descriptor): readonly string[] {
-  return [...classes.flatMap(bundlesOfUpgrade), ...Object.values(instar?.files ?? {})]
+export function listVersionBundles({ classes, instar }: Descriptor): readonly string[] {
+  return [...classes.flatMap(listUpgradeBundles), ...Object.values(instar?.files ?? {})]
 }
 
 /** Returns the contracts that a class upgrade declares it calls, both from the class and from its simulation objects. */
-export function callsOfUpgrade({
+export function listCalledContracts({
   calls = [],
   simulationCalls = [],
   simulations = []
@@ -317,7 +319,7 @@ export function callsOfUpgrade({
   return [...calls, ...simulationCalls, ...simulations.flatMap(each => each.calls ?? [])]
 }
 
-function supersedesInOrder({ version, supersedes, channels }: z.infer<typeof outlineSchema>): boolean {
+function hasValidSupersedes({ version, supersedes, channels }: z.infer<typeof outlineSchema>): boolean {
   if (channels !== undefined) {
     const bases = Object.values(channels)
     return (
@@ -330,9 +332,9 @@ function supersedesInOrder({ version, supersedes, channels }: z.infer<typeof out
   return supersedes.every((each, i) => each === version - 1 - i && each > 1)
 }
 
-function flawOf(descriptor: Descriptor): string | undefined {
+function validateDescriptor(descriptor: Descriptor): string | undefined {
   const { version, classes } = descriptor
-  if (!supersedesInOrder(descriptor))
+  if (!hasValidSupersedes(descriptor))
     return descriptor.channels === undefined
       ? 'superseded versions must lie directly below this one, without a gap'
       : 'each channel must follow an earlier version that is not superseded'
@@ -340,35 +342,43 @@ function flawOf(descriptor: Descriptor): string | undefined {
     return 'the genesis descriptor has no old classes'
   if (version === 1 && descriptor.previous !== descriptor.network)
     return 'the genesis descriptor names another network as its predecessor'
-  const classFlaw = classes
+  const classProblem = classes
     .map(
       each =>
-        flawOfReferences(each, version) ??
-        flawOfMigrations(each, version) ??
-        flawOfSteps(each, descriptor) ??
-        flawOfTwin(each) ??
-        flawOfExtension(each) ??
-        flawOfExact(each) ??
-        flawOfBack(each) ??
-        flawOfSoak(each) ??
-        flawOfProgramUpgrade(each) ??
-        flawOfReplicated(each)
+        validateVersionReferences(each, version) ??
+        validateMigrations(each, version) ??
+        validateStepsFolder(each, descriptor) ??
+        validateTwin(each) ??
+        validateExtension(each) ??
+        validateExactRollback(each) ??
+        validateRollbackLoss(each) ??
+        validateSoakTime(each) ??
+        validateProgramUpgrade(each) ??
+        validateReplicatedUpgrade(each)
     )
-    .find(flaw => flaw !== undefined)
-  return flawOfUpdate(descriptor) ?? flawOfChannels(descriptor) ?? flawOfSourceVersions(descriptor) ?? classFlaw
+    .find(problem => problem !== undefined)
+  return (
+    validateInstarUpdate(descriptor) ??
+    validateChannels(descriptor) ??
+    validateSourceVersions(descriptor) ??
+    classProblem
+  )
 }
 
-function flawOfUpdate({ instar, classes, version, supersedes }: Descriptor): string | undefined {
+function validateInstarUpdate({ instar, classes, version, supersedes }: Descriptor): string | undefined {
   if (instar === undefined) return classes.length === 0 ? 'it changes neither a class nor Instar' : undefined
   if (version === 1 || classes.length + supersedes.length > 0)
     return 'an update of Instar cannot be the first version, change a class or supersede a version'
   const { strategy, beforeLast } = instar.schedule
-  if (beforeLast !== undefined || partsOf(strategy).some(({ type }) => type === 'function' || type === 'afterClass'))
+  if (
+    beforeLast !== undefined ||
+    flattenStrategy(strategy).some(({ type }) => type === 'function' || type === 'afterClass')
+  )
     return 'the schedule of an update of Instar cannot use a scheduling function, `afterClass` or `beforeLast`'
-  return flawOfSoak({ ...instar, newClass: 'Instar' })
+  return validateSoakTime({ ...instar, newClass: 'Instar' })
 }
 
-function flawOfMigrations(
+function validateMigrations(
   { newClass, migrations, compatible, transform }: ClassUpgrade,
   version: number
 ): string | undefined {
@@ -379,7 +389,7 @@ function flawOfMigrations(
     : `the upgrade to ${newClass} can list only earlier migrations, in order, and must then keep its contract and have the transform \`whole\``
 }
 
-function flawOfSteps({ newClass, program }: ClassUpgrade, { steps }: Descriptor): string | undefined {
+function validateStepsFolder({ newClass, program }: ClassUpgrade, { steps }: Descriptor): string | undefined {
   const files = Object.keys(steps?.find(each => each.className === newClass)?.files ?? {})
   return files.length > 0 && program?.migrations === undefined
     ? `${newClass} has steps, but no folder for them`
@@ -392,11 +402,11 @@ export function hasOwnMigration({ migrations, transform }: ClassUpgrade, version
 }
 
 /** Checks that a class upgrade names no version that comes after it. */
-function flawOfReferences(upgrade: ClassUpgrade, version: number): string | undefined {
+function validateVersionReferences(upgrade: ClassUpgrade, version: number): string | undefined {
   const { newClass, simulations = [] } = upgrade
   if (simulations.some(each => each.version >= version))
     return `the upgrade to ${newClass} can replace only the simulation objects of earlier versions`
-  return callsOfUpgrade(upgrade).some(each => each.version > version)
+  return listCalledContracts(upgrade).some(each => each.version > version)
     ? `${newClass} calls the contract of a later version`
     : undefined
 }
@@ -405,12 +415,12 @@ function flawOfReferences(upgrade: ClassUpgrade, version: number): string | unde
  * Checks that trials last at least as long as the schedule's `soakMs`. The next roll-out stage begins when the trials end, so shorter
  * trials would cut the soak time short.
  */
-function flawOfSoak({
+function validateSoakTime({
   newClass,
   schedule,
   stableMs
 }: Pick<ClassUpgrade, 'newClass' | 'schedule' | 'stableMs'>): string | undefined {
-  return stableMs < soakMsOf(schedule.strategy)
+  return stableMs < requiredSoakMs(schedule.strategy)
     ? `the trials of ${newClass} end before the soak time of its schedule: \`stableMs\` must be at least as long`
     : undefined
 }
@@ -419,7 +429,7 @@ function flawOfSoak({
  * Checks that the upgrade's settings suit an external program. The state must be a directory, and a migration command needs the matching
  * `transform` or `back` setting.
  */
-function flawOfProgramUpgrade({ newClass, program, state, transform, past, back }: ClassUpgrade): string | undefined {
+function validateProgramUpgrade({ newClass, program, state, transform, past, back }: ClassUpgrade): string | undefined {
   if (program === undefined) return undefined
   if (state !== 'directory') return `${newClass} is a program, so its state must be a directory`
   if (transform === 'mapping' || transform === 'entries' || past === 'shadowed')
@@ -435,7 +445,7 @@ function flawOfProgramUpgrade({ newClass, program, state, transform, past, back 
  * Checks the settings of a twin upgrade, in which both versions keep a full state. `future` and `past` must both be `twin`, and `transform`
  * must be `mapping` (§8).
  */
-function flawOfTwin({ newClass, future, past, transform, back }: ClassUpgrade): string | undefined {
+function validateTwin({ newClass, future, past, transform, back }: ClassUpgrade): string | undefined {
   const parts = [future === 'twin', past === 'twin', transform === 'mapping']
   if (new Set(parts).size > 1)
     return `the upgrade to ${newClass} is only partly a twin: that needs a future and a past simulation object, and the transform \`mapping\``
@@ -444,7 +454,7 @@ function flawOfTwin({ newClass, future, past, transform, back }: ClassUpgrade): 
   return undefined
 }
 
-function flawOfExtension(upgrade: ClassUpgrade): string | undefined {
+function validateExtension(upgrade: ClassUpgrade): string | undefined {
   const { oldClass, newClass, compatible, future, past, transform, back } = upgrade
   const isDerived = !compatible && future === 'direct' && past === 'direct'
   if (!isExtension(upgrade) || (isDerived && oldClass === newClass && transform === 'none' && back !== 'transform'))
@@ -456,8 +466,8 @@ function flawOfExtension(upgrade: ClassUpgrade): string | undefined {
  * Checks that a lossless rollback (`back: 'exact'`) is possible, which requires the old version's state to stay up to date. Only twin
  * upgrades, extensions and compatible upgrades without a transform keep it up to date (§8).
  */
-function flawOfExact({ oldClass, newClass, back, ...upgrade }: ClassUpgrade): string | undefined {
-  const isPossible = upgrade.transform === 'mapping' || (oldClass !== undefined && isOnSameState(upgrade))
+function validateExactRollback({ oldClass, newClass, back, ...upgrade }: ClassUpgrade): string | undefined {
+  const isPossible = upgrade.transform === 'mapping' || (oldClass !== undefined && upgradeSharesState(upgrade))
   if (back !== 'exact' || isPossible) return undefined
   return `the upgrade to ${newClass} is neither a twin nor a compatible one without a transform, so it cannot roll back exactly`
 }
@@ -468,7 +478,7 @@ export function isExtension({ adds }: Pick<ClassUpgrade, 'adds'>): boolean {
 }
 
 /** Whether the old and the new class of an upgrade share the same state. Always true for a patch and for an extension. */
-export function isOnSameState(upgrade: Pick<ClassUpgrade, 'compatible' | 'adds' | 'transform'>): boolean {
+export function upgradeSharesState(upgrade: Pick<ClassUpgrade, 'compatible' | 'adds' | 'transform'>): boolean {
   return (upgrade.compatible || isExtension(upgrade)) && upgrade.transform === 'none'
 }
 
@@ -476,28 +486,28 @@ export function isOnSameState(upgrade: Pick<ClassUpgrade, 'compatible' | 'adds' 
  * Whether a peer that catches up to a later version can skip this upgrade without fetching its code (§14). That is true for a patch of a
  * class. A patch that replaces simulation objects cannot be skipped, because later versions still use their code.
  */
-export function isSkippable(upgrade: ClassUpgrade): boolean {
-  return canBeSkipped(upgrade) && !traitsOf(upgrade).convertsState
+export function isSkippableInCatchUp(upgrade: ClassUpgrade): boolean {
+  return isSkippableWhenBad(upgrade) && !serviceTraitsOf(upgrade).convertsState
 }
 
-/** Whether a peer may skip an upgrade that is bad at this peer (R4). Unlike `isSkippable`, this can also be true for a program. */
-export function canBeSkipped(upgrade: ClassUpgrade): boolean {
+/** Whether a peer may skip an upgrade that is bad at this peer (R4). Unlike `isSkippableInCatchUp`, this can also be true for a program. */
+export function isSkippableWhenBad(upgrade: ClassUpgrade): boolean {
   const { oldClass, newClass, simulations, compatible } = upgrade
-  const isPatch = compatible && isOnSameState(upgrade) && oldClass === newClass
-  return isPatch && simulations === undefined && !traitsOf(upgrade).isReplicated
+  const isPatch = compatible && upgradeSharesState(upgrade) && oldClass === newClass
+  return isPatch && simulations === undefined && !serviceTraitsOf(upgrade).isReplicated
 }
 
 /**
  * Whether an upgrade can be applied to the state from before skipped versions. A program's transform cannot, because it expects the files
  * of the immediately preceding release.
  */
-export function canFollowSkip(upgrade: ClassUpgrade): boolean {
-  const { convertsState, takesSnapshot } = traitsOf(upgrade)
+export function canFollowSkippedVersions(upgrade: ClassUpgrade): boolean {
+  const { convertsState, takesSnapshot } = serviceTraitsOf(upgrade)
   return !convertsState || (takesSnapshot && upgrade.transform === 'none' && upgrade.back !== 'transform')
 }
 
 /** Checks that `loses` is set if the upgrade rolls back by a reverse transform, and absent otherwise (R22). */
-function flawOfBack({ oldClass, newClass, back, loses }: ClassUpgrade): string | undefined {
+function validateRollbackLoss({ oldClass, newClass, back, loses }: ClassUpgrade): string | undefined {
   if (back === 'transform' && oldClass === undefined)
     return `the class ${newClass} is new: there is nothing to roll back to`
   if ((back === 'transform') === (loses !== undefined)) return undefined

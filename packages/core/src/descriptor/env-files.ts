@@ -21,22 +21,22 @@ export const envLiteralsVariable = 'INSTAR_ENV_LITERALS'
  * The configuration value `<prefix>NAME` holds the path of the file from which `NAME` was imported. The prefix cannot collide, because
  * `_file` is not a valid process name.
  */
-export const importRecordPrefix = 'env._file.'
+export const envImportSourcePrefix = 'env._file.'
 
 type WithEnv = Pick<Program, 'env'>
 
 /** The fields of a program or its plan that decide which processes get an imported value. */
-export interface WithEnvFiles extends Pick<Program, 'env' | 'name' | 'image'> {
+export interface ProgramEnvFields extends Pick<Program, 'env' | 'name' | 'image'> {
   readonly processes?: Readonly<Record<string, WithEnv>> | undefined
 }
 
 /** Whether a program consists of the containers of a compose file. */
-export function isComposeProgram({ name, image }: WithEnvFiles): boolean {
+export function isComposeProgram({ name, image }: ProgramEnvFields): boolean {
   return name !== undefined && hasContainers({ image })
 }
 
 /** Whether a program lists the `env_file` entries of its services. It does if Instar 0.5.0 or later has built it from a compose file. */
-export function listsEnvFiles(program: WithEnvFiles): boolean {
+export function declaresEnvFiles(program: ProgramEnvFields): boolean {
   return isComposeProgram(program) && program.env?.[envFilesVariable] !== undefined
 }
 
@@ -45,9 +45,14 @@ export function listsEnvFiles(program: WithEnvFiles): boolean {
  * image, but not the compose file.
  * @param path the absolute path of the operator's file. It matches the longest `env_file` that is a suffix of this path
  */
-export function getsImportedValue(program: WithEnvFiles, process: WithEnv, name: string, path: string): boolean {
+export function receivesImportedEnvValue(
+  program: ProgramEnvFields,
+  process: WithEnv,
+  name: string,
+  path: string
+): boolean {
   const { env = {} } = process
-  if (!listsEnvFiles(program)) return !Object.hasOwn(env, name)
+  if (!declaresEnvFiles(program)) return !Object.hasOwn(env, name)
   if (env[envLiteralsVariable]?.split(':').includes(name) === true) return false
   const [file] = [program, ...Object.values(program.processes ?? {})]
     .flatMap(envFilesOf)

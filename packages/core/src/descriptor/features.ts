@@ -1,8 +1,8 @@
 import type { Descriptor } from './descriptor.js'
-import { canRun } from './runtime.js'
+import { satisfiesRuntime } from './runtime.js'
 
 /** A field of descriptors or of `config.json`, or some of its values, that older releases of Instar cannot read. */
-export interface Feature {
+export interface FormatFeature {
   /** The path of the field, such as `classes.program.endpoints.*.kind`. List indices are left out of the path, and `*` matches any key. */
   readonly field: string
   /** Matches the new values, if older releases know the field. An object is matched as JSON. */
@@ -12,7 +12,7 @@ export interface Feature {
 }
 
 /** All fields and values that were added to descriptors after 0.3.0 (§16). `test/releases/formats.test.ts` fails if an entry is missing. */
-export const features: readonly Feature[] = [
+export const descriptorFeatures: readonly FormatFeature[] = [
   { field: 'classes.health.replay', since: '0.4.0' },
   { field: 'steps', since: '0.4.0' },
   { field: 'classes.program.migrations', since: '0.4.0' },
@@ -33,14 +33,18 @@ export const features: readonly Feature[] = [
 ]
 
 /** Raises the `runtime` of a descriptor to the first release that reads all its fields. Call it when the descriptor is complete. */
-export function withRuntime(descriptor: Descriptor, known: readonly Feature[] = features): Descriptor {
+export function withRequiredRuntime(
+  descriptor: Descriptor,
+  known: readonly FormatFeature[] = descriptorFeatures
+): Descriptor {
   let { runtime } = descriptor
-  for (const { since } of usedFeatures(descriptor, known)) if (canRun(runtime, since)) runtime = `>=${since}`
+  for (const { since } of listUsedFeatures(descriptor, known))
+    if (satisfiesRuntime(runtime, since)) runtime = `>=${since}`
   return { ...descriptor, runtime }
 }
 
 /** Returns the features that a document uses. */
-export function usedFeatures(document: object, known: readonly Feature[]): Feature[] {
+export function listUsedFeatures(document: object, known: readonly FormatFeature[]): FormatFeature[] {
   return known.filter(({ field, value }) =>
     valuesAt(document, field.split('.')).some(
       each => value?.test(typeof each === 'string' ? each : JSON.stringify(each)) ?? true

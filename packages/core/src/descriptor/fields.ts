@@ -3,20 +3,20 @@ import { processNamePattern } from '../reason.js'
 import { channelPattern } from './channel-name.js'
 
 /** A SHA-256 hash as 64 hexadecimal digits. Several signed documents share this schema and the following ones. */
-export const hexDigest = z.string().regex(/^[0-9a-f]{64}$/)
-export const chainIdPrefix = z.string().regex(/^[0-9a-f]{16}$/)
-export const className = z.string().regex(/^[A-Za-z][A-Za-z0-9._-]{0,63}$/)
-export const versionNumber = z.int().min(1).max(1_000_000)
-export const releaseNumber = z.string().regex(/^\d{1,5}\.\d{1,5}\.\d{1,5}$/)
-export const isoTime = z.iso.datetime()
-export const groupName = z.string().regex(/^[A-Za-z0-9][A-Za-z0-9._-]{0,63}$/)
+export const hexDigestSchema = z.string().regex(/^[0-9a-f]{64}$/)
+export const chainIdPrefixSchema = z.string().regex(/^[0-9a-f]{16}$/)
+export const classNameSchema = z.string().regex(/^[A-Za-z][A-Za-z0-9._-]{0,63}$/)
+export const versionNumberSchema = z.int().min(1).max(1_000_000)
+export const releaseNumberSchema = z.string().regex(/^\d{1,5}\.\d{1,5}\.\d{1,5}$/)
+export const isoTimeSchema = z.iso.datetime()
+export const groupNameSchema = z.string().regex(/^[A-Za-z0-9][A-Za-z0-9._-]{0,63}$/)
 /** The id of a peer in base58, as libp2p prints it. */
-export const peerIdText = z.string().regex(/^[1-9A-HJ-NP-Za-km-z]{32,128}$/)
+export const peerIdSchema = z.string().regex(/^[1-9A-HJ-NP-Za-km-z]{32,128}$/)
 
 const dayMs = 86_400_000
 
 /** A duration in milliseconds, from 0 up to the given number of days. */
-export const durationUpTo = (days: number) =>
+export const durationUpToDaysSchema = (days: number) =>
   z
     .int()
     .min(0)
@@ -57,13 +57,13 @@ export interface CodeRef {
 }
 
 /** The name of a program's process, which is also its host name. */
-export const processName = z.string().regex(processNamePattern, 'must be a host name such as worker')
+export const processNameSchema = z.string().regex(processNamePattern, 'must be a host name such as worker')
 
 /** The name of a channel. */
-export const channelName = z.string().regex(channelPattern, 'must be a name such as beta or v1')
+export const channelNameSchema = z.string().regex(channelPattern, 'must be a name such as beta or v1')
 
 /** A path inside an image. */
-export const absolutePath = z.string().regex(/^\/[^\0]{0,500}$/, 'must be an absolute path')
+export const absolutePathSchema = z.string().regex(/^\/[^\0]{0,500}$/, 'must be an absolute path')
 
 /** The name of a configuration value that a program declares. */
-export const valueName = z.string().regex(/^[A-Za-z_]\w{0,127}$/, 'must be a name such as SMTP_URL')
+export const configValueNameSchema = z.string().regex(/^[A-Za-z_]\w{0,127}$/, 'must be a name such as SMTP_URL')

@@ -12,7 +12,7 @@ export const labelsSchema = z
   .refine(labels => Object.keys(labels).length <= labelsMax)
 
 /** Returns a sentence that explains why the labels are invalid, or undefined if they are valid. */
-export function flawOfLabels(labels: Labels): string | undefined {
+export function validateLabels(labels: Labels): string | undefined {
   const entries = Object.entries(labels)
   const name = entries.find(([each]) => !namePattern.test(each))?.[0]
   if (name !== undefined)
@@ -32,7 +32,7 @@ export function flawOfLabels(labels: Labels): string | undefined {
 export const peerNamePattern = /^[a-z0-9][a-z0-9-]{0,29}$/
 
 /** Returns a sentence that explains why the name of a peer is invalid, or undefined if it is valid. */
-export function flawOfPeerName(name: string): string | undefined {
+export function validatePeerName(name: string): string | undefined {
   return peerNamePattern.test(name)
     ? undefined
     : `"${name}" is not a valid name for a peer: use up to 30 lower-case letters, digits and hyphens, and begin with a letter or digit.`

@@ -12,7 +12,7 @@ export interface LocalTime {
  * A cache of formatters by time zone, because creating a formatter is slow. The cache stays small, because only operators and signed
  * schedules choose zones.
  */
-const clocks = new Map<string, Intl.DateTimeFormat>()
+const formatters = new Map<string, Intl.DateTimeFormat>()
 
 /**
  * Converts a moment to the local time of a zone.
@@ -20,14 +20,14 @@ const clocks = new Map<string, Intl.DateTimeFormat>()
  * @param zone a name of the IANA time zone database, or `UTC`
  * @throws RangeError for an unknown zone
  */
-export function timeIn(zone: string, ms: number): LocalTime {
-  let clock = clocks.get(zone)
-  if (clock === undefined) {
+export function toLocalTime(zone: string, ms: number): LocalTime {
+  let formatter = formatters.get(zone)
+  if (formatter === undefined) {
     const digits = { year: 'numeric', month: '2-digit', day: '2-digit', hour: '2-digit', minute: '2-digit' } as const
-    clock = new Intl.DateTimeFormat('en-GB', { ...digits, hourCycle: 'h23', timeZone: zone })
-    clocks.set(zone, clock)
+    formatter = new Intl.DateTimeFormat('en-GB', { ...digits, hourCycle: 'h23', timeZone: zone })
+    formatters.set(zone, formatter)
   }
-  const parts = clock.formatToParts(ms)
+  const parts = formatter.formatToParts(ms)
   const part = (type: Intl.DateTimeFormatPartTypes): string => parts.find(each => each.type === type)?.value ?? ''
   const date = `${part('year').padStart(4, '0')}-${part('month')}-${part('day')}`
   const weekday = new Date(`${date}T00:00:00Z`).getUTCDay()

@@ -1,4 +1,4 @@
-import { timeIn, type LocalTime } from './local-time.js'
+import { toLocalTime, type LocalTime } from './local-time.js'
 
 /** The names of weekdays in a policy. */
 export const weekdays = ['mon', 'tue', 'wed', 'thu', 'fri', 'sat', 'sun'] as const
@@ -24,23 +24,23 @@ const dayMinutes = 24 * 60
 const minuteMs = 60_000
 
 /** Whether one of the windows is open now. */
-export function isInWindow(windows: readonly MaintenanceWindow[], wallMs: number): boolean {
-  return windows.some(window => isOpenAt(window, timeIn(window.zone, wallMs)))
+export function isInMaintenanceWindow(windows: readonly MaintenanceWindow[], wallMs: number): boolean {
+  return windows.some(window => isWindowOpenAt(window, toLocalTime(window.zone, wallMs)))
 }
 
 /**
  * Returns when the next window opens, or undefined if no window ever opens. A daylight saving change can make the result wrong by an hour.
  * Use it for display or to schedule the next check, but not to decide whether a window is open.
  */
-export function nextOpeningMs(windows: readonly MaintenanceWindow[], wallMs: number): number | undefined {
-  const opens = windows.map(window => nextOpeningOf(window, wallMs)).filter(each => each !== undefined)
+export function nextWindowOpeningMs(windows: readonly MaintenanceWindow[], wallMs: number): number | undefined {
+  const opens = windows.map(window => computeNextOpeningMs(window, wallMs)).filter(each => each !== undefined)
   return opens.length === 0 ? undefined : Math.min(...opens)
 }
 
 /** Whether a window is open at a local time of its zone. */
-export function isOpenAt({ days, from, to }: MaintenanceWindow, { weekday, minute }: LocalTime): boolean {
-  const begins = minutesOf(from)
-  const ends = minutesOf(to)
+export function isWindowOpenAt({ days, from, to }: MaintenanceWindow, { weekday, minute }: LocalTime): boolean {
+  const begins = toMinuteOfDay(from)
+  const ends = toMinuteOfDay(to)
   const day = weekday - 1
   const dayBefore = (day + weekdays.length - 1) % weekdays.length
   const isOn = (at: number): boolean => days.includes(weekdays[at] as Weekday)
@@ -49,8 +49,8 @@ export function isOpenAt({ days, from, to }: MaintenanceWindow, { weekday, minut
 }
 
 /** Formats the next weekday and time at which a window opens, such as `Saturday 02:00`. */
-export function openingAfter({ days, from }: MaintenanceWindow, { weekday, minute }: LocalTime): string {
-  const first = minute < minutesOf(from) ? 0 : 1
+export function formatNextWindowOpening({ days, from }: MaintenanceWindow, { weekday, minute }: LocalTime): string {
+  const first = minute < toMinuteOfDay(from) ? 0 : 1
   const order = weekdays.map((_, ahead) => (weekday - 1 + first + ahead) % weekdays.length)
   const day = order.find(each => days.includes(weekdays[each] as Weekday)) ?? 0
   return `${weekdayNames[day] ?? ''} ${from}`
@@ -58,16 +58,16 @@ export function openingAfter({ days, from }: MaintenanceWindow, { weekday, minut
 
 const weekdayNames = ['Monday', 'Tuesday', 'Wednesday', 'Thursday', 'Friday', 'Saturday', 'Sunday']
 
-function nextOpeningOf({ days, from, zone }: MaintenanceWindow, wallMs: number): number | undefined {
-  const { weekday, minute } = timeIn(zone, wallMs)
+function computeNextOpeningMs({ days, from, zone }: MaintenanceWindow, wallMs: number): number | undefined {
+  const { weekday, minute } = toLocalTime(zone, wallMs)
   const thisMinuteMs = Math.floor(wallMs / minuteMs) * minuteMs
   for (let ahead = 0; ahead <= weekdays.length; ahead++) {
     if (!days.includes(weekdays[(weekday - 1 + ahead) % weekdays.length] as Weekday)) continue
-    const minutes = ahead * dayMinutes + minutesOf(from) - minute
+    const minutes = ahead * dayMinutes + toMinuteOfDay(from) - minute
     if (minutes <= 0) continue
     const guessMs = thisMinuteMs + minutes * minuteMs
     // Correct the estimate for a daylight saving change. One correction is enough, because such a change is shorter than a day.
-    return guessMs - differenceMs(timeIn(zone, guessMs).minute, minutesOf(from))
+    return guessMs - differenceMs(toLocalTime(zone, guessMs).minute, toMinuteOfDay(from))
   }
   return undefined
 }
@@ -78,7 +78,7 @@ function differenceMs(minute: number, wanted: number): number {
   return (forward > dayMinutes / 2 ? forward - dayMinutes : forward) * minuteMs
 }
 
-function minutesOf(time: string): number {
+function toMinuteOfDay(time: string): number {
   const [hours = '', minutes = ''] = time.split(':')
   return Number(hours) * 60 + Number(minutes)
 }

@@ -22,7 +22,7 @@ type Commands = Pick<Program, 'endpoints' | 'volumes' | 'config'>
 const byProgram = new WeakMap<Commands, readonly MembersPlaceholder[]>()
 
 /** Returns the `{members…}` placeholders in all commands and environment variables of a program. */
-export function membersPlaceholdersOf(program: Commands): readonly MembersPlaceholder[] {
+export function findMembersPlaceholders(program: Commands): readonly MembersPlaceholder[] {
   let found = byProgram.get(program)
   if (found !== undefined) return found
   const { endpoints = {}, volumes = {}, config } = program
@@ -35,7 +35,7 @@ export function membersPlaceholdersOf(program: Commands): readonly MembersPlaceh
 }
 
 /** Replaces each `{members…}` placeholder in a text with the result of `valueOf`. */
-export function fillMembers(text: string, valueOf: (placeholder: MembersPlaceholder) => string): string {
+export function expandMembersPlaceholders(text: string, valueOf: (placeholder: MembersPlaceholder) => string): string {
   return text.replace(new RegExp(membersPattern, 'g'), (_, self?: string, endpoint?: string, form?: string) =>
     valueOf({ isSelf: self !== undefined, endpoint, form })
   )

@@ -1,7 +1,13 @@
 import * as z from 'zod'
-import { defined } from '../primitives/defined.js'
-import { containerSchema, hasContainers } from './container.js'
-import { absolutePath, className, hexDigest, processName, valueName } from './fields.js'
+import { omitUndefined } from '../primitives/defined.js'
+import { containerDeclarationSchema, hasContainers } from './container.js'
+import {
+  absolutePathSchema,
+  classNameSchema,
+  configValueNameSchema,
+  hexDigestSchema,
+  processNameSchema
+} from './fields.js'
 
 /** A command line: the executable, then its arguments. No shell interprets it. */
 const command = z
@@ -23,7 +29,7 @@ const ready = z.union([z.string().regex(/^(port|\/[!-~]{0,500})$/, readyForms), 
 const check = z.union([z.string().regex(/^\/[!-~]{0,500}$/, checkForms), command], checkForms)
 
 /** Builds the schema for volumes or endpoints by name. Each name is also a placeholder in commands. */
-function named<T extends z.ZodType>(entry: T) {
+function namedEntriesSchema<T extends z.ZodType>(entry: T) {
   const names = 'must be a name in lower case such as media, and not data, node or previous'
   return z
     .record(z.string().regex(/^(?!(data|node|previous)$)[a-z][a-z0-9_]{0,31}$/), entry, names)
@@ -47,7 +53,7 @@ const image = z.strictObject({
   /** The digest of the image's manifest or index, as its registry shows it. */
   digest: z.string().regex(/^sha256:[0-9a-f]{64}$/),
   /** The working directory. Default: `/`. */
-  cwd: absolutePath.optional(),
+  cwd: absolutePathSchema.optional(),
   /** The user and the group that the process sees as its own. Default: root. */
   uid: z.int().min(0).max(65_535).optional(),
   gid: z.int().min(0).max(65_535).optional(),
@@ -60,9 +66,9 @@ const image = z.strictObject({
    * The volume that is mounted at each path of the image. `data` is the data folder. An entry without a volume keeps the image's own file
    * at that path, read-only.
    */
-  mounts: z.record(absolutePath, imageMount).optional(),
+  mounts: z.record(absolutePathSchema, imageMount).optional(),
   /** Absent if Instar 0.3.0 has built the release. Such an image runs with a single user. */
-  container: containerSchema.optional()
+  container: containerDeclarationSchema.optional()
 })
 
 const volume = z.discriminatedUnion('kind', [
@@ -75,10 +81,10 @@ const endpoint = z.strictObject({
   kind: z.enum(['http', 'grpc', 'tcp', 'direct', 'udp']),
   port: port.optional(),
   ready: ready.optional(),
-  /** The classes whose programs may call this endpoint from other members; see `endpointsOpenTo`. */
-  openTo: z.array(className).max(64).optional(),
+  /** The classes whose programs may call this endpoint from other members; see `listEndpointsOpenToClass`. */
+  openTo: z.array(classNameSchema).max(64).optional(),
   /** The process that listens at this endpoint. Default: the main process. */
-  process: processName.optional(),
+  process: processNameSchema.optional(),
   /** If set, the program counts as ready while this port is closed, unless the port was open under the previous version. */
   optional: z.literal(true).optional()
 })
@@ -89,7 +95,7 @@ const processFields = z.strictObject({
   files: z
     .record(
       z.string().regex(/^(any|[a-z0-9]{1,20}-[a-z0-9]{1,20})$/),
-      hexDigest,
+      hexDigestSchema,
       'must be `any` or a platform such as linux-x64'
     )
     .refine(files => Object.keys(files).length > 0 && Object.keys(files).length <= 16, 'name 1 to 16 platforms'),
@@ -109,9 +115,9 @@ const processFields = z.strictObject({
   /** Present if `files` are a container image. They are then the root of the sandbox. */
   image: image.optional(),
   /** Additional host names of the process in a private network. */
-  aliases: z.array(processName).max(16).optional(),
+  aliases: z.array(processNameSchema).max(16).optional(),
   /** The processes that must be ready, or have run once, before this one starts. */
-  after: z.array(processName).max(16).optional()
+  after: z.array(processNameSchema).max(16).optional()
 })
 
 const furtherProcess = processFields.partial({ files: true }).extend({
@@ -119,14 +125,14 @@ const furtherProcess = processFields.partial({ files: true }).extend({
   once: z.boolean().optional()
 })
 
-const config = z.array(valueName).max(100)
+const config = z.array(configValueNameSchema).max(100)
 
 const programFields = processFields.extend({
   /** The name of the main process, which `run` starts. Migrations and all other commands of the program see its files. Default: `main`. */
-  name: processName.optional(),
+  name: processNameSchema.optional(),
   /** The processes other than the main one. A process without `files` inherits the files, the image and the environment of the main process. */
   processes: z
-    .record(processName, furtherProcess, 'must be a host name such as worker')
+    .record(processNameSchema, furtherProcess, 'must be a host name such as worker')
     .refine(processes => Object.keys(processes).length <= 16, 'name at most 16')
     .optional(),
   /** Whether the processes share a private network, which is reachable from outside only through the endpoints. Images always have one. */
@@ -140,7 +146,7 @@ const programFields = processFields.extend({
     .strictObject({
       run: command,
       ready,
-      endpoints: named(endpoint),
+      endpoints: namedEntriesSchema(endpoint),
       config,
       readyMs: timeLimitMs,
       stopMs: timeLimitMs
@@ -148,7 +154,7 @@ const programFields = processFields.extend({
     .partial()
     .optional(),
   /** The ports on which the program listens. Default: one endpoint with the name `port`. */
-  endpoints: named(endpoint).optional(),
+  endpoints: namedEntriesSchema(endpoint).optional(),
   /**
    * Whether the dry run before an upgrade (the rehearsal) starts the program. A command instead of `true` is used to start the program in
    * the rehearsal. Default: true.
@@ -168,7 +174,7 @@ const programFields = processFields.extend({
   /** Whether this release may run at the same time as the one before it, so that callers need not wait for its start. */
   overlap: z.boolean().optional(),
   /** The folders and databases in which the program keeps data, besides `{data}`. */
-  volumes: named(volume).optional(),
+  volumes: namedEntriesSchema(volume).optional(),
   /** The command that runs after the data was restored, before the program starts. */
   afterRestore: command.optional(),
   /** The folder with the migration steps: a path inside the release, or an absolute path in the main image. */
@@ -186,7 +192,7 @@ const programFields = processFields.extend({
 
 /** The part of a class upgrade that describes a program. It is signed, so a peer runs only commands that the signers have seen. */
 export const programSchema = programFields.superRefine((program, context) => {
-  const message = flawOfEndpoints(program) ?? flawOfProcesses(program) ?? flawOfReplicatedSteps(program)
+  const message = validateEndpoints(program) ?? validateProcesses(program) ?? validateReplicatedSteps(program)
   if (message !== undefined) context.addIssue({ code: 'custom', message })
 })
 
@@ -214,31 +220,31 @@ type Process = FurtherProcess & { readonly name: string; readonly isMain: boolea
 export type ProcessPlan = Process & Pick<ProgramPlan, 'bundle'>
 
 /** Returns all processes of a program in start order: each process comes after those that it lists in `after`. */
-export function processesOf(program: ProgramPlan): ProcessPlan[]
-export function processesOf(program: Program): Array<Process & Pick<Program, 'files'>>
-export function processesOf(program: Program | ProgramPlan): Process[] {
+export function listProgramProcesses(program: ProgramPlan): ProcessPlan[]
+export function listProgramProcesses(program: Program): Array<Process & Pick<Program, 'files'>>
+export function listProgramProcesses(program: Program | ProgramPlan): Process[] {
   const { name = 'main', processes = {}, run, ready, stopMs, readyMs, env, image, aliases, after = [] } = program
   const shared = {
     ...('files' in program ? { files: program.files } : { bundle: program.bundle }),
-    ...defined({ image })
+    ...omitUndefined({ image })
   }
   const all: Process[] = [
-    { ...shared, ...defined({ ready, stopMs, readyMs, env, aliases }), run, after, name, isMain: true }
+    { ...shared, ...omitUndefined({ ready, stopMs, readyMs, env, aliases }), run, after, name, isMain: true }
   ]
   for (const [key, own] of Object.entries<FurtherProcess>(processes)) {
     const whole = 'files' in own || 'bundle' in own ? own : { ...shared, ...own, env: { ...env, ...own.env } }
     all.push({ ...whole, after: own.after ?? [], name: key, isMain: false })
   }
-  return withDependencies(all, all)
+  return listInStartOrder(all, all)
 }
 
 /** Returns the main process of a program. */
 export function mainProcessOf(program: ProgramPlan): ProcessPlan {
-  return processesOf(program).find(each => each.isMain) as ProcessPlan
+  return listProgramProcesses(program).find(each => each.isMain) as ProcessPlan
 }
 
 /** Returns `wanted` and all processes that must start before them, in the order of their start. */
-export function withDependencies<P extends Process>(wanted: readonly P[], all: readonly P[]): P[] {
+export function listInStartOrder<P extends Process>(wanted: readonly P[], all: readonly P[]): P[] {
   const [seen, ordered] = [new Set<P>(), new Array<P>()]
   const visit = (process: P): void => {
     if (seen.has(process)) return
@@ -251,23 +257,23 @@ export function withDependencies<P extends Process>(wanted: readonly P[], all: r
 }
 
 /** Whether a process has its own readiness check, beyond the default check for an open port. */
-export function hasOwnCheck({ ready = 'port' }: Pick<Process, 'ready'>): boolean {
+export function hasCustomReadyCheck({ ready = 'port' }: Pick<Process, 'ready'>): boolean {
   return ready !== 'port'
 }
 
 /** Whether this process listens at this endpoint. */
-export function listensAt({ name, isMain }: Process, { process }: Pick<Endpoint, 'process'>): boolean {
+export function listensAtEndpoint({ name, isMain }: Process, { process }: Pick<Endpoint, 'process'>): boolean {
   return process === undefined ? isMain : process === name
 }
 
 /** Returns the ids of the bundles that a program's commands use. */
-export function bundlesOfProgram(program: ProgramPlan): string[] {
-  const bundles = [...processesOf(program).map(each => each.bundle), program.previous]
+export function listProgramBundles(program: ProgramPlan): string[] {
+  const bundles = [...listProgramProcesses(program).map(each => each.bundle), program.previous]
   return [...new Set(bundles)].filter(each => each !== undefined)
 }
 
 /** The bundle with the files of one process for one platform. */
-export interface ProcessFiles {
+export interface ProcessBundle {
   /** Absent if the program has only one process. */
   readonly process?: string
   readonly platform: string
@@ -275,10 +281,12 @@ export interface ProcessFiles {
 }
 
 /** Lists the bundles of a program for all platforms. It omits processes that share the files of the main process. */
-export function filesOfProgram(program: Pick<Program, 'files' | 'name' | 'processes'> | undefined): ProcessFiles[] {
+export function listProcessBundles(
+  program: Pick<Program, 'files' | 'name' | 'processes'> | undefined
+): ProcessBundle[] {
   const { files = {}, name = 'main', processes } = program ?? {}
   return [[processes && name, { files }] as const, ...Object.entries(processes ?? {})].flatMap(([process, own]) =>
-    Object.entries(own.files ?? {}).map(([platform, bundle]) => ({ ...defined({ process }), platform, bundle }))
+    Object.entries(own.files ?? {}).map(([platform, bundle]) => ({ ...omitUndefined({ process }), platform, bundle }))
   )
 }
 
@@ -286,32 +294,34 @@ export function filesOfProgram(program: Pick<Program, 'files' | 'name' | 'proces
  * Returns the bundle that an earlier release of the program had for the same process and platform. For a new process name, it returns the
  * bundle of the main process.
  */
-export function replacedBundle(earlier: Program, { process, platform }: ProcessFiles): string | undefined {
-  return bundleForPlatform(processesOf(earlier).find(each => each.name === process) ?? earlier, platform)
+export function findReplacedBundle(earlier: Program, { process, platform }: ProcessBundle): string | undefined {
+  return bundleForPlatform(listProgramProcesses(earlier).find(each => each.name === process) ?? earlier, platform)
 }
 
 /** Returns the platforms for which all processes of a program have files. */
-export function platformsOf(program: Program): string[] {
-  const named = new Set(filesOfProgram(program).map(each => each.platform))
-  const processes = processesOf(program)
+export function listSupportedPlatforms(program: Program): string[] {
+  const named = new Set(listProcessBundles(program).map(each => each.platform))
+  const processes = listProgramProcesses(program)
   return [...named].filter(platform => processes.every(each => bundleForPlatform(each, platform) !== undefined))
 }
 
-function flawOfReplicatedSteps({ replicated, migrations }: Program): string | undefined {
+function validateReplicatedSteps({ replicated, migrations }: Program): string | undefined {
   return replicated === true && migrations !== undefined
     ? 'a replicated program has no snapshot that could undo a failed step, so remove its `migrations`'
     : undefined
 }
 
-function flawOfProcesses(program: Program): string | undefined {
-  const processes = processesOf(program)
+function validateProcesses(program: Program): string | undefined {
+  const processes = listProgramProcesses(program)
   const names = processes.map(each => each.name)
-  const twice = names.find((name, i) => names.findIndex(each => each.toLowerCase() === name.toLowerCase()) < i)
-  if (twice !== undefined) return `two processes have the name ${twice}, so rename one of them`
+  const duplicate = names.find((name, i) => names.findIndex(each => each.toLowerCase() === name.toLowerCase()) < i)
+  if (duplicate !== undefined) return `two processes have the name ${duplicate}, so rename one of them`
   const endpoints = endpointsOf(program)
-  const deaf = endpoints.find(each => !processes.some(process => listensAt(process, each) && process.once !== true))
-  if (deaf !== undefined)
-    return `the endpoint ${deaf.name} belongs to ${deaf.process ?? ''}, so declare a process with that name that keeps running`
+  const unserved = endpoints.find(
+    each => !processes.some(process => listensAtEndpoint(process, each) && process.once !== true)
+  )
+  if (unserved !== undefined)
+    return `the endpoint ${unserved.name} belongs to ${unserved.process ?? ''}, so declare a process with that name that keeps running`
   for (const [i, process] of processes.entries()) {
     const { name, after, ready = 'port', once, image } = process
     const later = after.find(each => !names.slice(0, i).includes(each))
@@ -320,7 +330,7 @@ function flawOfProcesses(program: Program): string | undefined {
         ? `the processes ${name} and ${later} wait for each other, so remove one from \`after\``
         : `the process ${name} starts after ${later}, so declare a process with that name`
     if (once === true && ready !== 'port') return `the process ${name} runs once, so remove its check`
-    const hasMainEndpoint = endpoints.some(each => each.name === mainEndpoint && listensAt(process, each))
+    const hasMainEndpoint = endpoints.some(each => each.name === mainEndpointName && listensAtEndpoint(process, each))
     if (typeof ready === 'string' && ready !== 'port' && !hasMainEndpoint)
       return `the process ${name} does not have the endpoint with the name port, so move its check ${ready} to one of its endpoints, or change it to a command`
     if (image !== undefined && program.image === undefined && process.files === program.files)
@@ -329,7 +339,7 @@ function flawOfProcesses(program: Program): string | undefined {
     const other = processes.find(each => each.name === shared)?.image?.container
     if (shared !== undefined && (other === undefined || other.networkOf !== undefined || other.hostNetwork === true))
       return `the process ${name} shares the network of ${shared}, so give that process a network of its own`
-    const direct = endpoints.find(each => each.kind === 'direct' && listensAt(process, each))
+    const direct = endpoints.find(each => each.kind === 'direct' && listensAtEndpoint(process, each))
     if (direct !== undefined && (other ?? image?.container)?.internal === true)
       return `the process ${name} has only internal networks, so give its endpoint ${direct.name} the kind tcp`
     if (hasContainers(process) !== hasContainers(program))
@@ -340,7 +350,7 @@ function flawOfProcesses(program: Program): string | undefined {
       if (volume !== 'data' && program.volumes?.[volume]?.kind !== 'folder')
         return `the process ${name} mounts ${volume} at ${path}, so declare a folder volume with that name`
   }
-  return platformsOf(program).length === 0
+  return listSupportedPlatforms(program).length === 0
     ? 'no platform has files for all processes, so add the missing files'
     : undefined
 }
@@ -349,39 +359,43 @@ function flawOfProcesses(program: Program): string | undefined {
 export type Endpoint = Readonly<z.infer<typeof endpoint> & { name: string }>
 
 /** The name of the main endpoint. It receives the routes of the contract, and the callers of `--http` and `--tcp`. */
-export const mainEndpoint = 'port'
+export const mainEndpointName = 'port'
 
 /** Returns the endpoints of a program. A worker has none. */
 export function endpointsOf({
-  endpoints = { [mainEndpoint]: { kind: 'http' } }
+  endpoints = { [mainEndpointName]: { kind: 'http' } }
 }: Pick<Program, 'endpoints'>): Endpoint[] {
   return Object.entries(endpoints).map(([name, each]) => ({ ...each, name }))
 }
 
 /** Whether a program may be a worker whose author forgot `--endpoint none`: it has the default endpoint, but no command or check uses its port. */
-export function mayBeWorker({ endpoints, run, ready }: Pick<Program, 'endpoints' | 'run' | 'ready'>): boolean {
+export function mayBeUndeclaredWorker({
+  endpoints,
+  run,
+  ready
+}: Pick<Program, 'endpoints' | 'run' | 'ready'>): boolean {
   if (endpoints !== undefined || (typeof ready === 'string' && ready !== 'port')) return false
   return ![run, ready ?? []].flat().some(word => /\{port\}|\$\{?PORT\b/.test(word))
 }
 
 /** Whether callers connect directly to the program at this endpoint, without passing through the peer. */
-export function isDirect({ kind }: Pick<Endpoint, 'kind'>): boolean {
+export function isDirectEndpoint({ kind }: Pick<Endpoint, 'kind'>): boolean {
   return kind === 'direct' || kind === 'udp'
 }
 
-function flawOfEndpoints(program: Program): string | undefined {
+function validateEndpoints(program: Program): string | undefined {
   const endpoints = endpointsOf(program)
   for (const { name, kind, ready: own, openTo } of endpoints) {
     if (Object.hasOwn(program.volumes ?? {}, name))
       return `${name} is both a volume and an endpoint, so rename one of them`
-    if (name === mainEndpoint && isDirect({ kind }))
+    if (name === mainEndpointName && isDirectEndpoint({ kind }))
       return `the endpoint with the name ${name} passes through the peer, so give a ${kind} endpoint another name`
-    if (openTo !== undefined && isDirect({ kind }))
+    if (openTo !== undefined && isDirectEndpoint({ kind }))
       return `the calls of members pass through the peer, so the ${kind} endpoint ${name} cannot have \`openTo\``
     if (kind === 'udp' && typeof own === 'string')
       return `the endpoint ${name} has only UDP, so its check must be a command`
   }
-  if (endpoints.some(each => each.name === mainEndpoint)) return undefined
+  if (endpoints.some(each => each.name === mainEndpointName)) return undefined
   const checks = [program.ready, program.caughtUp, program.settled]
   const path = checks.find(each => typeof each === 'string' && each !== 'port')
   if (path !== undefined)
@@ -397,12 +411,14 @@ export function bundleForPlatform({ files }: Pick<Program, 'files'>, platform: s
 }
 
 /** Returns how long the checks of the service must keep passing before its group counts the member as available. */
-export function caughtUpMsOf(upgrade: { readonly program?: Omit<Program, 'files'> | undefined } | undefined): number {
+export function requiredCaughtUpMs(
+  upgrade: { readonly program?: Omit<Program, 'files'> | undefined } | undefined
+): number {
   return upgrade?.program?.caughtUpMs ?? (upgrade?.program?.replicated === true ? 10_000 : 0)
 }
 
 /** Validates the description of a program. Returns the first problem, or undefined if the description is valid. */
-export function flawOfProgram(program: unknown): string | undefined {
+export function validateProgram(program: unknown): string | undefined {
   const [issue] = programSchema.safeParse(program).error?.issues ?? []
   if (issue?.code === 'unrecognized_keys' && issue.path.length === 0 && issue.keys.includes('port'))
     return "a port belongs to an endpoint, as in `endpoints: { port: { kind: 'http', port: 8080 } }`"
@@ -427,7 +443,7 @@ export function rehearsalCommandOf({
  * Checks that an upgrade never runs a replicated program on a copy of its directory. Returns a description of the problem, or undefined if
  * there is none.
  */
-export function flawOfReplicated(upgrade: {
+export function validateReplicatedUpgrade(upgrade: {
   readonly program?: Program | undefined
   readonly transform: string
   readonly back: string
@@ -440,13 +456,13 @@ export function flawOfReplicated(upgrade: {
 }
 
 /** How long a program may take to get ready, unless its author has set `readyMs`. */
-export const readyMsDefault = 60_000
+export const defaultReadyTimeoutMs = 60_000
 
 /** How long a program may take to stop, unless its author has set `stopMs`. */
-export const stopMsDefault = 10_000
+export const defaultStopTimeoutMs = 10_000
 
 /** The id of the bundle with the default module, which a program gets if its author has written no module. That module has no routes. */
 export const routelessBundleId = '3325395479c84b28b8730d02cb103e0acadb9722e23f1d24175824b5cb359375'
 
 /** The path at which every sandbox mounts the release. It is fixed, so that software which hard-codes its installation path can be built for it. */
-export const releasePath = '/instar/release'
+export const sandboxReleasePath = '/instar/release'

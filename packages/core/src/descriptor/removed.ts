@@ -13,7 +13,7 @@ type Code = Pick<ClassUpgrade, 'state' | 'program'>
  * Returns the removed feature, if any, that a peer would need to run this class, to upgrade to it or to roll back from it.
  * @param before the class that the upgrade replaces. If it is omitted, only the new class is checked.
  */
-export function removedFeatureOf(
+export function findRemovedFeature(
   upgrade: Code & Pick<ClassUpgrade, 'transform' | 'back' | 'migrations'>,
   before?: Code
 ): RemovedFeature | undefined {

@@ -5,7 +5,7 @@ export const instarVersion: string = '0.5.0'
  * Returns the first release of this release's series, such as `0.4.0` for `0.4.2`. Releases of one series have the same formats and
  * features, and differ only in bug fixes.
  */
-export function seriesOf(release: string): string {
+export function toReleaseSeries(release: string): string {
   return `${release.split('.', 2).join('.')}.0`
 }
 
@@ -13,10 +13,10 @@ export function seriesOf(release: string): string {
  * The oldest Instar that a newly built descriptor requires, unless it uses one of the `features`. Peers with an older Instar must keep
  * getting the service's releases. So raise this only if bundles need a newer host, and never above the previous series.
  */
-export const builtRuntime = '>=0.3.0'
+export const defaultRuntimeRequirement = '>=0.3.0'
 
 /** The host features that a bundle can require, and that older releases of Instar lack. A class upgrade lists them in `uses` (§16). */
-export const capabilities = [
+export const hostCapabilities = [
   // The gateway serves the assets in the bundle.
   'assets',
   // The host supports the options of derived code: `inputs`, `startsEmpty` and `setsAside`.
@@ -32,37 +32,40 @@ export const capabilities = [
 ] as const
 
 /** A host feature that a bundle requires. */
-export type Capability = (typeof capabilities)[number]
+export type HostCapability = (typeof hostCapabilities)[number]
 
 /** Whether a release comes after another one. False if either text is not a release. */
 export function isLaterRelease(release: string, other: string): boolean {
-  return canRun(`>=${other}`, release) && !canRun(`>=${release}`, other)
+  return satisfiesRuntime(`>=${other}`, release) && !satisfiesRuntime(`>=${release}`, other)
 }
 
 /**
  * Whether a release is more than one series (minor version) ahead of another. It then need not be compatible with the other release's data
  * or protocol.
  */
-export function skipsSeries(release: string, other: string): boolean {
+export function skipsReleaseSeries(release: string, other: string): boolean {
   const [major = 0, minor = 0] = other.split('.').map(Number)
-  return isLaterRelease(seriesOf(release), `${major}.${minor + 1}.0`) && seriesOf(release) !== `${major + 1}.0.0`
+  return (
+    isLaterRelease(toReleaseSeries(release), `${major}.${minor + 1}.0`) &&
+    toReleaseSeries(release) !== `${major + 1}.0.0`
+  )
 }
 
 /** Whether a text names a later release of Instar than this one. */
 export function isNewerInstar(release: string): boolean {
-  return runtimePattern.test(`>=${release}`) && !canRun(`>=${release}`, instarVersion)
+  return runtimeRequirementPattern.test(`>=${release}`) && !satisfiesRuntime(`>=${release}`, instarVersion)
 }
 
 /** Matches the minimum Instar release that a version requires, for example `>=0.3.0` (§16). */
-export const runtimePattern = /^>=(\d{1,5})\.(\d{1,5})\.(\d{1,5})$/
+export const runtimeRequirementPattern = /^>=(\d{1,5})\.(\d{1,5})\.(\d{1,5})$/
 
 /** Whether a release of Instar meets a requirement such as `>=0.3.0`. Pre-release tags are ignored. */
-export function canRun(runtime: string, instar: string): boolean {
-  return isAtLeast(instar, runtimePattern.exec(runtime)?.slice(1).map(Number))
+export function satisfiesRuntime(runtime: string, instar: string): boolean {
+  return isReleaseAtLeast(instar, runtimeRequirementPattern.exec(runtime)?.slice(1).map(Number))
 }
 
 /** Compares a release such as `22.12.0` with the numbers of the lowest allowed release. False if either is unknown. */
-export function isAtLeast(release: string, needed: readonly number[] | undefined): boolean {
+export function isReleaseAtLeast(release: string, needed: readonly number[] | undefined): boolean {
   const here = /^(\d+)\.(\d+)\.(\d+)/.exec(release)?.slice(1).map(Number)
   if (needed === undefined || here === undefined) return false
   for (const [i, part] of needed.entries()) {

@@ -1,7 +1,14 @@
 import * as z from 'zod'
 import { labelsSchema } from './labels.js'
 import { weekdays } from './maintenance-window.js'
-import { className, durationUpTo, groupName, hexDigest, isoTime, peerIdText } from './fields.js'
+import {
+  classNameSchema,
+  durationUpToDaysSchema,
+  groupNameSchema,
+  hexDigestSchema,
+  isoTimeSchema,
+  peerIdSchema
+} from './fields.js'
 
 const timeOfDay = z.string().regex(/^([01]\d|2[0-3]):[0-5]\d$/)
 
@@ -12,7 +19,7 @@ const stageSchema = z.union([
   z.strictObject({
     labels: labelsSchema.refine(labels => Object.keys(labels).length > 0, 'a stage needs at least one label')
   }),
-  z.strictObject({ peers: z.array(peerIdText).min(1).max(100) })
+  z.strictObject({ peers: z.array(peerIdSchema).min(1).max(100) })
 ])
 
 const simpleStrategySchema = z.discriminatedUnion('type', [
@@ -24,10 +31,10 @@ const simpleStrategySchema = z.discriminatedUnion('type', [
   z.strictObject({
     type: z.literal('rolling'),
     maxUnavailable: z.int().min(1).max(10_000),
-    group: groupName.optional()
+    group: groupNameSchema.optional()
   }),
   /** Upgrade at this time or later. */
-  z.strictObject({ type: z.literal('at'), time: isoTime }),
+  z.strictObject({ type: z.literal('at'), time: isoTimeSchema }),
   /** Upgrade when an operator of this peer approves. */
   z.strictObject({ type: z.literal('manual') }),
   /** Upgrade on these days, between the local times `from` and `to`. If `to` is at or before `from`, the window ends on the next day. */
@@ -40,22 +47,22 @@ const simpleStrategySchema = z.discriminatedUnion('type', [
     zone: z.string().regex(/^[A-Za-z][A-Za-z0-9_+/-]{0,63}$/)
   }),
   /** Spread the upgrades evenly over this time. */
-  z.strictObject({ type: z.literal('gradual'), overMs: durationUpTo(366).min(1) }),
+  z.strictObject({ type: z.literal('gradual'), overMs: durationUpToDaysSchema(366).min(1) }),
   /** Each stage is one wave. The remaining peers form the last wave. */
   z.strictObject({
     type: z.literal('canary'),
     stages: z.array(stageSchema).min(1).max(16),
     /** The minimum duration of each trial. The class upgrade's `stableMs` must be at least this long. */
-    soakMs: durationUpTo(1).optional()
+    soakMs: durationUpToDaysSchema(1).optional()
   }),
   /** All peers upgrade together, once this time has come and every peer is ready. */
-  z.strictObject({ type: z.literal('bigFlip'), time: isoTime }),
+  z.strictObject({ type: z.literal('bigFlip'), time: isoTimeSchema }),
   /** Upgrade when nearly all peers of another class have committed the version. `class` is that class's name in the new version. */
-  z.strictObject({ type: z.literal('afterClass'), class: className }),
+  z.strictObject({ type: z.literal('afterClass'), class: classNameSchema }),
   /** Upgrade only while the peer receives at most this many calls per second. */
   z.strictObject({ type: z.literal('whenIdle'), callsPerSecond: z.int().min(0).max(1_000_000) }),
   /** Upgrade when the author's function allows it. The function is the default export of the module `entry`, in a bundle of its own. */
-  z.strictObject({ type: z.literal('function'), bundle: hexDigest, entry: z.string().min(1).max(200) })
+  z.strictObject({ type: z.literal('function'), bundle: hexDigestSchema, entry: z.string().min(1).max(200) })
 ])
 
 const parts = z.array(simpleStrategySchema).min(2).max(8)
@@ -82,14 +89,14 @@ export const scheduleSchema = z.strictObject({
    * Before the last member of a group upgrades, it waits for an approval, or until the other members have been up for this many
    * milliseconds (§3).
    */
-  beforeLast: z.union([z.literal('approval'), durationUpTo(30).min(1)]).optional(),
+  beforeLast: z.union([z.literal('approval'), durationUpToDaysSchema(30).min(1)]).optional(),
   /**
    * After this time, a peer upgrades even if the strategy says to wait. The trust, health and limit checks still apply (§1). Each peer
    * extends the deadline by the time between the descriptor's `createdAt` and the moment when the peer was ready.
    */
-  deadline: isoTime,
+  deadline: isoTimeSchema,
   /** Peers that have not upgraded by the deadline spread their upgrades over this period (R16). */
-  deadlineSpreadMs: durationUpTo(30)
+  deadlineSpreadMs: durationUpToDaysSchema(30)
 })
 
 /** The rule that decides when a peer upgrades. The trust, health and limit checks must also pass. */
@@ -99,12 +106,12 @@ export type SimpleStrategy = Readonly<z.infer<typeof simpleStrategySchema>>
 /** A scheduling function that an author has written. */
 export type FunctionStrategy = Extract<SimpleStrategy, { type: 'function' }>
 /** The peers of one stage of a roll-out. */
-export type Stage = Readonly<z.infer<typeof stageSchema>>
+export type RollOutStage = Readonly<z.infer<typeof stageSchema>>
 /** A strategy with its deadline. */
 export type Schedule = Readonly<z.infer<typeof scheduleSchema>>
 
 /** Returns the nested strategies of a combined strategy. For a simple strategy, returns a list with only that strategy. */
-export function partsOf(strategy: Strategy): readonly SimpleStrategy[] {
+export function flattenStrategy(strategy: Strategy): readonly SimpleStrategy[] {
   switch (strategy.type) {
     case 'all':
     case 'any':
@@ -117,20 +124,20 @@ export function partsOf(strategy: Strategy): readonly SimpleStrategy[] {
 }
 
 /** Returns the custom scheduling functions that a strategy contains. */
-export function functionsOf(strategy: Strategy): readonly FunctionStrategy[] {
-  return partsOf(strategy).filter(part => part.type === 'function')
+export function listSchedulingFunctions(strategy: Strategy): readonly FunctionStrategy[] {
+  return flattenStrategy(strategy).filter(part => part.type === 'function')
 }
 
 /**
  * Whether a peer needs its operator's approval even after the deadline (R16). If one stage of a two-stage strategy is `manual`, both stages
  * need approval. Otherwise the second stage could upgrade while the first stage still waits for its approval.
  */
-export function needsApproval(strategy: Strategy): boolean {
-  if (strategy.type === 'any') return strategy.of.every(needsApproval)
-  return partsOf(strategy).some(part => part.type === 'manual')
+export function strategyNeedsApproval(strategy: Strategy): boolean {
+  if (strategy.type === 'any') return strategy.of.every(strategyNeedsApproval)
+  return flattenStrategy(strategy).some(part => part.type === 'manual')
 }
 
 /** Returns the minimum trial duration that a strategy requires. */
-export function soakMsOf(strategy: Strategy): number {
-  return Math.max(0, ...partsOf(strategy).map(part => (part.type === 'canary' ? (part.soakMs ?? 0) : 0)))
+export function requiredSoakMs(strategy: Strategy): number {
+  return Math.max(0, ...flattenStrategy(strategy).map(part => (part.type === 'canary' ? (part.soakMs ?? 0) : 0)))
 }

@@ -29,7 +29,7 @@ export function channelsOf({ channels }: Pick<WithSourceVersions, 'channels'>): 
  * Returns the version that precedes this one in a channel. If the channel does not get this version, it returns the predecessor in the
  * stable channel, or else the oldest predecessor.
  */
-export function baseOf(
+export function baseVersionInChannel(
   { version, channels, supersedes }: Omit<WithSourceVersions, 'classes'>,
   channel = stableChannel
 ): number {
@@ -39,8 +39,8 @@ export function baseOf(
 }
 
 /** Returns the versions whose changes this version contains: its predecessor in each channel, and the versions in `includes`. */
-export function parentsOf(descriptor: Omit<WithSourceVersions, 'classes'>): readonly number[] {
-  const bases = channelsOf(descriptor).map(channel => baseOf(descriptor, channel))
+export function listParentVersions(descriptor: Omit<WithSourceVersions, 'classes'>): readonly number[] {
+  const bases = channelsOf(descriptor).map(channel => baseVersionInChannel(descriptor, channel))
   return [...new Set([...bases, ...(descriptor.includes ?? [])])]
 }
 
@@ -51,14 +51,14 @@ export function parentsOf(descriptor: Omit<WithSourceVersions, 'classes'>): read
 export function sourceVersionsOf(descriptor: WithSourceVersions): readonly number[] {
   const { version, channels, supersedes, classes } = descriptor
   const further = channels === undefined ? [] : classes.map(each => sourceVersionOf(each, version))
-  return [...new Set([...parentsOf(descriptor), ...supersedes, ...further])].sort((a, b) => b - a)
+  return [...new Set([...listParentVersions(descriptor), ...supersedes, ...further])].sort((a, b) => b - a)
 }
 
 /**
  * Validates the channel fields of a descriptor. Only a release for the stable channel may change a contract, so that the history of
  * contracts never branches (§4).
  */
-export function flawOfChannels(descriptor: WithSourceVersions): string | undefined {
+export function validateChannels(descriptor: WithSourceVersions): string | undefined {
   const { version, channels, includes, classes } = descriptor
   if (channels === undefined) return includes && '`includes` needs `channels`'
   if (classes.length === 0) return 'an update of Instar is for all channels, and names none'
@@ -73,7 +73,7 @@ export function flawOfChannels(descriptor: WithSourceVersions): string | undefin
  * Checks that each class has exactly one upgrade from each possible starting version (§4). If the class did not exist at a starting
  * version, that upgrade has no `oldClass`. Upgrades may be missing only from the versions in `withoutUpgradeFrom`.
  */
-export function flawOfSourceVersions(descriptor: WithSourceVersions): string | undefined {
+export function validateSourceVersions(descriptor: WithSourceVersions): string | undefined {
   const { version, channels, supersedes, withoutUpgradeFrom = [], classes } = descriptor
   if (withoutUpgradeFrom.some(each => !supersedes.includes(each)))
     return '`withoutUpgradeFrom` may list only superseded versions'

@@ -1,8 +1,8 @@
 import * as z from 'zod'
-import { className } from './fields.js'
+import { classNameSchema } from './fields.js'
 
 /** The maximum number of migration steps in one list of a release. */
-export const stepsMax = 1000
+export const migrationStepsMax = 1000
 
 /** Matches the file name of a migration step. */
 const stepFilePattern = /^[A-Za-z0-9][\w.+-]{0,119}$/
@@ -11,41 +11,41 @@ const fileName = z.string().regex(stepFilePattern)
 const stepName = z.union([fileName, z.string().regex(/^version [1-9]\d{0,6}$/)])
 
 /** The migration steps that a release declares for one program. They apply to all class upgrades to that program. */
-export const stepsSchema = z.strictObject({
-  className,
+export const migrationStepsSchema = z.strictObject({
+  className: classNameSchema,
   /** The required steps in the folder `migrations`, each with a prefix of its file's hash. */
   files: z.record(fileName, z.string().regex(/^[0-9a-f]{8}$/)),
   /** The steps that the release still requires, although their files were deleted. */
-  gone: z.array(stepName).max(stepsMax),
+  gone: z.array(stepName).max(migrationStepsMax),
   /** The optional steps: the release can run on data to which they were applied, but does not require them. */
-  accepted: z.array(stepName).max(stepsMax),
+  accepted: z.array(stepName).max(migrationStepsMax),
   /** The renamed steps, as the author gave them with `--had`. Maps each file to the earlier name under which existing data records the step. */
   had: z.record(fileName, stepName)
 })
 
 /** The migration steps that a release requires, and those that it only accepts in existing data. */
-export type Steps = Readonly<Omit<z.infer<typeof stepsSchema>, 'className'>>
+export type MigrationSteps = Readonly<Omit<z.infer<typeof migrationStepsSchema>, 'className'>>
 
 /**
  * Returns the step name for a migration that was published with Instar 0.3.0, such as `version 3`. The step of version 1 counts as applied
  * to all data.
  */
-export function stepOfVersion(version: number): string {
+export function legacyStepName(version: number): string {
   return `version ${version}`
 }
 
-/** Whether a step is a file, and not the result of {@link stepOfVersion}. */
+/** Whether a step is a file, and not the result of {@link legacyStepName}. */
 export function isStepFile(name: string): boolean {
   return stepFilePattern.test(name)
 }
 
 /** Returns the name under which the data records a step as applied. For a renamed step, that is its earlier name. */
-export function recordedName({ had }: Pick<Steps, 'had'>, name: string): string {
+export function recordedStepName({ had }: Pick<MigrationSteps, 'had'>, name: string): string {
   return (Object.hasOwn(had, name) ? had[name] : undefined) ?? name
 }
 
 /** Returns the steps that a release needs, in their order. */
-export function neededSteps({ files, gone }: Steps): string[] {
+export function listRequiredSteps({ files, gone }: MigrationSteps): string[] {
   return sortSteps([...Object.keys(files), ...gone])
 }
 
@@ -53,19 +53,21 @@ export function neededSteps({ files, gone }: Steps): string[] {
  * Returns the steps that are recorded as applied when a release creates new data. Each peer that runs the release has applied at least
  * these steps.
  */
-export function leastRecord(steps: Steps): string[] {
-  return sortSteps(neededSteps(steps).map(each => recordedName(steps, each))).filter(each => each !== stepOfVersion(1))
+export function minimumAppliedSteps(steps: MigrationSteps): string[] {
+  return sortSteps(listRequiredSteps(steps).map(each => recordedStepName(steps, each))).filter(
+    each => each !== legacyStepName(1)
+  )
 }
 
 /** Returns all steps that may have been applied to data on which this release starts: the required steps and the accepted ones. */
-export function readableSteps(steps: Steps): string[] {
-  return [...leastRecord(steps), ...steps.accepted]
+export function listCompatibleSteps(steps: MigrationSteps): string[] {
+  return [...minimumAppliedSteps(steps), ...steps.accepted]
 }
 
 /** Returns the required steps that have not been applied yet, in their order. `record` lists the applied steps. */
-export function missingSteps(steps: Steps, record: readonly string[]): string[] {
-  const had = new Set([stepOfVersion(1), ...record])
-  return neededSteps(steps).filter(each => !had.has(each) && !had.has(recordedName(steps, each)))
+export function listMissingSteps(steps: MigrationSteps, record: readonly string[]): string[] {
+  const had = new Set([legacyStepName(1), ...record])
+  return listRequiredSteps(steps).filter(each => !had.has(each) && !had.has(recordedStepName(steps, each)))
 }
 
 /** Sorts names and drops duplicates. Numbers are compared by value, so `9-a` comes before `10-b` in every locale. */
@@ -77,7 +79,7 @@ export function sortSteps(names: readonly string[]): string[] {
 }
 
 /** Formats step names for use in a sentence, as in `the steps 1-a, 2-b`. It leaves out the middle of a long list. */
-export function stepWords(names: readonly string[]): string {
+export function formatStepList(names: readonly string[]): string {
   const all = names.map(each => (isStepFile(each) ? each : `"${each}"`))
   const shown = all.length > 8 ? [...all.slice(0, 4), `${all.length - 6} more`, ...all.slice(-2)] : all
   return `the ${all.length === 1 ? 'step' : 'steps'} ${shown.join(', ')}`

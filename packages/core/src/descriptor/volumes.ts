@@ -1,10 +1,10 @@
-import { endpointsOf, processesOf, type Program } from './program.js'
-import { grantsOf, type WithContainers } from './container.js'
+import { endpointsOf, listProgramProcesses, type Program } from './program.js'
+import { listRequiredGrants, type ProgramContainerFields } from './container.js'
 
 type WithVolumes = Pick<Program, 'volumes'> | undefined
 
 /** Lists the names of a program's folder volumes. */
-export function foldersOf(program: WithVolumes, which: 'all' | 'rolled back' = 'all'): string[] {
+export function listFolderVolumes(program: WithVolumes, which: 'all' | 'rolled back' = 'all'): string[] {
   return Object.entries(program?.volumes ?? {})
     .filter(([, volume]) => volume.kind === 'folder' && (which === 'all' || volume.kept !== true))
     .map(([name]) => name)
@@ -14,7 +14,7 @@ export function foldersOf(program: WithVolumes, which: 'all' | 'rolled back' = '
  * Describes which data of a program a snapshot, a rollback or a backup covers. The text continues a sentence: "covers …".
  * @param ownDatabases the databases that the operator has bound with `own:`. Omit it if the text is for all peers
  */
-export function coverageWords(program: WithVolumes, ownDatabases?: readonly string[]): string {
+export function describeSnapshotCoverage(program: WithVolumes, ownDatabases?: readonly string[]): string {
   const covered = ['the data folder']
   const others: string[] = []
   for (const [name, volume] of Object.entries(program?.volumes ?? {})) {
@@ -28,8 +28,11 @@ export function coverageWords(program: WithVolumes, ownDatabases?: readonly stri
 }
 
 /** Returns the program with `kept` set on each folder volume that the operator has marked with `kept.<name>`. A kept folder is never copied. */
-export function withKept<P extends WithVolumes>(program: P, values: Readonly<Record<string, string | undefined>>): P {
-  const marked = foldersOf(program).filter(name => values[`kept.${name}`] !== undefined)
+export function withKeptVolumes<P extends WithVolumes>(
+  program: P,
+  values: Readonly<Record<string, string | undefined>>
+): P {
+  const marked = listFolderVolumes(program).filter(name => values[`kept.${name}`] !== undefined)
   const kept = Object.fromEntries(marked.map(name => [name, { kind: 'folder', kept: true }]))
   return marked.length === 0 ? program : { ...program, volumes: { ...program?.volumes, ...kept } }
 }
@@ -38,23 +41,23 @@ export function withKept<P extends WithVolumes>(program: P, values: Readonly<Rec
  * Returns the volumes that a new release no longer uses (`dropped`), and those that start empty (`empty`). An image's volume stays declared
  * while no service mounts it, so it does not count as empty when it is mounted again.
  */
-export function volumeChangesOf(before: Program | undefined, after: Program): { dropped: string[]; empty: string[] } {
+export function compareVolumes(before: Program | undefined, after: Program): { dropped: string[]; empty: string[] } {
   const usedBy = (program: Program): string[] => {
-    const mounts = processesOf(program).flatMap(each => Object.values(each.image?.mounts ?? {}))
+    const mounts = listProgramProcesses(program).flatMap(each => Object.values(each.image?.mounts ?? {}))
     return program.image === undefined
-      ? ['data', ...foldersOf(program)]
+      ? ['data', ...listFolderVolumes(program)]
       : [...new Set(mounts.flatMap(each => each.volume ?? []))]
   }
   const [old, used] = [before ? usedBy(before) : [], usedBy(after)]
   return {
     dropped: old.filter(name => !used.includes(name)),
-    empty: used.filter(name => ![...old, ...foldersOf(before)].includes(name))
+    empty: used.filter(name => ![...old, ...listFolderVolumes(before)].includes(name))
   }
 }
 
 /** Formats a volume's name with the paths at which images mount it, as in `media (web:/media, its folder new at loader:/out)`. */
 export function describeVolume(program: Program, name: string): string {
-  const places = processesOf(program).flatMap(process =>
+  const mountPaths = listProgramProcesses(program).flatMap(process =>
     Object.entries(process.image?.mounts ?? {})
       .filter(([, { volume }]) => volume === name)
       .map(([path, { subpath }]) => {
@@ -62,16 +65,16 @@ export function describeVolume(program: Program, name: string): string {
         return subpath === undefined ? place : `its folder ${subpath} at ${place}`
       })
   )
-  return places.length === 0 ? name : `${name} (${places.join(', ')})`
+  return mountPaths.length === 0 ? name : `${name} (${mountPaths.join(', ')})`
 }
 
 /**
  * Returns warnings about the volumes, processes and endpoints that operators lose with a release. The author's plan and each approval
  * prompt show them.
  */
-export function programWarnings(before: Program | undefined, after: Program | undefined): string[] {
+export function listProgramChangeWarnings(before: Program | undefined, after: Program | undefined): string[] {
   if (after === undefined) return []
-  const { dropped, empty } = volumeChangesOf(before, after)
+  const { dropped, empty } = compareVolumes(before, after)
   const gone = (namesOf: (program: Program) => ReadonlyArray<{ name: string }>): string[] =>
     (before ? namesOf(before) : [])
       .map(each => each.name)
@@ -83,10 +86,12 @@ export function programWarnings(before: Program | undefined, after: Program | un
     'These volumes start EMPTY, unless an operator binds or adopts a folder': empty.map(name =>
       describeVolume(after, name)
     ),
-    'Rollbacks and backups no longer cover these volumes': foldersOf(before, 'rolled back')
-      .filter(name => foldersOf(after).includes(name) && !foldersOf(after, 'rolled back').includes(name))
+    'Rollbacks and backups no longer cover these volumes': listFolderVolumes(before, 'rolled back')
+      .filter(
+        name => listFolderVolumes(after).includes(name) && !listFolderVolumes(after, 'rolled back').includes(name)
+      )
       .map(name => describeVolume(after, name)),
-    'These processes are gone': before?.processes ? gone(each => processesOf(each)) : [],
+    'These processes are gone': before?.processes ? gone(each => listProgramProcesses(each)) : [],
     'These endpoints are gone, and their callers will fail': gone(endpointsOf)
   }
   return Object.entries(lists).flatMap(([text, names]) => (names.length === 0 ? [] : `${text}: ${names.join(', ')}.`))
@@ -106,21 +111,21 @@ interface DatabaseBinding {
 }
 
 /** Lists the databases of a program with their names. */
-export function databasesOf(program: Pick<Program, 'volumes'> | undefined): Array<[string, DatabaseVolume]> {
+export function listDatabaseVolumes(program: Pick<Program, 'volumes'> | undefined): Array<[string, DatabaseVolume]> {
   return Object.entries(program?.volumes ?? {}).filter(
     (entry): entry is [string, DatabaseVolume] => entry[1].kind !== 'folder'
   )
 }
 
 /** Lists the configuration values without which a program does not start. */
-export function requiredConfigOf(
-  program: (Pick<Program, 'config' | 'optionalConfig' | 'volumes'> & WithContainers) | undefined
+export function listRequiredConfigNames(
+  program: (Pick<Program, 'config' | 'optionalConfig' | 'volumes'> & ProgramContainerFields) | undefined
 ): string[] {
   const { config = [], optionalConfig = [] } = program ?? {}
   return [
     ...config.filter(name => !optionalConfig.includes(name)),
-    ...databasesOf(program).map(([name]) => `database.${name}`),
-    ...grantsOf(program)
+    ...listDatabaseVolumes(program).map(([name]) => `database.${name}`),
+    ...listRequiredGrants(program)
   ]
 }
 

@@ -1,20 +1,27 @@
-import { reportsFailure, reportsTrouble, type Announcement } from '../announcement/announcement.js'
+import { isFailedOrInconclusive, reportsFailure, type Announcement } from '../announcement/announcement.js'
 import type { Now } from '../now.js'
 import type { PeerState } from '../state/state.js'
-import { conflictAt } from '../state/history.js'
-import { byId, classKey, firstDifference, type CountedPeer, type RosterQuery, type Tallies } from '../roster/tally.js'
-import { announcedProgress, announcesSkip, isAdmitted } from '../roster/entry.js'
+import { findHistoryConflict } from '../state/history.js'
+import {
+  classKey,
+  findFirstDivergingVersion,
+  peerIdListFormat,
+  type AdmittedPeerSnapshot,
+  type RosterQuery,
+  type RosterQueryCache
+} from '../roster/tally.js'
+import { announcesSkip, findAnnouncedProgress, isAdmitted } from '../roster/entry.js'
 import { SortedList, type Sequence } from '../roster/sorted-list.js'
-import { updateProgressIn } from '../hosting/releases.js'
-import { isStopped, type PastFailure } from '../phase.js'
-import { hasChannels, updateAt } from '../version-log/version-log.js'
-import { termsAt, updatingClass } from '../state/terms.js'
-import { channelOf, getsVersion } from '../version-log/channels.js'
-import { defined } from '../primitives/defined.js'
+import { extractUpdateProgress } from '../hosting/releases.js'
+import { isStoppedPhase, type PastFailure } from '../phase.js'
+import { findInstarUpdate, hasChannels } from '../version-log/version-log.js'
+import { findClassRollOutSettings, instarUpdateClassName } from '../state/terms.js'
+import { channelOf, takesPartInRollOut } from '../version-log/channels.js'
+import { omitUndefined } from '../primitives/defined.js'
 import type { InconclusiveTrial } from '../health/inconclusive.js'
 
 /** The fraction of the admitted peers that must report a problem to stop an upgrade. Each class is counted separately. */
-export const stoppingShare = 0.05
+export const blockingPeerShare = 0.05
 
 /**
  * Groups the admitted peers into one list per key, using a cached query. Only the first call scans all peers. The lists are updated in
@@ -23,49 +30,49 @@ export const stoppingShare = 0.05
  * Lifecycle rules must read other peers only through this file. An announcement makes the rules run again only if it changes the result
  * of such a query.
  */
-function countPeers<Item>(
+function queryPeers<Item>(
   state: Readonly<PeerState>,
   now: Now,
-  question: RosterQuery<Item>
+  query: RosterQuery<Item>
 ): ReadonlyMap<string, SortedList<Item>> {
-  return talliesOf(state, now).answer(question, state.roster.values(), now)
+  return refreshPeerQueryCache(state, now).query(query, state.roster.values(), now)
 }
 
 /**
- * Like `countPeers`, for a query about the roll-out of a version. Each channel has its own roll-out, so the query sees only the peers of
+ * Like `queryPeers`, for a query about the roll-out of a version. Each channel has its own roll-out, so the query sees only the peers of
  * this peer's channel. For an update of Instar, it sees all peers that accept updates as one class, each with its progress in that update.
  */
-export function countInRollOut<Item>(
+export function queryRollOutPeers<Item>(
   state: Readonly<PeerState>,
   now: Now,
-  question: RosterQuery<Item>
+  query: RosterQuery<Item>
 ): ReadonlyMap<string, SortedList<Item>> {
   const { log } = state
-  const { name, version, keyOf, listing } = question
-  const update = updateAt(log, version)
+  const { name, version, keyOf, listing } = query
+  const update = findInstarUpdate(log, version)
   if (update === undefined)
-    return countPeers(state, now, {
-      ...question,
+    return queryPeers(state, now, {
+      ...query,
       keyOf: peer => (isInRollOut(state, peer, version) ? keyOf(peer) : undefined)
     })
-  const asUpdating = (peer: CountedPeer): CountedPeer | undefined => {
+  const asUpdating = (peer: AdmittedPeerSnapshot): AdmittedPeerSnapshot | undefined => {
     const { announcement } = peer
-    const there = updateProgressIn(announcement, { ...update, version })
-    if (announcement.updates === undefined || isStopped(there.phase)) return undefined
+    const there = extractUpdateProgress(announcement, { ...update, version })
+    if (announcement.updates === undefined || isStoppedPhase(there.phase)) return undefined
     // The other peer may have skipped this release for a repair that this peer does not know yet. So its commit does not count.
     const isUnproven =
       there.phase === 'committed' && announcement.newest > log.length && announcement.instar !== update.release
     const versions = [isUnproven ? { ...there, phase: 'waiting' as const } : there]
-    return { ...peer, objectsIn: updatingClass, announcement: { ...announcement, versions, pastFailures: [] } }
+    return { ...peer, objectsIn: instarUpdateClassName, announcement: { ...announcement, versions, pastFailures: [] } }
   }
   const read =
-    <T>(of: (peer: CountedPeer) => T) =>
-    (peer: CountedPeer): T | undefined => {
+    <T>(of: (peer: AdmittedPeerSnapshot) => T) =>
+    (peer: AdmittedPeerSnapshot): T | undefined => {
       const seen = asUpdating(peer)
       return seen && of(seen)
     }
-  return countPeers(state, now, {
-    ...question,
+  return queryPeers(state, now, {
+    ...query,
     name: `${name} of an update`,
     keyOf: read(keyOf),
     listing: { ...listing, itemOf: read(peer => listing.itemOf(peer)) }
@@ -75,35 +82,38 @@ export function countInRollOut<Item>(
 /** Whether another peer takes part in the same roll-out of a service version as this peer: it follows the same channel, and gets the version. */
 export function isInRollOut(
   { log, lineage, isWithoutService }: Readonly<PeerState>,
-  { announcement }: CountedPeer,
+  { announcement }: AdmittedPeerSnapshot,
   version: number
 ): boolean {
   const channel = channelOf(announcement)
   if (channel !== channelOf(lineage ?? {}) && !isWithoutService) return false
-  return !hasChannels(log) || getsVersion(log, { channel, running: announcement.running.version }, version)
+  return !hasChannels(log) || takesPartInRollOut(log, { channel, running: announcement.running.version }, version)
 }
 
-/** Returns the key under which this peer counts in the roll-out of a version; see `CountedPeer.objectsIn`. */
+/** Returns the key under which this peer counts in the roll-out of a version; see `AdmittedPeerSnapshot.objectsIn`. */
 function ownClassKey({ log, lineage }: Readonly<PeerState>, version: number): string | undefined {
-  return updateAt(log, version) === undefined ? lineage && classKey(lineage) : updatingClass
+  return findInstarUpdate(log, version) === undefined ? lineage && classKey(lineage) : instarUpdateClassName
 }
 
-/** Returns the sorted ids of all peers that match a condition. This is a shortcut for `countPeers`. */
-export function peersWhere(
+/** Returns the sorted ids of all peers that match a condition. This is a shortcut for `queryPeers`. */
+export function listMatchingPeers(
   state: Readonly<PeerState>,
   now: Now,
   name: string,
   version: number,
-  matches: (peer: CountedPeer) => boolean
+  matches: (peer: AdmittedPeerSnapshot) => boolean
 ): SortedList<string> {
-  const keyOf = (peer: CountedPeer) => (matches(peer) ? name : undefined)
-  return countPeers(state, now, { name, version, keyOf, listing: byId }).get(name) ?? new SortedList(byId.isBefore)
+  const keyOf = (peer: AdmittedPeerSnapshot) => (matches(peer) ? name : undefined)
+  return (
+    queryPeers(state, now, { name, version, keyOf, listing: peerIdListFormat }).get(name) ??
+    new SortedList(peerIdListFormat.isBefore)
+  )
 }
 
 /** Updates and returns the cached results of queries about other peers. */
-export function talliesOf(state: Readonly<PeerState>, now: Now): Tallies {
+export function refreshPeerQueryCache(state: Readonly<PeerState>, now: Now): RosterQueryCache {
   const { roster, config, log, lineage } = state
-  return roster.talliesAt({ config, log, lineage, forks: forksOf(state) }, now)
+  return roster.refreshQueryCache({ config, log, lineage, forks: listForkVersions(state) }, now)
 }
 
 /**
@@ -114,36 +124,36 @@ export function talliesOf(state: Readonly<PeerState>, now: Now): Tallies {
  *
  * @param objections a query for the objecting peers, keyed by `objectsIn`
  */
-export function stoppingClasses(
+export function findBlockingClasses(
   state: Readonly<PeerState>,
   now: Now,
   objections: RosterQuery<string>
 ): Array<[key: string, peers: SortedList<string>]> {
   const { version } = objections
-  const objecting = countInRollOut(state, now, objections)
+  const objecting = queryRollOutPeers(state, now, objections)
   if (objecting.size === 0) return []
-  const admitted = countInRollOut(state, now, { name: 'admitted', version, ...byClass(peer => peer.isReachable) })
+  const admitted = queryRollOutPeers(state, now, { name: 'admitted', version, ...byClass(peer => peer.isReachable) })
   const own = ownClassKey(state, version)
   return [...objecting]
     .filter(
-      ([key, peers]) => peers.length >= stoppingShare * ((admitted.get(key)?.length ?? 0) + (key === own ? 1 : 0))
+      ([key, peers]) => peers.length >= blockingPeerShare * ((admitted.get(key)?.length ?? 0) + (key === own ? 1 : 0))
     )
     .sort(([a], [b]) => (a < b ? -1 : 1))
 }
 
 /** Counts the other admitted peers that run this peer's class in its channel, and share its history up to this version. */
-export function admittedOfOwnClass(state: Readonly<PeerState>, version: number, now: Now): number {
-  const isCounted = (peer: CountedPeer) => peer.isOwnClass && isInRollOut(state, peer, version)
-  return peersWhere(state, now, 'admitted of own class', version, isCounted).length
+export function countAdmittedInOwnClass(state: Readonly<PeerState>, version: number, now: Now): number {
+  const isCounted = (peer: AdmittedPeerSnapshot) => peer.isOwnClass && isInRollOut(state, peer, version)
+  return listMatchingPeers(state, now, 'admitted of own class', version, isCounted).length
 }
 
 /** Returns the first version at which another peer follows a different history (§6), or Infinity if no difference is known. */
-export function differsFrom(state: Readonly<PeerState>, announcement: Announcement): number {
-  return firstDifference(state.log, forksOf(state), announcement)
+export function findFirstDivergentVersion(state: Readonly<PeerState>, announcement: Announcement): number {
+  return findFirstDivergingVersion(state.log, listForkVersions(state), announcement)
 }
 
-function forksOf(state: Readonly<PeerState>): readonly number[] {
-  const conflict = conflictAt(state)
+function listForkVersions(state: Readonly<PeerState>): readonly number[] {
+  const conflict = findHistoryConflict(state)
   const forks = conflict === undefined ? [] : [conflict]
   for (const version of state.forked) forks.push(version)
   for (const version of state.decided.keys()) forks.push(version)
@@ -161,25 +171,25 @@ export function isAdmittedPeer(state: Readonly<PeerState>, peer: string, now: No
  * Decides which reported failures and inconclusive results of one version still count after a resume. The health gate, the schedules and
  * the status all use it.
  */
-export interface Failures {
+export interface FailureClassifier {
   /** Changes whenever the results of the functions below can change. Use it as the `parameter` of a roster query, to invalidate its cache. */
   readonly parameter: unknown
   /** Whether the peer reports a failure that counts. */
-  readonly hasFailed: (peer: CountedPeer) => boolean
+  readonly hasFailed: (peer: AdmittedPeerSnapshot) => boolean
   /** Whether the peer is live, and reports an inconclusive trial that counts. */
-  readonly isInconclusive: (peer: CountedPeer) => boolean
+  readonly isInconclusive: (peer: AdmittedPeerSnapshot) => boolean
   /** Whether the peer reports a failure or an inconclusive result that is ignored because of a later resume. */
-  readonly isExcused: (peer: CountedPeer) => boolean
+  readonly isExcused: (peer: AdmittedPeerSnapshot) => boolean
 }
 
-export function failuresOf({ log, resumedHere }: Readonly<PeerState>, version: number): Failures {
+export function createFailureClassifier({ log, resumedHere }: Readonly<PeerState>, version: number): FailureClassifier {
   const resumed = resumedHere.get(version)
   const order = resumed?.isByOperator === false ? resumed.order : undefined
-  const reportOf = ({ entry, announcement, objectsAs }: CountedPeer) => {
-    const progress = announcedProgress(announcement, version)
-    if (progress === undefined || !reportsTrouble(progress)) return 'none'
+  const reportOf = ({ entry, announcement, objectsAs }: AdmittedPeerSnapshot) => {
+    const progress = findAnnouncedProgress(announcement, version)
+    if (progress === undefined || !isFailedOrInconclusive(progress)) return 'none'
     // Ignore reports from a class that the version does not change, because that class runs no new code that could fail.
-    if (termsAt(log, objectsAs, version) === undefined) return 'none'
+    if (findClassRollOutSettings(log, objectsAs, version) === undefined) return 'none'
     // A signed resume will also reach the peer whose rehearsal rejected the version. That peer stays in its wave until it upgrades or
     // announces that it is blocked.
     if (progress.isCaught === true) return resumed?.order === undefined ? 'inconclusive' : 'none'
@@ -202,28 +212,28 @@ export function failuresOf({ log, resumedHere }: Readonly<PeerState>, version: n
 }
 
 /** Returns a roster query for the peers at which a version has failed, grouped by class. */
-export function whoFailed(state: Readonly<PeerState>, version: number): RosterQuery<string> {
-  const { parameter, hasFailed } = failuresOf(state, version)
+export function failedPeersQuery(state: Readonly<PeerState>, version: number): RosterQuery<string> {
+  const { parameter, hasFailed } = createFailureClassifier(state, version)
   return { name: 'failed', version, parameter, ...byClass(hasFailed) }
 }
 
 /** Returns the part of a query that lists the ids of the matching peers, grouped by the class for which their reports count. */
-function byClass(matches: (peer: CountedPeer) => boolean): Pick<RosterQuery<string>, 'keyOf' | 'listing'> {
-  return { keyOf: peer => (matches(peer) ? peer.objectsIn : undefined), listing: byId }
+function byClass(matches: (peer: AdmittedPeerSnapshot) => boolean): Pick<RosterQuery<string>, 'keyOf' | 'listing'> {
+  return { keyOf: peer => (matches(peer) ? peer.objectsIn : undefined), listing: peerIdListFormat }
 }
 
 /** Returns the live peers whose trial of a version is inconclusive, by class. It omits a class in which a peer has passed with real calls. */
-export function inconclusivePeers(
+export function findInconclusivePeers(
   state: Readonly<PeerState>,
   version: number,
   now: Now
 ): Map<string, SortedList<string>> {
-  const { parameter, isInconclusive, hasFailed } = failuresOf(state, version)
-  const select = (name: string, matches: (peer: CountedPeer) => boolean) =>
-    countInRollOut(state, now, { name, version, parameter, ...byClass(matches) })
+  const { parameter, isInconclusive, hasFailed } = createFailureClassifier(state, version)
+  const select = (name: string, matches: (peer: AdmittedPeerSnapshot) => boolean) =>
+    queryRollOutPeers(state, now, { name, version, parameter, ...byClass(matches) })
   const inconclusive = new Map(select('inconclusive', isInconclusive))
   // Skip the search for peers that passed with real calls, because peers do not announce that for an update of Instar.
-  if (inconclusive.size === 0 || updateAt(state.log, version) !== undefined) return inconclusive
+  if (inconclusive.size === 0 || findInstarUpdate(state.log, version) !== undefined) return inconclusive
   const passed = select(
     'tested',
     peer =>
@@ -237,19 +247,19 @@ export function inconclusivePeers(
 }
 
 /** Returns the peers of this peer's class whose inconclusive trial pauses the later waves. */
-export function inconclusiveInOwnClass(state: Readonly<PeerState>, version: number, now: Now): Sequence<string> {
-  return inconclusivePeers(state, version, now).get(ownClassKey(state, version) ?? '') ?? []
+export function listInconclusiveInOwnClass(state: Readonly<PeerState>, version: number, now: Now): Sequence<string> {
+  return findInconclusivePeers(state, version, now).get(ownClassKey(state, version) ?? '') ?? []
 }
 
 /**
  * Returns the announcement fields `afterResume` and `isExcused`. Other peers use them to decide whether a resume order covers this peer's
  * failure or inconclusive trial (`doubt`).
  */
-export function resumeMarksOf(
+export function buildResumeFields(
   { resumedHere }: PeerState,
   version: number,
   doubt?: InconclusiveTrial
 ): Omit<PastFailure, 'phase'> {
   const { order, isExcused } = resumedHere.get(version) ?? {}
-  return defined({ afterResume: order, isExcused: isExcused === true || doubt?.isExcused })
+  return omitUndefined({ afterResume: order, isExcused: isExcused === true || doubt?.isExcused })
 }

@@ -1,11 +1,11 @@
-import { nextVersion } from '../hosting/goal.js'
+import { nextUpgradeVersion } from '../hosting/goal.js'
 import type { Now } from '../now.js'
-import { comparePhases, occupiesLimit } from '../phase.js'
+import { comparePhases, isSwitchingOrOnTrial } from '../phase.js'
 import type { PeerState, VersionProgress } from '../state/state.js'
-import { isBlockedAt, isLive, isReachable, phaseAt, type RosterEntry } from '../roster/entry.js'
-import { upgradeAt } from '../version-log/version-log.js'
-import { firstClosed } from './all-gates.js'
-import { overdueFromMs, scheduleOf } from './schedule-gate.js'
+import { announcesBlockedUpgrade, findAnnouncedPhase, isLive, isReachable, type RosterEntry } from '../roster/entry.js'
+import { findClassUpgrade } from '../version-log/version-log.js'
+import { findFirstClosedGate } from './all-gates.js'
+import { effectiveDeadlineMs, scheduleOf } from './schedule-gate.js'
 
 /** Another peer that this peer must wait for before it can load a version (§2b) or upgrade to it (§1). */
 export interface PeerWait {
@@ -16,11 +16,11 @@ export interface PeerWait {
 }
 
 /** Returns the other peers for which this peer waits before its next step. */
-export function peerWaits(state: Readonly<PeerState>, now: Now): readonly PeerWait[] {
-  const version = nextVersion(state)
+export function listPeerWaits(state: Readonly<PeerState>, now: Now): readonly PeerWait[] {
+  const version = nextUpgradeVersion(state)
   const progress = version === undefined ? undefined : state.versions.get(version)
   if (progress === undefined) return []
-  const { ahead, untilMs } = waitOf(state, progress, now)
+  const { ahead, untilMs } = findAwaitedPeers(state, progress, now)
   return [...ahead].flatMap(peer => {
     const entry = state.roster.get(peer)
     return entry === undefined ? [] : [{ version: progress.version, peer, untilMs: untilMs(entry) }]
@@ -31,57 +31,62 @@ export function peerWaits(state: Readonly<PeerState>, now: Now): readonly PeerWa
  * Selects the waits that an operator must resolve: the other peer is live, but is blocked, or is still not ready long after this peer was.
  * A peer that is ready and only waits for its wave is not stuck.
  */
-export function stuckPeers(state: Readonly<PeerState>, now: Now, waits: readonly PeerWait[]): readonly PeerWait[] {
+export function selectStuckPeerWaits(
+  state: Readonly<PeerState>,
+  now: Now,
+  waits: readonly PeerWait[]
+): readonly PeerWait[] {
   const { introduceGraceMs } = state.config.timing
   return waits.filter(({ version, peer }) => {
     const entry = state.roster.get(peer)
-    const upgrade = state.lineage && upgradeAt(state.log, state.lineage, version)
+    const upgrade = state.lineage && findClassUpgrade(state.log, state.lineage, version)
     if (entry === undefined || upgrade === undefined || !isLive(entry)) return false
     const { readyMs = now.wallMs } = state.versions.get(version) ?? {}
     // A peer that is introducing the version, or waits for its wave to do so, is not stuck. The last wave comes long after the first one.
     const { phase, wait } = entry.announcement.versions.find(each => each.version === version) ?? {}
     if (phase === 'introducing' || phase === 'probation' || (phase === 'rehearsing' && wait !== undefined)) return false
     const isLate = now.wallMs - readyMs > upgrade.probationMs + introduceGraceMs
-    const isBlocked = isBlockedAt(entry.announcement, version)
-    const isReady = comparePhases(phaseAt(entry.announcement, version) ?? 'known', 'introduced') >= 0
+    const isBlocked = announcesBlockedUpgrade(entry.announcement, version)
+    const isReady = comparePhases(findAnnouncedPhase(entry.announcement, version) ?? 'known', 'introduced') >= 0
     // If a ready peer is blocked, its operator has chosen that, for example with a hold. So it counts as stuck only once it is also late.
     return isReady ? isBlocked && isLate : isBlocked || isLate
   })
 }
 
-interface Waiting {
+interface AwaitedPeers {
   readonly ahead: Iterable<string>
   readonly untilMs: (entry: RosterEntry) => number
 }
 
-function waitOf(state: Readonly<PeerState>, progress: VersionProgress, now: Now): Waiting {
+function findAwaitedPeers(state: Readonly<PeerState>, progress: VersionProgress, now: Now): AwaitedPeers {
   const { introduceGraceMs, unreachableAfterMs } = state.config.timing
   const wallMsOf = (monoMs: number): number => now.wallMs + Math.max(0, monoMs - now.monoMs)
   const { phase, version, loading } = progress
-  const upgrade = state.lineage && upgradeAt(state.log, state.lineage, version)
+  const upgrade = state.lineage && findClassUpgrade(state.log, state.lineage, version)
   if (upgrade !== undefined && loading?.wait?.kind === 'peers') {
     const untilMs = ({ announcement: { peer } }: RosterEntry): number => {
       const monoMs = (loading.waited.sinceMonoMs.get(peer) ?? now.monoMs) + introduceGraceMs + upgrade.probationMs
       // A wait outlasts this timeout only if all peers of a stage are gone. It then lasts until the deadline.
-      return loading.decidedMonoMs > monoMs ? overdueFromMs(state, upgrade.schedule, version) : wallMsOf(monoMs)
+      return loading.decidedMonoMs > monoMs ? effectiveDeadlineMs(state, upgrade.schedule, version) : wallMsOf(monoMs)
     }
     return { ahead: loading.wait.waitsFor, untilMs }
   }
   const schedule = phase === 'introduced' || phase === 'waiting' ? scheduleOf(state, version) : undefined
-  const gate = schedule === undefined ? undefined : firstClosed(state, progress, now)
+  const gate = schedule === undefined ? undefined : findFirstClosedGate(state, progress, now)
   if (schedule === undefined || gate?.gate !== 'schedule' || gate.cause.kind === 'failures')
     return { ahead: [], untilMs: () => now.wallMs }
-  const deadlineMs = overdueFromMs(state, schedule, version)
+  const deadlineMs = effectiveDeadlineMs(state, schedule, version)
   // The timeout depends on the reason for the wait: the schedule's strategy (R15), or peers that do not serve the version yet (§1).
-  const patienceMs = gate.rule === 'R15' ? unreachableAfterMs : introduceGraceMs
+  const timeoutMs = gate.rule === 'R15' ? unreachableAfterMs : introduceGraceMs
   return {
     ahead: gate.waitsFor,
     untilMs(entry) {
-      const there = phaseAt(entry.announcement, version)
+      const there = findAnnouncedPhase(entry.announcement, version)
       // The wait for a silent peer normally times out. If the peer went silent during its own upgrade, wait until the deadline instead
       // (R18). The same holds if the schedule still waits after the timeout, for example for its only canary.
-      const keepsPlace = (there !== undefined && occupiesLimit(there)) || !isReachable(entry, now.monoMs, patienceMs)
-      return keepsPlace ? deadlineMs : Math.min(deadlineMs, wallMsOf((entry.silentMonoMs ?? now.monoMs) + patienceMs))
+      const keepsPlace =
+        (there !== undefined && isSwitchingOrOnTrial(there)) || !isReachable(entry, now.monoMs, timeoutMs)
+      return keepsPlace ? deadlineMs : Math.min(deadlineMs, wallMsOf((entry.silentMonoMs ?? now.monoMs) + timeoutMs))
     }
   }
 }

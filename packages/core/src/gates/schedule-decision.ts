@@ -1,8 +1,8 @@
 import * as z from 'zod'
 import { parseBoundedJson } from '../codec/json.js'
 import { toOneLine } from '../codec/printable.js'
-import { defined } from '../primitives/defined.js'
-import { peerIdText } from '../descriptor/fields.js'
+import { omitUndefined } from '../primitives/defined.js'
+import { peerIdSchema } from '../descriptor/fields.js'
 import { accept, reject, type Verdict } from '../verdict.js'
 import type { ScheduleDecision } from '../state/schedule-inputs.js'
 import { waitKinds } from '../announcement/announcement.js'
@@ -10,7 +10,7 @@ import { waitKinds } from '../announcement/announcement.js'
 const reason = z.string().transform(text => toOneLine(text.slice(0, 300)))
 /** The upper bound is about 3,000 years, so adding the current time still gives a valid `Date`. */
 const ms = z.number().min(0).max(1e14)
-const peers = z.array(z.string().refine(id => peerIdText.safeParse(id).success, 'expected a peer id'))
+const peers = z.array(z.string().refine(id => peerIdSchema.safeParse(id).success, 'expected a peer id'))
 
 // Validation is strict because these fields are copied into this peer's announcement, which other peers reject if a field is invalid.
 const decisionSchema = z.discriminatedUnion('decision', [
@@ -32,10 +32,10 @@ export function parseScheduleDecision(bytes: Uint8Array): Verdict<ScheduleDecisi
   if (json.verdict !== 'accept') return json
   const { data, error } = decisionSchema.safeParse(json.value)
   if (error !== undefined) {
-    const flaws = error.issues.slice(0, 3).map(({ path, message }) => [...path, message].join(': '))
-    return reject('NotADecision', flaws.join('; ').slice(0, 300))
+    const problems = error.issues.slice(0, 3).map(({ path, message }) => [...path, message].join(': '))
+    return reject('NotADecision', problems.join('; ').slice(0, 300))
   }
   if (data.decision === 'upgrade') return accept(data)
   const { waitsFor, blockedBy, untilMs, lookAgainMs, ...required } = data
-  return accept({ ...required, ...defined({ waitsFor, blockedBy, untilMs, lookAgainMs }) })
+  return accept({ ...required, ...omitUndefined({ waitsFor, blockedBy, untilMs, lookAgainMs }) })
 }

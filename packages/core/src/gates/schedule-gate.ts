@@ -1,116 +1,130 @@
-import { defined } from '../primitives/defined.js'
-import { durationWords, toClause } from '../words.js'
-import { needsApproval, type Schedule } from '../descriptor/schedule.js'
-import { isServableBefore } from '../hosting/goal.js'
-import { hasCededTurn, isLeftOutOfGroups } from '../hosting/standing.js'
+import { omitUndefined } from '../primitives/defined.js'
+import { formatDuration, stripFullStop } from '../words.js'
+import { type Schedule, strategyNeedsApproval } from '../descriptor/schedule.js'
+import { isServableBeforeUpgrade } from '../hosting/goal.js'
+import { hasWaitingMemberYielded, isUngroupedReplica } from '../hosting/standing.js'
 import type { Now } from '../now.js'
-import { isStopped, isFailurePhase } from '../phase.js'
-import { localStopOf, serviceLocalStopOf } from '../state/stop.js'
+import { isFailurePhase, isStoppedPhase } from '../phase.js'
+import { findOperatorStop, findOperatorStopForService } from '../state/stop.js'
 import { effectivePolicy } from '../state/policy.js'
-import { isWaived, type PeerState, type VersionProgress } from '../state/state.js'
-import { announcesCrashLoop, isAdmitted, isBlockedAt, phaseAt, serves, type RosterEntry } from '../roster/entry.js'
-import { stoppingClasses } from './count.js'
-import { joined } from '../roster/sorted-list.js'
-import { byId } from '../roster/tally.js'
-import { classAt, entryOf, updateAt, upgradeAt } from '../version-log/version-log.js'
-import { closed, namePeers, open, type GateState } from '../state/gate.js'
-import { isInWindow, nextOpeningMs } from '../descriptor/maintenance-window.js'
-import { isPausedBySchedule, mayBePaused } from './health-gate.js'
-import { placeOf } from '../roster/roll-out-position.js'
-import { restartLoopOf } from '../health/crashes.js'
-import { hasLasted } from '../state/program-check.js'
-import { inSentence, wholeWords, type Words, type Reason } from '../reason.js'
-import { installationOf, termsOf } from '../state/terms.js'
-import { isOfOtherChannel, repairedBy } from '../state/upgrade-path.js'
-import { traitsOf } from '../traits.js'
+import { isCheckWaivedByOperator, type PeerState, type VersionProgress } from '../state/state.js'
+import {
+  announcesBlockedUpgrade,
+  announcesCrashLoop,
+  findAnnouncedPhase,
+  isAdmitted,
+  isServingVersion,
+  type RosterEntry
+} from '../roster/entry.js'
+import { findBlockingClasses } from './count.js'
+import { concatSequences } from '../roster/sorted-list.js'
+import { peerIdListFormat } from '../roster/tally.js'
+import { classAtVersion, findClassUpgrade, findInstarUpdate, versionEntryOf } from '../version-log/version-log.js'
+import { createClosedGate, formatShortPeerIds, gateOpenState, type GateState } from '../state/gate.js'
+import { isInMaintenanceWindow, nextWindowOpeningMs } from '../descriptor/maintenance-window.js'
+import { isPausedBySchedule, mayBePausedBySchedule } from './health-gate.js'
+import { computeRollOutPosition } from '../roster/roll-out-position.js'
+import { detectRestartLoop } from '../health/crashes.js'
+import { hasCheckResultLasted } from '../state/program-check.js'
+import { embedReasonInSentence, fullTextOf, type Reason, type ReasonOrText } from '../reason.js'
+import { findInstallationProgress, findRollOutSettings } from '../state/terms.js'
+import { isVersionOfOtherChannel, listRepairedVersions } from '../state/upgrade-path.js'
+import { serviceTraitsOf } from '../traits.js'
 
 /**
  * Whether the schedule lets this peer upgrade now (§1). The operator's policy always applies. Normally, all other peers must also serve the
  * version, and the strategy must allow the upgrade. Those two checks are skipped once the operator forces the upgrade (`goNow`) or the
  * deadline passes. The deadline neither replaces the approval that a `manual` schedule needs, nor ends a pause after failures or inconclusive results.
  */
-export function scheduleGate(state: PeerState, progress: VersionProgress, now: Now): GateState {
-  const schedule = termsOf(state, progress)?.schedule
-  const own = policyGate(state, progress, schedule, now)
-  const downtime = own.open ? downtimeGate(state, progress) : own
-  const settled = downtime.open ? settledGate(state, progress, now) : downtime
-  const policy = settled.open ? execGate(state, progress, now) : settled
+export function evaluateScheduleGate(state: PeerState, progress: VersionProgress, now: Now): GateState {
+  const schedule = findRollOutSettings(state, progress)?.schedule
+  const own = evaluatePolicyGate(state, progress, schedule, now)
+  const downtime = own.open ? evaluateDowntimeGate(state, progress) : own
+  const settled = downtime.open ? evaluateSettledGate(state, progress, now) : downtime
+  const policy = settled.open ? evaluateExecGate(state, progress, now) : settled
   if (schedule === undefined) return policy
-  const contact = contactGate(state, progress, now)
+  const contact = evaluateConnectivityGate(state, progress, now)
   if (mayBypassStrategy(state, progress, schedule, now)) return policy.open ? contact : policy
   // Report a paused roll-out before any other reason, because other peers must see the pause in this peer's announcement.
-  if (isPausedBySchedule(progress)) return strategyGate(state, progress, now)
+  if (isPausedBySchedule(progress)) return evaluateStrategyGate(state, progress, now)
   if (!policy.open) return policy
   // After the deadline, this peer no longer waits for other peers. It still waits for an approval if the schedule is `manual`.
-  const others = isPastDeadline(state, schedule, progress.version, now) ? open : othersServe(state, progress, now)
+  const others = isPastDeadline(state, schedule, progress.version, now)
+    ? gateOpenState
+    : evaluateOthersServingGate(state, progress, now)
   // If this peer is cut off from the network, report that. The other peers only appear silent.
   if (!others.open) return contact.open ? others : contact
-  const strategy = strategyGate(state, progress, now)
+  const strategy = evaluateStrategyGate(state, progress, now)
   if (strategy.open) return contact
-  const isInQueue = strategy.cause.kind === 'peers' && !lacksApproval(state, progress, schedule)
-  return isInQueue && hasCededTurn(state, progress.version, now) ? contact : strategy
+  const isInQueue = strategy.cause.kind === 'peers' && !lacksScheduleApproval(state, progress, schedule)
+  return isInQueue && hasWaitingMemberYielded(state, progress.version, now) ? contact : strategy
 }
 
 /** Whether the upgrade may bypass the schedule's strategy, because the operator has forced it or the deadline has passed (R16). */
 export function mayBypassStrategy(state: PeerState, progress: VersionProgress, schedule: Schedule, now: Now): boolean {
-  if (isWaived(progress, 'turn') || effectivePolicy(state).goNow) return true
+  if (isCheckWaivedByOperator(progress, 'turn') || effectivePolicy(state).goNow) return true
   if (!isPastDeadline(state, schedule, progress.version, now)) return false
-  return !lacksApproval(state, progress, schedule) && !mayBePaused(state, progress, now)
+  return !lacksScheduleApproval(state, progress, schedule) && !mayBePausedBySchedule(state, progress, now)
 }
 
 /**
  * Whether a local cause would keep this peer from switching when its wave comes, although it is ready. Examples are a hold and a missing
  * approval.
  */
-export function cannotTakeTurn(state: PeerState, progress: VersionProgress, now: Now): boolean {
-  if (!downtimeGate(state, progress).open || isLeftOutOfGroups(state, now)) return true
-  if (!execGate(state, progress, now).open) return true
-  if (progress.schedule?.cause.kind === 'load' || !settledGate(state, progress, now).open) return true
-  const schedule = termsOf(state, progress)?.schedule
+export function isSwitchBlockedLocally(state: PeerState, progress: VersionProgress, now: Now): boolean {
+  if (!evaluateDowntimeGate(state, progress).open || isUngroupedReplica(state, now)) return true
+  if (!evaluateExecGate(state, progress, now).open) return true
+  if (progress.schedule?.cause.kind === 'load' || !evaluateSettledGate(state, progress, now).open) return true
+  const schedule = findRollOutSettings(state, progress)?.schedule
   return (
     schedule !== undefined &&
-    (!policyGate(state, progress, schedule, now).open || lacksApproval(state, progress, schedule))
+    (!evaluatePolicyGate(state, progress, schedule, now).open || lacksScheduleApproval(state, progress, schedule))
   )
 }
 
 /** Whether the schedule needs an approval that the operator of this peer has not given. */
-export function lacksApproval(state: PeerState, progress: VersionProgress, { strategy }: Schedule): boolean {
+export function lacksScheduleApproval(state: PeerState, progress: VersionProgress, { strategy }: Schedule): boolean {
   const { approve, goNow } = effectivePolicy(state)
-  return needsApproval(strategy) && !(isWaived(progress, 'question') || approve || goNow)
+  return strategyNeedsApproval(strategy) && !(isCheckWaivedByOperator(progress, 'question') || approve || goNow)
 }
 
 function isPastDeadline(state: PeerState, schedule: Schedule, version: number, now: Now): boolean {
-  return now.wallMs >= overdueFromMs(state, schedule, version)
+  return now.wallMs >= effectiveDeadlineMs(state, schedule, version)
 }
 
 /**
  * Checks the operator's policy, which can block an upgrade by a local stop or a closed maintenance window. Forcing the upgrade
  * (`goNow`) bypasses only the maintenance window.
  */
-export function policyGate(
+export function evaluatePolicyGate(
   state: PeerState,
   progress: VersionProgress,
   schedule: Schedule | undefined,
   now: Now
 ): GateState {
   const { version, isUpdate } = progress
-  const stop = isUpdate ? localStopOf(state, version) : serviceLocalStopOf(state, version)
+  const stop = isUpdate ? findOperatorStop(state, version) : findOperatorStopForService(state, version)
   if (stop !== undefined) {
-    const why: Words = stop.scope === 'unapproved' ? { code: 'approval', words: stop.reason } : stop.reason
-    return closed('schedule', '§1', why, [], { kind: 'approval' })
+    const why: ReasonOrText = stop.scope === 'unapproved' ? { code: 'approval', words: stop.reason } : stop.reason
+    return createClosedGate('schedule', '§1', why, [], { kind: 'approval' })
   }
   const { windows } = effectivePolicy(state)
   // A version that does not change this peer's class causes no downtime, so it needs no maintenance window.
-  if (windows === undefined || schedule === undefined || isWaived(progress, 'wait') || isInWindow(windows, now.wallMs))
-    return open
-  const opensMs = nextOpeningMs(windows, now.wallMs)
+  if (
+    windows === undefined ||
+    schedule === undefined ||
+    isCheckWaivedByOperator(progress, 'wait') ||
+    isInMaintenanceWindow(windows, now.wallMs)
+  )
+    return gateOpenState
+  const opensMs = nextWindowOpeningMs(windows, now.wallMs)
   const opens =
     opensMs === undefined
       ? 'none will ever open: set others with `instar peer policy windows`'
       : `the next opens at ${new Date(opensMs).toISOString()}`
-  return closed('schedule', '§1', `no maintenance window of this peer is open; ${opens}`, [], {
+  return createClosedGate('schedule', '§1', `no maintenance window of this peer is open; ${opens}`, [], {
     kind: 'time',
-    ...defined({ untilMs: opensMs })
+    ...omitUndefined({ untilMs: opensMs })
   })
 }
 
@@ -118,55 +132,58 @@ export function policyGate(
  * Blocks an upgrade whose rehearsal predicts a longer pause than callers can wait. The author or the operator can allow that pause. A peer
  * with maintenance windows needs neither, because it upgrades only in a window.
  */
-export function downtimeGate(state: PeerState, progress: VersionProgress): GateState {
+export function evaluateDowntimeGate(state: PeerState, progress: VersionProgress): GateState {
   const { version, rehearsal } = progress
   const { holdMs = Infinity } = state.config
   const { pauseMs = 0, portWaitMs = 0 } = rehearsal.passed ?? {}
-  const allowedMs = (state.lineage && upgradeAt(state.log, state.lineage, version))?.needs?.pauseMs ?? 0
+  const allowedMs = (state.lineage && findClassUpgrade(state.log, state.lineage, version))?.needs?.pauseMs ?? 0
   if (
     pauseMs - portWaitMs <= Math.max(holdMs, allowedMs) ||
-    isWaived(progress, 'risk') ||
+    isCheckWaivedByOperator(progress, 'risk') ||
     effectivePolicy(state).windows !== undefined
   )
-    return open
-  const reason = `the upgrade would take longer than the ${durationWords(holdMs)} that callers can wait; \`instar peer approve ${version}\` or a maintenance window allows it`
-  return closed('schedule', '§8', reason, [], { kind: 'approval' })
+    return gateOpenState
+  const reason = `the upgrade would take longer than the ${formatDuration(holdMs)} that callers can wait; \`instar peer approve ${version}\` or a maintenance window allows it`
+  return createClosedGate('schedule', '§8', reason, [], { kind: 'approval' })
 }
 
 /**
  * Blocks a rehearsal or a restart while the running program fails its `settled` check, which means that it has work in progress. An open
- * gate does not permit the step: the caller must still call `askSettled`.
+ * gate does not permit the step: the caller must still call `ensureProgramSettled`.
  */
-export function settledGate(state: Readonly<PeerState>, progress: VersionProgress, now: Now): GateState {
+export function evaluateSettledGate(state: Readonly<PeerState>, progress: VersionProgress, now: Now): GateState {
   const cause = state.settled.last?.cause
-  if (cause === undefined || !mustSettle(state, progress, now)) return open
+  if (cause === undefined || !needsSettledCheck(state, progress, now)) return gateOpenState
   const busy = 'the running program does not pass its `settled` check'
   const ends = `the deadline or \`instar peer approve ${progress.version} --now\` also ends this wait`
-  const withOutput = `${busy}: ${toClause(wholeWords(cause))}; ${ends}`
-  return closed('schedule', '§1', { code: 'unsettled', words: `${busy}; ${ends}`, withOutput })
+  const withOutput = `${busy}: ${stripFullStop(fullTextOf(cause))}; ${ends}`
+  return createClosedGate('schedule', '§1', { code: 'unsettled', words: `${busy}; ${ends}`, withOutput })
 }
 
 /** Blocks a switch while the operator runs a command with `instar exec`. A rehearsal is not blocked, because it only suspends that command. */
-function execGate(state: Readonly<PeerState>, progress: VersionProgress, now: Now): GateState {
-  if (state.hasExec !== true || !mayWaitForWork(state, progress, now)) return open
+function evaluateExecGate(state: Readonly<PeerState>, progress: VersionProgress, now: Now): GateState {
+  if (state.hasExec !== true || !mayWaitForRunningWork(state, progress, now)) return gateOpenState
   const words = `a command of \`instar exec\` runs; the deadline or \`instar peer approve ${progress.version} --now\` ends that command`
-  return closed('schedule', '§1', { code: 'unsettled', words, withOutput: words })
+  return createClosedGate('schedule', '§1', { code: 'unsettled', words, withOutput: words })
 }
 
 /**
  * Whether the running program must pass its `settled` check before the next step towards a version. A program that is down or broken cannot
  * delay the step.
  */
-export function mustSettle(state: Readonly<PeerState>, progress: VersionProgress, now: Now): boolean {
+export function needsSettledCheck(state: Readonly<PeerState>, progress: VersionProgress, now: Now): boolean {
   const { host, settled, config } = state
-  if (!traitsOf(host.plan?.object).hasSettledCheck) return false
-  if (host.status === 'down' || restartLoopOf(state, now.monoMs) !== undefined) return false
-  return !hasLasted(settled.last, 'unready', config.timing.programSilenceMs) && mayWaitForWork(state, progress, now)
+  if (!serviceTraitsOf(host.plan?.object).hasSettledCheck) return false
+  if (host.status === 'down' || detectRestartLoop(state, now.monoMs) !== undefined) return false
+  return (
+    !hasCheckResultLasted(settled.last, 'unready', config.timing.programSilenceMs) &&
+    mayWaitForRunningWork(state, progress, now)
+  )
 }
 
-function mayWaitForWork(state: Readonly<PeerState>, progress: VersionProgress, now: Now): boolean {
-  if (isWaived(progress, 'wait') || isRepairHere(state, progress)) return false
-  const schedule = termsOf(state, progress)?.schedule
+function mayWaitForRunningWork(state: Readonly<PeerState>, progress: VersionProgress, now: Now): boolean {
+  if (isCheckWaivedByOperator(progress, 'wait') || repairsLocalVersion(state, progress)) return false
+  const schedule = findRollOutSettings(state, progress)?.schedule
   return schedule !== undefined && !isPastDeadline(state, schedule, progress.version, now)
 }
 
@@ -174,10 +191,10 @@ function mayWaitForWork(state: Readonly<PeerState>, progress: VersionProgress, n
  * Whether a version repairs or reverts a version that this peer has installed, or that has failed here. Only such a repair is urgent enough
  * to interrupt the service's work.
  */
-export function isRepairHere(state: Readonly<PeerState>, { version }: VersionProgress): boolean {
+export function repairsLocalVersion(state: Readonly<PeerState>, { version }: VersionProgress): boolean {
   const { running, versions } = state
-  return repairedBy(state, version).some(
-    each => (each <= running && !isOfOtherChannel(state, each)) || versions.get(each)?.pastFailure !== undefined
+  return listRepairedVersions(state, version).some(
+    each => (each <= running && !isVersionOfOtherChannel(state, each)) || versions.get(each)?.pastFailure !== undefined
   )
 }
 
@@ -186,41 +203,47 @@ export function isRepairHere(state: Readonly<PeerState>, { version }: VersionPro
  * consider all other peers silent. A member with an expired certificate waits too, because the other peers no longer include it in the
  * roll-out order. The only member of a network does not wait, and the operator can approve the upgrade.
  */
-export function contactGate(state: PeerState, progress: VersionProgress, now: Now): GateState {
+export function evaluateConnectivityGate(state: PeerState, progress: VersionProgress, now: Now): GateState {
   const { version } = progress
   const { neighbours, roster, lapsesAtMs = Infinity } = state
   const policy = effectivePolicy(state)
-  if (now.wallMs >= lapsesAtMs && roster.size > 0 && !isWaived(progress, 'wait') && !policy.goNow) {
+  if (now.wallMs >= lapsesAtMs && roster.size > 0 && !isCheckWaivedByOperator(progress, 'wait') && !policy.goNow) {
     const reason = `its membership has lapsed, so it has no turn in the schedule; it waits for a new certificate, or for \`instar peer approve ${version} --now\``
-    return closed('schedule', 'R21', reason, [], { kind: 'approval' })
+    return createClosedGate('schedule', 'R21', reason, [], { kind: 'approval' })
   }
   const isMember = (entry: RosterEntry | undefined) => entry !== undefined && isAdmitted(state, entry, now)
-  if (neighbours === undefined || neighbours.some(peer => isMember(roster.get(peer)))) return open
-  if (isWaived(progress, 'risk') || policy.approve || policy.goNow || ![...roster.values()].some(isMember)) return open
+  if (neighbours === undefined || neighbours.some(peer => isMember(roster.get(peer)))) return gateOpenState
+  if (
+    isCheckWaivedByOperator(progress, 'risk') ||
+    policy.approve ||
+    policy.goNow ||
+    ![...roster.values()].some(isMember)
+  )
+    return gateOpenState
   const reason = `this peer reaches no other member, so it could miss a halt; it waits for a connection, or for \`instar peer approve ${version}\``
-  return closed('schedule', '§1', reason, [], { kind: 'approval' })
+  return createClosedGate('schedule', '§1', reason, [], { kind: 'approval' })
 }
 
 /** Returns the wall clock time at which the next maintenance window opens. The gate must then be checked again. */
-export function nextWindowMs(state: PeerState, now: Now): number {
+export function nextMaintenanceWindowMs(state: PeerState, now: Now): number {
   const { windows } = effectivePolicy(state)
-  return windows === undefined ? Number.POSITIVE_INFINITY : (nextOpeningMs(windows, now.wallMs) ?? Infinity)
+  return windows === undefined ? Number.POSITIVE_INFINITY : (nextWindowOpeningMs(windows, now.wallMs) ?? Infinity)
 }
 
 /** Returns the schedule of a version for this peer, or undefined if the version does not change its class. */
 export function scheduleOf(state: PeerState, version: number): Schedule | undefined {
-  return state.lineage === undefined ? undefined : upgradeAt(state.log, state.lineage, version)?.schedule
+  return state.lineage === undefined ? undefined : findClassUpgrade(state.log, state.lineage, version)?.schedule
 }
 
 /**
  * Returns the time from which this peer upgrades without waiting for the strategy (R16). A `manual` strategy still needs approval. The time
  * is the deadline plus a hash-based delay, so that late peers do not all upgrade at the same moment.
  */
-export function overdueFromMs(state: PeerState, schedule: Schedule, version: number): number {
-  const place = placeOf(state.config.peer, entryOf(state.log, version).chainId)
+export function effectiveDeadlineMs(state: PeerState, schedule: Schedule, version: number): number {
+  const place = computeRollOutPosition(state.config.peer, versionEntryOf(state.log, version).chainId)
   // If the roll-out was paused until after the deadline, the peers' delays start at the signed resume instead.
   const resumed = state.resumedHere.get(version)
-  const deadlineMs = postponedMs(state, version, schedule.deadline)
+  const deadlineMs = extendTimeLimitMs(state, version, schedule.deadline)
   const fromMs = Math.max(deadlineMs, resumed?.isByOperator === false ? resumed.wallMs : 0)
   return fromMs + Math.floor(place * schedule.deadlineSpreadMs)
 }
@@ -229,10 +252,10 @@ export function overdueFromMs(state: PeerState, schedule: Schedule, version: num
  * Converts a time limit of a descriptor to this peer's wall clock time. The limit is extended by the time between the build of the release
  * and the moment when this peer was ready. So slow signers or a late publication do not shorten the roll-out.
  */
-export function postponedMs(state: PeerState, version: number, time: string): number {
-  const progress = installationOf(state, version)
+export function extendTimeLimitMs(state: PeerState, version: number, time: string): number {
+  const progress = findInstallationProgress(state, version)
   const fromMs = progress?.readyMs ?? (progress?.phase === 'committed' ? 0 : (progress?.sinceWallMs ?? 0))
-  return Date.parse(time) + Math.max(0, fromMs - Date.parse(entryOf(state.log, version).descriptor.createdAt))
+  return Date.parse(time) + Math.max(0, fromMs - Date.parse(versionEntryOf(state.log, version).descriptor.createdAt))
 }
 
 /**
@@ -242,28 +265,32 @@ export function postponedMs(state: PeerState, version: number, time: string): nu
  * - peers that have been silent for `introduceGraceMs`;
  * - peers whose host process keeps crashing;
  * - peers at which the version has failed or is stopped;
- * - peers that announce that they are blocked (see `isBlockedHere`);
+ * - peers that announce that they are blocked (see `isUpgradeBlockedLocally`);
  * - late peers, if they are too small a share of their class to block an upgrade;
  * - peers that started more than `introduceGraceMs` after this peer became ready, because a large network always has a newcomer.
  */
-export function othersServe(state: PeerState, { version, readyMs }: VersionProgress, now: Now): GateState {
-  if (state.lineage === undefined || !isServableBefore(state, state.lineage, version)) return open
-  if (updateAt(state.log, version) !== undefined || keepsContracts(state, version)) return open
+export function evaluateOthersServingGate(
+  state: PeerState,
+  { version, readyMs }: VersionProgress,
+  now: Now
+): GateState {
+  if (state.lineage === undefined || !isServableBeforeUpgrade(state, state.lineage, version)) return gateOpenState
+  if (findInstarUpdate(state.log, version) !== undefined || keepsContracts(state, version)) return gateOpenState
   const { introduceGraceMs } = state.config.timing
   const newMs = (readyMs ?? now.wallMs) + introduceGraceMs
-  const late = stoppingClasses(state, now, {
+  const late = findBlockingClasses(state, now, {
     name: 'late',
     version,
     parameter: newMs,
     keyOf: ({ entry, announcement, isInGrace, objectsIn }) =>
-      isInGrace && isOnItsWay(entry, version) && (announcement.run?.startedMs ?? 0) <= newMs ? objectsIn : undefined,
-    listing: byId
+      isInGrace && willServeSoon(entry, version) && (announcement.run?.startedMs ?? 0) <= newMs ? objectsIn : undefined,
+    listing: peerIdListFormat
   })
-  const missing = joined(late.map(([, peers]) => peers))
-  if (missing.length === 0) return open
+  const missing = concatSequences(late.map(([, peers]) => peers))
+  if (missing.length === 0) return gateOpenState
   const peers = missing.length === 1 ? '1 peer does' : `${missing.length} peers do`
-  const reason = `${peers} not serve version ${version} yet (${namePeers(missing)}): it waits until they do, or are silent for ${durationWords(introduceGraceMs)}`
-  return closed('schedule', '§1', reason, missing)
+  const reason = `${peers} not serve version ${version} yet (${formatShortPeerIds(missing)}): it waits until they do, or are silent for ${formatDuration(introduceGraceMs)}`
+  return createClosedGate('schedule', '§1', reason, missing)
 }
 
 /**
@@ -272,40 +299,41 @@ export function othersServe(state: PeerState, { version, readyMs }: VersionProgr
  */
 function keepsContracts(state: PeerState, version: number): boolean {
   const { log, lineage, running } = state
-  const since = lineage === undefined ? running : classAt(log, lineage, running).codeVersion
+  const since = lineage === undefined ? running : classAtVersion(log, lineage, running).codeVersion
   return log
     .slice(since, version)
-    .every(each => isOfOtherChannel(state, each.version) || each.descriptor.classes.every(one => one.compatible))
+    .every(each => isVersionOfOtherChannel(state, each.version) || each.descriptor.classes.every(one => one.compatible))
 }
 
 /** Whether a peer does not serve the version yet, but will probably do so soon. */
-function isOnItsWay({ announcement }: RosterEntry, version: number): boolean {
-  if (announcement.floor >= version || serves(announcement, version) || announcesCrashLoop(announcement)) return false
-  if (isBlockedAt(announcement, version)) return false
-  const phase = phaseAt(announcement, version)
+function willServeSoon({ announcement }: RosterEntry, version: number): boolean {
+  if (announcement.floor >= version || isServingVersion(announcement, version) || announcesCrashLoop(announcement))
+    return false
+  if (announcesBlockedUpgrade(announcement, version)) return false
+  const phase = findAnnouncedPhase(announcement, version)
   if (phase === undefined) return true
   // The other peer has unloaded this version's simulation object (§2c). That peer will serve the version only after its own upgrade.
   const isLeftOut = announcement.served !== undefined && (phase === 'introduced' || phase === 'waiting')
-  return !isLeftOut && !isFailurePhase(phase) && !isStopped(phase)
+  return !isLeftOut && !isFailurePhase(phase) && !isStoppedPhase(phase)
 }
 
 /** The reason that is shown during the short wait for a schedule's decision. */
-const evaluating: Reason = { code: 'evaluating', words: 'the schedule is being evaluated' }
+const evaluatingReason: Reason = { code: 'evaluating', words: 'the schedule is being evaluated' }
 
 /** Returns the schedule's latest decision. If the inputs have changed since then, the gate is closed until a new decision arrives. */
-export function strategyGate(state: PeerState, { schedule }: VersionProgress, now: Now): GateState {
-  if (schedule === undefined) return closed('schedule', 'R15', evaluating)
+export function evaluateStrategyGate(state: PeerState, { schedule }: VersionProgress, now: Now): GateState {
+  if (schedule === undefined) return createClosedGate('schedule', 'R15', evaluatingReason)
   if (schedule.decision === 'wait') {
     const { reason, waitsFor, blockedBy = [], cause } = schedule
     // A wait without a timeout has only `blockedBy`. The status must still report these peers if they are silent.
-    return closed('schedule', 'R15', reason, waitsFor.length > 0 ? waitsFor : blockedBy, cause)
+    return createClosedGate('schedule', 'R15', reason, waitsFor.length > 0 ? waitsFor : blockedBy, cause)
   }
   if (schedule.rosterRevision !== state.rosterRevision && now.monoMs >= schedule.keptUntilMonoMs) {
-    return closed(
+    return createClosedGate(
       'schedule',
       'R15',
-      inSentence(evaluating, clause => `${clause}: its inputs have changed`)
+      embedReasonInSentence(evaluatingReason, clause => `${clause}: its inputs have changed`)
     )
   }
-  return open
+  return gateOpenState
 }

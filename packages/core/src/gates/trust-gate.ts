@@ -1,21 +1,25 @@
 import type { Now } from '../now.js'
 import type { PeerState } from '../state/state.js'
-import { haltOrForkOf } from '../state/stop.js'
-import { closed, open, type GateState } from '../state/gate.js'
+import { findHaltOrFork } from '../state/stop.js'
+import { createClosedGate, gateOpenState, type GateState } from '../state/gate.js'
 
 /**
  * Allows a version if the trust metadata have not expired and the version is neither halted nor forked (§1). A closed gate keeps new work
  * from starting, but does not stop code that is already running (P1).
  */
-export function trustGate(state: PeerState, version: number, now: Now): GateState {
-  const block = haltOrForkOf(state, version)
-  if (block !== undefined) return closed('trust', block.rule, block.reason)
+export function evaluateTrustGate(state: PeerState, version: number, now: Now): GateState {
+  const block = findHaltOrFork(state, version)
+  if (block !== undefined) return createClosedGate('trust', block.rule, block.reason)
   if (now.wallMs >= state.freshUntilMs) {
     const since =
       state.freshUntilMs === 0
         ? 'no timestamp covers all current documents, or a page of revocations is missing'
         : `the newest timestamp expired at ${new Date(state.freshUntilMs).toISOString()}`
-    return closed('trust', 'R19', `the trust metadata are stale: ${since}; instar status says who has to sign`)
+    return createClosedGate(
+      'trust',
+      'R19',
+      `the trust metadata are stale: ${since}; instar status says who has to sign`
+    )
   }
-  return open
+  return gateOpenState
 }

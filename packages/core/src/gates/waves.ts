@@ -1,10 +1,10 @@
 import type { ClassUpgrade } from '../descriptor/descriptor.js'
 import type { Labels } from '../descriptor/labels.js'
-import type { SimpleStrategy, Stage, Strategy } from '../descriptor/schedule.js'
-import { namePeers } from '../state/gate.js'
+import type { RollOutStage, SimpleStrategy, Strategy } from '../descriptor/schedule.js'
+import { formatShortPeerIds } from '../state/gate.js'
 import type { WaveWait } from '../state/schedule-inputs.js'
 
-// Defines the order in which peers take a version (§2b). `sortIntoWaves` puts the peers of a class into waves, and `waitForWave` decides
+// Defines the order in which peers take a version (§2b). `sortIntoWaves` puts the peers of a class into waves, and `computeWaveWait` decides
 // when a peer may start. The same order is used twice: first for the probations, and then for the trials.
 //
 // The sandbox for scheduling functions loads this file, so it must not import any package.
@@ -12,8 +12,8 @@ import type { WaveWait } from '../state/schedule-inputs.js'
 /** The rules that divide the peers of a class into waves. Each rule subdivides the waves that the previous rule has made. */
 export type WaveOrder = ReadonlyArray<
   | Extract<SimpleStrategy, { type: 'waves' | 'rolling' }>
-  | { readonly type: 'canary'; readonly stages: readonly Stage[] }
-  | { readonly type: 'firstThen'; readonly peers: Stage; readonly first: WaveOrder; readonly others: WaveOrder }
+  | { readonly type: 'canary'; readonly stages: readonly RollOutStage[] }
+  | { readonly type: 'firstThen'; readonly peers: RollOutStage; readonly first: WaveOrder; readonly others: WaveOrder }
 >
 
 /**
@@ -53,33 +53,35 @@ export interface WavePeer {
  * How long a peer waits for earlier peers that are not ready, before it goes ahead of them. Peers often become ready at almost the same
  * time, for example when their maintenance windows open. Without this wait, each of them would consider itself the first.
  */
-export const patienceMs = 30_000
+export const unreadyPeerGraceMs = 30_000
 
 /** The time that a wave takes in addition to its probation or trial, for the switch and the announcements. Only estimates use this. */
 export const waveOverheadMs = 3000
 
 /** A wave starts when this share of the peers before it has passed. */
-export const passedShare = 0.8
+export const wavePassedShare = 0.8
 /** Stuck peers do not count as busy, so that other peers can go ahead, unless they make up at least this share of all peers. */
 const stuckShare = 0.05
 
 /** Waves of 1, 2, 4, … peers, up to a quarter of the class. */
-export const defaultOrder: WaveOrder = [{ type: 'waves' }]
-const conditions: ReadonlyArray<Strategy['type']> = ['window', 'at', 'whenIdle', 'afterClass']
+export const defaultWaveOrder: WaveOrder = [{ type: 'waves' }]
+const conditionStrategies: ReadonlyArray<Strategy['type']> = ['window', 'at', 'whenIdle', 'afterClass']
 
 /**
  * Returns the order in which peers upgrade. It is empty if the strategy has no waves. A strategy that is only a condition, such as `window`
  * or `at`, also gets the default waves.
  */
-export function upgradeOrderOf(strategy: Strategy): WaveOrder {
+export function buildUpgradeWaveOrder(strategy: Strategy): WaveOrder {
   if (strategy.type === 'firstThen')
-    return [{ ...strategy, first: upgradeOrderOf(strategy.first), others: upgradeOrderOf(strategy.others) }]
+    return [
+      { ...strategy, first: buildUpgradeWaveOrder(strategy.first), others: buildUpgradeWaveOrder(strategy.others) }
+    ]
   // Each alternative has its own order. Use the order of the first alternative that has waves.
-  if (strategy.type === 'any') return upgradeOrderOf(strategy.of.find(hasWaves) ?? { type: 'eager' })
+  if (strategy.type === 'any') return buildUpgradeWaveOrder(strategy.of.find(hasWaves) ?? { type: 'eager' })
   const parts = strategy.type === 'all' ? strategy.of : [strategy]
-  const others = parts.filter(({ type }) => !conditions.includes(type))
+  const others = parts.filter(({ type }) => !conditionStrategies.includes(type))
   return [
-    ...(others.length < parts.length && !others.some(setsPace) ? defaultOrder : []),
+    ...(others.length < parts.length && !others.some(setsPace) ? defaultWaveOrder : []),
     ...parts.filter(part => part.type === 'canary'),
     ...parts.filter(part => part.type === 'waves'),
     ...parts.filter(part => part.type === 'rolling')
@@ -94,12 +96,12 @@ function setsPace(strategy: Strategy): boolean {
 /** Whether a strategy divides the whole class into waves. It then needs details about every peer of the class, and not only counts. */
 export function hasWaves(strategy: Strategy): boolean {
   if (strategy.type === 'any') return strategy.of.some(hasWaves)
-  return upgradeOrderOf(strategy).some(step => step.type !== 'rolling' || step.group === undefined)
+  return buildUpgradeWaveOrder(strategy).some(step => step.type !== 'rolling' || step.group === undefined)
 }
 
 /** Returns the order in which peers introduce a version. */
-export function introductionOrderOf(strategy: Strategy): WaveOrder {
-  return hasWaves(strategy) ? upgradeOrderOf(strategy) : defaultOrder
+export function buildIntroductionWaveOrder(strategy: Strategy): WaveOrder {
+  return hasWaves(strategy) ? buildUpgradeWaveOrder(strategy) : defaultWaveOrder
 }
 
 /** Whether peers introduce a version wave by wave. Without a future simulation object or a probation, they have nothing to wait for. */
@@ -108,23 +110,23 @@ export function isIntroducedInWaves({ future, probationMs }: Pick<ClassUpgrade, 
 }
 
 /** Estimates how long the introduction takes at the peers that have not passed their probation. */
-export function introductionMs(
+export function estimateIntroductionMs(
   upgrade: Pick<ClassUpgrade, 'future' | 'probationMs' | 'schedule'>,
   peers: readonly WavePeer[]
 ): number {
   if (!isIntroducedInWaves(upgrade)) return 0
-  const waves = sortIntoWaves(introductionOrderOf(upgrade.schedule.strategy), peers)
+  const waves = sortIntoWaves(buildIntroductionWaveOrder(upgrade.schedule.strategy), peers)
   return waves.filter(wave => !wave.every(hasPassed)).length * (upgrade.probationMs + waveOverheadMs)
 }
 
 /** Sorts the peers of one class into waves. No wave is empty. */
 export function sortIntoWaves<Peer extends WavePeer>(order: WaveOrder, peers: readonly Peer[]): Peer[][] {
   // Keep the gone peers of a stage that has no other peers. Otherwise switching off the only canary would start the next stage.
-  const deserted = stagesOf(order).filter(
+  const deserted = listStages(order).filter(
     stage => !('percent' in stage) && !peers.some(each => each.status !== 'gone' && isInStage(stage, each))
   )
   const present = peers.filter(each => each.status !== 'gone' || deserted.some(stage => isInStage(stage, each)))
-  return divide(order, sortByRank(present))
+  return splitIntoWaves(order, sortByRank(present))
 }
 
 /** A rank is below 4, so its integer part needs 2 bits. With 24 fraction bits and an index below `indexLimit`, a sort key is still a safe integer. */
@@ -151,7 +153,7 @@ function toRank({ status, place }: WavePeer): number {
  * @param self this peer. Its field `isPunctual` means that no later peer can have gone ahead of it, so it ignores the progress that later
  *   peers announce
  */
-export function waitForWave(
+export function computeWaveWait(
   order: WaveOrder,
   self: Omit<WavePeer, 'status'> & { readonly isPunctual?: true },
   others: readonly WavePeer[]
@@ -166,16 +168,20 @@ export function waitForWave(
   const blamed = new Set<string>()
   for (const { peer, pausedBy } of others) if (pausedBy !== undefined && pausedBy !== peer) blamed.add(pausedBy)
   const isBlamed = (each: WavePeer): boolean => blamed.has(each.peer)
-  const failed = line.filter(each => isInTrouble(each) && (each.status !== 'unfit' || isBlamed(each)))
-  const busy = busyAmong(line)
+  const failed = line.filter(each => hasFailedOrIsInconclusive(each) && (each.status !== 'unfit' || isBlamed(each)))
+  const busy = selectBusyPeers(line)
   const waits = [
-    self.isPunctual && !failed.some(isBlamed) ? undefined : waitBehind(fillWaves(line, ahead, failed, busy), waves),
-    waitBehind(ahead, waves),
-    pauseFor(inEarlierWaves.filter(isInconclusive)),
-    ...findRollingLimits(order, own).map(limit => waitForLimit(limit, line, ahead))
+    self.isPunctual && !failed.some(isBlamed)
+      ? undefined
+      : computeWaitBehind(orderByProgress(line, ahead, failed, busy), waves),
+    computeWaitBehind(ahead, waves),
+    createPauseWait(inEarlierWaves.filter(isInconclusive)),
+    ...findRollingLimits(order, own).map(limit => computeRollingWait(limit, line, ahead))
   ].filter(each => each !== undefined)
   if (waits.length === 0) return undefined
-  return waits.find(each => each.kind === 'failures') ?? waits.reduce((wait, other) => narrowed(wait, other, busy))
+  return (
+    waits.find(each => each.kind === 'failures') ?? waits.reduce((wait, other) => narrowAwaitedPeers(wait, other, busy))
+  )
 }
 
 /** Copies the fields of a peer that determine its wave. All copies have the same object shape, which makes a decision several times faster. */
@@ -186,13 +192,18 @@ export function toWavePeer(
   return { peer, place, labels, groups, pausedBy, status }
 }
 
-type Line = readonly WavePeer[]
+type OrderedPeers = readonly WavePeer[]
 
 /**
  * Puts the peers that have already started at the front, regardless of their position in the order. The caller also checks the normal
  * order, so a false announcement can only add a reason to wait.
  */
-function fillWaves(line: Line, ahead: Line, failed: Line, busy: Line): Line {
+function orderByProgress(
+  line: OrderedPeers,
+  ahead: OrderedPeers,
+  failed: OrderedPeers,
+  busy: OrderedPeers
+): OrderedPeers {
   const begun = new Set(failed.concat(busy))
   return line.filter(hasPassed).concat(
     [...begun],
@@ -201,7 +212,7 @@ function fillWaves(line: Line, ahead: Line, failed: Line, busy: Line): Line {
 }
 
 /** Whether a peer matches a stage. */
-export function isInStage(stage: Stage, peer: Pick<WavePeer, 'peer' | 'place' | 'labels'>): boolean {
+export function isInStage(stage: RollOutStage, peer: Pick<WavePeer, 'peer' | 'place' | 'labels'>): boolean {
   if ('percent' in stage) return peer.place * 100 <= stage.percent
   return 'labels' in stage ? hasLabels(peer, stage.labels) : stage.peers.includes(peer.peer)
 }
@@ -211,32 +222,34 @@ export function hasLabels({ labels }: { readonly labels: Labels }, wanted: Label
   return Object.entries(wanted).every(([name, value]) => labels[name] === value)
 }
 
-function stagesOf(order: WaveOrder): readonly Stage[] {
+function listStages(order: WaveOrder): readonly RollOutStage[] {
   return order.flatMap(step => {
-    if (step.type === 'firstThen') return [step.peers, ...stagesOf([...step.first, ...step.others])]
+    if (step.type === 'firstThen') return [step.peers, ...listStages([...step.first, ...step.others])]
     return step.type === 'canary' ? step.stages : []
   })
 }
 
-function divide<Peer extends WavePeer>([step, ...rest]: WaveOrder, line: Peer[]): Peer[][] {
+function splitIntoWaves<Peer extends WavePeer>([step, ...rest]: WaveOrder, line: Peer[]): Peer[][] {
   if (line.length === 0) return []
-  return step === undefined ? [line] : divideOnce(step, line).flatMap(wave => divide(rest, wave))
+  return step === undefined ? [line] : splitByStep(step, line).flatMap(wave => splitIntoWaves(rest, wave))
 }
 
-function divideOnce<Peer extends WavePeer>(step: WaveOrder[number], line: Peer[]): Peer[][] {
+function splitByStep<Peer extends WavePeer>(step: WaveOrder[number], line: Peer[]): Peer[][] {
   switch (step.type) {
     case 'waves':
-      return bySize(line, start => Math.min(start + 1, Math.max(1, Math.floor(line.length / 4))))
+      return splitBySize(line, start => Math.min(start + 1, Math.max(1, Math.floor(line.length / 4))))
     case 'rolling':
-      return step.group === undefined ? bySize(line, () => step.maxUnavailable) : [line]
+      return step.group === undefined ? splitBySize(line, () => step.maxUnavailable) : [line]
     case 'canary':
-      return byStage(line, step.stages)
+      return splitByStage(line, step.stages)
     case 'firstThen':
-      return byStage(line, [step.peers]).flatMap((wave, index) => divide(index === 0 ? step.first : step.others, wave))
+      return splitByStage(line, [step.peers]).flatMap((wave, index) =>
+        splitIntoWaves(index === 0 ? step.first : step.others, wave)
+      )
   }
 }
 
-function bySize<Peer>(line: Peer[], sizeAt: (start: number) => number): Peer[][] {
+function splitBySize<Peer>(line: Peer[], sizeAt: (start: number) => number): Peer[][] {
   const waves: Peer[][] = []
   for (let start = 0; start < line.length; start += sizeAt(start)) waves.push(line.slice(start, start + sizeAt(start)))
   return waves
@@ -246,7 +259,7 @@ function bySize<Peer>(line: Peer[], sizeAt: (start: number) => number): Peer[][]
  * Splits peers into one wave for each stage, and a last wave for those that match no stage. If no peer matches the first stage, the next
  * peer forms it alone.
  */
-function byStage<Peer extends WavePeer>(line: Peer[], stages: readonly Stage[]): Peer[][] {
+function splitByStage<Peer extends WavePeer>(line: Peer[], stages: readonly RollOutStage[]): Peer[][] {
   const waves = Array.from({ length: stages.length + 1 }, (): Peer[] => [])
   for (const peer of line) waves.at(stages.findIndex(stage => isInStage(stage, peer)))?.push(peer)
   if (waves[0]?.length === 0) waves[0] = waves.find(wave => wave.length > 0)?.splice(0, 1) ?? []
@@ -254,44 +267,45 @@ function byStage<Peer extends WavePeer>(line: Peer[], stages: readonly Stage[]):
 }
 
 /** Returns why a peer that comes after the peers `ahead` must wait, or undefined if it need not. Only the sizes of `waves` are used. */
-function waitBehind(ahead: readonly WavePeer[], waves: readonly WavePeer[][]): WaveWait | undefined {
+function computeWaitBehind(ahead: readonly WavePeer[], waves: readonly WavePeer[][]): WaveWait | undefined {
   let [end, passed] = [0, 0]
   let current: { readonly index: number; readonly end: number } | undefined
   for (const [index, { length }] of waves.entries()) {
     if (end + length > ahead.length) break
     for (const last = end + length; end < last; end++) if (ahead[end]?.status === 'passed') passed++
-    current = passed >= passedShare * end ? undefined : (current ?? { index, end })
+    current = passed >= wavePassedShare * end ? undefined : (current ?? { index, end })
   }
   if (current === undefined) return undefined
   const begun = ahead.slice(0, current.end)
-  const failed = begun.filter(isInTrouble)
-  if (begun.length - failed.length < passedShare * begun.length) return pauseFor(failed)
-  const left = begun.filter(each => !hasPassed(each) && !isInTrouble(each))
-  return waitFor('peers', `wave ${current.index + 1} waits for`, left)
+  const failed = begun.filter(hasFailedOrIsInconclusive)
+  if (begun.length - failed.length < wavePassedShare * begun.length) return createPauseWait(failed)
+  const left = begun.filter(each => !hasPassed(each) && !hasFailedOrIsInconclusive(each))
+  return createWaveWait('peers', `wave ${current.index + 1} waits for`, left)
 }
 
 /** Returns the pause that these peers cause, if there are any. A failure is named before an inconclusive result. */
-function pauseFor(peers: readonly WavePeer[]): WaveWait | undefined {
+function createPauseWait(peers: readonly WavePeer[]): WaveWait | undefined {
   const failed = peers.filter(hasFailed)
-  if (failed.length > 0) return waitFor('failures', 'the roll-out is paused, because the version failed at', failed)
+  if (failed.length > 0)
+    return createWaveWait('failures', 'the roll-out is paused, because the version failed at', failed)
   return peers.length === 0
     ? undefined
-    : waitFor('failures', 'the roll-out is paused, because the version is inconclusive at', peers)
+    : createWaveWait('failures', 'the roll-out is paused, because the version is inconclusive at', peers)
 }
 
-type Rolling = Extract<SimpleStrategy, { type: 'rolling' }>
+type RollingStrategy = Extract<SimpleStrategy, { type: 'rolling' }>
 
 /** Returns the limits of `rolling` that apply to a peer. */
-export function findRollingLimits(order: WaveOrder, self: WavePeer): readonly Rolling[] {
+export function findRollingLimits(order: WaveOrder, self: WavePeer): readonly RollingStrategy[] {
   return order.flatMap(step => {
     if (step.type === 'firstThen')
       return findRollingLimits(isInStage(step.peers, self) ? step.first : step.others, self)
-    return step.type === 'rolling' && isLimitedBy(step, self) ? step : []
+    return step.type === 'rolling' && countsTowardsRollingLimit(step, self) ? step : []
   })
 }
 
 /** Whether a peer counts towards a limit of `rolling`. */
-export function isLimitedBy({ group }: Rolling, { groups }: WavePeer): boolean {
+export function countsTowardsRollingLimit({ group }: RollingStrategy, { groups }: WavePeer): boolean {
   return group === undefined || groups.includes(group)
 }
 
@@ -299,17 +313,26 @@ export function isLimitedBy({ group }: Rolling, { groups }: WavePeer): boolean {
  * Enforces the limit of `rolling`. Waves alone cannot, because a wave starts when only 80 % have passed. So this counts the busy peers, and
  * the waiting peers ahead of this one.
  */
-function waitForLimit(limit: Rolling, line: readonly WavePeer[], ahead: readonly WavePeer[]): WaveWait | undefined {
-  const busy = busyAmong(line.filter(each => isLimitedBy(limit, each)))
+function computeRollingWait(
+  limit: RollingStrategy,
+  line: readonly WavePeer[],
+  ahead: readonly WavePeer[]
+): WaveWait | undefined {
+  const busy = selectBusyPeers(line.filter(each => countsTowardsRollingLimit(limit, each)))
   const inconclusive = busy.filter(isInconclusive)
-  if (inconclusive.length >= limit.maxUnavailable) return pauseFor(inconclusive)
-  const room = Math.max(0, limit.maxUnavailable - busy.length)
-  const next = ahead.filter(each => each.status === 'waiting' && isLimitedBy(limit, each)).slice(0, room)
-  if (next.length < room) return undefined
-  return waitFor('peers', `peers go ${limit.maxUnavailable} at a time, and this peer waits for`, [...busy, ...next])
+  if (inconclusive.length >= limit.maxUnavailable) return createPauseWait(inconclusive)
+  const capacity = Math.max(0, limit.maxUnavailable - busy.length)
+  const next = ahead
+    .filter(each => each.status === 'waiting' && countsTowardsRollingLimit(limit, each))
+    .slice(0, capacity)
+  if (next.length < capacity) return undefined
+  return createWaveWait('peers', `peers go ${limit.maxUnavailable} at a time, and this peer waits for`, [
+    ...busy,
+    ...next
+  ])
 }
 
-function busyAmong(peers: readonly WavePeer[]): readonly WavePeer[] {
+function selectBusyPeers(peers: readonly WavePeer[]): readonly WavePeer[] {
   const areManyStuck = peers.filter(each => each.status === 'stuck').length >= stuckShare * peers.length
   return peers.filter(
     ({ status }) =>
@@ -321,16 +344,16 @@ function busyAmong(peers: readonly WavePeer[]): readonly WavePeer[] {
  * Removes from a wait the peers that the other wait still holds back. Otherwise the wait for them would time out, and this peer would go
  * ahead of them.
  */
-function narrowed(wait: WaveWait, other: WaveWait, busy: readonly WavePeer[]): WaveWait {
+function narrowAwaitedPeers(wait: WaveWait, other: WaveWait, busy: readonly WavePeer[]): WaveWait {
   if (wait.waitsFor.every((peer, index) => peer === other.waitsFor[index])) return wait
   const free = new Set([...other.waitsFor, ...busy.map(each => each.peer)])
   const waitsFor = wait.waitsFor.filter(peer => free.has(peer))
   return waitsFor.length === 0 ? wait : { ...wait, waitsFor }
 }
 
-function waitFor(kind: WaveWait['kind'], words: string, peers: readonly WavePeer[]): WaveWait {
+function createWaveWait(kind: WaveWait['kind'], prefix: string, peers: readonly WavePeer[]): WaveWait {
   const waitsFor = [...new Set(peers.map(each => each.peer))]
-  return { kind, reason: `${words} ${namePeers(waitsFor)}`, waitsFor }
+  return { kind, reason: `${prefix} ${formatShortPeerIds(waitsFor)}`, waitsFor }
 }
 
 function hasPassed({ status }: WavePeer): boolean {
@@ -341,7 +364,7 @@ function isInconclusive({ status }: WavePeer): boolean {
   return status === 'inconclusive'
 }
 
-function isInTrouble(peer: WavePeer): boolean {
+function hasFailedOrIsInconclusive(peer: WavePeer): boolean {
   return hasFailed(peer) || isInconclusive(peer)
 }
 

@@ -2,9 +2,9 @@
 // each statement. The details contain names and numbers that reveal what the peer stores, so it shares them only with `shareOutput`.
 
 import * as z from 'zod'
-import { plural } from '../words.js'
-import { describeCounted, describeLoss, type DataCount } from './data-count.js'
-import { describeLeftOut, type Replay } from './replay.js'
+import { formatCount } from '../words.js'
+import { describeCountedData, describeDataLoss, type DataCount } from './data-count.js'
+import { describeOmittedRoutes, type ReplayResult } from './replay.js'
 
 /** The reasons for skipping a replay that are safe to announce to all peers. */
 export const noReplayReasons = {
@@ -50,25 +50,28 @@ const shownMax = 5
  * The schema of a peer's coverage. `details` maps each kind of statement to its full text, with names and numbers. A later release may send
  * unknown kinds.
  */
-export const coverageSchema = z.object({
+export const rehearsalCoverageSchema = z.object({
   version: z.int().min(1),
   details: z.record(z.string().max(40), z.string().max(detailCharactersMax))
 })
 
 /** What a peer has tested before its switch to a version. A statement without further details has an empty text. */
-export type Coverage = z.infer<typeof coverageSchema>
+export type RehearsalCoverage = z.infer<typeof rehearsalCoverageSchema>
 
 type Details = Partial<Record<CoverageKind, string>>
 
-interface Tests {
+interface RehearsalResults {
   /** Why the whole rehearsal was skipped. */
   readonly skipped: string | undefined
-  readonly replay: Replay
+  readonly replay: ReplayResult
   readonly count: DataCount | undefined
 }
 
 /** Converts the results of a rehearsal to coverage statements. */
-export function toCoverage(version: number, { skipped, replay, count }: Tests): Coverage {
+export function buildRehearsalCoverage(
+  version: number,
+  { skipped, replay, count }: RehearsalResults
+): RehearsalCoverage {
   const details: Details =
     skipped === undefined
       ? { ...describeReplay(replay), ...(count && describeCount(count)) }
@@ -78,17 +81,17 @@ export function toCoverage(version: number, { skipped, replay, count }: Tests): 
 }
 
 /** Encodes a coverage for an announcement, as one letter for each statement. */
-export function toCoverageLetters({ details }: Coverage): string {
+export function toCoverageLetters({ details }: RehearsalCoverage): string {
   return coverageStatements.map(each => (each.kind in details ? each.letter : '')).join('')
 }
 
-function describeReplay(replay: Replay): Details {
+function describeReplay(replay: ReplayResult): Details {
   const { reads, sampled = reads, skipped, isOfEntries, leftOut, entries = isOfEntries ? reads : 0 } = replay
   const details: Details = {}
   if (entries > 0) details.entries = `read ${entries} stored ${entries === 1 ? 'entry' : 'entries'} with the new code`
-  if (leftOut !== undefined) details.leftOut = `left out ${leftOut.map(describeLeftOut).join('; ')}`
+  if (leftOut !== undefined) details.leftOut = `left out ${leftOut.map(describeOmittedRoutes).join('; ')}`
   const reason = skipped ?? (isOfEntries && noReplayReasons.noQuery)
-  if (reason === undefined) return { ...details, reads: `compared ${reads} of ${plural(sampled, 'recent read')}` }
+  if (reason === undefined) return { ...details, reads: `compared ${reads} of ${formatCount(sampled, 'recent read')}` }
   const [kind] = Object.entries(noReplayReasons).find(([, words]) => words === reason) ?? []
   return kind === undefined
     ? { ...details, unreplayed: `replayed no recent read, because ${reason}` }
@@ -99,14 +102,14 @@ function describeCount(count: DataCount): Details {
   const { counted, gaps, losses } = count
   const details: Details = {}
   if (Object.values(counted).some(Boolean)) {
-    details.counted = `counted ${describeCounted(count)}`
-    if (gaps.length > 0) details.gaps = `did not count all data: ${joinFirst(gaps)}`
-  } else details.uncounted = gaps.length > 0 ? `counted no data: ${joinFirst(gaps)}` : 'found no data to count'
-  if (losses.length > 0) details.losses = `dropped data on purpose (${joinFirst(losses.map(describeLoss))})`
+    details.counted = `counted ${describeCountedData(count)}`
+    if (gaps.length > 0) details.gaps = `did not count all data: ${joinTruncated(gaps)}`
+  } else details.uncounted = gaps.length > 0 ? `counted no data: ${joinTruncated(gaps)}` : 'found no data to count'
+  if (losses.length > 0) details.losses = `dropped data on purpose (${joinTruncated(losses.map(describeDataLoss))})`
   return details
 }
 
-function joinFirst(clauses: readonly string[]): string {
+function joinTruncated(clauses: readonly string[]): string {
   const more = clauses.length > shownMax ? [`and ${clauses.length - shownMax} more`] : []
   return [...clauses.slice(0, shownMax), ...more].join('; ')
 }

@@ -1,10 +1,10 @@
-import { toReason, wholeWords, type Reason } from '../reason.js'
+import { createFailureReason, fullTextOf, type Reason } from '../reason.js'
 
 /** A version is in a crash loop if it has crashed this many times within this period. */
-export const keepsCrashing = { times: 3, withinMs: 10 * 60_000 } as const
+export const crashLoopThreshold = { times: 3, withinMs: 10 * 60_000 } as const
 
 /** After this many consecutive failed starts or exits outside a call, the host is considered unable to stay up. */
-export const loopFrom = 5
+export const restartLoopCrashesMin = 5
 
 /** Describes a running version that keeps crashing. */
 export interface CrashLoop {
@@ -16,14 +16,14 @@ export interface CrashLoop {
 export interface CrashCounts {
   /** The last few crashes of the running code, oldest first. */
   objectCrashes: ReadonlyArray<{ readonly monoMs: number; readonly cause: Reason }>
-  /** The number of failed starts and of exits outside any call, in a row; see `isLooping`. */
+  /** The number of failed starts and of exits outside any call, in a row; see `isInRestartLoop`. */
   loopCrashes: number
   /** The cause of the last of these crashes. */
   loopCause: Reason | undefined
 }
 
 /** The part of a peer's state that the rules for crashes read. */
-interface Watched {
+interface CrashTrackingState {
   readonly host: CrashCounts & {
     readonly status: string
     readonly upMonoMs: number
@@ -33,36 +33,41 @@ interface Watched {
 }
 
 /** Returns the current crash loop of this peer, or undefined if its host does not keep crashing (R18). */
-export function crashLoopOf(state: Watched, monoMs: number): CrashLoop | undefined {
+export function detectCrashLoop(state: CrashTrackingState, monoMs: number): CrashLoop | undefined {
   const recent = recentCrashes(state, monoMs)
-  const last = recent[keepsCrashing.times - 1]
-  return restartLoopOf(state, monoMs) ?? (last && { crashes: recent.length, cause: last.cause })
+  const last = recent[crashLoopThreshold.times - 1]
+  return detectRestartLoop(state, monoMs) ?? (last && { crashes: recent.length, cause: last.cause })
 }
 
 /** Counts a crash of the running code. */
 export function recordObjectCrash(host: CrashCounts, monoMs: number, cause: Reason): void {
-  host.objectCrashes = [...host.objectCrashes, { monoMs, cause }].slice(-keepsCrashing.times)
+  host.objectCrashes = [...host.objectCrashes, { monoMs, cause }].slice(-crashLoopThreshold.times)
 }
 
-/** Returns the recent crashes of the running code, oldest first. At most `keepsCrashing.times` are kept. */
-export function recentCrashes({ host }: Watched, monoMs: number): CrashCounts['objectCrashes'] {
-  return host.objectCrashes.filter(each => each.monoMs >= monoMs - keepsCrashing.withinMs)
+/** Returns the recent crashes of the running code, oldest first. At most `crashLoopThreshold.times` are kept. */
+export function recentCrashes({ host }: CrashTrackingState, monoMs: number): CrashCounts['objectCrashes'] {
+  return host.objectCrashes.filter(each => each.monoMs >= monoMs - crashLoopThreshold.withinMs)
 }
 
 /** Returns the crash loop if the host repeatedly fails to start, or exits outside of any call. Otherwise returns undefined. */
-export function restartLoopOf({ host, config }: Watched, monoMs: number): CrashLoop | undefined {
+export function detectRestartLoop({ host, config }: CrashTrackingState, monoMs: number): CrashLoop | undefined {
   const { loopCrashes: crashes, lastError } = host
-  if (crashes < loopFrom || lastCrashIsOver(host, config.timing.retryMaxMs, monoMs)) return undefined
-  return { crashes, cause: host.loopCause ?? lastError ?? toReason('failed', 'unknown') }
+  if (crashes < restartLoopCrashesMin || isStableSinceLastCrash(host, config.timing.retryMaxMs, monoMs))
+    return undefined
+  return { crashes, cause: host.loopCause ?? lastError ?? createFailureReason('failed', 'unknown') }
 }
 
 /** Describes a crash loop for the status and for announcements. */
-export function crashLoopWords({ cause }: CrashLoop): Reason {
+export function describeCrashLoop({ cause }: CrashLoop): Reason {
   const words = `its ${cause.process === undefined ? 'host process' : `process ${cause.process}`} keeps crashing`
-  return { code: 'crashLoop', words, withOutput: `${words}: ${wholeWords(cause)}` }
+  return { code: 'crashLoop', words, withOutput: `${words}: ${fullTextOf(cause)}` }
 }
 
 /** Whether the host has run long enough since its last crash. */
-export function lastCrashIsOver(host: Watched['host'], runsWellAfterMs: number, monoMs: number): boolean {
+export function isStableSinceLastCrash(
+  host: CrashTrackingState['host'],
+  runsWellAfterMs: number,
+  monoMs: number
+): boolean {
   return host.status === 'up' && monoMs - host.upMonoMs > runsWellAfterMs
 }

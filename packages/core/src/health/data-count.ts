@@ -3,10 +3,10 @@
 
 import * as z from 'zod'
 import type { Reason } from '../reason.js'
-import { sizeWords } from '../words.js'
+import { formatSize } from '../words.js'
 
 /** The ways in which a release can lose data, the worst first. Each has the text that other peers see. */
-const lossWords = {
+const lossTexts = {
   database: 'an image leaves a database behind',
   entries: 'entries are missing',
   rows: 'rows are missing',
@@ -16,14 +16,14 @@ const lossWords = {
 } as const
 
 /** The kind of data that a release loses, such as rows or files. */
-export type LossKind = keyof typeof lossWords
+export type DataLossKind = keyof typeof lossTexts
 
 /** All kinds of losses, the worst first. */
-export const lossKinds = Object.keys(lossWords) as LossKind[]
+export const dataLossKinds = Object.keys(lossTexts) as DataLossKind[]
 
 /** Data that the rehearsal's copy had before the migration, and lacks after it. A loss has only names and counts, and no stored values. */
-export interface Loss {
-  readonly kind: LossKind
+export interface DataLoss {
+  readonly kind: DataLossKind
   /** The name under which the authors can declare the loss, such as `comments`, `users.email` or `data/uploads`. */
   readonly name: string
   /** The number of entries, rows, files or filled cells. For a database, the number of bytes. */
@@ -39,11 +39,11 @@ export interface DataCount {
   readonly counted: Readonly<Partial<Record<'tables' | 'rows' | 'files' | 'entries', number | undefined>>>
   /** One clause for each part of the data that was not counted, with the cause. The clauses can contain names. */
   readonly gaps: readonly string[]
-  readonly losses: readonly Loss[]
+  readonly losses: readonly DataLoss[]
 }
 
 /** A request to count the data in a rehearsal. */
-export interface CountOrder {
+export interface DataCountRequest {
   /** The losses that the authors have declared for this upgrade; see `isDeclaredLoss`. */
   readonly declared: readonly string[]
 }
@@ -72,37 +72,38 @@ export function isDeclaredLoss(declared: readonly string[], name: string): boole
 }
 
 /** Marks the losses that the authors have declared. */
-export function markAccepted(count: DataCount, declared: readonly string[]): DataCount {
-  const mark = (loss: Loss): Loss => (isDeclaredLoss(declared, loss.name) ? { ...loss, acceptedBy: 'authors' } : loss)
+export function markDeclaredLosses(count: DataCount, declared: readonly string[]): DataCount {
+  const mark = (loss: DataLoss): DataLoss =>
+    isDeclaredLoss(declared, loss.name) ? { ...loss, acceptedBy: 'authors' } : loss
   return { ...count, losses: count.losses.map(mark) }
 }
 
 /** Lists the losses that stop the release. */
-export function listOpenLosses(count: DataCount | undefined): Loss[] {
+export function listUnacceptedLosses(count: DataCount | undefined): DataLoss[] {
   return count?.losses.filter(each => each.acceptedBy === undefined) ?? []
 }
 
 const shownMax = 3
 
 /** Describes data losses in one clause. Returns undefined if there are none. */
-export function describeLosses(losses: readonly Loss[]): Reason | undefined {
+export function describeDataLosses(losses: readonly DataLoss[]): Reason | undefined {
   if (losses.length === 0) return undefined
-  const kinds = new Set(losses.map(each => lossWords[each.kind]))
+  const kinds = new Set(losses.map(each => lossTexts[each.kind]))
   const more = losses.length > shownMax ? [`and ${losses.length - shownMax} more`] : []
-  const details = [...losses.slice(0, shownMax).map(describeLoss), ...more]
+  const details = [...losses.slice(0, shownMax).map(describeDataLoss), ...more]
   const lead = 'it loses data on a copy'
   return { code: 'loss', words: `${lead} (${[...kinds].join('; ')})`, withOutput: `${lead} (${details.join('; ')})` }
 }
 
 /** Returns a text such as `comments: 1,204 rows before, 0 after`. */
-export function describeLoss({ kind, name, before, after }: Loss): string {
-  if (kind === 'database') return `${name}: a database of ${sizeWords(before)} stays behind with the old image`
+export function describeDataLoss({ kind, name, before, after }: DataLoss): string {
+  if (kind === 'database') return `${name}: a database of ${formatSize(before)} stays behind with the old image`
   if (kind === 'variety') return `${name}: ${describeAmount(before, 'cells')} varied before, and are all equal after`
   return `${name}: ${describeAmount(before, kind)} before, ${groupDigits(after)} after`
 }
 
 /** Returns a text such as `3 tables, 1,204 rows, 12 files`, or `nothing`. */
-export function describeCounted({ counted }: Pick<DataCount, 'counted'>): string {
+export function describeCountedData({ counted }: Pick<DataCount, 'counted'>): string {
   const units = ['tables', 'rows', 'files', 'entries'] as const
   return units.flatMap(unit => (counted[unit] ? describeAmount(counted[unit], unit) : [])).join(', ') || 'nothing'
 }
@@ -121,7 +122,7 @@ function groupDigits(amount: number): string {
  * Whether the name of a table, a path or a collection suggests temporary data, such as sessions or caches. Correct releases often purge
  * such data.
  */
-export function isTransient(name: string): boolean {
+export function isTransientDataName(name: string): boolean {
   const words = name.replace(/([a-z\d])([A-Z])/g, '$1 $2').toLowerCase()
   return /session|cache|queue|token|migration|(?<![a-z])((job|lock|log|tmp|temp)s?|index(es)?|indices)(?![a-z])/.test(
     words

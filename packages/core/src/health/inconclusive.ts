@@ -1,5 +1,5 @@
 import type { Reason } from '../reason.js'
-import { durationWords } from '../words.js'
+import { formatDuration } from '../words.js'
 
 // A check ends as passed, failed or inconclusive (docs/concepts/health.md). If it is inconclusive, the peer changes nothing and asks its
 // operator.
@@ -8,7 +8,7 @@ import { durationWords } from '../words.js'
 // and the later waves.
 
 /** Statistics on a version's responses to its recent calls. */
-export interface AnswerFigures {
+export interface ResponseStats {
   readonly count: number
   /** The number of responses that were neither a rejection nor an error. */
   readonly accepted: number
@@ -34,12 +34,12 @@ export interface InconclusiveTrial {
  * The cases in which a program may be correct although it did not become ready in a rehearsal. The running release fails in isolation too,
  * or the new release writes outside its data folder, or it could only be tested on an overlay file system.
  */
-export const inconclusiveRehearsals = ['bothFail', 'writesOutside', 'failsOnOverlay'] as const
+export const inconclusiveRehearsalKinds = ['bothFail', 'writesOutside', 'failsOnOverlay'] as const
 /** Why a rehearsal is inconclusive. */
-export type InconclusiveRehearsal = (typeof inconclusiveRehearsals)[number]
+export type InconclusiveRehearsalKind = (typeof inconclusiveRehearsalKinds)[number]
 
 /** A median latency up to this value never makes a trial inconclusive. */
-export const slowCallMs = 1000
+export const acceptableMedianLatencyMs = 1000
 /**
  * If a trial was inconclusive for this long, it has too many writes for an automatic rollback that sets them aside. The operator must then
  * decide.
@@ -50,22 +50,22 @@ export const longInconclusiveMs = 3_600_000
 export const routeErrorsMin = 5
 
 /** Returns why a trial is inconclusive. The name of a failing route appears only in the text for the operator. */
-export function evidenceOf({ kind, evidence, route }: InconclusiveTrial): Reason {
-  return { code: kind, words: evidence, ...(route !== undefined && { withOutput: failingWords(route) }) }
+export function describeInconclusiveTrial({ kind, evidence, route }: InconclusiveTrial): Reason {
+  return { code: kind, words: evidence, ...(route !== undefined && { withOutput: describeFailingRoute(route) }) }
 }
 
 /** Returns an inconclusive result if any route is failing. Keeps the previous result `last` as long as its route still fails. */
-export function judgeRoutes(
+export function evaluateFailingRoutes(
   failing: readonly string[],
   last: InconclusiveTrial | undefined
 ): InconclusiveTrial | undefined {
   const [route] = failing
   if (route === undefined) return undefined
   if (last?.route !== undefined && failing.includes(last.route)) return last
-  return { kind: 'failingRoute', evidence: failingWords('a route or method'), route }
+  return { kind: 'failingRoute', evidence: describeFailingRoute('a route or method'), route }
 }
 
-function failingWords(route: string): string {
+function describeFailingRoute(route: string): string {
   return `${route} worked before, and now has ${routeErrorsMin} errors without one success`
 }
 
@@ -73,7 +73,7 @@ function failingWords(route: string): string {
  * Whether a program's HTTP status counts as an error. 501 and 505 count as rejections, because any caller can provoke them with an unknown
  * method or protocol.
  */
-export function isErrorStatus(status: number): boolean {
+export function isServerErrorStatus(status: number): boolean {
   return status >= 500 && status !== 501 && status !== 505
 }
 
@@ -81,28 +81,36 @@ export function isErrorStatus(status: number): boolean {
  * Compares the responses of a trial with those of the previous version. Returns why the trial is inconclusive, or undefined if it is not.
  * @param last the previous inconclusive result. It is cleared only after `minCalls` good responses, because a restart resets the counts
  */
-export function judgeAnswers(
-  now: AnswerFigures,
-  before: AnswerFigures,
+export function evaluateResponseStats(
+  now: ResponseStats,
+  before: ResponseStats,
   minCalls: number,
   last: InconclusiveTrial | undefined
 ): InconclusiveTrial | undefined {
   const enough = Math.max(1, minCalls)
-  const doubt = refusals(now, before, enough) ?? slowness(now, before, enough)
+  const doubt = detectRejectionSpike(now, before, enough) ?? detectLatencyRegression(now, before, enough)
   if (doubt === undefined) return now.count < enough && last?.kind !== 'failingRoute' ? last : undefined
   return doubt.kind === last?.kind ? last : doubt
 }
 
-function refusals(now: AnswerFigures, before: AnswerFigures, enough: number): InconclusiveTrial | undefined {
+function detectRejectionSpike(
+  now: ResponseStats,
+  before: ResponseStats,
+  enough: number
+): InconclusiveTrial | undefined {
   if (Math.min(now.count, before.count) < enough) return undefined
   if (4 * now.accepted * before.count >= before.accepted * now.count) return undefined
   const evidence = `it accepted only ${now.accepted} of ${now.count} calls (before: ${before.accepted} of ${before.count})`
   return { kind: 'refusals', evidence }
 }
 
-function slowness(now: AnswerFigures, before: AnswerFigures, enough: number): InconclusiveTrial | undefined {
+function detectLatencyRegression(
+  now: ResponseStats,
+  before: ResponseStats,
+  enough: number
+): InconclusiveTrial | undefined {
   if (Math.min(now.timed, before.timed) < enough) return undefined
-  if (now.medianMs <= slowCallMs || now.medianMs < 10 * before.medianMs) return undefined
-  const evidence = `its median call took ${durationWords(now.medianMs)} (before: ${durationWords(before.medianMs)})`
+  if (now.medianMs <= acceptableMedianLatencyMs || now.medianMs < 10 * before.medianMs) return undefined
+  const evidence = `its median call took ${formatDuration(now.medianMs)} (before: ${formatDuration(before.medianMs)})`
   return { kind: 'slowness', evidence }
 }

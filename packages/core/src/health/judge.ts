@@ -1,10 +1,10 @@
-import { shownCaller } from '../caller-name.js'
-import { durationWords, shortPeer } from '../words.js'
+import { toVisibleCallerName } from '../caller-name.js'
+import { formatDuration, shortenPeerId } from '../words.js'
 import type { HealthPolicy } from './policy.js'
-import { keepsCrashing } from './crashes.js'
+import { crashLoopThreshold } from './crashes.js'
 import type { Now } from '../now.js'
-import type { AnswerFigures, InconclusiveTrial } from './inconclusive.js'
-import { inSentence, wholeWords, withProcess, type Reason, type Words } from '../reason.js'
+import type { InconclusiveTrial, ResponseStats } from './inconclusive.js'
+import { appendProcessName, embedReasonInSentence, fullTextOf, type Reason, type ReasonOrText } from '../reason.js'
 import type { CallErrorCode } from '../call/call-error.js'
 
 // Evaluates the health of a version that is not committed yet (docs/concepts/health.md). The same rules apply to a simulation object before
@@ -15,10 +15,10 @@ import type { CallErrorCode } from '../call/call-error.js'
 
 /** What a peer has observed of a version's calls in one direction. */
 export interface CallSignals<Call = unknown> {
-  figures: CallFigures | undefined
+  figures: CallStats | undefined
   lastError: Call | undefined
   /** The results of the previous version. The error rate is evaluated only once this baseline is available. */
-  before: CallFigures | undefined
+  before: CallStats | undefined
   /** Whether the error rate has been too high at any time in the current round of the trial. Unlike `figures`, this survives a restart. */
   wasSuspect: boolean
 }
@@ -39,7 +39,7 @@ export interface HealthSignals extends CallSignals<FailedCall> {
 }
 
 /** The health signals and the timing of the current trial. */
-export interface TrialWatch extends HealthSignals {
+export interface TrialMonitor extends HealthSignals {
   /** When the trial began, on the monotonic clock. After a restart, this is the restart time minus the trial's duration so far. */
   begunMonoMs: number
   /** The wall clock time at which the trial began, for display. */
@@ -55,7 +55,7 @@ export interface TrialWatch extends HealthSignals {
   /** Increases each time an operator restarts the trial's health check. Results from earlier rounds are ignored. */
   round: number
   /** The response statistics of the last version that was not inconclusive. They are the baseline for this trial. */
-  answersBefore: AnswerFigures | undefined
+  answersBefore: ResponseStats | undefined
   doubt: InconclusiveTrial | undefined
   /** How long the trial has been inconclusive in total, up to the monotonic time `countedMonoMs`. */
   doubtedMs: number
@@ -63,13 +63,13 @@ export interface TrialWatch extends HealthSignals {
   /** Whether the trial has at some time met all conditions for its commit, except that it was inconclusive. It can then no longer time out. */
   wasInTime: boolean
   /** Set while the peer checks whether a database outage explains a failure, and while it waits for that database. */
-  outage?: Outage | undefined
+  outage?: DatabaseOutage | undefined
   /** Whether a failure has already been ignored because of a database outage. That happens only once for each trial. */
   hadOutage?: boolean
 }
 
 /** A failure of a program's trial that an outage of its database may explain. */
-interface Outage {
+interface DatabaseOutage {
   readonly cause: Reason
   /** Whether the failure is that the program does not start. */
   readonly isUnstarted: boolean
@@ -93,7 +93,7 @@ export function createHealthSignals(): HealthSignals {
   }
 }
 
-export function createTrialWatch({ wallMs, monoMs }: Now): TrialWatch {
+export function createTrialMonitor({ wallMs, monoMs }: Now): TrialMonitor {
   return {
     ...createHealthSignals(),
     begunMonoMs: monoMs,
@@ -112,53 +112,53 @@ export function createTrialWatch({ wallMs, monoMs }: Now): TrialWatch {
 }
 
 /** A version fails once it has crashed this many times. A single crash might be unrelated to the version. */
-export const crashesMax = 2
+export const trialCrashesMax = 2
 
 /** Returns why the version has failed, or undefined if it has not. */
-export function judgeHealth(signals: HealthSignals, policy: HealthPolicy): Reason | undefined {
+export function evaluateHealth(signals: HealthSignals, policy: HealthPolicy): Reason | undefined {
   if (policy.off) return undefined
-  return crashCause(signals) ?? probeCause(signals, policy) ?? judgeCalls(signals, policy)
+  return findCrashFailure(signals) ?? findProbeFailure(signals, policy) ?? evaluateErrorRates(signals, policy)
 }
 
 /** Returns why the error rate of the incoming or outgoing calls is too high, or undefined if it is not. */
-export function judgeCalls(signals: HealthSignals, policy: HealthPolicy): Reason | undefined {
+export function evaluateErrorRates(signals: HealthSignals, policy: HealthPolicy): Reason | undefined {
   return (
-    errorCause(signals, policy, 'calls', callWords) ??
-    errorCause(signals.outgoing, policy, 'outgoing calls', outgoingWords)
+    findErrorRateFailure(signals, policy, 'calls', describeFailedCall) ??
+    findErrorRateFailure(signals.outgoing, policy, 'outgoing calls', describeFailedOutgoingCall)
   )
 }
 
 /** Whether the previous version was in a crash loop too. Crashes then do not count against the new version. */
-export function keptCrashingBefore({ crashesBefore }: HealthSignals): boolean {
-  return crashesBefore >= keepsCrashing.times
+export function hadCrashLoopBefore({ crashesBefore }: HealthSignals): boolean {
+  return crashesBefore >= crashLoopThreshold.times
 }
 
-function crashCause(signals: HealthSignals): Reason | undefined {
+function findCrashFailure(signals: HealthSignals): Reason | undefined {
   const { crashes, crashesBefore, lastCrash } = signals
   // A crash during the first start counts at once, even if the previous version has crashed too. A second start could skip the rest of a
   // failed migration.
-  const excused = lastCrash?.isFirstStart ? 0 : Math.max(crashesMax - 1, crashesBefore)
-  if (crashes <= excused || keptCrashingBefore(signals)) return undefined
+  const excused = lastCrash?.isFirstStart ? 0 : Math.max(trialCrashesMax - 1, crashesBefore)
+  if (crashes <= excused || hadCrashLoopBefore(signals)) return undefined
   const words = lastCrash?.isFirstStart ? 'it ended during its first start' : `it crashed ${crashes} times`
-  const cause = wholeWords(lastCrash?.cause ?? 'no cause is known')
+  const cause = fullTextOf(lastCrash?.cause ?? 'no cause is known')
   return {
     code: 'crashes',
-    words: withProcess(words, lastCrash?.cause),
-    withOutput: `${words}${callWords(lastCrash?.call)}: ${cause}`
+    words: appendProcessName(words, lastCrash?.cause),
+    withOutput: `${words}${describeFailedCall(lastCrash?.call)}: ${cause}`
   }
 }
 
-function probeCause({ probes, missedBefore }: HealthSignals, { probe }: HealthPolicy): Reason | undefined {
+function findProbeFailure({ probes, missedBefore }: HealthSignals, { probe }: HealthPolicy): Reason | undefined {
   if (probe === undefined || missedBefore || probes.missed < probe.missesMax) return undefined
   const words = `it missed ${probes.missed} probes of ${probe.method} in a row`
   return {
     code: 'missedProbes',
-    words: withProcess(words, probes.cause),
-    withOutput: `${words}: ${wholeWords(probes.cause ?? 'no cause is known')}`
+    words: appendProcessName(words, probes.cause),
+    withOutput: `${words}: ${fullTextOf(probes.cause ?? 'no cause is known')}`
   }
 }
 
-function errorCause<Call>(
+function findErrorRateFailure<Call>(
   { figures, before, lastError }: CallSignals<Call>,
   policy: HealthPolicy,
   noun: string,
@@ -166,7 +166,7 @@ function errorCause<Call>(
 ): Reason | undefined {
   if (figures === undefined || before === undefined) return undefined
   const { calls, errors } = figures
-  if (calls < policy.minCalls || errors < errorsMin || !hasRisen(figures, before, policy)) return undefined
+  if (calls < policy.minCalls || errors < errorsMin || !hasErrorRateRisen(figures, before, policy)) return undefined
   const usual = before.calls === 0 ? 'no calls' : `${errorPercentOf(before)} %`
   const words = `${errorPercentOf(figures)} % of its ${noun} failed`
   return {
@@ -176,27 +176,28 @@ function errorCause<Call>(
   }
 }
 
-function callWords(call: FailedCall | undefined): string {
-  return call === undefined ? '' : `, last in ${call.method} called by ${shownCaller(call.caller)}`
+function describeFailedCall(call: FailedCall | undefined): string {
+  return call === undefined ? '' : `, last in ${call.method} called by ${toVisibleCallerName(call.caller)}`
 }
 
-function outgoingWords(call: FailedOutgoingCall | undefined): string {
-  return call === undefined ? '' : `, last in ${call.method} at ${shortPeer(call.receiver)} with ${call.code}`
+function describeFailedOutgoingCall(call: FailedOutgoingCall | undefined): string {
+  return call === undefined ? '' : `, last in ${call.method} at ${shortenPeerId(call.receiver)} with ${call.code}`
 }
 
 /** Whether the error rate is too high so far, even if the calls are too few for a verdict. */
-export function isSuspect({ figures, before }: CallSignals, policy: HealthPolicy): boolean {
-  return figures !== undefined && before !== undefined && hasRisen(figures, before, policy)
+export function hasElevatedErrorRate({ figures, before }: CallSignals, policy: HealthPolicy): boolean {
+  return figures !== undefined && before !== undefined && hasErrorRateRisen(figures, before, policy)
 }
 
 /** Whether enough calls have succeeded for a good verdict, the error rates are normal, and the trial is not inconclusive. */
-export function hasPassedCalls(watch: TrialWatch, policy: HealthPolicy): boolean {
-  const looksBad = watch.doubt !== undefined || isSuspect(watch, policy) || isSuspect(watch.outgoing, policy)
+export function hasPassedWithRealCalls(watch: TrialMonitor, policy: HealthPolicy): boolean {
+  const looksBad =
+    watch.doubt !== undefined || hasElevatedErrorRate(watch, policy) || hasElevatedErrorRate(watch.outgoing, policy)
   return watch.answered >= policy.minCalls && !looksBad
 }
 
 /** Begins a new round, in which the calls are counted from zero. The baseline stays. */
-export function restartCallCounts(watch: TrialWatch): void {
+export function restartCallCounts(watch: TrialMonitor): void {
   watch.round++
   watch.figures = watch.outgoing.figures = undefined
   watch.wasSuspect = watch.outgoing.wasSuspect = false
@@ -204,15 +205,19 @@ export function restartCallCounts(watch: TrialWatch): void {
 }
 
 /** Returns why a trial that has not failed cannot be committed yet, such as too few calls. The caller checks the trial's minimum duration. */
-export function missingEvidence(watch: TrialWatch, policy: HealthPolicy, elapsedMs: number): Words | undefined {
+export function findTrialCommitBlocker(
+  watch: TrialMonitor,
+  policy: HealthPolicy,
+  elapsedMs: number
+): ReasonOrText | undefined {
   if (policy.off) return undefined
-  return missingProbe(watch, policy) ?? missingCalls(watch, policy, elapsedMs)
+  return findProbeBlocker(watch, policy) ?? findCallsBlocker(watch, policy, elapsedMs)
 }
 
-function missingProbe({ probes, missedBefore }: TrialWatch, { probe }: HealthPolicy): Words | undefined {
+function findProbeBlocker({ probes, missedBefore }: TrialMonitor, { probe }: HealthPolicy): ReasonOrText | undefined {
   if (probe === undefined || missedBefore) return undefined
   if (probes.missed > 0)
-    return inSentence(
+    return embedReasonInSentence(
       probes.cause ?? 'no cause is known',
       clause => `its last probe of ${probe.method} was missed: ${clause}`
     )
@@ -227,23 +232,23 @@ const suspectMsMax = 10 * 60_000
 
 function awaitsVerdict(signals: CallSignals, policy: HealthPolicy, elapsedMs: number): boolean {
   const { calls = 0, errors = 0 } = signals.figures ?? {}
-  const looksBad = isSuspect(signals, policy) || (signals.wasSuspect && calls < policy.minCalls)
+  const looksBad = hasElevatedErrorRate(signals, policy) || (signals.wasSuspect && calls < policy.minCalls)
   return looksBad && (errors >= errorsMin || elapsedMs < suspectMsMax)
 }
 
 /** Whether a trial has many errors, but too few calls for a verdict. It then waits without a time limit for more calls or for an approval. */
-export function hasErrorsWithoutVerdict(watch: TrialWatch, policy: HealthPolicy): boolean {
+export function hasErrorsWithoutVerdict(watch: TrialMonitor, policy: HealthPolicy): boolean {
   if (policy.off || watch.failure !== undefined) return false
   return [watch, watch.outgoing].some(signals => awaitsVerdict(signals, policy, Infinity))
 }
 
-function missingCalls(watch: TrialWatch, policy: HealthPolicy, elapsedMs: number): string | undefined {
+function findCallsBlocker(watch: TrialMonitor, policy: HealthPolicy, elapsedMs: number): string | undefined {
   // The text omits live call counts, because each change would trigger a new announcement.
   const tooFew = 'calls have failed, but too few for a verdict: waiting for more calls or `instar peer approve`'
   if (awaitsVerdict(watch, policy, elapsedMs)) return tooFew
   if (awaitsVerdict(watch.outgoing, policy, elapsedMs)) return `outgoing ${tooFew}`
   if (watch.answered >= policy.minCalls || elapsedMs >= policy.idleCommitMs) return undefined
-  return `fewer than ${policy.minCalls} calls have succeeded; it can be committed anyway ${durationWords(policy.idleCommitMs)} after the switch`
+  return `fewer than ${policy.minCalls} calls have succeeded; it can be committed anyway ${formatDuration(policy.idleCommitMs)} after the switch`
 }
 
 /** How many other peers must fail before the health gate closes. A single failure must never stop the whole network. */
@@ -255,7 +260,7 @@ export function hasFailedWidely(failed: number, tried: number, { abortPercent }:
 }
 
 /** The results of one version's recent incoming or outgoing calls. Only successes and errors are counted (§15). */
-export interface CallFigures {
+export interface CallStats {
   /** The number of calls that ended with a result, with an error that the contract declares, or with an unexpected error. */
   readonly calls: number
   /** The number of calls that ended with an unexpected error. */
@@ -279,14 +284,14 @@ export interface FailedOutgoingCall {
 
 /** A report on the incoming or outgoing calls of a version. */
 export interface CallReport<Call> {
-  readonly figures: CallFigures
+  readonly figures: CallStats
   /** The results of the previous version, if they were measured. */
-  readonly before?: CallFigures | undefined
+  readonly before?: CallStats | undefined
   readonly lastError?: Call | undefined
 }
 
 /** The statistics if there were no calls. */
-export const noCalls: CallFigures = { calls: 0, errors: 0 }
+export const emptyCallStats: CallStats = { calls: 0, errors: 0 }
 
 /** Fewer errors than this never make a version fail. */
 const errorsMin = 5
@@ -301,7 +306,7 @@ const deviationsMin = 4
  * Whether the error rate has risen by the policy's `errorPercent` points, and the rise is statistically significant. No minimum number of
  * calls applies here.
  */
-function hasRisen(now: CallFigures, before: CallFigures, { errorPercent }: HealthPolicy): boolean {
+function hasErrorRateRisen(now: CallStats, before: CallStats, { errorPercent }: HealthPolicy): boolean {
   const usual = errorRate(before)
   if (100 * (errorRate(now) - usual) < errorPercent) return false
   if (usual === 0) return true
@@ -314,11 +319,11 @@ function hasRisen(now: CallFigures, before: CallFigures, { errorPercent }: Healt
 }
 
 /** Returns the share of calls that failed, in percent with one decimal. */
-export function errorPercentOf(figures: CallFigures): number {
+export function errorPercentOf(figures: CallStats): number {
   return Math.round(errorRate(figures) * 1000) / 10
 }
 
-function errorRate({ calls, errors }: CallFigures): number {
+function errorRate({ calls, errors }: CallStats): number {
   return calls === 0 ? 0 : errors / calls
 }
 
@@ -340,20 +345,20 @@ interface ProbeCounts {
 }
 
 /** These errors come from the peer rather than the object, so they do not count as missed probes. */
-const saysNothing: ReadonlySet<CallErrorCode> = new Set(['Upgrading', 'Busy', 'NotYet', 'Unreachable'])
+const peerErrorCodes: ReadonlySet<CallErrorCode> = new Set(['Upgrading', 'Busy', 'NotYet', 'Unreachable'])
 /**
  * Before the upgrade, these errors do not count as missed probes. The old version may lack the probe's method, and a simulation object may
  * disallow it.
  */
-const notComparable: ReadonlySet<CallErrorCode> = new Set(['UnknownMethod', 'InvalidInput', 'Disallowed'])
+const notComparableCodes: ReadonlySet<CallErrorCode> = new Set(['UnknownMethod', 'InvalidInput', 'Disallowed'])
 
 /** Whether the outcome of a probe says something about the version's health. */
-export function isEvidence(outcome: ProbeOutcome, isOnTrial: boolean): boolean {
-  return outcome.ok || (!saysNothing.has(outcome.code) && (isOnTrial || !notComparable.has(outcome.code)))
+export function isProbeConclusive(outcome: ProbeOutcome, isOnTrial: boolean): boolean {
+  return outcome.ok || (!peerErrorCodes.has(outcome.code) && (isOnTrial || !notComparableCodes.has(outcome.code)))
 }
 
 /** Adds the outcome of a probe to the counts. A success resets the number of consecutive misses. */
-export function countProbe(counts: ProbeCounts, outcome: ProbeOutcome): void {
+export function recordProbeOutcome(counts: ProbeCounts, outcome: ProbeOutcome): void {
   if (outcome.ok) {
     counts.missed = 0
     counts.answered++

@@ -1,8 +1,8 @@
-import { traitsOf, type WithTraits } from '../traits.js'
+import { serviceTraitsOf, type ServiceTraitsSource } from '../traits.js'
 import * as z from 'zod'
 import { maybeParseJson } from '../codec/json.js'
-import { defined } from '../primitives/defined.js'
-import { durationWords } from '../words.js'
+import { omitUndefined } from '../primitives/defined.js'
+import { formatDuration } from '../words.js'
 
 const yearMs = 366 * 86_400_000
 const milliseconds = z.int().min(0).max(yearMs)
@@ -27,8 +27,8 @@ const probeSchema = z.strictObject({
   missesMax: z.int().min(1).max(1000).optional()
 })
 
-/** The rules for evaluating the trial of a class upgrade (§15). {@link healthPolicyOf} fills in absent fields. */
-export const healthSchema = z.strictObject({
+/** The rules for evaluating the trial of a class upgrade (§15). {@link resolveHealthPolicy} fills in absent fields. */
+export const healthPolicySchema = z.strictObject({
   /** If true, the version fails only if it cannot load, start or convert the state. All other fields are then ignored. Default: false. */
   off: z.boolean().optional(),
   /** If false, the rehearsal replays no recent requests and no stored entries. Default: true. */
@@ -63,12 +63,12 @@ export const healthSchema = z.strictObject({
   abortPercent: percent.optional()
 })
 
-type WrittenHealth = z.infer<typeof healthSchema>
+type WrittenHealth = z.infer<typeof healthPolicySchema>
 
 type Complete<T> = { readonly [K in keyof T]-?: NonNullable<T[K]> }
 
 /** A health policy as the author writes it. All fields are optional. */
-export type Health = Readonly<WrittenHealth>
+export type DeclaredHealthPolicy = Readonly<WrittenHealth>
 
 /** A health policy with all defaults filled in. Only the probe is optional. */
 export type HealthPolicy = Complete<Omit<WrittenHealth, 'probe'>> & {
@@ -92,42 +92,42 @@ const probeDefaults = Object.freeze({ args: '[]', everyMs: 5000, timeoutMs: 2000
 /** The `method` of the probe that runs a program's `ready` check instead of a query. The backticks set it apart from a query's name. */
 export const readyProbeMethod = '`ready`'
 /** The timeout of one `ready` check. It is needed because a server may accept a connection, and then never respond. */
-export const readyCheckMs = 5000
-const readyProbe = Object.freeze({ ...probeDefaults, method: readyProbeMethod, timeoutMs: readyCheckMs })
+export const readyCheckTimeoutMs = 5000
+const readyProbe = Object.freeze({ ...probeDefaults, method: readyProbeMethod, timeoutMs: readyCheckTimeoutMs })
 
-interface JudgedUpgrade extends WithTraits {
-  readonly health?: Health | undefined
+interface UpgradeWithHealth extends ServiceTraitsSource {
+  readonly health?: DeclaredHealthPolicy | undefined
 }
 
 /** Returns the health policy of a class upgrade, with defaults for absent fields. */
-export function healthPolicyOf(upgrade: JudgedUpgrade | undefined): HealthPolicy {
+export function resolveHealthPolicy(upgrade: UpgradeWithHealth | undefined): HealthPolicy {
   const { probe, ...given } = upgrade?.health ?? {}
   if (given.off === true) return { ...defaults, off: true, replay: false }
-  const byDefault = traitsOf(upgrade).isProbedByDefault ? readyProbe : undefined
+  const byDefault = serviceTraitsOf(upgrade).isProbedByDefault ? readyProbe : undefined
   return {
     ...defaults,
-    ...defined(given),
-    probe: probe === undefined ? byDefault : { ...probeDefaults, ...(defined(probe) as Complete<typeof probe>) }
+    ...omitUndefined(given),
+    probe: probe === undefined ? byDefault : { ...probeDefaults, ...(omitUndefined(probe) as Complete<typeof probe>) }
   }
 }
 
 /** Returns a message that explains why a value is not a valid health policy, or undefined if it is valid. */
-export function flawOfHealth(value: unknown): string | undefined {
-  const parsed = healthSchema.safeParse(value)
+export function validateHealthPolicy(value: unknown): string | undefined {
+  const parsed = healthPolicySchema.safeParse(value)
   return parsed.success ? undefined : z.prettifyError(parsed.error).replace(/\s*\n\s*/g, ' ')
 }
 
 /** Describes a health policy for people, without a full stop. */
-export function healthWords(
-  upgrade: JudgedUpgrade & {
+export function describeHealthPolicy(
+  upgrade: UpgradeWithHealth & {
     readonly stableMs: number
     readonly back: string
   }
 ): string {
-  const policy = healthPolicyOf(upgrade)
+  const policy = resolveHealthPolicy(upgrade)
   const { onFailure, minCalls, errorPercent, idleCommitMs, timeoutMs, waitMs, probe } = policy
   if (policy.off)
-    return `committed after ${durationWords(upgrade.stableMs)}; the health checks are OFF, so crashes and errors neither roll it back nor pause the roll-out`
+    return `committed after ${formatDuration(upgrade.stableMs)}; the health checks are OFF, so crashes and errors neither roll it back nor pause the roll-out`
   const end =
     upgrade.back === 'none'
       ? 'it keeps running and needs a person'
@@ -138,16 +138,16 @@ export function healthWords(
     `its error rate rises by ${errorPercent} points (over at least ${minCalls} calls and 5 errors)`,
     'it crashes twice',
     ...(probe === undefined ? [] : [`it misses ${probe.missesMax} probes (${probe.method}) in a row`]),
-    ...(timeoutMs === 0 ? [] : [`it is not committed within ${durationWords(timeoutMs)}`])
+    ...(timeoutMs === 0 ? [] : [`it is not committed within ${formatDuration(timeoutMs)}`])
   ]
   const calls =
     idleCommitMs === 0
       ? ''
-      : ` and ${minCalls} successful calls, or after ${durationWords(idleCommitMs)} without enough calls`
+      : ` and ${minCalls} successful calls, or after ${formatDuration(idleCommitMs)} without enough calls`
   return [
-    `committed after ${durationWords(upgrade.stableMs)} without a crash${calls}`,
+    `committed after ${formatDuration(upgrade.stableMs)} without a crash${calls}`,
     `if ${failed.join(', or ')}, ${end}`,
-    ...(waitMs === 0 ? [] : [`errors in the first ${durationWords(waitMs)} do not count`]),
+    ...(waitMs === 0 ? [] : [`errors in the first ${formatDuration(waitMs)} do not count`]),
     ...(policy.replay ? [] : ['NO recent requests or stored entries are replayed before the switch'])
   ].join('; ')
 }

@@ -4,13 +4,13 @@
 // The reads of a class are its queries. If the class keeps its state, the replay first passes stored entries to `readEntry`.
 
 import type { Reason } from '../reason.js'
-import { plural } from '../words.js'
+import { formatCount } from '../words.js'
 
 /**
  * The ways in which the new release's responses can differ from those of the running one, the worst first. Each has the text that other
  * peers see.
  */
-const differenceWords = {
+const differenceTexts = {
   exposed: 'a stranger gets private content',
   error: 'a route fails',
   lockOut: 'callers are locked out',
@@ -26,14 +26,14 @@ const differenceWords = {
 } as const
 
 /** How a response of the new release differs from that of the running one. */
-export type DifferenceKind = keyof typeof differenceWords
+export type ReplayDifferenceKind = keyof typeof differenceTexts
 
 /** All kinds of differences, the worst first. */
-export const differenceKinds = Object.keys(differenceWords) as DifferenceKind[]
+export const replayDifferenceKinds = Object.keys(differenceTexts) as ReplayDifferenceKind[]
 
 /** One difference that a replay has found. It contains no query string, header or value from a request or a response. */
-export interface Difference {
-  readonly kind: DifferenceKind
+export interface ReplayDifference {
+  readonly kind: ReplayDifferenceKind
   /** A pattern such as `GET /invoices/<n>`, or the name of a declared method. In a replay of entries, it names `readEntry`. */
   readonly route: string
   /** The description of the difference. It continues a sentence that begins with the route. */
@@ -43,7 +43,7 @@ export interface Difference {
 }
 
 /** The reasons why a replay omits a sampled route. Each text continues a phrase such as "2 routes". */
-const leftOutWords = {
+const omissionTexts = {
   refused: 'whose login does not work on the copy',
   fails: 'on which the running release fails on the copy',
   hangs: 'on which the running release streams or hangs',
@@ -53,21 +53,21 @@ const leftOutWords = {
 } as const
 
 /** Why a replay has omitted a sampled route. */
-export type LeftOutCause = keyof typeof leftOutWords
+export type RouteOmissionCause = keyof typeof omissionTexts
 
 /** All causes for which a replay leaves out a route. */
-export const leftOutCauses = Object.keys(leftOutWords) as LeftOutCause[]
+export const routeOmissionCauses = Object.keys(omissionTexts) as RouteOmissionCause[]
 
 /** The sampled routes that a replay has left out for one cause. */
-export interface LeftOut {
-  readonly cause: LeftOutCause
+export interface OmittedRoutes {
+  readonly cause: RouteOmissionCause
   readonly count: number
   /** The names of the first few of these routes. */
   readonly routes: readonly string[]
 }
 
 /** The result of a replay. */
-export interface Replay {
+export interface ReplayResult {
   /** Set if a class has replayed no query. Each read then passes one stored entry to `readEntry`. */
   readonly isOfEntries?: true | undefined
   /** The number of stored entries that a class has read without a difference, before the replay of its queries. */
@@ -79,11 +79,11 @@ export interface Replay {
   /** The size of the sample. Its other reads failed at the running release, or there was no time for them. */
   readonly sampled?: number | undefined
   /** Absent if a read of each sampled route was compared. */
-  readonly leftOut?: readonly LeftOut[] | undefined
+  readonly leftOut?: readonly OmittedRoutes[] | undefined
   /** Why no read was compared. */
   readonly skipped?: string | undefined
   /** The differences, the worst first. Each route has at most one of each kind. */
-  readonly differences: readonly Difference[]
+  readonly differences: readonly ReplayDifference[]
   /** Set once the operator has approved the differences, or the authors have resumed the version. */
   readonly isAccepted?: true | undefined
 }
@@ -94,22 +94,22 @@ const shownMax = 3
  * Returns the differences that block a release after its replay. Returns undefined if there are none, or if an operator or the authors have
  * accepted them.
  */
-export function caughtBy(replay: Replay | undefined): Reason | undefined {
+export function findReplayBlocker(replay: ReplayResult | undefined): Reason | undefined {
   if (replay === undefined || replay.isAccepted === true) return undefined
   const caught = replay.differences.filter(each => each.isCaught)
-  return replay.isOfEntries ? describeRefusal(caught) : describeDifferences(caught)
+  return replay.isOfEntries ? describeEntryFailure(caught) : describeReplayDifferences(caught)
 }
 
-function describeRefusal([first]: readonly Difference[]): Reason | undefined {
+function describeEntryFailure([first]: readonly ReplayDifference[]): Reason | undefined {
   if (first === undefined) return undefined
   const lead = 'in a replay of stored entries,'
   return { code: 'replay', words: `${lead} readEntry fails`, withOutput: `${lead} ${first.route} ${first.words}` }
 }
 
 /** Describes the differences of a replay in one clause. Returns undefined if there are none. */
-export function describeDifferences(differences: readonly Difference[]): Reason | undefined {
+export function describeReplayDifferences(differences: readonly ReplayDifference[]): Reason | undefined {
   if (differences.length === 0) return undefined
-  const kinds = new Set(differences.map(each => differenceWords[each.kind]))
+  const kinds = new Set(differences.map(each => differenceTexts[each.kind]))
   // Show the first difference of each kind first, so that many of one kind do not hide the other kinds.
   const firsts = differences.filter((each, at) => each.kind !== differences[at - 1]?.kind)
   const shown = [...new Set([...firsts, ...differences])].slice(0, shownMax).map(each => `${each.route} ${each.words}`)
@@ -123,7 +123,7 @@ export function describeDifferences(differences: readonly Difference[]): Reason 
 }
 
 /** Returns a phrase such as "1 route for which the time was too short (GET /report)". */
-export function describeLeftOut({ cause, count, routes }: LeftOut): string {
+export function describeOmittedRoutes({ cause, count, routes }: OmittedRoutes): string {
   const more = count > shownMax ? ` and ${count - shownMax} more` : ''
-  return `${plural(count, 'route')} ${leftOutWords[cause]} (${routes.slice(0, shownMax).join(', ')}${more})`
+  return `${formatCount(count, 'route')} ${omissionTexts[cause]} (${routes.slice(0, shownMax).join(', ')}${more})`
 }

@@ -41,11 +41,11 @@ export interface HostPlan {
   readonly durability: 'os' | 'disk'
   readonly limits: HostLimits
   /** What the switch waits for while the running program still serves. It applies only to the switch that changes the version. */
-  readonly patience?: Patience
+  readonly patience?: SwitchPreconditions
 }
 
 /** What a prepared switch waits for, while the running program still serves. */
-interface Patience {
+interface SwitchPreconditions {
   /** How long requests that are still transferring a body may delay the switch. */
   readonly transfersMs: number
   /** Whether the program's `settled` check must then pass. If it fails, the switch ends with the reason `unsettled`. */
@@ -176,7 +176,7 @@ export type TransformKind = (typeof transformKinds)[number]
 export type StateKind = (typeof stateKinds)[number]
 
 /** Returns all modules that a host with this plan loads. */
-export function codeOfPlan({ object, past, future, steps, reverse = [], rollback }: HostPlan): readonly CodeRef[] {
+export function listPlanModules({ object, past, future, steps, reverse = [], rollback }: HostPlan): readonly CodeRef[] {
   const run = steps.filter(step => step.isSkipped !== true)
   return [
     object,
@@ -190,12 +190,12 @@ export function codeOfPlan({ object, past, future, steps, reverse = [], rollback
 }
 
 /** Whether no step of a plan has a transform, so that the new class gets the stored entries unchanged. */
-export function keepsState({ steps }: Pick<HostPlan, 'steps'>): boolean {
+export function planKeepsState({ steps }: Pick<HostPlan, 'steps'>): boolean {
   return steps.every(step => step.transform === 'none')
 }
 
 /** Returns all programs whose commands the peer may run for a host with this plan. */
-export function programsOfPlan({ object, steps, reverse = [], rollback }: HostPlan): readonly ProgramPlan[] {
+export function listPlanPrograms({ object, steps, reverse = [], rollback }: HostPlan): readonly ProgramPlan[] {
   const parts = [
     object,
     ...steps,
@@ -230,7 +230,7 @@ export interface StateMeta {
   /** The chain id prefix of version `current` (R1). */
   readonly chainId: string
   readonly revision: number
-  /** The migration steps that have been applied to a program's data. Absent until the first release with steps; see `stepRecordOf`. */
+  /** The migration steps that have been applied to a program's data. Absent until the first release with steps; see `listAppliedMigrationSteps`. */
   readonly steps?: readonly string[] | undefined
   /** Set while the program's `onUpgrade` command has not run on new data yet. */
   readonly isNew?: true | undefined

@@ -1,7 +1,13 @@
 import type { ClassUpgrade } from '../descriptor/descriptor.js'
 import { sourceVersionOf } from '../descriptor/source-versions.js'
-import { contractIdOf } from '../version-log/same-contract.js'
-import { supersederOf, upgradeAt, upgradePathTo, type Lineage, type VersionLog } from '../version-log/version-log.js'
+import { findCalledContractId } from '../version-log/same-contract.js'
+import {
+  findClassUpgrade,
+  findSupersedingVersion,
+  listUpgradePathToVersion,
+  type ClassLineage,
+  type VersionLog
+} from '../version-log/version-log.js'
 import type { CodeRef, SimulationModel } from '../descriptor/fields.js'
 import { channelOf } from '../version-log/channels.js'
 
@@ -13,7 +19,7 @@ import { channelOf } from '../version-log/channels.js'
 type Side = 'past' | 'future'
 
 /** A class upgrade that has a past or a future simulation object, depending on `S`. */
-export interface Simulated<S extends Side> {
+export interface SimulatedUpgrade<S extends Side> {
   readonly version: number
   readonly upgrade: ClassUpgrade & { readonly [Key in S]: SimulationModel }
 }
@@ -23,27 +29,34 @@ export interface Simulated<S extends Side> {
  * is missing or does not fit into the chain.
  */
 export interface ServableChain<S extends Side> {
-  readonly found: ReadonlyArray<Simulated<S>>
+  readonly found: ReadonlyArray<SimulatedUpgrade<S>>
   readonly endsAt: number | undefined
 }
 
 /** Returns the past simulation objects with which an object serves the versions down to `low`. */
-export function pastChain(log: VersionLog, lineage: Lineage, object: number, low: number): ServableChain<'past'> {
-  const versions = upgradePathTo(log, lineage, object).filter(version => version > Math.max(low, lineage.since))
-  return chainOf(log, lineage, 'past', versions.reverse(), [])
+export function buildPastSimulationChain(
+  log: VersionLog,
+  lineage: ClassLineage,
+  object: number,
+  low: number
+): ServableChain<'past'> {
+  const versions = listUpgradePathToVersion(log, lineage, object).filter(
+    version => version > Math.max(low, lineage.since)
+  )
+  return buildSimulationChain(log, lineage, 'past', versions.reverse(), [])
 }
 
 /**
  * Returns the future simulation objects for these newer versions, in ascending order. Past simulation objects take priority in a conflict,
  * because a peer never drops an old version to serve a new one (P2).
  */
-export function futureChain(
+export function buildFutureSimulationChain(
   log: VersionLog,
-  lineage: Lineage,
+  lineage: ClassLineage,
   versions: readonly number[],
   past: ServableChain<'past'>
 ): ServableChain<'future'> {
-  return chainOf(
+  return buildSimulationChain(
     log,
     lineage,
     'future',
@@ -53,8 +66,8 @@ export function futureChain(
 }
 
 /** Returns the lowest version that an object can serve. */
-export function lowestServable(log: VersionLog, lineage: Lineage, object: number): number {
-  return pastChain(log, lineage, object, lineage.since).endsAt ?? lineage.since
+export function lowestServableVersion(log: VersionLog, lineage: ClassLineage, object: number): number {
+  return buildPastSimulationChain(log, lineage, object, lineage.since).endsAt ?? lineage.since
 }
 
 /** The module that holds a simulation object, and the version that has released it. */
@@ -69,22 +82,25 @@ export interface SimulationCode extends CodeRef {
  * Returns the code of a past simulation object while the object runs version `object`. That is the newest replacement that a later version
  * has supplied, or else the original code. A repair or a revert undoes the replacements of the versions that it supersedes.
  */
-export function pastCodeOf(
+export function resolvePastSimulationCode(
   log: VersionLog,
-  lineage: Lineage,
+  lineage: ClassLineage,
   object: number,
-  original: Simulated<'past'>
+  original: SimulatedUpgrade<'past'>
 ): SimulationCode {
-  for (const version of upgradePathTo(log, lineage, object).toReversed()) {
+  for (const version of listUpgradePathToVersion(log, lineage, object).toReversed()) {
     if (version <= original.version) break
-    const upgrade = upgradeAt(log, lineage, version)
-    if (upgrade?.simulations === undefined || (supersederOf(log, version, channelOf(lineage)) ?? Infinity) <= object)
+    const upgrade = findClassUpgrade(log, lineage, version)
+    if (
+      upgrade?.simulations === undefined ||
+      (findSupersedingVersion(log, version, channelOf(lineage)) ?? Infinity) <= object
+    )
       continue
     // After a repair, different versions can supply the same simulation object. So compare its model and its two contracts, and not its version.
     const found = upgrade.simulations.find(
       each =>
-        linkOf(log, each.version, upgradeAt(log, { ...lineage, ran: [] }, each.version)) ===
-        linkOf(log, original.version, original.upgrade)
+        pastSimulationKey(log, each.version, findClassUpgrade(log, { ...lineage, ran: [] }, each.version)) ===
+        pastSimulationKey(log, original.version, original.upgrade)
     )
     if (found !== undefined) return { ...found, version, bundle: upgrade.bundle, entry: upgrade.entry }
   }
@@ -93,30 +109,30 @@ export function pastCodeOf(
 }
 
 /** Returns a text that is equal for two past simulation objects with the same model and the same two contracts. */
-function linkOf(log: VersionLog, version: number, upgrade: ClassUpgrade | undefined): string | undefined {
+function pastSimulationKey(log: VersionLog, version: number, upgrade: ClassUpgrade | undefined): string | undefined {
   if (upgrade?.oldClass === undefined) return undefined
-  const from = contractIdOf(log, { className: upgrade.oldClass, version: sourceVersionOf(upgrade, version) })
-  return [upgrade.past, from, contractIdOf(log, { className: upgrade.newClass, version })].join()
+  const from = findCalledContractId(log, { className: upgrade.oldClass, version: sourceVersionOf(upgrade, version) })
+  return [upgrade.past, from, findCalledContractId(log, { className: upgrade.newClass, version })].join()
 }
 
-function chainOf<S extends Side>(
+function buildSimulationChain<S extends Side>(
   log: VersionLog,
-  lineage: Lineage,
+  lineage: ClassLineage,
   side: S,
   versions: readonly number[],
   across: readonly SimulationModel[]
 ): ServableChain<S> {
-  const found: Array<Simulated<S>> = []
+  const found: Array<SimulatedUpgrade<S>> = []
   let hasTransform = false
   for (const version of versions) {
-    const upgrade = upgradeAt(log, lineage, version)
+    const upgrade = findClassUpgrade(log, lineage, version)
     if (upgrade?.compatible === true && upgrade.transform !== 'none') hasTransform = true
     if (upgrade === undefined || upgrade.compatible) continue
     const model = upgrade[side]
     const inner = found.map(each => each.upgrade[side])
-    if (model === undefined || !canExtendChain(model, inner, across) || (model === 'twin' && hasTransform))
+    if (model === undefined || !canExtendSimulationChain(model, inner, across) || (model === 'twin' && hasTransform))
       return { found, endsAt: version }
-    found.push({ version, upgrade: upgrade as Simulated<S>['upgrade'] })
+    found.push({ version, upgrade: upgrade as SimulatedUpgrade<S>['upgrade'] })
   }
   return { found, endsAt: undefined }
 }
@@ -132,7 +148,7 @@ function chainOf<S extends Side>(
  * @param inner the models between the new simulation object and the object, nearest to the object first
  * @param across the models on the other side of the object, nearest first
  */
-export function canExtendChain(
+export function canExtendSimulationChain(
   model: SimulationModel,
   inner: readonly SimulationModel[],
   across: readonly SimulationModel[]

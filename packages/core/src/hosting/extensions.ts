@@ -4,22 +4,28 @@
 import { isExtension, type ClassUpgrade } from '../descriptor/descriptor.js'
 import type { HostPlan } from '../host-plan/host-plan.js'
 import type { PeerState } from '../state/state.js'
-import { isSkippedHere, repairedBy } from '../state/upgrade-path.js'
-import { contractIdAt } from '../version-log/same-contract.js'
-import { classAt, upgradeAt, upgradePathTo, versionBefore, type Lineage } from '../version-log/version-log.js'
+import { isSkippedLocally, listRepairedVersions } from '../state/upgrade-path.js'
+import { findContractIdAtVersion } from '../version-log/same-contract.js'
+import {
+  classAtVersion,
+  findClassUpgrade,
+  listUpgradePathToVersion,
+  previousVersionOnPath,
+  type ClassLineage
+} from '../version-log/version-log.js'
 
 /**
  * Returns the module from which a host reads the contract that `version` extends. It avoids code that this peer skips or that the extension
  * repairs, because even the import of such code may crash the host.
  */
-export function findExtendedCode(state: Readonly<PeerState>, lineage: Lineage, version: number): ClassUpgrade {
+export function findExtendedCode(state: Readonly<PeerState>, lineage: ClassLineage, version: number): ClassUpgrade {
   const { log } = state
-  const source = classAt(log, lineage, versionBefore(log, lineage, version))
-  const repaired = repairedBy(state, version)
+  const source = classAtVersion(log, lineage, previousVersionOnPath(log, lineage, version))
+  const repaired = listRepairedVersions(state, version)
   let code = source
-  while (isSkippedHere(state, code.codeVersion) || repaired.includes(code.codeVersion)) {
+  while (isSkippedLocally(state, code.codeVersion) || repaired.includes(code.codeVersion)) {
     if (code.codeVersion === code.revision) return source.upgrade
-    code = classAt(log, lineage, versionBefore(log, lineage, code.codeVersion))
+    code = classAtVersion(log, lineage, previousVersionOnPath(log, lineage, code.codeVersion))
   }
   // Use the earlier code only if its contract is the same. A program that was first released as a plain folder gets its first routes
   // without a new revision.
@@ -35,8 +41,8 @@ export function planExactRollback(
   const undoneExtensions =
     lineage === undefined
       ? []
-      : upgradePathTo(log, lineage, from)
-          .filter(version => version > to && isExtension(upgradeAt(log, lineage, version) ?? {}))
-          .flatMap(version => contractIdAt(log, lineage, version) ?? [])
+      : listUpgradePathToVersion(log, lineage, from)
+          .filter(version => version > to && isExtension(findClassUpgrade(log, lineage, version) ?? {}))
+          .flatMap(version => findContractIdAtVersion(log, lineage, version) ?? [])
   return { rollBack: 'exact', ...(undoneExtensions.length > 0 && { undoneExtensions }) }
 }

@@ -2,13 +2,13 @@
 // (R8). The peer records the failure, so that the status reports it, and so that it does not count against the trial of a repair.
 
 import type { Now } from '../now.js'
-import { floorOf } from '../state/history.js'
+import { lowestRunnableVersion } from '../state/history.js'
 import type { SimulationFault } from '../state/journal-entries.js'
 import type { PeerState } from '../state/state.js'
-import { classAt } from '../version-log/version-log.js'
+import { classAtVersion } from '../version-log/version-log.js'
 
 /** A failure expires if it does not recur within this time, because a single slow response of another service can cause one. */
-const rememberedMs = 86_400_000
+const faultRetentionMs = 86_400_000
 
 /**
  * Returns the last failure of an old version's simulation object. Returns undefined if that failure has expired, or if corrected code is
@@ -22,9 +22,11 @@ export function findSimulationFault(
   const { log, lineage, host, running, lowest } = state
   const fault = state.quiet.get(version)?.fault
   if (fault === undefined || lineage === undefined || version < lowest || version >= running) return undefined
-  const { revision } = classAt(log, lineage, version)
+  const { revision } = classAtVersion(log, lineage, version)
   const isReplaced = host.plan?.past.every(each => each.revision !== revision || each.bundle !== fault.bundle) === true
-  return (isReplaced && floorOf(state) === running) || now.wallMs - fault.atMs >= rememberedMs ? undefined : fault
+  return (isReplaced && lowestRunnableVersion(state) === running) || now.wallMs - fault.atMs >= faultRetentionMs
+    ? undefined
+    : fault
 }
 
 /** Returns the failure that caused a version to be retired, until the operator has acknowledged it. */

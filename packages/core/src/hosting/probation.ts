@@ -1,24 +1,25 @@
-import { crashesMax, judgeHealth, type FailedCall } from '../health/judge.js'
-import { isInHost, isSwitching } from '../phase.js'
+import { evaluateHealth, trialCrashesMax, type FailedCall } from '../health/judge.js'
+import { isLoadedBeforeUpgrade, isSwitchingPhase } from '../phase.js'
 import type { PeerState, VersionProgress } from '../state/state.js'
-import { trialPolicy } from '../state/policy.js'
-import { setPhase, type Turn } from '../state/turn.js'
+import { resolveTrialHealthPolicy } from '../state/policy.js'
+import { setPhase, type StepContext } from '../state/turn.js'
 import type { Reason } from '../reason.js'
 
 // Monitors the simulation object of a new version, from its loading until the upgrade. The health rules are the same as in the trial. If
 // the version fails, the host unloads it.
 
 /** Evaluates the health of each version whose simulation object is loaded, and marks the unhealthy ones as failed. */
-export function judgeSimulations(turn: Turn): void {
-  for (const progress of turn.state.versions.values()) if (isInHost(progress.phase)) judgeSimulation(turn, progress)
+export function evaluateLoadedSimulations(turn: StepContext): void {
+  for (const progress of turn.state.versions.values())
+    if (isLoadedBeforeUpgrade(progress.phase)) evaluateSimulation(turn, progress)
 }
 
-function judgeSimulation(turn: Turn, { version, probation }: VersionProgress): void {
-  const cause = judgeHealth(probation, trialPolicy(turn.state, version))
+function evaluateSimulation(turn: StepContext, { version, probation }: VersionProgress): void {
+  const cause = evaluateHealth(probation, resolveTrialHealthPolicy(turn.state, version))
   if (cause !== undefined) failIntroduction(turn, version, cause)
 }
 
-export function failIntroduction(turn: Turn, version: number, cause: Reason): void {
+export function failIntroduction(turn: StepContext, version: number, cause: Reason): void {
   setPhase(turn, version, 'introduceFailed', { cause, reason: cause })
 }
 
@@ -28,32 +29,32 @@ export function failIntroduction(turn: Turn, version: number, cause: Reason): vo
  * @param isDropped whether the host must continue without the simulation object, so that a call to the running version gets its response
  *   (P2)
  */
-export function simulationCrashed(
-  turn: Turn,
+export function handleSimulationCrash(
+  turn: StepContext,
   version: number,
   { cause, by }: { readonly cause: Reason; readonly by?: FailedCall },
   isDropped: boolean
 ): void {
   const progress = turn.state.versions.get(version)
   // A host can report the same failure more than once.
-  if (progress === undefined || !isInHost(progress.phase) || isLeftOut(progress)) return
+  if (progress === undefined || !isLoadedBeforeUpgrade(progress.phase) || isSimulationUnloaded(progress)) return
   const { probation } = progress
   probation.crashes++
   probation.lastCrash = { cause, call: by }
   progress.watchedMonoMs = turn.now.monoMs
-  judgeSimulation(turn, progress)
-  if (!isInHost(progress.phase)) return
+  evaluateSimulation(turn, progress)
+  if (!isLoadedBeforeUpgrade(progress.phase)) return
   // The health evaluation has ignored these crashes, for example because of `--health off`. Unload the simulation object anyway, so that it
   // stops disturbing the running version.
-  if (probation.crashes >= crashesMax) progress.leftOut = 'untilUpgrade'
+  if (probation.crashes >= trialCrashesMax) progress.leftOut = 'untilUpgrade'
   else if (isDropped) progress.leftOut = 'briefly'
 }
 
 /** Loads a simulation object again after its first failure. Its state is rebuilt, because it has missed calls. */
-export function maybeServeAgain(turn: Turn, progress: VersionProgress): void {
+export function maybeReloadSimulation(turn: StepContext, progress: VersionProgress): void {
   const { version, phase } = progress
-  if (isSwitching(phase)) return
-  if (!isInHost(phase)) progress.leftOut = undefined
+  if (isSwitchingPhase(phase)) return
+  if (!isLoadedBeforeUpgrade(phase)) progress.leftOut = undefined
   // The host must first run without the simulation object, so that it drops the stale state.
   const { goal, switching } = turn.state.host
   if (progress.leftOut !== 'briefly' || switching !== undefined || (goal?.high ?? 0) >= version) return
@@ -62,12 +63,12 @@ export function maybeServeAgain(turn: Turn, progress: VersionProgress): void {
 }
 
 /** Whether the host must run without the simulation object of this version. */
-export function isLeftOut({ leftOut }: VersionProgress): boolean {
+export function isSimulationUnloaded({ leftOut }: VersionProgress): boolean {
   return leftOut !== undefined
 }
 
 /** Whether a simulation object that this version needs has failed too often. The peer then serves the version only after the upgrade. */
-export function isLeftOutPermanently({ running, versions }: Readonly<PeerState>, version: number): boolean {
+export function isSimulationDisabled({ running, versions }: Readonly<PeerState>, version: number): boolean {
   const below = [...versions.values()].filter(each => each.version > running && each.version <= version)
   return below.some(({ leftOut }) => leftOut === 'untilUpgrade')
 }

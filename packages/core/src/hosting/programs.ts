@@ -1,70 +1,84 @@
-import { defined } from '../primitives/defined.js'
+import { omitUndefined } from '../primitives/defined.js'
 import { hasContainers } from '../descriptor/container.js'
 import { isExtension, type ClassUpgrade } from '../descriptor/descriptor.js'
 import {
   bundleForPlatform,
-  bundlesOfProgram,
-  platformsOf,
-  readyMsDefault,
-  stopMsDefault,
+  defaultReadyTimeoutMs,
+  defaultStopTimeoutMs,
+  listProgramBundles,
+  listSupportedPlatforms,
   type Program,
   type ProgramPlan
 } from '../descriptor/program.js'
-import { readyCheckMs } from '../health/policy.js'
+import { readyCheckTimeoutMs } from '../health/policy.js'
 import type { HostPlan, ObjectPlan, UpgradeStep } from '../host-plan/host-plan.js'
-import { classAt, upgradeAt, upgradePathTo, type Lineage, type VersionLog } from '../version-log/version-log.js'
+import {
+  classAtVersion,
+  findClassUpgrade,
+  listUpgradePathToVersion,
+  type ClassLineage,
+  type VersionLog
+} from '../version-log/version-log.js'
 import type { PeerConfig, Timing } from '../config.js'
-import { isStopped } from '../phase.js'
-import { removedFeatureAt } from '../state/history.js'
+import { isStoppedPhase } from '../phase.js'
+import { findRequiredRemovedFeature } from '../state/history.js'
 import type { PeerState } from '../state/state.js'
-import { includedMigrations, migrationAt } from '../version-log/channels.js'
+import { findOwnMigration, listIncludedMigrations } from '../version-log/channels.js'
 import { findExtendedCode } from './extensions.js'
-import { lacksUpgrade } from '../version-log/layout.js'
-import { stepPlanOf } from '../state/step-record.js'
+import { repairLacksUpgrade } from '../version-log/layout.js'
+import { planPeerMigrationSteps } from '../state/step-record.js'
 
 /** Returns the code of a class upgrade for a host plan. Omits the external program if this peer may not or cannot run it. */
-export function codeOf(
+export function resolveUpgradeCode(
   { programs, timing }: PeerConfig,
   { bundle, entry, program }: ClassUpgrade
 ): Pick<ObjectPlan, 'bundle' | 'entry' | 'program'> {
-  const plan = program && programs && planOf(program, programs.platform, timing)
-  return { bundle, entry, ...defined({ program: plan }) }
+  const plan = program && programs && buildProgramPlan(program, programs.platform, timing)
+  return { bundle, entry, ...omitUndefined({ program: plan }) }
 }
 
 /** Resolves a program for one platform. Returns undefined if a process has no files for the platform. */
-function planOf({ files, processes, ...commands }: Program, platform: string, timing: Timing): ProgramPlan | undefined {
+function buildProgramPlan(
+  { files, processes, ...commands }: Program,
+  platform: string,
+  timing: Timing
+): ProgramPlan | undefined {
   const bundle = bundleForPlatform({ files }, platform)
   if (bundle === undefined) return undefined
   const further: Record<string, NonNullable<ProgramPlan['processes']>[string]> = {}
   for (const [name, { files: ownFiles, ...process }] of Object.entries(processes ?? {})) {
     const own = ownFiles && bundleForPlatform({ files: ownFiles }, platform)
     if (ownFiles !== undefined && own === undefined) return undefined
-    further[name] = { ...process, ...raisedLimits(process, timing), ...defined({ bundle: own }) }
+    further[name] = { ...process, ...scaleTimeLimits(process, timing), ...omitUndefined({ bundle: own }) }
   }
-  const checkMs = timing.limitFactor === 1 ? undefined : readyCheckMs * timing.limitFactor
+  const checkMs = timing.limitFactor === 1 ? undefined : readyCheckTimeoutMs * timing.limitFactor
   return {
     ...commands,
-    ...raisedLimits(commands, timing),
-    ...defined({ checkMs, processes: processes && further }),
+    ...scaleTimeLimits(commands, timing),
+    ...omitUndefined({ checkMs, processes: processes && further }),
     bundle
   }
 }
 
 /** Returns the time limits of a process, multiplied by the operator's `limitFactor`. The result is empty if the factor is 1. */
-function raisedLimits(
-  { readyMs = readyMsDefault, stopMs = stopMsDefault }: Pick<Program, 'readyMs' | 'stopMs'>,
+function scaleTimeLimits(
+  { readyMs = defaultReadyTimeoutMs, stopMs = defaultStopTimeoutMs }: Pick<Program, 'readyMs' | 'stopMs'>,
   { limitFactor }: Timing
 ) {
   return limitFactor === 1 ? {} : { readyMs: readyMs * limitFactor, stopMs: stopMs * limitFactor }
 }
 
 /**
- * Like {@link codeOf}, for an upgrade between two versions. It adds the older version's files if there are migration steps, or if a command
+ * Like {@link resolveUpgradeCode}, for an upgrade between two versions. It adds the older version's files if there are migration steps, or if a command
  * uses `{previous}`.
  */
-export function codeOfStep(config: PeerConfig, newer: ClassUpgrade, older: ClassUpgrade): ReturnType<typeof codeOf> {
-  const code = codeOf(config, newer)
-  const previous = codeOf(config, older).program?.bundle
+export function resolveUpgradeStepCode(
+  config: PeerConfig,
+  newer: ClassUpgrade,
+  older: ClassUpgrade
+): ReturnType<typeof resolveUpgradeCode> {
+  const code = resolveUpgradeCode(config, newer)
+  const previous = resolveUpgradeCode(config, older).program?.bundle
   if (code.program === undefined || previous === undefined) return code
   const { migrate = [], reverse = [], onUpgrade = [], migrations } = code.program
   const isNamed =
@@ -74,18 +88,21 @@ export function codeOfStep(config: PeerConfig, newer: ClassUpgrade, older: Class
 }
 
 /** Returns the migration steps that the upgrade from the code `older` to a version must run, as fields of a host plan. */
-export function missingStepsOf(
+export function planMissingSteps(
   state: Readonly<PeerState>,
   version: number,
   older: ClassUpgrade
 ): Pick<UpgradeStep, 'missing' | 'record'> {
   const { config, log, lineage } = state
-  const plan = stepPlanOf(state, version)
+  const plan = planPeerMigrationSteps(state, version)
   if (plan === undefined || lineage === undefined) return {}
   const missing = plan.run.map(each =>
     each.version === version
       ? each
-      : { ...each, program: codeOfStep(config, releaseAt(log, lineage, each.version), older).program }
+      : {
+          ...each,
+          program: resolveUpgradeStepCode(config, upgradeWithMigrationAt(log, lineage, each.version), older).program
+        }
   )
   return { missing, record: plan.record }
 }
@@ -94,19 +111,22 @@ export function missingStepsOf(
  * Returns the class upgrade at a version, and prefers one with a migration of Instar 0.3.0. In a repair, only some of the class upgrades
  * may have that migration.
  */
-function releaseAt(log: VersionLog, lineage: Lineage, version: number): ClassUpgrade {
-  return migrationAt(log, lineage, version) ?? classAt(log, lineage, version).upgrade
+function upgradeWithMigrationAt(log: VersionLog, lineage: ClassLineage, version: number): ClassUpgrade {
+  return findOwnMigration(log, lineage, version) ?? classAtVersion(log, lineage, version).upgrade
 }
 
 /** Returns the earlier releases whose migrations a class upgrade runs at this peer. */
-function earlierCodeOf(state: Readonly<PeerState>, upgrade: ClassUpgrade): ClassUpgrade[] {
+function listEarlierMigrationUpgrades(state: Readonly<PeerState>, upgrade: ClassUpgrade): ClassUpgrade[] {
   const { log, lineage } = state
   const version = log.findLast(each => each.descriptor.classes.includes(upgrade))?.version
   if (lineage === undefined || version === undefined) return []
-  const earlier = [...includedMigrations(log, lineage, upgrade), ...(stepPlanOf(state, version)?.run ?? [])]
+  const earlier = [
+    ...listIncludedMigrations(log, lineage, upgrade),
+    ...(planPeerMigrationSteps(state, version)?.run ?? [])
+  ]
   return [...new Set(earlier.map(each => each.version))]
     .filter(each => each < version)
-    .map(each => releaseAt(log, lineage, each))
+    .map(each => upgradeWithMigrationAt(log, lineage, each))
 }
 
 /** Returns the bundle with the old contract, if the class upgrade is an extension that this peer has yet to install. */
@@ -118,66 +138,69 @@ function findExtendedBundle(state: Readonly<PeerState>, upgrade: ClassUpgrade): 
 }
 
 /** Returns the bundles that this peer needs for a class upgrade and its migrations: modules, and files for this platform. */
-export function bundlesToRun(state: Readonly<PeerState>, upgrade: ClassUpgrade): readonly string[] {
-  const bundles = [upgrade, ...earlierCodeOf(state, upgrade)].flatMap(each => {
-    const { program } = codeOf(state.config, each)
-    return program === undefined ? [each.bundle] : [each.bundle, ...bundlesOfProgram(program)]
+export function listRequiredBundles(state: Readonly<PeerState>, upgrade: ClassUpgrade): readonly string[] {
+  const bundles = [upgrade, ...listEarlierMigrationUpgrades(state, upgrade)].flatMap(each => {
+    const { program } = resolveUpgradeCode(state.config, each)
+    return program === undefined ? [each.bundle] : [each.bundle, ...listProgramBundles(program)]
   })
   return [...bundles, ...findExtendedBundle(state, upgrade)]
 }
 
 /** Returns a bundle of a class upgrade that this peer has failed to fetch, if there is one. */
-export function unavailableBundle(state: Readonly<PeerState>, upgrade: ClassUpgrade): string | undefined {
-  return bundlesToRun(state, upgrade).find(id => (state.bundles.get(id)?.attempt ?? 0) > 0)
+export function findUnavailableBundle(state: Readonly<PeerState>, upgrade: ClassUpgrade): string | undefined {
+  return listRequiredBundles(state, upgrade).find(id => (state.bundles.get(id)?.attempt ?? 0) > 0)
 }
 
 /**
  * Returns why the migration steps applied to this peer's data do not fit a version. The check is skipped if the peer must first roll back,
  * because the rollback changes the applied steps.
  */
-function stepObstacleOf(state: Readonly<PeerState>, lineage: Lineage, version: number): string | undefined {
+function findStepBlocker(state: Readonly<PeerState>, lineage: ClassLineage, version: number): string | undefined {
   const { log, running } = state
-  const obstacle = stepPlanOf(state, version)?.obstacle
-  return obstacle && upgradePathTo(log, lineage, version).some(each => lacksUpgrade(log, lineage, running, each))
+  const blocker = planPeerMigrationSteps(state, version)?.obstacle
+  return blocker &&
+    listUpgradePathToVersion(log, lineage, version).some(each => repairLacksUpgrade(log, lineage, running, each))
     ? undefined
-    : obstacle
+    : blocker
 }
 
 /**
  * Returns why this peer cannot run a version, or undefined if it can. The version may need a removed feature, or its program may not fit
  * this machine or its data.
  */
-export function refusalOf(state: Readonly<PeerState>, version: number): string | undefined {
+export function findRunBlocker(state: Readonly<PeerState>, version: number): string | undefined {
   const { config, log, lineage, running } = state
-  const removed = removedFeatureAt(state, version)
+  const removed = findRequiredRemovedFeature(state, version)
   if (removed !== undefined)
     return `it needs ${removed.what}, which only Instar 0.2.0 supports: ${version > running ? 'ask the authors to supersede the version' : 'run this peer with that release'}`
-  const [programs, upgrade] = [config.programs, lineage && classAt(log, lineage, version).upgrade]
+  const [programs, upgrade] = [config.programs, lineage && classAtVersion(log, lineage, version).upgrade]
   if (lineage === undefined || upgrade?.program === undefined) return undefined
   if (programs === undefined)
     return 'it is a program, and this peer does not allow programs: restart the peer with --allow-programs'
-  const included = version > running ? earlierCodeOf(state, upgrade) : []
-  const all = [upgrade, ...included].map(({ program }) => (program === undefined ? ['any'] : platformsOf(program)))
+  const included = version > running ? listEarlierMigrationUpgrades(state, upgrade) : []
+  const all = [upgrade, ...included].map(({ program }) =>
+    program === undefined ? ['any'] : listSupportedPlatforms(program)
+  )
   const platforms = all.find(each => !each.includes('any') && !each.includes(programs.platform))
-  if (platforms === undefined) return stepObstacleOf(state, lineage, version)
+  if (platforms === undefined) return findStepBlocker(state, lineage, version)
   return `${platforms === all[0] ? 'its program' : 'a migration that it includes'} has files for ${platforms.join(', ')}, but this machine is ${programs.platform}: ask the authors to supersede the version with one for this platform`
 }
 
 /** Whether a host plan needs a version that this peer refuses to run. */
-export function needsRefusedVersion(state: Readonly<PeerState>, plan: HostPlan): boolean {
+export function needsUnrunnableVersion(state: Readonly<PeerState>, plan: HostPlan): boolean {
   const { object, steps, reverse = [], rollBack } = plan
-  if (rollBack !== undefined && removedFeatureAt(state, state.running) !== undefined) return true
+  if (rollBack !== undefined && findRequiredRemovedFeature(state, state.running) !== undefined) return true
   const versions = [object.version, ...steps.map(step => step.to), ...reverse.map(step => step.from)]
-  return versions.some(version => refusalOf(state, version) !== undefined)
+  return versions.some(version => findRunBlocker(state, version) !== undefined)
 }
 
 /** Finds the first running or newer version that this peer cannot run. `words` is the explanation for the operator. */
-export function refusedVersion(
+export function findUnrunnableVersion(
   state: Readonly<PeerState>
 ): { readonly version: number; readonly words: string } | undefined {
   for (const { version } of currentAndPendingUpgrades(state)) {
-    const refusal = refusalOf(state, version)
-    if (refusal !== undefined) return { version, words: `Version ${version} cannot run here, because ${refusal}.` }
+    const blocker = findRunBlocker(state, version)
+    if (blocker !== undefined) return { version, words: `Version ${version} cannot run here, because ${blocker}.` }
   }
   return undefined
 }
@@ -190,11 +213,11 @@ export function* currentAndPendingUpgrades({
   versions
 }: Readonly<PeerState>): Generator<{ readonly version: number; readonly upgrade: ClassUpgrade }> {
   if (lineage === undefined || running > log.length) return
-  yield { version: running, upgrade: classAt(log, lineage, running).upgrade }
+  yield { version: running, upgrade: classAtVersion(log, lineage, running).upgrade }
   for (let version = running + 1; version <= log.length; version++) {
     const phase = versions.get(version)?.phase
-    if (phase === undefined || isStopped(phase)) continue
-    const upgrade = upgradeAt(log, lineage, version)
+    if (phase === undefined || isStoppedPhase(phase)) continue
+    const upgrade = findClassUpgrade(log, lineage, version)
     if (upgrade !== undefined) yield { version, upgrade }
   }
 }

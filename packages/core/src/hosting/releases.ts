@@ -2,24 +2,24 @@
 
 import type { Announcement, AnnouncementContent } from '../announcement/announcement.js'
 import type { InstarUpdate } from '../descriptor/descriptor.js'
-import { canRun, isLaterRelease, seriesOf } from '../descriptor/runtime.js'
+import { isLaterRelease, satisfiesRuntime, toReleaseSeries } from '../descriptor/runtime.js'
 import type { PeerState } from '../state/state.js'
-import { updateStopOf } from '../state/stop.js'
-import { type VersionLog, updateAt } from '../version-log/version-log.js'
+import { findInstarUpdateStop } from '../state/stop.js'
+import { findInstarUpdate, type VersionLog } from '../version-log/version-log.js'
 
 /** An update of Instar with its version. */
 export type PublishedUpdate = InstarUpdate & { readonly version: number }
 
-type Listed = Announcement['versions'][number]
+type AnnouncedVersion = Announcement['versions'][number]
 
 /** Peers retain at least this many release series (minor versions), even if no member needs them. New peers may start from an old installation. */
-const keptSeriesMin = 3
+const retainedSeriesMin = 3
 
 /** A cache of each log's updates. The rules need them in every step, and a log is immutable. */
 const updatesByLog = new WeakMap<VersionLog, readonly PublishedUpdate[]>()
 
 /** Returns all updates of a log, the oldest release first. */
-export function publishedUpdates(log: VersionLog): readonly PublishedUpdate[] {
+export function listPublishedUpdates(log: VersionLog): readonly PublishedUpdate[] {
   const updates =
     updatesByLog.get(log) ??
     log
@@ -30,30 +30,33 @@ export function publishedUpdates(log: VersionLog): readonly PublishedUpdate[] {
 }
 
 /** Returns the release of Instar that this peer runs. During the trial of an update, it returns the previous release. */
-export function committedRelease({ update, config }: Readonly<PeerState>): string {
+export function committedInstarRelease({ update, config }: Readonly<PeerState>): string {
   return update.launch.trial?.previous ?? config.instar
 }
 
 /** Returns the updates that are newer than the committed release. So publishing an older Instar again cannot downgrade a peer. */
-export function pendingUpdates(state: Readonly<PeerState>): readonly PublishedUpdate[] {
-  return publishedUpdates(state.log).filter(({ release }) => isLaterRelease(release, committedRelease(state)))
+export function listPendingUpdates(state: Readonly<PeerState>): readonly PublishedUpdate[] {
+  return listPublishedUpdates(state.log).filter(({ release }) => isLaterRelease(release, committedInstarRelease(state)))
 }
 
 /** Returns the bundles of the Instar releases that this peer may start, and of those that other peers need to catch up. */
-export function neededReleases(state: Readonly<PeerState>): readonly string[] {
-  const usable = publishedUpdates(state.log).filter(({ version }) => updateStopOf(state, version) === undefined)
-  const recent = [...new Set(usable.map(({ release }) => seriesOf(release)))].slice(-keptSeriesMin)
+export function listNeededInstarBundles(state: Readonly<PeerState>): readonly string[] {
+  const usable = listPublishedUpdates(state.log).filter(
+    ({ version }) => findInstarUpdateStop(state, version) === undefined
+  )
+  const recent = [...new Set(usable.map(({ release }) => toReleaseSeries(release)))].slice(-retainedSeriesMin)
   const isAwaited = (release: string): boolean =>
-    isLaterRelease(release, committedRelease(state)) ||
+    isLaterRelease(release, committedInstarRelease(state)) ||
     [...state.roster.values()].some(
       ({ admission, announcement }) => admission.by !== 'nothing' && isLaterRelease(release, announcement.instar)
     )
   const newest = new Map<string, string>()
   for (const { release, files } of usable)
-    if (recent.includes(seriesOf(release)) || isAwaited(release))
-      for (const [platform, bundle] of Object.entries(files)) newest.set(`${seriesOf(release)} ${platform}`, bundle)
+    if (recent.includes(toReleaseSeries(release)) || isAwaited(release))
+      for (const [platform, bundle] of Object.entries(files))
+        newest.set(`${toReleaseSeries(release)} ${platform}`, bundle)
   // Keep the bundles of the newest update if it is halted, because it can be resumed.
-  const halted = publishedUpdates(state.log)
+  const halted = listPublishedUpdates(state.log)
     .slice(-1)
     .filter(({ version }) => state.halted.has(version))
   const kept = halted.flatMap(({ files }) => Object.values(files)).filter(bundle => state.bundles.has(bundle))
@@ -65,7 +68,7 @@ export function neededReleases(state: Readonly<PeerState>): readonly string[] {
  * not installed.
  */
 export function versionInUse(log: VersionLog, running: number, instar: string): number {
-  const update = updateAt(log, running)
+  const update = findInstarUpdate(log, running)
   return update !== undefined && isLaterRelease(update.release, instar)
     ? versionInUse(log, running - 1, instar)
     : running
@@ -75,12 +78,12 @@ export function versionInUse(log: VersionLog, running: number, instar: string): 
  * Returns a peer's progress with an update of Instar, from its announcement. The update counts as committed only if the peer has committed
  * that release, and not if it has merely moved past the version number.
  */
-export function updateProgressIn(
+export function extractUpdateProgress(
   { updates, instar }: Pick<AnnouncementContent, 'updates' | 'instar'>,
   { version, release }: Pick<PublishedUpdate, 'version' | 'release'>
-): Listed {
+): AnnouncedVersion {
   const of = { version, chainId: '' }
-  if (canRun(`>=${release}`, updates?.committed ?? instar)) return { ...of, phase: 'committed' }
+  if (satisfiesRuntime(`>=${release}`, updates?.committed ?? instar)) return { ...of, phase: 'committed' }
   if (updates !== undefined) return updates.versions.find(each => each.version === version) ?? { ...of, phase: 'known' }
   const reason = `Instar ${release} is available, but the peer has not opted in: install it by hand, or restart the peer with --set selfUpdate=true`
   return { ...of, phase: 'halted', reason }

@@ -1,18 +1,18 @@
-import { desiredGoal } from './goal.js'
-import type { Goal } from '../state/host-state.js'
-import { isStopped, isSwitching, type Phase } from '../phase.js'
+import { computeHostGoal } from './goal.js'
+import type { HostGoal } from '../state/host-state.js'
+import { isStoppedPhase, isSwitchingPhase, type Phase } from '../phase.js'
 import type { PeerState } from '../state/state.js'
-import { lastCrashIsOver, loopFrom, restartLoopOf } from '../health/crashes.js'
-import { setPhase, wakeAtMono, type Turn } from '../state/turn.js'
+import { detectRestartLoop, isStableSinceLastCrash, restartLoopCrashesMin } from '../health/crashes.js'
+import { setPhase, wakeAtMonotonicTime, type StepContext } from '../state/turn.js'
 import type { Reason } from '../reason.js'
 
 /** Resets the crash count after the host has run long enough without a crash. */
-export function watchCrashLoop(turn: Turn): void {
+export function maybeResetCrashLoop(turn: StepContext): void {
   const { state, now } = turn
   const { host, config } = state
   if (host.status !== 'up' || host.loopCrashes === 0) return
-  if (lastCrashIsOver(host, config.timing.retryMaxMs, now.monoMs)) host.loopCrashes = 0
-  else wakeAtMono(turn, host.upMonoMs + config.timing.retryMaxMs + 1)
+  if (isStableSinceLastCrash(host, config.timing.retryMaxMs, now.monoMs)) host.loopCrashes = 0
+  else wakeAtMonotonicTime(turn, host.upMonoMs + config.timing.retryMaxMs + 1)
 }
 
 /**
@@ -20,26 +20,28 @@ export function watchCrashLoop(turn: Turn): void {
  * version could be blamed for the crashes. The peer upgrades directly instead. That disturbs no caller, because the host serves no calls
  * anyway.
  */
-export function isLooping({ state, now }: Turn): boolean {
-  return restartLoopOf(state, now.monoMs) !== undefined
+export function isInRestartLoop({ state, now }: StepContext): boolean {
+  return detectRestartLoop(state, now.monoMs) !== undefined
 }
 
 /**
  * Whether a version does not start, and the old version no longer starts either. The cause may be the machine, so the peer keeps trying
  * both. It may also be the version, so the peer reports a failure meanwhile. That pauses the roll-out, and lets a repair supersede it.
  */
-export function isDownWithOld({ host, versions }: Readonly<PeerState>, version: number): boolean {
-  return host.downSince === version && !isStopped(versions.get(version)?.phase ?? 'superseded')
+export function areBothVersionsDown({ host, versions }: Readonly<PeerState>, version: number): boolean {
+  return host.downSince === version && !isStoppedPhase(versions.get(version)?.phase ?? 'superseded')
 }
 
 /** Returns the versions that the host must serve now. During a crash loop, versions above the running one are left out. */
-export function goalNow(turn: Turn): Goal | undefined {
-  const goal = desiredGoal(turn.state)
-  return goal === undefined || !isLooping(turn) ? goal : { ...goal, high: Math.max(goal.object, turn.state.running) }
+export function currentHostGoal(turn: StepContext): HostGoal | undefined {
+  const goal = computeHostGoal(turn.state)
+  return goal === undefined || !isInRestartLoop(turn)
+    ? goal
+    : { ...goal, high: Math.max(goal.object, turn.state.running) }
 }
 
 /** Counts a crash or a failed start of the host towards a crash loop. Nothing is counted during a trial, because the peer can roll back. */
-export function countHostCrash(turn: Turn, cause: Reason): void {
+export function recordHostCrash(turn: StepContext, cause: Reason): void {
   const { state } = turn
   const { host } = state
   if (!isObjectCommitted(state) && !isHeldOnTrial(state)) {
@@ -48,18 +50,18 @@ export function countHostCrash(turn: Turn, cause: Reason): void {
   }
   host.loopCrashes++
   host.loopCause = cause
-  if (host.loopCrashes >= loopFrom) releaseSuspects(turn)
+  if (host.loopCrashes >= restartLoopCrashesMin) retrySuspectedVersions(turn)
 }
 
 /** Retries the versions that were unloaded because they seemed to crash the host. The host still crashes, so they were not the cause. */
-function releaseSuspects(turn: Turn): void {
+function retrySuspectedVersions(turn: StepContext): void {
   for (const { version, phase, isSuspected } of turn.state.versions.values())
     if (phase === 'introduceFailed' && isSuspected) setPhase(turn, version, 'known')
 }
 
 function isObjectCommitted({ versions, running }: PeerState): boolean {
   const phase = versions.get(running)?.phase
-  return phase === undefined || (phase !== 'trial' && !isSwitching(phase))
+  return phase === undefined || (phase !== 'trial' && !isSwitchingPhase(phase))
 }
 
 /** Whether the peer keeps running a version whose trial or rollback has failed. The peer then cannot stop the crashes by rolling back. */
@@ -69,7 +71,7 @@ function isHeldOnTrial({ versions, running }: PeerState): boolean {
 }
 
 /** Resets the crash counts, so that the host restarts immediately. Called when the configuration or the running version changes. */
-export function resetCrashCounts(turn: Turn): void {
+export function resetCrashCounts(turn: StepContext): void {
   const { host } = turn.state
   host.objectCrashes = []
   host.loopCrashes = 0
@@ -78,7 +80,7 @@ export function resetCrashCounts(turn: Turn): void {
 }
 
 /** Requests a new host with the operator's new configuration, and cancels any retry delays that the old configuration may have caused. */
-export function configChanged(turn: Turn): void {
+export function handleConfigChange(turn: StepContext): void {
   const { host, versions } = turn.state
   // Allow a multi-version upgrade again. The last one may have failed only because a configuration value was missing.
   turn.state.oneByOne = undefined
@@ -99,21 +101,21 @@ export function configChanged(turn: Turn): void {
  * Records whether the operator is running a command with `instar exec`. When it ends, a service that is down restarts at once, because the
  * command may have fixed it.
  */
-export function execChanged({ state }: Turn, isRunning: boolean): void {
+export function handleExecChange({ state }: StepContext, isRunning: boolean): void {
   state.hasExec = isRunning
   if (!isRunning && state.host.status === 'down') state.host.retryMonoMs = state.host.failures = 0
 }
 
-const inHost: ReadonlySet<Phase> = new Set<Phase>(['introducing', 'probation', 'introduced', 'waiting'])
+const loadedPhases: ReadonlySet<Phase> = new Set<Phase>(['introducing', 'probation', 'introduced', 'waiting'])
 
 /**
  * Handles a host process that failed to start because its configuration is invalid. A new version may be at fault, and it must not keep the
  * running version from starting (P2). So the peer removes from the host all new versions that it does not serve yet, and rehearses them
  * again.
  */
-export function rehearsePendingAgain(turn: Turn): void {
+export function rehearsePendingAgain(turn: StepContext): void {
   const { host, versions, running } = turn.state
   const served = host.status === 'up' ? (host.goal?.high ?? running) : running
   for (const { version, phase } of versions.values())
-    if (version > served && inHost.has(phase)) setPhase(turn, version, 'known')
+    if (version > served && loadedPhases.has(phase)) setPhase(turn, version, 'known')
 }

@@ -1,66 +1,67 @@
-import { differsFrom, peersWhere, stoppingShare } from '../gates/count.js'
+import { blockingPeerShare, findFirstDivergentVersion, listMatchingPeers } from '../gates/count.js'
 import { classKey } from '../roster/tally.js'
-import { hasService, noClass, type RosterEntry } from '../roster/entry.js'
+import { hasService, noServiceClassName, type RosterEntry } from '../roster/entry.js'
 import type { SortedList } from '../roster/sorted-list.js'
 import {
-  chainIdPrefix,
-  classesAt,
+  chainIdPrefixOf,
+  classesAtVersion,
+  findFirstUnsupportedVersion,
+  findInstarUpdate,
   findLineage,
-  firstTooNew,
-  newestOf,
-  updateAt,
-  upgradePathTo,
-  type Lineage,
+  listUpgradePathToVersion,
+  newestVersionInChannel,
+  type ClassLineage,
   type VersionLog
 } from '../version-log/version-log.js'
-import { contractIdAt, contractIdOf } from '../version-log/same-contract.js'
-import { learnVersions } from '../state/history.js'
+import { findCalledContractId, findContractIdAtVersion } from '../version-log/same-contract.js'
+import { trackNewVersions } from '../state/history.js'
 import type { Now } from '../now.js'
-import { haltOrForkOf, lacksConsent, serviceLocalStopOf } from '../state/stop.js'
-import { newestKnown, hasJoined, type PeerState } from '../state/state.js'
-import { wakeAtMono, type Turn } from '../state/turn.js'
-import { channelToJoin, isOffPath, isOfOtherChannel } from '../state/upgrade-path.js'
+import { findHaltOrFork, findOperatorStopForService, needsOperatorConsent } from '../state/stop.js'
+import { hasJoined, newestKnownVersion, type PeerState } from '../state/state.js'
+import { wakeAtMonotonicTime, type StepContext } from '../state/turn.js'
+import { isOffUpgradePath, isVersionOfOtherChannel, selectChannelToJoin } from '../state/upgrade-path.js'
 import { channelOf } from '../version-log/channels.js'
 
 /**
  * Joins the network at the first start (§14). The peer begins at the newest version that most other peers have committed; see
- * `versionsInUse`. The operator's policy can require a lower version. A peer that runs alone begins at the first version of its class.
+ * `findVersionsInUse`. The operator's policy can require a lower version. A peer that runs alone begins at the first version of its class.
  */
-export function maybeJoin(turn: Turn): void {
+export function maybeJoinNetwork(turn: StepContext): void {
   const { state } = turn
   if (!state.started || hasJoined(state) || state.damage !== undefined || state.log.length === 0) return
   if (state.config.isVisitor === true) return
-  if (!isAlone(state) && (waitsForTicketPeer(state) || !hasSyncedWithMember(state, turn.now))) return
-  if (state.config.className === noClass) {
+  if (!runsStandalone(state) && (waitsForTicketPeer(state) || !hasSyncedWithMember(state, turn.now))) return
+  if (state.config.className === noServiceClassName) {
     state.isWithoutService = true
-    const chainId = chainIdPrefix(state.log, 1) ?? ''
-    turn.entries.push({ type: 'joined', lineage: { since: 1, className: noClass }, version: 1, chainId })
+    const chainId = chainIdPrefixOf(state.log, 1) ?? ''
+    turn.entries.push({ type: 'joined', lineage: { since: 1, className: noServiceClassName }, version: 1, chainId })
     return
   }
   const lineage = lineageToJoin(state)
   if (lineage === undefined) return
-  const { committed, served } = versionsInUse(state, lineage, turn.now)
+  const { committed, served } = findVersionsInUse(state, lineage, turn.now)
   // Do not join while members run a version that this peer does not know. A non-member may have sent old documents, whose newest version
   // the network has since halted and skipped.
-  if (committed > newestKnown(state)) return
-  const version = newestAllowed(state, lineage.since, committed)
+  if (committed > newestKnownVersion(state)) return
+  const version = newestAllowedVersion(state, lineage.since, committed)
   if (
     version === undefined ||
-    version >= (firstTooNew(state.log, 0, state.config.instar, channelToJoin(state))?.version ?? Infinity)
+    version >=
+      (findFirstUnsupportedVersion(state.log, 0, state.config.instar, selectChannelToJoin(state))?.version ?? Infinity)
   )
     return
   // Only a peer that was reset waits for an approval. A new peer does not, because its operator has just chosen to join.
-  if (unapprovedFirstVersion(state, turn.now) !== undefined) return
+  if (findUnapprovedFirstVersion(state, turn.now) !== undefined) return
   state.lineage = lineage
   state.joinedAt = version
   state.running = version
   state.lowest = Math.max(lineage.since, Math.min(version, served))
-  discardOrdersBeforeJoin(state)
+  discardCommandsBeforeJoin(state)
   turn.entries.push(
-    { type: 'joined', lineage, version, chainId: chainIdPrefix(state.log, version) ?? '' },
+    { type: 'joined', lineage, version, chainId: chainIdPrefixOf(state.log, version) ?? '' },
     { type: 'served', low: state.lowest }
   )
-  learnVersions(turn)
+  trackNewVersions(turn)
 }
 
 /** Whether a newcomer cannot join, because the network runs a version that is missing from the newcomer's trust documents. */
@@ -68,12 +69,14 @@ export function waitsForUnknownVersion(state: Readonly<PeerState>, now: Now): bo
   const lineage = lineageToJoin(state)
   // The unknown version may be the one that adds this peer's class.
   const committed =
-    lineage === undefined ? committedByMost(state, guides(state, now)) : versionsInUse(state, lineage, now).committed
-  return committed > newestKnown(state)
+    lineage === undefined
+      ? majorityCommittedVersion(state, listReachableMembers(state, now))
+      : findVersionsInUse(state, lineage, now).committed
+  return committed > newestKnownVersion(state)
 }
 
-function lineageToJoin({ config, log }: Readonly<PeerState>): Lineage | undefined {
-  const className = config.className ?? onlyClass(log)
+function lineageToJoin({ config, log }: Readonly<PeerState>): ClassLineage | undefined {
+  const className = config.className ?? findSoleClass(log)
   return className === undefined ? undefined : findLineage(log, className)
 }
 
@@ -84,27 +87,32 @@ function lineageToJoin({ config, log }: Readonly<PeerState>): Lineage | undefine
  * So most peers of this class must have committed the version too. If all of them are silent, their last announcements can only lower the
  * version.
  */
-function versionsInUse(state: Readonly<PeerState>, lineage: Lineage, now: Now): { committed: number; served: number } {
-  const isOfChannel = ({ announcement }: RosterEntry): boolean => channelOf(announcement) === channelToJoin(state)
-  const all = guides(state, now).filter(isOfChannel)
+function findVersionsInUse(
+  state: Readonly<PeerState>,
+  lineage: ClassLineage,
+  now: Now
+): { committed: number; served: number } {
+  const isOfChannel = ({ announcement }: RosterEntry): boolean => channelOf(announcement) === selectChannelToJoin(state)
+  const all = listReachableMembers(state, now).filter(isOfChannel)
   const committed =
     all.length === 0
-      ? newestForFirstPeer(state, now)
-      : Math.min(committedByMost(state, all), committedByTicketPeer(state, all))
-  const ofClass = entriesOf(
+      ? versionForFirstInChannel(state, now)
+      : Math.min(majorityCommittedVersion(state, all), ticketPeerCommittedVersion(state, all))
+  const ofClass = toRosterEntries(
     state,
-    peersWhere(state, now, `class ${classKey(lineage)}`, 0, peer => peer.objectsIn === classKey(lineage))
+    listMatchingPeers(state, now, `class ${classKey(lineage)}`, 0, peer => peer.objectsIn === classKey(lineage))
   ).filter(isOfChannel)
-  const live = ofClass.filter(({ announcement }) => guideIds(state, now).has(announcement.peer))
+  const live = ofClass.filter(({ announcement }) => reachableMemberIds(state, now).has(announcement.peer))
   if (live.length > 0)
-    return { committed: Math.min(committed, committedByMost(state, live)), served: lowestServed(live) }
-  const served = lowestServed(all)
-  if (ofClass.length === 0) return { committed, served: Math.min(served, lowestCalled(state.log, lineage, committed)) }
+    return { committed: Math.min(committed, majorityCommittedVersion(state, live)), served: lowestServedVersion(live) }
+  const served = lowestServedVersion(all)
+  if (ofClass.length === 0)
+    return { committed, served: Math.min(served, lowestCalledVersion(state.log, lineage, committed)) }
   // Use the minimum instead of a majority, because dishonest peers could outvote the honest peer that lowers the version.
   const floor = ofClass.reduce((lowest, { announcement }) => Math.min(lowest, announcement.floor), Infinity)
   return {
     committed: Math.min(committed, floor),
-    served: Math.max(served, lowestServed(ofClass))
+    served: Math.max(served, lowestServedVersion(ofClass))
   }
 }
 
@@ -112,21 +120,25 @@ function versionsInUse(state: Readonly<PeerState>, lineage: Lineage, now: Now): 
  * Returns the initial version of a peer that finds only peers of other channels: the newest version of its own channel. Returns 0 if no
  * peer is live.
  */
-function newestForFirstPeer(state: Readonly<PeerState>, now: Now): number {
-  const others = guides(state, now)
+function versionForFirstInChannel(state: Readonly<PeerState>, now: Now): number {
+  const others = listReachableMembers(state, now)
   if (others.length === 0) return 0
-  const committed = committedByMost(state, others)
-  return committed > newestKnown(state) ? committed : (newestOf(state.log, channelToJoin(state)) ?? 0)
+  const committed = majorityCommittedVersion(state, others)
+  return committed > newestKnownVersion(state)
+    ? committed
+    : (newestVersionInChannel(state.log, selectChannelToJoin(state)) ?? 0)
 }
 
 /** Returns the lowest version that the first peer of a class must serve, so that it can handle the calls of all classes at `committed`. */
-function lowestCalled(log: VersionLog, lineage: Lineage, committed: number): number {
+function lowestCalledVersion(log: VersionLog, lineage: ClassLineage, committed: number): number {
   const version = Math.min(committed, log.length)
-  const path = upgradePathTo(log, lineage, version)
-  const ids = [...classesAt(log, version).values()].flatMap(({ calls = [] }) =>
-    calls.map(each => contractIdOf(log, each))
+  const path = listUpgradePathToVersion(log, lineage, version)
+  const ids = [...classesAtVersion(log, version).values()].flatMap(({ calls = [] }) =>
+    calls.map(each => findCalledContractId(log, each))
   )
-  return Math.min(...ids.map(id => path.findLast(each => contractIdAt(log, lineage, each) === id) ?? Infinity))
+  return Math.min(
+    ...ids.map(id => path.findLast(each => findContractIdAtVersion(log, lineage, each) === id) ?? Infinity)
+  )
 }
 
 /**
@@ -134,7 +146,7 @@ function lowestCalled(log: VersionLog, lineage: Lineage, committed: number): num
  * vote, which uses announcements that the ticket's peer has relayed. Dishonest peers can distort those while that peer is itself new, but
  * not its own committed version.
  */
-function committedByTicketPeer({ config }: Readonly<PeerState>, peers: readonly RosterEntry[]): number {
+function ticketPeerCommittedVersion({ config }: Readonly<PeerState>, peers: readonly RosterEntry[]): number {
   const named = peers.filter(({ announcement }) => config.namedPeers.has(announcement.peer))
   return named.length === 0 ? Infinity : Math.max(...named.map(acceptedFloor))
 }
@@ -146,13 +158,13 @@ function acceptedFloor({ announcement: { floor, versions } }: RosterEntry): numb
 }
 
 /** Returns the newest version that more than half of these peers have committed, or 0 without peers. */
-function committedByMost(state: Readonly<PeerState>, peers: readonly RosterEntry[]): number {
+function majorityCommittedVersion(state: Readonly<PeerState>, peers: readonly RosterEntry[]): number {
   // A member without a service announces the newest version, and has committed none. So it only counts if there is no other peer.
   const voters = peers.some(each => hasService(each.announcement))
     ? peers.filter(each => hasService(each.announcement))
     : peers
   const floors = voters
-    .filter(({ announcement }) => announcement.floor < differsFrom(state, announcement))
+    .filter(({ announcement }) => announcement.floor < findFirstDivergentVersion(state, announcement))
     .map(acceptedFloor)
     .sort((a, b) => b - a)
   return floors[Math.floor(floors.length / 2)] ?? 0
@@ -162,47 +174,47 @@ function committedByMost(state: Readonly<PeerState>, peers: readonly RosterEntry
  * Returns the oldest version that a share of these peers serves. One peer is enough only if there are at most two. Otherwise a single
  * dishonest peer could make this peer wait forever for the code of a retired version.
  */
-function lowestServed(peers: readonly RosterEntry[]): number {
+function lowestServedVersion(peers: readonly RosterEntry[]): number {
   const lows = peers.flatMap(({ announcement }) => announcement.served?.[0] ?? [])
-  const needed = lows.length <= 2 ? 1 : Math.max(2, Math.ceil(lows.length * stoppingShare))
+  const needed = lows.length <= 2 ? 1 : Math.max(2, Math.ceil(lows.length * blockingPeerShare))
   return lows.sort((a, b) => a - b)[needed - 1] ?? Infinity
 }
 
 /** Returns the admitted peers that are reachable. A new peer uses their announcements to find the version that the network runs. */
-export function guides(state: Readonly<PeerState>, now: Now): readonly RosterEntry[] {
-  return entriesOf(state, guideIds(state, now))
+export function listReachableMembers(state: Readonly<PeerState>, now: Now): readonly RosterEntry[] {
+  return toRosterEntries(state, reachableMemberIds(state, now))
 }
 
-function entriesOf({ roster }: Readonly<PeerState>, peers: Iterable<string>): RosterEntry[] {
+function toRosterEntries({ roster }: Readonly<PeerState>, peers: Iterable<string>): RosterEntry[] {
   return [...peers].flatMap(peer => roster.get(peer) ?? [])
 }
 
-function guideIds(state: Readonly<PeerState>, now: Now): SortedList<string> {
-  return peersWhere(state, now, 'guides', 0, peer => peer.isReachable)
+function reachableMemberIds(state: Readonly<PeerState>, now: Now): SortedList<string> {
+  return listMatchingPeers(state, now, 'guides', 0, peer => peer.isReachable)
 }
 
 /**
- * Whether this peer has synced with an admitted neighbour (see {@link guides}). A sync should deliver every announcement that the neighbour
+ * Whether this peer has synced with an admitted neighbour (see {@link listReachableMembers}). A sync should deliver every announcement that the neighbour
  * knows. A stranger could send only the announcements of the few peers that have already upgraded. This peer would then start
  * at a version that most peers have not committed.
  */
 export function hasSyncedWithMember(state: Readonly<PeerState>, now: Now): boolean {
-  const ids = guideIds(state, now)
+  const ids = reachableMemberIds(state, now)
   return [...state.asked].some(peer => ids.has(peer))
 }
 
 /** How long a returning peer waits for fresh announcements before it relies on stored ones. */
-export const answerMs = 10_000
+export const announcementWaitMs = 10_000
 
 /**
- * Makes a peer that has just started wait for fresh announcements, until it has synced with a member or `answerMs` has passed. Returns
+ * Makes a peer that has just started wait for fresh announcements, until it has synced with a member or `announcementWaitMs` has passed. Returns
  * whether it still waits.
  */
-export function awaitAnnouncements(turn: Turn): boolean {
+export function awaitAnnouncements(turn: StepContext): boolean {
   const { state, now } = turn
   // Only a sync with a member ends the wait early. An untrusted neighbour could send an empty response before any fresh announcement arrives.
-  if (now.monoMs - state.startedMonoMs >= answerMs || hasSyncedWithMember(state, now)) return false
-  wakeAtMono(turn, state.startedMonoMs + answerMs)
+  if (now.monoMs - state.startedMonoMs >= announcementWaitMs || hasSyncedWithMember(state, now)) return false
+  wakeAtMonotonicTime(turn, state.startedMonoMs + announcementWaitMs)
   return true
 }
 
@@ -214,7 +226,7 @@ export function waitsForTicketPeer({ config: { namedPeers }, asked, isReset }: R
   return !isReset && namedPeers.size > 0 && ![...namedPeers].some(peer => asked.has(peer))
 }
 
-const askedMax = 1000
+const syncedPeersMax = 1000
 
 /** Records a neighbour with which this peer has completed a sync. See {@link hasSyncedWithMember}. */
 export function recordSyncedPeer(state: PeerState, peer: string): void {
@@ -222,12 +234,12 @@ export function recordSyncedPeer(state: PeerState, peer: string): void {
   // Do not count this sync. A new peer ignores the announcements that other neighbours relay until it has reached a peer of its ticket.
   if (!hasJoined(state) && waitsForTicketPeer(state) && !config.namedPeers.has(peer)) return
   const [oldest] = asked
-  if (asked.size >= askedMax && oldest !== undefined) asked.delete(oldest)
+  if (asked.size >= syncedPeersMax && oldest !== undefined) asked.delete(oldest)
   asked.add(peer)
 }
 
 /** Discards the operator's earlier commands for versions up to the one at which this peer joins. */
-export function discardOrdersBeforeJoin({ versions, running }: PeerState): void {
+export function discardCommandsBeforeJoin({ versions, running }: PeerState): void {
   for (const version of [...versions.keys()]) if (version <= running) versions.delete(version)
 }
 
@@ -238,36 +250,36 @@ export function discardOrdersBeforeJoin({ versions, running }: PeerState): void 
  * The result lies below every version that the operator has stopped. A hold on all versions allows the first version of the class, and
  * those that the peer ran before a reset.
  */
-function newestAllowed(state: Readonly<PeerState>, since: number, committed: number): number | undefined {
+function newestAllowedVersion(state: Readonly<PeerState>, since: number, committed: number): number | undefined {
   const isStopped = (version: number): boolean => {
-    const scope = serviceLocalStopOf(state, version)?.scope
-    if (version <= state.log.length && isOfOtherChannel(state, version)) return false
+    const scope = findOperatorStopForService(state, version)?.scope
+    if (version <= state.log.length && isVersionOfOtherChannel(state, version)) return false
     if (scope === 'all') return version > Math.max(since, state.ranBeforeReset ?? 0)
-    return scope !== undefined && scope !== 'unapproved' && !isOffPath(state, version)
+    return scope !== undefined && scope !== 'unapproved' && !isOffUpgradePath(state, version)
   }
   const newest = Math.max(since, Math.min(committed, state.log.length))
   let highest = since - 1
   while (highest < newest && !isStopped(highest + 1)) highest++
   for (let version = highest; version >= since; version--)
-    if (!isOffPath(state, version) && haltOrForkOf(state, version) === undefined) return version
+    if (!isOffUpgradePath(state, version) && findHaltOrFork(state, version) === undefined) return version
   return undefined
 }
 
 /** Returns the version at which a reset peer with the policy `ask` would begin, if the operator has not approved that version yet. */
-export function unapprovedFirstVersion(state: Readonly<PeerState>, now: Now): number | undefined {
+export function findUnapprovedFirstVersion(state: Readonly<PeerState>, now: Now): number | undefined {
   const lineage = state.isReset && !hasJoined(state) ? lineageToJoin(state) : undefined
-  let version = lineage && newestAllowed(state, lineage.since, versionsInUse(state, lineage, now).committed)
+  let version = lineage && newestAllowedVersion(state, lineage.since, findVersionsInUse(state, lineage, now).committed)
   // An update of Instar does not change the service, so the approval is for the service's version before it.
-  while (version !== undefined && updateAt(state.log, version) !== undefined) version--
-  return version !== undefined && lacksConsent(state, version) ? version : undefined
+  while (version !== undefined && findInstarUpdate(state.log, version) !== undefined) version--
+  return version !== undefined && needsOperatorConsent(state, version) ? version : undefined
 }
 
 /** Whether this peer is configured to run without neighbours, and so chooses its initial version without querying other peers. */
-export function isAlone({ config, isReset }: Readonly<PeerState>): boolean {
+export function runsStandalone({ config, isReset }: Readonly<PeerState>): boolean {
   return config.alone && !isReset
 }
 
-function onlyClass(log: VersionLog): string | undefined {
+function findSoleClass(log: VersionLog): string | undefined {
   const lineages = new Map<string, string>()
   for (const { version, descriptor } of log) {
     for (const { newClass } of descriptor.classes) {

@@ -1,23 +1,23 @@
 // A file on disk can be damaged at any time. The peer fetches its bundle again. Without the code of the running version, the peer can
 // neither rehearse an upgrade nor roll it back. So all later versions wait until that code is back.
 
-import { bundlesOfVersion } from '../descriptor/descriptor.js'
-import { bundlesOf, desiredGoal, planOf } from '../hosting/goal.js'
-import { bundlesToRun, currentAndPendingUpgrades, needsRefusedVersion } from '../hosting/programs.js'
-import { isLooping } from '../hosting/supervise.js'
-import { isFailurePhase, isStopped, isSwitching } from '../phase.js'
+import { listVersionBundles } from '../descriptor/descriptor.js'
+import { buildHostPlan, computeHostGoal, listPlanBundles } from '../hosting/goal.js'
+import { currentAndPendingUpgrades, listRequiredBundles, needsUnrunnableVersion } from '../hosting/programs.js'
+import { isInRestartLoop } from '../hosting/supervise.js'
+import { isFailurePhase, isStoppedPhase, isSwitchingPhase } from '../phase.js'
 import type { PeerState } from '../state/state.js'
-import { unattempted, type Turn } from '../state/turn.js'
+import { initialRetryState, type StepContext } from '../state/turn.js'
 import { ensureBundle } from './introduce/bundles.js'
 import { isStuckRollingBack } from './trial/trial.js'
 
 /** Records that a stored bundle is damaged or missing. */
-export function recordLostBundle({ state }: Turn, bundle: string): void {
-  state.bundles.set(bundle, { status: 'wanted', ...unattempted, cause: undefined })
+export function recordLostBundle({ state }: StepContext, bundle: string): void {
+  state.bundles.set(bundle, { status: 'wanted', ...initialRetryState, cause: undefined })
 }
 
 /** Fetches the lost bundles of the running and the pending versions. Sets `state.lostCode` while the pending versions must wait. */
-export function recoverLostCode(turn: Turn): void {
+export function recoverLostCode(turn: StepContext): void {
   const { state } = turn
   for (const progress of state.lostCode === undefined ? [] : state.versions.values())
     if (progress.reason === state.lostCode?.reason) progress.reason = undefined
@@ -26,25 +26,30 @@ export function recoverLostCode(turn: Turn): void {
   if (missing.length === 0) return
   const upgrades = [...currentAndPendingUpgrades(state)].filter(each => each.version > state.running)
   const served = listServedBundles(state)
-  const needed = [...served, ...upgrades.flatMap(each => bundlesToRun(state, each.upgrade))]
+  const needed = [...served, ...upgrades.flatMap(each => listRequiredBundles(state, each.upgrade))]
   for (const bundle of missing) if (needed.includes(bundle)) ensureBundle(turn, bundle)
   const bundle = missing.find(each => served.includes(each))
   // After a crash loop or a failed rollback, only an upgrade can help, and that may not need the lost code.
-  if (bundle === undefined || isLooping(turn) || isStuckRollingBack(state)) return
-  const { version = state.running } = state.log.find(each => bundlesOfVersion(each.descriptor).includes(bundle)) ?? {}
+  if (bundle === undefined || isInRestartLoop(turn) || isStuckRollingBack(state)) return
+  const { version = state.running } = state.log.find(each => listVersionBundles(each.descriptor).includes(bundle)) ?? {}
   const reason = `the code of version ${version} is damaged or missing, and the peer tries to fetch it`
   state.lostCode = { bundle, reason }
   for (const progress of state.versions.values()) {
     const { phase } = progress
-    if (progress.version > state.running && !isStopped(phase) && !isFailurePhase(phase) && !isSwitching(phase))
+    if (
+      progress.version > state.running &&
+      !isStoppedPhase(phase) &&
+      !isFailurePhase(phase) &&
+      !isSwitchingPhase(phase)
+    )
       Object.assign(progress, { reason, wait: undefined })
   }
 }
 
 /** Lists the bundles that the running version or its pending rollback needs. Lists none during an upgrade. */
 function listServedBundles(state: PeerState): readonly string[] {
-  const goal = desiredGoal(state)
+  const goal = computeHostGoal(state)
   if (goal === undefined || goal.object > state.running) return []
-  const plan = planOf(state, { ...goal, high: goal.object }, 0)
-  return needsRefusedVersion(state, plan) ? [] : bundlesOf(plan)
+  const plan = buildHostPlan(state, { ...goal, high: goal.object }, 0)
+  return needsUnrunnableVersion(state, plan) ? [] : listPlanBundles(plan)
 }

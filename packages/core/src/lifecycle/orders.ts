@@ -1,101 +1,116 @@
-import { baseOf } from '../descriptor/source-versions.js'
-import { chainIdPrefix, entryOf, updateAt, upgradeAt } from '../version-log/version-log.js'
+import { baseVersionInChannel } from '../descriptor/source-versions.js'
+import { chainIdPrefixOf, findClassUpgrade, findInstarUpdate, versionEntryOf } from '../version-log/version-log.js'
 import type { JournalEntry, OperatorCommand } from '../state/journal-entries.js'
-import { resumeMarksOf } from '../gates/count.js'
-import { isDownWithOld, resetCrashCounts } from '../hosting/supervise.js'
-import { crashLoopOf } from '../health/crashes.js'
+import { buildResumeFields } from '../gates/count.js'
+import { areBothVersionsDown, resetCrashCounts } from '../hosting/supervise.js'
+import { detectCrashLoop } from '../health/crashes.js'
 import type { Now } from '../now.js'
-import { conflictAt, divergedAt, removedFeatureAt, rollbackTargetOf, startAgain, stopWork } from '../state/history.js'
-import { isFailurePhase, isStopped, isSwitching, occupiesLimit, type Phase } from '../phase.js'
+import {
+  cancelRehearsalAndSchedule,
+  findDivergedVersion,
+  findHistoryConflict,
+  findRequiredRemovedFeature,
+  resetVersionProgress,
+  rollbackTargetOf
+} from '../state/history.js'
+import { isFailurePhase, isStoppedPhase, isSwitchingOrOnTrial, isSwitchingPhase, type Phase } from '../phase.js'
 import type { PeerState, VersionProgress } from '../state/state.js'
 import {
-  decisionWords,
-  divergedWords,
-  isHeld,
-  isLeftBehind,
-  keptOutReason,
-  lacksConsent,
-  serviceHaltOf,
-  snapshotRevertOf,
-  stopOf,
-  updateStopOf,
-  type Stop
+  describeDivergence,
+  describeRejectedDescriptor,
+  findInstarUpdateStop,
+  findReasonNotToLoadCode,
+  findServiceVersionHalt,
+  findSnapshotRevert,
+  findVersionStop,
+  isVersionOnHold,
+  lacksUpgradeToRepair,
+  needsOperatorConsent,
+  type VersionStop
 } from '../state/stop.js'
-import { approveTrial, excuseInconclusive, operatorRollback, restartTrialChecks, rollBack } from './trial/trial.js'
-import { badVerdictOf, isCaught, whyInconclusive } from '../hosting/judged-version.js'
-import { newProgress, newWaited, progressOf, setPhase, type Turn } from '../state/turn.js'
-import { defined } from '../primitives/defined.js'
-import { approveLosses } from '../state/counts.js'
-import { acceptReplay } from '../state/replays.js'
-import { installationOf, isAhead } from '../state/terms.js'
+import {
+  approveTrial,
+  beginRollback,
+  excuseInconclusiveTrial,
+  operatorRollbackReason,
+  restartTrialChecks
+} from './trial/trial.js'
+import { findFailureAfterCommit, findInconclusiveReason, isCaughtByRehearsal } from '../hosting/judged-version.js'
+import { createPeerWaitTimes, createVersionProgress, progressOf, setPhase, type StepContext } from '../state/turn.js'
+import { omitUndefined } from '../primitives/defined.js'
+import { approveDataLosses } from '../state/counts.js'
+import { acceptReplayDifferences } from '../state/replays.js'
+import { findInstallationProgress, isNotYetInstalled } from '../state/terms.js'
 import { ensureUpdateProgress, resumeUpdate, toUpdateEntry } from './progress/update-progress.js'
-import { areSkipsFixed, planSkips, skipReason } from '../state/skips.js'
-import { lacksApproval, policyGate } from '../gates/schedule-gate.js'
-import { askForSlot } from '../gates/limit-gate.js'
-import { trustGate } from '../gates/trust-gate.js'
-import { lowestServable } from '../host-plan/servable.js'
-import { isRevertibleTo } from '../version-log/layout.js'
-import { nextVersion } from '../hosting/goal.js'
-import { retireBelow } from './retire/retire.js'
-import { inSentence, type Reason } from '../reason.js'
-import { isPaused } from '../gates/health-gate.js'
-import { holdAll } from '../state/policy.js'
+import { areVersionSkipsFrozen, createSkipReason, planVersionSkips } from '../state/skips.js'
+import { evaluatePolicyGate, lacksScheduleApproval } from '../gates/schedule-gate.js'
+import { requestSlot } from '../gates/limit-gate.js'
+import { evaluateTrustGate } from '../gates/trust-gate.js'
+import { lowestServableVersion } from '../host-plan/servable.js'
+import { isRevertibleToVersion } from '../version-log/layout.js'
+import { nextUpgradeVersion } from '../hosting/goal.js'
+import { retireVersionsBelow } from './retire/retire.js'
+import { embedReasonInSentence, type Reason } from '../reason.js'
+import { isRollOutPaused } from '../gates/health-gate.js'
+import { setHoldOnAllVersions } from '../state/policy.js'
 
 /**
  * Stops work on halted, forked and superseded versions, and resumes the work once the cause is gone (P1). The result depends only on the
  * halts and forks that are known now, not on the order in which they arrived.
  */
-export function applyStops(turn: Turn): void {
+export function applyVersionStops(turn: StepContext): void {
   const { state } = turn
-  const skips = areSkipsFixed(state) ? undefined : planSkips(state)
+  const skips = areVersionSkipsFrozen(state) ? undefined : planVersionSkips(state)
   for (const progress of [...state.versions.values()]) {
-    if (progress.version <= state.running || isSwitching(progress.phase)) continue
+    if (progress.version <= state.running || isSwitchingPhase(progress.phase)) continue
     const later = skips === undefined ? progress.skippedFor : skips.get(progress.version)
-    if (later === undefined) stopOrRelease(turn, progress)
-    else skip(turn, progress, later)
+    if (later === undefined) stopOrResumeVersion(turn, progress)
+    else skipVersion(turn, progress, later)
   }
-  endTrial(turn)
+  maybeRollBackStoppedTrial(turn)
   maybeRollBackForRepair(turn)
   markDiverged(turn)
 }
 
-function skip(turn: Turn, progress: VersionProgress, skippedFor: number): void {
+function skipVersion(turn: StepContext, progress: VersionProgress, skippedFor: number): void {
   const { state } = turn
   if (progress.skippedFor === skippedFor) return
-  stopWork(turn, progress)
-  const reason = skipReason(skippedFor)
+  cancelRehearsalAndSchedule(turn, progress)
+  const reason = createSkipReason(skippedFor)
   setPhase(turn, progress.version, 'superseded', { reason, skippedFor, ...failureToKeep(state, progress) })
   // Discard an earlier `instar peer rehearse` of the later version, because it tested the upgrade path through the skipped version.
   const later = progressOf(state, skippedFor)
   if (later.rehearsal.passed === undefined) return
-  stopWork(turn, later)
-  startAgain(turn, later)
+  cancelRehearsalAndSchedule(turn, later)
+  resetVersionProgress(turn, later)
 }
 
-function stopOrRelease(turn: Turn, progress: VersionProgress): void {
+function stopOrResumeVersion(turn: StepContext, progress: VersionProgress): void {
   const { version, phase, cause, pastFailure } = progress
-  const stop = stopOf(turn.state, version)
+  const stop = findVersionStop(turn.state, version)
   // The repair was rejected by the root key holders, or the skip has ended. The version has still failed here, so restore its failure phase.
   if (pastFailure !== undefined && stop?.phase !== 'superseded')
-    return setPhase(turn, version, pastFailure.phase, defined({ cause, reason: cause }))
+    return setPhase(turn, version, pastFailure.phase, omitUndefined({ cause, reason: cause }))
   if (stop === undefined) {
-    if (isStopped(phase)) startAgain(turn, progress)
+    if (isStoppedPhase(phase)) resetVersionProgress(turn, progress)
     return
   }
   const reason = stop.code === undefined ? stop.reason : { code: stop.code, words: stop.reason }
   if (phase === stop.phase && progress.skippedFor === undefined) progress.reason = reason
-  else if (appliesTo(turn.state, progress, stop)) {
-    stopWork(turn, progress)
+  else if (stopChangesPhase(turn.state, progress, stop)) {
+    cancelRehearsalAndSchedule(turn, progress)
     setPhase(turn, version, stop.phase, { reason, ...failureToKeep(turn.state, progress) })
   }
 }
 
 function failureToKeep(state: PeerState, { version, phase, cause, pastFailure }: VersionProgress) {
-  if (pastFailure !== undefined) return defined({ cause, pastFailure })
-  return isFailurePhase(phase) ? defined({ cause, pastFailure: { phase, ...resumeMarksOf(state, version) } }) : {}
+  if (pastFailure !== undefined) return omitUndefined({ cause, pastFailure })
+  return isFailurePhase(phase)
+    ? omitUndefined({ cause, pastFailure: { phase, ...buildResumeFields(state, version) } })
+    : {}
 }
 
-function appliesTo(state: PeerState, { version, phase }: VersionProgress, stop: Stop): boolean {
+function stopChangesPhase(state: PeerState, { version, phase }: VersionProgress, stop: VersionStop): boolean {
   if (stop.phase === 'superseded') return true
   // A version leaves a failure phase only when it is resumed (§4). A halt does not change that phase.
   if (isFailurePhase(phase)) return false
@@ -104,8 +119,8 @@ function appliesTo(state: PeerState, { version, phase }: VersionProgress, stop: 
   const isIntroduced = phase === 'introduced' || phase === 'waiting'
   const unloads =
     state.halted.get(version)?.unload === true ||
-    keptOutReason(state, version) !== undefined ||
-    isLeftBehind(state, version)
+    findReasonNotToLoadCode(state, version) !== undefined ||
+    lacksUpgradeToRepair(state, version)
   return stop.phase !== 'halted' || !isIntroduced || unloads
 }
 
@@ -113,34 +128,35 @@ function appliesTo(state: PeerState, { version, phase }: VersionProgress, stop: 
  * Rolls back from a trial if the version is halted or the root key holders have rejected it. During an unresolved fork, the trial continues
  * (R20).
  */
-function endTrial(turn: Turn): void {
+function maybeRollBackStoppedTrial(turn: StepContext): void {
   const { state } = turn
   const { running } = state
   if (state.versions.get(running)?.phase !== 'trial') return
-  const at = conflictAt(state)
-  const halt = serviceHaltOf(state, running)
-  if (at !== undefined && at <= running) rollBack(turn, running, { code: 'rejected', words: decisionWords(state, at) })
-  else if (halt !== undefined) rollBack(turn, running, { code: 'halted', words: `it was halted: ${halt.reason}` })
+  const at = findHistoryConflict(state)
+  const halt = findServiceVersionHalt(state, running)
+  if (at !== undefined && at <= running)
+    beginRollback(turn, running, { code: 'rejected', words: describeRejectedDescriptor(state, at) })
+  else if (halt !== undefined) beginRollback(turn, running, { code: 'halted', words: `it was halted: ${halt.reason}` })
 }
 
 /** Marks a committed version as `diverged` if the root key holders have rejected it. Clears the mark if they reverse their decision. */
-function markDiverged(turn: Turn): void {
+function markDiverged(turn: StepContext): void {
   const { state } = turn
-  const at = divergedAt(state)
+  const at = findDivergedVersion(state)
   for (const { version, phase } of [...state.versions.values()]) {
     if (phase === 'diverged' && version !== at) setPhase(turn, version, 'committed')
   }
   if (at === undefined) return
-  const progress = state.versions.get(at) ?? newProgress(at, 'committed', turn.now.wallMs)
+  const progress = state.versions.get(at) ?? createVersionProgress(at, 'committed', turn.now.wallMs)
   state.versions.set(at, progress)
-  setPhase(turn, at, 'diverged', { reason: divergedWords(state, at) })
+  setPhase(turn, at, 'diverged', { reason: describeDivergence(state, at) })
 }
 
 /**
  * Applies signed resume orders (§4). The peer retries a failed version, checks a held trial again, and ignores earlier failures at other
  * peers (§1). Every start replays all orders, so this function skips the orders that it has already applied.
  */
-export function applyResumeOrders(turn: Turn): void {
+export function applyResumeOrders(turn: StepContext): void {
   const { state } = turn
   for (const [version, order] of state.resumed) {
     if (version > state.log.length || state.resumedHere.get(version)?.order === order) continue
@@ -149,35 +165,36 @@ export function applyResumeOrders(turn: Turn): void {
 }
 
 /** Resumes a version at this peer. Without `order`, the resume comes from the peer's own operator instead of a signed order. */
-function recordResume(turn: Turn, version: number, order?: string): void {
+function recordResume(turn: StepContext, version: number, order?: string): void {
   const { state, now } = turn
   const isExcused = (order !== undefined && hasFailedHere(turn, version)) || undefined
-  const chainId = chainIdPrefix(state.log, version) ?? ''
-  const entry = { type: 'resumed', version, chainId, atMs: now.wallMs, ...defined({ order, isExcused }) } as const
+  const chainId = chainIdPrefixOf(state.log, version) ?? ''
+  const entry = { type: 'resumed', version, chainId, atMs: now.wallMs, ...omitUndefined({ order, isExcused }) } as const
   turn.entries.push(entry)
-  foldResumed(state, entry, now)
-  const progress = installationOf(state, version)
+  applyResumeEntry(state, entry, now)
+  const progress = findInstallationProgress(state, version)
   if (progress === undefined) return
   // The schedule no longer sees the failed peers, so its inputs have changed. Resetting `waited` also invalidates the cached list of members.
   state.rosterRevision++
-  progress.waited = newWaited()
+  progress.waited = createPeerWaitTimes()
   if (order !== undefined) {
-    excuseInconclusive(turn, progress)
-    acceptReplay(turn, progress)
+    excuseInconclusiveTrial(turn, progress)
+    acceptReplayDifferences(turn, progress)
   }
-  if (badVerdictOf(state)?.version === version || progress.trial?.failure !== undefined)
+  if (findFailureAfterCommit(state)?.version === version || progress.trial?.failure !== undefined)
     restartTrialChecks(turn, progress)
   if (progress.isUpdate) resumeUpdate(turn, version)
-  else if (version > state.running && isFailurePhase(phaseToResume(state, progress))) startAgain(turn, progress)
+  else if (version > state.running && isFailurePhase(phaseToResume(state, progress)))
+    resetVersionProgress(turn, progress)
 }
 
 /** Returns the phase to which a resume applies. For a skipped version that is its earlier failure, until the switch to the later version begins. */
 function phaseToResume(state: PeerState, { phase, skippedFor, pastFailure }: VersionProgress): Phase {
-  return skippedFor === undefined || areSkipsFixed(state) ? phase : (pastFailure?.phase ?? phase)
+  return skippedFor === undefined || areVersionSkipsFrozen(state) ? phase : (pastFailure?.phase ?? phase)
 }
 
 /** Applies the journal entry of a resume to the state. */
-export function foldResumed(state: PeerState, entry: Extract<JournalEntry, { type: 'resumed' }>, now: Now): void {
+export function applyResumeEntry(state: PeerState, entry: Extract<JournalEntry, { type: 'resumed' }>, now: Now): void {
   const { version, order, atMs } = entry
   const before = state.resumedHere.get(version)
   state.resumedHere.set(version, {
@@ -189,11 +206,11 @@ export function foldResumed(state: PeerState, entry: Extract<JournalEntry, { typ
   })
 }
 
-function hasFailedHere({ state, now }: Turn, version: number): boolean {
-  if (isDownWithOld(state, version)) return true
-  if (version === state.running && crashLoopOf(state, now.monoMs) !== undefined) return true
-  if (badVerdictOf(state)?.version === version) return true
-  const { phase = 'known', cause, trial, skippedFor, pastFailure } = installationOf(state, version) ?? {}
+function hasFailedHere({ state, now }: StepContext, version: number): boolean {
+  if (areBothVersionsDown(state, version)) return true
+  if (version === state.running && detectCrashLoop(state, now.monoMs) !== undefined) return true
+  if (findFailureAfterCommit(state)?.version === version) return true
+  const { phase = 'known', cause, trial, skippedFor, pastFailure } = findInstallationProgress(state, version) ?? {}
   if (skippedFor !== undefined) return pastFailure !== undefined
   // A trial that was rolled back because of a halt does not count as a failure of the version.
   if (isFailurePhase(phase) || phase === 'rollingBack') return cause?.code !== 'halted'
@@ -204,50 +221,52 @@ function hasFailedHere({ state, now }: Turn, version: number): boolean {
  * Rolls back the running version if its repair has no upgrade from it (§4). The peer then installs the repair from the version before.
  * A committed version rolls back only if the authors have signed a revert. It keeps the current data, unless the operator agrees.
  */
-function maybeRollBackForRepair(turn: Turn): void {
+function maybeRollBackForRepair(turn: StepContext): void {
   const { state, now } = turn
-  const repair = nextVersion(state)
-  if (repair === undefined || !isLeftBehind(state, repair) || !trustGate(state, repair, now).open) return
+  const repair = nextUpgradeVersion(state)
+  if (repair === undefined || !lacksUpgradeToRepair(state, repair) || !evaluateTrustGate(state, repair, now).open)
+    return
   const phase = state.versions.get(state.running)?.phase
   if (phase === 'trial')
-    rollBack(turn, state.running, {
+    beginRollback(turn, state.running, {
       code: 'replaced',
       words: `version ${repair} supersedes it, and has no upgrade from it`
     })
   else if (
     phase === 'committed' &&
-    entryOf(state.log, repair).descriptor.reverts !== undefined &&
+    versionEntryOf(state.log, repair).descriptor.reverts !== undefined &&
     !isRevertHeld(turn, repair)
   )
     maybeRevert(turn, repair)
 }
 
 /** Whether the operator's hold, maintenance windows or a missing approval block a revert. They apply as they do to an upgrade. */
-function isRevertHeld({ state, now }: Turn, repair: number): boolean {
+function isRevertHeld({ state, now }: StepContext, repair: number): boolean {
   const progress = progressOf(state, repair)
-  return entryOf(state.log, repair).descriptor.classes.some(
-    ({ schedule }) => !policyGate(state, progress, schedule, now).open || lacksApproval(state, progress, schedule)
+  return versionEntryOf(state.log, repair).descriptor.classes.some(
+    ({ schedule }) =>
+      !evaluatePolicyGate(state, progress, schedule, now).open || lacksScheduleApproval(state, progress, schedule)
   )
 }
 
-function maybeRevert(turn: Turn, repair: number): void {
+function maybeRevert(turn: StepContext, repair: number): void {
   const { state, now } = turn
   const { log, lineage, running } = state
   if (lineage === undefined || running === state.joinedAt) return
-  const upgrade = upgradeAt(log, lineage, running)
+  const upgrade = findClassUpgrade(log, lineage, running)
   const target = rollbackTargetOf(state, running)
-  if (removedFeatureAt(state, running, target) !== undefined) return
-  const base = baseOf(entryOf(log, repair).descriptor, lineage.channel)
-  const toSnapshot = snapshotRevertOf(state, repair)
+  if (findRequiredRemovedFeature(state, running, target) !== undefined) return
+  const base = baseVersionInChannel(versionEntryOf(log, repair).descriptor, lineage.channel)
+  const toSnapshot = findSnapshotRevert(state, repair)
   if (toSnapshot !== undefined) {
     // A program that never starts has no host to list its snapshots. In a crash loop, try anyway: the rollback itself looks for the snapshot.
-    if (!toSnapshot.isApproved || !(toSnapshot.hasSnapshot ?? crashLoopOf(state, now.monoMs) !== undefined)) return
-  } else if (upgrade === undefined || !isRevertibleTo(log, upgrade, running, base)) return
+    if (!toSnapshot.isApproved || !(toSnapshot.hasSnapshot ?? detectCrashLoop(state, now.monoMs) !== undefined)) return
+  } else if (upgrade === undefined || !isRevertibleToVersion(log, upgrade, running, base)) return
   // The peer cannot roll back to a retired twin, because its state has missed commands.
   if (upgrade?.past === 'twin' && target < state.lowest) return
-  const limit = askForSlot(turn, 'restart')
+  const limit = requestSlot(turn, 'restart')
   if (!limit.open) {
-    progressOf(state, repair).reason = inSentence(
+    progressOf(state, repair).reason = embedReasonInSentence(
       limit.why,
       clause => `version ${running} is rolled back first, but ${clause}`
     )
@@ -255,9 +274,12 @@ function maybeRevert(turn: Turn, repair: number): void {
   }
   const cause: Reason = { code: 'replaced', words: `version ${repair} reverts it` }
   // The commit has deleted the states of the simulation objects that the running version cannot serve.
-  const lowestIntact = Math.min(target, lowestServable(log, lineage, running))
-  retireBelow(turn, lowestIntact, { code: 'missedCommands', words: `it has missed the commands of version ${running}` })
-  if (!state.versions.has(target)) state.versions.set(target, newProgress(target, 'retired', now.wallMs))
+  const lowestIntact = Math.min(target, lowestServableVersion(log, lineage, running))
+  retireVersionsBelow(turn, lowestIntact, {
+    code: 'missedCommands',
+    words: `it has missed the commands of version ${running}`
+  })
+  if (!state.versions.has(target)) state.versions.set(target, createVersionProgress(target, 'retired', now.wallMs))
   setPhase(turn, target, 'committed')
   state.lowest = Math.min(state.lowest, target)
   turn.entries.push({ type: 'served', low: state.lowest })
@@ -270,78 +292,88 @@ function maybeRevert(turn: Turn, repair: number): void {
  * Applies a command from this peer's operator. Commands override the schedule, but not a halt or the availability limit. They persist
  * across restarts.
  */
-export function applyOperatorOrder(turn: Turn, word: OperatorCommand, version: number | undefined): void {
+export function applyOperatorCommand(turn: StepContext, word: OperatorCommand, version: number | undefined): void {
   const { state } = turn
   if (version === undefined) {
-    if (word === 'hold' || word === 'resume') holdAll(turn, word === 'hold')
+    if (word === 'hold' || word === 'resume') setHoldOnAllVersions(turn, word === 'hold')
     return
   }
-  if (word === 'approve' && lacksConsent(state, version)) return applyOperatorOrder(turn, 'consent', version)
-  const wasHeld = isHeld(state, version)
-  const isUpdate = updateAt(state.log, version) !== undefined
-  const { phase = 'known' } = installationOf(state, version) ?? {}
+  if (word === 'approve' && needsOperatorConsent(state, version)) return applyOperatorCommand(turn, 'consent', version)
+  const wasHeld = isVersionOnHold(state, version)
+  const isUpdate = findInstarUpdate(state.log, version) !== undefined
+  const { phase = 'known' } = findInstallationProgress(state, version) ?? {}
   // Also hold the version, or a signed resume would install it again.
-  if (word === 'rollBack' && occupiesLimit(phase)) applyOperatorOrder(turn, 'hold', version)
-  if (word === 'hold') state.holds.set(version, { chainId: chainIdPrefix(state.log, version), isUpdate })
+  if (word === 'rollBack' && isSwitchingOrOnTrial(phase)) applyOperatorCommand(turn, 'hold', version)
+  if (word === 'hold') state.holds.set(version, { chainId: chainIdPrefixOf(state.log, version), isUpdate })
   if (word === 'resume') state.holds.delete(version)
   if (isUpdate) {
     const update = ensureUpdateProgress(turn, version)
-    obey(turn, update, word, wasHeld)
+    executeCommand(turn, update, word, wasHeld)
     turn.entries.push(toUpdateEntry(state, update))
     return
   }
-  turn.entries.push({ type: 'operator', word, version, ...defined({ chainId: chainIdPrefix(state.log, version) }) })
+  turn.entries.push({
+    type: 'operator',
+    word,
+    version,
+    ...omitUndefined({ chainId: chainIdPrefixOf(state.log, version) })
+  })
   const progress = state.versions.get(version)
-  if (state.lineage === undefined) foldOrder(state, version, word, turn.now.wallMs)
-  else if (progress !== undefined) obey(turn, progress, word, wasHeld)
+  if (state.lineage === undefined) storeOperatorCommand(state, version, word, turn.now.wallMs)
+  else if (progress !== undefined) executeCommand(turn, progress, word, wasHeld)
 }
 
-function obey(turn: Turn, progress: VersionProgress, word: OperatorCommand, wasHeld: boolean): void {
+function executeCommand(turn: StepContext, progress: VersionProgress, word: OperatorCommand, wasHeld: boolean): void {
   const { state } = turn
   const { version, phase } = progress
   // An approval overrides a paused roll-out or an inconclusive result only if that exists now, so that the operator can know of it.
   const isApproval = word === 'approve' || word === 'goNow'
-  const isInconclusive = isApproval && whyInconclusive(progress) !== undefined
-  if (isInconclusive && isCaught(progress)) {
-    acceptReplay(turn, progress)
-    approveLosses(turn, progress)
-  } else if (isInconclusive && isAhead(state, progress)) applyOperatorOrder(turn, 'passDoubt', version)
-  if (isApproval && isPaused(state, progress, turn.now)) applyOperatorOrder(turn, 'passPause', version)
-  const endsOnlyHold = wasHeld && isAhead(state, progress) && !isFailurePhase(progress.pastFailure?.phase ?? phase)
+  const isInconclusive = isApproval && findInconclusiveReason(progress) !== undefined
+  if (isInconclusive && isCaughtByRehearsal(progress)) {
+    acceptReplayDifferences(turn, progress)
+    approveDataLosses(turn, progress)
+  } else if (isInconclusive && isNotYetInstalled(state, progress)) applyOperatorCommand(turn, 'passDoubt', version)
+  if (isApproval && isRollOutPaused(state, progress, turn.now)) applyOperatorCommand(turn, 'passPause', version)
+  const endsOnlyHold =
+    wasHeld && isNotYetInstalled(state, progress) && !isFailurePhase(progress.pastFailure?.phase ?? phase)
   // Discard the result of any running schedule evaluation, because it predates the operator's command.
   state.rosterRevision++
   state.schedulesRestMonoMs = -Infinity
   progress.schedule = undefined
-  applyOrder(progress, word)
+  recordApproval(progress, word)
   if (word === 'approve' || isInconclusive) approveTrial(turn, progress)
-  if (word === 'rollBack') rollBack(turn, version, operatorRollback)
+  if (word === 'rollBack') beginRollback(turn, version, operatorRollbackReason)
   if (word !== 'resume' || endsOnlyHold) return
   // During a rollback, `resume` means another attempt at that rollback, so the hold stays.
-  if (wasHeld && phase === 'rollingBack') applyOperatorOrder(turn, 'hold', version)
+  if (wasHeld && phase === 'rollingBack') applyOperatorCommand(turn, 'hold', version)
   restartTrialChecks(turn, progress)
   progress.attempt = 0
   progress.retryMonoMs = progress.rehearsal.retryMonoMs = 0
   // A failed version is retried only after a `resume` (§4), and only if it is not halted.
-  const stop = progress.isUpdate ? updateStopOf(state, version) : stopOf(state, version)
-  if (isAhead(state, progress) && stop === undefined) recordResume(turn, version)
+  const stop = progress.isUpdate ? findInstarUpdateStop(state, version) : findVersionStop(state, version)
+  if (isNotYetInstalled(state, progress) && stop === undefined) recordResume(turn, version)
 }
 
 /**
  * Stores an operator's command for a version, even if the peer does not know the version yet. Used before the peer joins the network and
  * during journal replay.
  */
-export function foldOrder({ versions }: PeerState, version: number, word: OperatorCommand, wallMs: number): void {
+export function storeOperatorCommand(
+  { versions }: PeerState,
+  version: number,
+  word: OperatorCommand,
+  wallMs: number
+): void {
   // Holds and resumes are stored in `PeerState.holds` instead, which also covers versions that the peer has moved past.
   if (word === 'hold' || word === 'resume') return
-  const progress = versions.get(version) ?? newProgress(version, 'known', wallMs)
+  const progress = versions.get(version) ?? createVersionProgress(version, 'known', wallMs)
   versions.set(version, progress)
-  applyOrder(progress, word)
+  recordApproval(progress, word)
 }
 
-function applyOrder(progress: VersionProgress, word: OperatorCommand): void {
+function recordApproval(progress: VersionProgress, word: OperatorCommand): void {
   if (word !== 'hold' && word !== 'resume' && word !== 'rollBack') progress.approval.add(word)
   // Rehearse once more. If the operator has fixed the cause, the peer would otherwise wrongly conclude that the rehearsal's isolation had
   // caused the failure.
   if (word === 'passDoubt') Object.assign(progress.rehearsal, { doubt: undefined, retryMonoMs: 0 })
 }
-

@@ -1,12 +1,15 @@
-import { decisivePartOf } from '../announcement/announcement.js'
-import { isLive, silentFromMonoMs, type RosterEntry } from '../roster/entry.js'
+import { selectDecisionFields } from '../announcement/announcement.js'
+import { isLive, silentSinceMonoMs, type RosterEntry } from '../roster/entry.js'
 import { isSameJson } from '../codec/json.js'
-import type { Fact } from '../state/input.js'
-import { isDeciding } from '../state/state.js'
-import { wakeAtWall, type Turn } from '../state/turn.js'
+import type { CoreEvent } from '../state/input.js'
+import { canRunLifecycleRules } from '../state/state.js'
+import { wakeAtWallClockTime, type StepContext } from '../state/turn.js'
 
 /** Stores the announcement of another peer, if it is newer than the known one. */
-export function receiveAnnouncement({ state, now }: Turn, fact: Extract<Fact, { fact: 'announcement' }>): void {
+export function receiveAnnouncement(
+  { state, now }: StepContext,
+  fact: Extract<CoreEvent, { fact: 'announcement' }>
+): void {
   const { announcement, admission } = fact
   if (announcement.peer === state.config.peer) return
   const before = state.roster.get(announcement.peer)
@@ -14,35 +17,39 @@ export function receiveAnnouncement({ state, now }: Turn, fact: Extract<Fact, { 
   const heardMonoMs = now.monoMs - fact.ageMs
   // A resume cancels the failures that this peer knew before it. So date a failure by its arrival, and not by its reported age.
   // The exception is an announcement that is restored at startup, because it arrived in an earlier run.
-  const isRestored = !isDeciding(state) && before === undefined
+  const isRestored = !canRunLifecycleRules(state) && before === undefined
   // A restored announcement proves that its peer was once admitted, because only the announcements of admitted peers are stored.
   if (announcement.slot !== undefined && (isRestored || admission.by === 'certificate'))
     state.slots.onceAdmitted.add(announcement.peer)
-  const after = state.roster.observe(
-    { announcement, heardMonoMs, silentMonoMs: silenceAfter(before, fact, now.monoMs), admission },
+  const after = state.roster.storeAnnouncement(
+    { announcement, heardMonoMs, silentMonoMs: computeSilentSince(before, fact, now.monoMs), admission },
     isNamed,
     isRestored ? heardMonoMs : now.monoMs
   )
-  if (after !== undefined && !isSameJson(readBySchedules(before), readBySchedules(after))) state.rosterRevision++
+  if (after !== undefined && !isSameJson(selectScheduleFields(before), selectScheduleFields(after)))
+    state.rosterRevision++
 }
 
 /**
  * Returns since when a peer counts as silent after this announcement. The neighbour that relays it can lie about the silence, so its claim
  * can neither make a live peer silent, nor lengthen a known silence.
  */
-function silenceAfter(
+function computeSilentSince(
   before: RosterEntry | undefined,
-  { announcement, silentMs }: Extract<Fact, { fact: 'announcement' }>,
+  { announcement, silentMs }: Extract<CoreEvent, { fact: 'announcement' }>,
   monoMs: number
 ): number | undefined {
   const claimedMs = silentMs === undefined ? Infinity : monoMs - silentMs
-  const fromMs = Math.max(claimedMs, before === undefined ? -Infinity : silentFromMonoMs(before))
+  const fromMs = Math.max(claimedMs, before === undefined ? -Infinity : silentSinceMonoMs(before))
   if (fromMs !== Infinity) return fromMs
   return announcement.hasStopped === true ? monoMs : undefined
 }
 
 /** Marks peers as silent or as live. A peer that has announced its stop stays silent until its next announcement. */
-export function receiveSilence({ state, now }: Turn, { peers, silentMs }: Extract<Fact, { fact: 'silence' }>): void {
+export function receiveSilence(
+  { state, now }: StepContext,
+  { peers, silentMs }: Extract<CoreEvent, { fact: 'silence' }>
+): void {
   const silentMonoMs = silentMs === undefined ? undefined : now.monoMs - silentMs
   for (const peer of peers) {
     const entry = state.roster.get(peer)
@@ -53,30 +60,30 @@ export function receiveSilence({ state, now }: Turn, { peers, silentMs }: Extrac
 }
 
 /** Returns the part of an announcement that schedules read. Only a change in this part triggers a new evaluation of the schedules. */
-function readBySchedules(entry: RosterEntry | undefined): readonly unknown[] {
+function selectScheduleFields(entry: RosterEntry | undefined): readonly unknown[] {
   // Schedules do not read announcements of peers that are not admitted.
   if (entry === undefined || entry.admission.by === 'nothing') return []
   const { announcement, admission } = entry
   const { versions, updates } = announcement
-  const phases = [versions.map(decisivePartOf), updates?.committed, updates?.versions.map(decisivePartOf)]
+  const phases = [versions.map(selectDecisionFields), updates?.committed, updates?.versions.map(selectDecisionFields)]
   const keys = ['pastFailures', 'tested', 'class', 'channel', 'groups', 'labels', 'running', 'floor', 'served'] as const
   return [phases, ...keys.map(key => announcement[key]), admission, isLive(entry)]
 }
 
 /** Re-evaluates the schedules when a certificate becomes valid or expires, because no message signals those events. */
-export function watchCertificateValidity(turn: Turn): void {
+export function watchCertificateValidity(turn: StepContext): void {
   const { state, now } = turn
   if (now.wallMs >= state.admissionChangesAtMs) state.rosterRevision++
   state.admissionChangesAtMs = state.roster.certificatesChangeAtMs
-  wakeAtWall(turn, state.admissionChangesAtMs)
+  wakeAtWallClockTime(turn, state.admissionChangesAtMs)
 }
 
 /** Deletes the peers that have departed (§14). Runs at most once every `lookEveryMs`. */
-export function maybeForgetDeparted({ state, now, effects }: Turn): void {
-  if (!isDeciding(state) || now.monoMs < state.forgetMonoMs) return
+export function maybePruneDepartedPeers({ state, now, effects }: StepContext): void {
+  if (!canRunLifecycleRules(state) || now.monoMs < state.forgetMonoMs) return
   const { departedAfterMs, lookEveryMs } = state.config.timing
   state.forgetMonoMs = now.monoMs + lookEveryMs
-  const peers = state.roster.forgetDeparted(departedAfterMs, now)
+  const peers = state.roster.evictDeparted(departedAfterMs, now)
   if (peers.length === 0) return
   state.rosterRevision++
   effects.push({ effect: 'forgetPeers', peers })

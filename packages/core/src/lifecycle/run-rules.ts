@@ -1,31 +1,34 @@
 import type { PeerState } from '../state/state.js'
-import { wakeAtMono, type Turn } from '../state/turn.js'
+import { wakeAtMonotonicTime, type StepContext } from '../state/turn.js'
 
 /** A lifecycle rule. It is idempotent: a second run on the same state changes nothing, and only repeats its request for a wake-up. */
-export type Rule = (turn: Turn) => void
+export type LifecycleRule = (turn: StepContext) => void
 
 /** A step repeats the rules at most this often. One version needs fewer than ten repetitions. */
 const repetitionsMax = 100
 
 /**
  * Runs the rules in order, and starts again with the first one after each change. A change is a new journal entry, or an increase of
- * `Turn.changesCount`. An idle step runs each rule once. Returns whether the rules have reached a stable state.
+ * `StepContext.changesCount`. An idle step runs each rule once. Returns whether the rules have reached a stable state.
  *
  * Reaching the limit on repetitions is not an error. It happens if a peer passes dozens of versions that leave its class unchanged. Two
  * rules that undo each other would reach it too, and must not take the service down. So the last pass runs to its end, and the peer
  * continues after a delay.
  */
-export function runRules(turn: Turn, rulesOf: (state: PeerState) => readonly Rule[]): boolean {
+export function runLifecycleRules(
+  turn: StepContext,
+  selectRules: (state: PeerState) => readonly LifecycleRule[]
+): boolean {
   const { state, now, wakeMonoMs } = turn
   const changes = (): number => turn.entries.length + turn.changesCount
   for (let pass = 0; pass < repetitionsMax; pass++) {
     const before = changes()
     // Discard the wake-up times of earlier passes. Only the last pass shows what the peer still waits for.
     turn.wakeMonoMs = wakeMonoMs
-    for (const rule of rulesOf(state)) if (changes() === before) rule(turn)
+    for (const rule of selectRules(state)) if (changes() === before) rule(turn)
     if (changes() === before) return true
   }
-  for (const rule of rulesOf(state)) rule(turn)
-  wakeAtMono(turn, now.monoMs + state.config.timing.retryMinMs)
+  for (const rule of selectRules(state)) rule(turn)
+  wakeAtMonotonicTime(turn, now.monoMs + state.config.timing.retryMinMs)
   return false
 }

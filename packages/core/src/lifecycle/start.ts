@@ -1,32 +1,49 @@
 import type { JournalEntry } from '../state/journal-entries.js'
-import { chainIdPrefix, classAt, upgradeAt, type Lineage, type VersionLog } from '../version-log/version-log.js'
-import { restoreUpdates, toUpdateEntry } from './progress/update-progress.js'
-import { recordUpgradeTo, leave } from './upgrade/record-upgrade.js'
-import { rollbackTargetOf, historyOfJournal, updateRanVersions } from '../state/history.js'
-import { createTrialWatch } from '../health/judge.js'
-import { type Fact, type FoundState } from '../state/input.js'
-import type { Now } from '../now.js'
-import { discardOrdersBeforeJoin } from './join.js'
-import { notRestored, restored } from './retire/clean.js'
-import { foldHold, holdEntries } from '../state/stop.js'
-import { foldOrder, foldResumed } from './orders.js'
-import { isSwitching } from '../phase.js'
-import { replayUnusedTime, unusedTimeEntry } from './retire/retire.js'
-import { approvalWords, type PeerState, type VersionProgress } from '../state/state.js'
-import { traitsOf } from '../traits.js'
 import {
-  assumeInterruption,
-  closeAttempt,
+  chainIdPrefixOf,
+  classAtVersion,
+  findClassUpgrade,
+  type ClassLineage,
+  type VersionLog
+} from '../version-log/version-log.js'
+import { restoreUpdates, toUpdateEntry } from './progress/update-progress.js'
+import { recordRollback, recordUpgradeTo } from './upgrade/record-upgrade.js'
+import { refreshPeerLineage, resolveJournalHistory, rollbackTargetOf } from '../state/history.js'
+import { createTrialMonitor } from '../health/judge.js'
+import { type CoreEvent, type StoredStateVersion } from '../state/input.js'
+import type { Now } from '../now.js'
+import { discardCommandsBeforeJoin } from './join.js'
+import { abortStateRestore, completeStateRestore } from './retire/clean.js'
+import { applyJournalEntryToHolds, holdsToJournalEntries } from '../state/stop.js'
+import { applyResumeEntry, storeOperatorCommand } from './orders.js'
+import { isSwitchingPhase } from '../phase.js'
+import { replayUnusedTime, toUnusedTimeEntry } from './retire/retire.js'
+import { approvalCommands, type PeerState, type VersionProgress } from '../state/state.js'
+import { serviceTraitsOf } from '../traits.js'
+import {
+  assumeFirstStartInterrupted,
+  closeUpgradeAttempt,
   describeInterruptions,
   endFirstStart,
   recordFirstStart
 } from './trial/first-start.js'
-import { compactTrial, foldTrial, toFirstStartNote } from './trial/trial-journal.js'
-import { abortWalk, isWalkStopped, walkTo } from './upgrade/multi-version-upgrade.js'
-import { unattempted, endWalk, newProgress, forgetRehearsal, setPhase, type Turn } from '../state/turn.js'
-import { fromStoredReason, toStoredReason, wholeWords } from '../reason.js'
-import { noClass } from '../roster/entry.js'
-import { defined } from '../primitives/defined.js'
+import { replayTrialEntry, toCompactTrialEntry, toFirstStartFields } from './trial/trial-journal.js'
+import {
+  abortMultiVersionUpgrade,
+  activeMultiVersionUpgrade,
+  isMultiVersionUpgradeStopped
+} from './upgrade/multi-version-upgrade.js'
+import {
+  createVersionProgress,
+  endMultiVersionUpgrade,
+  initialRetryState,
+  resetRehearsal,
+  setPhase,
+  type StepContext
+} from '../state/turn.js'
+import { fromStoredReason, fullTextOf, toStoredReason } from '../reason.js'
+import { noServiceClassName } from '../roster/entry.js'
+import { omitUndefined } from '../primitives/defined.js'
 
 /**
  * Starts a peer: rebuilds its state from the journal, and compares it with the state database (§11). The next step depends on the last
@@ -49,7 +66,7 @@ import { defined } from '../primitives/defined.js'
  *
  * The state is also damaged if it belongs to another version history, or if it is missing although the journal has a `began` entry.
  */
-export function startBoot(turn: Turn, boot: Extract<Fact, { fact: 'start' }>): void {
+export function restoreStateAtStart(turn: StepContext, boot: Extract<CoreEvent, { fact: 'start' }>): void {
   const { state } = turn
   state.started = true
   state.isLoadingRoster = boot.isLoadingRoster === true
@@ -57,12 +74,13 @@ export function startBoot(turn: Turn, boot: Extract<Fact, { fact: 'start' }>): v
   state.startedMonoMs = state.downtime.sinceMonoMs = state.host.startingMonoMs = turn.now.monoMs
   state.downtime.ms = 0
   state.clean.dueMonoMs = turn.now.monoMs + state.config.timing.cleanEveryMs
-  for (const bundle of boot.bundles) state.bundles.set(bundle, { status: 'ready', ...unattempted, cause: undefined })
-  state.log = historyOfJournal(state.trusted, boot.others ?? [], boot.entries)
+  for (const bundle of boot.bundles)
+    state.bundles.set(bundle, { status: 'ready', ...initialRetryState, cause: undefined })
+  state.log = resolveJournalHistory(state.trusted, boot.others ?? [], boot.entries)
   for (const entry of boot.entries) {
-    foldHold(state.holds, entry)
+    applyJournalEntryToHolds(state.holds, entry)
     if (entry.type === 'update') continue
-    if (isOfLog(state.log, entry)) fold(state, entry, turn.now)
+    if (belongsToHistory(state.log, entry)) applyJournalEntry(state, entry, turn.now)
     else if (entry.type === 'phase') {
       state.foreign.add(entry.version)
       // The earlier entries of this version are outdated, because the peer has followed another history after them.
@@ -72,18 +90,18 @@ export function startBoot(turn: Turn, boot: Extract<Fact, { fact: 'start' }>): v
   restoreUpdates(turn, boot.entries, boot.launch)
   state.host.stateVersion = boot.found?.version
   state.host.steps = boot.found?.steps
-  updateRanVersions(state)
+  refreshPeerLineage(state)
   if (state.lineage === undefined) {
     if (boot.found !== undefined)
       state.damage =
         'the state directory holds an object, but the journal does not know it: restore the journal, or move the state directory away to start over'
     return
   }
-  reconcile(turn, state.lineage, boot.found)
+  reconcileWithStoredState(turn, state.lineage, boot.found)
 }
 
 /** Whether a journal entry belongs to the given version history. Entries from another history are ignored (§6). */
-function isOfLog(log: VersionLog, entry: JournalEntry): boolean {
+function belongsToHistory(log: VersionLog, entry: JournalEntry): boolean {
   if (
     entry.type !== 'phase' &&
     entry.type !== 'operator' &&
@@ -94,31 +112,35 @@ function isOfLog(log: VersionLog, entry: JournalEntry): boolean {
   )
     return true
   const { version, chainId } = entry
-  return chainId === undefined || chainIdPrefix(log, version) === chainId
+  return chainId === undefined || chainIdPrefixOf(log, version) === chainId
 }
 
-function fold(state: PeerState, entry: Exclude<JournalEntry, { type: 'update' }>, { wallMs, monoMs }: Now): void {
+function applyJournalEntry(
+  state: PeerState,
+  entry: Exclude<JournalEntry, { type: 'update' }>,
+  { wallMs, monoMs }: Now
+): void {
   switch (entry.type) {
     case 'joined':
-      state.isWithoutService = entry.lineage.className === noClass
+      state.isWithoutService = entry.lineage.className === noServiceClassName
       if (state.isWithoutService) break
       state.lineage = { since: entry.lineage.since, className: entry.lineage.className }
       state.joinedAt = entry.version
       state.running = entry.version
       state.lowest = entry.version
-      discardOrdersBeforeJoin(state)
+      discardCommandsBeforeJoin(state)
       break
     case 'running': {
       state.running = entry.version
       state.restoring = undefined
       // A separate `phase` entry normally follows in the same write. Set the phase here too, in case that write was interrupted.
       const arrived = state.versions.get(entry.version)
-      if (arrived !== undefined && isSwitching(arrived.phase) && arrived.phase !== 'rollingBack')
+      if (arrived !== undefined && isSwitchingPhase(arrived.phase) && arrived.phase !== 'rollingBack')
         arrived.phase = 'trial'
       break
     }
     case 'phase': {
-      const progress = state.versions.get(entry.version) ?? newProgress(entry.version, entry.phase, wallMs)
+      const progress = state.versions.get(entry.version) ?? createVersionProgress(entry.version, entry.phase, wallMs)
       progress.phase = entry.phase
       const cause = fromStoredReason(entry.cause, entry.reason)
       // An `attempt` in the phase `rollingBack` means that a rollback has failed. That holds even if the entry has only the original cause,
@@ -132,25 +154,25 @@ function fold(state: PeerState, entry: Exclude<JournalEntry, { type: 'update' }>
       progress.skippedFor = entry.skippedFor
       progress.missedProbation = entry.missedProbation
       progress.hasReadEntry = entry.hasReadEntry
-      endWalk(state, entry.version, entry.phase)
+      endMultiVersionUpgrade(state, entry.version, entry.phase)
       // The upgrade has started over, possibly from a different running version, so any earlier rehearsal is invalid.
-      if (entry.phase === 'known') forgetRehearsal(progress)
+      if (entry.phase === 'known') resetRehearsal(progress)
       state.versions.set(entry.version, progress)
       if (entry.phase === 'retired') state.lowest = Math.max(state.lowest, entry.version + 1)
       break
     }
     case 'rehearsed': {
-      const progress = state.versions.get(entry.version) ?? newProgress(entry.version, 'known', wallMs)
+      const progress = state.versions.get(entry.version) ?? createVersionProgress(entry.version, 'known', wallMs)
       const { type: _, version: _version, chainId: _chainId, ...passed } = entry
       progress.rehearsal.passed = passed
       state.versions.set(entry.version, progress)
       break
     }
     case 'trial':
-      foldTrial(state, entry, { wallMs, monoMs })
+      replayTrialEntry(state, entry, { wallMs, monoMs })
       break
     case 'walk':
-      state.walk = { from: entry.from, to: entry.version, isBegun: true, isRehearsed: true, ...unattempted }
+      state.walk = { from: entry.from, to: entry.version, isBegun: true, isRehearsed: true, ...initialRetryState }
       break
     case 'served':
       state.lowest = entry.low
@@ -169,7 +191,7 @@ function fold(state: PeerState, entry: Exclude<JournalEntry, { type: 'update' }>
       state.restoring = { version: entry.version, chainId: entry.chainId }
       break
     case 'resumed':
-      foldResumed(state, entry, { wallMs, monoMs })
+      applyResumeEntry(state, entry, { wallMs, monoMs })
       break
     case 'policy':
       state.policy = entry.set
@@ -178,14 +200,20 @@ function fold(state: PeerState, entry: Exclude<JournalEntry, { type: 'update' }>
       replayUnusedTime(state, entry, monoMs)
       break
     case 'operator':
-      foldOrder(state, entry.version, entry.word, wallMs)
+      storeOperatorCommand(state, entry.version, entry.word, wallMs)
   }
 }
 
-function reconcile(turn: Turn, lineage: Lineage, found: FoundState | undefined): void {
+function reconcileWithStoredState(
+  turn: StepContext,
+  lineage: ClassLineage,
+  found: StoredStateVersion | undefined
+): void {
   const { state } = turn
-  const code = (version: number): number => classAt(state.log, lineage, version).codeVersion
-  const underWay = [...state.versions.values()].find(each => each.version > state.running && isSwitching(each.phase))
+  const code = (version: number): number => classAtVersion(state.log, lineage, version).codeVersion
+  const underWay = [...state.versions.values()].find(
+    each => each.version > state.running && isSwitchingPhase(each.phase)
+  )
   const rollingBack = [...state.versions.values()].find(each => each.phase === 'rollingBack')
 
   if (found === undefined) {
@@ -193,22 +221,22 @@ function reconcile(turn: Turn, lineage: Lineage, found: FoundState | undefined):
       state.damage = `the journal says that version ${state.running} runs here, but the state directory is empty: restore it, or move the journal away to start over`
     else if (underWay !== undefined)
       setPhase(turn, underWay.version, 'waiting', { reason: 'interrupted before it began' })
-  } else if (found.chainId !== chainIdPrefix(state.log, found.version)) {
+  } else if (found.chainId !== chainIdPrefixOf(state.log, found.version)) {
     // The stored state has the right version number, but was written on another fork of the version history (R20).
     state.damage = `the state directory holds version ${found.version} of another history (chain id ${found.chainId}): restore the one that belongs to this journal`
   } else if (state.restoring?.version === found.version) {
-    restored(turn, lineage, found.version)
+    completeStateRestore(turn, lineage, found.version)
   } else if (underWay !== undefined && found.version === code(underWay.version)) {
-    assumeInterruption(turn, underWay)
+    assumeFirstStartInterrupted(turn, underWay)
     recordUpgradeTo(turn, underWay.version)
   } else if (rollingBack !== undefined && found.version === code(rollbackTargetOf(state, rollingBack.version))) {
-    leave(turn, rollingBack.version)
+    recordRollback(turn, rollingBack.version)
   } else if (found.version !== code(state.running)) {
     state.damage = `the journal says that version ${state.running} runs here, but the state directory holds version ${found.version}: they do not belong together; restore both from the same backup`
   } else if (underWay !== undefined) {
-    interrupted(turn, lineage, underWay, found)
+    handleInterruptedUpgrade(turn, lineage, underWay, found)
   }
-  if (state.restoring !== undefined && state.damage === undefined) notRestored(turn)
+  if (state.restoring !== undefined && state.damage === undefined) abortStateRestore(turn)
   endFirstStart(turn, 'interrupted')
   resumeIntroductions(turn)
 }
@@ -217,43 +245,50 @@ function reconcile(turn: Turn, lineage: Lineage, found: FoundState | undefined):
  * Handles an interrupted upgrade. If it leads through several versions and some steps are done, the peer continues with the next step.
  * Otherwise the old version serves again, and the upgrade starts from the beginning (§14).
  */
-function interrupted(turn: Turn, lineage: Lineage, progress: VersionProgress, { walkedTo }: FoundState): void {
+function handleInterruptedUpgrade(
+  turn: StepContext,
+  lineage: ClassLineage,
+  progress: VersionProgress,
+  { walkedTo }: StoredStateVersion
+): void {
   const { state } = turn
   const { version, phase } = progress
   // Count the interruption, because the migration itself may have crashed the machine, for example by using all memory.
   if (
     phase === 'transforming' &&
     progress.firstStart === undefined &&
-    traitsOf(upgradeAt(state.log, lineage, version)).takesSnapshot
+    serviceTraitsOf(findClassUpgrade(state.log, lineage, version)).takesSnapshot
   ) {
     recordFirstStart(turn, progress, 'interrupted')
     const cause = describeInterruptions(progress)
-    if (!closeAttempt(turn, progress)) return setPhase(turn, version, 'failed', { cause, reason: cause })
+    if (!closeUpgradeAttempt(turn, progress)) return setPhase(turn, version, 'failed', { cause, reason: cause })
   }
-  const walk = walkTo(state, version)
-  if (walk === undefined) setPhase(turn, version, 'waiting', { reason: 'the upgrade was interrupted and begins again' })
-  else if (walkedTo === undefined || isWalkStopped(state, walk)) abortWalk(turn, walk)
+  const multiVersionUpgrade = activeMultiVersionUpgrade(state, version)
+  if (multiVersionUpgrade === undefined)
+    setPhase(turn, version, 'waiting', { reason: 'the upgrade was interrupted and begins again' })
+  else if (walkedTo === undefined || isMultiVersionUpgradeStopped(state, multiVersionUpgrade))
+    abortMultiVersionUpgrade(turn, multiVersionUpgrade)
 }
 
 /** After a restart, the peer repeats any unfinished loading or probation of a new version. */
-function resumeIntroductions(turn: Turn): void {
+function resumeIntroductions(turn: StepContext): void {
   for (const progress of turn.state.versions.values()) {
     if (progress.phase === 'probation') progress.phase = 'introducing'
     if (progress.phase === 'fetching' || progress.phase === 'rehearsing') progress.phase = 'known'
     progress.watchedMonoMs = turn.now.monoMs
-    progress.trial = progress.phase === 'trial' ? (progress.trial ?? createTrialWatch(turn.now)) : undefined
+    progress.trial = progress.phase === 'trial' ? (progress.trial ?? createTrialMonitor(turn.now)) : undefined
   }
 }
 
 /** Returns the shortest journal that leads to the same state after a restart (§11). Compaction replaces the old journal with it. */
-export function compactEntries(state: Readonly<PeerState>, now: Now): readonly JournalEntry[] {
+export function buildCompactedJournal(state: Readonly<PeerState>, now: Now): readonly JournalEntry[] {
   const { lineage, log } = state
   const policy: JournalEntry[] = Object.keys(state.policy).length === 0 ? [] : [{ type: 'policy', set: state.policy }]
   if (lineage === undefined) {
-    const reset = { type: 'reset', atMs: now.wallMs, ...defined({ ran: state.ranBeforeReset }) } as const
-    return [...(state.isReset ? [reset] : []), ...holdEntries(state.holds, []), ...policy]
+    const reset = { type: 'reset', atMs: now.wallMs, ...omitUndefined({ ran: state.ranBeforeReset }) } as const
+    return [...(state.isReset ? [reset] : []), ...holdsToJournalEntries(state.holds, []), ...policy]
   }
-  const chainId = (version: number): string => chainIdPrefix(log, version) ?? ''
+  const chainId = (version: number): string => chainIdPrefixOf(log, version) ?? ''
   const entries: JournalEntry[] = [
     // The list of versions that this peer has run (`lineage.ran`) is not stored, because a restart derives it from the phases.
     {
@@ -285,30 +320,37 @@ export function compactEntries(state: Readonly<PeerState>, now: Now): readonly J
       version,
       chainId: chainId(version),
       phase,
-      ...defined({ cause: wholeWords(cause), reason: toStoredReason(cause) }),
-      ...defined({ attempt: attempt === 0 ? undefined : attempt, readyMs, missedProbation, hasReadEntry }),
-      ...defined({ pastFailure: progress.pastFailure, skippedFor: progress.skippedFor })
+      ...omitUndefined({ cause: fullTextOf(cause), reason: toStoredReason(cause) }),
+      ...omitUndefined({ attempt: attempt === 0 ? undefined : attempt, readyMs, missedProbation, hasReadEntry }),
+      ...omitUndefined({ pastFailure: progress.pastFailure, skippedFor: progress.skippedFor })
     })
     const of = { version, chainId: chainId(version) }
     if (rehearsal.passed !== undefined) entries.push({ type: 'rehearsed', ...of, ...rehearsal.passed })
     if (progress.trial !== undefined)
-      entries.push({ type: 'trial', ...of, ...compactTrial(progress.trial, now, progress) })
+      entries.push({ type: 'trial', ...of, ...toCompactTrialEntry(progress.trial, now, progress) })
     if (progress.firstStart !== undefined || progress.interruptions > 0)
-      entries.push({ type: 'trial', ...of, ...toFirstStartNote(progress) })
-    for (const word of approvalWords) if (progress.approval.has(word)) entries.push({ type: 'operator', word, ...of })
+      entries.push({ type: 'trial', ...of, ...toFirstStartFields(progress) })
+    for (const word of approvalCommands)
+      if (progress.approval.has(word)) entries.push({ type: 'operator', word, ...of })
   }
   const { tested, afterCommit } = state
   if (tested !== undefined)
     entries.push({ type: 'trial', version: tested, chainId: chainId(tested), verdict: 'passed' })
   if (afterCommit !== undefined) {
     const { version, watch } = afterCommit
-    entries.push({ type: 'trial', version, chainId: chainId(version), ...compactTrial(watch, now), verdict: 'open' })
+    entries.push({
+      type: 'trial',
+      version,
+      chainId: chainId(version),
+      ...toCompactTrialEntry(watch, now),
+      verdict: 'open'
+    })
   }
   for (const [version, quiet] of state.quiet) {
     // Copy only the idle time that the old journal already records. Later idle time is added by the next regular write.
     if (quiet.writtenMs > quiet.writtenFromMs || quiet.fault !== undefined)
-      entries.push(unusedTimeEntry(state, version, quiet))
+      entries.push(toUnusedTimeEntry(state, version, quiet))
   }
   entries.push(...[...state.update.versions.values()].map(each => toUpdateEntry(state, each)))
-  return [...entries, ...holdEntries(state.holds, entries), ...policy, { type: 'served', low: state.lowest }]
+  return [...entries, ...holdsToJournalEntries(state.holds, entries), ...policy, { type: 'served', low: state.lowest }]
 }

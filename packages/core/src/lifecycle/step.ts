@@ -1,50 +1,50 @@
-import { listTrouble } from '../announcement/announcement.js'
+import { listFailedOrInconclusive } from '../announcement/announcement.js'
 import { invariant } from '../errors.js'
-import { talliesOf } from '../gates/count.js'
+import { refreshPeerQueryCache } from '../gates/count.js'
 import { recordSettledCheck, repeatSettledCheck } from '../gates/settled-check.js'
-import { announce } from './announce.js'
-import { distrustLastCheck, driveSlots, memberChecked } from './drive-slots.js'
-import { fetched, fillArchive } from './introduce/bundles.js'
+import { maybeAnnounce } from './announce.js'
+import { invalidatePassedCheck, reconcileSlots, recordCaughtUpCheck } from './drive-slots.js'
+import { ensureArchiveBundles, recordFetchOutcome } from './introduce/bundles.js'
 import { recordLostBundle, recoverLostCode } from './lost-code.js'
-import { cleaned, cleanUp } from './retire/clean.js'
+import { maybeCleanUp, recordCleanUpDone } from './retire/clean.js'
 import type { Effect } from '../state/effect.js'
 import {
+  maybePruneDepartedPeers,
   receiveAnnouncement,
   receiveSilence,
-  maybeForgetDeparted,
   watchCertificateValidity
 } from './receive-announcement.js'
-import { driveUpdates, recordUpdateCalls, updateTaskDone } from './update/update.js'
-import { catchUp } from './upgrade/catch-up.js'
-import { decide, followTrusted, learnVersions, trustVersion } from '../state/history.js'
-import { introduceVersions, rehearsed, simulationBuilt } from './introduce/introduce.js'
-import { driveHost, switched, switchStage } from './upgrade/switch-host.js'
-import { configChanged, execChanged, watchCrashLoop } from '../hosting/supervise.js'
-import { hostExited, simulationFailed } from './crashes.js'
-import type { Fact, Input, Outcome } from '../state/input.js'
-import { applyOperatorOrder, applyResumeOrders, applyStops } from './orders.js'
-import { judgeSimulations } from '../hosting/probation.js'
-import { measured } from './introduce/preflight.js'
-import { countDowntime, noteUse, retireByOrder, retireVersions } from './retire/retire.js'
-import { endRehearsals, stateRehearsed } from './introduce/rehearse-state.js'
+import { advanceInstarUpdates, handleUpdateTaskResult, recordUpdateCalls } from './update/update.js'
+import { advanceMultiVersionUpgrade } from './upgrade/catch-up.js'
+import { addTrustedVersion, adoptTrustedHistory, applyForkDecision, trackNewVersions } from '../state/history.js'
+import { introduceVersions, recordLoadRehearsal, recordSimulationBuilt } from './introduce/introduce.js'
+import { handleSwitchOutcome, reconcileHost, recordSwitchStage } from './upgrade/switch-host.js'
+import { handleConfigChange, handleExecChange, maybeResetCrashLoop } from '../hosting/supervise.js'
+import { handleHostExit, handleSimulationFailure } from './crashes.js'
+import type { CoreEvent, EffectOutcome, Input } from '../state/input.js'
+import { applyOperatorCommand, applyResumeOrders, applyVersionStops } from './orders.js'
+import { evaluateLoadedSimulations } from '../hosting/probation.js'
+import { recordMachineMeasurement } from './introduce/preflight.js'
+import { accumulateDowntime, recordVersionUse, retireByOperatorCommand, retireVersions } from './retire/retire.js'
+import { cancelUnneededRehearsals, recordStateRehearsal } from './introduce/rehearse-state.js'
 import { changePolicy } from '../state/policy.js'
-import { maybeJoin, recordSyncedPeer } from './join.js'
-import { runRules, type Rule } from './run-rules.js'
-import { endRosterLoad, maybeServeFirst } from './serve-first.js'
-import { startBoot } from './start.js'
-import { hasJoined, isDeciding, type PeerState } from '../state/state.js'
-import { databasesChecked, driveOutage } from './trial/database-outage.js'
+import { maybeJoinNetwork, recordSyncedPeer } from './join.js'
+import { runLifecycleRules, type LifecycleRule } from './run-rules.js'
+import { endRosterLoad, maybeStartServiceEarly } from './serve-first.js'
+import { restoreStateAtStart } from './start.js'
+import { canRunLifecycleRules, hasJoined, type PeerState } from '../state/state.js'
+import { advanceDatabaseOutageCheck, handleDatabaseCheck } from './trial/database-outage.js'
 import { endFirstStart } from './trial/first-start.js'
-import { driveProbes, probeAnswered } from './trial/probe.js'
-import { endTrials, recordUnreadableData, recordCallFigures, restartStablePeriod } from './trial/trial.js'
-import { walkRehearsed, walkRehearsedOnCopy } from './upgrade/multi-version-upgrade.js'
-import { beginTurn, wakeAtMono, type Turn } from '../state/turn.js'
-import { countStandstill } from './schedule/schedule-inputs.js'
-import { decideUpgrade, scheduleEvaluated } from './upgrade/upgrade.js'
-import { followPath } from './upgrade/record-upgrade.js'
+import { handleProbeResult, sendDueProbes } from './trial/probe.js'
+import { advanceTrial, recordCallStats, recordUnreadableData, restartStablePeriod } from './trial/trial.js'
+import { handleMultiVersionLoadTest, handleMultiVersionRehearsal } from './upgrade/multi-version-upgrade.js'
+import { createStepContext, wakeAtMonotonicTime, type StepContext } from '../state/turn.js'
+import { accumulateRollOutPause } from './schedule/schedule-inputs.js'
+import { maybeBeginUpgrade, recordScheduleDecision } from './upgrade/upgrade.js'
+import { refreshUpgradePath } from './upgrade/record-upgrade.js'
 
 /** The result of processing one input: the new state, and the effects to run. */
-export interface Step {
+export interface StepResult {
   readonly state: PeerState
   /** The caller must start these effects in order. `persist` comes first and must be on disk before the other effects start (§11). */
   readonly effects: readonly Effect[]
@@ -60,29 +60,29 @@ export interface Step {
  *
  * @throws InvariantViolation if the input contradicts earlier inputs, which is a mistake in the calling code
  */
-export function step(state: PeerState, input: Input): Step {
-  const turn = beginTurn(state, input.now)
-  countDowntime(turn)
+export function step(state: PeerState, input: Input): StepResult {
+  const turn = createStepContext(state, input.now)
+  accumulateDowntime(turn)
   const { rosterRevision } = state
-  maybeForgetDeparted(turn)
+  maybePruneDepartedPeers(turn)
   applyFact(turn, input)
-  const tallies = talliesOf(state, input.now)
+  const tallies = refreshPeerQueryCache(state, input.now)
   watchCertificateValidity(turn)
   const isAboutPeers = input.fact === 'announcement' || input.fact === 'admissions'
-  const isNews =
-    !isAboutPeers || isAboutGroup(state, input) || tallies.hasChanged || outdatesSchedule(state, rosterRevision)
+  const isRelevant =
+    !isAboutPeers || affectsOwnGroups(state, input) || tallies.hasChanged || invalidatesSchedule(state, rosterRevision)
   let isSettled = true
-  if (mayCollect(state, input) || (!isNews && input.now.monoMs < state.idleUntilMonoMs)) {
-    wakeAtMono(turn, state.idleUntilMonoMs)
-    if (isNews) wakeAtMono(turn, input.now.monoMs + collectMs)
+  if (canBatchAnnouncement(state, input) || (!isRelevant && input.now.monoMs < state.idleUntilMonoMs)) {
+    wakeAtMonotonicTime(turn, state.idleUntilMonoMs)
+    if (isRelevant) wakeAtMonotonicTime(turn, input.now.monoMs + announcementBatchMs)
     state.idleUntilMonoMs = turn.wakeMonoMs
-  } else if (isDeciding(state)) {
-    tallies.watchReads(input.now)
-    isSettled = runRules(turn, rulesOf)
+  } else if (canRunLifecycleRules(state)) {
+    tallies.resetReadTracking(input.now)
+    isSettled = runLifecycleRules(turn, selectRules)
     state.idleUntilMonoMs = turn.wakeMonoMs
     // The rules can change the context of the cached peer queries, such as the version log. Refresh the cache, so that the next
     // announcement does not update stale results.
-    talliesOf(state, input.now)
+    refreshPeerQueryCache(state, input.now)
   }
   const persist: Effect[] = turn.entries.length === 0 ? [] : [{ effect: 'persist', entries: turn.entries }]
   const wake: Effect[] = Number.isFinite(turn.wakeMonoMs)
@@ -91,22 +91,25 @@ export function step(state: PeerState, input: Input): Step {
   return { state, effects: [...persist, ...turn.effects, ...wake], isSettled }
 }
 
-/** A peer that knows more peers than this batches announcements for `collectMs`, and then runs its rules once. */
-const collectAbovePeers = 1000
-const collectMs = 250
+/** A peer that knows more peers than this batches announcements for `announcementBatchMs`, and then runs its rules once. */
+const batchAbovePeers = 1000
+const announcementBatchMs = 250
 
 /**
  * Whether the rules can process this announcement later, at the next `wake`. Failures, inconclusive results and the slots of this peer's
  * groups are never delayed.
  */
-function mayCollect(state: PeerState, fact: Fact): boolean {
-  if (fact.fact !== 'announcement' || !isDeciding(state) || state.roster.size <= collectAbovePeers) return false
+function canBatchAnnouncement(state: PeerState, fact: CoreEvent): boolean {
+  if (fact.fact !== 'announcement' || !canRunLifecycleRules(state) || state.roster.size <= batchAbovePeers) return false
   const { announcement } = fact
-  return listTrouble(announcement).length === 0 && (announcement.slot === undefined || !isAboutGroup(state, fact))
+  return (
+    listFailedOrInconclusive(announcement).length === 0 &&
+    (announcement.slot === undefined || !affectsOwnGroups(state, fact))
+  )
 }
 
 /** Whether a fact about other peers can change the slots of this peer's groups. */
-function isAboutGroup({ slots, config }: PeerState, fact: Fact): boolean {
+function affectsOwnGroups({ slots, config }: PeerState, fact: CoreEvent): boolean {
   if (slots.own === undefined) return false
   const own = slots.signed.filter(({ members }) => members.includes(config.peer))
   return (
@@ -117,7 +120,7 @@ function isAboutGroup({ slots, config }: PeerState, fact: Fact): boolean {
 }
 
 /** Whether this step has changed the inputs of a schedule, so that the schedule's last decision is out of date. */
-function outdatesSchedule({ versions, update, rosterRevision }: PeerState, revisionBefore: number): boolean {
+function invalidatesSchedule({ versions, update, rosterRevision }: PeerState, revisionBefore: number): boolean {
   if (rosterRevision === revisionBefore) return false
   for (const { evaluating } of [...versions.values(), ...update.versions.values()])
     if (evaluating === revisionBefore) return true
@@ -125,82 +128,82 @@ function outdatesSchedule({ versions, update, rosterRevision }: PeerState, revis
 }
 
 /**
- * The lifecycle rules, most urgent first. A rule runs only when the rules above it have nothing left to change (see `runRules`). So a stop
+ * The lifecycle rules, most urgent first. A rule runs only when the rules above it have nothing left to change (see `runLifecycleRules`). So a stop
  * comes before any new work (P1), and a failed version is never started once more.
  */
-const rules: readonly Rule[] = [
-  followTrusted,
-  learnVersions,
+const rules: readonly LifecycleRule[] = [
+  adoptTrustedHistory,
+  trackNewVersions,
   applyResumeOrders,
-  followPath,
-  applyStops,
-  endRehearsals,
-  judgeSimulations,
-  countStandstill,
+  refreshUpgradePath,
+  applyVersionStops,
+  cancelUnneededRehearsals,
+  evaluateLoadedSimulations,
+  accumulateRollOutPause,
   recoverLostCode,
-  turn => (turn.isWalking = catchUp(turn)),
-  unlessWalking(unlessCodeIsLost(introduceVersions)),
-  endTrials,
-  driveOutage,
+  turn => (turn.isWalking = advanceMultiVersionUpgrade(turn)),
+  unlessMultiVersionUpgrade(unlessCodeIsLost(introduceVersions)),
+  advanceTrial,
+  advanceDatabaseOutageCheck,
   retireVersions,
-  driveHost,
+  reconcileHost,
   // The host must first finish the previous upgrade, because a rehearsal cannot copy the state during a switch.
-  unlessWalking(unlessCodeIsLost(decideUpgrade)),
-  driveProbes,
-  driveUpdates,
+  unlessMultiVersionUpgrade(unlessCodeIsLost(maybeBeginUpgrade)),
+  sendDueProbes,
+  advanceInstarUpdates,
   // The rules from here on change no phase and write nothing to the journal. So each of them runs once in a step.
   repeatSettledCheck,
-  driveSlots,
-  watchCrashLoop,
-  fillArchive,
-  cleanUp,
-  announce,
-  lookAgain
+  reconcileSlots,
+  maybeResetCrashLoop,
+  ensureArchiveBundles,
+  maybeCleanUp,
+  maybeAnnounce,
+  scheduleNextPoll
 ]
 
 /** The rules of a peer that has not joined its network yet, or whose data is damaged. */
-const rulesBeforeJoin: readonly Rule[] = [followTrusted, maybeJoin]
+const rulesBeforeJoin: readonly LifecycleRule[] = [adoptTrustedHistory, maybeJoinNetwork]
 
 /** The rules of a member without a service. None of them starts a host or a rehearsal. */
-const rulesWithoutService: readonly Rule[] = [
-  followTrusted,
+const rulesWithoutService: readonly LifecycleRule[] = [
+  adoptTrustedHistory,
   applyResumeOrders,
-  driveUpdates,
-  fillArchive,
-  cleanUp,
-  announce,
-  lookAgain
+  advanceInstarUpdates,
+  ensureArchiveBundles,
+  maybeCleanUp,
+  maybeAnnounce,
+  scheduleNextPoll
 ]
 
-function lookAgain(turn: Turn): void {
-  wakeAtMono(turn, turn.now.monoMs + turn.state.config.timing.lookEveryMs)
+function scheduleNextPoll(turn: StepContext): void {
+  wakeAtMonotonicTime(turn, turn.now.monoMs + turn.state.config.timing.lookEveryMs)
 }
 
-function rulesOf(state: PeerState): readonly Rule[] {
+function selectRules(state: PeerState): readonly LifecycleRule[] {
   if (!hasJoined(state) || state.damage !== undefined) return rulesBeforeJoin
   return state.isWithoutService ? rulesWithoutService : rules
 }
 
-function unlessWalking(rule: Rule): Rule {
+function unlessMultiVersionUpgrade(rule: LifecycleRule): LifecycleRule {
   return turn => (turn.isWalking ? undefined : rule(turn))
 }
 
-function unlessCodeIsLost(rule: Rule): Rule {
+function unlessCodeIsLost(rule: LifecycleRule): LifecycleRule {
   return turn => (turn.state.lostCode === undefined ? rule(turn) : undefined)
 }
 
-function applyFact(turn: Turn, fact: Fact): void {
+function applyFact(turn: StepContext, fact: CoreEvent): void {
   const { state } = turn
   switch (fact.fact) {
     case 'start':
       invariant(!state.started, 'a peer is started once per boot')
-      return startBoot(turn, fact)
+      return restoreStateAtStart(turn, fact)
     case 'serveFirst':
-      return maybeServeFirst(turn)
+      return maybeStartServiceEarly(turn)
     case 'rosterLoaded':
       return endRosterLoad(turn)
     case 'versionTrusted':
-      trustVersion(state, fact.descriptor)
+      addTrustedVersion(state, fact.descriptor)
       if (!state.started) state.log = state.trusted
       return
     case 'freshUntil':
@@ -215,7 +218,7 @@ function applyFact(turn: Turn, fact: Fact): void {
       state.forked.delete(fact.version)
       return
     case 'decided':
-      decide(state, fact.version, fact.keep)
+      applyForkDecision(state, fact.version, fact.keep)
       if (!state.started) state.log = state.trusted
       return
     case 'halt':
@@ -231,7 +234,7 @@ function applyFact(turn: Turn, fact: Fact): void {
     case 'silence':
       return receiveSilence(turn, fact)
     case 'admissions':
-      if (state.roster.rejudge(fact.admissions)) state.rosterRevision++
+      if (state.roster.updateAdmissions(fact.admissions)) state.rosterRevision++
       return
     case 'groups':
       state.slots.signed = fact.groups
@@ -248,49 +251,49 @@ function applyFact(turn: Turn, fact: Fact): void {
       if (fact.isNewcomer !== true) recordSyncedPeer(state, fact.peer)
       return
     case 'operator':
-      return applyOperatorOrder(turn, fact.word, fact.version)
+      return applyOperatorCommand(turn, fact.word, fact.version)
     case 'retire':
-      return retireByOrder(turn, fact.version)
+      return retireByOperatorCommand(turn, fact.version)
     case 'policy':
       return changePolicy(turn, fact.set, fact.unset)
     case 'configChanged':
-      return configChanged(turn)
+      return handleConfigChange(turn)
     case 'exec':
-      return execChanged(turn, fact.isRunning)
+      return handleExecChange(turn, fact.isRunning)
     case 'firstStartEnded':
       return fact.version === state.running ? endFirstStart(turn, fact.outcome) : undefined
     case 'querySampled':
       state.hasSampledQuery = true
       return
     case 'programUnready':
-      return distrustLastCheck(turn)
+      return invalidatePassedCheck(turn)
     case 'timers':
       state.host.timerRevisions = fact.revisions
       return
     case 'used':
-      return noteUse(turn, fact.version)
+      return recordVersionUse(turn, fact.version)
     case 'bundleLost':
       return recordLostBundle(turn, fact.bundle)
     case 'hostExited':
-      return hostExited(turn, fact)
+      return handleHostExit(turn, fact)
     case 'hostSpent':
       if (state.host.plan?.plan === fact.plan) state.host.isSpent = true
       return
     case 'simulationFailed':
-      return simulationFailed(turn, fact)
+      return handleSimulationFailure(turn, fact)
     case 'unreadable':
       return recordUnreadableData(turn, fact.plan, fact.cause)
     case 'simulationBuilt':
-      return simulationBuilt(turn, fact.plan, fact.revision)
+      return recordSimulationBuilt(turn, fact.plan, fact.revision)
     case 'health':
-      return recordCallFigures(turn, fact)
+      return recordCallStats(turn, fact)
     case 'machineFault':
       return restartStablePeriod(turn)
     case 'switchStage':
-      return switchStage(turn, fact)
+      return recordSwitchStage(turn, fact)
     case 'stateRehearsed': {
       const progress = state.versions.get(fact.version)
-      if (progress !== undefined && fact.version > state.running) stateRehearsed(turn, progress, fact.outcome)
+      if (progress !== undefined && fact.version > state.running) recordStateRehearsal(turn, progress, fact.outcome)
       return
     }
     case 'load':
@@ -305,50 +308,51 @@ function applyFact(turn: Turn, fact: Fact): void {
       state.clean.isAsked = true
       return
     case 'done':
-      return done(turn, fact.id, fact.outcome)
+      return handleEffectOutcome(turn, fact.id, fact.outcome)
     case 'tick':
       return
   }
 }
 
-function done(turn: Turn, id: number, outcome: Outcome): void {
+function handleEffectOutcome(turn: StepContext, id: number, outcome: EffectOutcome): void {
   const { state } = turn
   if (outcome.of === 'switchHost') {
-    if (state.host.switching?.effect === id) switched(turn, outcome)
+    if (state.host.switching?.effect === id) handleSwitchOutcome(turn, outcome)
     return
   }
   if (outcome.of === 'fetchBundle') {
     const bundle = [...state.bundles.values()].find(each => each.effect === id)
-    if (bundle !== undefined) fetched(turn, bundle, outcome)
+    if (bundle !== undefined) recordFetchOutcome(turn, bundle, outcome)
     return
   }
   if (outcome.of === 'checkProgram')
-    return state.settled.effect === id ? recordSettledCheck(turn, outcome) : memberChecked(turn, id, outcome)
-  if (outcome.of === 'checkDatabases') return databasesChecked(turn, id, outcome)
-  if (outcome.of === 'updateInstar') return updateTaskDone(turn, id, outcome)
-  if (outcome.of === 'clean') return cleaned(turn, id)
+    return state.settled.effect === id ? recordSettledCheck(turn, outcome) : recordCaughtUpCheck(turn, id, outcome)
+  if (outcome.of === 'checkDatabases') return handleDatabaseCheck(turn, id, outcome)
+  if (outcome.of === 'updateInstar') return handleUpdateTaskResult(turn, id, outcome)
+  if (outcome.of === 'clean') return recordCleanUpDone(turn, id)
   if (outcome.of === 'rehearseState') {
-    if (state.walk?.effect === id) return walkRehearsedOnCopy(turn, state.walk, outcome)
+    if (state.walk?.effect === id) return handleMultiVersionRehearsal(turn, state.walk, outcome)
     const rehearsing = [...state.versions.values()].find(each => each.rehearsal.effect === id)
-    if (rehearsing !== undefined) stateRehearsed(turn, rehearsing, outcome)
+    if (rehearsing !== undefined) recordStateRehearsal(turn, rehearsing, outcome)
     return
   }
   const withUpdates = [...state.versions.values(), ...state.update.versions.values()]
   if (outcome.of === 'probe') {
     const probed = withUpdates.find(each => each.probe.effect === id)
-    if (probed !== undefined) probeAnswered(turn, probed, outcome)
+    if (probed !== undefined) handleProbeResult(turn, probed, outcome)
     return
   }
   if (outcome.of === 'preflight') {
     if (state.machine.measuring !== id) return
-    measured(turn, outcome.facts)
+    recordMachineMeasurement(turn, outcome.facts)
     // Re-evaluate the schedules at once. An upgrade starts only if the resource measurement and the schedule's decision are both fresh.
     state.schedulesRestMonoMs = -Infinity
     return
   }
-  if (outcome.of === 'rehearse' && state.walk?.effect === id) return walkRehearsed(turn, state.walk, outcome)
+  if (outcome.of === 'rehearse' && state.walk?.effect === id)
+    return handleMultiVersionLoadTest(turn, state.walk, outcome)
   const progress = withUpdates.find(each => each.effect === id)
   if (progress === undefined) return
-  if (outcome.of === 'evaluateSchedule') scheduleEvaluated(turn, progress, outcome)
-  else rehearsed(turn, progress, outcome)
+  if (outcome.of === 'evaluateSchedule') recordScheduleDecision(turn, progress, outcome)
+  else recordLoadRehearsal(turn, progress, outcome)
 }

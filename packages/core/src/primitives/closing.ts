@@ -3,7 +3,7 @@ interface Closable {
 }
 
 /** Runs `use` with an open resource, such as a file or a database. Closes the resource afterwards, even if `use` fails. */
-export async function closing<Resource extends Closable, Result>(
+export async function useAndClose<Resource extends Closable, Result>(
   resource: Resource,
   use: (resource: Resource) => Promise<Result>
 ): Promise<Result> {

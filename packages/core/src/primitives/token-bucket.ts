@@ -4,20 +4,20 @@
  */
 export class TokenBucket {
   readonly #perSecond: number
-  readonly #atOnce: number
+  readonly #capacity: number
   #tokens: number
   #filledAtMs: number
 
   constructor(perSecond: number, atOnce: number, nowMs: number) {
     this.#perSecond = perSecond
-    this.#atOnce = atOnce
+    this.#capacity = atOnce
     this.#tokens = atOnce
     this.#filledAtMs = nowMs
   }
 
   /** Takes the tokens, or returns false if there are too few. */
   take(count: number, nowMs: number): boolean {
-    this.#fill(nowMs)
+    this.#refill(nowMs)
     if (this.#tokens < count) return false
     this.#tokens -= count
     return true
@@ -25,20 +25,20 @@ export class TokenBucket {
 
   /** Takes the tokens even if the balance goes negative. @returns the milliseconds until the deficit is refilled */
   spend(count: number, nowMs: number): number {
-    this.#fill(nowMs)
+    this.#refill(nowMs)
     this.#tokens -= count
     return this.#tokens >= 0 ? 0 : Math.ceil((-this.#tokens / this.#perSecond) * 1000)
   }
 
   /** Whether the bucket has refilled to its capacity, so that it behaves like a new bucket. */
   isFull(nowMs: number): boolean {
-    this.#fill(nowMs)
-    return this.#tokens >= this.#atOnce
+    this.#refill(nowMs)
+    return this.#tokens >= this.#capacity
   }
 
-  #fill(nowMs: number): void {
+  #refill(nowMs: number): void {
     const earned = (Math.max(0, nowMs - this.#filledAtMs) / 1000) * this.#perSecond
-    this.#tokens = Math.min(this.#atOnce, this.#tokens + earned)
+    this.#tokens = Math.min(this.#capacity, this.#tokens + earned)
     this.#filledAtMs = nowMs
   }
 }
@@ -64,25 +64,25 @@ export class TokenBuckets {
 
   /** Takes tokens from the key's bucket, or returns false if it has too few. */
   take(key: string, count = 1): boolean {
-    return this.#of(key).take(count, this.#init.now())
+    return this.#getOrCreateBucket(key).take(count, this.#init.now())
   }
 
   /** Takes tokens from the key's bucket even if it has too few. @returns the milliseconds until the deficit is refilled */
   spend(key: string, count: number): number {
-    return this.#of(key).spend(count, this.#init.now())
+    return this.#getOrCreateBucket(key).spend(count, this.#init.now())
   }
 
-  #of(key: string): TokenBucket {
+  #getOrCreateBucket(key: string): TokenBucket {
     const known = this.#buckets.get(key)
     if (known !== undefined) return known
     const { perSecond, atOnce, now, keysMax = 1000 } = this.#init
-    if (this.#buckets.size >= keysMax) this.#forgetSome(now())
+    if (this.#buckets.size >= keysMax) this.#evictBuckets(now())
     const bucket = new TokenBucket(perSecond, atOnce, now())
     this.#buckets.set(key, bucket)
     return bucket
   }
 
-  #forgetSome(nowMs: number): void {
+  #evictBuckets(nowMs: number): void {
     for (const [key, bucket] of this.#buckets) if (bucket.isFull(nowMs)) this.#buckets.delete(key)
     const first = this.#buckets.keys().next().value
     if (this.#buckets.size >= (this.#init.keysMax ?? 1000) && first !== undefined) this.#buckets.delete(first)

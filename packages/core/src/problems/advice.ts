@@ -2,24 +2,24 @@
 // promise C of docs/internals/rules.md: no wait is silent.
 // A new kind of wait needs a row here, and a condition in `problems.ts`.
 
-import { grantsOf } from '../descriptor/container.js'
-import { comparePhases, phaseWords, type Phase } from '../phase.js'
-import { wholeWords, type Words } from '../reason.js'
-import { namePeers } from '../state/gate.js'
-import { updateAt, type VersionLog } from '../version-log/version-log.js'
-import { shortPeer, toClause } from '../words.js'
-import { defined } from '../primitives/defined.js'
+import { listRequiredGrants } from '../descriptor/container.js'
+import { comparePhases, describePhase, type Phase } from '../phase.js'
+import { fullTextOf, type ReasonOrText } from '../reason.js'
+import { formatShortPeerIds } from '../state/gate.js'
+import { findInstarUpdate, type VersionLog } from '../version-log/version-log.js'
+import { shortenPeerId, stripFullStop } from '../words.js'
+import { omitUndefined } from '../primitives/defined.js'
 import { isRevertibleToSnapshot } from '../version-log/layout.js'
 
 /** The kind of a problem. Peers send the codes of waits to each other in the announcement field `needs`, so those codes must not be renamed. */
-export type ProblemCode = keyof typeof table
+export type ProblemCode = keyof typeof problemDefinitions
 
 /** Why a version does not advance at a peer. */
-export interface Problem extends Details {
+export interface Problem extends ProblemDetails {
   readonly code: ProblemCode
 }
 
-interface Details {
+interface ProblemDetails {
   readonly version: number
   /** Set while the peer's own retries may still solve the problem, so that no person needs to act yet. */
   readonly endsByItself?: boolean
@@ -27,16 +27,16 @@ interface Details {
    * The details of the problem, such as an error message. If absent, the status shows no message for this problem, because another message
    * already has the details.
    */
-  readonly cause?: Words | undefined
+  readonly cause?: ReasonOrText | undefined
   readonly phase?: Phase
   /** The other peers that cause the problem. */
-  readonly peers?: Parameters<typeof namePeers>[0]
+  readonly peers?: Parameters<typeof formatShortPeerIds>[0]
   /** The deadline of the upgrade, as an ISO 8601 time. */
   readonly at?: string
 }
 
 /** The information about the affected peer that is needed to build the advice for a problem. */
-export interface Setting {
+export interface AdviceContext {
   readonly log: VersionLog
   readonly running: number
   readonly channel?: string | undefined
@@ -49,16 +49,18 @@ export interface Setting {
   readonly accepts?: (remedy: Remedy) => boolean
 }
 
-type Case = Details & Setting & ReturnType<typeof commandsOn> & { name: string; isUpdate: boolean; why: string }
+type AdviceInput = ProblemDetails &
+  AdviceContext &
+  ReturnType<typeof createCommandSuggestions> & { name: string; isUpdate: boolean; why: string }
 /** The advice as a list of sentences. Each sentence lists alternative actions, and `false` marks one that does not apply. */
 type Sentences = ReadonlyArray<ReadonlyArray<Choice | string | false>>
 
-interface Row {
+interface ProblemDefinition {
   /** Builds the message for the peer's status, without a full stop. The default is "Version 2 waits here: …". */
-  readonly says?: (it: Case) => string
-  readonly remedy: (it: Case) => Sentences
+  readonly says?: (it: AdviceInput) => string
+  readonly remedy: (it: AdviceInput) => Sentences
   /** Builds the advice that `instar release` shows to the authors, if it differs from the advice for the operator. */
-  readonly forAuthors?: (it: Case) => Sentences
+  readonly forAuthors?: (it: AdviceInput) => Sentences
   /**
    * Set for a local problem of the peer's machine, such as a full disk. Other peers then report this peer and do not wait for it. An
    * approval cannot override such a problem.
@@ -68,32 +70,37 @@ interface Row {
   readonly effects?: { readonly approve?: string; readonly resume?: string }
 }
 
-const isBlocked = (it: Case) => `${it.name} is blocked at this peer: ${it.why}`
-const saysInconclusive = (it: Case) => `${it.name} is inconclusive: ${it.why}`
-const keepsCrashing = (it: Case) => `${it.name} is ${phaseWords(it.phase ?? 'committed')}, and ${it.why}`
-const isNotRolledBack = (it: Case) => `${it.name} cannot be rolled back here: ${it.why}`
-const hasFailedAt = (it: Case) =>
-  `${it.name} has failed at ${namePeers(it.peers ?? [])}: ${it.why}. \`instar why\` there shows the whole error`
-const fix = (it: Case) => [it.repair('release a fix with %'), it.revert('take the version back with %')]
-const decide = (it: Case) => [
+const describeBlocked = (it: AdviceInput) => `${it.name} is blocked at this peer: ${it.why}`
+const describeInconclusive = (it: AdviceInput) => `${it.name} is inconclusive: ${it.why}`
+const describeCrashing = (it: AdviceInput) => `${it.name} is ${describePhase(it.phase ?? 'committed')}, and ${it.why}`
+const describeFailedRollback = (it: AdviceInput) => `${it.name} cannot be rolled back here: ${it.why}`
+const describeRemoteFailure = (it: AdviceInput) =>
+  `${it.name} has failed at ${formatShortPeerIds(it.peers ?? [])}: ${it.why}. \`instar why\` there shows the whole error`
+const listFixChoices = (it: AdviceInput) => [
+  it.repair('release a fix with %'),
+  it.revert('take the version back with %')
+]
+const listTrialChoices = (it: AdviceInput) => [
   it.approve('% keeps it'),
   it.rollBack('% rolls it back'),
   it.repair('a repair replaces it')
 ]
-const keeps = { approve: 'This peer keeps the version, and turns off the health checks of its trial.' }
+const keepVersionEffects = { approve: 'This peer keeps the version, and turns off the health checks of its trial.' }
 
-function listRequests({ log, version }: Case, words: string): Choice | false {
+function suggestGrantList({ log, version }: AdviceInput, words: string): Choice | false {
   const classes = log[version - 1]?.descriptor.classes ?? []
-  return classes.some(each => grantsOf(each.program).length > 0) && run(words, 'service grant list')
+  return (
+    classes.some(each => listRequiredGrants(each.program).length > 0) && suggestCommand(words, 'service grant list')
+  )
 }
 
-function endPause(it: Case, repair: Choice): Sentences {
+function listPauseRemedies(it: AdviceInput, repair: Choice): Sentences {
   if (it.stop === 'reverted') return [['the version is reverted, and the next release supersedes it']]
   return [[repair, it.revert(), it.resume()]]
 }
 
-const waits = {
-  trust: { remedy: () => [[run('renew the trust documents with %', 'network renew')]] },
+const waitDefinitions = {
+  trust: { remedy: () => [[suggestCommand('renew the trust documents with %', 'network renew')]] },
   failures: {
     remedy: it => [
       [it.supersede(), it.resume()],
@@ -102,12 +109,15 @@ const waits = {
     forAuthors: it => [[it.supersede(), it.resume()]],
     effects: { approve: 'This peer upgrades, although the version has failed or is inconclusive at other peers.' }
   },
-  documents: { says: isBlocked, remedy: () => [['connect the peer to a member that has the newest trust documents']] },
+  documents: {
+    says: describeBlocked,
+    remedy: () => [['connect the peer to a member that has the newest trust documents']]
+  },
   contact: { remedy: it => [['connect the peer to another member', it.approve('run %')]] },
   lapsed: { remedy: it => [['admit the peer again', it.goNow('run %')]] },
   machine: {
     blocks: true,
-    says: isBlocked,
+    says: describeBlocked,
     remedy: () => [['provide the missing resource on the machine']],
     forAuthors: it => [
       ['provide the missing resource on the machine', it.supersede('lower the requirements in a release with %')]
@@ -123,36 +133,38 @@ const waits = {
     says: it => `${it.name} waits for its configuration: ${it.why}`,
     // The problem's cause already shows the full command, including the name of the missing value.
     remedy: it => [
-      [run('the peer then continues by itself', 'service config --set <name>')],
-      [listRequests(it, '% shows the requested grants')]
+      [suggestCommand('the peer then continues by itself', 'service config --set <name>')],
+      [suggestGrantList(it, '% shows the requested grants')]
     ],
     forAuthors: it => [
       [
-        run('set the values there with %', 'service config --set <name>'),
-        listRequests(it, 'give the grants that % shows there')
+        suggestCommand('set the values there with %', 'service config --set <name>'),
+        suggestGrantList(it, 'give the grants that % shows there')
       ]
     ]
   },
   download: {
     blocks: true,
     says: it => it.why,
-    remedy: it => [[run(`if no peer has it, run % with the code of version ${it.version}`, 'peer add-bundle <path>')]]
+    remedy: it => [
+      [suggestCommand(`if no peer has it, run % with the code of version ${it.version}`, 'peer add-bundle <path>')]
+    ]
   },
   // The cause names the version whose code is lost, which is not the version that waits.
   lostCode: {
     blocks: true,
-    remedy: () => [[run('if no peer has that code, give it to the peer with %', 'peer add-bundle <path>')]]
+    remedy: () => [[suggestCommand('if no peer has that code, give it to the peer with %', 'peer add-bundle <path>')]]
   },
   rehearsal: {
     blocks: true,
     remedy: it => [
       ['remove the cause; the peer then tries again by itself'],
-      [it.phase === 'waiting' && run('% at that peer retries immediately', 'peer rehearse')]
+      [it.phase === 'waiting' && suggestCommand('% at that peer retries immediately', 'peer rehearse')]
     ]
   },
   attempt: {
     says: it =>
-      it.isUpdate ? isBlocked(it) : `The last attempt to upgrade to version ${it.version} failed: ${it.why}`,
+      it.isUpdate ? describeBlocked(it) : `The last attempt to upgrade to version ${it.version} failed: ${it.why}`,
     remedy: it => [it.endsByItself ? [] : ['remove the cause', it.supersede()], ['the peer keeps trying']]
   },
   database: {
@@ -171,23 +183,26 @@ const waits = {
     effects: { approve: 'This peer upgrades, although that takes longer than callers can wait.' }
   },
   settled: { remedy: it => [['let the program finish its work', it.goNow('interrupt it with %')]] },
-  window: { remedy: () => [[run('set other windows with %', 'peer policy windows')]] },
+  window: { remedy: () => [[suggestCommand('set other windows with %', 'peer policy windows')]] },
   group: {
     remedy: () => [
-      ['bring the missing members of its group back', run('remove them from the group with %', 'member group')]
+      [
+        'bring the missing members of its group back',
+        suggestCommand('remove them from the group with %', 'member group')
+      ]
     ]
   },
   verdict: {
     remedy: it => [[it.approve('keep the version with %'), it.rollBack('roll it back with %')]],
-    effects: keeps
+    effects: keepVersionEffects
   },
   /** The fallback for a kind of wait that a newer release of Instar announces, and that this release does not know. */
-  unknown: { remedy: () => [[run('run % for the remedy', 'status')]] }
-} satisfies Record<string, Row>
+  unknown: { remedy: () => [[suggestCommand('run % for the remedy', 'status')]] }
+} satisfies Record<string, ProblemDefinition>
 
-const inconclusive = {
+const inconclusiveDefinitions = {
   caught: {
-    says: saysInconclusive,
+    says: describeInconclusive,
     remedy: it => [
       [
         it.repair('a repair replaces it'),
@@ -197,70 +212,70 @@ const inconclusive = {
     ],
     forAuthors: it => [
       ['that peer still runs the old release'],
-      fix(it),
+      listFixChoices(it),
       [it.resume('to accept the difference at all peers, run %')]
     ],
     effects: { approve: 'This peer upgrades, although the replay has caught the version.' }
   },
   losesData: {
-    says: saysInconclusive,
+    says: describeInconclusive,
     remedy: it => [[it.repair('a repair replaces it'), it.approve('% accepts this loss at one peer')]],
     forAuthors: it => [
       ['that peer still runs the old release, with all its data'],
-      fix(it),
+      listFixChoices(it),
       ['if the loss is intended, release the same code again with --drops <name>']
     ],
     effects: { approve: 'This peer upgrades, and loses that data.' }
   },
   inconclusiveRehearsal: {
-    says: saysInconclusive,
+    says: describeInconclusive,
     remedy: it => [
       [
-        run(`remove the cause and run %${it.accepts ? '' : ' at that peer'}`, 'peer rehearse'),
+        suggestCommand(`remove the cause and run %${it.accepts ? '' : ' at that peer'}`, 'peer rehearse'),
         it.approve('run % if only the isolation is the cause')
       ]
     ],
     effects: { approve: 'This peer stops the service, although it may not start again.' }
   },
   inconclusiveTrial: {
-    says: saysInconclusive,
-    remedy: it => [decide(it)],
-    forAuthors: it => [fix(it), [it.approve('if the version is sound, run % there')]],
-    effects: keeps
+    says: describeInconclusive,
+    remedy: it => [listTrialChoices(it)],
+    forAuthors: it => [listFixChoices(it), [it.approve('if the version is sound, run % there')]],
+    effects: keepVersionEffects
   }
-} satisfies Record<string, Row>
+} satisfies Record<string, ProblemDefinition>
 
-const table = {
-  ...waits,
-  ...inconclusive,
+const problemDefinitions = {
+  ...waitDefinitions,
+  ...inconclusiveDefinitions,
 
   // In the following problems, the version has failed at this peer. Other peers see all of them as `failed`.
   failed: {
     says: it =>
-      `${it.name} ${it.isUpdate ? 'has failed here' : `does not work here (${phaseWords(it.phase ?? 'failed')})`}: ${it.why}`,
+      `${it.name} ${it.isUpdate ? 'has failed here' : `does not work here (${describePhase(it.phase ?? 'failed')})`}: ${it.why}`,
     remedy: it => [
       [it.stop ? 'its authors have stopped it, so wait for their next release' : it.retry('% tries it again')]
     ],
-    forAuthors: it => [[...fix(it), it.isUpdate && it.resume()]],
+    forAuthors: it => [[...listFixChoices(it), it.isUpdate && it.resume()]],
     effects: { resume: 'This peer tries the version once more.' }
   },
   trialFailed: {
     says: it => `${it.name} is on trial here and failed: ${it.why}`,
-    remedy: it => [decide(it)],
-    effects: keeps
+    remedy: it => [listTrialChoices(it)],
+    effects: keepVersionEffects
   },
-  rollbackFailed: { says: isNotRolledBack, remedy: () => [] },
+  rollbackFailed: { says: describeFailedRollback, remedy: () => [] },
   rollbackGivenUp: {
-    says: isNotRolledBack,
+    says: describeFailedRollback,
     remedy: it => [
       ['the peer has given up, and keeps running it'],
       [it.supersede('release a version with %'), it.retry('try again with %')]
     ],
     effects: { resume: 'This peer tries the rollback once more.' }
   },
-  crashLoop: { says: keepsCrashing, remedy: it => [[it.repair(), it.revert()]] },
+  crashLoop: { says: describeCrashing, remedy: it => [[it.repair(), it.revert()]] },
   firstVersionCrashes: {
-    says: keepsCrashing,
+    says: describeCrashing,
     remedy: it => [
       [`if this peer has adopted its data, check that version ${it.version} has written that data (\`--at-version\`)`],
       [it.repair('otherwise, release a repair'), it.revert()]
@@ -288,13 +303,13 @@ const table = {
     remedy: it => [
       [
         it.repair('fix the twin or simulation object and publish it with %'),
-        run(`stop serving version ${it.version} with %`, `peer retire ${it.version}`)
+        suggestCommand(`stop serving version ${it.version} with %`, `peer retire ${it.version}`)
       ]
     ]
   },
   retiredAfterFailure: {
     says: it => `${it.name} is no longer served here, after a failure of its simulation object: ${it.why}`,
-    remedy: it => [['upgrade its callers'], [run('% clears this problem', `peer retire ${it.version}`)]]
+    remedy: it => [['upgrade its callers'], [suggestCommand('% clears this problem', `peer retire ${it.version}`)]]
   },
 
   // In the following problems, the authors' signed documents, such as a halt, keep the peer from installing the version.
@@ -306,13 +321,13 @@ const table = {
             [it.resume('the halt lasts until %')],
             [!it.isUpdate && it.supersede('a release with % lets this peer skip the version')]
           ],
-    forAuthors: it => [fix(it)]
+    forAuthors: it => [listFixChoices(it)]
   },
   blocksLater: {
     says: it => `It is blocked by version ${it.version}, which ${it.why}`,
     remedy: it => [[it.supersede('the authors can supersede both with %'), it.resume('try again with %')]]
   },
-  notReverted: { remedy: it => [fix(it)] },
+  notReverted: { remedy: it => [listFixChoices(it)] },
   noUpgrade: {
     says: it => `${it.name} has no upgrade from version ${it.running}, which runs here`,
     remedy: it => [
@@ -326,21 +341,22 @@ const table = {
   },
 
   // The following problems are caused by other peers.
-  failedElsewhere: { says: hasFailedAt, remedy: it => endPause(it, it.repair()) },
+  failedElsewhere: { says: describeRemoteFailure, remedy: it => listPauseRemedies(it, it.repair()) },
   // This remedy needs `--supersedes`. After a release without it, the waiting peers would still install the version, because it was
   // committed and only fails calls.
-  failsCallsElsewhere: { says: hasFailedAt, remedy: it => endPause(it, it.supersede()) },
+  failsCallsElsewhere: { says: describeRemoteFailure, remedy: it => listPauseRemedies(it, it.supersede()) },
   inconclusiveElsewhere: {
-    says: it => `${it.name} is inconclusive at ${namePeers(it.peers ?? [])}, so later waves wait: ${it.why}`,
-    remedy: it => endPause(it, it.repair())
+    says: it => `${it.name} is inconclusive at ${formatShortPeerIds(it.peers ?? [])}, so later waves wait: ${it.why}`,
+    remedy: it => listPauseRemedies(it, it.repair())
   },
   blockedElsewhere: {
-    says: it => `${it.name} waits at ${namePeers(it.peers ?? [])}: ${it.why}`,
-    remedy: () => [[run('run % there', 'status')]]
+    says: it => `${it.name} waits at ${formatShortPeerIds(it.peers ?? [])}: ${it.why}`,
+    remedy: () => [[suggestCommand('run % there', 'status')]]
   },
   stuckElsewhere: {
-    says: it => `${it.name} waits here for ${namePeers(it.peers ?? [])}, where it makes no progress: ${it.why}`,
-    remedy: () => [[run('run % there', 'why')]]
+    says: it =>
+      `${it.name} waits here for ${formatShortPeerIds(it.peers ?? [])}, where it makes no progress: ${it.why}`,
+    remedy: () => [[suggestCommand('run % there', 'why')]]
   },
 
   // In the following problems, the deadline of the upgrade is near or has passed (R16).
@@ -350,32 +366,32 @@ const table = {
   },
   deadlineNear: {
     says: it => `${it.name} still waits here, and its deadline is near. At ${it.at}, ${it.why}`,
-    remedy: it => [[run('% shows what it waits for', 'why')], [it.hold('% keeps it waiting')]]
+    remedy: it => [[suggestCommand('% shows what it waits for', 'why')], [it.hold('% keeps it waiting')]]
   },
   overdue: {
     says: it => `${it.name} has been overdue here since ${it.at}, and this peer is held back: ${it.why}`,
     remedy: () => []
   }
-} satisfies Record<string, Row>
+} satisfies Record<string, ProblemDefinition>
 
 /** Whether a code names a kind of wait that peers announce. */
-export function isWait(code: string): code is keyof typeof waits {
-  return Object.hasOwn(waits, code)
+export function isWaitCode(code: string): code is keyof typeof waitDefinitions {
+  return Object.hasOwn(waitDefinitions, code)
 }
 
 /** Whether a code names a kind of inconclusive result. */
 export function isInconclusiveCode(code: string): boolean {
-  return Object.hasOwn(inconclusive, code)
+  return Object.hasOwn(inconclusiveDefinitions, code)
 }
 
 /** Whether a problem code names a wait that is caused by the peer's own machine, such as a full disk or a missing configuration value. */
-export function isBlocking(code: string): boolean {
-  return isWait(code) && 'blocks' in waits[code]
+export function isLocalBlockerCode(code: string): boolean {
+  return isWaitCode(code) && 'blocks' in waitDefinitions[code]
 }
 
 /** Returns the table row that defines the message and the remedies of a problem. */
-export function kindOf({ code }: Problem): Row {
-  return table[code]
+export function problemDefinitionOf({ code }: Problem): ProblemDefinition {
+  return problemDefinitions[code]
 }
 
 /** Tells a person how to solve a problem. `next` is the readable text, and `remedies` lists the commands that this text mentions. */
@@ -388,10 +404,10 @@ export interface Advice {
  * Builds the message and the advice for a problem. `text` is the complete text for the peer's own status: the message, followed by the
  * advice in `next`.
  */
-export function adviceOn(problem: Problem, setting: Setting): Advice & { readonly text: string } {
-  const { says, remedy, forAuthors = remedy } = kindOf(problem)
-  const it = toCase(problem, setting)
-  const advice = toAdvice((setting.accepts ? remedy : forAuthors)(it), setting)
+export function buildProblemAdvice(problem: Problem, context: AdviceContext): Advice & { readonly text: string } {
+  const { says, remedy, forAuthors = remedy } = problemDefinitionOf(problem)
+  const it = toAdviceInput(problem, context)
+  const advice = toAdvice((context.accepts ? remedy : forAuthors)(it), context)
   return { ...advice, text: `${says?.(it) ?? `${it.name} waits here: ${it.why}`}. ${advice.next}`.trimEnd() }
 }
 
@@ -399,8 +415,8 @@ export function adviceOn(problem: Problem, setting: Setting): Advice & { readonl
  * Builds the authors' advice for a bad version that the next release would not supersede by default.
  * @param canSkip whether the peer can skip the version even if no release supersedes it
  */
-export function adviceOnSkip(problem: Problem, setting: Setting, canSkip: boolean): Advice {
-  const it = toCase(problem, setting)
+export function buildSkipAdvice(problem: Problem, context: AdviceContext, canSkip: boolean): Advice {
+  const it = toAdviceInput(problem, context)
   const { version, running, log } = it
   const toSkip = `to let the peer skip version ${version}`
   const skip =
@@ -419,25 +435,25 @@ export function adviceOnSkip(problem: Problem, setting: Setting, canSkip: boolea
     : problem.code === 'halted'
       ? it.resume('if the version is sound, run %')
       : !isRetrying && it.retry('to try it again, run % there')
-  return toAdvice([[canSkip ? skip : supersede], [goOn]], setting)
+  return toAdvice([[canSkip ? skip : supersede], [goOn]], context)
 }
 
 /** Describes a problem that a peer has announced, in a sentence without a full stop. */
-export function wordsThere({ code, version, cause = 'no cause is known' }: Problem, peer: string): string {
-  const verb = isWait(code) ? 'waits' : isInconclusiveCode(code) ? 'is inconclusive' : 'failed'
-  return `Version ${version} ${verb} at peer ${shortPeer(peer)}: ${toClause(wholeWords(cause))}`
+export function describeRemoteProblem({ code, version, cause = 'no cause is known' }: Problem, peer: string): string {
+  const verb = isWaitCode(code) ? 'waits' : isInconclusiveCode(code) ? 'is inconclusive' : 'failed'
+  return `Version ${version} ${verb} at peer ${shortenPeerId(peer)}: ${stripFullStop(fullTextOf(cause))}`
 }
 
-function toCase(problem: Problem, setting: Setting): Case {
+function toAdviceInput(problem: Problem, context: AdviceContext): AdviceInput {
   const { version, cause = '' } = problem
-  const isUpdate = updateAt(setting.log, version) !== undefined
+  const isUpdate = findInstarUpdate(context.log, version) !== undefined
   const name = isUpdate ? `The update of Instar in version ${version}` : `Version ${version}`
-  const commands = commandsOn(setting.log, version, setting.channel)
-  return { ...problem, ...setting, ...commands, name, isUpdate, why: toClause(wholeWords(cause)) }
+  const commands = createCommandSuggestions(context.log, version, context.channel)
+  return { ...problem, ...context, ...commands, name, isUpdate, why: stripFullStop(fullTextOf(cause)) }
 }
 
 /** Joins the suggested actions into sentences, and omits each command that the peer would reject. */
-function toAdvice(sentences: Sentences, { accepts }: Setting): Advice {
+function toAdvice(sentences: Sentences, { accepts }: AdviceContext): Advice {
   const offered = sentences.map(choices =>
     choices
       .flatMap<Choice>(each => (typeof each === 'string' ? { words: each } : each || []))
@@ -460,13 +476,13 @@ function toAdvice(sentences: Sentences, { accepts }: Setting): Advice {
 // The commands that advice can suggest. Each command's text and its `Remedy` record are built together, so that they always agree.
 
 /** An action on a version that an operator requests through the control API. */
-export type OperatorOrder = 'approve' | 'goNow' | 'hold' | 'resume' | 'rollBack'
+export type OperatorCommandKind = 'approve' | 'goNow' | 'hold' | 'resume' | 'rollBack'
 
 /** A command that can solve a problem. */
 export interface Remedy {
   readonly command: string
   /** The corresponding action of the control API. Set only if the command is for the peer's operator. */
-  readonly order?: OperatorOrder | undefined
+  readonly order?: OperatorCommandKind | undefined
   readonly version?: number | undefined
   /**
    * The values for the options `--supersedes`, `--reads` and `--from` of `instar release`. `--from` also needs a module if the release
@@ -484,7 +500,7 @@ interface Choice {
 }
 
 /** Builds the suggestion to run an `instar` command. The command replaces the placeholder `%` in the text. */
-function run(words: string, command: string, fields?: Omit<Remedy, 'command'>): Required<Choice> {
+function suggestCommand(words: string, command: string, fields?: Omit<Remedy, 'command'>): Required<Choice> {
   return { words: words.replace('%', `\`instar ${command}\``), remedy: { command: `instar ${command}`, ...fields } }
 }
 
@@ -492,40 +508,40 @@ function run(words: string, command: string, fields?: Omit<Remedy, 'command'>): 
  * Returns one function for each command that advice can suggest for this version.
  * @param channel the value of `--channel`, if the network has channels
  */
-function commandsOn(log: VersionLog, version: number, channel: string | undefined) {
-  const isUpdate = updateAt(log, version) !== undefined
+function createCommandSuggestions(log: VersionLog, version: number, channel: string | undefined) {
+  const isUpdate = findInstarUpdate(log, version) !== undefined
   const option = channel === undefined ? '' : ` --channel ${channel}`
   const release = isUpdate ? 'release --instar <archive>' : `release${option}`
   const { reverts, classes = [] } = log[version - 1]?.descriptor ?? {}
   return {
     approve: (words: string, which = version) =>
-      run(words, `peer approve ${which}`, { order: 'approve', version: which }),
-    goNow: (words: string) => run(words, `peer approve ${version} --now`, { order: 'goNow', version }),
-    retry: (words: string) => run(words, `resume --local ${version}`, { order: 'resume', version }),
-    hold: (words: string) => run(words, `halt --local ${version}`, { order: 'hold', version }),
-    rollBack: (words: string) => run(words, `halt --local ${version}`, { order: 'rollBack', version }),
-    resume: (words = 'go on with %') => run(words, `resume ${version}`, { version }),
-    repair: (words = 'release a repair') => run(isUpdate ? 'release another update' : words, release),
+      suggestCommand(words, `peer approve ${which}`, { order: 'approve', version: which }),
+    goNow: (words: string) => suggestCommand(words, `peer approve ${version} --now`, { order: 'goNow', version }),
+    retry: (words: string) => suggestCommand(words, `resume --local ${version}`, { order: 'resume', version }),
+    hold: (words: string) => suggestCommand(words, `halt --local ${version}`, { order: 'hold', version }),
+    rollBack: (words: string) => suggestCommand(words, `halt --local ${version}`, { order: 'rollBack', version }),
+    resume: (words = 'go on with %') => suggestCommand(words, `resume ${version}`, { version }),
+    repair: (words = 'release a repair') => suggestCommand(isUpdate ? 'release another update' : words, release),
     /**
      * Suggests a release with `--supersedes`. Without that option, a new release would queue behind a version that is waiting but has not
      * failed. Here `%` stands for the options, not for the whole command.
      */
     supersede(words = 'release a repair with %', more: Pick<Remedy, 'supersedes' | 'reads' | 'from'> = {}) {
-      if (isUpdate) return run('release another update', release)
-      const fields = defined({ supersedes: version, ...more })
+      if (isUpdate) return suggestCommand('release another update', release)
+      const fields = omitUndefined({ supersedes: version, ...more })
       const options = Object.entries(fields)
         .map(([name, value]) => `--${name} ${value}${name === 'from' ? '=<module>' : ''}`)
         .join(' ')
-      return run(words.replace('%', `\`${options}\``), `${release} ${options}`, fields)
+      return suggestCommand(words.replace('%', `\`${options}\``), `${release} ${options}`, fields)
     },
     /**
      * Suggests `instar revert`. A version that is itself a revert cannot be reverted, but the authors can repeat it with the other value of
      * `--on` (`snapshot` or `current`).
      */
     revert(words = 'run %') {
-      if (reverts === undefined) return !isUpdate && version > 1 && run(words, `revert${option}`)
+      if (reverts === undefined) return !isUpdate && version > 1 && suggestCommand(words, `revert${option}`)
       const other = reverts === 'snapshot' ? 'current' : 'snapshot'
-      return classes.some(isRevertibleToSnapshot) && run('try %', `revert${option} --on ${other}`)
+      return classes.some(isRevertibleToSnapshot) && suggestCommand('try %', `revert${option} --on ${other}`)
     }
   }
 }

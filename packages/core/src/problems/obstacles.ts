@@ -1,43 +1,50 @@
 // An operator's command that would have no effect fails with a message that names the blocker. A wait that ends by itself is not a blocker.
 // So an operator can approve a version before its download, its wave or its maintenance window.
 
-import { badVerdictOf, isCaught, whyInconclusive } from '../hosting/judged-version.js'
-import { pendingUpdates } from '../hosting/releases.js'
-import { isFailurePhase, isStopped, isSwitching, phaseWords } from '../phase.js'
-import { ownWords, inSentence, type Words } from '../reason.js'
-import { floorOf, rollbackTargetOf } from '../state/history.js'
+import { findFailureAfterCommit, findInconclusiveReason, isCaughtByRehearsal } from '../hosting/judged-version.js'
+import { listPendingUpdates } from '../hosting/releases.js'
+import { describePhase, isFailurePhase, isStoppedPhase, isSwitchingPhase } from '../phase.js'
+import { embedReasonInSentence, publicTextOf, type ReasonOrText } from '../reason.js'
+import { lowestRunnableVersion, rollbackTargetOf } from '../state/history.js'
 import {
-  haltOrForkOf,
-  heldOnPathTo,
-  isHeld,
-  localStopOf,
-  serviceLocalStopOf,
-  snapshotRevertOf,
-  stopOf,
-  updateStopOf
+  findHaltOrFork,
+  findHeldVersionOnPath,
+  findInstarUpdateStop,
+  findOperatorStop,
+  findOperatorStopForService,
+  findSnapshotRevert,
+  findVersionStop,
+  isVersionOnHold
 } from '../state/stop.js'
 import { effectivePolicy } from '../state/policy.js'
 import type { PeerState, VersionProgress } from '../state/state.js'
-import { supersederOf, updateAt, upgradeAt } from '../version-log/version-log.js'
-import { isOffPath, isOfOtherChannel, ownChannel, supersederHere, usesChannels } from '../state/upgrade-path.js'
-import { areSkipsFixed, planSkips, skipReason } from '../state/skips.js'
-import { stepPlanOf } from '../state/step-record.js'
-import { toClause } from '../words.js'
-import { adviceOn, isBlocking, type OperatorOrder, type Problem } from './advice.js'
+import { findClassUpgrade, findInstarUpdate, findSupersedingVersion } from '../version-log/version-log.js'
+import {
+  findSupersederInOwnChannel,
+  followedChannel,
+  isOffUpgradePath,
+  isVersionOfOtherChannel,
+  usesChannels
+} from '../state/upgrade-path.js'
+import { areVersionSkipsFrozen, createSkipReason, planVersionSkips } from '../state/skips.js'
+import { planPeerMigrationSteps } from '../state/step-record.js'
+import { stripFullStop } from '../words.js'
+import { buildProblemAdvice, isLocalBlockerCode, type OperatorCommandKind, type Problem } from './advice.js'
 import { isRevertHalt } from '../old-texts.js'
-import { announcedProblems, inconclusiveCode } from './problems.js'
+import { listAnnouncedProblems, toInconclusiveProblemCode } from './problems.js'
 
 type State = Readonly<PeerState>
 
 /** Builds the message and the advice for a problem of this peer. The advice suggests only commands that the peer would accept now. */
-export function adviceHere(state: State, problem: Problem): ReturnType<typeof adviceOn> {
+export function buildOperatorAdvice(state: State, problem: Problem): ReturnType<typeof buildProblemAdvice> {
   const halt = state.halted.get(problem.version)
-  return adviceOn(problem, {
+  return buildProblemAdvice(problem, {
     log: state.log,
     running: state.running,
-    channel: usesChannels(state) && !state.isWithoutService ? ownChannel(state) : undefined,
+    channel: usesChannels(state) && !state.isWithoutService ? followedChannel(state) : undefined,
     stop: halt && (isRevertHalt(halt) ? 'reverted' : 'halted'),
-    accepts: ({ order, version }) => order === undefined || obstacleToOrder(state, order, version) === undefined
+    accepts: ({ order, version }) =>
+      order === undefined || findOperatorCommandBlocker(state, order, version) === undefined
   })
 }
 
@@ -45,16 +52,16 @@ export function adviceHere(state: State, problem: Problem): ReturnType<typeof ad
  * Describes an inconclusive rehearsal or trial, with the evidence and the operator's options. The text completes the sentence "The version
  * is …". Returns undefined if the version is not inconclusive.
  */
-export function inconclusiveWords(state: State, progress: VersionProgress): Words | undefined {
-  const evidence = whyInconclusive(progress)
+export function describeInconclusiveVersion(state: State, progress: VersionProgress): ReasonOrText | undefined {
+  const evidence = findInconclusiveReason(progress)
   if (evidence === undefined) return undefined
-  const { next } = adviceHere(state, {
-    code: inconclusiveCode(progress),
+  const { next } = buildOperatorAdvice(state, {
+    code: toInconclusiveProblemCode(progress),
     version: progress.version
   })
-  return inSentence(
+  return embedReasonInSentence(
     evidence,
-    clause => `inconclusive: ${clause}; ${next.charAt(0).toLowerCase()}${toClause(next.slice(1))}`
+    clause => `inconclusive: ${clause}; ${next.charAt(0).toLowerCase()}${stripFullStop(next.slice(1))}`
   )
 }
 
@@ -64,54 +71,65 @@ export function inconclusiveWords(state: State, progress: VersionProgress): Word
  *
  * @param version a version that the peer knows, or undefined for all versions
  */
-export function obstacleToOrder(state: State, order: OperatorOrder, version: number | undefined): string | undefined {
-  if (version === undefined) return order === 'resume' ? toResumeAll(state) : undefined
+export function findOperatorCommandBlocker(
+  state: State,
+  order: OperatorCommandKind,
+  version: number | undefined
+): string | undefined {
+  if (version === undefined) return order === 'resume' ? findResumeAllBlocker(state) : undefined
   const isForService = state.isWithoutService && !isUpdate(state, version)
   // `hold` and the `resume` of a hold also work for a version of another channel. An operator may hold a version before changing the
   // channel, or end the hold afterwards.
   const isForeign =
     !isUpdate(state, version) &&
-    isOfOtherChannel(state, version) &&
+    isVersionOfOtherChannel(state, version) &&
     order !== 'hold' &&
-    !(order === 'resume' && isHeld(state, version))
-  const obstacle = isForeign
-    ? `it is not on this peer's upgrade path in the channel ${ownChannel(state)}`
+    !(order === 'resume' && isVersionOnHold(state, version))
+  const blocker = isForeign
+    ? `it is not on this peer's upgrade path in the channel ${followedChannel(state)}`
     : isForService
       ? 'this peer has no service'
-      : obstacles[order](state, version)
-  return obstacle && `Version ${version} cannot be ${participles[order]} here: ${obstacle}.`
+      : blockerFinders[order](state, version)
+  return blocker && `Version ${version} cannot be ${participles[order]} here: ${blocker}.`
 }
 
 /** Returns why the operator cannot retire a version, as a sentence that says what to do instead. */
-export function obstacleToRetirement(state: State, version: number): string | undefined {
-  const refusal = `Version ${version} cannot be retired here`
-  if (state.lineage === undefined) return `${refusal}: this peer runs no service.`
-  if (version >= state.running) return `${refusal}: this peer runs version ${state.running}; name an older version.`
-  if (version < floorOf(state)) return undefined
-  return `${refusal}: version ${state.running} is not committed; repeat the command after its trial.`
+export function findRetirementBlocker(state: State, version: number): string | undefined {
+  const messagePrefix = `Version ${version} cannot be retired here`
+  if (state.lineage === undefined) return `${messagePrefix}: this peer runs no service.`
+  if (version >= state.running)
+    return `${messagePrefix}: this peer runs version ${state.running}; name an older version.`
+  if (version < lowestRunnableVersion(state)) return undefined
+  return `${messagePrefix}: version ${state.running} is not committed; repeat the command after its trial.`
 }
 
-const obstacles = { approve: obstacleToApproval, goNow: toGoNow, hold: toHold, resume: toResume, rollBack: toRollBack }
+const blockerFinders = {
+  approve: findApprovalBlocker,
+  goNow: findGoNowBlocker,
+  hold: findHoldBlocker,
+  resume: findResumeBlocker,
+  rollBack: findRollbackBlocker
+}
 const participles = { approve: 'approved', goNow: 'approved', hold: 'held', resume: 'resumed', rollBack: 'rolled back' }
 
 /** Returns why the peer would refuse to approve a version on its upgrade path, as a clause. */
-export function obstacleToApproval(state: State, version: number): string | undefined {
-  if (badVerdictOf(state)?.version === version) return undefined
+export function findApprovalBlocker(state: State, version: number): string | undefined {
+  if (findFailureAfterCommit(state)?.version === version) return undefined
   if (isInstalled(state, version)) return 'it needs no approval, because this peer has installed or passed it'
-  const own = whyStopped(state, version, true)
+  const own = explainStop(state, version, true)
   if (own !== undefined || isUpdate(state, version) || version === state.running) return own
-  if (snapshotRevertOf(state, version)?.hasSnapshot === false)
+  if (findSnapshotRevert(state, version)?.hasSnapshot === false)
     return `this peer has no snapshot from before version ${state.running}; ask the authors for a repair`
   // Peers install versions in order (R4), so a stopped earlier version blocks this one. That does not apply to a peer that has not joined
   // yet, because it can start at a later version.
   const first = state.lineage === undefined ? version : state.running + (isOnHeldTrial(state) ? 0 : 1)
-  const skips = planSkips(state, version)
+  const skips = planVersionSkips(state, version)
   if (skips.has(version)) return `this peer skips it for version ${skips.get(version)}`
   for (let earlier = first; earlier < version; earlier++) {
-    if (skips.has(earlier) || isOffPath(state, earlier) || isUpdate(state, earlier)) continue
-    const stopped = whyStopped(state, earlier)
+    if (skips.has(earlier) || isOffUpgradePath(state, earlier) || isUpdate(state, earlier)) continue
+    const stopped = explainStop(state, earlier)
     if (stopped === undefined) continue
-    const step = stepPlanOf(state, version, each => each === earlier || skips.has(each))?.obstacle
+    const step = planPeerMigrationSteps(state, version, each => each === earlier || skips.has(each))?.obstacle
     const noSkip = step === undefined ? '' : `; it cannot skip version ${earlier}, because ${step}`
     return `it waits for version ${earlier}, and ${stopped}${noSkip}`
   }
@@ -122,26 +140,29 @@ export function obstacleToApproval(state: State, version: number): string | unde
  * `approve --now` fails while a local problem, such as a full disk, blocks the upgrade. If the version is waiting at a closed gate, the
  * command is still accepted, because it opens that gate.
  */
-function toGoNow(state: State, version: number): string | undefined {
+function findGoNowBlocker(state: State, version: number): string | undefined {
   const { announcedWithOutput: own } = state
-  const skips = planSkips(state, version)
+  const skips = planVersionSkips(state, version)
   const onPath = isUpdate(state, version)
     ? own?.updates?.versions.filter(each => each.version === version)
     : own?.versions.filter(each => each.version <= version && !skips.has(each.version))
   const block = onPath
     ?.filter(each => each.wait === undefined)
-    .flatMap(announcedProblems)
-    .find(each => isBlocking(each.code))
-  const words =
-    block && `${toClause(ownWords(block.cause ?? 'it is blocked'))}. ${toClause(adviceHere(state, block).next)}`
-  return obstacleToApproval(state, version) ?? words
+    .flatMap(listAnnouncedProblems)
+    .find(each => isLocalBlockerCode(each.code))
+  const blockMessage =
+    block &&
+    `${stripFullStop(publicTextOf(block.cause ?? 'it is blocked'))}. ${stripFullStop(buildOperatorAdvice(state, block).next)}`
+  return findApprovalBlocker(state, version) ?? blockMessage
 }
 
 function isOnHeldTrial(state: State): boolean {
-  return state.versions.get(state.running)?.phase === 'trial' && heldOnPathTo(state, state.running) !== undefined
+  return (
+    state.versions.get(state.running)?.phase === 'trial' && findHeldVersionOnPath(state, state.running) !== undefined
+  )
 }
 
-function toHold(state: State, version: number): string | undefined {
+function findHoldBlocker(state: State, version: number): string | undefined {
   if (!isInstalled(state, version)) return undefined
   if (isUpdate(state, version)) return 'this peer has committed that release of Instar; release another update'
   const { running, versions } = state
@@ -150,15 +171,16 @@ function toHold(state: State, version: number): string | undefined {
   return 'this peer has committed or passed it, and only a trial rolls back; see `instar revert` and `instar peer restore`'
 }
 
-function toRollBack(state: State, version: number): string | undefined {
-  const phase = progressAt(state, version)?.phase
-  if (isInstalled(state, version)) return toHold(state, version)
+function findRollbackBlocker(state: State, version: number): string | undefined {
+  const phase = findProgress(state, version)?.phase
+  if (isInstalled(state, version)) return findHoldBlocker(state, version)
   if (phase === 'rollingBack') return undefined
   if (phase !== 'trial') return `it is not on trial; \`instar halt --local ${version}\` holds it`
   if (isUpdate(state, version)) return undefined
-  const later = [...state.versions.values()].find(each => each.version > version && isSwitching(each.phase))
+  const later = [...state.versions.values()].find(each => each.version > version && isSwitchingPhase(each.phase))
   if (later !== undefined) return `version ${later.version} is replacing it`
-  if (state.lineage === undefined || upgradeAt(state.log, state.lineage, version)?.back !== 'none') return undefined
+  if (state.lineage === undefined || findClassUpgrade(state.log, state.lineage, version)?.back !== 'none')
+    return undefined
   return 'its upgrade has no rollback; publish a version that supersedes it'
 }
 
@@ -166,28 +188,32 @@ function toRollBack(state: State, version: number): string | undefined {
  * Returns why a `resume` would have no effect. It has an effect if it ends the version's own hold or retries a failure, even if the version
  * stays stopped for another reason.
  */
-function toResume(state: State, version: number): string | undefined {
-  const { phase = 'known', attempt = 0 } = progressAt(state, version) ?? {}
+function findResumeBlocker(state: State, version: number): string | undefined {
+  const { phase = 'known', attempt = 0 } = findProgress(state, version) ?? {}
   if (phase === 'rollingBack')
     return attempt > 0 ? undefined : 'it is being rolled back; repeat the command when that has ended'
-  if (isHeld(state, version) || badVerdictOf(state)?.version === version) return undefined
+  if (isVersionOnHold(state, version) || findFailureAfterCommit(state)?.version === version) return undefined
   if (isInstalled(state, version)) return 'this peer has installed or passed it, so there is nothing to resume'
   const progress = state.versions.get(version)
   if (progress?.skippedFor !== undefined)
-    return progress.pastFailure && !areSkipsFixed(state) ? undefined : skipReason(progress.skippedFor).words
-  if (progress !== undefined && isCaught(progress))
-    return whyStopped(state, version) ?? `its rehearsal has caught it; \`instar peer approve ${version}\` accepts that`
-  if (!isFailurePhase(phase)) return whyStopped(state, version)
-  return (isUpdate(state, version) ? updateStopOf(state, version) : stopOf(state, version))?.reason
+    return progress.pastFailure && !areVersionSkipsFrozen(state)
+      ? undefined
+      : createSkipReason(progress.skippedFor).words
+  if (progress !== undefined && isCaughtByRehearsal(progress))
+    return explainStop(state, version) ?? `its rehearsal has caught it; \`instar peer approve ${version}\` accepts that`
+  if (!isFailurePhase(phase)) return explainStop(state, version)
+  return (isUpdate(state, version) ? findInstarUpdateStop(state, version) : findVersionStop(state, version))?.reason
 }
 
-function toResumeAll(state: State): string | undefined {
+function findResumeAllBlocker(state: State): string | undefined {
   if (effectivePolicy(state).hold) return undefined
   for (const { version } of state.log) {
     const isOver =
       isInstalled(state, version) ||
-      (isUpdate(state, version) ? supersederOf(state.log, version) !== undefined : isOffPath(state, version))
-    const stopped = isOver ? undefined : (whyStoppedHere(state, version) ?? whyFailed(state, version))
+      (isUpdate(state, version)
+        ? findSupersedingVersion(state.log, version) !== undefined
+        : isOffUpgradePath(state, version))
+    const stopped = isOver ? undefined : (explainLocalStop(state, version) ?? explainFailure(state, version))
     if (stopped !== undefined)
       return `This peer has no hold on all versions. Version ${version} stays stopped: ${stopped}.`
   }
@@ -198,35 +224,35 @@ function toResumeAll(state: State): string | undefined {
  * Returns why this peer will not install a version until a person acts, for example because of a halt, a hold or a failure.
  * @param isApproved whether to assume that the operator approves the version now
  */
-function whyStopped(state: State, version: number, isApproved = false): string | undefined {
-  const progress = progressAt(state, version)
+function explainStop(state: State, version: number, isApproved = false): string | undefined {
+  const progress = findProgress(state, version)
   if (isUpdate(state, version) && state.config.updates === undefined)
     return 'this peer has not opted in to updates of Instar; restart it with --set selfUpdate=true'
-  const by = supersederHere(state, version)
+  const by = findSupersederInOwnChannel(state, version)
   if (by !== undefined && progress?.phase !== 'trial') return `version ${by} supersedes it`
-  const signed = isUpdate(state, version) ? updateStopOf(state, version) : haltOrForkOf(state, version)
-  const unusable = isUpdate(state, version) && progress && isStopped(progress.phase) ? progress.reason : undefined
-  const isAnswered = isApproved && localStopOf(state, version)?.scope === 'unapproved'
+  const signed = isUpdate(state, version) ? findInstarUpdateStop(state, version) : findHaltOrFork(state, version)
+  const unusable = isUpdate(state, version) && progress && isStoppedPhase(progress.phase) ? progress.reason : undefined
+  const isWaivedByApproval = isApproved && findOperatorStop(state, version)?.scope === 'unapproved'
   return (
     signed?.reason ??
-    (isAnswered ? undefined : whyStoppedHere(state, version)) ??
-    whyFailed(state, version) ??
-    ownWords(unusable)
+    (isWaivedByApproval ? undefined : explainLocalStop(state, version)) ??
+    explainFailure(state, version) ??
+    publicTextOf(unusable)
   )
 }
 
-function whyStoppedHere(state: State, version: number): string | undefined {
-  if (progressAt(state, version)?.phase !== 'trial') return localStopOf(state, version)?.reason
-  const held = heldOnPathTo(state, version)
-  return held === undefined ? undefined : serviceLocalStopOf(state, held)?.reason
+function explainLocalStop(state: State, version: number): string | undefined {
+  if (findProgress(state, version)?.phase !== 'trial') return findOperatorStop(state, version)?.reason
+  const held = findHeldVersionOnPath(state, version)
+  return held === undefined ? undefined : findOperatorStopForService(state, held)?.reason
 }
 
-function whyFailed(state: State, version: number): string | undefined {
-  const { phase = 'known', attempt = 0 } = progressAt(state, version) ?? {}
+function explainFailure(state: State, version: number): string | undefined {
+  const { phase = 'known', attempt = 0 } = findProgress(state, version) ?? {}
   const retry = `\`instar resume --local ${version}\` tries it again`
   if (phase === 'rollingBack')
     return `it has failed here, and ${attempt > 0 ? `so has its rollback; ${retry}` : 'is being rolled back'}`
-  return isFailurePhase(phase) ? `it has failed here, and is ${phaseWords(phase)}; ${retry}` : undefined
+  return isFailurePhase(phase) ? `it has failed here, and is ${describePhase(phase)}; ${retry}` : undefined
 }
 
 /** Whether the upgrade or update is over, so that no command can stop or speed it up. */
@@ -234,7 +260,7 @@ function isInstalled(state: State, version: number): boolean {
   const { running, versions, update } = state
   if (isUpdate(state, version))
     return (
-      !pendingUpdates(state).some(each => each.version === version) ||
+      !listPendingUpdates(state).some(each => each.version === version) ||
       (update.work?.task.step === 'commit' && update.work.task.version === version)
     )
   const phase = versions.get(running)?.phase
@@ -242,9 +268,9 @@ function isInstalled(state: State, version: number): boolean {
 }
 
 function isUpdate({ log }: State, version: number): boolean {
-  return updateAt(log, version) !== undefined
+  return findInstarUpdate(log, version) !== undefined
 }
 
-function progressAt(state: State, version: number): VersionProgress | undefined {
+function findProgress(state: State, version: number): VersionProgress | undefined {
   return (isUpdate(state, version) ? state.update.versions : state.versions).get(version)
 }

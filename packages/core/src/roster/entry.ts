@@ -1,5 +1,5 @@
 import type { AnnouncedProgress, Announcement } from '../announcement/announcement.js'
-import type { Placed } from './roll-out-position.js'
+import type { PositionedPeer } from './roll-out-position.js'
 import type { Now } from '../now.js'
 import type { Phase } from '../phase.js'
 import { findLineage, type VersionLog } from '../version-log/version-log.js'
@@ -15,20 +15,20 @@ export interface RosterEntry {
    * live, even if its announcement is old.
    */
   readonly silentMonoMs?: number | undefined
-  readonly admission: Admission
+  readonly admission: PeerAdmission
   /** Maps each version that failed or is inconclusive at the other peer to the monotonic time at which this peer first received that report (§1). */
   readonly troubleMonoMs: ReadonlyMap<number, number>
   /** The peer's cached position in the most recently evaluated roll-out. The cache avoids computing a hash for each announcement. */
-  placed?: Placed | undefined
+  placed?: PositionedPeer | undefined
 }
 
 /** The part of a peer's state that determines which other peers are admitted. */
-interface Knowledge {
+interface AdmissionContext {
   readonly log: VersionLog
 }
 
 /** Whether `a` is newer than `b`. A later epoch is always newer. */
-export function isNewer(a: Announcement, b: Announcement): boolean {
+export function isNewerAnnouncement(a: Announcement, b: Announcement): boolean {
   return a.epoch > b.epoch || (a.epoch === b.epoch && a.seq > b.seq)
 }
 
@@ -36,18 +36,20 @@ export function isNewer(a: Announcement, b: Announcement): boolean {
  * Explains why decisions ignore a peer's announcements, or returns undefined if the peer is admitted (R21). A silent peer stays admitted
  * until it is revoked or declared gone, or its certificate expires (§14).
  */
-export function exclusionReason({ log }: Knowledge, entry: RosterEntry, now: Now): string | undefined {
+export function explainWhyNotAdmitted({ log }: AdmissionContext, entry: RosterEntry, now: Now): string | undefined {
   const { admission, announcement } = entry
-  return admission.by === 'nothing' ? admission.reason : flawOfCertificate(log, announcement, admission, now.wallMs)
+  return admission.by === 'nothing'
+    ? admission.reason
+    : validateCertificateForPeer(log, announcement, admission, now.wallMs)
 }
 
 /** Whether a peer is admitted, so that its announcements affect decisions (R21). */
-export function isAdmitted(knowledge: Knowledge, entry: RosterEntry, now: Now): boolean {
-  return exclusionReason(knowledge, entry, now) === undefined
+export function isAdmitted(context: AdmissionContext, entry: RosterEntry, now: Now): boolean {
+  return explainWhyNotAdmitted(context, entry, now) === undefined
 }
 
 /** Returns the groups that a peer announces, without those that its certificate does not allow. */
-export function groupsOf({ announcement, admission }: RosterEntry): readonly string[] {
+export function listPermittedGroups({ announcement, admission }: RosterEntry): readonly string[] {
   const { groups } = announcement
   if (admission.by !== 'certificate') return groups
   const allowed = groups.filter(group => admission.groups.includes(group))
@@ -61,51 +63,51 @@ export function isLive({ silentMonoMs }: RosterEntry): boolean {
 }
 
 /** Returns how long a peer has been silent, or 0 if it is live. */
-export function silentForMs(entry: RosterEntry, monoMs: number): number {
-  return isLive(entry) ? 0 : Math.max(1, Math.round(monoMs - silentFromMonoMs(entry)))
+export function silenceDurationMs(entry: RosterEntry, monoMs: number): number {
+  return isLive(entry) ? 0 : Math.max(1, Math.round(monoMs - silentSinceMonoMs(entry)))
 }
 
 /** Whether decisions still treat a peer as reachable: it is live, or has been silent for at most `timeoutMs`. */
-export function isReachable(entry: RosterEntry, monoMs: number, patienceMs: number): boolean {
-  return monoMs - silentFromMonoMs(entry) <= patienceMs
+export function isReachable(entry: RosterEntry, monoMs: number, timeoutMs: number): boolean {
+  return monoMs - silentSinceMonoMs(entry) <= timeoutMs
 }
 
 /** Returns the time from which all timeouts for a silent peer are counted, or Infinity for a live peer. */
-export function silentFromMonoMs({ silentMonoMs = Infinity }: RosterEntry): number {
+export function silentSinceMonoMs({ silentMonoMs = Infinity }: RosterEntry): number {
   return silentMonoMs
 }
 
 /** Returns the admitted peers, sorted by id. This scans all peers, so code that runs often should use the queries of gates/count.ts instead. */
-export function admittedPeers(
-  knowledge: Knowledge & { readonly roster: { values(): Iterable<RosterEntry> } },
+export function listAdmittedPeers(
+  context: AdmissionContext & { readonly roster: { values(): Iterable<RosterEntry> } },
   now: Now
 ): RosterEntry[] {
-  return [...knowledge.roster.values()].filter(entry => isAdmitted(knowledge, entry, now)).sort(byPeer)
+  return [...context.roster.values()].filter(entry => isAdmitted(context, entry, now)).sort(compareByPeerId)
 }
 
 /**
  * Returns the member with the lowest `floor`, which is the oldest version that a peer can still run. Silent and lapsed members count too.
  * The lowest peer id breaks a tie.
  */
-export function memberFurthestBehind(state: {
+export function findMemberFurthestBehind(state: {
   readonly roster: { values(): Iterable<RosterEntry> }
 }): RosterEntry | undefined {
   let lowest: RosterEntry | undefined
   for (const entry of state.roster.values()) {
     const order =
-      lowest === undefined ? -1 : entry.announcement.floor - lowest.announcement.floor || byPeer(entry, lowest)
+      lowest === undefined ? -1 : entry.announcement.floor - lowest.announcement.floor || compareByPeerId(entry, lowest)
     if (order < 0 && entry.admission.by !== 'nothing' && hasService(entry.announcement)) lowest = entry
   }
   return lowest
 }
 
 /** Sorts entries by peer id. */
-export function byPeer(a: RosterEntry, b: RosterEntry): number {
+export function compareByPeerId(a: RosterEntry, b: RosterEntry): number {
   return a.announcement.peer < b.announcement.peer ? -1 : a.announcement.peer > b.announcement.peer ? 1 : 0
 }
 
 /** Returns the progress that a peer announces for a version. If the version failed there and was superseded later, the result is that failure. */
-export function announcedProgress(
+export function findAnnouncedProgress(
   { pastFailures, versions }: Pick<Announcement, 'pastFailures' | 'versions'>,
   version: number
 ): AnnouncedProgress | undefined {
@@ -114,11 +116,15 @@ export function announcedProgress(
 
 /**
  * Returns a version's phase at another peer, or undefined if that peer has not announced one. Versions up to the peer's `floor`, the lowest
- * version that it can still run, count as committed. Pass `CountedPeer.committed` as `floor` if the result can start an upgrade.
+ * version that it can still run, count as committed. Pass `AdmittedPeerSnapshot.committed` as `floor` if the result can start an upgrade.
  */
-export function phaseAt(announcement: Announcement, version: number, floor = announcement.floor): Phase | undefined {
-  const spoken = announcedProgress(announcement, version)
-  if (spoken !== undefined) return spoken.phase
+export function findAnnouncedPhase(
+  announcement: Announcement,
+  version: number,
+  floor = announcement.floor
+): Phase | undefined {
+  const announced = findAnnouncedProgress(announcement, version)
+  if (announced !== undefined) return announced.phase
   return version <= floor ? 'committed' : undefined
 }
 
@@ -139,18 +145,18 @@ export function announcesSkip({ versions }: Pick<Announcement, 'versions'>, vers
 }
 
 /** Whether the peer serves calls at this version now. */
-export function serves(announcement: Announcement, version: number): boolean {
+export function isServingVersion(announcement: Announcement, version: number): boolean {
   const served = announcement.served
   return served !== undefined && served[0] <= version && version <= served[1]
 }
 
 /** Whether the peer announces that a local cause, such as a full disk, keeps it from upgrading to this version. */
-export function isBlockedAt({ versions }: Announcement, version: number): boolean {
+export function announcesBlockedUpgrade({ versions }: Announcement, version: number): boolean {
   return versions.some(each => each.version === version && each.isBlocked === true)
 }
 
 /** Whether a peer's announcements affect decisions, and why (R21). The calling code derives this from the signed admission documents. */
-export type Admission =
+export type PeerAdmission =
   /** The peer has a valid certificate, and is admitted from `fromMs` to `untilMs` (wall clock), even while it is silent (§14). */
   | {
       readonly by: 'certificate'
@@ -172,29 +178,29 @@ export type Admission =
   | { readonly by: 'nothing'; readonly code: string; readonly reason: string }
 
 /** The class of a member without a service. No release may define it, so the member is in the waves of no class. */
-export const noClass = 'none'
+export const noServiceClassName = 'none'
 
 /** Whether a peer runs a service, according to its announcement, its status or its certificate. */
 export function hasService(peer: { readonly class: string }): boolean {
-  return peer.class !== noClass
+  return peer.class !== noServiceClassName
 }
 
 /** The class and version that a peer announces. */
-interface Runs {
+interface RunningClass {
   readonly class: string
   readonly running: { readonly version: number }
 }
 
 /** Explains why a certificate is not currently valid for a peer of this class. Returns undefined if the certificate is valid. */
-export function flawOfCertificate(
+export function validateCertificateForPeer(
   log: VersionLog,
-  runs: Runs,
-  certificate: Extract<Admission, { by: 'certificate' }>,
+  runs: RunningClass,
+  certificate: Extract<PeerAdmission, { by: 'certificate' }>,
   wallMs: number
 ): string | undefined {
   if (wallMs < certificate.fromMs) return `its certificate is not valid before ${toIsoTime(certificate.fromMs)}`
   if (wallMs >= certificate.untilMs) return `its certificate expired at ${toIsoTime(certificate.untilMs)}`
-  return isOfClass(log, runs, certificate.class)
+  return matchesCertifiedClass(log, runs, certificate.class)
     ? undefined
     : `its certificate is for class ${certificate.class}, and it runs ${runs.class}`
 }
@@ -203,9 +209,13 @@ export function flawOfCertificate(
  * Whether two class names can refer to the same class. Also true if a name is unknown, because it may come from a version that this peer
  * has not received yet.
  */
-export function isOfClass(log: VersionLog, { class: name, running }: Runs, certified: string): boolean {
+export function matchesCertifiedClass(
+  log: VersionLog,
+  { class: name, running }: RunningClass,
+  certified: string
+): boolean {
   if (name === certified) return true
-  if (name === noClass || certified === noClass) return false
+  if (name === noServiceClassName || certified === noServiceClassName) return false
   const runs = findLineage(log, name, running.version)
   const may = findLineage(log, certified)
   return runs === undefined || may === undefined || (runs.since === may.since && runs.className === may.className)

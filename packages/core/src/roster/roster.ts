@@ -1,8 +1,15 @@
 import { isSameJson } from '../codec/json.js'
 import type { Now } from '../now.js'
-import { listTrouble, type Announcement } from '../announcement/announcement.js'
-import { isLive, isNewer, isReachable, silentFromMonoMs, type Admission, type RosterEntry } from './entry.js'
-import { isSameViewpoint, silenceLimitsMs, Tallies, type Viewpoint } from './tally.js'
+import { listFailedOrInconclusive, type Announcement } from '../announcement/announcement.js'
+import {
+  isLive,
+  isNewerAnnouncement,
+  isReachable,
+  silentSinceMonoMs,
+  type PeerAdmission,
+  type RosterEntry
+} from './entry.js'
+import { isSameRosterQueryContext, listSilenceTimeoutsMs, RosterQueryCache, type RosterQueryContext } from './tally.js'
 import { SortedList } from './sorted-list.js'
 
 // The roster holds this peer's records of all other peers. Lifecycle rules do not scan it. They run queries (count.ts), whose results the
@@ -10,27 +17,27 @@ import { SortedList } from './sorted-list.js'
 //
 // - A peer's entry changes. The roster recounts only that peer.
 // - Time passes. The roster recounts the peers that have gone silent, or whose certificate has become valid or expired.
-// - This peer's `Viewpoint` changes, for example when a new version arrives. The roster drops all cached results.
+// - This peer's `RosterQueryContext` changes, for example when a new version arrives. The roster drops all cached results.
 
 /** The maximum number of unadmitted peers whose announcements the roster keeps. Those announcements are for display only. */
-export const strangersMax = 1000
+export const unadmittedPeersMax = 1000
 /** The maximum number of admitted peers in the roster. Beyond it, announcements of new admitted peers are ignored. */
-export const admittedMax = 100_000
+export const admittedPeersMax = 100_000
 
-const noTrouble: RosterEntry['troubleMonoMs'] = new Map()
+const noFailureReports: RosterEntry['troubleMonoMs'] = new Map()
 
 /** The newest announcement of every other peer. Only `step` may change the entries. */
 export class Roster {
   readonly #entries = new Map<string, RosterEntry>()
   /** The entries of silent peers, sorted by the time at which they became silent. */
-  readonly #bySilence = new SortedList(orderedBy(silentFromMonoMs))
+  readonly #bySilence = new SortedList(orderedBy(silentSinceMonoMs))
   readonly #strangers = new SortedList(orderedBy(entry => entry.heardMonoMs))
-  readonly #shared = new SharedParts()
-  #tallies: Tallies | undefined
+  readonly #interner = new AnnouncementInterner()
+  #queryCache: RosterQueryCache | undefined
   /** When the cached query results were last updated. */
   #now: Now = { wallMs: 0, monoMs: 0 }
   /** The wall clock interval around `#now` in which no certificate becomes valid or expires. */
-  #steady = { fromMs: -Infinity, untilMs: Infinity }
+  #certificateWindow = { fromMs: -Infinity, untilMs: Infinity }
   #revision = 0
   #membershipChanges = 0
 
@@ -53,7 +60,7 @@ export class Roster {
 
   /** The next wall clock time at which a known peer's certificate may become valid or expire. */
   get certificatesChangeAtMs(): number {
-    return this.#steady.untilMs
+    return this.#certificateWindow.untilMs
   }
 
   /** Returns the entry of a peer, or undefined if the peer is unknown. */
@@ -67,12 +74,12 @@ export class Roster {
   }
 
   /** Returns the entries of the peers that have no accepted certificate. The peer with the most recently received announcement comes first. */
-  strangers(): RosterEntry[] {
+  listStrangers(): RosterEntry[] {
     return this.#strangers.toArray().reverse()
   }
 
   /** Returns all entries: first the live peers, and then the silent ones. The peer that has been silent for longest comes last. */
-  liveFirst(): RosterEntry[] {
+  listLiveFirst(): RosterEntry[] {
     return [...this.values()].filter(isLive).concat(this.#bySilence.toArray().reverse())
   }
 
@@ -82,32 +89,33 @@ export class Roster {
    * @param isNamed whether this peer's ticket names the peer. A full roster still accepts it, so fake peers cannot crowd it out
    * @param learnedMonoMs the time to record for failures that are new in this announcement
    */
-  observe(
+  storeAnnouncement(
     { announcement, heardMonoMs, silentMonoMs, admission }: Omit<RosterEntry, 'troubleMonoMs'>,
     isNamed: boolean,
     learnedMonoMs: number
   ): RosterEntry | undefined {
     const known = this.get(announcement.peer)
-    const isFull = admission.by !== 'nothing' && this.size - this.#strangers.length >= admittedMax
-    if (known === undefined ? isFull && !isNamed : !isNewer(announcement, known.announcement)) return undefined
-    const trouble = listTrouble(announcement)
+    const isFull = admission.by !== 'nothing' && this.size - this.#strangers.length >= admittedPeersMax
+    if (known === undefined ? isFull && !isNamed : !isNewerAnnouncement(announcement, known.announcement))
+      return undefined
+    const trouble = listFailedOrInconclusive(announcement)
     const since = trouble.map(({ version }) => [version, known?.troubleMonoMs.get(version) ?? learnedMonoMs] as const)
     const entry = {
-      announcement: this.#shared.copyOf(announcement, known?.announcement),
+      announcement: this.#interner.internAnnouncement(announcement, known?.announcement),
       heardMonoMs,
       silentMonoMs,
-      admission: this.#shared.admissionOf(admission, known?.admission),
+      admission: this.#interner.internAdmission(admission, known?.admission),
       placed: known?.placed,
-      troubleMonoMs: since.length === 0 ? noTrouble : new Map(since)
+      troubleMonoMs: since.length === 0 ? noFailureReports : new Map(since)
     }
     this.set(entry.announcement.peer, entry)
-    if (admission.by === 'nothing' && this.#strangers.length > strangersMax)
+    if (admission.by === 'nothing' && this.#strangers.length > unadmittedPeersMax)
       for (const oldest of this.#strangers.first(1)) this.set(oldest.announcement.peer, undefined)
     return entry
   }
 
   /** Stores changed admissions of other peers. Returns whether anything has changed. */
-  rejudge(admissions: ReadonlyMap<string, Admission>): boolean {
+  updateAdmissions(admissions: ReadonlyMap<string, PeerAdmission>): boolean {
     let changed = false
     for (const [peer, admission] of admissions) {
       const entry = this.get(peer)
@@ -122,7 +130,7 @@ export class Roster {
    * Deletes the unadmitted peers that have been silent for `departedAfterMs`, and returns their ids. Members are kept, even if their
    * certificate has expired.
    */
-  forgetDeparted(departedAfterMs: number, { monoMs }: Now): string[] {
+  evictDeparted(departedAfterMs: number, { monoMs }: Now): string[] {
     const departed = this.#bySilence
       .range(
         () => false,
@@ -144,11 +152,11 @@ export class Roster {
       this.#entries.set(peer, entry)
       if (!isLive(entry)) this.#bySilence.add(entry)
       if (entry.admission.by === 'nothing') this.#strangers.add(entry)
-      this.#narrowSteady(entry)
+      this.#narrowCertificateWindow(entry)
     }
     this.#revision++
     if (!isSameMembership(before, entry)) this.#membershipChanges++
-    this.#tallies?.update(before, this.#now, entry, this.#now)
+    this.#queryCache?.update(before, this.#now, entry, this.#now)
   }
 
   /**
@@ -156,30 +164,30 @@ export class Roster {
    * call this when that data changes.
    */
   recount(peer: string): void {
-    this.#tallies?.update(this.get(peer), this.#now, this.get(peer), this.#now)
+    this.#queryCache?.update(this.get(peer), this.#now, this.get(peer), this.#now)
   }
 
   /** Returns the cached query results, updated for this query context and time. Time may have moved forwards or backwards since the last call. */
-  talliesAt(viewpoint: Viewpoint, now: Now): Tallies {
-    if (this.#tallies === undefined || !isSameViewpoint(this.#tallies.viewpoint, viewpoint))
-      this.#tallies = new Tallies(viewpoint)
+  refreshQueryCache(context: RosterQueryContext, now: Now): RosterQueryCache {
+    if (this.#queryCache === undefined || !isSameRosterQueryContext(this.#queryCache.viewpoint, context))
+      this.#queryCache = new RosterQueryCache(context)
     const then = this.#now
-    if (then.monoMs === now.monoMs && then.wallMs === now.wallMs) return this.#tallies
+    if (then.monoMs === now.monoMs && then.wallMs === now.wallMs) return this.#queryCache
     this.#now = now
-    let changed = this.#certificatesChangedSince(then)
+    let changed = this.#listCertificateChanges(then)
     if (this.#bySilence.length > 0)
-      for (const limitMs of silenceLimitsMs(viewpoint))
-        changed = changed.concat(this.#silenceChangedSince(then, limitMs))
-    if (changed.length > 0) for (const entry of new Set(changed)) this.#tallies.update(entry, then, entry, now)
-    return this.#tallies
+      for (const limitMs of listSilenceTimeoutsMs(context))
+        changed = changed.concat(this.#listSilenceChanges(then, limitMs))
+    if (changed.length > 0) for (const entry of new Set(changed)) this.#queryCache.update(entry, then, entry, now)
+    return this.#queryCache
   }
 
   /** Forces the next step to run the rules and recount all peers. Tests use the full recount as their baseline. */
-  dropTallies(): void {
-    this.#tallies = undefined
+  clearQueryCache(): void {
+    this.#queryCache = undefined
   }
 
-  #silenceChangedSince(then: Now, limitMs: number): RosterEntry[] {
+  #listSilenceChanges(then: Now, limitMs: number): RosterEntry[] {
     const earlierMs = Math.min(then.monoMs, this.#now.monoMs)
     const laterMs = Math.max(then.monoMs, this.#now.monoMs)
     const [oldest] = this.#bySilence.first(1)
@@ -190,19 +198,19 @@ export class Roster {
     )
   }
 
-  #certificatesChangedSince(then: Now): RosterEntry[] {
+  #listCertificateChanges(then: Now): RosterEntry[] {
     const { wallMs } = this.#now
-    if (this.#steady.fromMs <= wallMs && wallMs < this.#steady.untilMs) return []
-    this.#steady = { fromMs: -Infinity, untilMs: Infinity }
-    for (const entry of this.values()) this.#narrowSteady(entry)
+    if (this.#certificateWindow.fromMs <= wallMs && wallMs < this.#certificateWindow.untilMs) return []
+    this.#certificateWindow = { fromMs: -Infinity, untilMs: Infinity }
+    for (const entry of this.values()) this.#narrowCertificateWindow(entry)
     const isCrossed = (ms: number): boolean => Math.min(then.wallMs, wallMs) < ms && ms <= Math.max(then.wallMs, wallMs)
     return [...this.values()].filter(entry => certificateTimesMs(entry).some(isCrossed))
   }
 
-  #narrowSteady(entry: RosterEntry): void {
+  #narrowCertificateWindow(entry: RosterEntry): void {
     for (const ms of certificateTimesMs(entry)) {
-      if (ms <= this.#now.wallMs) this.#steady.fromMs = Math.max(this.#steady.fromMs, ms)
-      else this.#steady.untilMs = Math.min(this.#steady.untilMs, ms)
+      if (ms <= this.#now.wallMs) this.#certificateWindow.fromMs = Math.max(this.#certificateWindow.fromMs, ms)
+      else this.#certificateWindow.untilMs = Math.min(this.#certificateWindow.untilMs, ms)
     }
   }
 }
@@ -230,58 +238,58 @@ function orderedBy(timeOf: (entry: RosterEntry) => number): (a: RosterEntry, b: 
 }
 
 /** The cache of announcement parts is cleared when it reaches this size, so that other peers cannot exhaust this peer's memory. */
-const partsMax = 256
+const internedPartsMax = 256
 
 /** Deduplicates the parts of announcements to save memory, because many peers announce identical values. */
-class SharedParts {
+class AnnouncementInterner {
   readonly #texts = new Map<string, unknown>()
   readonly #objects = new Map<string, unknown>()
 
   /** Returns a copy of the announcement that shares equal parts with earlier announcements. `last` is the same peer's previous copy. */
-  copyOf(announcement: Announcement, last: Announcement | undefined): Announcement {
+  internAnnouncement(announcement: Announcement, last: Announcement | undefined): Announcement {
     const copy = { ...announcement }
     copy.peer = last?.peer ?? copy.peer
-    copy.network = this.#share(copy.network, last?.network)
-    copy.class = this.#share(copy.class, last?.class)
-    copy.instar = this.#share(copy.instar, last?.instar)
-    copy.groups = this.#share(copy.groups, last?.groups)
-    copy.running = this.#share(copy.running, last?.running)
-    if (copy.labels !== undefined) copy.labels = this.#share(copy.labels, last?.labels)
-    if (copy.served !== undefined) copy.served = this.#share(copy.served, last?.served)
-    if (copy.updates !== undefined) copy.updates = this.#share(copy.updates, last?.updates)
-    if (copy.pastFailures !== undefined) copy.pastFailures = this.#share(copy.pastFailures, last?.pastFailures)
+    copy.network = this.#intern(copy.network, last?.network)
+    copy.class = this.#intern(copy.class, last?.class)
+    copy.instar = this.#intern(copy.instar, last?.instar)
+    copy.groups = this.#intern(copy.groups, last?.groups)
+    copy.running = this.#intern(copy.running, last?.running)
+    if (copy.labels !== undefined) copy.labels = this.#intern(copy.labels, last?.labels)
+    if (copy.served !== undefined) copy.served = this.#intern(copy.served, last?.served)
+    if (copy.updates !== undefined) copy.updates = this.#intern(copy.updates, last?.updates)
+    if (copy.pastFailures !== undefined) copy.pastFailures = this.#intern(copy.pastFailures, last?.pastFailures)
     copy.versions = copy.versions.some(({ wait }) => wait !== undefined)
-      ? copy.versions.map(each => this.#versionOf(each))
-      : this.#share(copy.versions)
+      ? copy.versions.map(each => this.#internVersion(each))
+      : this.#intern(copy.versions)
     if (last?.run !== undefined && isSameJson(copy.run, last.run)) copy.run = last.run
     return copy
   }
 
   /** Returns an equal admission that reuses cached parts to save memory. */
-  admissionOf(admission: Admission, last: Admission | undefined): Admission {
+  internAdmission(admission: PeerAdmission, last: PeerAdmission | undefined): PeerAdmission {
     if (last !== undefined && isSameJson(admission, last)) return last
-    return admission.by === 'certificate' ? { ...admission, groups: this.#share(admission.groups) } : admission
+    return admission.by === 'certificate' ? { ...admission, groups: this.#intern(admission.groups) } : admission
   }
 
   /**
    * Deduplicate each field separately. Whole version entries are seldom equal, because the `reason` of waiting peers often contains a
    * different number.
    */
-  #versionOf(version: Announcement['versions'][number]): Announcement['versions'][number] {
+  #internVersion(version: Announcement['versions'][number]): Announcement['versions'][number] {
     const copy = { ...version }
-    copy.chainId = this.#share(copy.chainId)
-    if (copy.reason !== undefined) copy.reason = this.#share(copy.reason)
-    if (copy.wait !== undefined) copy.wait = this.#share(copy.wait)
+    copy.chainId = this.#intern(copy.chainId)
+    if (copy.reason !== undefined) copy.reason = this.#intern(copy.reason)
+    if (copy.wait !== undefined) copy.wait = this.#intern(copy.wait)
     return copy
   }
 
-  #share<T>(part: T, last?: T): T {
+  #intern<T>(part: T, last?: T): T {
     if (last !== undefined && isSameJson(part, last)) return last
     const parts = typeof part === 'string' ? this.#texts : this.#objects
     const key = typeof part === 'string' ? part : JSON.stringify(part)
     const known = parts.get(key)
     if (known !== undefined) return known as T
-    if (parts.size >= partsMax) parts.clear()
+    if (parts.size >= internedPartsMax) parts.clear()
     parts.set(key, part)
     return part
   }

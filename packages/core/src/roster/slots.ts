@@ -8,11 +8,11 @@
 // requests that it has granted. Now suppose that `limit` + 1 members are down. The member with the newest request got no grant from the
 // `limit` others, so it cannot have had a slot. This proof relies on no clock, no stored data and no order of messages.
 
-import { grantsMax, groupsPerPeerMax, type AnnouncedSlot } from '../announcement/announcement.js'
+import { groupsPerPeerMax, slotGrantsMax, type AnnouncedSlot } from '../announcement/announcement.js'
 import { sha256Hex } from '../codec/hash.js'
 
 /** A group of members, of which at most `limit` may be down at the same time. */
-export interface Group {
+export interface LimitedGroup {
   /** The name of a signed group. The default group of a replicated program has none. */
   readonly group?: string
   /** The peer ids, in ascending order. */
@@ -25,25 +25,28 @@ export interface Group {
  * default group has a limit of 1. Its limit is 0 if other replicas are in signed groups. Those replicas may belong to the same cluster, but
  * do not count the default group's members against their limit.
  */
-export function limitedGroups(signed: readonly Group[], replicas: readonly string[]): readonly Group[] {
+export function listLimitedGroups(
+  signed: readonly LimitedGroup[],
+  replicas: readonly string[]
+): readonly LimitedGroup[] {
   const members = replicas.filter(peer => !signed.some(each => each.members.includes(peer))).sort()
   return members.length === 0 ? signed : [...signed, { members, limit: members.length === replicas.length ? 1 : 0 }]
 }
 
 /** Caches the hashes of groups, because each step needs the same few hashes many times. */
-const listIds = new Map<string, string>()
+const groupHashCache = new Map<string, string>()
 
 /** Returns a short hash of a group's members and limit. Members compare these hashes to check that they define the group in the same way. */
-export function listIdOf({ limit, members }: Group): string {
+export function computeGroupHash({ limit, members }: LimitedGroup): string {
   const text = `${limit} ${members.join()}`
-  const id = listIds.get(text) ?? sha256Hex(text).slice(0, 12)
-  if (listIds.size > 2 * groupsPerPeerMax) listIds.clear()
-  listIds.set(text, id)
+  const id = groupHashCache.get(text) ?? sha256Hex(text).slice(0, 12)
+  if (groupHashCache.size > 2 * groupsPerPeerMax) groupHashCache.clear()
+  groupHashCache.set(text, id)
   return id
 }
 
 /** A group member, with the running version and the slot state from its newest announcement. */
-export interface Member {
+export interface SlotMember {
   readonly peer: string
   readonly running: number
   readonly slot: AnnouncedSlot
@@ -51,40 +54,40 @@ export interface Member {
 
 /** One member's view of its groups, which is the input of the slot protocol. */
 export interface SlotView {
-  readonly self: Member
+  readonly self: SlotMember
   /** The groups of this member. */
-  readonly groups: readonly Group[]
+  readonly groups: readonly LimitedGroup[]
   /** The other members of these groups, as far as they are known. */
-  readonly others: ReadonlyMap<string, Member>
+  readonly others: ReadonlyMap<string, SlotMember>
 }
 
 /**
  * Why another member counts against the group's limit. `silent` means that its grant is missing, which is the only blocker that a slot
  * request can remove.
  */
-export type Obstacle = Exclude<AnnouncedSlot['standing'], 'up'> | 'ahead' | 'otherList' | 'silent'
+export type SlotBlocker = Exclude<AnnouncedSlot['standing'], 'up'> | 'ahead' | 'otherList' | 'silent'
 
 /** A group in which a member has no slot, with the other members that count against the limit. */
-export interface FullGroup {
-  readonly group: Group
-  readonly obstacles: ReadonlyArray<{ readonly peer: string; readonly obstacle: Obstacle }>
+export interface GroupWithoutSlot {
+  readonly group: LimitedGroup
+  readonly obstacles: ReadonlyArray<{ readonly peer: string; readonly obstacle: SlotBlocker }>
 }
 
 /** Returns a group in which this member has no slot. If there is none, the member may go down. */
-export function groupWithoutSlot(view: SlotView): FullGroup | undefined {
-  return busyGroup(view) ?? fullGroup(view, () => true)
+export function findGroupWithoutSlot(view: SlotView): GroupWithoutSlot | undefined {
+  return findGroupAtDownLimit(view) ?? findBlockedGroup(view, () => true)
 }
 
 /** Returns a group in which a request is pointless now, because the announcements already show that no slot is free. */
-export function busyGroup(view: SlotView): FullGroup | undefined {
-  return fullGroup(view, obstacle => obstacle !== 'silent')
+export function findGroupAtDownLimit(view: SlotView): GroupWithoutSlot | undefined {
+  return findBlockedGroup(view, obstacle => obstacle !== 'silent')
 }
 
-function fullGroup(view: SlotView, counts: (obstacle: Obstacle) => boolean): FullGroup | undefined {
+function findBlockedGroup(view: SlotView, counts: (obstacle: SlotBlocker) => boolean): GroupWithoutSlot | undefined {
   for (const group of view.groups) {
-    const list = listIdOf(group)
+    const list = computeGroupHash(group)
     const obstacles = group.members.flatMap(peer => {
-      const obstacle = peer === view.self.peer ? undefined : obstacleAt(view, list, peer)
+      const obstacle = peer === view.self.peer ? undefined : findSlotBlocker(view, list, peer)
       return obstacle !== undefined && counts(obstacle) ? [{ peer, obstacle }] : []
     })
     if (obstacles.length >= group.limit) return { group, obstacles }
@@ -94,9 +97,9 @@ function fullGroup(view: SlotView, counts: (obstacle: Obstacle) => boolean): Ful
 
 /**
  * Returns why another member counts against a group's limit, or undefined if it has granted this member's request. `list` is the group's
- * hash; see `listIdOf`.
+ * hash; see `computeGroupHash`.
  */
-export function obstacleAt({ self, others }: SlotView, list: string, peer: string): Obstacle | undefined {
+export function findSlotBlocker({ self, others }: SlotView, list: string, peer: string): SlotBlocker | undefined {
   const other = others.get(peer)
   if (other === undefined) return 'silent'
   const { standing, lists, request, grants } = other.slot
@@ -107,11 +110,11 @@ export function obstacleAt({ self, others }: SlotView, list: string, peer: strin
   // safe to use.
   if (!lists.includes(list)) return 'otherList'
   if (self.slot.request !== undefined && grants.includes(self.slot.request)) return undefined
-  return request !== undefined && byTurn(other, self) < 0 ? 'ahead' : 'silent'
+  return request !== undefined && compareRequestPriority(other, self) < 0 ? 'ahead' : 'silent'
 }
 
 /** Orders competing slot requests. The member with the older version goes first, so that the members' versions stay close together. */
-function byTurn(a: Member, b: Member): number {
+function compareRequestPriority(a: SlotMember, b: SlotMember): number {
   return a.running - b.running || (a.peer < b.peer ? -1 : 1)
 }
 
@@ -119,16 +122,16 @@ function byTurn(a: Member, b: Member): number {
  * Returns the slot requests that this member is willing to grant. While it requests a slot itself, it grants only requests with a higher
  * priority than its own.
  */
-export function requestsToGrant({ self, others }: SlotView, isAsking: boolean): readonly string[] {
+export function selectSlotRequestsToGrant({ self, others }: SlotView, isRequesting: boolean): readonly string[] {
   return [...others.values()]
-    .filter(other => !isAsking || byTurn(other, self) < 0)
-    .sort(byTurn)
+    .filter(other => !isRequesting || compareRequestPriority(other, self) < 0)
+    .sort(compareRequestPriority)
     .flatMap(({ slot }) => slot.request ?? [])
-    .slice(0, grantsMax)
+    .slice(0, slotGrantsMax)
 }
 
 /** The local inputs from which a member computes its next slot request and grants. */
-export interface SlotIntent {
+export interface SlotDecisionInputs {
   readonly wantsSlot: boolean
   /** Whether the member has checked its service since it first saw this request. */
   readonly isChecked: (request: string) => boolean
@@ -137,14 +140,19 @@ export interface SlotIntent {
 }
 
 /** Returns the slot state that this member announces next. `view.self` contains the member's current status, and its previous request and grants. */
-export function nextSlot(view: SlotView, { wantsSlot, isChecked, newRequest }: SlotIntent): AnnouncedSlot {
+export function computeNextSlotAnnouncement(
+  view: SlotView,
+  { wantsSlot, isChecked, newRequest }: SlotDecisionInputs
+): AnnouncedSlot {
   const { standing, request, grants } = view.self.slot
-  const lists = view.groups.map(listIdOf)
-  const isAsking = wantsSlot && standing !== 'recovering' && busyGroup(view) === undefined
+  const lists = view.groups.map(computeGroupHash)
+  const isRequesting = wantsSlot && standing !== 'recovering' && findGroupAtDownLimit(view) === undefined
   const mayGrant = standing === 'up' || standing === 'behind'
-  const due = mayGrant ? requestsToGrant(view, isAsking).filter(each => grants.includes(each) || isChecked(each)) : []
+  const due = mayGrant
+    ? selectSlotRequestsToGrant(view, isRequesting).filter(each => grants.includes(each) || isChecked(each))
+    : []
   const isNewGrant = due.some(each => !grants.includes(each))
   // Grants of requests that have ended do no harm, and removing them would cost an announcement.
   const slot = { standing, lists, grants: isNewGrant || !mayGrant ? due : grants }
-  return isAsking ? { ...slot, request: isNewGrant || request === undefined ? newRequest() : request } : slot
+  return isRequesting ? { ...slot, request: isNewGrant || request === undefined ? newRequest() : request } : slot
 }

@@ -6,7 +6,7 @@ export interface Sequence<T> extends Iterable<T> {
 }
 
 /** Returns at most `count` items from the start, without reading the other items. */
-export function firstOf<T>(items: Iterable<T>, count: number): T[] {
+export function takeFirst<T>(items: Iterable<T>, count: number): T[] {
   const first: T[] = []
   for (const item of items) {
     if (first.length >= count) break
@@ -16,12 +16,15 @@ export function firstOf<T>(items: Iterable<T>, count: number): T[] {
 }
 
 /** Joins sequences without copying them. */
-export function joined<T>(parts: ReadonlyArray<Sequence<T>>): Sequence<T> {
+export function concatSequences<T>(parts: ReadonlyArray<Sequence<T>>): Sequence<T> {
   if (parts.length <= 1) return parts[0] ?? []
-  return { length: parts.reduce((sum, { length }) => sum + length, 0), [Symbol.iterator]: () => itemsOf(parts) }
+  return {
+    length: parts.reduce((sum, { length }) => sum + length, 0),
+    [Symbol.iterator]: () => flattenIterables(parts)
+  }
 }
 
-function* itemsOf<T>(parts: Iterable<Iterable<T>>): Generator<T> {
+function* flattenIterables<T>(parts: Iterable<Iterable<T>>): Generator<T> {
   for (const part of parts) yield* part
 }
 
@@ -103,7 +106,7 @@ export class SortedList<T> implements Sequence<T> {
   /** Returns a copy of at most `count` items from the start. */
   first(count: number): T[] {
     const chunk = this.#chunks[0] ?? []
-    return chunk.length >= Math.min(count, this.#length) ? chunk.slice(0, count) : firstOf(this, count)
+    return chunk.length >= Math.min(count, this.#length) ? chunk.slice(0, count) : takeFirst(this, count)
   }
 
   toArray(): T[] {
@@ -114,20 +117,20 @@ export class SortedList<T> implements Sequence<T> {
   }
 
   [Symbol.iterator](): Iterator<T> {
-    return itemsOf(this.#chunks)
+    return flattenIterables(this.#chunks)
   }
 
   /** Finds the first item that is not skipped, or the end of the last chunk. */
   #find(isSkipped: (item: T) => boolean): { chunk: T[]; chunkIndex: number; index: number } {
-    const skipped = prefixLength(this.#chunks, chunk => isSkipped(chunk[chunk.length - 1] as T))
+    const skipped = countMatchingPrefix(this.#chunks, chunk => isSkipped(chunk[chunk.length - 1] as T))
     const chunkIndex = Math.max(0, Math.min(skipped, this.#chunks.length - 1))
     const chunk = this.#chunks[chunkIndex] ?? []
-    return { chunk, chunkIndex, index: prefixLength(chunk, isSkipped) }
+    return { chunk, chunkIndex, index: countMatchingPrefix(chunk, isSkipped) }
   }
 }
 
 /** Counts the matching items by binary search. The matching items must form a prefix of the array. */
-export function prefixLength<T>(items: readonly T[], matches: (item: T) => boolean): number {
+export function countMatchingPrefix<T>(items: readonly T[], matches: (item: T) => boolean): number {
   let low = 0
   for (let high = items.length; low < high;) {
     const middle = (low + high) >> 1

@@ -3,21 +3,21 @@ import { SortedList } from './sorted-list.js'
 import type { Now } from '../now.js'
 import { isAdmitted, isReachable, type RosterEntry } from './entry.js'
 import type { Announcement } from '../announcement/announcement.js'
-import { toPlaced, type Placed } from './roll-out-position.js'
+import { toPositionedPeer, type PositionedPeer } from './roll-out-position.js'
 import type { PeerConfig } from '../config.js'
-import { findLineage, type Lineage, type VersionLog } from '../version-log/version-log.js'
+import { type ClassLineage, findLineage, type VersionLog } from '../version-log/version-log.js'
 
 /** The part of this peer's state that is needed to classify other peers. It seldom changes, but each change forces a recount of all peers. */
-export interface Viewpoint {
+export interface RosterQueryContext {
   readonly config: PeerConfig
   readonly log: VersionLog
   /** The versions at which the history has forked, including resolved forks. */
   readonly forks: readonly number[]
-  readonly lineage: Lineage | undefined
+  readonly lineage: ClassLineage | undefined
 }
 
 /** A snapshot of an admitted peer, with the derived attributes that queries about other peers use. */
-export interface CountedPeer {
+export interface AdmittedPeerSnapshot {
   readonly entry: RosterEntry
   readonly announcement: Announcement
   /**
@@ -29,7 +29,7 @@ export interface CountedPeer {
   /** The first version at which the peer follows another history (§6), or Infinity. */
   readonly differsFrom: number
   /** The class that the peer announces. Undefined if no trusted version has this class. */
-  readonly lineage: Lineage | undefined
+  readonly lineage: ClassLineage | undefined
   /** Whether the other peer runs the same class as the local peer, even if an upgrade has renamed the class. */
   readonly isOwnClass: boolean
   /**
@@ -37,7 +37,7 @@ export interface CountedPeer {
    * certificate overrides the announced class. Otherwise a peer could claim to belong to a tiny class, where a few reports are enough to
    * stop an upgrade.
    */
-  readonly objectsAs: Lineage | undefined
+  readonly objectsAs: ClassLineage | undefined
   /** The key of the class in `objectsAs`; see `classKey`. */
   readonly objectsIn: string | undefined
   /** Whether the peer is live, or has been silent for at most `unreachableAfterMs`. */
@@ -47,17 +47,21 @@ export interface CountedPeer {
 }
 
 /** Derives the attributes of another peer that roster queries use. Returns undefined if the peer is not admitted (R21). */
-function toCountedPeer(viewpoint: Viewpoint, entry: RosterEntry | undefined, now: Now): CountedPeer | undefined {
-  if (entry === undefined || !isAdmitted(viewpoint, entry, now)) return undefined
-  const { config, log, forks, lineage: own } = viewpoint
+function toAdmittedPeerSnapshot(
+  context: RosterQueryContext,
+  entry: RosterEntry | undefined,
+  now: Now
+): AdmittedPeerSnapshot | undefined {
+  if (entry === undefined || !isAdmitted(context, entry, now)) return undefined
+  const { config, log, forks, lineage: own } = context
   const { announcement, admission } = entry
   const lineage = findLineage(log, announcement.class, announcement.running.version)
   const objectsAs = (admission.by === 'certificate' ? findLineage(log, admission.class) : undefined) ?? lineage
-  const differsFrom = firstDifference(log, forks, announcement)
+  const differsFrom = findFirstDivergingVersion(log, forks, announcement)
   return {
     entry,
     announcement,
-    committed: announcement.floor >= differsFrom ? 0 : committedOf(log, announcement),
+    committed: announcement.floor >= differsFrom ? 0 : findCommittedVersion(log, announcement),
     differsFrom,
     lineage,
     isOwnClass: lineage !== undefined && lineage.since === own?.since && lineage.className === own.className,
@@ -68,7 +72,7 @@ function toCountedPeer(viewpoint: Viewpoint, entry: RosterEntry | undefined, now
   }
 }
 
-function committedOf(log: VersionLog, { floor, running, versions }: Announcement): number {
+function findCommittedVersion(log: VersionLog, { floor, running, versions }: Announcement): number {
   if (Math.max(floor, running.version) > log.length) return 0
   // A repair can cut short the trial of the version that it supersedes. That version then becomes the peer's `floor` without having passed
   // its trial, so it must not count as committed.
@@ -76,23 +80,23 @@ function committedOf(log: VersionLog, { floor, running, versions }: Announcement
   return isSuperseded ? floor - 1 : floor
 }
 
-/** Returns the timeouts at which a silent peer's attributes (see `toCountedPeer`) can change. */
-export function silenceLimitsMs({ config: { timing } }: Viewpoint): readonly number[] {
+/** Returns the timeouts at which a silent peer's attributes (see `toAdmittedPeerSnapshot`) can change. */
+export function listSilenceTimeoutsMs({ config: { timing } }: RosterQueryContext): readonly number[] {
   return [timing.introduceGraceMs, timing.unreachableAfterMs]
 }
 
 /** Returns a peer's position in the roll-out order; see `placeOf`. */
-export function rollOutPositionOf(versionHash: string, { entry }: CountedPeer): Placed {
-  entry.placed = toPlaced(entry.announcement.peer, versionHash, entry.placed)
+export function cachedRollOutPosition(versionHash: string, { entry }: AdmittedPeerSnapshot): PositionedPeer {
+  entry.placed = toPositionedPeer(entry.announcement.peer, versionHash, entry.placed)
   return entry.placed
 }
 
 /** Returns a key for a class that stays the same when an upgrade renames the class. */
-export function classKey({ since, className }: Lineage): string {
+export function classKey({ since, className }: ClassLineage): string {
   return `${since} ${className}`
 }
 
-export function isSameViewpoint(a: Viewpoint, b: Viewpoint): boolean {
+export function isSameRosterQueryContext(a: RosterQueryContext, b: RosterQueryContext): boolean {
   return a.config === b.config && a.log === b.log && a.lineage === b.lineage && isSameJson(a.forks, b.forks)
 }
 
@@ -102,7 +106,7 @@ export function isSameViewpoint(a: Viewpoint, b: Viewpoint): boolean {
  * An announcement contains the chain ids of only a few versions. If a chain id differs, the histories are assumed to split at the first
  * known fork after the last matching version.
  */
-export function firstDifference(
+export function findFirstDivergingVersion(
   log: VersionLog,
   forks: readonly number[],
   { running, versions }: Announcement
@@ -123,7 +127,7 @@ export function firstDifference(
  * A query about the admitted peers, for example "at which peers has version 7 failed, by class?".
  *
  * The roster caches the result, and reruns the query's functions only for peers that change. To keep the cache correct, those functions may
- * read only their arguments, the `Viewpoint`, `version` and `parameter`.
+ * read only their arguments, the `RosterQueryContext`, `version` and `parameter`.
  */
 export interface RosterQuery<Item> {
   /** The query's cache key, together with `version`. */
@@ -133,27 +137,30 @@ export interface RosterQuery<Item> {
   /** An extra value that the query's functions read. Changing the value invalidates the cached result. */
   readonly parameter?: unknown
   /** Returns the key of the list to which a peer belongs, or undefined if it belongs to none. */
-  readonly keyOf: (peer: CountedPeer) => string | undefined
-  readonly listing: Listing<Item>
+  readonly keyOf: (peer: AdmittedPeerSnapshot) => string | undefined
+  readonly listing: RosterListFormat<Item>
 }
 
 /** Defines the items in a query's result lists, and their sort order. */
-export interface Listing<Item> {
+export interface RosterListFormat<Item> {
   /**
    * Returns the list item for a peer, or undefined to omit the peer. The function need not be fast: it runs only when the peer's key
    * changes.
    */
-  itemOf(peer: CountedPeer): Item | undefined
+  itemOf(peer: AdmittedPeerSnapshot): Item | undefined
   readonly isBefore: (a: Item, b: Item) => boolean
   /** Set this if an item depends on more than its peer's id. The item is then rebuilt after each announcement, and must keep its position. */
   readonly isVolatile?: boolean
 }
 
 /** Makes a roster query list peer ids in ascending order, so that peers with the same roster produce the same list. */
-export const byId: Listing<string> = { itemOf: ({ announcement }) => announcement.peer, isBefore: (a, b) => a < b }
+export const peerIdListFormat: RosterListFormat<string> = {
+  itemOf: ({ announcement }) => announcement.peer,
+  isBefore: (a, b) => a < b
+}
 
 /** The cached result of a roster query, updated incrementally as peers change. */
-class Tally<Item> {
+class CachedQueryResult<Item> {
   /** The peers by key. No list is empty. */
   readonly lists = new Map<string, SortedList<Item>>()
   readonly question: RosterQuery<Item>
@@ -163,7 +170,7 @@ class Tally<Item> {
   }
 
   /** Applies the change of one peer. Undefined means that the peer is unknown or not admitted. Returns whether a list has changed. */
-  update(before: CountedPeer | undefined, after: CountedPeer | undefined): boolean {
+  update(before: AdmittedPeerSnapshot | undefined, after: AdmittedPeerSnapshot | undefined): boolean {
     const from = this.#keyOf(before)
     const to = this.#keyOf(after)
     if (from === to) return to !== undefined && after !== undefined && this.#refresh(to, after)
@@ -173,17 +180,17 @@ class Tally<Item> {
   }
 
   /** Rebuilds the volatile item of a peer that stays in its list. Returns whether the item has changed. */
-  #refresh(key: string, peer: CountedPeer): boolean {
+  #refresh(key: string, peer: AdmittedPeerSnapshot): boolean {
     const { listing } = this.question
     const item = listing.isVolatile === true ? listing.itemOf(peer) : undefined
     return item !== undefined && !isSameJson(this.lists.get(key)?.replace(item), item)
   }
 
-  #keyOf(peer: CountedPeer | undefined): string | undefined {
+  #keyOf(peer: AdmittedPeerSnapshot | undefined): string | undefined {
     return peer !== undefined && this.question.version < peer.differsFrom ? this.question.keyOf(peer) : undefined
   }
 
-  #change(change: 'add' | 'delete', key: string, peer: CountedPeer): boolean {
+  #change(change: 'add' | 'delete', key: string, peer: AdmittedPeerSnapshot): boolean {
     const { listing } = this.question
     const item = listing.itemOf(peer)
     if (item === undefined) return false
@@ -199,56 +206,58 @@ class Tally<Item> {
  * A cached query result is dropped if it is not read for this long. Rebuilding a result scans all peers. With a shorter period, other peers
  * could force frequent rebuilds.
  */
-const unreadMsMax = 15 * 60_000
+const cacheIdleMsMax = 15 * 60_000
 
-interface Kept {
-  readonly tally: Pick<Tally<unknown>, 'update'> & { readonly question: Pick<RosterQuery<unknown>, 'parameter'> }
+interface CacheEntry {
+  readonly tally: Pick<CachedQueryResult<unknown>, 'update'> & {
+    readonly question: Pick<RosterQuery<unknown>, 'parameter'>
+  }
   readMonoMs: number
-  /** Whether the query result was read since the last call of `watchReads`. */
+  /** Whether the query result was read since the last call of `resetReadTracking`. */
   isWatched: boolean
 }
 
-/** The cached results of recent queries about other peers. The results are valid for one `Viewpoint`. */
-export class Tallies {
-  readonly viewpoint: Viewpoint
-  readonly #kept = new Map<string, Kept>()
+/** The cached results of recent queries about other peers. The results are valid for one `RosterQueryContext`. */
+export class RosterQueryCache {
+  readonly viewpoint: RosterQueryContext
+  readonly #cache = new Map<string, CacheEntry>()
   #hasChanged = true
 
-  constructor(viewpoint: Viewpoint) {
-    this.viewpoint = viewpoint
+  constructor(context: RosterQueryContext) {
+    this.viewpoint = context
   }
 
-  /** Whether any query result that was read since the last call of `watchReads` has changed. */
+  /** Whether any query result that was read since the last call of `resetReadTracking` has changed. */
   get hasChanged(): boolean {
     return this.#hasChanged
   }
 
   /** Resets the tracking of which query results were read, and drops long-unused results. Call this before the lifecycle rules run. */
-  watchReads({ monoMs }: Now): void {
+  resetReadTracking({ monoMs }: Now): void {
     this.#hasChanged = false
-    for (const [id, kept] of this.#kept) {
-      if (!kept.isWatched && monoMs - kept.readMonoMs > unreadMsMax) this.#kept.delete(id)
-      kept.isWatched = false
+    for (const [id, cached] of this.#cache) {
+      if (!cached.isWatched && monoMs - cached.readMonoMs > cacheIdleMsMax) this.#cache.delete(id)
+      cached.isWatched = false
     }
   }
 
   /** Returns the result of a query. Scans `entries` only if the result is not cached. */
-  answer<Item>(
+  query<Item>(
     question: RosterQuery<Item>,
     entries: Iterable<RosterEntry>,
     now: Now
   ): ReadonlyMap<string, SortedList<Item>> {
     const id = `${question.name} ${question.version}`
-    let kept = this.#kept.get(id)
-    if (kept === undefined || kept.tally.question.parameter !== question.parameter) {
-      if (kept?.isWatched === true) this.#hasChanged = true
-      kept = { tally: new Tally(question), readMonoMs: now.monoMs, isWatched: true }
-      for (const entry of entries) kept.tally.update(undefined, toCountedPeer(this.viewpoint, entry, now))
-      this.#kept.set(id, kept)
+    let cached = this.#cache.get(id)
+    if (cached === undefined || cached.tally.question.parameter !== question.parameter) {
+      if (cached?.isWatched === true) this.#hasChanged = true
+      cached = { tally: new CachedQueryResult(question), readMonoMs: now.monoMs, isWatched: true }
+      for (const entry of entries) cached.tally.update(undefined, toAdmittedPeerSnapshot(this.viewpoint, entry, now))
+      this.#cache.set(id, cached)
     }
-    kept.readMonoMs = now.monoMs
-    kept.isWatched = true
-    return (kept.tally as Tally<Item>).lists
+    cached.readMonoMs = now.monoMs
+    cached.isWatched = true
+    return (cached.tally as CachedQueryResult<Item>).lists
   }
 
   /**
@@ -256,10 +265,10 @@ export class Tallies {
    * previous update.
    */
   update(before: RosterEntry | undefined, then: Now, after: RosterEntry | undefined, now: Now): void {
-    if (this.#kept.size === 0) return
-    const was = toCountedPeer(this.viewpoint, before, then)
-    const is = toCountedPeer(this.viewpoint, after, now)
-    for (const { tally, isWatched } of this.#kept.values())
+    if (this.#cache.size === 0) return
+    const was = toAdmittedPeerSnapshot(this.viewpoint, before, then)
+    const is = toAdmittedPeerSnapshot(this.viewpoint, after, now)
+    for (const { tally, isWatched } of this.#cache.values())
       if (tally.update(was, is) && isWatched) this.#hasChanged = true
   }
 }

@@ -1,4 +1,4 @@
-import type { CountOrder } from '../health/data-count.js'
+import type { DataCountRequest } from '../health/data-count.js'
 import type { AnnouncementContent } from '../announcement/announcement.js'
 import type { Program } from '../descriptor/program.js'
 import type { Schedule } from '../descriptor/schedule.js'
@@ -7,7 +7,7 @@ import type { HostPlan } from '../host-plan/host-plan.js'
 import type { CodeRef } from '../descriptor/fields.js'
 import type { JournalEntry } from './journal-entries.js'
 import type { SwitchPurpose } from './host-state.js'
-import type { RoundTripPlans } from './rehearsed-state.js'
+import type { RollbackTestPlans } from './rehearsed-state.js'
 import type { UpdateTask } from './update.js'
 
 /**
@@ -42,11 +42,11 @@ export type Effect =
       readonly plan: HostPlan
       /** The host plan for the rollback, if the rollback runs a reverse transform. */
       readonly back?: HostPlan
-      readonly roundTrip?: RoundTripPlans
+      readonly roundTrip?: RollbackTestPlans
       /** Set if the rehearsal also replays recent reads or stored entries. */
       readonly replays?: true
       /** Set if the rehearsal also counts the data. */
-      readonly counts?: CountOrder
+      readonly counts?: DataCountRequest
       /** Set if the rehearsal only replays samples of stored entries and of recent queries. */
       readonly isSample?: true
       /** Set if a rehearsal with `isSample` replays only queries, and no stored entries. */

@@ -1,12 +1,12 @@
-import { firstOf, type Sequence } from '../roster/sorted-list.js'
+import { type Sequence, takeFirst } from '../roster/sorted-list.js'
 import type { WaitKind } from './schedule-inputs.js'
-import { shortPeer } from '../words.js'
-import { ownWords, type Words } from '../reason.js'
+import { shortenPeerId } from '../words.js'
+import { publicTextOf, type ReasonOrText } from '../reason.js'
 
 /** A gate is a check that can block an upgrade. An upgrade can begin only while all four gates are open (§1). */
-export const gates = ['trust', 'health', 'limit', 'schedule'] as const
+export const gateNames = ['trust', 'health', 'limit', 'schedule'] as const
 /** The name of a gate. */
-export type GateName = (typeof gates)[number]
+export type GateName = (typeof gateNames)[number]
 
 /** Whether a gate is open. A closed gate includes the blocking rule, a readable reason, and the peers being waited for (R18). */
 export type GateState =
@@ -18,7 +18,7 @@ export type GateState =
       /** The public text of the reason, which quotes no output of the service. */
       readonly reason: string
       /** The structured form of `reason`, with its code and any quoted output of the service. */
-      readonly why: Words
+      readonly why: ReasonOrText
       /**
        * The peers that this peer waits for. The list can be huge, so it is not copied. Read it before the next call of `step` changes it.
        */
@@ -37,22 +37,22 @@ export interface WaitCause {
 }
 
 /** The state of a gate that does not block the upgrade. */
-export const open: GateState = Object.freeze({ open: true })
+export const gateOpenState: GateState = Object.freeze({ open: true })
 
 /** Creates the state of a gate that blocks the upgrade. `rule` cites the rule that closes the gate, such as `R21`. */
-export function closed(
+export function createClosedGate(
   gate: GateName,
   rule: string,
-  why: Words,
+  why: ReasonOrText,
   waitsFor: Sequence<string> = [],
   cause: WaitCause = { kind: waitsFor.length > 0 ? 'peers' : 'condition' }
 ): GateState {
-  return { open: false, gate, rule, reason: ownWords(why), why, waitsFor, cause }
+  return { open: false, gate, rule, reason: publicTextOf(why), why, waitsFor, cause }
 }
 
 /** Formats a list of peer ids for display: the last eight characters of the first three ids, then the number of remaining peers. */
-export function namePeers(peers: Sequence<string>): string {
-  const shown = firstOf(peers, 3).map(peer => shortPeer(peer))
+export function formatShortPeerIds(peers: Sequence<string>): string {
+  const shown = takeFirst(peers, 3).map(peer => shortenPeerId(peer))
   const more = peers.length - shown.length
   return more > 0 ? `${shown.join(', ')} and ${more} more` : shown.join(', ')
 }

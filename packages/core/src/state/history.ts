@@ -3,23 +3,23 @@ import { descriptorHash, type Descriptor } from '../descriptor/descriptor.js'
 import type { JournalEntry } from './journal-entries.js'
 import {
   appendVersion,
-  chainId,
-  chainIdPrefix,
-  classAt,
-  supersederOf,
-  upgradeAt,
-  upgradePathTo,
-  versionBefore,
-  type Lineage,
+  chainIdPrefixOf,
+  classAtVersion,
+  computeChainId,
+  findClassUpgrade,
+  findSupersedingVersion,
+  listUpgradePathToVersion,
+  previousVersionOnPath,
+  type ClassLineage,
   type VersionEntry,
   type VersionLog
 } from '../version-log/version-log.js'
-import { isSwitching, type Phase } from '../phase.js'
+import { isSwitchingPhase, type Phase } from '../phase.js'
 import type { PeerState, VersionProgress } from './state.js'
-import { newProgress, setPhase, type Turn, forgetRehearsal, newWaited } from './turn.js'
-import { defined } from '../primitives/defined.js'
-import { channelField, isSkippedHere, usesChannels } from './upgrade-path.js'
-import { removedFeatureOf, type RemovedFeature } from '../descriptor/removed.js'
+import { createPeerWaitTimes, createVersionProgress, resetRehearsal, setPhase, type StepContext } from './turn.js'
+import { omitUndefined } from '../primitives/defined.js'
+import { buildChannelField, isSkippedLocally, usesChannels } from './upgrade-path.js'
+import { findRemovedFeature, type RemovedFeature } from '../descriptor/removed.js'
 
 // A peer keeps two version histories, because authors can fork a version by signing two descriptors for it (§6). `log` is the peer's own
 // history, which always contains the running version. `trusted` is the network's history. They differ if the root key holders reject a
@@ -36,19 +36,19 @@ import { removedFeatureOf, type RemovedFeature } from '../descriptor/removed.js'
 // The peer does not store which case applies, but derives it by comparing the two histories.
 
 /** Adds a version to the history of the network. A different descriptor for a known version replaces that version and all later ones. */
-export function trustVersion(state: PeerState, descriptor: Descriptor): void {
+export function addTrustedVersion(state: PeerState, descriptor: Descriptor): void {
   const known = state.trusted[descriptor.version - 1]
   if (known?.descriptorHash === descriptorHash(descriptor)) return
   state.trusted = appendVersion(state.trusted.slice(0, descriptor.version - 1), descriptor)
 }
 
 /** Creates a progress record in the phase `known` for each new version above the running one. */
-export function learnVersions(turn: Turn): void {
+export function trackNewVersions(turn: StepContext): void {
   const { state } = turn
   if (state.lineage === undefined) return
   for (const entry of state.log) {
     if (entry.version <= state.running || state.versions.has(entry.version)) continue
-    state.versions.set(entry.version, newProgress(entry.version, 'known', turn.now.wallMs))
+    state.versions.set(entry.version, createVersionProgress(entry.version, 'known', turn.now.wallMs))
   }
 }
 
@@ -56,7 +56,7 @@ export function learnVersions(turn: Turn): void {
  * Applies the root key holders' choice between two descriptors of a version. If the network's history contains the rejected descriptor,
  * that version and all later ones are removed until the chosen descriptor arrives.
  */
-export function decide(state: PeerState, version: number, keep: string): void {
+export function applyForkDecision(state: PeerState, version: number, keep: string): void {
   state.decided.set(version, keep)
   state.forked.delete(version)
   const named = state.trusted[version - 1]
@@ -64,7 +64,7 @@ export function decide(state: PeerState, version: number, keep: string): void {
 }
 
 /** Returns the first version at which this peer's history contradicts the network's, or undefined if they agree. */
-export function conflictAt({ log, trusted, decided }: Readonly<PeerState>): number | undefined {
+export function findHistoryConflict({ log, trusted, decided }: Readonly<PeerState>): number | undefined {
   if (log === trusted) return undefined
   const common = Math.min(log.length, trusted.length)
   for (let i = 0; i < common; i++) if (log[i]?.descriptorHash !== trusted[i]?.descriptorHash) return i + 1
@@ -79,22 +79,22 @@ export function conflictAt({ log, trusted, decided }: Readonly<PeerState>): numb
  * Returns the first version at which this peer is diverged (§6), or undefined. Diverged means that the peer runs a version that the network
  * does not accept, and cannot roll back from it.
  */
-export function divergedAt(state: Readonly<PeerState>): number | undefined {
-  const at = conflictAt(state)
+export function findDivergedVersion(state: Readonly<PeerState>): number | undefined {
+  const at = findHistoryConflict(state)
   if (at === undefined || state.lineage === undefined || state.running < at) return undefined
-  if (classAt(state.log, state.lineage, state.running).codeVersion < at) return undefined
-  return canLeave(state, at) ? undefined : at
+  if (classAtVersion(state.log, state.lineage, state.running).codeVersion < at) return undefined
+  return canRollBackBelow(state, at) ? undefined : at
 }
 
 /**
  * Whether the peer can roll back to a version before this one. This is possible only during a trial, or while the peer is already rolling
  * back.
  */
-function canLeave(state: Readonly<PeerState>, at: number): boolean {
+function canRollBackBelow(state: Readonly<PeerState>, at: number): boolean {
   const { running, lineage, log, versions } = state
   const phase: Phase | undefined = versions.get(running)?.phase
   if (lineage === undefined || (phase !== 'trial' && phase !== 'rollingBack')) return false
-  return rollbackTargetOf(state, running) < at && upgradeAt(log, lineage, running)?.back !== 'none'
+  return rollbackTargetOf(state, running) < at && findClassUpgrade(log, lineage, running)?.back !== 'none'
 }
 
 /** Returns the version that the peer would run after a rollback from this one. */
@@ -105,25 +105,25 @@ export function rollbackTargetOf({ versions, joinedAt, walk }: Readonly<PeerStat
 }
 
 /** The lowest version that this peer can still run. During a trial, this is the version that the peer would roll back to (§13). */
-export function floorOf(state: Readonly<PeerState>): number {
+export function lowestRunnableVersion(state: Readonly<PeerState>): number {
   const phase = state.versions.get(state.running)?.phase
   return phase === 'trial' || phase === 'rollingBack' ? rollbackTargetOf(state, state.running) : state.running
 }
 
 /** Switches this peer to the network's version history as soon as the peer no longer runs code from a rejected history. */
-export function followTrusted(turn: Turn): void {
+export function adoptTrustedHistory(turn: StepContext): void {
   const { state } = turn
   const { log, trusted, lineage } = state
-  const at = conflictAt(state)
+  const at = findHistoryConflict(state)
   if (at === undefined) {
     if (trusted.length >= log.length) state.log = trusted
     return
   }
   if (lineage !== undefined) {
-    if (state.running >= at && classAt(log, lineage, state.running).codeVersion < at)
-      setNumberBack(turn, lineage, at - 1)
-    if (!isClearOf(state, at)) return
-    dropWalkInto(turn, at)
+    if (state.running >= at && classAtVersion(log, lineage, state.running).codeVersion < at)
+      lowerRunningVersion(turn, lineage, at - 1)
+    if (!hasUnloadedVersionsFrom(state, at)) return
+    cancelMultiVersionUpgrade(turn, at)
     // Reset the rejected versions to `known` in the journal. If the root key holders later accept them after all, a restart must not
     // continue from their old phases.
     for (const { version } of state.versions.values()) if (version >= at) setPhase(turn, version, 'known')
@@ -135,9 +135,9 @@ export function followTrusted(turn: Turn): void {
 }
 
 /** Lowers the running version number. The object stays the same, because the abandoned versions did not change its class. */
-function setNumberBack(turn: Turn, { since, className }: Lineage, version: number): void {
+function lowerRunningVersion(turn: StepContext, { since, className }: ClassLineage, version: number): void {
   const { state, entries } = turn
-  const chainId = chainIdPrefix(state.log, version) ?? ''
+  const chainId = chainIdPrefixOf(state.log, version) ?? ''
   if (version < state.joinedAt) {
     state.joinedAt = version
     entries.push({ type: 'joined', lineage: { since, className }, version, chainId })
@@ -150,7 +150,7 @@ function setNumberBack(turn: Turn, { since, className }: Lineage, version: numbe
 }
 
 /** Cancels a multi-version upgrade that leads to version `at` or a later one. */
-function dropWalkInto({ state, effects }: Turn, at: number): void {
+function cancelMultiVersionUpgrade({ state, effects }: StepContext, at: number): void {
   const { walk } = state
   if (walk === undefined || walk.to < at) return
   if (walk.effect !== undefined) effects.push({ effect: 'cancelRehearsal', id: walk.effect })
@@ -161,7 +161,7 @@ function dropWalkInto({ state, effects }: Turn, at: number): void {
  * Whether the host has unloaded all code of version `at` and later. Only then may the peer switch to another version history. A simulation
  * object's state is labelled only with a version number, so code from the new history could open the wrong state.
  */
-function isClearOf({ running, host }: PeerState, at: number): boolean {
+function hasUnloadedVersionsFrom({ running, host }: PeerState, at: number): boolean {
   return running < at && (host.goal?.high ?? 0) < at && (host.switching?.goal.high ?? 0) < at
 }
 
@@ -170,14 +170,14 @@ function isClearOf({ running, host }: PeerState, at: number): boolean {
  *
  * @param others stored descriptors that the network does not accept
  */
-export function historyOfJournal(
+export function resolveJournalHistory(
   trusted: VersionLog,
   others: readonly Descriptor[],
   entries: readonly JournalEntry[]
 ): VersionLog {
-  for (const tip of tipsOf(entries)) {
-    if (chainIdPrefix(trusted, tip.version) === tip.chainId) return trusted
-    const own = logThrough(trusted, others, tip)
+  for (const tip of listPossibleRunningVersions(entries)) {
+    if (chainIdPrefixOf(trusted, tip.version) === tip.chainId) return trusted
+    const own = rebuildLogUpTo(trusted, others, tip)
     if (own !== undefined) return own
   }
   return trusted
@@ -187,7 +187,7 @@ export function historyOfJournal(
  * Returns the versions that the object may be running according to the journal, highest first. An interrupted upgrade leaves several
  * candidates.
  */
-function tipsOf(entries: readonly JournalEntry[]): VersionRef[] {
+function listPossibleRunningVersions(entries: readonly JournalEntry[]): VersionRef[] {
   let running: VersionRef | undefined
   const phases = new Map<number, VersionRef & { phase: Phase }>()
   for (const entry of entries) {
@@ -196,17 +196,17 @@ function tipsOf(entries: readonly JournalEntry[]): VersionRef[] {
   }
   if (running === undefined) return []
   const { version } = running
-  const underWay = [...phases.values()].filter(each => each.version > version && isSwitching(each.phase))
+  const underWay = [...phases.values()].filter(each => each.version > version && isSwitchingPhase(each.phase))
   return [...underWay, running].sort((a, b) => b.version - a.version)
 }
 
 /** Rebuilds the history that ends at `tip`, by following each descriptor's `previous` link down to version 1. */
-function logThrough(trusted: VersionLog, others: readonly Descriptor[], tip: VersionRef): VersionLog | undefined {
+function rebuildLogUpTo(trusted: VersionLog, others: readonly Descriptor[], tip: VersionRef): VersionLog | undefined {
   const held = new Map<string, VersionEntry>(trusted.map(each => [each.chainId, each]))
   for (const descriptor of others) {
     const hash = descriptorHash(descriptor)
     const { version, previous } = descriptor
-    const id = chainId(previous, version, hash)
+    const id = computeChainId(previous, version, hash)
     if (!held.has(id)) held.set(id, { version, chainId: id, descriptorHash: hash, descriptor })
   }
   let entry = [...held.values()].find(each => each.version === tip.version && each.chainId.startsWith(tip.chainId))
@@ -222,40 +222,43 @@ function logThrough(trusted: VersionLog, others: readonly Descriptor[], tip: Ver
  * Updates `lineage.channel` and `lineage.ran`, which lists the superseded versions that this object has run (§4). The list also includes a
  * version that this peer has skipped by its own decision, because such a version stays on the upgrade path.
  */
-export function updateRanVersions(state: PeerState): void {
+export function refreshPeerLineage(state: PeerState): void {
   const { lineage, log, versions, joinedAt, running } = state
   if (lineage === undefined) return
   const ran: number[] = []
   for (let version = joinedAt; version <= Math.min(running, log.length); version++) {
-    const isOwn = version === joinedAt || versions.get(version)?.phase !== 'superseded' || isSkippedHere(state, version)
-    if (isOwn && (usesChannels(state) || supersederOf(log, version) !== undefined)) ran.push(version)
+    const isOwn =
+      version === joinedAt || versions.get(version)?.phase !== 'superseded' || isSkippedLocally(state, version)
+    if (isOwn && (usesChannels(state) || findSupersedingVersion(log, version) !== undefined)) ran.push(version)
   }
-  const { channel } = channelField(state)
+  const { channel } = buildChannelField(state)
   if (ran.join() === (lineage.ran ?? []).join() && channel === lineage.channel) return
   const { since, className } = lineage
-  state.lineage = { since, className, ...defined({ ran: ran.length === 0 ? undefined : ran, channel }) }
+  state.lineage = { since, className, ...omitUndefined({ ran: ran.length === 0 ? undefined : ran, channel }) }
 }
 
 /** Whether this object skipped the version, and so never served it, because it was off its upgrade path (§4). */
-export function isSkipped({ log, lineage, running }: Readonly<PeerState>, version: number): boolean {
-  return lineage !== undefined && version < running && !upgradePathTo(log, lineage, running).includes(version)
+export function wasVersionSkipped({ log, lineage, running }: Readonly<PeerState>, version: number): boolean {
+  return (
+    lineage !== undefined && version < running && !listUpgradePathToVersion(log, lineage, running).includes(version)
+  )
 }
 
 /** Cancels the rehearsal of a version, and discards the cached decision of its schedule. */
-export function stopWork(turn: Turn, progress: VersionProgress): void {
+export function cancelRehearsalAndSchedule(turn: StepContext, progress: VersionProgress): void {
   if (progress.phase === 'rehearsing' && progress.effect !== undefined)
     turn.effects.push({ effect: 'cancelRehearsal', id: progress.effect })
   progress.effect = undefined
   progress.schedule = undefined
-  progress.waited = newWaited()
+  progress.waited = createPeerWaitTimes()
 }
 
 /** Returns a version to the phase `known`, and clears the results of earlier attempts. */
-export function startAgain(turn: Turn, progress: VersionProgress): void {
+export function resetVersionProgress(turn: StepContext, progress: VersionProgress): void {
   progress.attempt = 0
   progress.retryMonoMs = 0
   progress.cause = undefined
-  forgetRehearsal(progress)
+  resetRehearsal(progress)
   setPhase(turn, progress.version, 'known')
 }
 
@@ -263,18 +266,18 @@ export function startAgain(turn: Turn, progress: VersionProgress): void {
  * Returns a feature that was removed from Instar, if this peer needs it to run a version, to upgrade to it, or to roll back from its trial.
  * @param from the version from which the peer upgrades, or to which it rolls back
  */
-export function removedFeatureAt(
+export function findRequiredRemovedFeature(
   state: Readonly<PeerState>,
   version: number,
   from?: number
 ): RemovedFeature | undefined {
   const { log, lineage, running } = state
   if (lineage === undefined) return undefined
-  const { upgrade, codeVersion } = classAt(log, lineage, version)
-  const before = classAt(
+  const { upgrade, codeVersion } = classAtVersion(log, lineage, version)
+  const before = classAtVersion(
     log,
     lineage,
-    from ?? (version > running ? versionBefore(log, lineage, version) : floorOf(state))
+    from ?? (version > running ? previousVersionOnPath(log, lineage, version) : lowestRunnableVersion(state))
   )
-  return removedFeatureOf(upgrade, before.codeVersion < codeVersion ? before.upgrade : undefined)
+  return findRemovedFeature(upgrade, before.codeVersion < codeVersion ? before.upgrade : undefined)
 }

@@ -6,7 +6,7 @@ import type { Reason } from '../reason.js'
  * The versions that the host must serve. `object` is the version that its object runs, and `low` and `high` are the lowest and highest
  * version that it serves. `planOf` creates the host plan from this goal.
  */
-export interface Goal {
+export interface HostGoal {
   readonly object: number
   readonly high: number
   readonly low: number
@@ -22,7 +22,7 @@ export interface HostState extends CrashCounts {
   status: 'down' | 'up'
   /** Whether the object has ever had a stored state. */
   began: boolean
-  goal: Goal | undefined
+  goal: HostGoal | undefined
   plan: HostPlan | undefined
   /** The contract revisions of the twins whose state is still being built. A twin is a simulation object with its own complete state. */
   building: Set<number>
@@ -41,7 +41,7 @@ export interface HostState extends CrashCounts {
   switching:
     | {
         effect: number
-        goal: Goal
+        goal: HostGoal
         plan: HostPlan
         purpose: SwitchPurpose
         version: number | undefined
@@ -102,7 +102,7 @@ export function createHostState(): HostState {
 export type PreflightStep = 'fetch' | 'introduce' | 'upgrade'
 
 /** The measured resources of this machine. A value that could not be measured is absent and is not checked. */
-export interface MachineFacts {
+export interface MachineMeasurement {
   /** Operating system and processor as Node names them, for example `linux-x64`. */
   readonly platform: string
   /** The release of Node, for example `24.1.0`. */
@@ -118,14 +118,14 @@ export interface MachineFacts {
 }
 
 /** The latest measurement of this machine's resources, and the id of the effect that is taking the next one. */
-export interface Machine {
+export interface MachineMonitorState {
   measuring: number | undefined
-  facts: MachineFacts | undefined
+  facts: MachineMeasurement | undefined
   measuredMonoMs: number
 }
 
 /** A resource shortage that blocks an upgrade. `times` counts the consecutive measurements that found a shortage. */
-export interface Lack {
+export interface ResourceShortage {
   readonly words: string
   readonly times: number
   readonly step: PreflightStep

@@ -3,25 +3,25 @@ import type { Descriptor } from '../descriptor/descriptor.js'
 import type { ScheduleDecision } from './schedule-inputs.js'
 import type { StateMeta, SwitchStage } from '../host-plan/host-plan.js'
 import type { JournalEntry, OperatorCommand } from './journal-entries.js'
-import type { MachineFacts, OldState } from './host-state.js'
-import type { Admission } from '../roster/entry.js'
-import type { Group } from '../roster/slots.js'
-import type { CodeFacts, RehearsedState } from './rehearsed-state.js'
+import type { MachineMeasurement, OldState } from './host-state.js'
+import type { PeerAdmission } from '../roster/entry.js'
+import type { LimitedGroup } from '../roster/slots.js'
+import type { RehearsedCodeFeatures, StateRehearsalSummary } from './rehearsed-state.js'
 import type { PolicyField, PolicyOverrides } from '../config.js'
 import type { CallReport, FailedCall, FailedOutgoingCall, ProbeOutcome } from '../health/judge.js'
 import type { Now } from '../now.js'
-import type { AnswerFigures } from '../health/inconclusive.js'
-import type { Launch } from './update.js'
+import type { ResponseStats } from '../health/inconclusive.js'
+import type { LauncherReport } from './update.js'
 import type { Reason } from '../reason.js'
 
 /**
  * The version of the stored state, from its `meta` record (§10). After an interrupted upgrade through several versions, `walkedTo` is the
  * last version for which the state was fully converted (§14).
  */
-export type FoundState = VersionRef & { readonly walkedTo?: number } & Pick<StateMeta, 'steps'>
+export type StoredStateVersion = VersionRef & { readonly walkedTo?: number } & Pick<StateMeta, 'steps'>
 
 /** An event that is fed into the core. The calling code must already have verified any data from other peers. */
-export type Fact =
+export type CoreEvent =
   /**
    * The first input after each start of the peer. `found` is the version of the stored state (§10), or undefined if there is no state yet.
    */
@@ -29,14 +29,14 @@ export type Fact =
       readonly fact: 'start'
       readonly epoch: number
       readonly entries: readonly JournalEntry[]
-      readonly found: FoundState | undefined
+      readonly found: StoredStateVersion | undefined
       readonly bundles: readonly string[]
       /**
        * Stored descriptors that the network no longer accepts, for example after a fork. The running version may still depend on one of
        * them (§6).
        */
       readonly others?: readonly Descriptor[]
-      readonly launch?: Launch
+      readonly launch?: LauncherReport
       /** Whether the stored announcements are sent after this input. If so, no lifecycle rule runs until the event `rosterLoaded`. */
       readonly isLoadingRoster?: boolean
     }
@@ -73,19 +73,19 @@ export type Fact =
       readonly ageMs: number
       /** How long the peer has been silent, according to the source of the announcement. Undefined if it is live. */
       readonly silentMs?: number | undefined
-      readonly admission: Admission
+      readonly admission: PeerAdmission
     }
   /** These peers have been silent for `silentMs`. Undefined means that they are live. */
   | { readonly fact: 'silence'; readonly peers: readonly string[]; readonly silentMs: number | undefined }
   /** The admission status of these peers has changed. Only admitted peers affect decisions (R21). */
-  | { readonly fact: 'admissions'; readonly admissions: ReadonlyMap<string, Admission> }
+  | { readonly fact: 'admissions'; readonly admissions: ReadonlyMap<string, PeerAdmission> }
   /**
    * This peer has completed a sync with this neighbour. `isNewcomer` is true if the neighbour is named in this peer's ticket, and had not
    * joined the network yet.
    */
   | { readonly fact: 'synced'; readonly peer: string; readonly isNewcomer?: boolean }
   /** All signed groups of the network. Sent before the start, and whenever they change. */
-  | { readonly fact: 'groups'; readonly groups: readonly Group[] }
+  | { readonly fact: 'groups'; readonly groups: readonly LimitedGroup[] }
   /** This peer's certificate expires at this time. The time is 0 if a rotation of keys has made the certificate invalid. */
   | { readonly fact: 'membership'; readonly lapsesAtMs: number }
   /** The peers that are connected now. */
@@ -163,7 +163,7 @@ export type Fact =
   /** A simulation object with its own complete state (a twin) has finished building that state, so its version can be served (§8). */
   | { readonly fact: 'simulationBuilt'; readonly plan: number; readonly revision: number }
   /**
-   * Call statistics for a simulation object, or for the version that `judgedVersionOf` names. They are sent about once a second while they change.
+   * Call statistics for a simulation object, or for the version that `findMonitoredVersion` names. They are sent about once a second while they change.
    *
    * `round` increases when an operator restarts the health checks, so that stale statistics can be ignored.
    */
@@ -177,8 +177,8 @@ export type Fact =
        * The rejection counts and latency of the trial's incoming calls. `answersBefore` has the same statistics for the previous version,
        * if they were measured.
        */
-      readonly answers?: AnswerFigures
-      readonly answersBefore?: AnswerFigures | undefined
+      readonly answers?: ResponseStats
+      readonly answersBefore?: ResponseStats | undefined
       /** The routes and methods that worked before the switch, and have had only errors since. */
       readonly failingRoutes?: readonly string[]
       readonly outgoing?: CallReport<FailedOutgoingCall>
@@ -194,26 +194,26 @@ export type Fact =
   /** The results of the service's recent calls. Sent before an update of Instar, and during its trial. */
   | (CallReport<FailedCall> & {
       readonly fact: 'calls'
-      readonly answers?: AnswerFigures
+      readonly answers?: ResponseStats
       readonly outgoing?: CallReport<FailedOutgoingCall>
     })
   /** The current list of state backups from earlier versions. Sent whenever the list changes. */
   | { readonly fact: 'oldStates'; readonly states: readonly OldState[] }
   /** The operator asks the peer to remove unneeded bundles and states now. */
   | { readonly fact: 'clean' }
-  | { readonly fact: 'done'; readonly id: number; readonly outcome: Outcome }
+  | { readonly fact: 'done'; readonly id: number; readonly outcome: EffectOutcome }
   | { readonly fact: 'tick' }
 
 /** The result of an effect. The core ignores results with an unknown or old id. */
-export type Outcome =
+export type EffectOutcome =
   | LoadOutcome
   | PreflightOutcome
   | SwitchOutcome
   | ScheduleOutcome
   | RehearsalOutcome
   | ProbeOutcome
-  | CheckOutcome
-  | DatabasesOutcome
+  | ProgramCheckOutcome
+  | DatabaseCheckOutcome
   | { readonly of: 'clean'; readonly ok: true }
 
 interface Failure {
@@ -228,7 +228,7 @@ interface Failure {
 }
 
 export type LoadOutcome =
-  | (CodeFacts & { readonly of: 'fetchBundle' | 'rehearse' | 'updateInstar'; readonly ok: true })
+  | (RehearsedCodeFeatures & { readonly of: 'fetchBundle' | 'rehearse' | 'updateInstar'; readonly ok: true })
   /** `transient`: the code is not at fault, and a retry can help. */
   | (Failure & {
       readonly of: 'fetchBundle' | 'rehearse' | 'updateInstar'
@@ -240,7 +240,7 @@ export type LoadOutcome =
 interface PreflightOutcome {
   readonly of: 'preflight'
   readonly ok: true
-  readonly facts: MachineFacts
+  readonly facts: MachineMeasurement
 }
 
 export type SwitchOutcome =
@@ -275,7 +275,7 @@ export type SwitchOutcome =
 
 /** The result of a rehearsal, which runs a transform on a copy of the real state (R13). */
 export type RehearsalOutcome =
-  | { readonly of: 'rehearseState'; readonly ok: true; readonly rehearsed: RehearsedState }
+  | { readonly of: 'rehearseState'; readonly ok: true; readonly rehearsed: StateRehearsalSummary }
   | {
       readonly of: 'rehearseState'
       readonly ok: false
@@ -294,7 +294,7 @@ export type ScheduleOutcome =
  * The result of a program's checks. `unready` means that the `ready` check failed, and `behind` that the second check (`caughtUp` or
  * `settled`) failed. `unknown` means that the peer could not run the checks.
  */
-export type CheckOutcome =
+export type ProgramCheckOutcome =
   | { readonly of: 'checkProgram'; readonly ok: true }
   | {
       readonly of: 'checkProgram'
@@ -304,12 +304,12 @@ export type CheckOutcome =
     }
 
 /** The result of checking a program's databases. `silent` is the name of a database that does not respond. */
-export type DatabasesOutcome =
+export type DatabaseCheckOutcome =
   | { readonly of: 'checkDatabases'; readonly ok: true }
   | { readonly of: 'checkDatabases'; readonly ok: false; readonly silent: string }
 
 /** An event with the time at which it arrived. */
-export type Input = Fact & { readonly now: Now }
+export type Input = CoreEvent & { readonly now: Now }
 
 /** The event that the running host exited unexpectedly. */
-export type HostExited = Extract<Fact, { fact: 'hostExited' }>
+export type HostExitedEvent = Extract<CoreEvent, { fact: 'hostExited' }>

@@ -1,9 +1,9 @@
-import type { CallFigures } from '../health/judge.js'
+import type { CallStats } from '../health/judge.js'
 import type { PastFailure, Phase } from '../phase.js'
-import type { RehearsedState } from './rehearsed-state.js'
+import type { StateRehearsalSummary } from './rehearsed-state.js'
 import type { PolicyOverrides } from '../config.js'
-import type { Lineage } from '../version-log/version-log.js'
-import type { AnswerFigures, InconclusiveRehearsal, InconclusiveTrial } from '../health/inconclusive.js'
+import type { ClassLineage } from '../version-log/version-log.js'
+import type { InconclusiveRehearsalKind, InconclusiveTrial, ResponseStats } from '../health/inconclusive.js'
 import type { UpdateRecord } from './update.js'
 import type { Reason, StoredReason } from '../reason.js'
 
@@ -13,11 +13,11 @@ import type { Reason, StoredReason } from '../reason.js'
  */
 export type JournalEntry =
   /** The peer has joined the network. Its object begins at `version` and has never run a lower version. */
-  | { readonly type: 'joined'; readonly lineage: Lineage; readonly version: number; readonly chainId: string }
+  | { readonly type: 'joined'; readonly lineage: ClassLineage; readonly version: number; readonly chainId: string }
   /** The object now has a stored state. If the state directory is empty later, the state was lost. */
   | { readonly type: 'began' }
   /** The new value of `PeerState.isolationCauses`. */
-  | { readonly type: 'isolation'; readonly causes?: InconclusiveRehearsal }
+  | { readonly type: 'isolation'; readonly causes?: InconclusiveRehearsalKind }
   /** The lowest version that this peer serves. */
   | { readonly type: 'served'; readonly low: number }
   /**
@@ -47,7 +47,7 @@ export type JournalEntry =
    * A dry run of the upgrade's transform succeeded on a copy of the state. The result is valid as long as the state is still at version
    * `stateVersion`.
    */
-  | ({ readonly type: 'rehearsed'; readonly version: number; readonly chainId: string } & RehearsedState)
+  | ({ readonly type: 'rehearsed'; readonly version: number; readonly chainId: string } & StateRehearsalSummary)
   /**
    * The data needed to continue a trial after a restart (§15). An entry with `beganAtMs` begins a new trial. Any other entry updates only
    * the fields that it contains. `lastedMs` is the peer's uptime during the trial, stored as a duration so that clock jumps cannot affect
@@ -63,11 +63,11 @@ export type JournalEntry =
       /** The crashes, missed probes and calls of the previous version; see `HealthSignals`. */
       readonly crashesBefore?: number
       readonly missedBefore?: true
-      readonly before?: CallFigures
+      readonly before?: CallStats
       /** Whether too many calls have failed during the trial. The peer must then not commit the version on the grounds that the service is idle. */
       readonly wasSuspect?: boolean
       /** The fields `before` and `wasSuspect` for the service's outgoing calls. */
-      readonly outgoing?: { readonly before?: CallFigures; readonly wasSuspect?: boolean }
+      readonly outgoing?: { readonly before?: CallStats; readonly wasSuspect?: boolean }
       /** Why the trial failed. Used if the peer keeps the failed version instead of rolling back. An empty string clears the failure. */
       readonly failure?: string
       /** The public part of `failure`. */
@@ -77,11 +77,11 @@ export type JournalEntry =
       /** An operator has approved the version. */
       readonly approved?: true
       /**
-       * The state of an inconclusive trial; `TrialWatch` explains this field and the next three. `false` means that the trial is no longer
+       * The state of an inconclusive trial; `TrialMonitor` explains this field and the next three. `false` means that the trial is no longer
        * inconclusive.
        */
       readonly doubt?: InconclusiveTrial | false
-      readonly answersBefore?: AnswerFigures
+      readonly answersBefore?: ResponseStats
       readonly doubtedMs?: number
       readonly wasInTime?: true
       /** The trial was restarted after a database outage. */
@@ -175,10 +175,10 @@ export type OperatorCommand =
 export function isJournalEntry(value: unknown): value is JournalEntry {
   if (typeof value !== 'object' || value === null) return false
   const { type } = value as { readonly type?: unknown }
-  return typeof type === 'string' && types.has(type)
+  return typeof type === 'string' && journalEntryTypes.has(type)
 }
 
-const types: ReadonlySet<string> = new Set<JournalEntry['type']>([
+const journalEntryTypes: ReadonlySet<string> = new Set<JournalEntry['type']>([
   'joined',
   'began',
   'isolation',

@@ -1,8 +1,8 @@
 import { defaultPolicy, type LocalPolicy, type PolicyField, type PolicyOverrides } from '../config.js'
 import type { PeerState } from './state.js'
-import type { Turn } from './turn.js'
-import { healthPolicyOf, type HealthPolicy } from '../health/policy.js'
-import { upgradeAt } from '../version-log/version-log.js'
+import type { StepContext } from './turn.js'
+import { resolveHealthPolicy, type HealthPolicy } from '../health/policy.js'
+import { findClassUpgrade } from '../version-log/version-log.js'
 
 /** Returns the policy that applies now. Each setting made at run time replaces the one in the configuration file. */
 export function effectivePolicy({
@@ -12,12 +12,15 @@ export function effectivePolicy({
   readonly config: { readonly policy: LocalPolicy }
   readonly policy: PolicyOverrides
 }): LocalPolicy {
-  const said = Object.entries(policy).map(([field, value]) => [field, value ?? defaultPolicy[field as PolicyField]])
-  return { ...config.policy, ...(Object.fromEntries(said) as Partial<LocalPolicy>) }
+  const overrides = Object.entries(policy).map(([field, value]) => [
+    field,
+    value ?? defaultPolicy[field as PolicyField]
+  ])
+  return { ...config.policy, ...(Object.fromEntries(overrides) as Partial<LocalPolicy>) }
 }
 
 /** Changes policy settings at run time. `unset` names the settings to remove. The changes stay valid after a restart. */
-export function changePolicy(turn: Turn, set: PolicyOverrides, unset: readonly PolicyField[] = []): void {
+export function changePolicy(turn: StepContext, set: PolicyOverrides, unset: readonly PolicyField[] = []): void {
   const { state } = turn
   const kept = Object.entries({ ...state.policy, ...set }).filter(([field]) => !unset.includes(field as PolicyField))
   state.policy = Object.fromEntries(kept)
@@ -30,14 +33,14 @@ export function changePolicy(turn: Turn, set: PolicyOverrides, unset: readonly P
 }
 
 /** Holds or resumes all upgrades. Handles the `hold` and `resume` commands when no version is given. */
-export function holdAll(turn: Turn, isHeld: boolean): void {
+export function setHoldOnAllVersions(turn: StepContext, isHeld: boolean): void {
   if (isHeld && effectivePolicy(turn.state).hold === 'unload') return
   if (isHeld || turn.state.config.policy.hold) changePolicy(turn, { hold: isHeld })
   else changePolicy(turn, {}, ['hold'])
 }
 
 /** Returns the health policy for the trial of a version, with its timeout multiplied by this peer's `limitFactor`. */
-export function trialPolicy({ lineage, log, config }: Readonly<PeerState>, version: number): HealthPolicy {
-  const policy = healthPolicyOf(lineage === undefined ? undefined : upgradeAt(log, lineage, version))
+export function resolveTrialHealthPolicy({ lineage, log, config }: Readonly<PeerState>, version: number): HealthPolicy {
+  const policy = resolveHealthPolicy(lineage === undefined ? undefined : findClassUpgrade(log, lineage, version))
   return { ...policy, timeoutMs: policy.timeoutMs * config.timing.limitFactor }
 }

@@ -1,9 +1,9 @@
 import type { Reason } from '../reason.js'
-import type { CheckOutcome } from './input.js'
+import type { ProgramCheckOutcome } from './input.js'
 
 /** The latest result of the running program's checks: `ready`, and then `caughtUp` or `settled`. */
-export interface LastCheck {
-  readonly result: 'passed' | Extract<CheckOutcome, { ok: false }>['result']
+export interface LastProgramCheck {
+  readonly result: 'passed' | Extract<ProgramCheckOutcome, { ok: false }>['result']
   readonly cause: Reason | undefined
   /** The monotonic time since which every check has returned this result. */
   readonly sinceMonoMs: number
@@ -11,29 +11,37 @@ export interface LastCheck {
 }
 
 /** The state of the running program's `settled` check, which delays an upgrade while the program is busy. This state is not persisted. */
-export interface SettledState {
+export interface SettledCheckState {
   /** The effect id of the check that is running now. */
   effect?: number | undefined
-  last?: LastCheck | undefined
+  last?: LastProgramCheck | undefined
   /** The monotonic time since which no check has passed. */
   busySinceMonoMs?: number | undefined
 }
 
 /** The interval between checks: `short` just after the result has changed, and `long` afterwards. */
-const checkPauseMs = { short: 500, long: 5000 }
+const checkIntervalMs = { short: 500, long: 5000 }
 
 /** Returns the record of the latest check after a new outcome. If the result is unchanged, the record keeps its `sinceMonoMs`. */
-export function toLastCheck(last: LastCheck | undefined, outcome: CheckOutcome, monoMs: number): LastCheck {
+export function updateLastProgramCheck(
+  last: LastProgramCheck | undefined,
+  outcome: ProgramCheckOutcome,
+  monoMs: number
+): LastProgramCheck {
   const { result, cause } = outcome.ok ? ({ result: 'passed', cause: undefined } as const) : outcome
   return { result, cause, sinceMonoMs: last?.result === result ? last.sinceMonoMs : monoMs, monoMs }
 }
 
 /** Whether the checks have continuously returned this result for at least `durationMs`. */
-export function hasLasted(last: LastCheck | undefined, result: LastCheck['result'], durationMs: number): boolean {
+export function hasCheckResultLasted(
+  last: LastProgramCheck | undefined,
+  result: LastProgramCheck['result'],
+  durationMs: number
+): boolean {
   return last?.result === result && last.monoMs - last.sinceMonoMs >= durationMs
 }
 
 /** Returns when the next check is due. Checks run more often for `newMs` after the result has changed. */
-export function nextCheckMonoMs({ monoMs, sinceMonoMs }: LastCheck, newMs: number): number {
-  return monoMs + (monoMs - sinceMonoMs <= newMs ? checkPauseMs.short : checkPauseMs.long)
+export function nextProgramCheckMonoMs({ monoMs, sinceMonoMs }: LastProgramCheck, newMs: number): number {
+  return monoMs + (monoMs - sinceMonoMs <= newMs ? checkIntervalMs.short : checkIntervalMs.long)
 }

@@ -1,16 +1,16 @@
 import type { HostPlan } from '../host-plan/host-plan.js'
-import { describeLosses, listOpenLosses, type DataCount } from '../health/data-count.js'
-import type { InconclusiveRehearsal } from '../health/inconclusive.js'
-import { caughtBy, type Replay } from '../health/replay.js'
-import { wholeWords, type Reason } from '../reason.js'
+import { describeDataLosses, listUnacceptedLosses, type DataCount } from '../health/data-count.js'
+import type { InconclusiveRehearsalKind } from '../health/inconclusive.js'
+import { findReplayBlocker, type ReplayResult } from '../health/replay.js'
+import { fullTextOf, type Reason } from '../reason.js'
 
 /** The optional features of the new code, as detected by a rehearsal on an empty state. */
-export interface CodeFacts {
+export interface RehearsedCodeFeatures {
   readonly hasReadEntry?: true
 }
 
 /** The result of running a transform on a copy of the state. */
-export interface RehearsedState {
+export interface StateRehearsalSummary {
   /** The version of the copied state. The result does not apply to the state of another version. */
   readonly stateVersion: number
   readonly atMs: number
@@ -36,10 +36,10 @@ export interface RehearsedState {
   /** Why the rehearsal only copied the files, and tested neither the program nor its migration. `pauseMs` then omits their time. */
   readonly skipped?: string
   /** Set if the new program did not start in the rehearsal; `skipped` then has the details. The core decides whether the upgrade may continue. */
-  readonly doubt?: InconclusiveRehearsal
-  readonly roundTrip?: RoundTrip
+  readonly doubt?: InconclusiveRehearsalKind
+  readonly roundTrip?: RollbackTestResult
   /** The result of replaying recent reads. Absent if the core did not request a replay, or if the rehearsal was skipped. */
-  readonly replay?: Replay
+  readonly replay?: ReplayResult
   /**
    * The amount of data before and after the migration. Absent if the core did not request a count, or if a class keeps its state unchanged.
    * Even a skipped rehearsal can report a database that the new image would no longer use.
@@ -57,15 +57,20 @@ export interface RehearsedState {
  * Returns the evidence if a rehearsal has found lost data or much worse responses, and no person has accepted that result. If it has found
  * both, the reason has the code of the data loss.
  */
-export function whyCaught(rehearsed: Pick<RehearsedState, 'count' | 'replay'> | undefined): Reason | undefined {
-  const [loss, difference] = [describeLosses(listOpenLosses(rehearsed?.count)), caughtBy(rehearsed?.replay)]
+export function explainReplayOrCountFailure(
+  rehearsed: Pick<StateRehearsalSummary, 'count' | 'replay'> | undefined
+): Reason | undefined {
+  const [loss, difference] = [
+    describeDataLosses(listUnacceptedLosses(rehearsed?.count)),
+    findReplayBlocker(rehearsed?.replay)
+  ]
   if (loss === undefined || difference === undefined) return loss ?? difference
-  const withOutput = `${wholeWords(loss)}; ${wholeWords(difference)}`
+  const withOutput = `${fullTextOf(loss)}; ${fullTextOf(difference)}`
   return { ...loss, words: `${loss.words}; ${difference.words}`, withOutput }
 }
 
 /** The zero times and sizes for a rehearsal that only replays samples of entries or queries, and so measures nothing. */
-export const unmeasured = {
+export const sampleRehearsalDefaults = {
   isSample: true,
   pauseMs: 0,
   transformMs: 0,
@@ -80,7 +85,7 @@ export const unmeasured = {
  * The result of testing a lossless rollback (`back: exact`). The test runs the old version, the new version and then the old version again
  * on a copy of the files.
  */
-export interface RoundTrip {
+export interface RollbackTestResult {
   /** The number of calls whose results were compared. */
   readonly calls: number
   /** The queries that returned no data to compare. */
@@ -90,7 +95,7 @@ export interface RoundTrip {
 }
 
 /** The host plans for testing a rollback, in order: the old version, the new version, and the old version again. */
-export interface RoundTripPlans {
+export interface RollbackTestPlans {
   readonly before: HostPlan
   readonly upgraded: HostPlan
   readonly back: HostPlan

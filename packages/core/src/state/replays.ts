@@ -1,25 +1,25 @@
 import { noReplayReasons } from '../health/coverage.js'
-import { caughtBy, describeDifferences, type Replay } from '../health/replay.js'
+import { describeReplayDifferences, findReplayBlocker, type ReplayResult } from '../health/replay.js'
 import type { Reason } from '../reason.js'
-import { traitsOf } from '../traits.js'
-import { chainIdPrefix, classAt, entryOf, upgradeAt } from '../version-log/version-log.js'
-import { trialPolicy } from './policy.js'
-import type { RehearsedState } from './rehearsed-state.js'
+import { serviceTraitsOf } from '../traits.js'
+import { chainIdPrefixOf, classAtVersion, findClassUpgrade, versionEntryOf } from '../version-log/version-log.js'
+import { resolveTrialHealthPolicy } from './policy.js'
+import type { StateRehearsalSummary } from './rehearsed-state.js'
 import type { PeerState, VersionProgress } from './state.js'
-import type { Turn } from './turn.js'
+import type { StepContext } from './turn.js'
 
 /** Returns why the rehearsal of a version must not replay recent reads, or undefined if it may replay them. */
-export function whyNoReplay(state: Readonly<PeerState>, version: number): string | undefined {
+export function findReasonToSkipReplay(state: Readonly<PeerState>, version: number): string | undefined {
   const { log, lineage } = state
-  const upgrade = lineage && upgradeAt(log, lineage, version)
-  const { takesSnapshot, convertsState } = traitsOf(upgrade)
+  const upgrade = lineage && findClassUpgrade(log, lineage, version)
+  const { takesSnapshot, convertsState } = serviceTraitsOf(upgrade)
   if (convertsState && !takesSnapshot) return noReplayReasons.replicated
-  if (entryOf(log, version).descriptor.reverts !== undefined) return noReplayReasons.revert
-  return trialPolicy(state, version).replay ? undefined : noReplayReasons.waived
+  if (versionEntryOf(log, version).descriptor.reverts !== undefined) return noReplayReasons.revert
+  return resolveTrialHealthPolicy(state, version).replay ? undefined : noReplayReasons.waived
 }
 
 /** The settings for a rehearsal that only replays samples of stored entries or recent queries. */
-export interface SampleOrder {
+export interface SampleReplayRequest {
   readonly isSample: true
   readonly skipsEntries?: true
 }
@@ -28,12 +28,12 @@ export interface SampleOrder {
  * Returns the settings for replaying a class's sampled entries and queries, or undefined if there is nothing to replay.
  * @param readsEntries whether the new code has a `readEntry` function that receives the stored entries unconverted
  */
-export function toSampleOrder(
+export function buildSampleReplayRequest(
   state: Readonly<PeerState>,
   version: number,
   readsEntries: boolean
-): SampleOrder | undefined {
-  if (whyNoReplay(state, version) !== undefined) return undefined
+): SampleReplayRequest | undefined {
+  if (findReasonToSkipReplay(state, version) !== undefined) return undefined
   return readsEntries ? { isSample: true } : state.hasSampledQuery && { isSample: true, skipsEntries: true }
 }
 
@@ -41,16 +41,25 @@ export function toSampleOrder(
  * Stores the result of a rehearsal, also in the journal. The sampled requests are lost in a restart, so a new rehearsal might miss a
  * problem that this one has found.
  */
-export function keepRehearsed(turn: Turn, { version, rehearsal }: VersionProgress, rehearsed: RehearsedState): void {
+export function recordRehearsalResult(
+  turn: StepContext,
+  { version, rehearsal }: VersionProgress,
+  rehearsed: StateRehearsalSummary
+): void {
   rehearsal.passed = rehearsed
-  turn.entries.push({ type: 'rehearsed', version, chainId: chainIdPrefix(turn.state.log, version) ?? '', ...rehearsed })
+  turn.entries.push({
+    type: 'rehearsed',
+    version,
+    chainId: chainIdPrefixOf(turn.state.log, version) ?? '',
+    ...rehearsed
+  })
 }
 
 /** Marks the differences that the replay of a version has found as accepted, so that they no longer stop the upgrade. */
-export function acceptReplay(turn: Turn, progress: VersionProgress): void {
+export function acceptReplayDifferences(turn: StepContext, progress: VersionProgress): void {
   const { passed } = progress.rehearsal
-  if (passed?.replay !== undefined && caughtBy(passed.replay) !== undefined)
-    keepRehearsed(turn, progress, { ...passed, replay: { ...passed.replay, isAccepted: true } })
+  if (passed?.replay !== undefined && findReplayBlocker(passed.replay) !== undefined)
+    recordRehearsalResult(turn, progress, { ...passed, replay: { ...passed.replay, isAccepted: true } })
 }
 
 /** Returns the version that this peer has rehearsed or installed last. Undefined before any upgrade. */
@@ -65,7 +74,7 @@ export function findLastRelease({
   const next = [...versions.values()].find(
     ({ version, phase, rehearsal }) => version > running && phase !== 'superseded' && rehearsal.passed !== undefined
   )
-  const version = next?.version ?? classAt(log, lineage, running).codeVersion
+  const version = next?.version ?? classAtVersion(log, lineage, running).codeVersion
   return version > joinedAt ? version : undefined
 }
 
@@ -73,24 +82,31 @@ export function findLastRelease({
  * Returns the replay result of a version, by default of the one that was rehearsed or installed last. Returns undefined for a class that
  * had no replay.
  */
-export function lastReplayOf(
+export function findLastReplay(
   state: Readonly<PeerState>,
   version = findLastRelease(state)
-): (Replay & { readonly version: number }) | undefined {
+): (ReplayResult & { readonly version: number }) | undefined {
   const { log, lineage, running, versions } = state
   if (lineage === undefined || version === undefined) return undefined
-  const { upgrade } = classAt(log, lineage, running)
+  const { upgrade } = classAtVersion(log, lineage, running)
   const { replay, skipped } = versions.get(version)?.rehearsal.passed ?? {}
   if (skipped !== undefined)
     return { version, reads: 0, differences: [], skipped: `the rehearsal was skipped: ${skipped}` }
   if (replay !== undefined) return { version, ...replay }
-  if (!traitsOf(upgrade).hasOwnRelease) return undefined
-  return { version, reads: 0, differences: [], skipped: whyNoReplay(state, version) ?? 'the rehearsal was skipped' }
+  if (!serviceTraitsOf(upgrade).hasOwnRelease) return undefined
+  return {
+    version,
+    reads: 0,
+    differences: [],
+    skipped: findReasonToSkipReplay(state, version) ?? 'the rehearsal was skipped'
+  }
 }
 
 /** Describes in one clause how the responses of the two releases differed in the last replay. Returns undefined if they did not differ. */
-export function lastDifferencesOf(state: Readonly<PeerState>): { version: number; reason: Reason } | undefined {
-  const { version = 0, differences = [], isOfEntries } = lastReplayOf(state) ?? {}
-  const reason = isOfEntries ? undefined : describeDifferences(differences)
+export function describeLastReplayDifferences(
+  state: Readonly<PeerState>
+): { version: number; reason: Reason } | undefined {
+  const { version = 0, differences = [], isOfEntries } = findLastReplay(state) ?? {}
+  const reason = isOfEntries ? undefined : describeReplayDifferences(differences)
   return reason && { version, reason }
 }

@@ -11,17 +11,17 @@ export interface ScheduleInputs {
   readonly approved: boolean
   /** How long the new version must run on trial before the peer commits it. */
   readonly stableMs: number
-  readonly self: SelfFacts
+  readonly self: LocalPeerAttributes
   /** The other members of this peer's groups, sorted by id. If `isWholeClass` is true, the list has all other peers of the class. */
-  readonly members: readonly PeerFacts[]
+  readonly members: readonly RemotePeerAttributes[]
   /** Whether `members` contains all other peers of the class. */
   readonly isWholeClass: boolean
   /** Counts of the other admitted peers that are not in `members`. Peers with identical attributes share one row. */
-  readonly counts: readonly PeerCount[]
+  readonly counts: readonly PeerCountRow[]
 }
 
 /** The attributes of any peer that a schedule can read. */
-interface CommonFacts {
+interface CommonPeerAttributes {
   /** The name of the peer's class in the version being scheduled. */
   readonly class: string
   readonly groups: readonly string[]
@@ -40,7 +40,7 @@ interface CommonFacts {
 }
 
 /** The attributes of the local peer that a schedule can read. */
-export interface SelfFacts extends CommonFacts {
+export interface LocalPeerAttributes extends CommonPeerAttributes {
   readonly peer: string
   /** The number of calls to the object per second, averaged over the last few seconds. */
   readonly callsPerSecond: number
@@ -55,7 +55,7 @@ export interface SelfFacts extends CommonFacts {
 }
 
 /** The attributes of another peer that a schedule can read. */
-export interface PeerFacts extends CommonFacts {
+export interface RemotePeerAttributes extends CommonPeerAttributes {
   readonly peer: string
   /** Calls per second, in coarse steps: 0, 1, 3, 10, 30, 100, and so on. */
   readonly load: number
@@ -72,20 +72,22 @@ export interface PeerFacts extends CommonFacts {
 }
 
 /** A set of other peers with identical attributes, summarised as one row with a count. */
-export interface PeerCount extends CommonFacts {
+export interface PeerCountRow extends CommonPeerAttributes {
   readonly reachable: boolean
-  /** The roll-out position of the peers in this row, rounded up to one of {@link placeSteps}. Position 0 stays 0. */
+  /** The roll-out position of the peers in this row, rounded up to one of {@link rollOutPositionBuckets}. Position 0 stays 0. */
   readonly place: number
   readonly count: number
-  /** The lowest peer ids in this row, at most `namedMax`. A schedule can list them to explain which peers it is waiting for. */
+  /** The lowest peer ids in this row, at most `peerIdsPerRowMax`. A schedule can list them to explain which peers it is waiting for. */
   readonly named: readonly string[]
 }
 
-/** The values to which {@link PeerCount} rounds roll-out positions. With exact positions, each peer would need its own row. */
-export const placeSteps = [0.01, 0.02, 0.05, 0.1, 0.2, 0.25, 0.3, 0.4, 0.5, 0.6, 0.7, 0.75, 0.8, 0.9, 1] as const
+/** The values to which {@link PeerCountRow} rounds roll-out positions. With exact positions, each peer would need its own row. */
+export const rollOutPositionBuckets = [
+  0.01, 0.02, 0.05, 0.1, 0.2, 0.25, 0.3, 0.4, 0.5, 0.6, 0.7, 0.75, 0.8, 0.9, 1
+] as const
 
-/** The maximum number of peer ids listed in one {@link PeerCount} row. */
-export const namedMax = 3
+/** The maximum number of peer ids listed in one {@link PeerCountRow} row. */
+export const peerIdsPerRowMax = 3
 
 /** The category of a wait; one of {@link waitKinds}. */
 export type WaitKind = (typeof waitKinds)[number]

@@ -4,48 +4,48 @@
 // the upgrade path, so the peer still serves its callers. The peer recomputes the skips in each step, until the switch to the later version
 // begins.
 
-import { canBeSkipped, canFollowSkip } from '../descriptor/descriptor.js'
-import { whyCaught } from './rehearsed-state.js'
-import { isFailurePhase, isSwitching } from '../phase.js'
+import { canFollowSkippedVersions, isSkippableWhenBad } from '../descriptor/descriptor.js'
+import { explainReplayOrCountFailure } from './rehearsed-state.js'
+import { isFailurePhase, isSwitchingPhase } from '../phase.js'
 import type { Reason } from '../reason.js'
-import { upgradeAt } from '../version-log/version-log.js'
-import { isWaived, type PeerState, type VersionProgress } from './state.js'
-import { haltOrForkOf, isLeftBehind, serviceLocalStopOf } from './stop.js'
-import { stepPlanOf } from './step-record.js'
-import { isOfOtherChannel, supersederHere } from './upgrade-path.js'
+import { findClassUpgrade } from '../version-log/version-log.js'
+import { isCheckWaivedByOperator, type PeerState, type VersionProgress } from './state.js'
+import { findHaltOrFork, findOperatorStopForService, lacksUpgradeToRepair } from './stop.js'
+import { planPeerMigrationSteps } from './step-record.js'
+import { findSupersederInOwnChannel, isVersionOfOtherChannel } from './upgrade-path.js'
 
 /**
  * Returns the future versions that this peer skips, each mapped to the later version that it installs instead.
  * @param approved a version to treat as approved, to preview the effect of that approval
  */
-export function planSkips(state: Readonly<PeerState>, approved = 0): ReadonlyMap<number, number> {
+export function planVersionSkips(state: Readonly<PeerState>, approved = 0): ReadonlyMap<number, number> {
   const { log, lineage, running, versions } = state
   const skips = new Map<number, number>()
   const lastApproved = Math.max(
     approved,
-    ...[...versions.values()].filter(each => isWaived(each, 'question')).map(each => each.version)
+    ...[...versions.values()].filter(each => isCheckWaivedByOperator(each, 'question')).map(each => each.version)
   )
   const passed: number[] = []
   for (const { version, descriptor } of log.slice(running)) {
-    if (supersederHere(state, version) !== undefined || isOfOtherChannel(state, version)) continue
+    if (findSupersederInOwnChannel(state, version) !== undefined || isVersionOfOtherChannel(state, version)) continue
     const progress = versions.get(version)
     if (lineage === undefined || progress === undefined || descriptor.outlineOf !== undefined) break
-    if (haltOrForkOf(state, version) !== undefined || isLeftBehind(state, version)) break
-    const upgrade = upgradeAt(log, lineage, version)
+    if (findHaltOrFork(state, version) !== undefined || lacksUpgradeToRepair(state, version)) break
+    const upgrade = findClassUpgrade(log, lineage, version)
     const isUnfit =
       isFailurePhase(progress.pastFailure?.phase ?? progress.phase) ||
-      stepPlanOf(state, version, each => skips.has(each) || passed.includes(each))?.obstacle !== undefined
-    const isAsked = awaitsOperator(state, progress, isUnfit)
+      planPeerMigrationSteps(state, version, each => skips.has(each) || passed.includes(each))?.obstacle !== undefined
+    const isAsked = needsOperatorToSkip(state, progress, isUnfit)
     if (isAsked && isUnfit && version >= lastApproved) break
     // A version without new code for this class keeps the code of the version before it. So if that version is skipped, this one is skipped too.
     if (isUnfit || (isAsked && version < lastApproved) || (upgrade === undefined && passed.length > 0)) {
-      if (upgrade === undefined || canBeSkipped(upgrade)) {
+      if (upgrade === undefined || isSkippableWhenBad(upgrade)) {
         passed.push(version)
         continue
       }
       if (isUnfit) break
     }
-    if (upgrade !== undefined && passed.length > 0 && !canFollowSkip(upgrade)) break
+    if (upgrade !== undefined && passed.length > 0 && !canFollowSkippedVersions(upgrade)) break
     for (const each of passed.splice(0)) skips.set(each, version)
   }
   return skips
@@ -55,18 +55,18 @@ export function planSkips(state: Readonly<PeerState>, approved = 0): ReadonlyMap
  * Whether the set of skipped versions must not change now. A running switch depends on that set. During the trial of an update, the peer
  * may also return to a release of Instar that does not support skips.
  */
-export function areSkipsFixed({ versions, running, update }: Readonly<PeerState>): boolean {
-  const isUpgrading = [...versions.values()].some(each => each.version > running && isSwitching(each.phase))
+export function areVersionSkipsFrozen({ versions, running, update }: Readonly<PeerState>): boolean {
+  const isUpgrading = [...versions.values()].some(each => each.version > running && isSwitchingPhase(each.phase))
   return isUpgrading || update.launch.trial !== undefined
 }
 
 /** Returns the reason to show for a version that this peer skips in order to install version `later`. */
-export function skipReason(later: number): Reason {
+export function createSkipReason(later: number): Reason {
   return { code: 'skipped', words: `this peer skips it for version ${later}` }
 }
 
 /** Whether this peer skips an earlier version when it upgrades to this one. */
-export function followsSkip({ versions }: Readonly<PeerState>, version: number): boolean {
+export function skipsEarlierVersion({ versions }: Readonly<PeerState>, version: number): boolean {
   return [...versions.values()].some(each => each.skippedFor === version)
 }
 
@@ -74,12 +74,12 @@ export function followsSkip({ versions }: Readonly<PeerState>, version: number):
  * Whether only the operator may decide to skip a version. The peer skips a version that cannot run here without asking, unless the operator
  * has put it on hold.
  */
-function awaitsOperator(
+function needsOperatorToSkip(
   state: Readonly<PeerState>,
   { version, rehearsal }: VersionProgress,
   isUnfit: boolean
 ): boolean {
-  const scope = serviceLocalStopOf(state, version)?.scope
-  const isInconclusive = (whyCaught(rehearsal.passed) ?? rehearsal.doubt) !== undefined
+  const scope = findOperatorStopForService(state, version)?.scope
+  const isInconclusive = (explainReplayOrCountFailure(rehearsal.passed) ?? rehearsal.doubt) !== undefined
   return scope === 'version' || (!isUnfit && (scope === 'unapproved' || isInconclusive))
 }

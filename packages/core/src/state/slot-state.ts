@@ -1,11 +1,11 @@
 import type { AnnouncedSlot } from '../announcement/announcement.js'
-import type { Group } from '../roster/slots.js'
-import type { LastCheck } from './program-check.js'
+import type { LimitedGroup } from '../roster/slots.js'
+import type { LastProgramCheck } from './program-check.js'
 
 /** This peer's state in the slot protocol, which limits how many members of a group are down at once (§3). This state is not persisted. */
 export interface SlotState {
   /** All signed groups of the network. */
-  signed: readonly Group[]
+  signed: readonly LimitedGroup[]
   /** The peers that have announced a slot state, and so a group membership, while they were admitted. */
   readonly onceAdmitted: Set<string>
   /** The slot state that this peer announces. Undefined if the peer is in no group. */
@@ -35,7 +35,7 @@ interface MemberCheck {
    * Also has the times of the first and the latest change.
    */
   relapses?: { readonly count: number; readonly firstMonoMs: number; readonly lastMonoMs: number } | undefined
-  last?: LastCheck & { readonly requests: readonly string[] }
+  last?: LastProgramCheck & { readonly requests: readonly string[] }
 }
 
 export function createSlotState(): SlotState {

@@ -1,19 +1,25 @@
 import type { SimulationFault } from './journal-entries.js'
-import { noCalls, type HealthSignals, type TrialWatch } from '../health/judge.js'
-import type { PeerCount, WaveWait } from './schedule-inputs.js'
+import { emptyCallStats, type HealthSignals, type TrialMonitor } from '../health/judge.js'
+import type { PeerCountRow, WaveWait } from './schedule-inputs.js'
 import type { AnnouncedWait, AnnouncementContent, VersionRef } from '../announcement/announcement.js'
 import type { WaitCause } from './gate.js'
 import { Roster } from '../roster/roster.js'
-import type { Lineage, VersionLog } from '../version-log/version-log.js'
+import type { ClassLineage, VersionLog } from '../version-log/version-log.js'
 import type { PeerConfig, PolicyOverrides } from '../config.js'
-import { createHostState, type HostState, type OldState, type Lack, type Machine } from './host-state.js'
+import {
+  createHostState,
+  type HostState,
+  type MachineMonitorState,
+  type OldState,
+  type ResourceShortage
+} from './host-state.js'
 import type { PastFailure, Phase } from '../phase.js'
-import type { SettledState } from './program-check.js'
+import type { SettledCheckState } from './program-check.js'
 import { createSlotState, type SlotState } from './slot-state.js'
-import type { RehearsedState } from './rehearsed-state.js'
-import type { InconclusiveRehearsal } from '../health/inconclusive.js'
-import type { Launch, UpdateBaseline, UpdateRecord, UpdateTask } from './update.js'
-import type { Reason, Words } from '../reason.js'
+import type { StateRehearsalSummary } from './rehearsed-state.js'
+import type { InconclusiveRehearsalKind } from '../health/inconclusive.js'
+import type { LauncherReport, UpdateBaseline, UpdateRecord, UpdateTask } from './update.js'
+import type { Reason, ReasonOrText } from '../reason.js'
 
 /**
  * Everything that one peer knows and has decided. Only `step` changes it. `step` can modify this object in place, so callers must continue
@@ -47,7 +53,7 @@ export interface PeerState {
   /** For each resumed version, the id of the newest signed order that ended its halt. */
   resumed: Map<number, string>
   /** When this peer last resumed each version, whether by a signed order or an operator's command. */
-  resumedHere: Map<number, ResumedHere>
+  resumedHere: Map<number, ResumeRecord>
   roster: Roster
   /** A counter that grows with each change to the data that schedules read. Schedules are then evaluated again. */
   rosterRevision: number
@@ -72,7 +78,7 @@ export interface PeerState {
   /** The version that the peer ran before it was reset. If the operator holds all versions, the peer must not rejoin at a later version than this. */
   ranBeforeReset?: number | undefined
   /** The identity of this peer's class. Undefined until the peer has joined, and for a member without a service. */
-  lineage: Lineage | undefined
+  lineage: ClassLineage | undefined
   /** Whether the peer has joined as a member without a service. It then has no `versions`, and `running` stays 0. */
   isWithoutService: boolean
   /** The version at which this peer joined the network. Its object has never run a lower version. */
@@ -85,7 +91,7 @@ export interface PeerState {
   lowest: number
   /** The policy settings that the operator has changed at run time; see `effectivePolicy`. */
   policy: PolicyOverrides
-  /** The operator's holds on individual versions and updates; see `localStopOf`. */
+  /** The operator's holds on individual versions and updates; see `findOperatorStop`. */
   readonly holds: Map<number, Hold>
 
   /**
@@ -102,7 +108,7 @@ export interface PeerState {
   /** The state backups from earlier versions. Undefined until the host has reported them. */
   oldStates: readonly OldState[] | undefined
   /** An upgrade through several versions in one switch (§14). Set from before its rehearsal until the end of its trial. */
-  walk: Walk | undefined
+  walk: MultiVersionUpgrade | undefined
   /** Set if the peer has recorded queries to its class, which a rehearsal can replay. The recorded queries are lost in a restart. */
   hasSampledQuery?: true
   /** The versions that this peer upgrades to one at a time, because a combined upgrade through them failed. */
@@ -111,25 +117,25 @@ export interface PeerState {
    * The kind of inconclusive rehearsal that is known to be a false alarm at this peer, caused only by the rehearsal's isolation. The
    * program once failed a rehearsal in this way, but then started in the real upgrade.
    */
-  isolationCauses: InconclusiveRehearsal | undefined
+  isolationCauses: InconclusiveRehearsalKind | undefined
   /**
    * The last version that was committed with too few calls to evaluate its health, so that the peer keeps monitoring it (§15); see
-   * `afterCommitOf`.
+   * `activeAfterCommitMonitor`.
    */
-  afterCommit: AfterCommit | undefined
+  afterCommit: PostCommitMonitoring | undefined
   /** The newest committed version that has passed its health checks at this peer with real calls. */
   tested: number | undefined
 
   host: HostState
   readonly slots: SlotState
-  settled: SettledState
+  settled: SettledCheckState
   /** Whether a command of `instar exec` runs. */
   hasExec?: boolean
-  bundles: Map<string, BundleState>
+  bundles: Map<string, BundleDownloadState>
   /** Set while all later versions wait for a bundle of the running version. `reason` is the reason that those versions show. */
   lostCode?: { readonly bundle: string; readonly reason: string } | undefined
   /** For each version, when it was last called. */
-  quiet: Map<number, Quiet>
+  quiet: Map<number, VersionIdleState>
   /** The total time without a serving host, from the peer's start to the last call of `step`. */
   readonly downtime: { ms: number; sinceMonoMs: number; lookMonoMs: number }
   /** Whether the peer has started, but its roster still lacks stored announcements. */
@@ -141,7 +147,7 @@ export interface PeerState {
   /** The recent rate of calls to the object, per second, as measured by the calling code. */
   callsPerSecond: number
   /** The latest measurement of this machine's resources. */
-  machine: Machine
+  machine: MachineMonitorState
   clean: { effect: number | undefined; isAsked: boolean; dueMonoMs: number }
 
   announced: AnnouncementContent | undefined
@@ -153,9 +159,9 @@ export interface PeerState {
 }
 
 /** A committed version whose calls the peer still monitors. `watch.failure` is set if the version has turned out to be unhealthy. */
-export interface AfterCommit {
+export interface PostCommitMonitoring {
   readonly version: number
-  readonly watch: TrialWatch
+  readonly watch: TrialMonitor
 }
 
 /** A signed order that stops the roll-out of one version (§4). */
@@ -173,7 +179,7 @@ export interface Hold {
 }
 
 /** Records that this peer has resumed a version, because of a signed resume order or an operator's command. */
-interface ResumedHere {
+interface ResumeRecord {
   /**
    * The id of the signed resume order, kept so that the order is applied only once. Undefined if only the operator has resumed the version.
    */
@@ -188,7 +194,7 @@ interface ResumedHere {
 }
 
 /** An upgrade through several versions in one switch (§14). */
-export interface Walk {
+export interface MultiVersionUpgrade {
   /** The version at which the upgrade starts. If the trial fails, the peer rolls back to this version. */
   readonly from: number
   readonly to: number
@@ -211,7 +217,7 @@ export interface VersionProgress {
   sinceWallMs: number
   /** The wall clock time at which this peer became ready to upgrade, by reaching the phase `introduced`. */
   readyMs: number | undefined
-  /** How long the whole roll-out has been paused since `readyMs`, for example by a halt; see `countStandstill`. */
+  /** How long the whole roll-out has been paused since `readyMs`, for example by a halt; see `accumulateRollOutPause`. */
   standstill: { readonly endedMs: number; readonly sinceMonoMs: number | undefined } | undefined
   /** The wall clock time since which the roll-out strategy has been the only reason for this peer to wait. */
   freeSinceMs: number | undefined
@@ -219,10 +225,10 @@ export interface VersionProgress {
   isBuildSlow: boolean
   /** For a superseded version: how it had failed here. The peer keeps announcing this, for peers that do not know the repair yet. */
   pastFailure: PastFailure | undefined
-  /** Set if this peer skips the version by its own decision. The value is the later version that it installs instead; see `planSkips`. */
+  /** Set if this peer skips the version by its own decision. The value is the later version that it installs instead; see `planVersionSkips`. */
   skippedFor?: number | undefined
   /** Why the version is still in its current phase, worded so that it can be embedded in a sentence (R18). */
-  reason: Words | undefined
+  reason: ReasonOrText | undefined
   /** The machine-readable form of `reason`. Set only while a gate is closed. */
   wait: AnnouncedWait | undefined
   /** The last failure. */
@@ -232,15 +238,15 @@ export interface VersionProgress {
   retryMonoMs: number
   /** The id of the effect whose result this phase waits for. */
   effect: number | undefined
-  /** The approvals that the operator has given for this version; see `isWaived`. */
+  /** The approvals that the operator has given for this version; see `isCheckWaivedByOperator`. */
   readonly approval: Approval
   /** The value of `rosterRevision` when the current evaluation of the schedule began. */
   evaluating: number
   /** The `counts` input of the current evaluation of the schedule. */
-  evaluatingCounts: readonly PeerCount[]
-  schedule: ScheduleAnswer | undefined
+  evaluatingCounts: readonly PeerCountRow[]
+  schedule: CachedScheduleDecision | undefined
   /** How long the schedule has made this peer wait for each other peer. Empty after a restart. */
-  waited: Waited
+  waited: PeerWaitTimes
   /** Whether the version has passed its rehearsal, a dry run in a scratch process. */
   isRehearsed: boolean
   /** Set if the rehearsal has found a `readEntry` function in the new code. */
@@ -260,23 +266,23 @@ export interface VersionProgress {
   /** Set while the host must run without the version's simulation object. `briefly` lasts until the host has dropped its stale state. */
   leftOut: 'briefly' | 'untilUpgrade' | undefined
   /** Set while this peer has rehearsed the version, and waits for its wave to load it (§2b). */
-  loading: LoadingWait | undefined
+  loading: IntroductionWait | undefined
   /** Whether the version has failed while this peer was still waiting for its wave, for example in a rehearsal. */
   hasFailedEarly: boolean
   /** The resources that this machine lacked at the last check for the next step. */
-  lack: Lack | undefined
+  lack: ResourceShortage | undefined
   /** A message that lists the configuration values that the rehearsal lacked. The upgrade is paused until the operator changes a value. */
   neededConfig: Reason | undefined
   /** The monotonic time since which the version has been monitored: the start of its probation, or of its trial's `stableMs` period. */
   watchedMonoMs: number
-  rehearsal: StateRehearsal
+  rehearsal: VersionRehearsalState
   /** The health statistics that decide whether the trial passes (§15). Set only during the trial. */
-  trial: TrialWatch | undefined
+  trial: TrialMonitor | undefined
   /**
    * The saved trial of a program that is being rolled back because it does not start. The trial continues if the old program does not start
    * either.
    */
-  unstartedTrial?: TrialWatch | undefined
+  unstartedTrial?: TrialMonitor | undefined
   /** The state of the health probe, a query that the peer calls regularly to check the version. */
   probe: ProbeState
 }
@@ -286,7 +292,7 @@ export interface VersionProgress {
  * does not affect this peer's class.
  */
 interface UpdateState {
-  launch: Launch
+  launch: LauncherReport
   readonly versions: Map<number, UpdateProgress>
   /** The running `updateInstar` effect. There is at most one. */
   work?: { readonly id: number; readonly task: UpdateTask } | undefined
@@ -301,9 +307,9 @@ interface UpdateState {
 /** The progress of one update of Instar. It has the form of a version's progress, so that the same gates apply. */
 export type UpdateProgress = VersionProgress & Pick<UpdateRecord, 'chainId' | 'afterResume' | 'isExcused' | 'before'>
 
-interface ScheduleAnswer {
+interface CachedScheduleDecision {
   readonly decision: 'upgrade' | 'wait'
-  readonly reason: Words
+  readonly reason: ReasonOrText
   /** When to evaluate the schedule again. The monotonic time is a fallback in case the wall clock is set back. */
   readonly lookAgainAtMs: number
   readonly lookAgainMonoMs: number
@@ -316,13 +322,13 @@ interface ScheduleAnswer {
   /** Further peers that `instar why` lists as blockers; see `ScheduleDecision`. */
   readonly blockedBy?: readonly string[]
   /** The `counts` input of this evaluation, from which the schedule took the sample of peers that it names. */
-  readonly counts?: readonly PeerCount[]
+  readonly counts?: readonly PeerCountRow[]
   /** Why the peer waits. Ignored if the schedule allows the upgrade. */
   readonly cause: WaitCause
 }
 
 /** How long this peer has waited for other peers, by peer id. */
-export interface Waited {
+export interface PeerWaitTimes {
   /** The total length of the waits that have ended. */
   readonly endedMs: Map<string, number>
   /** The monotonic time at which each ongoing wait began. */
@@ -330,13 +336,13 @@ export interface Waited {
 }
 
 /** The rehearsal of a transform on a copy of the real state (R13). */
-export interface StateRehearsal {
+export interface VersionRehearsalState {
   effect: number | undefined
   /** How many times in a row the rehearsal could not run or was inconclusive. `cause` explains the last attempt that could not run. */
   attempt: number
   retryMonoMs: number
   cause: Reason | undefined
-  passed: RehearsedState | undefined
+  passed: StateRehearsalSummary | undefined
   /** Why the rehearsal is inconclusive, if it is. This is not persisted, so the peer rehearses again after a restart. */
   doubt: Reason | undefined
 }
@@ -349,16 +355,16 @@ interface ProbeState {
 }
 
 /** A peer's wait until its wave may introduce a version, that is, load the version's simulation object. */
-export interface LoadingWait {
+export interface IntroductionWait {
   readonly sinceMs: number
-  readonly waited: Waited
+  readonly waited: PeerWaitTimes
   /** The monotonic time at which the peer last computed `wait`. */
   decidedMonoMs: number
   wait: WaveWait | undefined
 }
 
 /** Records when calls last used one version. */
-export interface Quiet {
+export interface VersionIdleState {
   /** When the version became idle, on the `servingMs` clock. Idle time survives restarts, so this can be before the peer's last start. */
   fromMs: number
   /** The wall clock time of the last call, for display. Undefined if no call is known. */
@@ -371,7 +377,7 @@ export interface Quiet {
   fault?: SimulationFault | undefined
 }
 
-export interface BundleState {
+export interface BundleDownloadState {
   status: 'wanted' | 'fetching' | 'ready'
   effect: number | undefined
   attempt: number
@@ -387,7 +393,7 @@ export function createPeerState(config: PeerConfig): PeerState {
     damage: undefined,
     epoch: 0,
     lastEffect: 0,
-    update: { launch: { bundles: [] }, versions: new Map(), calls: { calls: noCalls }, hasProof: false },
+    update: { launch: { bundles: [] }, versions: new Map(), calls: { calls: emptyCallStats }, hasProof: false },
     log: [],
     trusted: [],
     freshUntilMs: 0,
@@ -438,7 +444,7 @@ export function createPeerState(config: PeerConfig): PeerState {
 }
 
 /** Returns the newest version that this peer knows. A diverged peer knows two histories, and the longer one counts. */
-export function newestKnown({ log, trusted }: Readonly<PeerState>): number {
+export function newestKnownVersion({ log, trusted }: Readonly<PeerState>): number {
   return Math.max(log.length, trusted.length)
 }
 
@@ -451,16 +457,16 @@ export function hasJoined({ lineage, isWithoutService }: Readonly<PeerState>): b
 // records each kind of approval separately.
 
 /** The operator commands that count as approvals, as the journal stores them; see `OperatorCommand`. */
-export const approvalWords = ['consent', 'approve', 'goNow', 'passPause', 'passDoubt'] as const
+export const approvalCommands = ['consent', 'approve', 'goNow', 'passPause', 'passDoubt'] as const
 
 /**
  * The approvals that the operator has given for a version. `passDoubt` lasts until the version's progress is reset, and `keepTrial` until
  * its next trial.
  */
-type Approval = Set<(typeof approvalWords)[number] | 'keepTrial'>
+type Approval = Set<(typeof approvalCommands)[number] | 'keepTrial'>
 
 /** For each kind of check, the approvals that waive it. */
-const passedBy = {
+const approvalsByCheck = {
   /** The steps that need the operator's consent: the policy `ask`, a manual schedule, a revert to the snapshot, and skipping an earlier version. */
   question: ['consent', 'approve', 'goNow'],
   /**
@@ -482,16 +488,19 @@ const passedBy = {
 } as const
 
 /** Whether the operator has waived a check by approving this specific version. General approvals in the peer's policy are not considered. */
-export function isWaived(progress: { readonly approval: Approval } | undefined, check: keyof typeof passedBy): boolean {
-  return progress !== undefined && passedBy[check].some(word => progress.approval.has(word))
+export function isCheckWaivedByOperator(
+  progress: { readonly approval: Approval } | undefined,
+  check: keyof typeof approvalsByCheck
+): boolean {
+  return progress !== undefined && approvalsByCheck[check].some(word => progress.approval.has(word))
 }
 
 /** Whether the running version may still be migrating its data, so that it must not restart (R25). */
-export function isInFirstStart({ versions, running }: Readonly<PeerState>): boolean {
+export function mayBeMigratingData({ versions, running }: Readonly<PeerState>): boolean {
   return versions.get(running)?.firstStart === 'running'
 }
 
 /** Whether the lifecycle rules may run. They can run only after the journal and the complete stored roster have been loaded. */
-export function isDeciding({ started, isLoadingRoster }: Readonly<PeerState>): boolean {
+export function canRunLifecycleRules({ started, isLoadingRoster }: Readonly<PeerState>): boolean {
   return started && !isLoadingRoster
 }

@@ -1,21 +1,27 @@
 // Determines which migration steps have run on this peer's data, and which ones an upgrade still has to run.
 
 import type { Announcement } from '../announcement/announcement.js'
-import { leastRecord, sortSteps } from '../descriptor/steps.js'
-import { planSteps, stepsAt, type StepPlan } from '../version-log/steps.js'
-import { findLineage, upgradeAt, upgradePathTo, type VersionLog } from '../version-log/version-log.js'
+import { minimumAppliedSteps, sortSteps } from '../descriptor/steps.js'
+import { migrationStepsAtVersion, planMigrationSteps, type MigrationStepPlan } from '../version-log/steps.js'
+import { findClassUpgrade, findLineage, listUpgradePathToVersion, type VersionLog } from '../version-log/version-log.js'
 import type { PeerState } from './state.js'
-import { isSkippedHere } from './upgrade-path.js'
-import { traitsOf } from '../traits.js'
+import { isSkippedLocally } from './upgrade-path.js'
+import { serviceTraitsOf } from '../traits.js'
 
 /**
  * Returns the migration steps that have run on this peer's data. The first release with steps stores this list. Until then, the list is
  * derived from the versions that this peer has run.
  */
-export function stepRecordOf({ log, lineage, host, joinedAt, running }: Readonly<PeerState>): readonly string[] {
+export function listAppliedMigrationSteps({
+  log,
+  lineage,
+  host,
+  joinedAt,
+  running
+}: Readonly<PeerState>): readonly string[] {
   if (host.steps !== undefined || lineage === undefined || running > log.length) return host.steps ?? []
-  const ran = upgradePathTo(log, lineage, running).filter(each => each >= Math.min(joinedAt, running))
-  return sortSteps([...new Set(ran.flatMap(each => leastRecord(stepsAt(log, lineage, each))))])
+  const ran = listUpgradePathToVersion(log, lineage, running).filter(each => each >= Math.min(joinedAt, running))
+  return sortSteps([...new Set(ran.flatMap(each => minimumAppliedSteps(migrationStepsAtVersion(log, lineage, each))))])
 }
 
 /**
@@ -24,22 +30,27 @@ export function stepRecordOf({ log, lineage, host, joinedAt, running }: Readonly
  * @param isSkipped selects the versions to treat as skipped, by default those that the peer skips. No step is taken from the files of a
  *   skipped version
  */
-export function stepPlanOf(
+export function planPeerMigrationSteps(
   state: Readonly<PeerState>,
   version: number,
-  isSkipped = (each: number) => isSkippedHere(state, each)
-): StepPlan | undefined {
+  isSkipped = (each: number) => isSkippedLocally(state, each)
+): MigrationStepPlan | undefined {
   const { log, lineage, host, running, halted } = state
   const from = host.stateVersion ?? running
-  if (lineage === undefined || version <= from || !traitsOf(upgradeAt(log, lineage, version)).hasOwnRelease)
+  if (
+    lineage === undefined ||
+    version <= from ||
+    !serviceTraitsOf(findClassUpgrade(log, lineage, version)).hasOwnRelease
+  )
     return undefined
-  let plan: StepPlan | undefined
-  const ahead = upgradePathTo(log, lineage, version).filter(
-    each => each > from && upgradeAt(log, lineage, each) && !isSkipped(each)
+  let plan: MigrationStepPlan | undefined
+  const ahead = listUpgradePathToVersion(log, lineage, version).filter(
+    each => each > from && findClassUpgrade(log, lineage, each) && !isSkipped(each)
   )
   const unusable = { has: (each: number) => halted.has(each) || isSkipped(each) }
   if (host.steps !== undefined || ahead.some(each => log[each - 1]?.descriptor.steps !== undefined))
-    for (const each of ahead) plan = planSteps(log, lineage, each, plan?.record ?? stepRecordOf(state), unusable)
+    for (const each of ahead)
+      plan = planMigrationSteps(log, lineage, each, plan?.record ?? listAppliedMigrationSteps(state), unusable)
   return plan
 }
 
@@ -47,10 +58,10 @@ export function stepPlanOf(
  * Returns the field `accepted` of this peer's announcement. It has one digit for each migration step that the running version accepts but
  * does not need: 1 if the step has run here, and otherwise 0.
  */
-export function announcedSteps(state: Readonly<PeerState>): string | undefined {
+export function encodeAcceptedSteps(state: Readonly<PeerState>): string | undefined {
   const { log, lineage, running } = state
-  const accepted = lineage === undefined ? [] : stepsAt(log, lineage, running).accepted
-  const record = new Set(accepted.length === 0 ? [] : stepRecordOf(state))
+  const accepted = lineage === undefined ? [] : migrationStepsAtVersion(log, lineage, running).accepted
+  const record = new Set(accepted.length === 0 ? [] : listAppliedMigrationSteps(state))
   return accepted.some(each => record.has(each)) ? accepted.map(each => Number(record.has(each))).join('') : undefined
 }
 
@@ -58,7 +69,7 @@ export function announcedSteps(state: Readonly<PeerState>): string | undefined {
  * Returns the migration steps that have run on a member's data, although its version does not need them. Returns undefined if the member
  * announces none.
  */
-export function extraStepsOf(
+export function listExtraMigrationSteps(
   log: VersionLog,
   member: Pick<Announcement, 'class' | 'running' | 'accepted'>
 ): string[] | undefined {
@@ -67,5 +78,5 @@ export function extraStepsOf(
     accepted
   } = member
   const lineage = accepted === undefined || version > log.length ? undefined : findLineage(log, member.class, version)
-  return lineage && stepsAt(log, lineage, version).accepted.filter((_, i) => accepted?.[i] === '1')
+  return lineage && migrationStepsAtVersion(log, lineage, version).accepted.filter((_, i) => accepted?.[i] === '1')
 }

@@ -1,17 +1,28 @@
-import { toClause } from '../words.js'
-import { chainIdPrefix, classAt, supersederOf, updateAt, upgradeAt } from '../version-log/version-log.js'
-import { conflictAt, removedFeatureAt, rollbackTargetOf } from './history.js'
-import { isWaived, type Halt, type Hold, type PeerState } from './state.js'
-import { isRevertibleToSnapshot, lacksUpgrade } from '../version-log/layout.js'
-import { isOffPath, isOfOtherChannel, ownChannel, supersederHere } from './upgrade-path.js'
-import { isFailurePhase, occupiesLimit } from '../phase.js'
+import { stripFullStop } from '../words.js'
+import {
+  chainIdPrefixOf,
+  classAtVersion,
+  findClassUpgrade,
+  findInstarUpdate,
+  findSupersedingVersion
+} from '../version-log/version-log.js'
+import { findHistoryConflict, findRequiredRemovedFeature, rollbackTargetOf } from './history.js'
+import { isCheckWaivedByOperator, type Halt, type Hold, type PeerState } from './state.js'
+import { isRevertibleToSnapshot, repairLacksUpgrade } from '../version-log/layout.js'
+import {
+  findSupersederInOwnChannel,
+  followedChannel,
+  isOffUpgradePath,
+  isVersionOfOtherChannel
+} from './upgrade-path.js'
+import { isFailurePhase, isSwitchingOrOnTrial } from '../phase.js'
 import { defaultPolicy, type LocalPolicy, type PolicyOverrides } from '../config.js'
-import { defined } from '../primitives/defined.js'
+import { omitUndefined } from '../primitives/defined.js'
 import type { JournalEntry } from './journal-entries.js'
 import { effectivePolicy } from './policy.js'
 
 /** The reason why this peer must stop working on a version, such as a halt or a fork. It applies even if all upgrade checks pass. */
-export interface Stop {
+export interface VersionStop {
   readonly phase: 'halted' | 'forked' | 'superseded'
   readonly rule: string
   readonly reason: string
@@ -23,52 +34,52 @@ export interface Stop {
  * Returns why this peer must stop working on a version, or undefined if there is no reason. `superseded` takes priority over other reasons,
  * because the peer skips a superseded version anyway (R4).
  */
-export function stopOf(state: Readonly<PeerState>, version: number): Stop | undefined {
-  if (isOfOtherChannel(state, version))
+export function findVersionStop(state: Readonly<PeerState>, version: number): VersionStop | undefined {
+  if (isVersionOfOtherChannel(state, version))
     return {
       phase: 'superseded',
       rule: '§4',
-      reason: `it is not on this peer's upgrade path in the channel ${ownChannel(state)}`
+      reason: `it is not on this peer's upgrade path in the channel ${followedChannel(state)}`
     }
-  const by = supersederHere(state, version)
-  if (by !== undefined) return supersededBy(by)
-  const keptOut = keptOutReason(state, version)
+  const by = findSupersederInOwnChannel(state, version)
+  if (by !== undefined) return createSupersededStop(by)
+  const keptOut = findReasonNotToLoadCode(state, version)
   const local = keptOut === undefined ? undefined : ({ phase: 'halted', rule: '§1', reason: keptOut } as const)
-  if (local !== undefined && serviceLocalStopOf(state, version)?.scope !== 'unapproved') return local
+  if (local !== undefined && findOperatorStopForService(state, version)?.scope !== 'unapproved') return local
   // The peer asks its operator only if an approval would help.
-  const question = local && (haltOrForkOf(state, version) ?? ({ ...local, code: 'approval' } as const))
-  if (!isLeftBehind(state, version)) return question ?? haltOrForkOf(state, version)
-  const revert = snapshotRevertOf(state, version)
+  const question = local && (findHaltOrFork(state, version) ?? ({ ...local, code: 'approval' } as const))
+  if (!lacksUpgradeToRepair(state, version)) return question ?? findHaltOrFork(state, version)
+  const revert = findSnapshotRevert(state, version)
   if (revert === undefined && question !== undefined) return question
   const reason = revert?.reason ?? `it has no upgrade from version ${state.running}, which runs here`
   const needsApproval = revert?.isApproved === false && revert.hasSnapshot !== false
   return { phase: 'halted', rule: '§4', reason, ...(needsApproval && { code: 'approval' }) }
 }
 
-function supersededBy(repair: number): Stop {
+function createSupersededStop(repair: number): VersionStop {
   return { phase: 'superseded', rule: '§4', reason: `version ${repair} supersedes it` }
 }
 
 /** Whether a repair has no upgrade from the version that this peer runs (§4). */
-export function isLeftBehind({ log, lineage, running }: Readonly<PeerState>, repair: number): boolean {
-  return lineage !== undefined && repair <= log.length && lacksUpgrade(log, lineage, running, repair)
+export function lacksUpgradeToRepair({ log, lineage, running }: Readonly<PeerState>, repair: number): boolean {
+  return lineage !== undefined && repair <= log.length && repairLacksUpgrade(log, lineage, running, repair)
 }
 
 /**
  * Whether a later version is on this peer's upgrade path, and neither it nor a version before it is stopped or has failed. Only such a
  * version may allow other members to call the service before it is installed.
  */
-export function mayInstall(state: Readonly<PeerState>, version: number): boolean {
+export function mayInstallVersion(state: Readonly<PeerState>, version: number): boolean {
   const isClear = (each: number): boolean =>
-    (stopOf(state, each) ?? serviceLocalStopOf(state, each)) === undefined &&
+    (findVersionStop(state, each) ?? findOperatorStopForService(state, each)) === undefined &&
     !isFailurePhase(state.versions.get(each)?.phase ?? 'known')
   const ahead = state.log.slice(state.running, version).map(each => each.version)
-  return !isOffPath(state, version) && ahead.every(each => isOffPath(state, each) || isClear(each))
+  return !isOffUpgradePath(state, version) && ahead.every(each => isOffUpgradePath(state, each) || isClear(each))
 }
 
 /** Returns why the operator forbids this peer to load any code of the version, or undefined if loading is allowed. */
-export function keptOutReason(state: Readonly<PeerState>, version: number): string | undefined {
-  const stop = version > state.running ? serviceLocalStopOf(state, version) : undefined
+export function findReasonNotToLoadCode(state: Readonly<PeerState>, version: number): string | undefined {
+  const stop = version > state.running ? findOperatorStopForService(state, version) : undefined
   return stop?.keepsCodeOut === true ? stop.reason : undefined
 }
 
@@ -76,43 +87,44 @@ export function keptOutReason(state: Readonly<PeerState>, version: number): stri
  * Returns the halt of a version of the service. The halt of an update of Instar is ignored here, because it would otherwise block all later
  * versions of the service.
  */
-export function serviceHaltOf({ log, halted }: Readonly<PeerState>, version: number): Halt | undefined {
-  return updateAt(log, version) === undefined ? halted.get(version) : undefined
+export function findServiceVersionHalt({ log, halted }: Readonly<PeerState>, version: number): Halt | undefined {
+  return findInstarUpdate(log, version) === undefined ? halted.get(version) : undefined
 }
 
 /**
- * Returns why this peer must not install an update of Instar: it is superseded, halted or forked. This is the counterpart of `stopOf` for
+ * Returns why this peer must not install an update of Instar: it is superseded, halted or forked. This is the counterpart of `findVersionStop` for
  * updates.
  */
-export function updateStopOf(state: Readonly<PeerState>, version: number): Stop | undefined {
-  const by = supersederOf(state.log, version)
-  if (by !== undefined) return supersededBy(by)
-  return haltOrForkOf(state, version, state.halted.get(version))
+export function findInstarUpdateStop(state: Readonly<PeerState>, version: number): VersionStop | undefined {
+  const by = findSupersedingVersion(state.log, version)
+  if (by !== undefined) return createSupersededStop(by)
+  return findHaltOrFork(state, version, state.halted.get(version))
 }
 
 /** Returns the fork or halt that stops this version, or undefined (R20, §6, §4). */
-export function haltOrForkOf(
+export function findHaltOrFork(
   state: Readonly<PeerState>,
   version: number,
-  halt = serviceHaltOf(state, version)
-): Stop | undefined {
+  halt = findServiceVersionHalt(state, version)
+): VersionStop | undefined {
   const forked = Math.min(...[...state.forked].filter(each => each <= version))
   if (Number.isFinite(forked)) {
     const reason = `two valid descriptors of version ${forked} are known: no peer upgrades to it until the root role decides`
     return { phase: 'forked', rule: 'R20', reason }
   }
-  const at = conflictAt(state)
-  if (at !== undefined && at <= version) return { phase: 'forked', rule: '§6', reason: decisionWords(state, at) }
+  const at = findHistoryConflict(state)
+  if (at !== undefined && at <= version)
+    return { phase: 'forked', rule: '§6', reason: describeRejectedDescriptor(state, at) }
   if (halt === undefined) return undefined
   return {
     phase: 'halted',
     rule: '§4',
-    reason: `version ${version} is halted: ${toClause(halt.reason)}; \`instar resume ${version}\` ends that`
+    reason: `version ${version} is halted: ${stripFullStop(halt.reason)}; \`instar resume ${version}\` ends that`
   }
 }
 
 /** Explains why the network does not accept this peer's descriptor of a version. */
-export function decisionWords({ trusted, decided }: Readonly<PeerState>, version: number): string {
+export function describeRejectedDescriptor({ trusted, decided }: Readonly<PeerState>, version: number): string {
   if (decided.get(version) === 'none') return `the root role has decided that there is no version ${version}`
   if (decided.has(version)) return `the root role has chosen another descriptor for version ${version}`
   return trusted.length < version
@@ -121,8 +133,8 @@ export function decisionWords({ trusted, decided }: Readonly<PeerState>, version
 }
 
 /** Returns the error message of a diverged peer, which has committed a version that the network does not accept. */
-export function divergedWords(state: Readonly<PeerState>, at: number): string {
-  return `${decisionWords(state, at)}, and this peer has committed its own; it answers no call at version ${at} or above until you run \`instar peer reset\``
+export function describeDivergence(state: Readonly<PeerState>, at: number): string {
+  return `${describeRejectedDescriptor(state, at)}, and this peer has committed its own; it answers no call at version ${at} or above until you run \`instar peer reset\``
 }
 
 /** A signed revert that asks this peer to return its program to the snapshot from before the running version (§4). */
@@ -141,17 +153,21 @@ interface SnapshotRevert {
 }
 
 /** Returns the details of the revert if version `repair` returns the running program to its snapshot. Otherwise returns undefined. */
-export function snapshotRevertOf(state: Readonly<PeerState>, repair: number): SnapshotRevert | undefined {
+export function findSnapshotRevert(state: Readonly<PeerState>, repair: number): SnapshotRevert | undefined {
   const { log, lineage, running, oldStates, versions } = state
   if (log[repair - 1]?.descriptor.reverts !== 'snapshot' || lineage === undefined) return undefined
-  if (running === state.joinedAt || isOfOtherChannel(state, repair) || !lacksUpgrade(log, lineage, running, repair))
+  if (
+    running === state.joinedAt ||
+    isVersionOfOtherChannel(state, repair) ||
+    !repairLacksUpgrade(log, lineage, running, repair)
+  )
     return undefined
-  const upgrade = upgradeAt(log, lineage, running)
+  const upgrade = findClassUpgrade(log, lineage, running)
   if (upgrade === undefined || !isRevertibleToSnapshot(upgrade)) return undefined
   const target = rollbackTargetOf(state, running)
-  if (removedFeatureAt(state, running, target) !== undefined) return undefined
-  const isApproved = isWaived(versions.get(repair), 'question')
-  const { codeVersion } = classAt(log, lineage, target)
+  if (findRequiredRemovedFeature(state, running, target) !== undefined) return undefined
+  const isApproved = isCheckWaivedByOperator(versions.get(repair), 'question')
+  const { codeVersion } = classAtVersion(log, lineage, target)
   const hasSnapshot = oldStates?.some(each => each.version === codeVersion)
   const effect = `it returns to the data from before version ${running}, and sets all newer writes aside`
   const wait = isApproved ? '' : `; \`instar peer approve ${repair}\` allows that`
@@ -167,7 +183,7 @@ export function snapshotRevertOf(state: Readonly<PeerState>, repair: number): Sn
 // reset.
 
 /** A hold or a policy setting with which the operator stops a version at this peer. */
-export interface LocalStop {
+export interface OperatorStop {
   /** Whether the operator has stopped this version, all versions above a number, all versions, or all that are not approved. */
   readonly scope: 'version' | 'above' | 'all' | 'unapproved'
   /** Whether the peer loads none of the version's code, even for a rehearsal. */
@@ -182,15 +198,19 @@ export interface LocalStop {
  * Returns the hold or policy setting with which the operator stops a version of the service or an update of Instar. If several apply, it
  * returns the most specific one.
  */
-export function localStopOf(state: Readonly<PeerState>, version: number, isPassed = false): LocalStop | undefined {
-  const isUnapproved = !isPassed && lacksConsent(state, version)
+export function findOperatorStop(
+  state: Readonly<PeerState>,
+  version: number,
+  skipsVersionChecks = false
+): OperatorStop | undefined {
+  const isUnapproved = !skipsVersionChecks && needsOperatorConsent(state, version)
   const { hold, highestVersion = Infinity, keepOut } = effectivePolicy(state)
-  const stop = (scope: LocalStop['scope'], words: string, command: string): LocalStop => {
+  const stop = (scope: OperatorStop['scope'], words: string, command: string): OperatorStop => {
     const keepsCodeOut = keepOut || hold === 'unload' || isUnapproved
     const reason = `${words}${keepsCodeOut ? ', and keeps its code out' : ''}; \`${command}\` ends that`
     return { scope, keepsCodeOut, command, reason }
   }
-  if (!isPassed && isHeld(state, version))
+  if (!skipsVersionChecks && isVersionOnHold(state, version))
     return stop('version', 'an operator has put it on hold', `instar resume --local ${version}`)
   if (version > highestVersion) {
     const words = `the policy of this peer allows no version above ${highestVersion}`
@@ -208,46 +228,47 @@ export function localStopOf(state: Readonly<PeerState>, version: number, isPasse
 }
 
 /** Whether the policy `ask` stops a version until the operator approves it. A version that brings no code for this peer needs no approval. */
-export function lacksConsent(state: Readonly<PeerState>, version: number): boolean {
+export function needsOperatorConsent(state: Readonly<PeerState>, version: number): boolean {
   const { log, lineage, running } = state
   if (!effectivePolicy(state).ask || version > log.length) return false
-  const isUpdate = updateAt(log, version) !== undefined
+  const isUpdate = findInstarUpdate(log, version) !== undefined
   const progress = (isUpdate ? state.update.versions : state.versions).get(version)
   const { phase = 'known' } = progress ?? {}
   // A failed version is stopped anyway. The peer asks for approval only after a resume has cleared the failure.
-  if (isWaived(progress, 'question') || isFailurePhase(phase)) return false
-  if (isUpdate) return progress !== undefined && !occupiesLimit(phase)
+  if (isCheckWaivedByOperator(progress, 'question') || isFailurePhase(phase)) return false
+  if (isUpdate) return progress !== undefined && !isSwitchingOrOnTrial(phase)
   if (lineage === undefined) return !state.isWithoutService
   if (version <= running) return false
-  const isRevert = log[version - 1]?.descriptor.reverts !== undefined && lacksUpgrade(log, lineage, running, version)
-  return isRevert || upgradeAt(log, lineage, version) !== undefined
+  const isRevert =
+    log[version - 1]?.descriptor.reverts !== undefined && repairLacksUpgrade(log, lineage, running, version)
+  return isRevert || findClassUpgrade(log, lineage, version) !== undefined
 }
 
 /**
- * Returns the operator's stop that keeps the service from advancing to a version. Unlike `localStopOf`, it ignores a hold or a missing
+ * Returns the operator's stop that keeps the service from advancing to a version. Unlike `findOperatorStop`, it ignores a hold or a missing
  * approval of an update of Instar, which would otherwise block all later versions.
  */
-export function serviceLocalStopOf(state: Readonly<PeerState>, version: number): LocalStop | undefined {
-  return localStopOf(state, version, updateAt(state.log, version) !== undefined)
+export function findOperatorStopForService(state: Readonly<PeerState>, version: number): OperatorStop | undefined {
+  return findOperatorStop(state, version, findInstarUpdate(state.log, version) !== undefined)
 }
 
 /** Whether the operator has put this specific version on hold. A hold on all versions does not count. */
-export function isHeld({ holds, log }: Readonly<PeerState>, version: number): boolean {
+export function isVersionOnHold({ holds, log }: Readonly<PeerState>, version: number): boolean {
   const hold = holds.get(version)
-  return hold !== undefined && isSameVersion(hold.chainId, chainIdPrefix(log, version))
+  return hold !== undefined && isSameVersion(hold.chainId, chainIdPrefixOf(log, version))
 }
 
 /**
  * Returns a version on hold among those that the switch to `version` installs. Only holds on individual versions count, because the policy
  * does not stop an upgrade that has begun.
  */
-export function heldOnPathTo(state: Readonly<PeerState>, version: number): number | undefined {
+export function findHeldVersionOnPath(state: Readonly<PeerState>, version: number): number | undefined {
   return [...state.holds.keys()].find(
     each =>
       each <= version &&
       each > rollbackTargetOf(state, version) &&
-      (each === version || !isOffPath(state, each)) &&
-      serviceLocalStopOf(state, each)?.scope === 'version'
+      (each === version || !isOffUpgradePath(state, each)) &&
+      findOperatorStopForService(state, each)?.scope === 'version'
   )
 }
 
@@ -257,7 +278,7 @@ function isSameVersion(a: string | undefined, b: string | undefined): boolean {
 }
 
 /** Applies a journal entry to the holds. The entry may be about a version that the peer does not know, as after a restore. */
-export function foldHold(holds: Map<number, Hold>, entry: JournalEntry): void {
+export function applyJournalEntryToHolds(holds: Map<number, Hold>, entry: JournalEntry): void {
   if (entry.type !== 'update' && entry.type !== 'operator') return
   const { version, chainId } = entry
   const word = entry.type === 'operator' ? entry.word : entry.held ? 'hold' : 'resume'
@@ -265,11 +286,14 @@ export function foldHold(holds: Map<number, Hold>, entry: JournalEntry): void {
   if (word === 'resume' && isSameVersion(holds.get(version)?.chainId, chainId)) holds.delete(version)
 }
 
-/** Returns the entries that add these holds to a journal. The hold of an update goes into the update's own entry, from which `foldHold` learns its kind. */
-export function holdEntries(holds: ReadonlyMap<number, Hold>, journal: readonly JournalEntry[]): JournalEntry[] {
+/** Returns the entries that add these holds to a journal. The hold of an update goes into the update's own entry, from which `applyJournalEntryToHolds` learns its kind. */
+export function holdsToJournalEntries(
+  holds: ReadonlyMap<number, Hold>,
+  journal: readonly JournalEntry[]
+): JournalEntry[] {
   const updates = journal.filter(each => each.type === 'update')
   return [...holds].map(([version, { chainId, isUpdate }]) => {
-    if (!isUpdate) return { type: 'operator', word: 'hold', version, ...defined({ chainId }) }
+    if (!isUpdate) return { type: 'operator', word: 'hold', version, ...omitUndefined({ chainId }) }
     const last = updates.findLast(each => each.version === version && each.chainId === chainId)
     const untouched = { phase: 'known', approved: false, goNow: false, passesPause: false } as const
     return { type: 'update', version, chainId: chainId ?? '', ...untouched, ...last, held: true }
@@ -277,7 +301,7 @@ export function holdEntries(holds: ReadonlyMap<number, Hold>, journal: readonly 
 }
 
 /** The stored holds and policy settings with which an operator stops versions. They are in the journal and in the configuration file. */
-export interface StoredStops {
+export interface StoredOperatorStops {
   readonly journal: readonly JournalEntry[]
   /** The policy of the configuration file. */
   readonly policy: Partial<LocalPolicy>
@@ -288,8 +312,8 @@ export interface StoredStops {
  * or a reset. A restore also keeps the other policy settings of `present`, because the backup may contain a consent that the operator has
  * since withdrawn.
  */
-export function carriedStops(present: StoredStops, next: StoredStops): JournalEntry[] {
-  const [mine, theirs] = [readStops(present), readStops(next)]
+export function carryOverOperatorStops(present: StoredOperatorStops, next: StoredOperatorStops): JournalEntry[] {
+  const [mine, theirs] = [loadOperatorStops(present), loadOperatorStops(next)]
   const { hold, highestVersion = Infinity, keepOut, ask, channel } = mine.policy
   const strength = (value: LocalPolicy['hold']): number => [false, true, 'unload'].indexOf(value)
   const stricter: PolicyOverrides = {
@@ -305,12 +329,12 @@ export function carriedStops(present: StoredStops, next: StoredStops): JournalEn
   const isRestore = present.journal.length > 0 && next.journal.length > 0
   const set = { ...(isRestore ? mine : theirs).overrides, ...Object.fromEntries(stops), ...stricter }
   const isSame = JSON.stringify(set) === JSON.stringify(theirs.overrides)
-  return [...holdEntries(mine.holds, next.journal), ...(isSame ? [] : [{ type: 'policy', set } as const])]
+  return [...holdsToJournalEntries(mine.holds, next.journal), ...(isSame ? [] : [{ type: 'policy', set } as const])]
 }
 
-function readStops({ journal, policy }: StoredStops) {
+function loadOperatorStops({ journal, policy }: StoredOperatorStops) {
   const holds = new Map<number, Hold>()
-  for (const entry of journal) foldHold(holds, entry)
+  for (const entry of journal) applyJournalEntryToHolds(holds, entry)
   const overrides = journal.findLast(each => each.type === 'policy')?.set ?? {}
   const config = { policy: { ...defaultPolicy, ...policy } }
   return { holds, overrides, policy: effectivePolicy({ config, policy: overrides }) }

@@ -1,23 +1,23 @@
-import { whyCaught } from './rehearsed-state.js'
+import { explainReplayOrCountFailure } from './rehearsed-state.js'
 import type { AnnouncedWait } from '../announcement/announcement.js'
 import { invariant } from '../errors.js'
 import type { JournalEntry } from './journal-entries.js'
-import { chainIdPrefix } from '../version-log/version-log.js'
+import { chainIdPrefixOf } from '../version-log/version-log.js'
 import type { Effect } from './effect.js'
 import type { Now } from '../now.js'
-import { isFailurePhase, isIntroduced, occupiesLimit, type PastFailure, type Phase } from '../phase.js'
-import type { PeerState, StateRehearsal, VersionProgress, Waited } from './state.js'
+import { isFailurePhase, isIntroducedPhase, isSwitchingOrOnTrial, type PastFailure, type Phase } from '../phase.js'
+import type { PeerState, PeerWaitTimes, VersionProgress, VersionRehearsalState } from './state.js'
 import { createHealthSignals } from '../health/judge.js'
-import { defined } from '../primitives/defined.js'
-import { wholeWords, toStoredReason, type Reason, type Words } from '../reason.js'
+import { omitUndefined } from '../primitives/defined.js'
+import { fullTextOf, type Reason, type ReasonOrText, toStoredReason } from '../reason.js'
 
 /** The initial fields of a task that can be retried, before its first attempt. */
-export const unattempted = { effect: undefined, attempt: 0, retryMonoMs: 0 }
+export const initialRetryState = { effect: undefined, attempt: 0, retryMonoMs: 0 }
 
 /**
  * The working context of one call of `step`. Lifecycle rules change `state` and append journal entries and effects, which `step` returns.
  */
-export interface Turn {
+export interface StepContext {
   readonly state: PeerState
   readonly now: Now
   readonly entries: JournalEntry[]
@@ -30,7 +30,7 @@ export interface Turn {
   isWalking: boolean
 }
 
-export function beginTurn(state: PeerState, now: Now): Turn {
+export function createStepContext(state: PeerState, now: Now): StepContext {
   return {
     state,
     now,
@@ -42,12 +42,12 @@ export function beginTurn(state: PeerState, now: Now): Turn {
   }
 }
 
-export function nextEffectId(turn: Turn): number {
+export function allocateEffectId(turn: StepContext): number {
   return ++turn.state.lastEffect
 }
 
 /** Requests that the rules run again at this time of the monotonic clock. */
-export function wakeAtMono(turn: Turn, monoMs: number): void {
+export function wakeAtMonotonicTime(turn: StepContext, monoMs: number): void {
   turn.wakeMonoMs = Math.min(turn.wakeMonoMs, monoMs)
 }
 
@@ -55,8 +55,8 @@ export function wakeAtMono(turn: Turn, monoMs: number): void {
  * Requests that the rules run again at this time of the wall clock. The rules repeat the request each time they run, which corrects for
  * clock jumps.
  */
-export function wakeAtWall(turn: Turn, wallMs: number): void {
-  wakeAtMono(turn, turn.now.monoMs + Math.max(0, wallMs - turn.now.wallMs))
+export function wakeAtWallClockTime(turn: StepContext, wallMs: number): void {
+  wakeAtMonotonicTime(turn, turn.now.monoMs + Math.max(0, wallMs - turn.now.wallMs))
 }
 
 export function progressOf(state: PeerState, version: number): VersionProgress {
@@ -66,7 +66,7 @@ export function progressOf(state: PeerState, version: number): VersionProgress {
 }
 
 /** Returns the progress of a version at which nothing has happened yet. */
-export function newProgress(version: number, phase: Phase, wallMs: number): VersionProgress {
+export function createVersionProgress(version: number, phase: Phase, wallMs: number): VersionProgress {
   return {
     version,
     phase,
@@ -87,7 +87,7 @@ export function newProgress(version: number, phase: Phase, wallMs: number): Vers
     evaluating: 0,
     evaluatingCounts: [],
     schedule: undefined,
-    waited: newWaited(),
+    waited: createPeerWaitTimes(),
     isRehearsed: false,
     isSuspected: false,
     missedProbation: undefined,
@@ -98,17 +98,17 @@ export function newProgress(version: number, phase: Phase, wallMs: number): Vers
     lack: undefined,
     neededConfig: undefined,
     watchedMonoMs: 0,
-    rehearsal: newRehearsal(),
+    rehearsal: createRehearsalState(),
     trial: undefined,
     probe: { effect: undefined, nextMonoMs: 0, before: undefined }
   }
 }
 
-export function newWaited(): Waited {
+export function createPeerWaitTimes(): PeerWaitTimes {
   return { endedMs: new Map(), sinceMonoMs: new Map() }
 }
 
-function newRehearsal(): StateRehearsal {
+function createRehearsalState(): VersionRehearsalState {
   return { effect: undefined, attempt: 0, retryMonoMs: 0, cause: undefined, passed: undefined, doubt: undefined }
 }
 
@@ -116,9 +116,9 @@ function newRehearsal(): StateRehearsal {
  * Clears the result of a rehearsal and the operator's approval of it. A result that shows lost data or much worse responses is kept,
  * because the next rehearsal may test less and miss the problem.
  */
-export function forgetRehearsal(progress: VersionProgress): void {
+export function resetRehearsal(progress: VersionProgress): void {
   const { effect, passed } = progress.rehearsal
-  progress.rehearsal = { ...newRehearsal(), effect, passed: whyCaught(passed) && passed }
+  progress.rehearsal = { ...createRehearsalState(), effect, passed: explainReplayOrCountFailure(passed) && passed }
   progress.approval.delete('passDoubt')
 }
 
@@ -126,16 +126,22 @@ export function forgetRehearsal(progress: VersionProgress): void {
 const transientPhases: ReadonlySet<Phase> = new Set<Phase>(['fetching', 'rehearsing', 'probation', 'waiting'])
 
 /** Clears the record of an upgrade through several versions, once the target version is committed, has failed or was stopped. */
-export function endWalk(state: PeerState, version: number, phase: Phase): void {
-  if (state.walk?.isBegun === true && state.walk.to === version && !occupiesLimit(phase)) state.walk = undefined
+export function endMultiVersionUpgrade(state: PeerState, version: number, phase: Phase): void {
+  if (state.walk?.isBegun === true && state.walk.to === version && !isSwitchingOrOnTrial(phase)) state.walk = undefined
 }
 
 /** Changes the phase of a version, and writes it to the journal if a restart needs it. */
 export function setPhase(
-  turn: Turn,
+  turn: StepContext,
   version: number,
   phase: Phase,
-  why: { reason?: Words; cause?: Reason; wait?: AnnouncedWait; pastFailure?: PastFailure; skippedFor?: number } = {}
+  why: {
+    reason?: ReasonOrText
+    cause?: Reason
+    wait?: AnnouncedWait
+    pastFailure?: PastFailure
+    skippedFor?: number
+  } = {}
 ): void {
   const progress = progressOf(turn.state, version)
   progress.reason = why.reason
@@ -147,14 +153,14 @@ export function setPhase(
   progress.phase = phase
   progress.loading = undefined
   if (phase !== 'trial') progress.trial = undefined
-  if (!isIntroduced(phase)) progress.missedProbation = undefined
+  if (!isIntroducedPhase(phase)) progress.missedProbation = undefined
   progress.isSuspected = false
   progress.unstartedTrial = undefined
   progress.isBuildSlow = false
   progress.pastFailure = why.pastFailure
   progress.skippedFor = why.skippedFor
   progress.neededConfig = undefined
-  endWalk(turn.state, version, phase)
+  endMultiVersionUpgrade(turn.state, version, phase)
   progress.sinceWallMs = turn.now.wallMs
   if (phase === 'known') {
     progress.readyMs = progress.freeSinceMs = progress.standstill = progress.lack = undefined
@@ -165,10 +171,10 @@ export function setPhase(
   turn.entries.push({
     type: 'phase',
     version,
-    chainId: chainIdPrefix(turn.state.log, version) ?? '',
+    chainId: chainIdPrefixOf(turn.state.log, version) ?? '',
     phase,
-    ...defined({
-      cause: wholeWords(why.cause),
+    ...omitUndefined({
+      cause: fullTextOf(why.cause),
       reason: toStoredReason(why.cause),
       attempt: progress.attempt === 0 ? undefined : progress.attempt,
       readyMs: progress.readyMs,

@@ -1,10 +1,10 @@
-import type { AnswerFigures } from '../health/inconclusive.js'
-import type { CallFigures } from '../health/judge.js'
+import type { ResponseStats } from '../health/inconclusive.js'
+import type { CallStats } from '../health/judge.js'
 import type { Phase } from '../phase.js'
 import type { Reason, StoredReason } from '../reason.js'
 
 /** The launcher's report to this process: which releases of Instar it can start, and whether an update is on trial or has failed. */
-export interface Launch {
+export interface LauncherReport {
   /** The bundles of the releases that the launcher may start. */
   readonly bundles: readonly string[]
   /** Set while this process runs a new release of Instar on trial. `previous` is the release to which the peer would roll back. */
@@ -22,9 +22,9 @@ export interface Launch {
 export interface UpdateBaseline {
   readonly hadContact: boolean
   readonly wasServing: boolean
-  readonly calls: CallFigures
-  readonly outgoing?: CallFigures
-  readonly answers?: AnswerFigures
+  readonly calls: CallStats
+  readonly outgoing?: CallStats
+  readonly answers?: ResponseStats
   readonly hasAnsweredProbe?: boolean
 }
 

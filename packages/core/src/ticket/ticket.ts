@@ -1,10 +1,10 @@
-import { defined } from '../primitives/defined.js'
+import { omitUndefined } from '../primitives/defined.js'
 import { concat, equals, fromString, toString } from 'uint8arrays'
 import * as z from 'zod'
 import { certificateBytesMax } from '../announcement/announcement.js'
 import { fromHex, sha256Hex } from '../codec/hash.js'
 import { parseBoundedJson, toCanonicalJson } from '../codec/json.js'
-import { hexDigest, channelName } from '../descriptor/fields.js'
+import { channelNameSchema, hexDigestSchema } from '../descriptor/fields.js'
 import { InstarError } from '../errors.js'
 import { tokenSecretPattern } from '../call/token.js'
 
@@ -36,10 +36,10 @@ const ticketCharactersMax = 12 * 1024
 const addressesMax = 16
 
 const ticketSchema = z.object({
-  network: hexDigest,
+  network: hexDigestSchema,
   addresses: z.array(z.string().min(1).max(256).startsWith('/')).max(addressesMax),
   token: z.string().regex(tokenSecretPattern).optional(),
-  channel: channelName.optional(),
+  channel: channelNameSchema.optional(),
   invitation: z
     .object({ document: z.base64().max(Math.ceil(certificateBytesMax / 3) * 4), secret: z.base64().max(256) })
     .optional()
@@ -55,12 +55,12 @@ export function encodeTicket(ticket: Ticket): string {
   const { network, addresses, invitation, token, channel } = ticket
   const checked = ticketSchema.safeParse({ network, addresses, invitation, token, channel })
   if (!checked.success) {
-    throw new InstarError('BadInput', `A ticket cannot contain this: ${oneLine(checked.error)}.`)
+    throw new InstarError('BadInput', `A ticket cannot contain this: ${formatSchemaError(checked.error)}.`)
   }
   const body = toCanonicalJson({
     network,
     addresses,
-    ...defined({
+    ...omitUndefined({
       token,
       channel,
       invitation: invitation && { document: invitation.document, secret: invitation.secret }
@@ -103,7 +103,7 @@ export function parseTicket(text: string): Ticket {
   if (!parsed.success) {
     throw new InstarError(
       'BadTicket',
-      `The invitation, ticket or connection string has an unknown format: ${oneLine(parsed.error)}. If a newer release has printed it, update Instar.`
+      `The invitation, ticket or connection string has an unknown format: ${formatSchemaError(parsed.error)}. If a newer release has printed it, update Instar.`
     )
   }
   return parsed.data
@@ -127,6 +127,6 @@ function fromBase58(text: string): Uint8Array {
   }
 }
 
-function oneLine(error: z.ZodError): string {
+function formatSchemaError(error: z.ZodError): string {
   return z.prettifyError(error).replace(/\s+/g, ' ').slice(0, 300)
 }

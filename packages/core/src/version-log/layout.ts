@@ -1,19 +1,27 @@
-import { traitsOf } from '../traits.js'
-import { isExtension, isOnSameState, type ClassUpgrade } from '../descriptor/descriptor.js'
+import { serviceTraitsOf } from '../traits.js'
+import { isExtension, upgradeSharesState, type ClassUpgrade } from '../descriptor/descriptor.js'
 import { sourceVersionOf } from '../descriptor/source-versions.js'
-import { classAt, classesAt, entryOf, findLineage, upgradeAt, type Lineage, type VersionLog } from './version-log.js'
+import {
+  classAtVersion,
+  classesAtVersion,
+  findClassUpgrade,
+  findLineage,
+  versionEntryOf,
+  type ClassLineage,
+  type VersionLog
+} from './version-log.js'
 
 /**
  * Returns the version in which the layout of a class's state first appeared, or undefined if `version` has no such class. Two versions
  * with the same result have the same contract, and each can run on the other's state.
  */
-export function layoutOf(log: VersionLog, className: string, version: number): number | undefined {
-  return findOrigin(log, className, version, keepsLayout)
+export function findStateLayoutVersion(log: VersionLog, className: string, version: number): number | undefined {
+  return findOrigin(log, className, version, keepsStateLayout)
 }
 
 /** Whether all upgrades of a class between two versions are patches or extensions. Each version can then run on the other's state. */
-export function sharesState(log: VersionLog, className: string, a: number, b: number): boolean {
-  const keepsState = (each: ClassUpgrade): boolean => keepsLayout(each) || isRevertibleExtension(each)
+export function haveCompatibleState(log: VersionLog, className: string, a: number, b: number): boolean {
+  const keepsState = (each: ClassUpgrade): boolean => keepsStateLayout(each) || isRevertibleExtension(each)
   return findOrigin(log, className, a, keepsState) === findOrigin(log, className, b, keepsState)
 }
 
@@ -22,20 +30,24 @@ function findOrigin(
   log: VersionLog,
   className: string,
   version: number,
-  isPassed: (upgrade: ClassUpgrade) => boolean
+  canCross: (upgrade: ClassUpgrade) => boolean
 ): number | undefined {
-  const lineage = classesAt(log, version).has(className) ? findLineage(log, className, version) : undefined
+  const lineage = classesAtVersion(log, version).has(className) ? findLineage(log, className, version) : undefined
   if (lineage === undefined) return undefined
-  const { codeVersion } = classAt(log, lineage, version)
-  const sourceVersions = entryOf(log, codeVersion)
-    .descriptor.classes.filter(each => each.newClass === className && each.oldClass === className && isPassed(each))
+  const { codeVersion } = classAtVersion(log, lineage, version)
+  const sourceVersions = versionEntryOf(log, codeVersion)
+    .descriptor.classes.filter(each => each.newClass === className && each.oldClass === className && canCross(each))
     .map(each => sourceVersionOf(each, codeVersion))
-  return sourceVersions.length === 0 ? codeVersion : findOrigin(log, className, Math.min(...sourceVersions), isPassed)
+  return sourceVersions.length === 0 ? codeVersion : findOrigin(log, className, Math.min(...sourceVersions), canCross)
 }
 
 /** Many programs convert their files when they start. So a program keeps its layout only if its author has declared `--back exact`. */
-function keepsLayout(upgrade: ClassUpgrade): boolean {
-  return upgrade.compatible && isOnSameState(upgrade) && (!traitsOf(upgrade).convertsState || upgrade.back === 'exact')
+function keepsStateLayout(upgrade: ClassUpgrade): boolean {
+  return (
+    upgrade.compatible &&
+    upgradeSharesState(upgrade) &&
+    (!serviceTraitsOf(upgrade).convertsState || upgrade.back === 'exact')
+  )
 }
 
 /**
@@ -43,21 +55,21 @@ function keepsLayout(upgrade: ClassUpgrade): boolean {
  * rollback can fall back to the snapshot, which loses the writes since the upgrade.
  */
 function isRevertibleExtension(upgrade: ClassUpgrade): boolean {
-  return isExtension(upgrade) && upgrade.back === 'exact' && !traitsOf(upgrade).takesSnapshot
+  return isExtension(upgrade) && upgrade.back === 'exact' && !serviceTraitsOf(upgrade).takesSnapshot
 }
 
 /** Whether an object that runs version `running` needs an upgrade to `repair`, but the repair has none for it (§4). */
-export function lacksUpgrade(log: VersionLog, lineage: Lineage, running: number, repair: number): boolean {
-  const { supersedes, withoutUpgradeFrom = [] } = entryOf(log, repair).descriptor
+export function repairLacksUpgrade(log: VersionLog, lineage: ClassLineage, running: number, repair: number): boolean {
+  const { supersedes, withoutUpgradeFrom = [] } = versionEntryOf(log, repair).descriptor
   if (!withoutUpgradeFrom.includes(running)) return false
   const own = { ...lineage, ran: [...(lineage.ran ?? []), running] }
-  if (upgradeAt(log, own, repair) !== undefined) return false
-  const isChangedByRepair = upgradeAt(log, { ...lineage, ran: [] }, repair) !== undefined
-  return isChangedByRepair || supersedes.includes(classAt(log, own, running).codeVersion)
+  if (findClassUpgrade(log, own, repair) !== undefined) return false
+  const isChangedByRepair = findClassUpgrade(log, { ...lineage, ran: [] }, repair) !== undefined
+  return isChangedByRepair || supersedes.includes(classAtVersion(log, own, running).codeVersion)
 }
 
 /** Whether a peer can return to the old layout with its current data even after the commit: by a reverse transform, with a twin, or from an extension. */
-export function isRevertible(upgrade: ClassUpgrade): boolean {
+export function isRevertibleWithCurrentData(upgrade: ClassUpgrade): boolean {
   const { back, past } = upgrade
   return back === 'transform' || (back === 'exact' && past === 'twin') || isRevertibleExtension(upgrade)
 }
@@ -66,9 +78,9 @@ export function isRevertible(upgrade: ClassUpgrade): boolean {
  * Whether a revert to version `base` can roll back a committed upgrade to `version`. This includes a patch that must be rolled back so that
  * an earlier extension can be rolled back too.
  */
-export function isRevertibleTo(log: VersionLog, upgrade: ClassUpgrade, version: number, base: number): boolean {
-  const isExact = upgrade.back === 'exact' && !traitsOf(upgrade).takesSnapshot
-  return isRevertible(upgrade) || (isExact && sharesState(log, upgrade.newClass, version, base))
+export function isRevertibleToVersion(log: VersionLog, upgrade: ClassUpgrade, version: number, base: number): boolean {
+  const isExact = upgrade.back === 'exact' && !serviceTraitsOf(upgrade).takesSnapshot
+  return isRevertibleWithCurrentData(upgrade) || (isExact && haveCompatibleState(log, upgrade.newClass, version, base))
 }
 
 /**
@@ -76,5 +88,5 @@ export function isRevertibleTo(log: VersionLog, upgrade: ClassUpgrade, version: 
  * never return to older files.
  */
 export function isRevertibleToSnapshot(upgrade: ClassUpgrade): boolean {
-  return traitsOf(upgrade).takesSnapshot && upgrade.back !== 'none'
+  return serviceTraitsOf(upgrade).takesSnapshot && upgrade.back !== 'none'
 }

@@ -2,17 +2,17 @@
 // functions.
 // In a private network, the calls between classes are restricted too.
 
-import { callsOfUpgrade, type ClassUpgrade } from '../descriptor/descriptor.js'
-import { membersPlaceholdersOf } from '../descriptor/member-placeholders.js'
-import { endpointsOf, isDirect, mainEndpoint, type Endpoint } from '../descriptor/program.js'
-import { contractIdOf, versionsWithContract, type CalledClass } from './same-contract.js'
-import { classAt, classNameAt, entryOf, findLineage, type VersionLog } from './version-log.js'
+import { type ClassUpgrade, listCalledContracts } from '../descriptor/descriptor.js'
+import { findMembersPlaceholders } from '../descriptor/member-placeholders.js'
+import { endpointsOf, isDirectEndpoint, mainEndpointName, type Endpoint } from '../descriptor/program.js'
+import { findCalledContractId, listVersionsWithContract, type CalledClass } from './same-contract.js'
+import { classAtVersion, classNameAtVersion, findLineage, versionEntryOf, type VersionLog } from './version-log.js'
 
 /** A class that a program calls. */
 export interface CalledProgram {
   /** The name under which the calling release knows the class. */
   readonly className: string
-  /** The contract that the calling release was built for; see `contractIdOf`. */
+  /** The contract that the calling release was built for; see `findCalledContractId`. */
   readonly contractId: string
   /** The endpoints that are open to the caller. */
   readonly endpoints: readonly Endpoint[]
@@ -28,14 +28,19 @@ export function isSameClass(log: VersionLog, name: string, other: string): boole
  * Whether the code of one class declares calls to another class, or to its own, at this version. The `calls` of a program are ignored,
  * because they give access only to the endpoints that are open to that program.
  */
-export function declaresCalls(log: VersionLog, callerClass: string, calledClass: string, version: number): boolean {
+export function declaresCallsToClass(
+  log: VersionLog,
+  callerClass: string,
+  calledClass: string,
+  version: number
+): boolean {
   const lineage = findLineage(log, callerClass)
-  if (lineage === undefined || classNameAt(log, lineage, version) === undefined) return false
-  const { className, codeVersion } = classAt(log, lineage, version)
+  if (lineage === undefined || classNameAtVersion(log, lineage, version) === undefined) return false
+  const { className, codeVersion } = classAtVersion(log, lineage, version)
   // A repair has one class upgrade for each source version, and the caller may have used any of them.
-  return entryOf(log, codeVersion)
+  return versionEntryOf(log, codeVersion)
     .descriptor.classes.filter(each => each.newClass === className)
-    .flatMap(each => callsOfUpgrade(each.program === undefined ? each : { ...each, calls: [] }))
+    .flatMap(each => listCalledContracts(each.program === undefined ? each : { ...each, calls: [] }))
     .some(called => isSameClass(log, called.className, calledClass))
 }
 
@@ -44,13 +49,14 @@ export function declaresCalls(log: VersionLog, callerClass: string, calledClass:
  * endpoint without `openTo` is open to the program's own class, if a members placeholder names it and the program declares no `calls`. The
  * placeholder `{members}` names the main endpoint.
  */
-export function endpointsOpenTo(log: VersionLog, upgrade: ClassUpgrade, callerClass: string): Endpoint[] {
+export function listEndpointsOpenToClass(log: VersionLog, upgrade: ClassUpgrade, callerClass: string): Endpoint[] {
   const { program, calls, newClass } = upgrade
   if (program === undefined) return []
-  const named = calls === undefined ? membersPlaceholdersOf(program).map(each => each.endpoint ?? mainEndpoint) : []
+  const named =
+    calls === undefined ? findMembersPlaceholders(program).map(each => each.endpoint ?? mainEndpointName) : []
   return endpointsOf(program).filter(endpoint => {
     const { name, openTo = named.includes(name) ? [newClass] : [] } = endpoint
-    return !isDirect(endpoint) && openTo.some(each => isSameClass(log, each, callerClass))
+    return !isDirectEndpoint(endpoint) && openTo.some(each => isSameClass(log, each, callerClass))
   })
 }
 
@@ -59,44 +65,46 @@ export function endpointsOpenTo(log: VersionLog, upgrade: ClassUpgrade, callerCl
  * endpoint to that class. A program without a members placeholder, such as `{members}`, calls none.
  * @param version the version that contains the class upgrade
  */
-export function programsCalledBy(log: VersionLog, upgrade: ClassUpgrade, version: number): CalledProgram[] {
+export function listCalledPrograms(log: VersionLog, upgrade: ClassUpgrade, version: number): CalledProgram[] {
   const { program, newClass, calls = [] } = upgrade
-  if (program === undefined || membersPlaceholdersOf(program).length === 0) return []
+  if (program === undefined || findMembersPlaceholders(program).length === 0) return []
   const toCalled = (called: CalledClass, releases: readonly ClassUpgrade[]): CalledProgram => {
-    const open = releases.flatMap(each => endpointsOpenTo(log, each, newClass))
+    const open = releases.flatMap(each => listEndpointsOpenToClass(log, each, newClass))
     const endpoints = open.filter((each, i) => open.findIndex(({ name }) => name === each.name) === i)
-    return { className: called.className, contractId: contractIdOf(log, called) ?? '', endpoints }
+    return { className: called.className, contractId: findCalledContractId(log, called) ?? '', endpoints }
   }
   // The members of another class may run any release with the called contract.
-  const declared = calls.map(called => toCalled(called, releasesWith(log, called)))
+  const declared = calls.map(called => toCalled(called, listReleasesWithContract(log, called)))
   const own = toCalled({ className: newClass, version }, [upgrade])
   const isDeclared = calls.some(each => isSameClass(log, each.className, newClass))
   return isDeclared || own.endpoints.length === 0 ? declared : [own, ...declared]
 }
 
-function releasesWith(log: VersionLog, called: CalledClass): ClassUpgrade[] {
-  return versionsWithContract(log, called.className, contractIdOf(log, called)).flatMap(({ className, version }) => {
-    const lineage = findLineage(log, className, version)
-    return lineage === undefined ? [] : classAt(log, lineage, version).upgrade
-  })
+function listReleasesWithContract(log: VersionLog, called: CalledClass): ClassUpgrade[] {
+  return listVersionsWithContract(log, called.className, findCalledContractId(log, called)).flatMap(
+    ({ className, version }) => {
+      const lineage = findLineage(log, className, version)
+      return lineage === undefined ? [] : classAtVersion(log, lineage, version).upgrade
+    }
+  )
 }
 
 /** Checks that each program of the newest version can call the members that it names. Returns the first problem, or undefined. */
-export function flawOfMemberCalls(log: VersionLog): string | undefined {
+export function validateMemberCalls(log: VersionLog): string | undefined {
   for (const upgrade of log.at(-1)?.descriptor.classes ?? []) {
-    const flaw = flawOfCaller(log, upgrade)
-    if (flaw !== undefined) return `The program ${upgrade.newClass} ${flaw}.`
+    const problem = validateCallingProgram(log, upgrade)
+    if (problem !== undefined) return `The program ${upgrade.newClass} ${problem}.`
   }
   return undefined
 }
 
-function flawOfCaller(log: VersionLog, upgrade: ClassUpgrade): string | undefined {
+function validateCallingProgram(log: VersionLog, upgrade: ClassUpgrade): string | undefined {
   const { program, newClass, calls } = upgrade
   if (program === undefined) return undefined
-  const placeholders = membersPlaceholdersOf(program)
+  const placeholders = findMembersPlaceholders(program)
   if (placeholders.length === 0)
     return calls && 'declares `calls`, but gets no addresses: use {members} or {members.port} in its command'
-  const called = programsCalledBy(log, upgrade, log.length)
+  const called = listCalledPrograms(log, upgrade, log.length)
   const twice = called.find((each, i) => called.slice(0, i).some(it => isSameClass(log, it.className, each.className)))
   if (twice !== undefined) return `calls two contracts of ${twice.className}, but an address leads to one: remove one`
   const closed = called.find(each => each.endpoints.length === 0)

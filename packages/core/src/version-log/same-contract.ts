@@ -1,15 +1,15 @@
 import { sourceVersionOf } from '../descriptor/source-versions.js'
 import {
-  classAt,
-  classNameAt,
-  entryOf,
+  classAtVersion,
+  type ClassLineage,
+  classNameAtVersion,
   findLineage,
-  supersederOf,
-  type Lineage,
-  type VersionLog,
-  upgradePathOf
+  findSupersedingVersion,
+  listChannelUpgradePath,
+  versionEntryOf,
+  type VersionLog
 } from './version-log.js'
-import { belongsTo, channelOf } from './channels.js'
+import { channelOf, isVersionInChannel } from './channels.js'
 
 /** The target of a call: a class name and a version. */
 export interface CalledClass {
@@ -21,11 +21,11 @@ export interface CalledClass {
 const versionsByLog = new WeakMap<VersionLog, Map<string, readonly CalledClass[]>>()
 
 /**
- * Returns all versions at which a class has the contract with this {@link contractIdOf id}, each with the name that the class has there.
+ * Returns all versions at which a class has the contract with this {@link findCalledContractId id}, each with the name that the class has there.
  * The newest comes first, so that callers use it, and older versions can retire. Superseded versions come last, because most peers refuse
  * them.
  */
-export function versionsWithContract(
+export function listVersionsWithContract(
   log: VersionLog,
   className: string,
   contractId: string | undefined
@@ -41,13 +41,13 @@ export function versionsWithContract(
 function searchVersions(log: VersionLog, name: string, contractId: string | undefined): CalledClass[] {
   const found = log.flatMap(({ version }) => {
     const lineage = findLineage(log, name, version) ?? findLineage(log, name)
-    const className = lineage && version >= lineage.since ? classNameAt(log, lineage, version) : undefined
-    return className !== undefined && contractIdOf(log, { className, version }) === contractId
+    const className = lineage && version >= lineage.since ? classNameAtVersion(log, lineage, version) : undefined
+    return className !== undefined && findCalledContractId(log, { className, version }) === contractId
       ? { className, version }
       : []
   })
   const rank = ({ version }: CalledClass): number =>
-    supersederOf(log, version) === undefined ? version : version - log.length
+    findSupersedingVersion(log, version) === undefined ? version : version - log.length
   return found.sort((a, b) => rank(b) - rank(a))
 }
 
@@ -55,50 +55,53 @@ function searchVersions(log: VersionLog, name: string, contractId: string | unde
  * Returns the id of the called contract: the first 16 hexadecimal digits of the hash of the bundle in which the contract first appeared.
  * Unlike a version number, the id cannot mean another contract after a fork (§6). Undefined if the version or the class is unknown.
  */
-export function contractIdOf(log: VersionLog, called: CalledClass): string | undefined {
-  const found = findNamed(log, called)
+export function findCalledContractId(log: VersionLog, called: CalledClass): string | undefined {
+  const found = findCalledClass(log, called)
   if (found === undefined) return undefined
-  const { revision } = classAt(log, found.lineage, found.named)
-  const { className, upgrade } = classAt(log, found.lineage, revision)
+  const { revision } = classAtVersion(log, found.lineage, found.named)
+  const { className, upgrade } = classAtVersion(log, found.lineage, revision)
   // A repair can keep the contract of a version that it supersedes. The contract has then first appeared in that version.
-  const kept = entryOf(log, revision).descriptor.classes.find(each => each.newClass === className && each.compatible)
+  const kept = versionEntryOf(log, revision).descriptor.classes.find(
+    each => each.newClass === className && each.compatible
+  )
   if (kept?.oldClass === undefined) return upgrade.bundle.slice(0, 16)
-  return contractIdOf(log, { className: kept.oldClass, version: sourceVersionOf(kept, revision) })
+  return findCalledContractId(log, { className: kept.oldClass, version: sourceVersionOf(kept, revision) })
 }
 
-/** Returns the {@link contractIdOf id} of the contract that a class has at a version. */
-export function contractIdAt(log: VersionLog, lineage: Lineage, version: number): string | undefined {
-  return contractIdOf(log, { className: classAt(log, lineage, version).className, version })
+/** Returns the {@link findCalledContractId id} of the contract that a class has at a version. */
+export function findContractIdAtVersion(log: VersionLog, lineage: ClassLineage, version: number): string | undefined {
+  return findCalledContractId(log, { className: classAtVersion(log, lineage, version).className, version })
 }
 
 /**
  * Whether a peer of this class calls a contract from the code that it runs, can roll back to, or will upgrade to. The calls of simulation
  * objects do not count, because two classes could then prevent each other's old versions from ever retiring.
  */
-export function callsContract(
+export function isCallerOfContract(
   log: VersionLog,
-  { lineage, floor, running }: { readonly lineage: Lineage; readonly floor: number; readonly running: number },
+  { lineage, floor, running }: { readonly lineage: ClassLineage; readonly floor: number; readonly running: number },
   contractId: string | undefined
 ): boolean {
   return log.slice(Math.max(lineage.since, Math.min(floor, log.length)) - 1).some(({ version }) => {
-    if (version > running && !upgradePathOf(log, channelOf(lineage), running).includes(version)) return false
-    if (version < running && !belongsTo(log, version, channelOf(lineage)) && version !== floor) return false
-    const { className, codeVersion } = classAt(log, lineage, version)
+    if (version > running && !listChannelUpgradePath(log, channelOf(lineage), running).includes(version)) return false
+    if (version < running && !isVersionInChannel(log, version, channelOf(lineage)) && version !== floor) return false
+    const { className, codeVersion } = classAtVersion(log, lineage, version)
     // A repair has one class upgrade for each source version, and the peer may have used any of them.
-    return entryOf(log, codeVersion).descriptor.classes.some(
-      ({ newClass, calls = [] }) => newClass === className && calls.some(each => contractIdOf(log, each) === contractId)
+    return versionEntryOf(log, codeVersion).descriptor.classes.some(
+      ({ newClass, calls = [] }) =>
+        newClass === className && calls.some(each => findCalledContractId(log, each) === contractId)
     )
   })
 }
 
 /** Finds the called class, and the last version at which it had the called name. The caller's code may use a former name. */
-function findNamed(
+function findCalledClass(
   log: VersionLog,
   { className, version }: CalledClass
-): { lineage: Lineage; named: number } | undefined {
+): { lineage: ClassLineage; named: number } | undefined {
   const lineage = version <= log.length ? findLineage(log, className, version) : undefined
   if (lineage === undefined) return undefined
   let named = version
-  while (named > lineage.since && classAt(log, lineage, named).className !== className) named--
+  while (named > lineage.since && classAtVersion(log, lineage, named).className !== className) named--
   return { lineage, named }
 }

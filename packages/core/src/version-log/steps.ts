@@ -5,32 +5,32 @@
 // version.
 
 import type { ClassUpgrade, Descriptor } from '../descriptor/descriptor.js'
-import { parentsOf, sourceVersionOf } from '../descriptor/source-versions.js'
+import { listParentVersions, sourceVersionOf } from '../descriptor/source-versions.js'
 import {
+  formatStepList,
   isStepFile,
-  leastRecord,
-  missingSteps,
-  readableSteps,
-  recordedName,
+  legacyStepName,
+  listCompatibleSteps,
+  listMissingSteps,
+  minimumAppliedSteps,
+  recordedStepName,
   sortSteps,
-  stepOfVersion,
-  stepWords,
-  type Steps
+  type MigrationSteps
 } from '../descriptor/steps.js'
 import {
-  classesAt,
-  classNameAt,
-  entryOf,
-  supersederOf,
-  upgradeAt,
-  versionBefore,
-  type Lineage,
+  classesAtVersion,
+  classNameAtVersion,
+  findClassUpgrade,
+  findSupersedingVersion,
+  previousVersionOnPath,
+  versionEntryOf,
+  type ClassLineage,
   type VersionEntry,
   type VersionLog
 } from './version-log.js'
 
 /** The migration steps that an upgrade must run, given the steps that have already run on the data. */
-export interface StepPlan {
+export interface MigrationStepPlan {
   /** The steps to run, in order, each with the version whose files contain it. */
   readonly run: ReadonlyArray<{ readonly name: string; readonly version: number }>
   /** The names of all steps that the data will have recorded after the upgrade. */
@@ -39,16 +39,17 @@ export interface StepPlan {
   readonly obstacle?: string
 }
 
-const noSteps: Steps = { files: {}, gone: [], accepted: [], had: {} }
+const noSteps: MigrationSteps = { files: {}, gone: [], accepted: [], had: {} }
 
 /** Caches the migration steps of each class at a version. The history before a log entry never changes, so the results stay valid. */
-const stepsByEntry = new WeakMap<VersionEntry, ReadonlyMap<string, Steps>>()
+const stepsByEntry = new WeakMap<VersionEntry, ReadonlyMap<string, MigrationSteps>>()
 
 /** Returns the migration steps that a class needs or accepts at a version. A class that does not exist at that version has none. */
-export function stepsAt(log: VersionLog, lineage: Lineage, version: number): Steps {
-  if (!stepsByEntry.has(entryOf(log, version)))
-    for (const entry of log) if (!stepsByEntry.has(entry)) stepsByEntry.set(entry, stepsByClass(log, entry.descriptor))
-  return knownSteps(log, version).get(classNameAt(log, lineage, version) ?? '') ?? noSteps
+export function migrationStepsAtVersion(log: VersionLog, lineage: ClassLineage, version: number): MigrationSteps {
+  if (!stepsByEntry.has(versionEntryOf(log, version)))
+    for (const entry of log)
+      if (!stepsByEntry.has(entry)) stepsByEntry.set(entry, collectStepsByClass(log, entry.descriptor))
+  return cachedStepsAtVersion(log, version).get(classNameAtVersion(log, lineage, version) ?? '') ?? noSteps
 }
 
 /**
@@ -56,81 +57,91 @@ export function stepsAt(log: VersionLog, lineage: Lineage, version: number): Ste
  * contains the file of a needed step, the file comes from the last release that does. Such a step runs before all steps that its release
  * does not know.
  */
-export function planSteps(
+export function planMigrationSteps(
   log: VersionLog,
-  lineage: Lineage,
+  lineage: ClassLineage,
   version: number,
   record: readonly string[],
   halted: { has(version: number): boolean }
-): StepPlan {
-  const steps = stepsAt(log, lineage, version)
+): MigrationStepPlan {
+  const steps = migrationStepsAtVersion(log, lineage, version)
   // A release that declares no steps runs its own migration commands, as its authors have configured them. So no steps are planned for it.
-  const isStated = entryOf(log, version).descriptor.steps?.some(each => each === steps) === true
-  const after = sortSteps([...record, ...leastRecord(steps)])
-  const refuse = (obstacle: string): StepPlan => ({ run: [], record: after, obstacle })
-  const unread = unreadSteps(steps, isStated ? record : record.filter(isStepFile))
+  const isStated = versionEntryOf(log, version).descriptor.steps?.some(each => each === steps) === true
+  const after = sortSteps([...record, ...minimumAppliedSteps(steps)])
+  const refuse = (obstacle: string): MigrationStepPlan => ({ run: [], record: after, obstacle })
+  const unread = listUnsupportedSteps(steps, isStated ? record : record.filter(isStepFile))
   if (unread.length > 0)
     return refuse(
-      `it does not read ${stepWords(unread)}, which the data has had: the authors must release code that has the same steps, or accept them with --reads`
+      `it does not read ${formatStepList(unread)}, which the data has had: the authors must release code that has the same steps, or accept them with --reads`
     )
-  const missing = (isStated ? missingSteps(steps, record) : []).map(name => ({
+  const missing = (isStated ? listMissingSteps(steps, record) : []).map(name => ({
     name,
-    version: steps.gone.includes(name) ? lastReleaseWith(log, lineage, name, version, halted) : version
+    version: steps.gone.includes(name) ? findLastReleaseWithStep(log, lineage, name, version, halted) : version
   }))
-  const run = inOrderOfReleases(log, lineage, steps, missing)
+  const run = sortStepsByRelease(log, lineage, steps, missing)
   const had = [...record]
   for (const { name, version: source } of run) {
-    const newer = source === version || source === 0 ? [] : unreadSteps(stepsAt(log, lineage, source), had)
+    const newer =
+      source === version || source === 0 ? [] : listUnsupportedSteps(migrationStepsAtVersion(log, lineage, source), had)
     const cause =
       source === 0
         ? 'each release that has it is halted, skipped or superseded'
-        : `version ${source}, which has it, does not read ${stepWords(newer)}`
+        : `version ${source}, which has it, does not read ${formatStepList(newer)}`
     if (source === 0 || newer.length > 0)
       return refuse(
-        `the data lacks ${stepWords([name])}, and ${cause}: the authors must put that step into the folder of --migrations`
+        `the data lacks ${formatStepList([name])}, and ${cause}: the authors must put that step into the folder of --migrations`
       )
-    had.push(recordedName(steps, name))
+    had.push(recordedStepName(steps, name))
   }
   return { run, record: after }
 }
 
 /** Returns the last release before `version` that has the file of a step, and is neither halted nor superseded. Returns 0 if there is none. */
-export function lastReleaseWith(
+export function findLastReleaseWithStep(
   log: VersionLog,
-  lineage: Lineage,
+  lineage: ClassLineage,
   name: string,
   version: number,
   halted: { has(version: number): boolean }
 ): number {
   for (let each = version - 1; each >= lineage.since; each--) {
-    if (!Object.hasOwn(stepsAt(log, lineage, each).files, name) || upgradeAt(log, lineage, each) === undefined) continue
-    if (!halted.has(each) && supersederOf(log, each) === undefined) return each
+    if (
+      !Object.hasOwn(migrationStepsAtVersion(log, lineage, each).files, name) ||
+      findClassUpgrade(log, lineage, each) === undefined
+    )
+      continue
+    if (!halted.has(each) && findSupersedingVersion(log, each) === undefined) return each
   }
   return 0
 }
 
-function unreadSteps(steps: Steps, record: readonly string[]): string[] {
-  const readable = new Set(readableSteps(steps))
+function listUnsupportedSteps(steps: MigrationSteps, record: readonly string[]): string[] {
+  const readable = new Set(listCompatibleSteps(steps))
   return record.filter(each => !readable.has(each))
 }
 
 /** Orders steps as if the peer installed the releases that have their files one after the other. */
-function inOrderOfReleases(log: VersionLog, lineage: Lineage, steps: Steps, missing: StepPlan['run']): StepPlan['run'] {
+function sortStepsByRelease(
+  log: VersionLog,
+  lineage: ClassLineage,
+  steps: MigrationSteps,
+  missing: MigrationStepPlan['run']
+): MigrationStepPlan['run'] {
   const sources = [...new Set(missing.map(each => each.version))].filter(each => each > 0).sort((a, b) => a - b)
-  const records = sources.map(each => new Set(leastRecord(stepsAt(log, lineage, each))))
-  const rankOf = (name: string): number => records.findIndex(each => each.has(recordedName(steps, name)))
+  const records = sources.map(each => new Set(minimumAppliedSteps(migrationStepsAtVersion(log, lineage, each))))
+  const rankOf = (name: string): number => records.findIndex(each => each.has(recordedStepName(steps, name)))
   return missing.toSorted((a, b) => rankOf(a.name) - rankOf(b.name))
 }
 
-function knownSteps(log: VersionLog, version: number): ReadonlyMap<string, Steps> {
-  return (version === 0 ? undefined : stepsByEntry.get(entryOf(log, version))) ?? new Map()
+function cachedStepsAtVersion(log: VersionLog, version: number): ReadonlyMap<string, MigrationSteps> {
+  return (version === 0 ? undefined : stepsByEntry.get(versionEntryOf(log, version))) ?? new Map()
 }
 
-function stepsByClass(log: VersionLog, descriptor: Descriptor): ReadonlyMap<string, Steps> {
+function collectStepsByClass(log: VersionLog, descriptor: Descriptor): ReadonlyMap<string, MigrationSteps> {
   const { version, classes, steps } = descriptor
-  const found = new Map(knownSteps(log, versionBefore(log, {}, version)))
+  const found = new Map(cachedStepsAtVersion(log, previousVersionOnPath(log, {}, version)))
   for (const name of new Set(classes.map(each => each.newClass)))
-    found.set(name, steps?.find(each => each.className === name) ?? unstatedSteps(log, descriptor, name))
+    found.set(name, steps?.find(each => each.className === name) ?? inferUndeclaredSteps(log, descriptor, name))
   return found
 }
 
@@ -138,20 +149,20 @@ function stepsByClass(log: VersionLog, descriptor: Descriptor): ReadonlyMap<stri
  * Infers the steps of a release that declares none. It needs the migrations of its parent versions, and accepts those of all versions from
  * which it upgrades.
  */
-function unstatedSteps(log: VersionLog, descriptor: Descriptor, className: string): Steps {
+function inferUndeclaredSteps(log: VersionLog, descriptor: Descriptor, className: string): MigrationSteps {
   const { version, classes } = descriptor
   const upgrades = classes.filter(each => each.newClass === className)
-  const ofParents = upgrades.filter(each => parentsOf(descriptor).includes(sourceVersionOf(each, version)))
-  const before = (each: ClassUpgrade): Steps =>
-    knownSteps(log, sourceVersionOf(each, version)).get(each.oldClass ?? '') ?? noSteps
+  const ofParents = upgrades.filter(each => listParentVersions(descriptor).includes(sourceVersionOf(each, version)))
+  const before = (each: ClassUpgrade): MigrationSteps =>
+    cachedStepsAtVersion(log, sourceVersionOf(each, version)).get(each.oldClass ?? '') ?? noSteps
   // A release that is built from a folder reuses the previous version's module, and its `migrate` command counts as a step. If a release
   // has its own module, the command is a transform instead.
   const isMigration = (each: ClassUpgrade): boolean =>
     each.program?.migrate !== undefined &&
-    classesAt(log, sourceVersionOf(each, version)).get(className)?.bundle === each.bundle
-  const gone = sortSteps(ofParents.map(before).flatMap(leastRecord)).filter(each => !isStepFile(each))
-  const accepted = sortSteps(upgrades.map(before).flatMap(readableSteps)).filter(
+    classesAtVersion(log, sourceVersionOf(each, version)).get(className)?.bundle === each.bundle
+  const gone = sortSteps(ofParents.map(before).flatMap(minimumAppliedSteps)).filter(each => !isStepFile(each))
+  const accepted = sortSteps(upgrades.map(before).flatMap(listCompatibleSteps)).filter(
     each => !isStepFile(each) && !gone.includes(each)
   )
-  return { files: ofParents.every(isMigration) ? { [stepOfVersion(version)]: '' } : {}, gone, accepted, had: {} }
+  return { files: ofParents.every(isMigration) ? { [legacyStepName(version)]: '' } : {}, gone, accepted, had: {} }
 }

@@ -1,15 +1,21 @@
 import { fromHex, sha256Hex } from '../codec/hash.js'
 import {
   descriptorHash,
-  toOutline,
+  toDescriptorOutline,
   type ClassUpgrade,
   type Descriptor,
   type InstarUpdate
 } from '../descriptor/descriptor.js'
-import { sourceVersionOf, baseOf, channelsOf, parentsOf, sourceVersionsOf } from '../descriptor/source-versions.js'
+import {
+  baseVersionInChannel,
+  channelsOf,
+  listParentVersions,
+  sourceVersionOf,
+  sourceVersionsOf
+} from '../descriptor/source-versions.js'
 import { invariant } from '../errors.js'
 import { stableChannel } from '../descriptor/channel-name.js'
-import { canRun } from '../descriptor/runtime.js'
+import { satisfiesRuntime } from '../descriptor/runtime.js'
 
 /** One trusted version of the network. Its chain id distinguishes it from other versions with the same number (§6). */
 export interface VersionEntry {
@@ -31,7 +37,7 @@ export const chainIdPrefixLength = 16
  *
  * @param previous the chain id of the previous version. For version 1, this is the network id
  */
-export function chainId(previous: string, version: number, hashOfDescriptor: string): string {
+export function computeChainId(previous: string, version: number, hashOfDescriptor: string): string {
   const number = new Uint8Array(4)
   new DataView(number.buffer).setUint32(0, version)
   return sha256Hex(fromHex(previous), number, fromHex(hashOfDescriptor))
@@ -51,9 +57,9 @@ export function appendVersion(log: VersionLog, descriptor: Descriptor): VersionL
     ...log,
     {
       version: descriptor.version,
-      chainId: chainId(previous, descriptor.version, hash),
+      chainId: computeChainId(previous, descriptor.version, hash),
       descriptorHash: hash,
-      descriptor: readableAfter(log, descriptor, hash)
+      descriptor: toOutlineIfAncestorIsOutline(log, descriptor, hash)
     }
   ]
 }
@@ -63,19 +69,19 @@ export function appendVersion(log: VersionLog, descriptor: Descriptor): VersionL
  * builds on earlier versions. If one of those is only an outline, this peer would misread the later version too, so it also becomes an
  * outline (§16).
  */
-function readableAfter(log: VersionLog, descriptor: Descriptor, hash: string): Descriptor {
+function toOutlineIfAncestorIsOutline(log: VersionLog, descriptor: Descriptor, hash: string): Descriptor {
   const { instar, outlineOf } = descriptor
   if (instar !== undefined || outlineOf !== undefined || log.every(each => each.descriptor.outlineOf === undefined))
     return descriptor
-  const unread = parentsOf(descriptor)
-    .flatMap(parent => upgradePathTo(log, { since: 1, className: '' }, parent))
-    .map(each => entryOf(log, each).descriptor)
+  const unread = listParentVersions(descriptor)
+    .flatMap(parent => listUpgradePathToVersion(log, { since: 1, className: '' }, parent))
+    .map(each => versionEntryOf(log, each).descriptor)
     .findLast(each => each.outlineOf !== undefined)
-  return unread === undefined ? descriptor : toOutline({ ...descriptor, runtime: unread.runtime }, hash)
+  return unread === undefined ? descriptor : toDescriptorOutline({ ...descriptor, runtime: unread.runtime }, hash)
 }
 
 /** Returns the entry of a version. The version must be in the log. */
-export function entryOf(log: VersionLog, version: number): VersionEntry {
+export function versionEntryOf(log: VersionLog, version: number): VersionEntry {
   const entry = log[version - 1]
   // Loops over the whole log call this function, so it builds the message only for a failure.
   if (entry === undefined) invariant(false, `version ${version} is not in the log of ${log.length}`)
@@ -83,12 +89,12 @@ export function entryOf(log: VersionLog, version: number): VersionEntry {
 }
 
 /** Returns the chain id prefix used in messages and records, or undefined if the version is not in the log. */
-export function chainIdPrefix(log: VersionLog, version: number): string | undefined {
+export function chainIdPrefixOf(log: VersionLog, version: number): string | undefined {
   return log[version - 1]?.chainId.slice(0, chainIdPrefixLength)
 }
 
 /** The identity of a class across versions and renames: the version that created the class, and its original name. */
-export interface Lineage {
+export interface ClassLineage {
   readonly since: number
   readonly className: string
   /**
@@ -106,30 +112,32 @@ export interface Lineage {
 // that is a source version, and otherwise to the version's base.
 
 /** Returns the version before the given one on an object's upgrade path, or 0 if there is none. */
-export function versionBefore(
+export function previousVersionOnPath(
   log: VersionLog,
-  { ran, channel }: Pick<Lineage, 'ran' | 'channel'>,
+  { ran, channel }: Pick<ClassLineage, 'ran' | 'channel'>,
   version: number
 ): number {
-  if (version >= channelsIn(log).since) {
-    const { descriptor } = entryOf(log, version)
-    if (descriptor.channels === undefined) return newestOf(log.slice(0, version), stableChannel) ?? 0
+  if (version >= channelIndexOf(log).since) {
+    const { descriptor } = versionEntryOf(log, version)
+    if (descriptor.channels === undefined) return newestVersionInChannel(log.slice(0, version), stableChannel) ?? 0
     const last = ran?.findLast(each => each < version)
-    return last !== undefined && sourceVersionsOf(descriptor).includes(last) ? last : baseOf(descriptor, channel)
+    return last !== undefined && sourceVersionsOf(descriptor).includes(last)
+      ? last
+      : baseVersionInChannel(descriptor, channel)
   }
 
   let lowest = version
   for (let v = version - 1; v >= 1; v--) {
-    lowest = Math.min(lowest, v + 1 - entryOf(log, v + 1).descriptor.supersedes.length)
+    lowest = Math.min(lowest, v + 1 - versionEntryOf(log, v + 1).descriptor.supersedes.length)
     if (lowest > v || ran?.includes(v) === true) return v
   }
   return 0
 }
 
 /** Returns all versions on an object's upgrade path to the given version, in ascending order. Both ends are included. */
-export function upgradePathTo(log: VersionLog, lineage: Lineage, version: number): readonly number[] {
+export function listUpgradePathToVersion(log: VersionLog, lineage: ClassLineage, version: number): readonly number[] {
   const path: number[] = []
-  for (let v = version; v >= lineage.since; v = versionBefore(log, lineage, v)) path.push(v)
+  for (let v = version; v >= lineage.since; v = previousVersionOnPath(log, lineage, v)) path.push(v)
   return path.reverse()
 }
 
@@ -137,27 +145,27 @@ export function upgradePathTo(log: VersionLog, lineage: Lineage, version: number
  * Returns the lowest later version that supersedes this one (§4), or undefined. A version is not superseded while it is on the upgrade path of
  * `channel`, or by default on that of any channel.
  */
-export function supersederOf(log: VersionLog, version: number, channel?: string): number | undefined {
+export function findSupersedingVersion(log: VersionLog, version: number, channel?: string): number | undefined {
   for (let v = version + 1; v <= log.length; v++) {
-    if (!entryOf(log, v).descriptor.supersedes.includes(version)) continue
-    const paths = hasChannels(log) ? (channel === undefined ? channelsOfLog(log) : [channel]) : []
-    return paths.some(each => upgradePathOf(log, each).includes(version)) ? undefined : v
+    if (!versionEntryOf(log, v).descriptor.supersedes.includes(version)) continue
+    const paths = hasChannels(log) ? (channel === undefined ? listReleasedChannels(log) : [channel]) : []
+    return paths.some(each => listChannelUpgradePath(log, each).includes(version)) ? undefined : v
   }
   return undefined
 }
 
 /** The cached channel data of one version log. */
-interface Channels {
+interface ChannelIndex {
   /** The first version that names channels, or Infinity. */
   readonly since: number
   readonly newest: ReadonlyMap<string, number>
-  /** The results of `upgradePathOf`, by channel and source version. */
+  /** The results of `listChannelUpgradePath`, by channel and source version. */
   readonly paths: Map<string, readonly number[]>
 }
 
-const channelsByLog = new WeakMap<VersionLog, Channels>()
+const channelsByLog = new WeakMap<VersionLog, ChannelIndex>()
 
-function channelsIn(log: VersionLog): Channels {
+function channelIndexOf(log: VersionLog): ChannelIndex {
   const known = channelsByLog.get(log)
   if (known !== undefined) return known
   const since = log.find(each => each.descriptor.channels !== undefined)?.version ?? Infinity
@@ -172,24 +180,25 @@ function channelsIn(log: VersionLog): Channels {
 
 /** Whether any version names channels. */
 export function hasChannels(log: VersionLog): boolean {
-  return channelsIn(log).since !== Infinity
+  return channelIndexOf(log).since !== Infinity
 }
 
 /** Returns the channels that have a release. The stable channel comes first. */
-export function channelsOfLog(log: VersionLog): readonly string[] {
-  return [...channelsIn(log).newest.keys()]
+export function listReleasedChannels(log: VersionLog): readonly string[] {
+  return [...channelIndexOf(log).newest.keys()]
 }
 
 /** Returns the newest version of a channel, or undefined if it has none. */
-export function newestOf(log: VersionLog, channel: string): number | undefined {
-  return channelsIn(log).newest.get(channel)
+export function newestVersionInChannel(log: VersionLog, channel: string): number | undefined {
+  return channelIndexOf(log).newest.get(channel)
 }
 
 /** Whether a version was released for a channel. Once a network has channels, an update of Instar belongs to none of them. */
-export function isOfferedTo(log: VersionLog, version: number, channel: string): boolean {
-  const { descriptor } = entryOf(log, version)
+export function isReleasedForChannel(log: VersionLog, version: number, channel: string): boolean {
+  const { descriptor } = versionEntryOf(log, version)
   return (
-    (version < channelsIn(log).since || descriptor.channels !== undefined) && channelsOf(descriptor).includes(channel)
+    (version < channelIndexOf(log).since || descriptor.channels !== undefined) &&
+    channelsOf(descriptor).includes(channel)
   )
 }
 
@@ -197,8 +206,8 @@ export function isOfferedTo(log: VersionLog, version: number, channel: string): 
  * Returns the versions that a peer of a channel installs after `running`, in order (§4). Without `running`, it is the whole upgrade path of the
  * channel. It is empty if no upgrades lead from `running` to the newest version of the channel.
  */
-export function upgradePathOf(log: VersionLog, channel: string, running = 0): readonly number[] {
-  const { newest, paths } = channelsIn(log)
+export function listChannelUpgradePath(log: VersionLog, channel: string, running = 0): readonly number[] {
+  const { newest, paths } = channelIndexOf(log)
   let version = newest.get(channel) ?? 0
   // Return before using the cache. Other peers can announce any channel and version, and invented values must not fill the cache.
   if (version <= running) return []
@@ -206,14 +215,15 @@ export function upgradePathOf(log: VersionLog, channel: string, running = 0): re
   const known = paths.get(key)
   if (known !== undefined) return known
   const path: number[] = []
-  for (; version > running; version = versionBefore(log, { ran: [running], channel }, version)) path.push(version)
+  for (; version > running; version = previousVersionOnPath(log, { ran: [running], channel }, version))
+    path.push(version)
   const found = version === running ? path.reverse() : []
   paths.set(key, found)
   return found
 }
 
 /** The name, the code and the contract that a class has at one version. */
-export interface ClassAt {
+export interface ResolvedClass {
   readonly className: string
   /** The newest version that changed the code of the class. */
   readonly codeVersion: number
@@ -223,8 +233,12 @@ export interface ClassAt {
 }
 
 /** Finds a class by its name at a version, or by a former name. If several classes have had this name, the newest class is returned. */
-export function findLineage(log: VersionLog, className: string, version: number = log.length): Lineage | undefined {
-  const found = foundIn(log).lineages
+export function findLineage(
+  log: VersionLog,
+  className: string,
+  version: number = log.length
+): ClassLineage | undefined {
+  const found = classLookupCacheOf(log).lineages
   const highest = Math.min(version, log.length)
   const known = found.get(className)?.[highest]
   if (known !== undefined) return known
@@ -235,79 +249,83 @@ export function findLineage(log: VersionLog, className: string, version: number 
 }
 
 /** The cached class lookups for one version log. The arrays are indexed by version. */
-interface Found {
-  readonly lineages: Map<string, Lineage[]>
-  readonly classes: WeakMap<Lineage, Array<ClassAt | undefined>>
+interface ClassLookupCache {
+  readonly lineages: Map<string, ClassLineage[]>
+  readonly classes: WeakMap<ClassLineage, Array<ResolvedClass | undefined>>
 }
 
 /**
  * Caches class lookups, because each lookup scans the whole log and each announcement needs several lookups. Logs are immutable, so the
  * results stay valid.
  */
-const foundByLog = new WeakMap<VersionLog, Found>()
+const classLookupsByLog = new WeakMap<VersionLog, ClassLookupCache>()
 
-function foundIn(log: VersionLog): Found {
-  let found = foundByLog.get(log)
-  if (found === undefined) foundByLog.set(log, (found = { lineages: new Map(), classes: new WeakMap() }))
+function classLookupCacheOf(log: VersionLog): ClassLookupCache {
+  let found = classLookupsByLog.get(log)
+  if (found === undefined) classLookupsByLog.set(log, (found = { lineages: new Map(), classes: new WeakMap() }))
   return found
 }
 
-function searchLineage(log: VersionLog, className: string, version: number): Lineage | undefined {
+function searchLineage(log: VersionLog, className: string, version: number): ClassLineage | undefined {
   for (let v = version; v >= 1; v--) {
-    const upgrades = entryOf(log, v).descriptor.classes.filter(each => each.newClass === className)
+    const upgrades = versionEntryOf(log, v).descriptor.classes.filter(each => each.newClass === className)
     // Prefer the upgrade that has an `oldClass`, because it leads back to the class's first version. A descriptor can also have an upgrade
     // that creates the class from scratch. That one is for peers that skipped the superseded version in which the class first appeared.
     const upgrade = upgrades.find(each => each.oldClass !== undefined) ?? upgrades[0]
-    if (upgrade !== undefined) return originOf(log, v, upgrade)
+    if (upgrade !== undefined) return findClassOrigin(log, v, upgrade)
   }
   return undefined
 }
 
 /** Returns the first version and the first name of a class. Undefined if the upgrade changes a class that has never existed. */
-function originOf(log: VersionLog, version: number, upgrade: ClassUpgrade): Lineage | undefined {
+function findClassOrigin(log: VersionLog, version: number, upgrade: ClassUpgrade): ClassLineage | undefined {
   if (upgrade.oldClass === undefined) return { since: version, className: upgrade.newClass }
   return findLineage(log, upgrade.oldClass, sourceVersionOf(upgrade, version))
 }
 
 /** Returns the class upgrade at exactly this version, or undefined if the version does not change the class. */
-export function upgradeAt(log: VersionLog, lineage: Lineage, version: number): ClassUpgrade | undefined {
+export function findClassUpgrade(log: VersionLog, lineage: ClassLineage, version: number): ClassUpgrade | undefined {
   if (version < lineage.since) return undefined
   const at = findClass(log, lineage, version)
   return at?.codeVersion === version ? at.upgrade : undefined
 }
 
 /** Returns a class as it is at one version. The class must exist at this version. */
-export function classAt(log: VersionLog, lineage: Lineage, version: number): ClassAt {
+export function classAtVersion(log: VersionLog, lineage: ClassLineage, version: number): ResolvedClass {
   const at = findClass(log, lineage, version)
   invariant(at !== undefined, `class ${lineage.className} does not exist at version ${version}`)
   return at
 }
 
 /** Returns the name of a class at a version, or undefined if the class does not exist at that version. */
-export function classNameAt(log: VersionLog, lineage: Lineage, version: number): string | undefined {
+export function classNameAtVersion(log: VersionLog, lineage: ClassLineage, version: number): string | undefined {
   return findClass(log, lineage, version)?.className
 }
 
-function findClass(log: VersionLog, lineage: Lineage, version: number): ClassAt | undefined {
-  const { classes } = foundIn(log)
+function findClass(log: VersionLog, lineage: ClassLineage, version: number): ResolvedClass | undefined {
+  const { classes } = classLookupCacheOf(log)
   let found = classes.get(lineage)
   if (found === undefined) classes.set(lineage, (found = []))
   return (found[version] ??= searchClass(log, lineage, version))
 }
 
-function searchClass(log: VersionLog, lineage: Lineage, version: number): ClassAt | undefined {
-  const path = upgradePathTo(log, lineage, version)
-  return classAlong(log, lineage, path) ?? classAlong(log, lineage, [lineage.since, ...path])
+function searchClass(log: VersionLog, lineage: ClassLineage, version: number): ResolvedClass | undefined {
+  const path = listUpgradePathToVersion(log, lineage, version)
+  return resolveClassAlongPath(log, lineage, path) ?? resolveClassAlongPath(log, lineage, [lineage.since, ...path])
 }
 
-function classAlong(log: VersionLog, lineage: Lineage, path: readonly number[]): ClassAt | undefined {
-  let at: ClassAt | undefined
+function resolveClassAlongPath(
+  log: VersionLog,
+  lineage: ClassLineage,
+  path: readonly number[]
+): ResolvedClass | undefined {
+  let at: ResolvedClass | undefined
   let before: number | undefined
   for (const v of path) {
-    const { descriptor } = entryOf(log, v)
+    const { descriptor } = versionEntryOf(log, v)
     const upgrade: ClassUpgrade | undefined =
       at === undefined
-        ? broughtBy(descriptor, lineage)
+        ? findCreatingUpgrade(descriptor, lineage)
         : descriptor.classes.find(each => each.oldClass === at?.className && sourceVersionOf(each, v) === before)
     before = v
     if (upgrade === undefined) continue
@@ -325,18 +343,21 @@ function classAlong(log: VersionLog, lineage: Lineage, path: readonly number[]):
  * Returns the class upgrade in this descriptor that creates the class from scratch. The descriptor must either define the class's first
  * version or supersede that version.
  */
-function broughtBy({ version, classes }: Descriptor, { since, className }: Lineage): ClassUpgrade | undefined {
+function findCreatingUpgrade(
+  { version, classes }: Descriptor,
+  { since, className }: ClassLineage
+): ClassUpgrade | undefined {
   const names =
     version === since ? [className] : classes.flatMap(each => (each.oldClass === className ? [each.newClass] : []))
   return classes.find(each => each.oldClass === undefined && names.includes(each.newClass))
 }
 
 /** Returns all classes of a version by name, each with the upgrade that introduced its code. Superseded versions are skipped. */
-export function classesAt(log: VersionLog, version: number): ReadonlyMap<string, ClassUpgrade> {
+export function classesAtVersion(log: VersionLog, version: number): ReadonlyMap<string, ClassUpgrade> {
   const classes = new Map<string, ClassUpgrade>()
   let before = 0
-  for (const v of upgradePathTo(log, { since: 1, className: '' }, version)) {
-    const upgrades = entryOf(log, v).descriptor.classes.filter(each => sourceVersionOf(each, v) === before)
+  for (const v of listUpgradePathToVersion(log, { since: 1, className: '' }, version)) {
+    const upgrades = versionEntryOf(log, v).descriptor.classes.filter(each => sourceVersionOf(each, v) === before)
     for (const { oldClass } of upgrades) if (oldClass !== undefined) classes.delete(oldClass)
     for (const each of upgrades) classes.set(each.newClass, each)
     before = v
@@ -345,7 +366,7 @@ export function classesAt(log: VersionLog, version: number): ReadonlyMap<string,
 }
 
 /** Returns the update of Instar that a version delivers. Undefined for a version of the service, and for an unknown one. */
-export function updateAt(log: VersionLog, version: number): InstarUpdate | undefined {
+export function findInstarUpdate(log: VersionLog, version: number): InstarUpdate | undefined {
   return log[version - 1]?.descriptor.instar
 }
 
@@ -354,17 +375,17 @@ export function updateAt(log: VersionLog, version: number): InstarUpdate | undef
  * version's descriptor.
  */
 export function needsNewerInstar({ descriptor }: VersionEntry, release: string): boolean {
-  return descriptor.outlineOf !== undefined || !canRun(descriptor.runtime, release)
+  return descriptor.outlineOf !== undefined || !satisfiesRuntime(descriptor.runtime, release)
 }
 
 /** Returns the first version on a peer's upgrade path that needs a newer release of Instar than the peer has. */
-export function firstTooNew(
+export function findFirstUnsupportedVersion(
   log: VersionLog,
   running: number,
   release: string,
   channel = stableChannel
 ): VersionEntry | undefined {
-  return upgradePathOf(log, channel, running)
-    .map(version => entryOf(log, version))
+  return listChannelUpgradePath(log, channel, running)
+    .map(version => versionEntryOf(log, version))
     .find(each => needsNewerInstar(each, release))
 }

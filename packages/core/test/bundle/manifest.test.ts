@@ -1,5 +1,11 @@
 import { expect, it } from 'vitest'
-import { chunkBytes, encodeManifest, imageTreePath, manifestSchema, parseManifest } from '../../src/bundle/manifest.js'
+import {
+  bundleChunkBytes,
+  bundleManifestSchema,
+  encodeBundleManifest,
+  imageTreePath,
+  parseBundleManifest
+} from '../../src/bundle/manifest.js'
 import { toCanonicalJson } from '../../src/codec/json.js'
 
 const digest = 'a'.repeat(64)
@@ -15,10 +21,10 @@ it.each([...Object.keys(file), 'executable', 'other'])('judges the field %s of a
         { ...file, [key]: value }
       ]
     })
-    const parsed = parseManifest(new TextEncoder().encode(text))
+    const parsed = parseBundleManifest(new TextEncoder().encode(text))
     // A path can match the schema and still be unsafe.
     const expected =
-      key === 'path' && value === `${digest}\n` ? undefined : manifestSchema.safeParse(JSON.parse(text)).data
+      key === 'path' && value === `${digest}\n` ? undefined : bundleManifestSchema.safeParse(JSON.parse(text)).data
     expect(parsed.verdict === 'accept' ? parsed.value : undefined, text).toEqual(expected)
   }
 })
@@ -35,15 +41,15 @@ it.each([
 ] as const)('gives the verdict %s for %s', (verdict, _, format, path, total, others) => {
   const large = [0, 1, 2, 3].map(i => {
     const bytes = Math.floor((total - others + i) / 4)
-    const chunks = Array.from({ length: Math.ceil(bytes / chunkBytes) }, () => digest)
+    const chunks = Array.from({ length: Math.ceil(bytes / bundleChunkBytes) }, () => digest)
     return { ...file, path: i === 0 ? path : `a${i}`, bytes, chunks }
   })
   const small = Array.from({ length: others }, (__, i) => ({ ...file, path: `b${100_000 + i}` }))
-  expect(parseManifest(encodeManifest({ format, files: [...large, ...small] })).verdict).toBe(verdict)
+  expect(parseBundleManifest(encodeBundleManifest({ format, files: [...large, ...small] })).verdict).toBe(verdict)
 })
 
 it('encodes each field of a manifest as canonical JSON', () => {
   const files = [{ ...file, path: 'ü "\u{1F600}', executable: true as const }, file]
   const manifest = { links: [{ target: 'b', path: 'c' }], format: 2 as const, folders: ['d'], files }
-  expect(encodeManifest(manifest)).toEqual(toCanonicalJson(manifest))
+  expect(encodeBundleManifest(manifest)).toEqual(toCanonicalJson(manifest))
 })

@@ -1,6 +1,11 @@
 import fc from 'fast-check'
 import { describe, expect, it } from 'vitest'
-import { isInWindow, nextOpeningMs, weekdays, type MaintenanceWindow } from '../../src/descriptor/maintenance-window.js'
+import {
+  isInMaintenanceWindow,
+  nextWindowOpeningMs,
+  weekdays,
+  type MaintenanceWindow
+} from '../../src/descriptor/maintenance-window.js'
 
 const at = (time: string): number => Date.parse(time)
 const night: MaintenanceWindow = { days: ['mon', 'fri'], from: '22:00', to: '06:00', zone: 'UTC' }
@@ -16,31 +21,31 @@ describe('a maintenance window', () => {
     ['2026-01-05T03:00:00Z', false],
     ['2026-01-10T03:00:00Z', true]
   ])('that lasts into the next day is open at %s: %s', (time, isOpen) => {
-    expect(isInWindow([night], at(time))).toBe(isOpen)
+    expect(isInMaintenanceWindow([night], at(time))).toBe(isOpen)
   })
 
   it('follows the local time of its zone, in summer and winter', () => {
     const berlin = [{ days: weekdays, from: '02:00', to: '04:00', zone: 'Europe/Berlin' }]
-    expect(isInWindow(berlin, at('2026-01-05T01:00:00Z'))).toBe(true)
-    expect(isInWindow(berlin, at('2026-07-06T01:00:00Z'))).toBe(true)
-    expect(isInWindow(berlin, at('2026-01-05T03:00:00Z'))).toBe(false)
-    expect(isInWindow(berlin, at('2026-07-06T00:00:00Z'))).toBe(true)
+    expect(isInMaintenanceWindow(berlin, at('2026-01-05T01:00:00Z'))).toBe(true)
+    expect(isInMaintenanceWindow(berlin, at('2026-07-06T01:00:00Z'))).toBe(true)
+    expect(isInMaintenanceWindow(berlin, at('2026-01-05T03:00:00Z'))).toBe(false)
+    expect(isInMaintenanceWindow(berlin, at('2026-07-06T00:00:00Z'))).toBe(true)
   })
 
   it('skips the hour that daylight saving time removes, and opens twice in the hour that it repeats', () => {
     const three = [{ days: weekdays, from: '02:00', to: '03:00', zone: 'Europe/Berlin' }]
     const hoursOpen = (from: string): number => {
       const quarters = Array.from({ length: 48 }, (_, i) => at(from) + i * 900_000)
-      return quarters.filter(each => isInWindow(three, each)).length / 4
+      return quarters.filter(each => isInMaintenanceWindow(three, each)).length / 4
     }
     expect(hoursOpen('2026-03-28T20:00:00Z')).toBe(0)
     expect(hoursOpen('2026-10-24T20:00:00Z')).toBe(2)
   })
 
   it('can end at midnight, or last all day', () => {
-    expect(isInWindow([{ ...night, to: '24:00' }], at('2026-01-06T00:00:00Z'))).toBe(false)
-    expect(isInWindow([{ ...night, from: '00:00', to: '24:00' }], at('2026-01-05T23:59:59Z'))).toBe(true)
-    expect(isInWindow([{ ...night, from: '12:00', to: '12:00' }], at('2026-01-06T11:00:00Z'))).toBe(true)
+    expect(isInMaintenanceWindow([{ ...night, to: '24:00' }], at('2026-01-06T00:00:00Z'))).toBe(false)
+    expect(isInMaintenanceWindow([{ ...night, from: '00:00', to: '24:00' }], at('2026-01-05T23:59:59Z'))).toBe(true)
+    expect(isInMaintenanceWindow([{ ...night, from: '12:00', to: '12:00' }], at('2026-01-06T11:00:00Z'))).toBe(true)
   })
 
   it('reports the first minute in which it is open as its next opening', () => {
@@ -51,13 +56,13 @@ describe('a maintenance window', () => {
     const moment = fc.integer({ min: at('2026-01-10T00:00:00Z'), max: at('2026-02-20T00:00:00Z') })
     fc.assert(
       fc.property(window, moment, (window, nowMs) => {
-        const next = nextOpeningMs([window], nowMs)
+        const next = nextWindowOpeningMs([window], nowMs)
         if (next === undefined) throw new Error('a window with a day opens once a week')
         // In UTC, every window in this test opens on a 15-minute boundary.
         let dumb = Math.floor(nowMs / 900_000 + 1) * 900_000
         const begins = beginningsOf(window)
         while (!begins(dumb)) dumb += 900_000
-        expect(isInWindow([window], dumb)).toBe(true)
+        expect(isInMaintenanceWindow([window], dumb)).toBe(true)
         expect(new Date(next).toISOString()).toBe(new Date(dumb).toISOString())
       }),
       { numRuns: 60 }

@@ -2,17 +2,27 @@
 // made, or none. That covers every loss, duplication, reordering and partition. A member can also crash and forget its request and grants.
 
 import { describe, expect, it } from 'vitest'
-import { draw } from '../../../../test/draw.js'
+import { sampleCases } from '../../../../test/draw.js'
 import { budget } from '../../../../test/property-budget.js'
 import type { AnnouncedSlot } from '../../src/announcement/announcement.js'
-import { groupWithoutSlot, listIdOf, nextSlot, type Group, type Member, type SlotView } from '../../src/roster/slots.js'
+import {
+  computeGroupHash,
+  computeNextSlotAnnouncement,
+  findGroupWithoutSlot,
+  type LimitedGroup,
+  type SlotMember,
+  type SlotView
+} from '../../src/roster/slots.js'
 
-const shipped = { nextSlot, hasSlot: (view: SlotView) => groupWithoutSlot(view) === undefined }
+const shipped = {
+  nextSlot: computeNextSlotAnnouncement,
+  hasSlot: (view: SlotView) => findGroupWithoutSlot(view) === undefined
+}
 type Rules = typeof shipped
 
 interface Case {
   /** The lists of the group, oldest first. Each member learns of the next one at any time. */
-  readonly lists: readonly Group[]
+  readonly lists: readonly LimitedGroup[]
   /** How many requests each member can make. */
   readonly requests: readonly number[]
 }
@@ -32,11 +42,17 @@ interface World {
 }
 
 const peers = ['a', 'b', 'c']
-const groupOf = (limit: number, members = peers): Group => ({ members, limit })
+const groupOf = (limit: number, members = peers): LimitedGroup => ({ members, limit })
 const blank: AnnouncedSlot = { standing: 'recovering', lists: [], grants: [] }
 
 /** Returns all states that one member can reach in one step, with these announcements of the others. */
-function stepsOf(rules: Rules, { lists, requests }: Case, at: number, local: Local, heard: readonly Member[]): Local[] {
+function stepsOf(
+  rules: Rules,
+  { lists, requests }: Case,
+  at: number,
+  local: Local,
+  heard: readonly SlotMember[]
+): Local[] {
   const { slot, list, asked } = local
   const [peer, group] = [peers[at]!, lists[list]!]
   const next: Local[] = [
@@ -73,7 +89,7 @@ class Numbering<T> {
 
 /** Visits all reachable states. Returns whether one of them breaks the limit, and how many members were down at most. */
 function search(rules: Rules, searched: Case) {
-  const [locals, messages] = [new Numbering<Local>(), new Numbering<Member>()]
+  const [locals, messages] = [new Numbering<Local>(), new Numbering<SlotMember>()]
   const known = new Map<string, ReadonlyArray<readonly [local: number, message: bigint]>>()
   const cachedSteps = (at: number, local: number, heard: readonly number[]) => {
     const key = `${at} ${local} ${heard.join()}`
@@ -141,7 +157,7 @@ const cases = {
 } satisfies Record<string, Case>
 
 // The main job has time only for the first cases.
-it.for(budget(Object.entries(cases).slice(0, 2), [...draw('slots', Object.entries(cases))]))(
+it.for(budget(Object.entries(cases).slice(0, 2), [...sampleCases('slots', Object.entries(cases))]))(
   'the members use all slots and no more, with %s',
   ([name, searched]) => {
     const { count, ...found } = search(shipped, searched)
@@ -166,7 +182,10 @@ describe('the search finds the planted mistake', { timeout: 300_000 }, () => {
       'one slot and two requesters',
       {
         nextSlot: (view, intent) =>
-          nextSlot(view, { ...intent, newRequest: () => view.self.slot.request ?? intent.newRequest() })
+          computeNextSlotAnnouncement(view, {
+            ...intent,
+            newRequest: () => view.self.slot.request ?? intent.newRequest()
+          })
       }
     ],
     [
@@ -174,23 +193,26 @@ describe('the search finds the planted mistake', { timeout: 300_000 }, () => {
       'one slot and two requesters',
       {
         nextSlot: (view, intent) =>
-          nextSlot({ ...view, self: { ...view.self, slot: { ...view.self.slot, standing: 'up' } } }, intent)
+          computeNextSlotAnnouncement(
+            { ...view, self: { ...view.self, slot: { ...view.self.slot, standing: 'up' } } },
+            intent
+          )
       }
     ],
     [
       'a member uses the id of a request twice',
       'one slot and two requesters',
-      { nextSlot: (view, intent) => nextSlot(view, { ...intent, newRequest: () => view.self.peer }) }
+      { nextSlot: (view, intent) => computeNextSlotAnnouncement(view, { ...intent, newRequest: () => view.self.peer }) }
     ],
     [
       'a silent member does not count',
       'one slot and two requesters',
-      { hasSlot: view => groupWithoutSlot(view)?.obstacles.every(({ peer }) => !view.others.has(peer)) ?? true }
+      { hasSlot: view => findGroupWithoutSlot(view)?.obstacles.every(({ peer }) => !view.others.has(peer)) ?? true }
     ],
     [
       'a grant under another list counts',
       'a limit that is lowered',
-      misreading((_, { groups }) => ({ lists: groups.map(listIdOf) }))
+      misreading((_, { groups }) => ({ lists: groups.map(computeGroupHash) }))
     ]
   ])('%s', ([, name, mistake]) => {
     expect(search({ ...shipped, ...mistake }, cases[name]).isSafe).toBe(false)

@@ -1,11 +1,11 @@
-import { createNamer, shortPeer } from '@instar/core/words'
-import type { Overview, PeerStatus, RollOut } from '@instar/node/control'
+import { createPeerIdReplacer, shortenPeerId } from '@instar/core/words'
+import type { NetworkOverview, PeerStatus, RollOut } from '@instar/node/control'
 import { createContext } from 'preact'
 import { useContext, useEffect, useState } from 'preact/hooks'
 
 /** The data about the network that every view of the dashboard needs. */
-export interface Network {
-  readonly overview: Overview
+export interface DashboardData {
+  readonly overview: NetworkOverview
   readonly status: PeerStatus
   /**
    * The roll-out of the newest version in the peer's channel, with only the members that most need attention. Undefined until the peer
@@ -19,7 +19,7 @@ export interface Network {
   readonly withNames: (text: string) => string
 }
 
-export interface Live<T> {
+export interface PolledValue<T> {
   /** The last successful response. It is kept while later requests fail. */
   readonly value?: T | undefined
   readonly error?: string
@@ -27,19 +27,19 @@ export interface Live<T> {
 
 const pollMs = 1000
 /** The delay before the next poll grows by this multiple of the last request's latency, so that the page never overloads a peer. */
-const restFactor = 10
+const latencyBackoffFactor = 10
 const pollMsMax = 10_000
 /** The minimum polling interval for a list of all members, per member: 30 s for 10,000 members. */
-const listKeepMsPerPeer = 3
+const listPollMsPerPeer = 3
 /** How long the names of members are cached, per member. Names rarely change, so this is longer than for other lists. */
-const namesKeepMsPerPeer = 10
+const namesCacheMsPerPeer = 10
 const timeoutMs = 10_000
 
 /**
  * Moves the secret from the page's URL into `localStorage`, so that copied links and screenshots do not contain it. Only pages on the same
  * port can read that storage.
  */
-export function keepSecret(): void {
+export function moveSecretToStorage(): void {
   const secret = /^#secret=([\w-]+)/.exec(location.hash)?.[1]
   if (secret === undefined) return
   localStorage.setItem('secret', secret)
@@ -47,7 +47,7 @@ export function keepSecret(): void {
 }
 
 /** Sends a GET to the control API, or a POST if there is a body. @throws Error with a sentence for the operator */
-export async function ask<T>(path: string, body?: object): Promise<T> {
+export async function requestControlApi<T>(path: string, body?: object): Promise<T> {
   const signal = AbortSignal.timeout(timeoutMs)
   const response = await fetch(path, {
     headers: { authorization: `Bearer ${localStorage.getItem('secret') ?? ''}`, 'content-type': 'application/json' },
@@ -56,15 +56,19 @@ export async function ask<T>(path: string, body?: object): Promise<T> {
   }).catch(() => {
     throw new Error(signal.aborted ? 'The peer does not respond in time.' : 'Check that `instar open` still runs.')
   })
-  const answer: unknown = await response.json()
-  if (!response.ok) throw new Error((answer as { error: { message: string } }).error.message)
+  const result: unknown = await response.json()
+  if (!response.ok) throw new Error((result as { error: { message: string } }).error.message)
   if (body !== undefined) document.dispatchEvent(new Event('peerchange'))
-  return answer as T
+  return result as T
 }
 
 /** A hook that polls a value while the page is visible. It also reloads immediately when `key` changes, and after each POST to the peer. */
-export function useLive<T>(key: string, load: (key: string) => Promise<T> = ask, pauseMsMin = 0): Live<T> {
-  const [live, setLive] = useState<Live<T>>({})
+export function usePolling<T>(
+  key: string,
+  load: (key: string) => Promise<T> = requestControlApi,
+  pauseMsMin = 0
+): PolledValue<T> {
+  const [live, setLive] = useState<PolledValue<T>>({})
   useEffect(() => {
     const ended = new AbortController()
     let timer = 0
@@ -81,7 +85,7 @@ export function useLive<T>(key: string, load: (key: string) => Promise<T> = ask,
       setLive(({ value }) => ({ value, ...next }))
       timer = window.setTimeout(
         () => void poll(),
-        Math.max(pauseMsMin, Math.min(pollMsMax, pollMs + restFactor * (performance.now() - startMs)))
+        Math.max(pauseMsMin, Math.min(pollMsMax, pollMs + latencyBackoffFactor * (performance.now() - startMs)))
       )
     }
     for (const name of ['visibilitychange', 'peerchange'])
@@ -95,18 +99,18 @@ export function useLive<T>(key: string, load: (key: string) => Promise<T> = ask,
   return live
 }
 
-/** Like {@link useLive}, for a list of all members. The polling interval grows with the number of members. */
-export function useLiveList<T>(key: string, load?: (key: string) => Promise<T>): Live<T> {
-  return useLive(key, load, listKeepMsPerPeer * useNetwork().status.peerCounts.known)
+/** Like {@link usePolling}, for a list of all members. The polling interval grows with the number of members. */
+export function usePolledMemberList<T>(key: string, load?: (key: string) => Promise<T>): PolledValue<T> {
+  return usePolling(key, load, listPollMsPerPeer * useNetwork().status.peerCounts.known)
 }
 
 /**
  * Loads a roll-out with all its members, for the views that search them. While the list loads, the newest roll-out shows only the members
  * that most need attention.
  */
-export function useWholeRollOut(version: number): Live<RollOut> {
+export function useFullRollOut(version: number): PolledValue<RollOut> {
   const { newest } = useNetwork()
-  const live = useLiveList<RollOut>(`/v1/roll-out?version=${version}&limit=${Number.MAX_SAFE_INTEGER}`)
+  const live = usePolledMemberList<RollOut>(`/v1/roll-out?version=${version}&limit=${Number.MAX_SAFE_INTEGER}`)
   const whole = live.value?.version === version ? live.value : undefined
   if (newest?.version !== version) return { ...live, value: whole }
   // Prefer the entries of the short list. It is polled more often, so a new failure appears before the full list is reloaded.
@@ -115,34 +119,36 @@ export function useWholeRollOut(version: number): Live<RollOut> {
   return { value: { ...newest, peers: [...newest.peers, ...others] } }
 }
 
-let kept: { readonly naming: Pick<Network, 'nameOf' | 'withNames'>; readonly untilMs: number } | undefined
+let cachedNames: { readonly naming: Pick<DashboardData, 'nameOf' | 'withNames'>; readonly untilMs: number } | undefined
 
 async function loadNames() {
-  if (kept !== undefined && performance.now() < kept.untilMs) return kept.naming
-  const { names } = await ask<{ names: Record<string, string> }>('/v1/names')
+  if (cachedNames !== undefined && performance.now() < cachedNames.untilMs) return cachedNames.naming
+  const { names } = await requestControlApi<{ names: Record<string, string> }>('/v1/names')
   const byId = new Map(Object.entries(names))
-  const nameOf = (peer: string): string => byId.get(peer) ?? shortPeer(peer)
-  const namer = createNamer(byId)
-  const withNames = (text: string): string => namer(text.replace(/(?<![\w/])12D3KooW\w{44}\b/g, shortPeer))
-  kept = { naming: { nameOf, withNames }, untilMs: performance.now() + namesKeepMsPerPeer * byId.size }
-  return kept.naming
+  const nameOf = (peer: string): string => byId.get(peer) ?? shortenPeerId(peer)
+  const namer = createPeerIdReplacer(byId)
+  const withNames = (text: string): string => namer(text.replace(/(?<![\w/])12D3KooW\w{44}\b/g, shortenPeerId))
+  cachedNames = { naming: { nameOf, withNames }, untilMs: performance.now() + namesCacheMsPerPeer * byId.size }
+  return cachedNames.naming
 }
 
-export async function loadNetwork(): Promise<Network> {
+export async function loadNetwork(): Promise<DashboardData> {
   const [overview, status, naming] = await Promise.all([
-    ask<Overview>('/v1/overview'),
-    ask<PeerStatus>('/v1/status'),
+    requestControlApi<NetworkOverview>('/v1/overview'),
+    requestControlApi<PeerStatus>('/v1/status'),
     loadNames()
   ])
   const newest =
     overview.releases.length === 0
       ? undefined
-      : await ask<RollOut>(`/v1/roll-out${overview.newest === undefined ? '' : `?version=${overview.newest}`}`)
+      : await requestControlApi<RollOut>(
+          `/v1/roll-out${overview.newest === undefined ? '' : `?version=${overview.newest}`}`
+        )
   return { overview, status, newest, nowMs: Date.parse(status.clock.now), ...naming }
 }
 
-export const NetworkContext = createContext<Network>(undefined as never)
+export const NetworkContext = createContext<DashboardData>(undefined as never)
 
-export function useNetwork(): Network {
+export function useNetwork(): DashboardData {
   return useContext(NetworkContext)
 }

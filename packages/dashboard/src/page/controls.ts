@@ -1,6 +1,6 @@
 import type { OperatorAction } from '@instar/node/control'
 
-interface Choice {
+interface ActionSelection {
   /** The risky action whose button the operator has clicked. */
   readonly chosen: OperatorAction | undefined
   readonly choose: (action: OperatorAction | undefined) => void
@@ -8,7 +8,7 @@ interface Choice {
 }
 
 /** The dialog in which the operator confirms a risky action. */
-export interface Question {
+export interface ConfirmationDialog {
   readonly action: OperatorAction
   /** The buttons of the dialog. The first one has the focus. */
   readonly answers: ReadonlyArray<{ readonly text: string; readonly value: string; readonly look?: string }>
@@ -20,7 +20,7 @@ export interface Question {
  * Returns a button for each action that the peer offers, and the confirmation dialog if one is open. A risky action runs only after its
  * confirmation.
  */
-export function toControls(actions: readonly OperatorAction[], { chosen, choose, perform }: Choice) {
+export function buildActionControls(actions: readonly OperatorAction[], { chosen, choose, perform }: ActionSelection) {
   const buttons = actions.map(action => ({
     text: action.isRisky ? `${action.label}…` : action.label,
     title: action.effect,
@@ -30,7 +30,7 @@ export function toControls(actions: readonly OperatorAction[], { chosen, choose,
   // Close the dialog when the peer no longer offers the action. Otherwise a late "Upgrade anyway" would turn off the health checks of a
   // trial that has begun meanwhile. The dialog also closes if a rehearsal finds a different data loss, which changes the `chainId` (R28).
   const action = actions.find(each => each.label === chosen?.label && each.body.chainId === chosen.body.chainId)
-  const question: Question | undefined = action && {
+  const question: ConfirmationDialog | undefined = action && {
     action,
     answers: [
       { text: 'Cancel', value: '' },

@@ -1,10 +1,10 @@
 // The elements that all views share. Texts become text nodes, and the content security policy forbids every way to parse a text as HTML.
-import { durationWords } from '@instar/core/words'
+import { formatDuration } from '@instar/core/words'
 import type { SuggestedCommand } from '@instar/node/control'
 import type { ComponentChildren } from 'preact'
 import { useState } from 'preact/hooks'
 import { useNetwork } from './api.js'
-import { findRows } from './find-rows.js'
+import { filterAndPaginateRows } from './find-rows.js'
 
 export function Heading({ title, tone, children }: { title: string; tone?: string; children?: ComponentChildren }) {
   return (
@@ -31,7 +31,7 @@ export function Card(props: { title: ComponentChildren; aside?: ComponentChildre
 }
 
 /** Each state has a shape of its own, for readers who cannot tell the colours apart. */
-const shapes: Readonly<Record<string, string>> = {
+const iconShapes: Readonly<Record<string, string>> = {
   committed: 'M5 8.3l2 2 4-4.4',
   failed: 'M8 4.6v4M8 11.3v.1',
   stopped: 'M5.2 8h5.6',
@@ -43,7 +43,7 @@ export function Icon({ state }: { state: string }) {
   return (
     <svg class={`icon ${state}`} viewBox="0 0 16 16" aria-hidden="true">
       <circle cx="8" cy="8" r="7" />
-      <path d={shapes[state]} />
+      <path d={iconShapes[state]} />
     </svg>
   )
 }
@@ -57,47 +57,47 @@ export function PeerLink({ peer }: { peer: string }) {
 }
 
 /** Shows a text that may come from another peer. It gets names in place of ids, and no markup at all. */
-export function Words({ text = '' }: { text?: string | undefined }) {
+export function UntrustedText({ text = '' }: { text?: string | undefined }) {
   return <bdi>{useNetwork().withNames(text)}</bdi>
 }
 
 /** Shows a sentence of this peer, and sets its commands off as code. */
-export function Advice({ text }: { text: string }) {
+export function AdviceText({ text }: { text: string }) {
   return <>{text.split(/`((?:instar |--)[\w …<>=-]+)`/).map((part, i) => (i % 2 === 0 ? part : <code>{part}</code>))}</>
 }
 
 /** Shows how long ago or ahead a time is. The exact time is its tooltip. */
-export function Relative({ at }: { at: string }) {
+export function RelativeTime({ at }: { at: string }) {
   const aheadMs = Date.parse(at) - useNetwork().nowMs
   return (
-    <time dateTime={at} title={dateTime(at)}>
-      {aheadMs >= 1000 ? `in ${durationWords(aheadMs)}` : ago(-aheadMs)}
+    <time dateTime={at} title={formatDateTime(at)}>
+      {aheadMs >= 1000 ? `in ${formatDuration(aheadMs)}` : formatAge(-aheadMs)}
     </time>
   )
 }
 
-export function ago(ageMs: number): string {
-  return ageMs < 1000 ? 'just now' : `${durationWords(ageMs)} ago`
+export function formatAge(ageMs: number): string {
+  return ageMs < 1000 ? 'just now' : `${formatDuration(ageMs)} ago`
 }
 
 const dateFormat = new Intl.DateTimeFormat(undefined, { dateStyle: 'medium', timeStyle: 'short', hourCycle: 'h23' })
 const clockFormat = new Intl.DateTimeFormat(undefined, { timeStyle: 'medium', hourCycle: 'h23' })
 
 /** Formats a time in the reader's zone. Another peer can name a time that does not exist, which stays as it is. */
-export function dateTime(at: string | number): string {
+export function formatDateTime(at: string | number): string {
   const date = new Date(at)
   return Number.isNaN(date.getTime()) ? String(at) : dateFormat.format(date)
 }
 
 /** Formats a time in the reader's zone, with its date unless that is today. */
-export function clockTime(at: string | number, nowMs: number): string {
+export function formatClockTime(at: string | number, nowMs: number): string {
   return new Date(at).toDateString() === new Date(nowMs).toDateString()
     ? clockFormat.format(new Date(at))
-    : dateTime(at)
+    : formatDateTime(at)
 }
 
 /** Lists names with their values. An empty value leaves its name out. */
-export function Facts({ of }: { of: Readonly<Record<string, ComponentChildren>> }) {
+export function DefinitionList({ of }: { of: Readonly<Record<string, ComponentChildren>> }) {
   return (
     <dl class="facts">
       {Object.entries(of).map(
@@ -139,7 +139,7 @@ export function Table(props: { head: readonly string[]; rows: readonly Component
 }
 
 /** Shows a command with a button that copies it. */
-export function Command({ command }: Pick<SuggestedCommand, 'command'>) {
+export function CopyableCommand({ command }: Pick<SuggestedCommand, 'command'>) {
   const [label, setLabel] = useState('Copy')
   const copy = () =>
     void navigator.clipboard.writeText(command).then(
@@ -159,9 +159,18 @@ export function Command({ command }: Pick<SuggestedCommand, 'command'>) {
 export const compareNames = new Intl.Collator(undefined, { numeric: true }).compare
 
 /** Lets the reader search a list, filter it by kind, and turn its pages. Returns the rows to draw, and the controls. */
-export function useFinder<Row>(rows: readonly Row[], textOf: (row: Row) => string, kindsOf: (row: Row) => string[]) {
+export function useListFilter<Row>(
+  rows: readonly Row[],
+  textOf: (row: Row) => string,
+  kindsOf: (row: Row) => string[]
+) {
   const [{ search, kind, page }, set] = useState({ search: '', kind: '', page: 0 })
-  const { shown, kinds, current, lastPage, range } = findRows(rows, { search, kind, page }, textOf, kindsOf)
+  const { shown, kinds, current, lastPage, range } = filterAndPaginateRows(
+    rows,
+    { search, kind, page },
+    textOf,
+    kindsOf
+  )
   const controls = (
     <div class="controls">
       <input

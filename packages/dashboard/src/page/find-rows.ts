@@ -1,7 +1,7 @@
-const pageRows = 50
+const rowsPerPage = 50
 
 /** Returns one page of the rows that match a search text and a kind. An empty search or kind matches all rows. Pages count from 0. */
-export function findRows<Row>(
+export function filterAndPaginateRows<Row>(
   rows: readonly Row[],
   { search, kind, page }: { search: string; kind: string; page: number },
   textOf: (row: Row) => string,
@@ -13,9 +13,9 @@ export function findRows<Row>(
   )
   const kinds = Map.groupBy(rows.flatMap(kindsOf), each => each)
   if (kind !== '' && !kinds.has(kind)) kinds.set(kind, [])
-  const lastPage = Math.max(0, Math.ceil(found.length / pageRows) - 1)
+  const lastPage = Math.max(0, Math.ceil(found.length / rowsPerPage) - 1)
   const current = Math.min(page, lastPage)
-  const shown = found.slice(current * pageRows, (current + 1) * pageRows)
-  const range = `${current * pageRows + 1}–${current * pageRows + shown.length} of ${found.length}`
+  const shown = found.slice(current * rowsPerPage, (current + 1) * rowsPerPage)
+  const range = `${current * rowsPerPage + 1}–${current * rowsPerPage + shown.length} of ${found.length}`
   return { shown, kinds, current, lastPage, range }
 }

@@ -1,7 +1,7 @@
 import { render } from 'preact'
 import { useEffect, useRef, useState } from 'preact/hooks'
-import { keepSecret, loadNetwork, NetworkContext, useLive } from './api.js'
-import { Advice, clockTime, Heading } from './elements.js'
+import { loadNetwork, moveSecretToStorage, NetworkContext, usePolling } from './api.js'
+import { AdviceText, formatClockTime, Heading } from './elements.js'
 import { OverviewView } from './overview.js'
 import { PeersView, PeerView } from './peers.js'
 import { ReleasesView, ReleaseView } from './releases.js'
@@ -10,12 +10,12 @@ import { TrustView } from './trust.js'
 const sections = { '': 'Overview', releases: 'Releases', peers: 'Peers', trust: 'Trust' }
 
 function App() {
-  const { value: network, error } = useLive('network', loadNetwork)
+  const { value: network, error } = usePolling('network', loadNetwork)
   const [address, setAddress] = useState(location.hash)
   const main = useRef<HTMLElement>(null)
   useEffect(() => {
     addEventListener('hashchange', () => {
-      keepSecret()
+      moveSecretToStorage()
       setAddress(location.hash)
       // Keyboards and screen readers continue at the top of the new view.
       main.current?.focus({ preventScroll: true })
@@ -53,8 +53,9 @@ function App() {
         {network === undefined && <Heading title={error === undefined ? 'Loading…' : 'No connection'} />}
         {error !== undefined && (
           <p class="banner failed" role="alert">
-            <Advice text={error} />{' '}
-            {network && `This page shows the state of ${clockTime(network.nowMs, network.nowMs)}, and keeps trying.`}
+            <AdviceText text={error} />{' '}
+            {network &&
+              `This page shows the state of ${formatClockTime(network.nowMs, network.nowMs)}, and keeps trying.`}
           </p>
         )}
         {network && (
@@ -73,5 +74,5 @@ function View({ section, id }: { section: string; id: string | undefined }) {
   return section === 'trust' ? <TrustView /> : <OverviewView />
 }
 
-keepSecret()
+moveSecretToStorage()
 render(<App />, document.body)

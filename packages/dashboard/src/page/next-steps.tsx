@@ -1,8 +1,8 @@
 import type { OperatorAction, RollOut } from '@instar/node/control'
 import { useLayoutEffect, useRef, useState } from 'preact/hooks'
-import { ask, useNetwork } from './api.js'
-import { toControls, type Question } from './controls.js'
-import { Advice, Badge, Card, Command, PeerLink, Words, Facts } from './elements.js'
+import { requestControlApi, useNetwork } from './api.js'
+import { buildActionControls, type ConfirmationDialog } from './controls.js'
+import { AdviceText, Badge, Card, CopyableCommand, DefinitionList, PeerLink, UntrustedText } from './elements.js'
 
 /** Shows what people can do about a version: buttons for this peer, and commands for the whole network. */
 export function NextSteps({ rollOut }: { rollOut: RollOut }) {
@@ -18,7 +18,7 @@ export function NextSteps({ rollOut }: { rollOut: RollOut }) {
       </p>
       {own.detail !== undefined && (
         <p class="muted sentence">
-          {own.state === 'waiting' ? <Advice text={withNames(own.detail)} /> : <Words text={own.detail} />}
+          {own.state === 'waiting' ? <AdviceText text={withNames(own.detail)} /> : <UntrustedText text={own.detail} />}
         </p>
       )}
       {status.limits?.map(({ group, limit, membersCount, down }) => (
@@ -28,7 +28,7 @@ export function NextSteps({ rollOut }: { rollOut: RollOut }) {
         </p>
       ))}
       {approval && (
-        <Facts
+        <DefinitionList
           of={{
             Title: title,
             Notes: approval.notes !== '' && <span class="notes">{approval.notes}</span>,
@@ -49,7 +49,7 @@ export function NextSteps({ rollOut }: { rollOut: RollOut }) {
       {commands.map(({ purpose, command }) => (
         <div key={command}>
           <h3>{purpose}</h3>
-          <Command command={command} />
+          <CopyableCommand command={command} />
         </div>
       ))}
       <p class="muted small">Run {commands.length === 1 ? 'this' : 'one of these'} where the signing keys are.</p>
@@ -63,9 +63,9 @@ function Actions({ rollOut: { actions, version } }: { rollOut: RollOut }) {
   const [error, setError] = useState('')
   const perform = ({ path, body }: OperatorAction): void => {
     setError('')
-    ask(path, body).catch((thrown: unknown) => setError((thrown as Error).message))
+    requestControlApi(path, body).catch((thrown: unknown) => setError((thrown as Error).message))
   }
-  const { buttons, question } = toControls(actions, { chosen, choose, perform })
+  const { buttons, question } = buildActionControls(actions, { chosen, choose, perform })
   useLayoutEffect(() => {
     if (question === undefined) choose(undefined)
   })
@@ -80,7 +80,7 @@ function Actions({ rollOut: { actions, version } }: { rollOut: RollOut }) {
       </div>
       {error !== '' && (
         <p class="banner failed" role="alert">
-          <Advice text={error} />
+          <AdviceText text={error} />
         </p>
       )}
       {question && <Confirmation {...question} version={version} />}
@@ -88,7 +88,7 @@ function Actions({ rollOut: { actions, version } }: { rollOut: RollOut }) {
   )
 }
 
-function Confirmation({ action, answers, onClose, version }: Question & { version: number }) {
+function Confirmation({ action, answers, onClose, version }: ConfirmationDialog & { version: number }) {
   const { status, nameOf } = useNetwork()
   const dialog = useRef<HTMLDialogElement>(null)
   useLayoutEffect(() => dialog.current?.showModal(), [])

@@ -1,7 +1,16 @@
-import { plural } from '@instar/core/words'
+import { formatCount } from '@instar/core/words'
 import type { RollOut, RollOutPeer } from '@instar/node/control'
 import { useNetwork } from './api.js'
-import { Advice, Card, compareNames, dateTime, Heading, Icon, Relative, Words } from './elements.js'
+import {
+  AdviceText,
+  Card,
+  compareNames,
+  formatDateTime,
+  Heading,
+  Icon,
+  RelativeTime,
+  UntrustedText
+} from './elements.js'
 import { NextSteps } from './next-steps.js'
 
 const tones = { good: 'committed', busy: 'upgrading', bad: 'failed' }
@@ -22,7 +31,9 @@ export function OverviewView() {
   return (
     <>
       <Heading title={withNames(overview.summary)} tone={tones[overview.level]}>
-        {[status.class, ...inUse.map(each => `${plural(each.runBy, 'peer')} on version ${each.version}`)].join(' · ')}
+        {[status.class, ...inUse.map(each => `${formatCount(each.runBy, 'peer')} on version ${each.version}`)].join(
+          ' · '
+        )}
         {silent > 0 && ` · ${silent} silent`}
         {status.problems.length === 0 && overview.level !== 'bad' && ' · no problems'}
       </Heading>
@@ -41,7 +52,7 @@ export function OverviewView() {
             title={<ReleaseTitle {...newest} />}
             aside={<a href={`#/releases/${newest.version}`}>Timeline and notes</a>}
           >
-            <Progress rollOut={newest} />
+            <RollOutProgress rollOut={newest} />
             <Waves {...newest} />
           </Card>
           <NextSteps rollOut={newest} />
@@ -67,14 +78,14 @@ function Notices({ title, tone, texts }: { title: string; tone: string; texts: r
     <ul class={`banner ${tone}`} aria-label={title}>
       {texts.map(text => {
         const [what = '', ...wayOut] = withNames(text)
-          .replace(isoTime, dateTime)
+          .replace(isoTime, formatDateTime)
           .split(/(?<=\.) (?=[A-Z`])/)
         return (
           <li>
             <b>
-              <Advice text={what} />
+              <AdviceText text={what} />
             </b>{' '}
-            <Advice text={wayOut.join(' ')} />
+            <AdviceText text={wayOut.join(' ')} />
           </li>
         )
       })}
@@ -83,7 +94,7 @@ function Notices({ title, tone, texts }: { title: string; tone: string; texts: r
 }
 
 /** Shows the share of the peers in each state, and the expected end. */
-export function Progress({ rollOut: { states, expectedEnd, createdAt } }: { rollOut: RollOut }) {
+export function RollOutProgress({ rollOut: { states, expectedEnd, createdAt } }: { rollOut: RollOut }) {
   const present = stateOrder.filter(state => states[state] > 0)
   return (
     <div>
@@ -97,13 +108,13 @@ export function Progress({ rollOut: { states, expectedEnd, createdAt } }: { roll
           ))}
         </ul>
         <span class="muted small">
-          Released <Relative at={createdAt} />
+          Released <RelativeTime at={createdAt} />
           {expectedEnd !== undefined && (
             <>
               {' '}
               · expected to end{' '}
               <b>
-                <Relative at={expectedEnd} />
+                <RelativeTime at={expectedEnd} />
               </b>
             </>
           )}
@@ -194,7 +205,7 @@ function Tile({
         {isExplained && detail !== '' && (
           <>
             {' '}
-            · <Words text={detail} />
+            · <UntrustedText text={detail} />
           </>
         )}
       </span>

@@ -1,20 +1,20 @@
-import { durationWords, plural, sizeWords } from '@instar/core/words'
-import type { NeighbourStatus, PeerPage, PeerStatus, Why } from '@instar/node/control'
+import { formatCount, formatDuration, formatSize } from '@instar/core/words'
+import type { NeighbourStatus, PeerPage, PeerStatus, WhyReport } from '@instar/node/control'
 import { useMemo, useState } from 'preact/hooks'
-import { ask, useLive, useLiveList, useNetwork, useWholeRollOut } from './api.js'
+import { requestControlApi, useFullRollOut, useNetwork, usePolledMemberList, usePolling } from './api.js'
 import {
-  ago,
   Badge,
   Card,
-  clockTime,
   compareNames,
-  Facts,
+  DefinitionList,
+  formatAge,
+  formatClockTime,
   Heading,
   PeerLink,
-  Relative,
+  RelativeTime,
   Table,
-  useFinder,
-  Words
+  UntrustedText,
+  useListFilter
 } from './elements.js'
 
 /** This peer or another one. */
@@ -23,7 +23,7 @@ type KnownPeer = Omit<NeighbourStatus, 'versions'>
 export function PeersView() {
   const { status, newest, nameOf } = useNetwork()
   // The status already has the most important peers, so a large network shows these first.
-  const { value: others = status.peers } = useLiveList('/v1/peers?limit=500', loadAllPages)
+  const { value: others = status.peers } = usePolledMemberList('/v1/peers?limit=500', loadAllPages)
   const states = useMemberStates()
   const byName = useMemo(
     () => others.toSorted((a, b) => compareNames(nameOf(a.peer), nameOf(b.peer))),
@@ -35,9 +35,9 @@ export function PeersView() {
     newest?.channels === undefined && channel === 'stable' ? 'unknown' : `in ${channel}`
   const stateOf = (peer: KnownPeer): string =>
     states.get(peer.peer) ?? (!peer.admitted ? 'not admitted' : hasService(peer) ? outsideWords(peer) : 'no service')
-  const { shown, controls, pager } = useFinder(
+  const { shown, controls, pager } = useListFilter(
     [ownPeer(status), ...byName.toSorted((a, b) => rank(a) - rank(b))],
-    peer => `${nameOf(peer.peer)} ${peer.peer} ${peer.class} ${peer.groups.join(' ')} ${labelsOf(peer)}`,
+    peer => `${nameOf(peer.peer)} ${peer.peer} ${peer.class} ${peer.groups.join(' ')} ${formatLabels(peer)}`,
     peer => [
       stateOf(peer),
       `runs v${peer.runs ?? peer.running}`,
@@ -50,14 +50,14 @@ export function PeersView() {
     peer.class,
     hasService(peer) ? `v${peer.runs ?? peer.running}` : '',
     <Badge state={peer.admitted ? stateOf(peer) : 'stopped'} text={stateOf(peer)} />,
-    peer.peer === status.peer ? 'this peer' : contactOf(peer),
-    ago(peer.lastHeardMs),
-    <Words text={peer.instar} />
+    peer.peer === status.peer ? 'this peer' : describeConnectivity(peer),
+    formatAge(peer.lastHeardMs),
+    <UntrustedText text={peer.instar} />
   ])
   return (
     <>
       <Heading title="Peers">Each peer announces its own state. Search by name, id, class, group or label.</Heading>
-      <Card title={plural(status.peerCounts.known + 1, 'peer')} aside={controls}>
+      <Card title={formatCount(status.peerCounts.known + 1, 'peer')} aside={controls}>
         <Table
           head={[
             'Name',
@@ -80,12 +80,12 @@ export function PeersView() {
 /** Returns the state of the newest version at each member. */
 function useMemberStates() {
   const { newest, status } = useNetwork()
-  const { value } = useWholeRollOut(newest?.version ?? status.newest)
+  const { value } = useFullRollOut(newest?.version ?? status.newest)
   return new Map(value?.peers.map(each => [each.peer, each.state]))
 }
 
 async function loadAllPages(path: string, after?: string): Promise<NeighbourStatus[]> {
-  const { peers, next } = await ask<PeerPage>(after === undefined ? path : `${path}&after=${after}`)
+  const { peers, next } = await requestControlApi<PeerPage>(after === undefined ? path : `${path}&after=${after}`)
   return next === undefined ? peers : [...peers, ...(await loadAllPages(path, next))]
 }
 
@@ -99,13 +99,13 @@ function hasService(peer: KnownPeer): boolean {
   return peer.class !== 'none'
 }
 
-function labelsOf({ labels }: KnownPeer): string {
+function formatLabels({ labels }: KnownPeer): string {
   return Object.entries(labels)
     .map(each => each.join('='))
     .join(', ')
 }
 
-function contactOf({ reachable, connected }: KnownPeer) {
+function describeConnectivity({ reachable, connected }: KnownPeer) {
   if (!reachable) return <Badge state="stopped" text="silent" />
   return connected ? 'as a neighbour' : 'through other peers'
 }
@@ -113,9 +113,9 @@ function contactOf({ reachable, connected }: KnownPeer) {
 export function PeerView({ id }: { id: string }) {
   const { status, overview, nameOf } = useNetwork()
   const states = useMemberStates()
-  const { value: why, error = 'Loading…' } = useLive<Why>(`/v1/why?peer=${id}`)
+  const { value: why, error = 'Loading…' } = usePolling<WhyReport>(`/v1/why?peer=${id}`)
   // The list is sorted by id, so the peer comes first after the beginning of its own id.
-  const { value: page } = useLive<PeerPage>(`/v1/peers?limit=1&after=${id.slice(0, -1)}`)
+  const { value: page } = usePolling<PeerPage>(`/v1/peers?limit=1&after=${id.slice(0, -1)}`)
   const peer = id === status.peer ? ownPeer(status) : page?.peers.find(each => each.peer === id)
   if (why === undefined || peer === undefined) return <Heading title={nameOf(id)}>{error}</Heading>
   const { served, certificate } = peer
@@ -123,23 +123,23 @@ export function PeerView({ id }: { id: string }) {
   const facts = {
     Runs: hasService(peer) ? `${peer.class}, version ${peer.runs ?? peer.running}` : 'no service',
     Serves: served === undefined ? 'nothing' : [...new Set(served)].map(each => `version ${each}`).join(' to '),
-    Reached: why.self ? <Words text={overview.reached} /> : contactOf(peer),
-    'Last heard': !why.self && ago(peer.lastHeardMs),
+    Reached: why.self ? <UntrustedText text={overview.reached} /> : describeConnectivity(peer),
+    'Last heard': !why.self && formatAge(peer.lastHeardMs),
     Service:
       why.self &&
       hasService(peer) &&
-      `${pid === undefined ? (isIdle ? 'none (the program runs)' : 'not running') : `up for ${durationWords(uptimeMs)}`}, ${plural(restarts, 'restart')}`,
-    State: why.self && stateBytes !== undefined && sizeWords(stateBytes),
+      `${pid === undefined ? (isIdle ? 'none (the program runs)' : 'not running') : `up for ${formatDuration(uptimeMs)}`}, ${formatCount(restarts, 'restart')}`,
+    State: why.self && stateBytes !== undefined && formatSize(stateBytes),
     Groups: peer.groups.join(', '),
-    Labels: labelsOf(peer),
-    'Certificate expiry': certificate?.expires && <Relative at={certificate.expires} />,
-    Instar: <Words text={peer.instar} />,
+    Labels: formatLabels(peer),
+    'Certificate expiry': certificate?.expires && <RelativeTime at={certificate.expires} />,
+    Instar: <UntrustedText text={peer.instar} />,
     Id: <code>{id}</code>
   }
   return (
     <>
       <Heading title={nameOf(id)} tone={states.get(id) ?? 'stopped'}>
-        <Words text={why.summary} />
+        <UntrustedText text={why.summary} />
       </Heading>
       <div class="columns">
         <div class="stack">
@@ -158,14 +158,14 @@ export function PeerView({ id }: { id: string }) {
           )}
         </div>
         <Card title={why.self ? 'This peer' : 'From its last announcement'}>
-          <Facts of={facts} />
+          <DefinitionList of={facts} />
         </Card>
       </div>
     </>
   )
 }
 
-function Versions({ why }: { why: Why }) {
+function Versions({ why }: { why: WhyReport }) {
   const rows = why.versions.toReversed().map(({ version, title, summary, gates }) => [
     <a class="unbroken" href={`#/releases/${version}`} title={title}>
       Version {version}
@@ -173,7 +173,7 @@ function Versions({ why }: { why: Why }) {
     <div>
       {[...new Set([summary, ...gates.filter(each => !each.open).map(each => each.reason)])].map(text => (
         <p class="sentence">
-          <Words text={text} />
+          <UntrustedText text={text} />
         </p>
       ))}
     </div>
@@ -185,7 +185,7 @@ function Versions({ why }: { why: Why }) {
   )
 }
 
-function Calls({ why: { faults, output } }: { why: Why }) {
+function Calls({ why: { faults, output } }: { why: WhyReport }) {
   const { status, nameOf } = useNetwork()
   const pauses = new Map(status.versions.map(each => [each.version, each.lastPauseMs]))
   const calls = [...new Set([...pauses.keys(), ...Object.keys(status.callsPerVersion).map(Number)])]
@@ -193,18 +193,18 @@ function Calls({ why: { faults, output } }: { why: Why }) {
     .map(version => {
       const { calls = 0, errors = 0, disallowed = 0 } = status.callsPerVersion[version] ?? {}
       const pauseMs = pauses.get(version)
-      return [`v${version}`, calls, errors, disallowed, pauseMs === undefined ? '–' : durationWords(pauseMs)]
+      return [`v${version}`, calls, errors, disallowed, pauseMs === undefined ? '–' : formatDuration(pauseMs)]
     })
   const errors = faults.map(({ version, method, kind, count, last, cause }) => [
     <span class="unbroken">
       v{version} {method}
     </span>,
-    <Words text={`${kind}: ${cause}`} />,
+    <UntrustedText text={`${kind}: ${cause}`} />,
     count,
-    <Relative at={last} />
+    <RelativeTime at={last} />
   ])
   const callers = status.needed.flatMap(({ version, callers }) =>
-    callers.map(({ peer, calls, last }) => [nameOf(peer), `v${version}`, calls, <Relative at={last} />])
+    callers.map(({ peer, calls, last }) => [nameOf(peer), `v${version}`, calls, <RelativeTime at={last} />])
   )
   return (
     <>
@@ -247,13 +247,13 @@ interface LogLine {
 function Log() {
   const { nowMs } = useNetwork()
   const [withPeer, setWithPeer] = useState(false)
-  const { value } = useLive<{ lines: string[] }>('/v1/log?lines=1000')
+  const { value } = usePolling<{ lines: string[] }>('/v1/log?lines=1000')
   const lines = (value?.lines ?? [])
     .flatMap(toLogLine)
     .filter(({ stream }) => withPeer || stream !== undefined)
     .map(
       ({ time, level: _, msg, stream, ...fields }) =>
-        `${clockTime(time, nowMs)}  ${msg} ${stream === undefined ? JSON.stringify(fields) : ''}`
+        `${formatClockTime(time, nowMs)}  ${msg} ${stream === undefined ? JSON.stringify(fields) : ''}`
     )
   const choice = (
     <label>

@@ -1,13 +1,24 @@
-import { durationWords, plural } from '@instar/core/words'
-import type { RollOut, RollOutHistory, RollOutPeer, StepKind } from '@instar/node/control'
-import { useLive, useNetwork, useWholeRollOut } from './api.js'
-import { Badge, Card, clockTime, Facts, Heading, PeerLink, Relative, Table, useFinder, Words } from './elements.js'
+import { formatCount, formatDuration } from '@instar/core/words'
+import type { RollOut, RollOutHistory, RollOutPeer, TimelineStepKind } from '@instar/node/control'
+import { useFullRollOut, useNetwork, usePolling } from './api.js'
+import {
+  Badge,
+  Card,
+  DefinitionList,
+  formatClockTime,
+  Heading,
+  PeerLink,
+  RelativeTime,
+  Table,
+  UntrustedText,
+  useListFilter
+} from './elements.js'
 import { NextSteps } from './next-steps.js'
-import { Progress } from './overview.js'
-import { ShareChart, type Span } from './share-chart.js'
+import { RollOutProgress } from './overview.js'
+import { ShareChart, type TimeSpan } from './share-chart.js'
 
 const tones = { complete: 'committed', underWay: 'upgrading', paused: 'failed', stopped: 'stopped' }
-const stepNames: Readonly<Record<StepKind, string>> = {
+const stepNames: Readonly<Record<TimelineStepKind, string>> = {
   downloading: 'download',
   waiting: 'waiting',
   upgrading: 'pause',
@@ -27,13 +38,13 @@ export function ReleasesView() {
       {channels !== undefined && <span class="muted">{channels.join(', ')} </span>}
       {stop !== undefined && <Badge state="stopped" text={stop} />}
     </span>,
-    runBy === 0 ? <span class="muted">no peer</span> : plural(runBy, 'peer'),
-    <Relative at={createdAt} />
+    runBy === 0 ? <span class="muted">no peer</span> : formatCount(runBy, 'peer'),
+    <RelativeTime at={createdAt} />
   ])
   return (
     <>
       <Heading title="Releases">The signed list of versions that all peers share.</Heading>
-      <Card title={plural(rows.length, 'version')}>
+      <Card title={formatCount(rows.length, 'version')}>
         <Table head={['Release', 'Run by', 'Released']} rows={rows} empty="This peer knows no version yet." />
       </Card>
     </>
@@ -42,7 +53,7 @@ export function ReleasesView() {
 
 export function ReleaseView({ version }: { version: number }) {
   const { withNames } = useNetwork()
-  const { value: rollOut, error = 'Loading…' } = useWholeRollOut(version)
+  const { value: rollOut, error = 'Loading…' } = useFullRollOut(version)
   if (rollOut === undefined) return <Heading title={`Version ${version}`}>{error}</Heading>
   return (
     <>
@@ -55,24 +66,24 @@ export function ReleaseView({ version }: { version: number }) {
         </div>
         <div class="stack">
           <NextSteps rollOut={rollOut} />
-          <Terms rollOut={rollOut} />
+          <ReleaseDetails rollOut={rollOut} />
         </div>
       </div>
     </>
   )
 }
 
-function Terms({ rollOut: { notes, signedBy, upgrades } }: { rollOut: RollOut }) {
+function ReleaseDetails({ rollOut: { notes, signedBy, upgrades } }: { rollOut: RollOut }) {
   const keys = signedBy.map(id => `key ${id.slice(0, 8)}`).join(', ') || 'not recorded at this peer'
   return (
     <Card title="About this release">
       {notes !== '' && <p class="notes">{notes}</p>}
-      <Facts of={{ 'Signed by': keys }} />
+      <DefinitionList of={{ 'Signed by': keys }} />
       {upgrades.map(({ class: name, schedule, deadline, trial, back }) => (
-        <Facts
+        <DefinitionList
           of={{
             Class: upgrades.length > 1 && name,
-            Schedule: <Words text={schedule} />,
+            Schedule: <UntrustedText text={schedule} />,
             Deadline: deadline,
             Trial: trial,
             Rollback: back
@@ -87,19 +98,19 @@ function History({ rollOut }: { rollOut: RollOut }) {
   const { nameOf, withNames, nowMs } = useNetwork()
   // Only a failure moves a row, so that rows do not jump under the reader's pointer.
   const rank = ({ state, wave }: RollOutPeer): number => (state === 'failed' ? -1 : wave)
-  const { shown, controls, pager } = useFinder(
+  const { shown, controls, pager } = useListFilter(
     rollOut.peers.toSorted((a, b) => rank(a) - rank(b) || (nameOf(a.peer) < nameOf(b.peer) ? -1 : 1)),
     ({ peer, detail = '', state }) => `${nameOf(peer)} ${state === 'failed' ? withNames(detail) : ''}`,
     ({ state, reachable }) => (reachable ? [state] : [state, 'silent'])
   )
-  const { value: history } = useLive<RollOutHistory>(
+  const { value: history } = usePolling<RollOutHistory>(
     `/v1/history?version=${rollOut.version}&peers=${shown.map(each => each.peer).join()}`
   )
-  const span = history && spanOf(history, rollOut.outcome === 'underWay' ? nowMs : 0)
+  const span = history && computeTimeSpan(history, rollOut.outcome === 'underWay' ? nowMs : 0)
   return (
     <>
       <Card title="Progress">
-        <Progress rollOut={rollOut} />
+        <RollOutProgress rollOut={rollOut} />
         {history && span ? (
           <ShareChart shares={history.shares} span={span} />
         ) : (
@@ -115,8 +126,8 @@ function History({ rollOut }: { rollOut: RollOut }) {
         <div class="timelines">
           {span && (
             <div class="axis muted small">
-              <span>{clockTime(span.fromMs, nowMs)}</span>
-              <span>{clockTime(span.toMs, nowMs)}</span>
+              <span>{formatClockTime(span.fromMs, nowMs)}</span>
+              <span>{formatClockTime(span.toMs, nowMs)}</span>
             </div>
           )}
           {shown.map(row => (
@@ -131,7 +142,7 @@ function History({ rollOut }: { rollOut: RollOut }) {
 }
 
 /** The span reaches a little beyond the last step, so that this step is visible. */
-function spanOf({ shares }: RollOutHistory, atLeastToMs: number): Span | undefined {
+function computeTimeSpan({ shares }: RollOutHistory, atLeastToMs: number): TimeSpan | undefined {
   const times = shares.map(each => Date.parse(each.at))
   const [fromMs, lastMs] = [Math.min(...times), Math.max(...times)]
   return times.length === 0 ? undefined : { fromMs, toMs: Math.max(atLeastToMs, lastMs + 500 + (lastMs - fromMs) / 16) }
@@ -144,11 +155,11 @@ function Timeline({
 }: {
   row: RollOutPeer
   steps: RollOutHistory['steps'][string]
-  span: Span | undefined
+  span: TimeSpan | undefined
 }) {
   const { nameOf, nowMs } = useNetwork()
   // A member of a large network reports the end of its pause only with its commit.
-  const nameStep = (kind: StepKind, i: number) =>
+  const nameStep = (kind: TimelineStepKind, i: number) =>
     kind === 'upgrading' && i === steps.length - 1 ? kind : stepNames[kind]
   const starts = steps.map(each => Date.parse(each.at))
   const lengthMs = (i: number): number => (starts[i + 1] ?? span?.toMs ?? 0) - (starts[i] ?? span?.fromMs ?? 0)
@@ -168,16 +179,16 @@ function Timeline({
         {steps.map(({ at, kind, detail }, i) => (
           <li>
             <time class="muted" dateTime={at}>
-              {clockTime(at, nowMs)}
+              {formatClockTime(at, nowMs)}
             </time>
             <b class={`dot ${kind}`}>{nameStep(kind, i)}</b>
-            <span class="muted">{i + 1 < steps.length && durationWords(lengthMs(i))}</span>
-            <Words text={i + 1 < steps.length ? detail : row.detail} />
+            <span class="muted">{i + 1 < steps.length && formatDuration(lengthMs(i))}</span>
+            <UntrustedText text={i + 1 < steps.length ? detail : row.detail} />
           </li>
         ))}
       </ol>
       <p class="small">
-        {steps.length === 0 && <Words text={row.detail} />} More about <PeerLink peer={row.peer} />
+        {steps.length === 0 && <UntrustedText text={row.detail} />} More about <PeerLink peer={row.peer} />
       </p>
     </details>
   )

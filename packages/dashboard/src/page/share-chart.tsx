@@ -3,7 +3,7 @@ import { useLayoutEffect, useRef } from 'preact/hooks'
 import Plot from 'uplot'
 
 /** The time that a chart or a timeline covers. */
-export interface Span {
+export interface TimeSpan {
   readonly fromMs: number
   readonly toMs: number
 }
@@ -14,7 +14,7 @@ const colourCount = 4
 const colourOf = (index: number): string => `--series-${index % colourCount}`
 
 /** Draws the share of the peers that run each version as stacked areas. The newest version grows from the bottom. */
-export function ShareChart({ shares, span }: { shares: RollOutHistory['shares']; span: Span }) {
+export function ShareChart({ shares, span }: { shares: RollOutHistory['shares']; span: TimeSpan }) {
   const holder = useRef<HTMLDivElement>(null)
   const plot = useRef<Plot>(null)
   const last = shares.at(-1)?.peers ?? {}
@@ -24,7 +24,7 @@ export function ShareChart({ shares, span }: { shares: RollOutHistory['shares'];
   useLayoutEffect(() => {
     const element = holder.current
     if (element === null) return undefined
-    const created = new Plot(optionsFor(element, versions.length), undefined, element)
+    const created = new Plot(buildChartOptions(element, versions.length), undefined, element)
     const redraw = () => created.setSize({ width: element.clientWidth, height })
     const [sizes, scheme] = [new ResizeObserver(redraw), matchMedia('(prefers-color-scheme: dark)')]
     sizes.observe(element)
@@ -63,7 +63,7 @@ export function ShareChart({ shares, span }: { shares: RollOutHistory['shares'];
   )
 }
 
-function optionsFor(element: HTMLElement, seriesCount: number): Plot.Options {
+function buildChartOptions(element: HTMLElement, seriesCount: number): Plot.Options {
   const style = getComputedStyle(element)
   const colour = (name: string) => () => style.getPropertyValue(name)
   const axis = {

@@ -1,5 +1,14 @@
 import { useNetwork } from './api.js'
-import { Badge, Card, Command, dateTime, Heading, Relative, Table, Words } from './elements.js'
+import {
+  Badge,
+  Card,
+  CopyableCommand,
+  formatDateTime,
+  Heading,
+  RelativeTime,
+  Table,
+  UntrustedText
+} from './elements.js'
 
 const short = (hex: string): string => hex.slice(0, 8)
 
@@ -12,16 +21,16 @@ export function TrustView() {
   )
   const renewals = expiries.map(({ what, expires, isDue, renew }) => [
     <p class="sentence">
-      <Words text={what} /> {isDue && <Badge state="failed" text="renew now" />}
+      <UntrustedText text={what} /> {isDue && <Badge state="failed" text="renew now" />}
     </p>,
-    <Relative at={expires} />,
-    <span class="muted">{dateTime(expires)}</span>,
-    <Command command={renew} />
+    <RelativeTime at={expires} />,
+    <span class="muted">{formatDateTime(expires)}</span>,
+    <CopyableCommand command={renew} />
   ])
   const halts = trust.halts.map(({ version, reason, at, signedBy }) => [
     release(version),
-    <Words text={reason} />,
-    <Relative at={at} />,
+    <UntrustedText text={reason} />,
+    <RelativeTime at={at} />,
     signedBy.map(short).join(', ')
   ])
   const forks = trust.forkSides.map(({ version, descriptor, signedBy }) => [

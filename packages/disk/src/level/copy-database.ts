@@ -1,8 +1,8 @@
 import { copyFile, link, mkdir, readdir, rm } from 'node:fs/promises'
 import { basename, join } from 'node:path'
-import { InstarError, unlessMissing } from '@instar/core'
-import { pin } from '../no-links.js'
-import { contentOf } from './manifest.js'
+import { ignoreMissingFile, InstarError } from '@instar/core'
+import { withPinnedEntry } from '../no-links.js'
+import { loadDatabaseFile } from './manifest.js'
 
 const attemptsMax = 20
 
@@ -15,29 +15,29 @@ const attemptsMax = 20
  */
 export async function copyDatabase(from: string, to: string): Promise<void> {
   for (let attempt = 0; attempt < attemptsMax; attempt++) {
-    const before = await manifestOf(from)
+    const before = await readManifestState(from)
     if (before === undefined) return
     await mkdir(to, { recursive: true, mode: 0o700 })
-    for (const name of await filesIn(to)) await rm(join(to, name))
-    for (const name of await filesIn(from)) {
+    for (const name of await listDatabaseFiles(to)) await rm(join(to, name))
+    for (const name of await listDatabaseFiles(from)) {
       const [source, target] = [join(from, name), join(to, name)]
-      const copy = async () => pin(source, file => copyFile(file, target))
+      const copy = async () => withPinnedEntry(source, file => copyFile(file, target))
       // Ignoring a missing file is safe: LevelDB changes the manifest before it deletes a file, and a changed manifest causes a retry. Fall
       // back to copying, because some file systems have no hard links.
-      await (name.endsWith('.ldb') ? link(source, target).catch(copy) : copy()).catch(unlessMissing)
+      await (name.endsWith('.ldb') ? link(source, target).catch(copy) : copy()).catch(ignoreMissingFile)
     }
-    if ((await manifestOf(from)) === before) return
+    if ((await readManifestState(from)) === before) return
   }
   throw new InstarError('DataDirectoryInUse', `The database ${from} changes too fast to be copied: try again.`)
 }
 
 /** Lists the files to copy. It omits `LOCK`, because opening and closing that file would release this process's lock on the database. */
-async function filesIn(directory: string): Promise<string[]> {
+async function listDatabaseFiles(directory: string): Promise<string[]> {
   return (await readdir(directory)).filter(name => /^(CURRENT|MANIFEST-\d+|\d+\.(log|ldb))$/.test(name))
 }
 
-async function manifestOf(directory: string): Promise<string | undefined> {
-  const name = (await contentOf(join(directory, 'CURRENT')).catch(unlessMissing))?.toString()
+async function readManifestState(directory: string): Promise<string | undefined> {
+  const name = (await loadDatabaseFile(join(directory, 'CURRENT')).catch(ignoreMissingFile))?.toString()
   if (name === undefined) return undefined
-  return name + (await contentOf(join(directory, basename(name.trim())))).toString('latin1')
+  return name + (await loadDatabaseFile(join(directory, basename(name.trim())))).toString('latin1')
 }

@@ -7,31 +7,34 @@ import { fileDescriptorsMax } from '../file-descriptors.js'
 // milliseconds to free each file, so all calls stall. Deleting a file that is still open only removes its name. The slow part then happens
 // when this module closes the file, on another thread and without the lock.
 
-const lookEveryMs = 100
-const heldMax = 1024
+const pollIntervalMs = 100
+const openFilesMax = 1024
 
 /**
  * Keeps the newest tables and logs of a database open until `signal` aborts, so that a compaction does not stall reads. Use it during
  * heavy writes. Resolves when all files are closed again, and never rejects.
  */
-export async function holdFiles({ location }: { readonly location?: string }, signal: AbortSignal): Promise<void> {
+export async function keepDatabaseFilesOpen(
+  { location }: { readonly location?: string },
+  signal: AbortSignal
+): Promise<void> {
   // A database in memory has no files.
   if (location === undefined) return
-  const countMax = Math.min(heldMax, fileDescriptorsMax() / 4)
+  const countMax = Math.min(openFilesMax, fileDescriptorsMax() / 4)
   const held = new Map<string, FileHandle | undefined>()
   const keepOnly = async (names: ReadonlySet<string>): Promise<void> => {
     for (const [name, file] of held) if (!names.has(name) && held.delete(name)) await file?.close().catch(ignore)
   }
   while (!signal.aborted) {
-    const names = await newestFiles(location, countMax)
+    const names = await listNewestFiles(location, countMax)
     for (const name of names) if (!held.has(name)) held.set(name, await open(join(location, name)).catch(ignore))
     await keepOnly(names)
-    await wait(lookEveryMs, undefined, { signal }).catch(ignore)
+    await wait(pollIntervalMs, undefined, { signal }).catch(ignore)
   }
   await keepOnly(new Set())
 }
 
-async function newestFiles(directory: string, countMax: number): Promise<ReadonlySet<string>> {
+async function listNewestFiles(directory: string, countMax: number): Promise<ReadonlySet<string>> {
   const names = (await readdir(directory).catch(ignore)) ?? []
   // Closing the file LOCK would release LevelDB's lock on the database, so open only tables and logs.
   const files = names.filter(name => /^\d+\.(ldb|log)$/.test(name))

@@ -6,12 +6,12 @@ import { crc32c } from '@instar/core'
 const blockBytes = 32 * 1024
 const headerBytes = 7
 const sectorBytes = 512
-const whole = 1
-const first = 2
+const fullType = 1
+const firstType = 2
 // The type code of a record's last fragment. Code 3, a middle fragment, needs no constant.
-const last = 4
+const lastType = 4
 
-export interface LogReading {
+export interface LogReadResult {
   /** All complete records before `endsAt`. */
   readonly records: readonly Buffer[]
   /**
@@ -22,7 +22,7 @@ export interface LogReading {
 }
 
 /** Reads a whole log. If the log ends early, determines whether it was truncated by a crash or damaged later. */
-export function readLogRecords(bytes: Buffer): LogReading {
+export function readLogRecords(bytes: Buffer): LogReadResult {
   const records: Buffer[] = []
   let begun: Buffer[] = []
   let at = 0
@@ -32,12 +32,12 @@ export function readLogRecords(bytes: Buffer): LogReading {
       at += left
       continue
     }
-    const piece = pieceAt(bytes, at, left)
-    if (piece === undefined) return { records, end: endAt(bytes, at), endsAt: at }
-    at += headerBytes + piece.data.length
-    if (piece.kind === whole || piece.kind === first) begun = []
-    begun.push(piece.data)
-    if (piece.kind === whole || piece.kind === last) {
+    const fragment = readFragment(bytes, at, left)
+    if (fragment === undefined) return { records, end: classifyLogEnd(bytes, at), endsAt: at }
+    at += headerBytes + fragment.data.length
+    if (fragment.kind === fullType || fragment.kind === firstType) begun = []
+    begun.push(fragment.data)
+    if (fragment.kind === fullType || fragment.kind === lastType) {
       records.push(Buffer.concat(begun))
       begun = []
     }
@@ -46,13 +46,13 @@ export function readLogRecords(bytes: Buffer): LogReading {
 }
 
 /** Returns the record fragment at a position. Returns `undefined` if the fragment is damaged or does not fit into its block. */
-function pieceAt(bytes: Buffer, at: number, left: number): { kind: number; data: Buffer } | undefined {
+function readFragment(bytes: Buffer, at: number, left: number): { kind: number; data: Buffer } | undefined {
   if (at + headerBytes > bytes.length) return undefined
   const length = bytes.readUInt16LE(at + 4)
   const kind = bytes.readUInt8(at + 6)
   const end = at + headerBytes + length
-  if (kind < whole || kind > last || headerBytes + length > left || end > bytes.length) return undefined
-  return unmask(bytes.readUInt32LE(at)) === crc32c(bytes.subarray(at + 6, end))
+  if (kind < fullType || kind > lastType || headerBytes + length > left || end > bytes.length) return undefined
+  return unmaskChecksum(bytes.readUInt32LE(at)) === crc32c(bytes.subarray(at + 6, end))
     ? { kind, data: bytes.subarray(at + headerBytes, end) }
     : undefined
 }
@@ -61,11 +61,11 @@ function pieceAt(bytes: Buffer, at: number, left: number): { kind: number; data:
  * Determines why a log is unreadable from the given position onwards. A partial record at the end (killed process) or trailing zeros (power
  * loss) mean that a write was interrupted. Anything else means that the log was damaged later.
  */
-function endAt(bytes: Buffer, at: number): 'cutOff' | 'damaged' {
+function classifyLogEnd(bytes: Buffer, at: number): 'cutOff' | 'damaged' {
   if (bytes.length - at < headerBytes) return 'cutOff'
-  if (hasPieceBehind(bytes, at)) return 'damaged'
+  if (hasLaterFragment(bytes, at)) return 'damaged'
   const isTooLong = at + headerBytes + bytes.readUInt16LE(at + 4) > bytes.length
-  if (isTooLong && !isWholeTo(bytes, at, bytes.length)) return 'cutOff'
+  if (isTooLong && !matchesChecksumUpTo(bytes, at, bytes.length)) return 'cutOff'
   return bytes.subarray(Math.max(at, lastSectorOf(bytes))).every(byte => byte === 0) ? 'cutOff' : 'damaged'
 }
 
@@ -74,24 +74,24 @@ function lastSectorOf(bytes: Buffer): number {
 }
 
 /** Whether a fragment's checksum matches if the fragment is assumed to end at `end`. If so, only its length field is damaged. */
-function isWholeTo(bytes: Buffer, at: number, end: number): boolean {
-  return unmask(bytes.readUInt32LE(at)) === crc32c(bytes.subarray(at + 6, end))
+function matchesChecksumUpTo(bytes: Buffer, at: number, end: number): boolean {
+  return unmaskChecksum(bytes.readUInt32LE(at)) === crc32c(bytes.subarray(at + 6, end))
 }
 
 /**
  * Whether a complete fragment follows later in the log. In the current block, the search tries every offset, because the length field may
  * be damaged. In later blocks, it tries only offset 0, because every block starts with a fragment.
  */
-function hasPieceBehind(bytes: Buffer, at: number): boolean {
+function hasLaterFragment(bytes: Buffer, at: number): boolean {
   const blockEnd = at + (blockBytes - (at % blockBytes))
   for (let from = at + 1; from + headerBytes <= bytes.length; from += from < blockEnd ? 1 : blockBytes) {
-    if (pieceAt(bytes, from, blockBytes - (from % blockBytes)) !== undefined) return true
+    if (readFragment(bytes, from, blockBytes - (from % blockBytes)) !== undefined) return true
   }
   return false
 }
 
 /** Unmasks a stored checksum. LevelDB masks checksums, because a CRC is weak over data that itself contains CRCs. */
-export function unmask(stored: number): number {
+export function unmaskChecksum(stored: number): number {
   const rotated = (stored - 0xa282ead8) >>> 0
   return ((rotated >>> 17) | (rotated << 15)) >>> 0
 }
@@ -112,10 +112,10 @@ const batchHeaderBytes = 12
  * Parses a log record as a LevelDB write batch.
  * @throws RangeError if the bytes are not a batch
  */
-export function parseBatch(record: Buffer): LoggedBatch {
+export function parseWriteBatch(record: Buffer): LoggedBatch {
   const sequence = Number(record.readBigUInt64LE(0))
   const count = record.readUInt32LE(8)
-  const reader = new ByteReader(record, batchHeaderBytes)
+  const reader = new LevelRecordReader(record, batchHeaderBytes)
   const operations = Array.from({ length: count }, (): LoggedOperation => {
     const isPut = reader.byte() === 1
     const key = reader.bytes()
@@ -125,7 +125,7 @@ export function parseBatch(record: Buffer): LoggedBatch {
 }
 
 /** Reads LevelDB's encodings: bytes, varints and length-prefixed strings. */
-export class ByteReader {
+export class LevelRecordReader {
   readonly #record: Buffer
   #at: number
 
@@ -142,7 +142,7 @@ export class ByteReader {
     return this.#record.readUInt8(this.#at++)
   }
 
-  number(): number {
+  varint(): number {
     let value = 0
     for (let factor = 1; ; factor *= 128) {
       const next = this.byte()
@@ -163,6 +163,6 @@ export class ByteReader {
   }
 
   bytes(): Buffer {
-    return this.take(this.number())
+    return this.take(this.varint())
   }
 }

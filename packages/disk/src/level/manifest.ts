@@ -1,10 +1,10 @@
 import { readFile } from 'node:fs/promises'
 import { join } from 'node:path'
-import { unlessMissing, type InstarError } from '@instar/core'
-import { ByteReader, readLogRecords } from './log.js'
-import { pin } from '../no-links.js'
+import { ignoreMissingFile, type InstarError } from '@instar/core'
+import { LevelRecordReader, readLogRecords } from './log.js'
+import { withPinnedEntry } from '../no-links.js'
 
-export interface Manifest {
+export interface LevelManifest {
   /**
    * When LevelDB opens the database, it reads the log with this number and all newer ones. If a compaction was interrupted, it also reads
    * `previousLog`.
@@ -29,36 +29,36 @@ const lastSequence = 4
 const deletedFile = 6
 const newFile = 7
 const previousLogNumber = 9
-const skip: Readonly<Record<number, (reader: ByteReader) => readonly unknown[]>> = {
+const skip: Readonly<Record<number, (reader: LevelRecordReader) => readonly unknown[]>> = {
   1: reader => [reader.bytes()],
-  3: reader => [reader.number()],
-  5: reader => [reader.number(), reader.bytes()]
+  3: reader => [reader.varint()],
+  5: reader => [reader.varint(), reader.bytes()]
 }
 
 /**
  * Parses a manifest. Returns `undefined` if it has a field that this parser does not know. In that case, only LevelDB itself can check the
  * database.
  */
-export function parseManifest(bytes: Buffer): Manifest | undefined {
+export function parseLevelManifest(bytes: Buffer): LevelManifest | undefined {
   const tables = new Map<number, number>()
   const found = { logsFrom: 0, previousLog: 0, lastSequence: 0, tables, flushedTable: undefined as number | undefined }
   const { records, end, endsAt } = readLogRecords(bytes)
   for (const record of records) {
-    const reader = new ByteReader(record, 0)
+    const reader = new LevelRecordReader(record, 0)
     const { logsFrom } = found
     let added: number | undefined
     while (!reader.ended) {
-      const field = reader.number()
-      if (field === logNumber) found.logsFrom = reader.number()
-      else if (field === previousLogNumber) found.previousLog = reader.number()
-      else if (field === lastSequence) found.lastSequence = reader.number()
+      const field = reader.varint()
+      if (field === logNumber) found.logsFrom = reader.varint()
+      else if (field === previousLogNumber) found.previousLog = reader.varint()
+      else if (field === lastSequence) found.lastSequence = reader.varint()
       else if (field === deletedFile) {
-        reader.number()
-        tables.delete(reader.number())
+        reader.varint()
+        tables.delete(reader.varint())
       } else if (field === newFile) {
-        reader.number()
-        added = reader.number()
-        tables.set(added, reader.number())
+        reader.varint()
+        added = reader.varint()
+        tables.set(added, reader.varint())
         reader.bytes()
         reader.bytes()
       } else if (skip[field] !== undefined) skip[field](reader)
@@ -70,7 +70,7 @@ export function parseManifest(bytes: Buffer): Manifest | undefined {
 }
 
 /** Returns the error for a damaged database file. */
-export type Damaged = (path: string, what: string) => InstarError
+export type DamageErrorFactory = (path: string, what: string) => InstarError
 
 /**
  * Reads LevelDB's manifest, which lists the files of the database. Returns `undefined` if there is no database, or if the manifest has
@@ -78,20 +78,23 @@ export type Damaged = (path: string, what: string) => InstarError
  *
  * @throws the error that `damaged` creates
  */
-export async function readManifest(directory: string, damaged: Damaged): Promise<Manifest | undefined> {
+export async function readLevelManifest(
+  directory: string,
+  damaged: DamageErrorFactory
+): Promise<LevelManifest | undefined> {
   const current = join(directory, 'CURRENT')
-  for (let named = await textOf(current); named !== undefined;) {
+  for (let named = await loadTextIfExists(current); named !== undefined;) {
     const name = /^(MANIFEST-[0-9]+)\n$/.exec(named)?.[1]
     if (name === undefined) throw damaged(current, 'it names no manifest')
     const path = join(directory, name)
-    const bytes = await contentOf(path).catch(unlessMissing)
+    const bytes = await loadDatabaseFile(path).catch(ignoreMissingFile)
     if (bytes !== undefined) {
-      const manifest = parseManifest(bytes)
+      const manifest = parseLevelManifest(bytes)
       if (manifest?.damagedAt !== undefined) throw damaged(path, `it is damaged at byte ${manifest.damagedAt}`)
       return manifest
     }
     // If another process has opened the database in the meantime, it has created a new manifest.
-    const again = await textOf(current)
+    const again = await loadTextIfExists(current)
     if (again === named) throw damaged(current, `it names ${name}, which is missing`)
     named = again
   }
@@ -99,10 +102,10 @@ export async function readManifest(directory: string, damaged: Damaged): Promise
 }
 
 /** Returns the bytes of a database file. It refuses a symbolic link or a pipe, because the author's code could put one into its state folder. */
-export async function contentOf(path: string): Promise<Buffer> {
-  return pin(path, file => readFile(file))
+export async function loadDatabaseFile(path: string): Promise<Buffer> {
+  return withPinnedEntry(path, file => readFile(file))
 }
 
-async function textOf(path: string): Promise<string | undefined> {
-  return (await contentOf(path).catch(unlessMissing))?.toString('latin1')
+async function loadTextIfExists(path: string): Promise<string | undefined> {
+  return (await loadDatabaseFile(path).catch(ignoreMissingFile))?.toString('latin1')
 }

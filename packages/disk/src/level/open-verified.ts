@@ -1,52 +1,52 @@
 import { readdir, readFile, rename, rm, stat } from 'node:fs/promises'
 import { join } from 'node:path'
 import { setTimeout as wait } from 'node:timers/promises'
-import { backoffMs, InstarError, errorCodeOf, unlessMissing } from '@instar/core'
+import { computeBackoffMs, errorCodeOf, ignoreMissingFile, InstarError } from '@instar/core'
 import type { Level } from 'level'
 import { syncPath } from '../durable-file.js'
-import { parseBatch, type LoggedBatch, readLogRecords } from './log.js'
-import { type Damaged, type Manifest, readManifest } from './manifest.js'
-import { lastSequenceOf, type TableVerifier } from './table.js'
-import { isLocked } from '../disk-errors.js'
+import { type LoggedBatch, parseWriteBatch, readLogRecords } from './log.js'
+import { type DamageErrorFactory, type LevelManifest, readLevelManifest } from './manifest.js'
+import { findLastSequenceInTable, type TableVerifier } from './table.js'
+import { isDatabaseLockedError } from '../disk-errors.js'
 
-export interface OpenVerifiedInit<K, V> {
+export interface OpenVerifiedDatabaseInit<K, V> {
   readonly directory: string
   /** Creates the database object. It does not have to be open yet. */
   readonly make: () => Level<K, V>
   /** Returns the error for a damaged file. */
-  readonly damaged: Damaged
+  readonly damaged: DamageErrorFactory
   /** Checks the database files for damage. Omit it if the caller has already checked them. */
   readonly tables?: TableVerifier | undefined
   /** How long to wait for another process to release the database's lock. By default, a locked database fails immediately. */
-  readonly patience?: Patience | undefined
+  readonly patience?: LockTimeout | undefined
 }
 
-export interface Patience {
+export interface LockTimeout {
   readonly ms: number
   readonly signal: AbortSignal
 }
 
 /** The backoff between attempts to open a locked database. */
-const lockedRetries = { retryMinMs: 1, retryMaxMs: 20 }
+const lockRetryBackoff = { retryMinMs: 1, retryMaxMs: 20 }
 
 /**
  * Opens a LevelDB database only if everything that was written to it can be read. LevelDB itself would skip damaged data without an error.
  *
  * @throws the error that `damaged` creates, InstarError DataDirectoryInUse, and errors of `level`
  */
-export async function openVerified<K, V>(init: OpenVerifiedInit<K, V>): Promise<Level<K, V>> {
+export async function openVerifiedDatabase<K, V>(init: OpenVerifiedDatabaseInit<K, V>): Promise<Level<K, V>> {
   const { directory, damaged, tables, patience } = init
   await assertOrdinaryFiles(directory, damaged)
   // Check the tables before LevelDB opens them. LevelDB may compact them immediately, which would hide any damage.
-  await tables?.look({ directory, damaged })
+  await tables?.verify({ directory, damaged })
   const until = performance.now() + (patience?.ms ?? 0)
   for (let attempt = 1; ; attempt++) {
     try {
-      return await openNow(init)
+      return await attemptOpen(init)
     } catch (error) {
       if (!isInUse(error) || performance.now() >= until || patience?.signal.aborted === true) throw error
     }
-    await wait(backoffMs(lockedRetries, attempt))
+    await wait(computeBackoffMs(lockRetryBackoff, attempt))
   }
 }
 
@@ -54,8 +54,8 @@ export async function openVerified<K, V>(init: OpenVerifiedInit<K, V>): Promise<
  * Rejects links and special files among the database's files, because LevelDB would write through a link that a host process has left
  * there. One check is enough, because the peer opens a state only while no host process can write to it.
  */
-async function assertOrdinaryFiles(directory: string, damaged: Damaged): Promise<void> {
-  const entries = await readdir(directory, { withFileTypes: true }).catch(unlessMissing)
+async function assertOrdinaryFiles(directory: string, damaged: DamageErrorFactory): Promise<void> {
+  const entries = await readdir(directory, { withFileTypes: true }).catch(ignoreMissingFile)
   const odd = entries?.find(
     each => /^(CURRENT|LOCK|LOG|MANIFEST-|\d+\.)/i.test(each.name) && !each.isFile() && !each.isDirectory()
   )
@@ -63,18 +63,18 @@ async function assertOrdinaryFiles(directory: string, damaged: Damaged): Promise
 }
 
 /** Reads LevelDB's log and then opens the database. Each attempt reads the log again, because another process may have written to it. */
-async function openNow<K, V>({ directory, make, damaged }: OpenVerifiedInit<K, V>): Promise<Level<K, V>> {
+async function attemptOpen<K, V>({ directory, make, damaged }: OpenVerifiedDatabaseInit<K, V>): Promise<Level<K, V>> {
   await undoUnfinishedCreation(directory)
-  const { batches, afterGap } = await readUnwritten(directory, damaged)
+  const { batches, afterGap } = await readUnflushedWrites(directory, damaged)
   // Rename the logs that follow a gap. Otherwise LevelDB would replay them, and apply their writes although earlier writes are lost.
   for (const path of afterGap.toReversed()) {
-    await rename(path, `${path}.after-gap`).catch(unlessMissing)
+    await rename(path, `${path}.after-gap`).catch(ignoreMissingFile)
     await syncPath(directory)
   }
   const db = make()
   try {
     await db.open()
-    await assureWritten(db as unknown as Database, directory, batches, damaged)
+    await replaySkippedBatches(db as unknown as BinaryLevelDatabase, directory, batches, damaged)
     return db
   } catch (error) {
     await db.close().catch(() => undefined)
@@ -89,32 +89,32 @@ async function openNow<K, V>({ directory, make, damaged }: OpenVerifiedInit<K, V
  */
 async function undoUnfinishedCreation(directory: string): Promise<void> {
   const first = 'MANIFEST-000001'
-  if ((await stat(join(directory, first)).catch(unlessMissing))?.size !== 0) return
+  if ((await stat(join(directory, first)).catch(ignoreMissingFile))?.size !== 0) return
   const current = join(directory, 'CURRENT')
-  if ((await readFile(current, 'latin1').catch(unlessMissing)) === `${first}\n`) await rm(current, { force: true })
+  if ((await readFile(current, 'latin1').catch(ignoreMissingFile)) === `${first}\n`) await rm(current, { force: true })
 }
 
 function isInUse(error: unknown): boolean {
-  return error instanceof InstarError ? error.code === 'DataDirectoryInUse' : isLocked(error)
+  return error instanceof InstarError ? error.code === 'DataDirectoryInUse' : isDatabaseLockedError(error)
 }
 
-export type Database = Level<Buffer, Buffer>
+export type BinaryLevelDatabase = Level<Buffer, Buffer>
 
-export type Snapshot = ReturnType<Database['snapshot']>
+export type LevelSnapshot = ReturnType<BinaryLevelDatabase['snapshot']>
 
 // When LevelDB opens a database, it replays its log, silently skips damaged records, and deletes the log. So one corrupt byte could lose
 // acknowledged calls. LevelDB's `paranoid_checks` option prevents this loss, but classic-level does not expose the option.
 //
-// This module therefore reads the log first, and later checks that LevelDB recovered every batch. `assureWritten` also detects writes by
+// This module therefore reads the log first, and later checks that LevelDB recovered every batch. `replaySkippedBatches` also detects writes by
 // another process between these two steps.
 
 /** The writes that are in the logs of a database, but not in its tables. */
-export interface Unwritten {
+export interface UnflushedWrites {
   /** The batches up to the first lost one, oldest first. */
   readonly batches: readonly LoggedBatch[]
   /**
    * The paths of the logs that come after a gap, where the end of an earlier log was lost. A power cut causes such a gap if a new log
-   * reaches the disk before the old one. No write in these logs was acknowledged as durable, because {@link syncOlderLogs} would then have
+   * reaches the disk before the old one. No write in these logs was acknowledged as durable, because {@link syncOlderLevelLogs} would then have
    * synced the earlier log.
    */
   readonly afterGap: readonly string[]
@@ -125,7 +125,7 @@ export interface Unwritten {
  *
  * @throws InstarError DataDirectoryInUse if another process changes the database, and the error that `damaged` creates for damaged files
  */
-export async function readUnwritten(directory: string, damaged: Damaged): Promise<Unwritten> {
+export async function readUnflushedWrites(directory: string, damaged: DamageErrorFactory): Promise<UnflushedWrites> {
   try {
     return await readLogs(directory, damaged)
   } catch (error) {
@@ -141,20 +141,20 @@ export async function readUnwritten(directory: string, damaged: Damaged): Promis
   }
 }
 
-async function readLogs(directory: string, damaged: Damaged): Promise<Unwritten> {
-  const names = await readdir(directory).catch(unlessMissing)
-  const manifest = await readManifest(directory, damaged)
+async function readLogs(directory: string, damaged: DamageErrorFactory): Promise<UnflushedWrites> {
+  const names = await readdir(directory).catch(ignoreMissingFile)
+  const manifest = await readLevelManifest(directory, damaged)
   const batches: LoggedBatch[] = []
   if (names === undefined || manifest === undefined) return { batches, afterGap: [] }
-  const logs = liveLogs(names, manifest).map(name => join(directory, name))
+  const logs = listLiveLogs(names, manifest).map(name => join(directory, name))
   for (const [index, path] of logs.entries()) {
     const { records, end, endsAt } = readLogRecords(await readFile(path))
     if (end === 'damaged') throw damaged(path, `it is damaged at byte ${endsAt}`)
     for (const record of records) {
-      const batch = parseBatch(record)
+      const batch = parseWriteBatch(record)
       const next = nextSequence(batches)
       const followsLog = index > 0 && record === records[0]
-      if (followsLog && batch.sequence > (next ?? (await firstLogged(directory, manifest))))
+      if (followsLog && batch.sequence > (next ?? (await findFirstLoggedSequence(directory, manifest))))
         return { batches, afterGap: logs.slice(index) }
       if (next !== undefined && batch.sequence !== next)
         throw damaged(path, `operation ${batch.sequence} follows where ${next} is expected`)
@@ -168,8 +168,11 @@ async function readLogs(directory: string, damaged: Damaged): Promise<Unwritten>
  * Returns the sequence number at which the logs must begin. This tells an empty log that has lost its writes from one that never had any.
  * The manifest's own number is only an upper bound, because it includes writes that were still in the log.
  */
-async function firstLogged(directory: string, { flushedTable, lastSequence }: Manifest): Promise<number> {
-  const flushed = flushedTable === undefined ? undefined : await lastSequenceOf(directory, flushedTable)
+async function findFirstLoggedSequence(
+  directory: string,
+  { flushedTable, lastSequence }: LevelManifest
+): Promise<number> {
+  const flushed = flushedTable === undefined ? undefined : await findLastSequenceInTable(directory, flushedTable)
   return (flushed ?? lastSequence) + 1
 }
 
@@ -177,17 +180,17 @@ async function firstLogged(directory: string, { flushedTable, lastSequence }: Ma
  * Ensures that an open database contains the batches that were read from its log before it was opened, and replays them if not.
  * @returns whether LevelDB had skipped some of them
  */
-export async function assureWritten(
-  db: Database,
+export async function replaySkippedBatches(
+  db: BinaryLevelDatabase,
   directory: string,
   batches: readonly LoggedBatch[],
-  damaged: Damaged
+  damaged: DamageErrorFactory
 ): Promise<boolean> {
   const next = nextSequence(batches)
   if (next === undefined) return false
   // LevelDB skipped nothing if the manifest's last sequence number is at least that of the last batch. The manifest's number can be higher
   // if another process has written in the meantime.
-  const manifest = await readManifest(directory, damaged)
+  const manifest = await readLevelManifest(directory, damaged)
   if (manifest === undefined || manifest.lastSequence >= next - 1) return false
   // Replay all batches. Replaying a batch that LevelDB has already applied is harmless.
   const asStored = { keyEncoding: 'buffer', valueEncoding: 'buffer' } as const
@@ -201,7 +204,7 @@ function nextSequence(batches: readonly LoggedBatch[]): number | undefined {
 }
 
 /** Returns the names of the logs that LevelDB will read, in order. */
-function liveLogs(names: readonly string[], manifest: Manifest): readonly string[] {
+function listLiveLogs(names: readonly string[], manifest: LevelManifest): readonly string[] {
   return names
     .flatMap(name => {
       const number = Number(/^([0-9]+)\.log$/.exec(name)?.[1] ?? Number.NaN)
@@ -218,21 +221,21 @@ function liveLogs(names: readonly string[], manifest: Manifest): readonly string
  * LevelDB syncs only its newest log, and starts a new log without syncing the old one. A power loss could then keep the synced write, and
  * erase the writes before it. Usually there is only one log, so this function only lists the directory.
  */
-export function syncOlderLogs(db: { readonly location?: string }): Promise<void> {
-  return syncLogs(db, 2)
+export function syncOlderLevelLogs(db: { readonly location?: string }): Promise<void> {
+  return syncLevelLogs(db, 2)
 }
 
 /**
  * Makes all completed writes durable by syncing the database's log files. Unlike a synced write, this does not block other writes.
  * @param logsMin the function does nothing if the database has fewer logs than this
  */
-export async function syncLogs({ location }: { readonly location?: string }, logsMin = 1): Promise<void> {
+export async function syncLevelLogs({ location }: { readonly location?: string }, logsMin = 1): Promise<void> {
   // A database in memory has no logs.
   if (location === undefined) return
-  const names = (await readdir(location).catch(unlessMissing)) ?? []
+  const names = (await readdir(location).catch(ignoreMissingFile)) ?? []
   const logs = names.filter(name => /^\d+\.log$/.test(name))
   if (logs.length < logsMin) return
   // Sync all logs, because a concurrent write may have started another one. A missing log is harmless, because LevelDB deletes a log only
   // after it has synced the table with that log's data.
-  for (const name of logs) await syncPath(join(location, name)).catch(unlessMissing)
+  for (const name of logs) await syncPath(join(location, name)).catch(ignoreMissingFile)
 }

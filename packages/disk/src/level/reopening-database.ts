@@ -1,14 +1,14 @@
 import { readdir, rm, stat } from 'node:fs/promises'
 import { join } from 'node:path'
-import { unlessMissing } from '@instar/core'
+import { ignoreMissingFile } from '@instar/core'
 import { Level } from 'level'
 import { writeFileSynced } from '../durable-file.js'
-import type { Damaged } from './manifest.js'
-import { openVerified, syncOlderLogs } from './open-verified.js'
+import type { DamageErrorFactory } from './manifest.js'
+import { openVerifiedDatabase, syncOlderLevelLogs } from './open-verified.js'
 import { TableVerifier } from './table.js'
 
 /** The new value of a key. `undefined` deletes the key. */
-export type Change = readonly [key: string, value: Uint8Array | undefined]
+export type KeyValueChange = readonly [key: string, value: Uint8Array | undefined]
 
 type StringKeyedLevel = Level<string, Uint8Array>
 
@@ -19,15 +19,15 @@ type StringKeyedLevel = Level<string, Uint8Array>
  * findings/leveldb-loses-writes-after-a-full-disk.sh). So this class writes one batch at a time, and reopens the database after a failure.
  */
 export class ReopeningDatabase {
-  readonly #damaged: Damaged
+  readonly #damaged: DamageErrorFactory
   #db: StringKeyedLevel
   /** The changes queued behind the write in progress. They are written next, in order and as one batch. */
-  #waiting: { readonly changes: (readonly Change[])[]; sync: boolean } | undefined
+  #waiting: { readonly changes: (readonly KeyValueChange[])[]; sync: boolean } | undefined
   #written: Promise<void> = Promise.resolve()
   #hasFailed = false
   #isClosed = false
 
-  private constructor(db: StringKeyedLevel, damaged: Damaged) {
+  private constructor(db: StringKeyedLevel, damaged: DamageErrorFactory) {
     this.#db = db
     this.#damaged = damaged
   }
@@ -37,7 +37,7 @@ export class ReopeningDatabase {
    *
    * @throws the error that `damaged` creates, InstarError DataDirectoryInUse, and errors of `level`
    */
-  static async open(directory: string, damaged: Damaged): Promise<ReopeningDatabase> {
+  static async open(directory: string, damaged: DamageErrorFactory): Promise<ReopeningDatabase> {
     return new ReopeningDatabase(await openDatabase(directory, damaged, new TableVerifier()), damaged)
   }
 
@@ -57,10 +57,10 @@ export class ReopeningDatabase {
    * @param options.sync whether to wait until the changes are on disk
    * @throws errors of `level` and of the file system, and the error that `damaged` creates
    */
-  write(changes: readonly Change[], { sync }: { readonly sync: boolean }): Promise<void> {
+  write(changes: readonly KeyValueChange[], { sync }: { readonly sync: boolean }): Promise<void> {
     if (this.#isClosed) return Promise.reject(new Error('the database is closed'))
     if (this.#waiting === undefined) {
-      const waiting = (this.#waiting = { changes: [] as (readonly Change[])[], sync })
+      const waiting = (this.#waiting = { changes: [] as (readonly KeyValueChange[])[], sync })
       const flush = (): Promise<void> => this.#flush(waiting.changes.flat(), waiting.sync)
       this.#written = this.#written.then(flush, flush)
     }
@@ -81,7 +81,7 @@ export class ReopeningDatabase {
     await this.#db.close()
   }
 
-  async #flush(changes: readonly Change[], sync: boolean): Promise<void> {
+  async #flush(changes: readonly KeyValueChange[], sync: boolean): Promise<void> {
     this.#waiting = undefined
     try {
       if (this.#hasFailed) await this.#reopen()
@@ -91,7 +91,7 @@ export class ReopeningDatabase {
         else batch.put(key, value)
       }
       await batch.write({ sync })
-      if (sync) await syncOlderLogs(this.#db)
+      if (sync) await syncOlderLevelLogs(this.#db)
     } catch (thrown) {
       this.#hasFailed = true
       throw thrown
@@ -100,16 +100,20 @@ export class ReopeningDatabase {
 
   async #reopen(): Promise<void> {
     // Close the database only if the disk has enough space to open it again. While it is closed, it holds no lock and cannot be read.
-    await assertRoomToOpen(this.#db.location)
+    await assertSpaceToOpen(this.#db.location)
     await this.#db.close()
     this.#db = await openDatabase(this.#db.location, this.#damaged)
     this.#hasFailed = false
   }
 }
 
-function openDatabase(directory: string, damaged: Damaged, tables?: TableVerifier): Promise<StringKeyedLevel> {
+function openDatabase(
+  directory: string,
+  damaged: DamageErrorFactory,
+  tables?: TableVerifier
+): Promise<StringKeyedLevel> {
   const make = () => new Level<string, Uint8Array>(directory, { valueEncoding: 'view' })
-  return openVerified({ directory, damaged, tables, make })
+  return openVerifiedDatabase({ directory, damaged, tables, make })
 }
 
 /** The space for the manifest and the other small files that LevelDB creates when it opens. */
@@ -119,10 +123,10 @@ const smallFilesBytes = 64 * 1024
  * Throws if the disk lacks space for the table into which LevelDB copies its logs when it opens. The check writes a test file, because the
  * disk's reported free space ignores quotas.
  */
-async function assertRoomToOpen(directory: string): Promise<void> {
+async function assertSpaceToOpen(directory: string): Promise<void> {
   let bytes = smallFilesBytes
   for (const name of await readdir(directory)) {
-    if (name.endsWith('.log')) bytes += (await stat(join(directory, name)).catch(unlessMissing))?.size ?? 0
+    if (name.endsWith('.log')) bytes += (await stat(join(directory, name)).catch(ignoreMissingFile))?.size ?? 0
   }
   const path = join(directory, 'room-test')
   try {

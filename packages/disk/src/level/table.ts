@@ -1,10 +1,10 @@
 import { stat } from 'node:fs/promises'
 import { dirname, join } from 'node:path'
 import { setImmediate } from 'node:timers/promises'
-import { unlessMissing, crc32c } from '@instar/core'
+import { crc32c, ignoreMissingFile } from '@instar/core'
 import { snappyUncompressor } from 'hysnappy'
-import { contentOf, readManifest, type Damaged } from './manifest.js'
-import { ByteReader, unmask } from './log.js'
+import { loadDatabaseFile, readLevelManifest, type DamageErrorFactory } from './manifest.js'
+import { LevelRecordReader, unmaskChecksum } from './log.js'
 
 // This module verifies the checksums of LevelDB's tables before the database is opened. Tables never change after they are written, so each
 // file is checked only once.
@@ -13,15 +13,15 @@ import { ByteReader, unmask } from './log.js'
 // one changed byte would make a read return wrong data. The next compaction would even store that byte with a valid checksum.
 
 /** How much data a table check has read. Both counts are 0 if all tables had already been checked. */
-export interface TablesRead {
+export interface TableCheckStats {
   readonly tables: number
   readonly bytes: number
 }
 
-interface LookInit {
+interface VerifyTablesInit {
   readonly directory: string
   /** Returns the error for a damaged table. */
-  readonly damaged: Damaged
+  readonly damaged: DamageErrorFactory
   readonly signal?: AbortSignal | undefined
   /** Awaited after each slice of the check, with the time that the slice took. Default: wait for the next turn of the event loop. */
   readonly pause?: (tookMs: number) => Promise<void>
@@ -30,7 +30,7 @@ interface LookInit {
 /** Verifies the table files of LevelDB databases, and caches which files have passed. */
 export class TableVerifier {
   /** Maps the path of each checked file to its inode, size and modification time, which reveal whether the file was replaced. */
-  readonly #whole = new Map<string, string>()
+  readonly #verified = new Map<string, string>()
 
   /**
    * Checks the tables of a database that were not checked before. Another process can have the database open and change it at the same
@@ -38,38 +38,38 @@ export class TableVerifier {
    *
    * @throws the error that `damaged` creates, and the signal's reason
    */
-  async look(init: LookInit): Promise<TablesRead> {
+  async verify(init: VerifyTablesInit): Promise<TableCheckStats> {
     const { directory, damaged, signal } = init
     const read = { tables: 0, bytes: 0 }
     const seen = new Set<string>()
-    for (const [number, size] of await liveTables(directory, damaged)) {
+    for (const [number, size] of await listLiveTables(directory, damaged)) {
       signal?.throwIfAborted()
       const path = tablePath(directory, number)
-      const found = await stat(path, { bigint: true }).catch(unlessMissing)
+      const found = await stat(path, { bigint: true }).catch(ignoreMissingFile)
       const same = found && `${found.ino} ${found.size} ${found.mtimeNs}`
       seen.add(path)
-      if (same !== undefined && this.#whole.get(path) === same) continue
-      const bytes = await contentOf(path).catch(unlessMissing)
+      if (same !== undefined && this.#verified.get(path) === same) continue
+      const bytes = await loadDatabaseFile(path).catch(ignoreMissingFile)
       if (bytes === undefined || same === undefined) {
         // Skip a missing table if the manifest no longer lists it, because a compaction has replaced it.
-        if (!(await liveTables(directory, damaged)).has(number)) continue
+        if (!(await listLiveTables(directory, damaged)).has(number)) continue
         throw damaged(path, 'it is missing')
       }
       if (bytes.length !== size) throw damaged(path, `it has ${bytes.length} bytes, and not ${size}`)
-      const flaw = await flawOf(bytes, init)
-      if (flaw !== undefined) throw damaged(path, flaw)
-      this.#whole.set(path, same)
+      const problem = await validateTableInSlices(bytes, init)
+      if (problem !== undefined) throw damaged(path, problem)
+      this.#verified.set(path, same)
       read.tables++
       read.bytes += size
     }
-    this.#forget(directory, seen)
+    this.#evictDeleted(directory, seen)
     return read
   }
 
   /** Evicts deleted tables from the cache. Otherwise the cache would grow for as long as the peer runs. */
-  #forget(directory: string, seen: ReadonlySet<string>): void {
-    for (const path of this.#whole.keys())
-      if (dirname(path) === join(directory) && !seen.has(path)) this.#whole.delete(path)
+  #evictDeleted(directory: string, seen: ReadonlySet<string>): void {
+    for (const path of this.#verified.keys())
+      if (dirname(path) === join(directory) && !seen.has(path)) this.#verified.delete(path)
   }
 }
 
@@ -78,13 +78,13 @@ function tablePath(directory: string, number: number): string {
 }
 
 /** Returns the sequence number of the newest operation in a table. Returns undefined if the table is missing or damaged. */
-export async function lastSequenceOf(directory: string, table: number): Promise<number | undefined> {
-  const bytes = await contentOf(tablePath(directory, table)).catch(unlessMissing)
-  if (bytes === undefined || judgeTable(bytes) !== undefined) return undefined
+export async function findLastSequenceInTable(directory: string, table: number): Promise<number | undefined> {
+  const bytes = await loadDatabaseFile(tablePath(directory, table)).catch(ignoreMissingFile)
+  if (bytes === undefined || validateLevelTable(bytes) !== undefined) return undefined
   let last = 0
-  for (const block of handlesIn(bytes, footerOf(bytes).index)) {
+  for (const block of iterateHandles(bytes, readFooter(bytes).index)) {
     let key = Buffer.alloc(0)
-    for (const { sharedBytes, keyEnd } of entriesIn(bytes, block)) {
+    for (const { sharedBytes, keyEnd } of iterateEntries(bytes, block)) {
       key = Buffer.concat([key.subarray(0, sharedBytes), keyEnd])
       // A key ends with one byte for the type of the operation, and seven bytes for its sequence number.
       last = Math.max(last, Number(key.readBigUInt64LE(key.length - 8) >> 8n))
@@ -93,15 +93,18 @@ export async function lastSequenceOf(directory: string, table: number): Promise<
   return last
 }
 
-async function liveTables(directory: string, damaged: Damaged): Promise<ReadonlyMap<number, number>> {
-  return (await readManifest(directory, damaged))?.tables ?? new Map<number, number>()
+async function listLiveTables(directory: string, damaged: DamageErrorFactory): Promise<ReadonlyMap<number, number>> {
+  return (await readLevelManifest(directory, damaged))?.tables ?? new Map<number, number>()
 }
 
-async function flawOf(bytes: Buffer, { signal, pause = () => setImmediate() }: LookInit): Promise<string | undefined> {
-  const looking = scanTable(bytes)
+async function validateTableInSlices(
+  bytes: Buffer,
+  { signal, pause = () => setImmediate() }: VerifyTablesInit
+): Promise<string | undefined> {
+  const scan = scanTable(bytes)
   for (;;) {
     const begun = performance.now()
-    const { done, value } = looking.next()
+    const { done, value } = scan.next()
     if (done === true) return value
     await pause(performance.now() - begun)
     signal?.throwIfAborted()
@@ -117,7 +120,7 @@ const magic = 0xdb4775248b80fb57n
 const trailerBytes = 5
 const compressed = 1
 
-interface Handle {
+interface BlockHandle {
   readonly offset: number
   readonly size: number
 }
@@ -126,23 +129,23 @@ interface Handle {
 const sliceBytes = 256 * 1024
 
 /** Describes the damage in a LevelDB table file, or returns `undefined` if the file is intact. */
-export function judgeTable(bytes: Buffer): string | undefined {
-  const looking = scanTable(bytes)
+export function validateLevelTable(bytes: Buffer): string | undefined {
+  const scan = scanTable(bytes)
   for (;;) {
-    const { done, value } = looking.next()
+    const { done, value } = scan.next()
     if (done === true) return value
   }
 }
 
-/** Checks a table like {@link judgeTable}, but in slices that take less than a millisecond each. It yields after each slice. */
+/** Checks a table like {@link validateLevelTable}, but in slices that take less than a millisecond each. It yields after each slice. */
 function* scanTable(bytes: Buffer): Generator<undefined, string | undefined> {
   try {
-    const { metaIndex, index } = footerOf(bytes)
+    const { metaIndex, index } = readFooter(bytes)
     let at = 0
     let paused = 0
-    for (const block of blocksOf(bytes, metaIndex, index)) {
+    for (const block of iterateBlocks(bytes, metaIndex, index)) {
       if (block.offset !== at) return `no block begins at byte ${at}`
-      assertWhole(bytes, block)
+      assertBlockIntact(bytes, block)
       at = endOf(block)
       if (at - paused < sliceBytes) continue
       paused = at
@@ -150,53 +153,56 @@ function* scanTable(bytes: Buffer): Generator<undefined, string | undefined> {
     }
     return at === bytes.length - footerBytes ? undefined : `its footer does not begin at byte ${at}`
   } catch (error) {
-    if (error instanceof Flaw) return error.message
+    if (error instanceof TableDamageError) return error.message
     // A damaged position or length points beyond the end of the file.
     if (error instanceof RangeError) return 'the positions of its blocks are wrong'
     throw error
   }
 }
 
-class Flaw extends Error {}
+class TableDamageError extends Error {}
 
-function footerOf(bytes: Buffer): { readonly metaIndex: Handle; readonly index: Handle } {
-  if (bytes.length < footerBytes) throw new Flaw('it is shorter than its footer')
+function readFooter(bytes: Buffer): { readonly metaIndex: BlockHandle; readonly index: BlockHandle } {
+  if (bytes.length < footerBytes) throw new TableDamageError('it is shorter than its footer')
   const footer = bytes.subarray(-footerBytes)
   if (footer.readBigUInt64LE(footerBytes - magicBytes) !== magic)
-    throw new Flaw('its last bytes are not those of a table')
-  const reader = new ByteReader(footer.subarray(0, -magicBytes), 0)
-  const metaIndex = handleOf(reader)
-  const index = handleOf(reader)
-  while (!reader.ended) if (reader.byte() !== 0) throw new Flaw('its footer is damaged')
+    throw new TableDamageError('its last bytes are not those of a table')
+  const reader = new LevelRecordReader(footer.subarray(0, -magicBytes), 0)
+  const metaIndex = readBlockHandle(reader)
+  const index = readBlockHandle(reader)
+  while (!reader.ended) if (reader.byte() !== 0) throw new TableDamageError('its footer is damaged')
   return { metaIndex, index }
 }
 
 /** Yields all blocks of a table in the order in which they were written. */
-function* blocksOf(bytes: Buffer, metaIndex: Handle, index: Handle): Generator<Handle> {
-  yield* handlesIn(bytes, index)
-  yield* handlesIn(bytes, metaIndex)
+function* iterateBlocks(bytes: Buffer, metaIndex: BlockHandle, index: BlockHandle): Generator<BlockHandle> {
+  yield* iterateHandles(bytes, index)
+  yield* iterateHandles(bytes, metaIndex)
   yield metaIndex
   yield index
 }
 
-function* handlesIn(bytes: Buffer, index: Handle): Generator<Handle> {
-  for (const { value } of entriesIn(bytes, index)) yield handleOf(new ByteReader(value, 0))
+function* iterateHandles(bytes: Buffer, index: BlockHandle): Generator<BlockHandle> {
+  for (const { value } of iterateEntries(bytes, index)) yield readBlockHandle(new LevelRecordReader(value, 0))
 }
 
 /** Yields the entries of a block. Keys are prefix-compressed: each key starts with the first `sharedBytes` bytes of the previous key. */
-function* entriesIn(bytes: Buffer, at: Handle): Generator<{ sharedBytes: number; keyEnd: Buffer; value: Buffer }> {
-  assertWhole(bytes, at)
+function* iterateEntries(
+  bytes: Buffer,
+  at: BlockHandle
+): Generator<{ sharedBytes: number; keyEnd: Buffer; value: Buffer }> {
+  assertBlockIntact(bytes, at)
   const stored = bytes.subarray(at.offset, at.offset + at.size)
   const block = bytes.readUInt8(at.offset + at.size) === compressed ? decompress(stored) : stored
-  if (block === undefined) throw new Flaw(`the block at byte ${at.offset} cannot be read`)
+  if (block === undefined) throw new TableDamageError(`the block at byte ${at.offset} cannot be read`)
   // A block ends with a list of restart points (offsets where a search can begin), followed by their count.
   const restarts = block.readUInt32LE(block.length - 4)
   const entries = block.subarray(0, Math.max(0, block.length - 4 * (restarts + 1)))
-  const reader = new ByteReader(entries, 0)
+  const reader = new LevelRecordReader(entries, 0)
   while (!reader.ended) {
-    const sharedBytes = reader.number()
-    const keyBytes = reader.number()
-    const valueBytes = reader.number()
+    const sharedBytes = reader.varint()
+    const keyBytes = reader.varint()
+    const valueBytes = reader.varint()
     yield { sharedBytes, keyEnd: reader.take(keyBytes), value: reader.take(valueBytes) }
   }
 }
@@ -210,7 +216,7 @@ let uncompress: ReturnType<typeof snappyUncompressor> | undefined
 
 /** Decompresses a block. Returns `undefined` if the block is not valid Snappy data. */
 function decompress(stored: Buffer): Buffer | undefined {
-  const length = new ByteReader(stored, 0).number()
+  const length = new LevelRecordReader(stored, 0).varint()
   if (!(length <= stored.length * growthMax)) return undefined
   uncompress ??= snappyUncompressor()
   try {
@@ -222,18 +228,19 @@ function decompress(stored: Buffer): Buffer | undefined {
   }
 }
 
-function handleOf(reader: ByteReader): Handle {
-  return { offset: reader.number(), size: reader.number() }
+function readBlockHandle(reader: LevelRecordReader): BlockHandle {
+  return { offset: reader.varint(), size: reader.varint() }
 }
 
-function endOf({ offset, size }: Handle): number {
+function endOf({ offset, size }: BlockHandle): number {
   return offset + size + trailerBytes
 }
 
-function assertWhole(bytes: Buffer, block: Handle): void {
+function assertBlockIntact(bytes: Buffer, block: BlockHandle): void {
   const { offset, size } = block
-  if (endOf(block) > bytes.length - footerBytes) throw new Flaw(`a block at byte ${offset} reaches beyond its end`)
+  if (endOf(block) > bytes.length - footerBytes)
+    throw new TableDamageError(`a block at byte ${offset} reaches beyond its end`)
   const kindAt = offset + size
-  if (unmask(bytes.readUInt32LE(kindAt + 1)) !== crc32c(bytes.subarray(offset, kindAt + 1)))
-    throw new Flaw(`the block at byte ${offset} is damaged`)
+  if (unmaskChecksum(bytes.readUInt32LE(kindAt + 1)) !== crc32c(bytes.subarray(offset, kindAt + 1)))
+    throw new TableDamageError(`the block at byte ${offset} is damaged`)
 }

@@ -1,18 +1,18 @@
 import { InstarError } from '@instar/core'
 import { Level } from 'level'
-import { openVerified, type Database, type TableVerifier } from '../../src/level.js'
+import { openVerifiedDatabase, type BinaryLevelDatabase, type TableVerifier } from '../../src/level.js'
 
-export function damagedState(path: string, what: string): InstarError {
+export function createStateDamagedError(path: string, what: string): InstarError {
   return new InstarError('StateDamaged', `${path}: ${what}`, { detail: { path } })
 }
 
-export function openDatabase(directory: string, how: { tables?: TableVerifier } = {}): Promise<Database> {
+export function openDatabase(directory: string, how: { tables?: TableVerifier } = {}): Promise<BinaryLevelDatabase> {
   const make = () => new Level<Buffer, Buffer>(directory, { keyEncoding: 'buffer', valueEncoding: 'buffer' })
-  return openVerified({ directory, damaged: damagedState, make, ...how })
+  return openVerifiedDatabase({ directory, damaged: createStateDamagedError, make, ...how })
 }
 
 /** Makes LevelDB write its log into a table, by compacting an empty range. */
-export function writeTables(db: Database): Promise<void> {
+export function flushLogToTable(db: BinaryLevelDatabase): Promise<void> {
   const key = Buffer.of(0xff)
-  return (db as Database & { compactRange(from: Buffer, to: Buffer): Promise<void> }).compactRange(key, key)
+  return (db as BinaryLevelDatabase & { compactRange(from: Buffer, to: Buffer): Promise<void> }).compactRange(key, key)
 }

@@ -3,7 +3,7 @@ import { mkdtemp, realpath, rm, writeFile } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { basename, join } from 'node:path'
 import { expect, it, onTestFinished } from 'vitest'
-import { holdFiles } from '../../src/level.js'
+import { keepDatabaseFilesOpen } from '../../src/level.js'
 
 function openIn(directory: string): string[] {
   const paths = readdirSync('/proc/self/fd').map(fd => {
@@ -22,7 +22,7 @@ it('holds tables and logs until they are deleted or the work ends', async () => 
   onTestFinished(() => rm(location, { recursive: true }))
   for (const name of ['000004.ldb', '000005.log', 'LOCK', 'MANIFEST-000002']) await writeFile(join(location, name), '')
   const done = new AbortController()
-  const holding = holdFiles({ location }, done.signal)
+  const holding = keepDatabaseFilesOpen({ location }, done.signal)
   await expect.poll(() => openIn(location), { timeout: 10_000 }).toEqual(['000004.ldb', '000005.log'])
   await rm(join(location, '000004.ldb'))
   await writeFile(join(location, '000006.ldb'), '')

@@ -3,8 +3,8 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { Level } from 'level'
 import { afterEach, beforeEach, describe, expect, it } from 'vitest'
-import { damagedState, openDatabase, writeTables } from './database.js'
-import { assureWritten, readUnwritten } from '../../src/level/open-verified.js'
+import { createStateDamagedError, flushLogToTable, openDatabase } from './database.js'
+import { readUnflushedWrites, replaySkippedBatches } from '../../src/level/open-verified.js'
 
 let folder: string
 let state: string
@@ -87,7 +87,7 @@ describe('the log of a state', () => {
   it('that a crash has cut off anywhere ends with the last complete batch', async () => {
     const log = await leaveBehind()
     const bytes = await readFile(log)
-    const { batches } = await readUnwritten(state, damagedState)
+    const { batches } = await readUnflushedWrites(state, createStateDamagedError)
     for (const length of [0, 3, 200, 32_768, 60_000, bytes.length - 1]) {
       await leaveBehind()
       await truncate(log, length)
@@ -111,22 +111,22 @@ describe('the log of a state', () => {
 
   it('that LevelDB has skipped is written again', async () => {
     const log = await leaveBehind()
-    const { batches } = await readUnwritten(state, damagedState)
+    const { batches } = await readUnflushedWrites(state, createStateDamagedError)
     // Simulate a read error in LevelDB. It skips the rest of the log and then deletes the log.
     await truncate(log, 60_000)
     const db = new Level<Buffer, Buffer>(state, { keyEncoding: 'buffer', valueEncoding: 'buffer' })
     await db.open()
-    expect(await assureWritten(db, state, batches, damagedState)).toBe(true)
+    expect(await replaySkippedBatches(db, state, batches, createStateDamagedError)).toBe(true)
     await db.close()
     expect(await held()).toBe(batchesCount)
   })
 
   it('that another process has continued is left unchanged', async () => {
     await leaveBehind()
-    const batches = (await readUnwritten(state, damagedState)).batches.slice(0, 20)
+    const batches = (await readUnflushedWrites(state, createStateDamagedError)).batches.slice(0, 20)
     const db = new Level<Buffer, Buffer>(state, { keyEncoding: 'buffer', valueEncoding: 'buffer' })
     await db.open()
-    expect(await assureWritten(db, state, batches, damagedState)).toBe(false)
+    expect(await replaySkippedBatches(db, state, batches, createStateDamagedError)).toBe(false)
     await db.close()
     expect(await held()).toBe(batchesCount)
   })
@@ -142,12 +142,12 @@ async function leaveTwoLogs(older: readonly number[]): Promise<string> {
   const db = await openDatabase(alive)
   // This value fills the log, so the next write begins another one. The manifest then usually counts that write too.
   await db.put(keyOf(0), Buffer.alloc(5_000_000))
-  if (older.length === 0) await writeTables(db)
+  if (older.length === 0) await flushLogToTable(db)
   for (const i of older) await db.put(keyOf(i), valueOf(i))
   await expect.poll(async () => (await readdir(alive)).filter(name => name.endsWith('.log'))).toHaveLength(1)
   await cp(alive, state, { recursive: true })
   const old = await logName()
-  await writeTables(db)
+  await flushLogToTable(db)
   await db.put(keyOf(9), valueOf(9))
   await copyFile(join(alive, await logName()), join(state, await logName()))
   await db.close()

@@ -5,8 +5,8 @@ import { InstarError } from '@instar/core'
 import fc from 'fast-check'
 import { Level } from 'level'
 import { afterAll, beforeAll, describe, expect, it } from 'vitest'
-import { damagedState, openDatabase, writeTables } from './database.js'
-import { judgeTable, TableVerifier } from '../../src/level/table.js'
+import { createStateDamagedError, flushLogToTable, openDatabase } from './database.js'
+import { TableVerifier, validateLevelTable } from '../../src/level/table.js'
 import { propertyRuns } from '../../../../test/property-budget.js'
 
 let folder: string
@@ -15,7 +15,8 @@ let written: string
 let files: readonly string[]
 let answers: string
 
-const lookAt = (directory: string, tables = new TableVerifier()) => tables.look({ directory, damaged: damagedState })
+const lookAt = (directory: string, tables = new TableVerifier()) =>
+  tables.verify({ directory, damaged: createStateDamagedError })
 const tablesIn = async (directory: string): Promise<readonly string[]> =>
   (await readdir(directory)).filter(name => name.endsWith('.ldb')).map(name => join(directory, name))
 
@@ -48,7 +49,7 @@ beforeAll(async () => {
       if (i % 2 === 1) for (let at = 0; at < value.length; at++) value[at] = (at * 31 + i * 17 + part * at * at) & 255
       await (i % 11 === 0 ? db.del(key) : db.put(key, value))
     }
-    if (part < 3) await writeTables(db)
+    if (part < 3) await flushLogToTable(db)
   }
   written = join(folder, 'written')
   await cp(alive, written, { recursive: true })
@@ -128,7 +129,7 @@ describe('a state', () => {
 
     const db = await openDatabase(copy)
     await db.put(Buffer.from('new'), Buffer.alloc(100, 1))
-    await writeTables(db)
+    await flushLogToTable(db)
     // Another process has the database open and continues to write.
     const more = await lookAt(copy, tables)
     expect(more.tables).toBeGreaterThan(0)
@@ -150,17 +151,17 @@ describe('a table', () => {
   it('is reported as damaged wherever one bit has changed', async () => {
     for (const path of await tablesIn(written)) {
       const bytes = await readFile(path)
-      expect(judgeTable(bytes)).toBeUndefined()
+      expect(validateLevelTable(bytes)).toBeUndefined()
       const step = Math.max(1, Math.floor(bytes.length / propertyRuns(700)))
       // Test every byte of the footer, because it has no checksum.
       const places = new Set(Array.from({ length: 48 }, (_, i) => bytes.length - 1 - i))
       for (let at = 0; at < bytes.length; at += step) places.add(at)
       for (const at of places) {
         bytes[at]! ^= 1 << (at % 8)
-        expect(judgeTable(bytes), `byte ${at} of ${path}`).toBeDefined()
+        expect(validateLevelTable(bytes), `byte ${at} of ${path}`).toBeDefined()
         bytes[at]! ^= 1 << (at % 8)
       }
-      for (const length of [0, 47, 48, 1000]) expect(judgeTable(bytes.subarray(0, length))).toBeDefined()
+      for (const length of [0, 47, 48, 1000]) expect(validateLevelTable(bytes.subarray(0, length))).toBeDefined()
     }
   })
 })

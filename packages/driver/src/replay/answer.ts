@@ -4,16 +4,16 @@ import type { Socket } from 'node:net'
 import { maybeParseJson } from '@instar/core'
 import { Parser } from 'htmlparser2'
 import { reader } from 'protons-runtime'
-import type { Visited } from '../driver.js'
-import { toPattern } from '../routes.js'
-import { digestPage, digestValue, digestXml, type Content } from './content.js'
+import type { IsolatedHost } from '../driver.js'
+import { toRoutePattern } from '../routes.js'
+import { digestHtmlPage, digestResponseValue, digestXml, type ContentDigest } from './content.js'
 
 /** A release that runs on the rehearsal's copy of the data, and receives the replayed requests. */
 export interface ReplayTarget {
   /** Connects to an endpoint in the rehearsal's network. Undefined if the release has no such endpoint. */
   readonly connect: (endpoint: string) => Promise<Socket> | undefined
   /** The host process that runs the release's translators, if a request may need one. */
-  readonly host?: Visited | undefined
+  readonly host?: IsolatedHost | undefined
 }
 
 /**
@@ -35,11 +35,11 @@ export interface SampledRead {
   /** Returns the request with which a browser loads a link of this page. Undefined for a link to another site. */
   follow(link: string, base: string | undefined): SampledRead | undefined
   /** Sends the request to a release. Rejects if the release does not respond before `signal` aborts. */
-  send(target: ReplayTarget, signal: AbortSignal): Promise<Answer>
+  send(target: ReplayTarget, signal: AbortSignal): Promise<ReplayResponse>
 }
 
 /** The response to a replayed request. A gRPC status appears as the nearest HTTP status, and `body` is then the message. */
-export interface Answer {
+export interface ReplayResponse {
   readonly status: number
   readonly contentType: string
   /** The response body. A very large body is truncated. */
@@ -48,7 +48,7 @@ export interface Answer {
 }
 
 /** The properties of a response that a replay compares between two releases. */
-export interface Summary {
+export interface ResponseSummary {
   /** The HTTP status, or 0 if there was no response. */
   readonly status: number
   readonly elapsedMs: number
@@ -56,7 +56,7 @@ export interface Summary {
   /** The types at each path of a JSON or gRPC response, such as `.orders[].total`. The root value has the empty path. */
   readonly fields: ReadonlyMap<string, ReadonlySet<string>>
   /** Checksums of the response's text. Absent if there was no response, and for a script or stylesheet. */
-  readonly content?: Content | undefined
+  readonly content?: ContentDigest | undefined
   /** The route of a script or stylesheet that the page links to, but that the release does not serve. */
   readonly missingAsset?: string | undefined
   /** Whether the response is an HTML page that ends in the middle of its content. */
@@ -65,7 +65,7 @@ export interface Summary {
 }
 
 /** Sends a sampled request. Resolves with undefined if the release does not respond in time. */
-export type Send = (read: SampledRead) => Promise<Answer | undefined>
+export type SendSampledRead = (read: SampledRead) => Promise<ReplayResponse | undefined>
 
 const fieldsMax = 300
 const depthMax = 8
@@ -74,7 +74,7 @@ const assetsMax = 50
 const digestedBytesMax = 128 * 1024
 
 /** Whether a response has a 2xx status. */
-export function isSuccess({ status }: { readonly status: number }): boolean {
+export function hasSuccessStatus({ status }: { readonly status: number }): boolean {
   return status >= 200 && status < 300
 }
 
@@ -82,19 +82,23 @@ export function isSuccess({ status }: { readonly status: number }): boolean {
  * Sends a sampled request and summarises the response. For an HTML page, it also checks that the scripts and stylesheets load. `served`
  * caches the links that need no recheck, and this function adds to it.
  */
-export async function summarise(read: SampledRead, send: Send, served: Set<string>): Promise<Summary> {
+export async function sendAndSummarise(
+  read: SampledRead,
+  send: SendSampledRead,
+  served: Set<string>
+): Promise<ResponseSummary> {
   const begunMs = performance.now()
-  const answer = await send(read)
+  const response = await send(read)
   const elapsedMs = performance.now() - begunMs
   const fields = new Map<string, Set<string>>()
-  if (answer === undefined) return { status: 0, elapsedMs, bytes: 0, fields }
-  const { status, body, isTranslated } = answer
-  const value = parseContent(answer)
+  if (response === undefined) return { status: 0, elapsedMs, bytes: 0, fields }
+  const { status, body, isTranslated } = response
+  const value = parseResponseBody(response)
   // A WebDAV response (207) has one status per result. Treat it as a list that is empty unless some result has a 2xx status.
   const isWebDav = value === undefined && status === 207
   addFields(fields, isWebDav ? [...(/HTTP\/1\.\d 2/.exec(body.toString()) ?? [])] : value, '', 0)
-  const content = digestAnswer(answer, value)
-  const html = isSuccess(answer) && isPage(answer) ? body.toString() : ''
+  const content = digestResponse(response, value)
+  const html = hasSuccessStatus(response) && isPage(response) ? body.toString() : ''
   const missingAsset = await findMissingAsset(read, html, send, served)
   return {
     status,
@@ -103,7 +107,7 @@ export async function summarise(read: SampledRead, send: Send, served: Set<strin
     fields,
     content,
     missingAsset,
-    breaksOff: breaksOff(html),
+    breaksOff: isTruncatedHtml(html),
     isTranslated
   }
 }
@@ -112,16 +116,20 @@ export async function summarise(read: SampledRead, send: Send, served: Set<strin
  * Parses the body of a JSON or gRPC response, and returns undefined for any other body. It tries JSON whatever the content type, because
  * many servers do not declare it.
  */
-export function parseContent({ contentType, body }: Answer): unknown {
+export function parseResponseBody({ contentType, body }: ReplayResponse): unknown {
   return contentType.startsWith('application/grpc') ? fromProtobuf(body, 0) : maybeParseJson(body.toString())
 }
 
-function digestAnswer(answer: Answer, value: unknown): Content | undefined {
-  if (value !== undefined) return digestValue(value)
-  if (/javascript|text\/css/i.test(answer.contentType)) return undefined
-  const digest = isPage(answer) ? digestPage : /[/+]xml/i.test(answer.contentType) ? digestXml : digestValue
-  const content = digest(answer.body.toString('utf8', 0, digestedBytesMax))
-  return answer.body.byteLength > digestedBytesMax ? { ...content, isCut: true } : content
+function digestResponse(response: ReplayResponse, value: unknown): ContentDigest | undefined {
+  if (value !== undefined) return digestResponseValue(value)
+  if (/javascript|text\/css/i.test(response.contentType)) return undefined
+  const digest = isPage(response)
+    ? digestHtmlPage
+    : /[/+]xml/i.test(response.contentType)
+      ? digestXml
+      : digestResponseValue
+  const content = digest(response.body.toString('utf8', 0, digestedBytesMax))
+  return response.body.byteLength > digestedBytesMax ? { ...content, isCut: true } : content
 }
 
 function addFields(fields: Map<string, Set<string>>, value: unknown, path: string, depth: number): void {
@@ -135,7 +143,7 @@ function addFields(fields: Map<string, Set<string>>, value: unknown, path: strin
   if (isCut) return
   // Reduce each key to a pattern, because the keys of a map are data and may be secret.
   for (const [key, each] of entries)
-    addFields(fields, each, isList ? `${path}[]` : `${path}.${toPattern(key.replace(/[./]/g, '_'))}`, depth + 1)
+    addFields(fields, each, isList ? `${path}[]` : `${path}.${toRoutePattern(key.replace(/[./]/g, '_'))}`, depth + 1)
 }
 
 /**
@@ -165,7 +173,7 @@ function fromProtobuf(bytes: Uint8Array, depth: number): Record<string, unknown[
   }
 }
 
-function isPage({ contentType }: Answer): boolean {
+function isPage({ contentType }: ReplayResponse): boolean {
   return /^(text\/html|application\/xhtml)/i.test(contentType)
 }
 
@@ -174,24 +182,25 @@ function isPage({ contentType }: Answer): boolean {
  * status 200. Gitea then appends a complete error page. One unclosed tag is not enough, because minifiers drop `</html>`, and authors
  * forget a `</div>`.
  */
-function breaksOff(html: string): boolean {
+function isTruncatedHtml(html: string): boolean {
   return ['html', 'div'].every(tag => html.split(`<${tag}`).length > html.split(`</${tag}`).length)
 }
 
-async function findMissingAsset(page: SampledRead, html: string, send: Send, served: Set<string>) {
-  const { links, base } = assetLinksOf(html)
+async function findMissingAsset(page: SampledRead, html: string, send: SendSampledRead, served: Set<string>) {
+  const { links, base } = extractAssetLinks(html)
   for (const link of links.slice(0, assetsMax)) {
     const key = link.startsWith('/') ? link : `${page.route} ${link}`
     const asset = served.has(key) ? undefined : page.follow(link, base)
-    if (asset !== undefined && isMissing(await send(asset))) return asset.route
+    if (asset !== undefined && isAssetMissing(await send(asset))) return asset.route
     served.add(key)
   }
   return undefined
 }
 
-function isMissing(asset: Answer | undefined): boolean {
+function isAssetMissing(asset: ReplayResponse | undefined): boolean {
   // An HTML page in place of the asset means that the asset is missing. A single-page application returns its page for every unknown path.
-  if (asset !== undefined && isSuccess(asset)) return isPage(asset) && /^\s*</.test(asset.body.toString('utf8', 0, 100))
+  if (asset !== undefined && hasSuccessStatus(asset))
+    return isPage(asset) && /^\s*</.test(asset.body.toString('utf8', 0, 100))
   return asset === undefined || (asset.status >= 400 && asset.status !== 401 && asset.status !== 429)
 }
 
@@ -205,7 +214,7 @@ class FlatParser extends Parser {
   }
 }
 
-function assetLinksOf(html: string): { readonly links: string[]; readonly base: string | undefined } {
+function extractAssetLinks(html: string): { readonly links: string[]; readonly base: string | undefined } {
   const links: string[] = []
   let base: string | undefined
   const onopentag = (name: string, { src, href, rel = '' }: Partial<Record<string, string>>): void => {

@@ -4,7 +4,7 @@
 import { crc32 } from 'node:zlib'
 
 /** The checksums of a response's phrases, which are its lines of text or its JSON values. */
-export interface Content {
+export interface ContentDigest {
   /** The checksums of the first phrases. */
   readonly phrases: Int32Array
   /** Whether the response may have more phrases than were checksummed. */
@@ -22,16 +22,16 @@ const shellCharactersMax = 40
 const layoutTags = new Set('title script style noscript template svg nav header footer aside button label'.split(' '))
 const emptyMountPoint = /\bid=["']?(app|root|__next|__nuxt)\b[^<>]{0,200}>\s*<\/|<app-root/
 /** Matches phrases that do not count as content: greetings, account links, placeholders and status words. */
-const stockPhrase =
+const boilerplatePhrase =
   /^((hi|hello|welcome|loading|please wait|(logged|signed) in)\b.{0,20}|(log|sign) ?out|ok|up|pong|healthy|success)$/i
 
 /** Whether the phrase with this checksum contains a digit. The lowest bit of the checksum stores that. */
-export function hasDigit(checksum: number): boolean {
+export function checksumHasDigitFlag(checksum: number): boolean {
   return (checksum & 1) === 1
 }
 
 /** Computes the phrase checksums of a parsed JSON or gRPC response, or of plain text. */
-export function digestValue(whole: unknown): Content {
+export function digestResponseValue(whole: unknown): ContentDigest {
   const phrases = new Set<number>()
   const visit = (value: unknown, key: string, depth: number): void => {
     if (typeof value === 'string' || typeof value === 'number') addPhrases(phrases, String(value), key)
@@ -43,14 +43,14 @@ export function digestValue(whole: unknown): Content {
 }
 
 /** Computes the phrase checksums of the text in an XML document. */
-export function digestXml(xml: string): Content {
-  return digestValue(xml.replace(/<(?!!\[CDATA)[^<>]*>/g, '\n'))
+export function digestXml(xml: string): ContentDigest {
+  return digestResponseValue(xml.replace(/<(?!!\[CDATA)[^<>]*>/g, '\n'))
 }
 
 /** Computes the phrase checksums of an HTML page, without its navigation and its scripts. */
-export function digestPage(html: string): Content {
+export function digestHtmlPage(html: string): ContentDigest {
   const { text, isMostlyLinks } = extractText(html)
-  const content = { ...digestValue(text), isMostlyLinks }
+  const content = { ...digestResponseValue(text), isMostlyLinks }
   if (/\btype=["']?password/i.test(html)) return { ...content, page: 'login' }
   if (!/<script/i.test(html)) return { ...content, page: 'plain' }
   const isShell = emptyMountPoint.test(html) || text.replace(/\s+/g, '').length < shellCharactersMax
@@ -61,7 +61,7 @@ function addPhrases(phrases: Set<number>, text: string, key: string): void {
   for (const [line] of text.matchAll(/\S.*/g)) {
     if (phrases.size >= phrasesMax) return
     const phrase = line.trimEnd()
-    if (/[\p{L}\d]/u.test(phrase) && !stockPhrase.test(phrase))
+    if (/[\p{L}\d]/u.test(phrase) && !boilerplatePhrase.test(phrase))
       phrases.add((crc32(`${key.slice(0, 80)} ${phrase}`) << 1) | Number(/\d/.test(phrase)))
   }
 }

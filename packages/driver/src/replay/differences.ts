@@ -1,15 +1,21 @@
 // The rules of a replay (docs/concepts/health.md#the-replay). Good releases often drop a route or a field, or end all sessions. So those
 // differences are only reported. A release fails the replay (is caught) only for differences that no author intends, such as server errors.
 
-import { differenceKinds, durationWords, isErrorStatus, type Difference, type DifferenceKind } from '@instar/core'
-import { isSuccess, type SampledRead, type Summary } from './answer.js'
+import {
+  formatDuration,
+  isServerErrorStatus,
+  replayDifferenceKinds,
+  type ReplayDifference,
+  type ReplayDifferenceKind
+} from '@instar/core'
+import { hasSuccessStatus, type ResponseSummary, type SampledRead } from './answer.js'
 
 /** A sampled request to which the running release has responded successfully twice, with those responses. */
-export interface Baseline {
+export interface ReadBaseline {
   readonly read: SampledRead
-  readonly old: readonly Summary[]
+  readonly old: readonly ResponseSummary[]
   /** The running release's response to the same request without its credentials. */
-  readonly stranger?: Summary | undefined
+  readonly stranger?: ResponseSummary | undefined
   /**
    * Whether the request's `Authorization` header is accepted without any cookie. The header alone is not enough, because a login at a proxy
    * also leaves such a header.
@@ -18,17 +24,17 @@ export interface Baseline {
 }
 
 /** The running release's responses to a sampled request, together with the new release's response. */
-export interface Compared extends Baseline {
-  readonly next: Summary
+export interface ComparedRead extends ReadBaseline {
+  readonly next: ResponseSummary
   /** Whether the new release gives the private content of this read to an anonymous caller. */
   readonly isExposed?: boolean
 }
 
-type Finding = readonly [kind: DifferenceKind, words: string]
+type Finding = readonly [kind: ReplayDifferenceKind, words: string]
 
 const slowMsMin = 250
 const differencesMax = 50
-const caughtKinds = new Set<DifferenceKind>([
+const caughtKinds = new Set<ReplayDifferenceKind>([
   'exposed',
   'error',
   'lockOut',
@@ -43,10 +49,10 @@ const caughtKinds = new Set<DifferenceKind>([
  * Lists the differences between the two releases' responses in a replay, the worst first.
  * @param hasNewContract if true, the release is also caught if a translator's response has lost a field or changed its type (R10)
  */
-export function differencesOf(all: readonly Compared[], hasNewContract: boolean): Difference[] {
+export function listReplayDifferences(all: readonly ComparedRead[], hasNewContract: boolean): ReplayDifference[] {
   const loggedOut = all.filter(each => isLoggedOut(each, all))
-  const found = new Map<string, Difference>()
-  const add = ({ read: { route }, next }: Compared, [kind, words]: Finding): void => {
+  const found = new Map<string, ReplayDifference>()
+  const add = ({ read: { route }, next }: ComparedRead, [kind, words]: Finding): void => {
     const isCaught = caughtKinds.has(kind) || (kind === 'field' && hasNewContract && next.isTranslated === true)
     found.set(`${kind} ${route}`, { kind, route, words, isCaught })
   }
@@ -60,75 +66,80 @@ export function differencesOf(all: readonly Compared[], hasNewContract: boolean)
   else if (loggedOut[0] !== undefined) add(loggedOut[0], ['logout', 'shows that callers are logged out'])
   const others = all.filter(each => !loggedOut.includes(each) && !lockedOut.includes(each))
   const routes = [...Map.groupBy(others, each => each.read.route).values()]
-  const gone = routes.filter(reads => reads.every(each => isGone(each.next)))
+  const gone = routes.filter(reads => reads.every(each => isNotFound(each.next)))
   if (gone[0]?.[0] !== undefined && 2 * gone.length > routes.length)
     add(gone[0][0], ['mostRoutesGone', `is not found (routes gone: ${gone.length} of ${routes.length})`])
   for (const each of others) {
-    const finding = compare(each.old, each.next)
+    const finding = findWorstDifference(each.old, each.next)
     if (finding !== undefined) add(each, finding)
   }
   return sortDifferences([...found.values()]).slice(0, differencesMax)
 }
 
 /** Returns the differences with the worst first. */
-export function sortDifferences(differences: readonly Difference[]): Difference[] {
-  const rank = ({ kind, isCaught }: Difference): number => differenceKinds.indexOf(kind) - (isCaught ? 100 : 0)
+export function sortDifferences(differences: readonly ReplayDifference[]): ReplayDifference[] {
+  const rank = ({ kind, isCaught }: ReplayDifference): number =>
+    replayDifferenceKinds.indexOf(kind) - (isCaught ? 100 : 0)
   return differences.toSorted((a, b) => rank(a) - rank(b))
 }
 
 /** Returns the worst way in which a response differs from all the `old` responses, which were successful. */
-export function compare(old: readonly Summary[], next: Summary): Finding | undefined {
+export function findWorstDifference(old: readonly ResponseSummary[], next: ResponseSummary): Finding | undefined {
   const { status, missingAsset, elapsedMs } = next
   if (status === 0) return ['error', 'gets no answer']
-  if (!isSuccess(next))
-    return [isErrorStatus(status) ? 'error' : isGone(next) ? 'routeGone' : 'refused', `answers with status ${status}`]
+  if (!hasSuccessStatus(next))
+    return [
+      isServerErrorStatus(status) ? 'error' : isNotFound(next) ? 'routeGone' : 'refused',
+      `answers with status ${status}`
+    ]
   // Report a truncated page only if it is also smaller than before. A page that has grown may have been cut by the replay's own size limit.
   if (next.breaksOff === true && old.every(each => each.breaksOff !== true && each.bytes > next.bytes))
     return ['error', 'answers with a page that breaks off']
   if (missingAsset !== undefined && old.every(each => each.missingAsset === undefined))
     return ['missingAsset', `needs a missing script or stylesheet (${missingAsset})`]
-  const loss = findLoss(old, next)
+  const loss = findLostContent(old, next)
   if (loss !== undefined) return loss
   const oldMs = Math.max(1, Math.min(...old.map(each => each.elapsedMs)))
   if (elapsedMs > slowMsMin && elapsedMs >= 10 * oldMs)
-    return ['slow', `takes ${durationWords(elapsedMs)} instead of ${durationWords(oldMs)}`]
+    return ['slow', `takes ${formatDuration(elapsedMs)} instead of ${formatDuration(oldMs)}`]
   return findChangedField(old, next)
 }
 
 /** Whether a response demands a login (401 or 403), or redirects the caller. */
-export function isRefusal({ status }: Summary): boolean {
+export function isAuthErrorOrRedirect({ status }: ResponseSummary): boolean {
   return status === 401 || status === 403 || (status >= 300 && status < 400)
 }
 
-function isGone({ status }: Summary): boolean {
+function isNotFound({ status }: ResponseSummary): boolean {
   return status === 404 || status === 410
 }
 
-function findLoss(old: readonly Summary[], next: Summary): Finding | undefined {
+function findLostContent(old: readonly ResponseSummary[], next: ResponseSummary): Finding | undefined {
   // Look for a list that has become empty, but ignore lists nested in the items of another list. Null counts as empty, because Go encodes
   // an empty list that way.
   const emptied = commonPaths(old)
     .flatMap(path => /^([^[]*)\[\]$/.exec(path)?.[1] ?? [])
     .find(list => !next.fields.has(`${list}[]`) && ['list', 'null'].some(type => next.fields.get(list)?.has(type)))
-  if (emptied !== undefined) return ['emptyList', `answers with an empty list${emptied && ` in ${nameOf(emptied)}`}`]
+  if (emptied !== undefined)
+    return ['emptyList', `answers with an empty list${emptied && ` in ${describeField(emptied)}`}`]
   const bytes = Math.min(...old.map(each => each.bytes))
   return 10 * next.bytes < bytes ? ['shrunk', `answers with ${next.bytes} bytes instead of ${bytes}`] : undefined
 }
 
-function findChangedField(old: readonly Summary[], { fields }: Summary): Finding | undefined {
+function findChangedField(old: readonly ResponseSummary[], { fields }: ResponseSummary): Finding | undefined {
   for (const path of commonPaths(old)) {
     const before = old.flatMap(each => knownTypes(each.fields.get(path)))
     const after = knownTypes(fields.get(path))
     if (before.length > 0 && after.length > 0 && !after.some(type => before.includes(type)))
-      return ['field', `has changed the type of ${nameOf(path)} from ${before[0]} to ${after[0]}`]
+      return ['field', `has changed the type of ${describeField(path)} from ${before[0]} to ${after[0]}`]
     const parent = fields.get(path.replace(/\.[^.[]*$/, ''))
     if (!fields.has(path) && parent?.has('object') === true && !parent.has('unread'))
-      return ['field', `has lost ${nameOf(path)}`]
+      return ['field', `has lost ${describeField(path)}`]
   }
   return undefined
 }
 
-function commonPaths([first, ...others]: readonly Summary[]): string[] {
+function commonPaths([first, ...others]: readonly ResponseSummary[]): string[] {
   return [...(first?.fields.keys() ?? [])].filter(path => others.every(each => each.fields.has(path)))
 }
 
@@ -136,7 +147,7 @@ function knownTypes(types: ReadonlySet<string> | undefined): string[] {
   return [...(types ?? [])].filter(type => type !== 'null' && type !== 'unread')
 }
 
-function nameOf(path: string): string {
+function describeField(path: string): string {
   return path === '' ? 'its answer' : `the field ${path.replace(/^\./, '').slice(0, 80)}`
 }
 
@@ -144,44 +155,49 @@ function nameOf(path: string): string {
  * Whether a response differs only because the caller has lost its session. Applications then redirect, return 404, or show a login form
  * with status 200. So this function compares the response with what an anonymous caller got from the running release.
  */
-function isLoggedOut(compared: Compared, all: readonly Compared[]): boolean {
-  if (!isPrivate(compared) || !looksLikeStranger(compared)) return false
-  const own = all.filter(each => each.read.hasSameCaller(compared.read) && isPrivate(each))
-  const isStillIn = own.some(each => isStillAccepted(each, each.next))
+function isLoggedOut(compared: ComparedRead, all: readonly ComparedRead[]): boolean {
+  if (!isPrivateRead(compared) || !looksLikeStranger(compared)) return false
+  const own = all.filter(each => each.read.hasSameCaller(compared.read) && isPrivateRead(each))
+  const isStillIn = own.some(each => areCredentialsStillAccepted(each, each.next))
   // Empty lists alone do not prove a logout, because data loss looks the same.
-  return !isStillIn && own.some(each => looksLikeStranger(each) && compare(each.old, each.next)?.[0] !== 'emptyList')
+  return (
+    !isStillIn &&
+    own.some(each => looksLikeStranger(each) && findWorstDifference(each.old, each.next)?.[0] !== 'emptyList')
+  )
 }
 
 /**
  * Returns the rejected requests if the new release no longer accepts any `Authorization` header. An upgrade may end sessions, but passwords
  * must keep working.
  */
-function findLockedOut(all: readonly Compared[], loggedOut: readonly Compared[]): Compared[] {
+function findLockedOut(all: readonly ComparedRead[], loggedOut: readonly ComparedRead[]): ComparedRead[] {
   const authorized = all.filter(each => each.isAuthorized === true)
   const refused = authorized.filter(
     each =>
       [401, 403].includes(each.next.status) || (loggedOut.includes(each) && each.next.status === each.stranger?.status)
   )
-  const accepted = authorized.filter(each => isSuccess(each.next) && !refused.includes(each))
+  const accepted = authorized.filter(each => hasSuccessStatus(each.next) && !refused.includes(each))
   if (accepted.length === 0) return refused
   // Clients also send the header to public routes, which ignore it. If only such routes succeed, report a lock-out only if some request gets a 401.
-  const arePublic = accepted.every(each => !isPrivate(each) && each.stranger?.bytes === each.old[0]?.bytes)
+  const arePublic = accepted.every(each => !isPrivateRead(each) && each.stranger?.bytes === each.old[0]?.bytes)
   return arePublic && refused.some(each => each.next.status === 401) ? refused : []
 }
 
 /** Whether a later response shows that the release still accepts the request's credentials. */
-export function isStillAccepted({ old }: Baseline, later: Summary): boolean {
-  return isSuccess(later) && findLoss(old, later) === undefined
+export function areCredentialsStillAccepted({ old }: ReadBaseline, later: ResponseSummary): boolean {
+  return hasSuccessStatus(later) && findLostContent(old, later) === undefined
 }
 
 /** Whether the running release rejects an anonymous caller for this request, or returns much less data to it. */
-export function isPrivate({ old, stranger }: Baseline): boolean {
-  return stranger !== undefined && (!isSuccess(stranger) || findLoss(old, stranger) !== undefined)
+export function isPrivateRead({ old, stranger }: ReadBaseline): boolean {
+  return stranger !== undefined && (!hasSuccessStatus(stranger) || findLostContent(old, stranger) !== undefined)
 }
 
-function looksLikeStranger({ stranger, next }: Compared): boolean {
-  if (isRefusal(next)) return true
+function looksLikeStranger({ stranger, next }: ComparedRead): boolean {
+  if (isAuthErrorOrRedirect(next)) return true
   if (next.status !== stranger?.status) return false
   // A class rejects an anonymous caller with `Failed`, which has the status 422.
-  return isSuccess(next) ? findLoss([stranger], next) === undefined : isGone(next) || next.status === 422
+  return hasSuccessStatus(next)
+    ? findLostContent([stranger], next) === undefined
+    : isNotFound(next) || next.status === 422
 }

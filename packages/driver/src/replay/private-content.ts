@@ -2,16 +2,16 @@
 // redirect with a login page, or serve its empty application shell to all callers. So content counts as exposed only if the anonymous
 // caller gets the same phrases that were private before.
 
-import { isSuccess, type Summary } from './answer.js'
-import { hasDigit } from './content.js'
-import { isPrivate, type Baseline } from './differences.js'
+import { hasSuccessStatus, type ResponseSummary } from './answer.js'
+import { checksumHasDigitFlag } from './content.js'
+import { isPrivateRead, type ReadBaseline } from './differences.js'
 
 /**
  * The private phrases of one request. The running release returned them to the original caller both times, and never to an anonymous caller
  * on any route.
  */
 export interface PrivateContent {
-  readonly baseline: Baseline
+  readonly baseline: ReadBaseline
   readonly phrases: readonly number[]
   /** The private phrases that belong to this page, and not to the layout that all pages of the site share. */
   readonly own: readonly number[]
@@ -21,7 +21,7 @@ export interface PrivateContent {
 const harmlessRoute = /\/(locales?|i18n|lang)\/|\/(manifest\.json|robots\.txt|version|healthz?|ping)$|\.webmanifest$/
 
 /** Returns the private content of each read that has some. */
-export function findPrivateContent(baselines: readonly Baseline[]): PrivateContent[] {
+export function findPrivateContent(baselines: readonly ReadBaseline[]): PrivateContent[] {
   const open = new Set<number>()
   for (const { read, stranger, old } of baselines) {
     const shown = stranger ?? (read.isAuthenticated === true ? undefined : old[0])
@@ -30,25 +30,28 @@ export function findPrivateContent(baselines: readonly Baseline[]): PrivateConte
   const found = baselines.filter(mayBePrivate).flatMap(baseline => {
     const phrases = intersect(baseline.old.map(each => each.content?.phrases ?? [])).filter(each => !open.has(each))
     // If the page looks public, require a private phrase without digits. A time or a counter can differ from the anonymous response by chance.
-    return phrases.some(each => !hasDigit(each)) || (phrases.length > 0 && isPrivate(baseline))
+    return phrases.some(each => !checksumHasDigitFlag(each)) || (phrases.length > 0 && isPrivateRead(baseline))
       ? { baseline, phrases }
       : []
   })
-  const pages = found.filter(each => pageOf(each.baseline) !== undefined)
+  const pages = found.filter(each => pageKindOf(each.baseline) !== undefined)
   const hasSeveralPages = new Set(pages.map(each => each.baseline.read.route)).size > 1
   const layout = new Set(hasSeveralPages ? intersect(pages.map(each => each.phrases)) : [])
   return found.flatMap(({ baseline, phrases }) => {
     const own = phrases.filter(each => !layout.has(each))
     if (own.length > 0) return { baseline, phrases, own }
     // This page has only the shared layout. If it has scripts, skip it, because a single-page application serves the same shell on all routes.
-    return pageOf(baseline) === 'scripted' ? [] : { baseline, phrases, own: phrases }
+    return pageKindOf(baseline) === 'scripted' ? [] : { baseline, phrases, own: phrases }
   })
 }
 
 /** Whether the new release's response to an anonymous caller contains this private content. */
-export function isExposed({ baseline, phrases, own }: PrivateContent, stranger: Summary): boolean {
+export function isPrivateContentExposed(
+  { baseline, phrases, own }: PrivateContent,
+  stranger: ResponseSummary
+): boolean {
   const { content } = stranger
-  if (!isSuccess(stranger) || content === undefined || content.page === 'login') return false
+  if (!hasSuccessStatus(stranger) || content === undefined || content.page === 'login') return false
   const shown = new Set(content.phrases)
   const shareShown = (list: readonly number[]): number => list.filter(each => shown.has(each)).length / list.length
   // Require all phrases if the page is mostly links and its layout is unknown. The links may be a public menu, and a single missing phrase
@@ -57,15 +60,15 @@ export function isExposed({ baseline, phrases, own }: PrivateContent, stranger: 
   return shareShown(own) >= (isLayoutUnknown ? 1 : 0.9) && shareShown(phrases) > 0.5
 }
 
-function mayBePrivate(baseline: Baseline): boolean {
+function mayBePrivate(baseline: ReadBaseline): boolean {
   const { read, stranger } = baseline
   if (stranger?.content === undefined || stranger.content.isCut) return false
   // An error or a rate limit does not show what an anonymous caller may see.
   if (stranger.status >= 500 || stranger.status === 429) return false
-  return pageOf(baseline) !== 'shell' && !harmlessRoute.test(read.route)
+  return pageKindOf(baseline) !== 'shell' && !harmlessRoute.test(read.route)
 }
 
-function pageOf({ old }: Baseline) {
+function pageKindOf({ old }: ReadBaseline) {
   return old[0]?.content?.page
 }
 

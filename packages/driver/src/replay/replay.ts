@@ -9,22 +9,29 @@
 // Each pass has a time limit, so that all passes together take about a minute. A request that does not fit into a pass is ignored.
 
 import { setTimeout as delay } from 'node:timers/promises'
-import type { LeftOutCause, Replay } from '@instar/core'
-import { isSuccess, summarise, type ReplayTarget, type SampledRead, type Send, type Summary } from './answer.js'
+import type { ReplayResult, RouteOmissionCause } from '@instar/core'
 import {
-  compare,
-  differencesOf,
-  isPrivate,
-  isRefusal,
-  isStillAccepted,
+  hasSuccessStatus,
+  sendAndSummarise,
+  type ReplayTarget,
+  type ResponseSummary,
+  type SampledRead,
+  type SendSampledRead
+} from './answer.js'
+import {
+  areCredentialsStillAccepted,
+  findWorstDifference,
+  isAuthErrorOrRedirect,
+  isPrivateRead,
+  listReplayDifferences,
   sortDifferences,
-  type Baseline,
-  type Compared
+  type ComparedRead,
+  type ReadBaseline
 } from './differences.js'
-import { findPrivateContent, isExposed, type PrivateContent } from './private-content.js'
+import { findPrivateContent, isPrivateContentExposed, type PrivateContent } from './private-content.js'
 
 /** The time limits of a replay, and the signal that ends it. */
-export interface Pace {
+export interface ReplayTiming {
   readonly signal: AbortSignal
   /** The time limit of one pass over all sampled requests. */
   readonly passMs: number
@@ -36,13 +43,13 @@ export interface Pace {
   readonly settleMs: number
 }
 
-export const defaultPace = { passMs: 7000, hangMs: 3000, headStartMs: 250, settleMs: 10_000 }
+export const defaultReplayTiming = { passMs: 7000, hangMs: 3000, headStartMs: 250, settleMs: 10_000 }
 
 /** Runs the currently deployed release on the rehearsal's copy of the data while `work` runs. With `isFresh`, it first makes a new copy. */
-type WithRunning = <T>(work: (target: ReplayTarget) => Promise<T>, isFresh: boolean) => Promise<T>
+type WithRunningRelease = <T>(work: (target: ReplayTarget) => Promise<T>, isFresh: boolean) => Promise<T>
 
 /** Called with the cause for each request that does not succeed at the running release. A later call for the same request overrides the cause. */
-type OnLeftOut = (read: SampledRead, cause: LeftOutCause) => void
+type OnLeftOut = (read: SampledRead, cause: RouteOmissionCause) => void
 
 const attemptsMax = 3
 const leftOutRoutesMax = 10
@@ -51,17 +58,17 @@ const leftOutRoutesMax = 10
  * Records the running release's responses to the sampled requests. If a request has blocked the program or ended a session, it starts over
  * without that request.
  */
-export async function learnBaseline(
+export async function recordReplayBaselines(
   sample: readonly SampledRead[],
-  withRunning: WithRunning,
-  pace: Pace,
+  withRunning: WithRunningRelease,
+  pace: ReplayTiming,
   onLeftOut?: OnLeftOut
-): Promise<Baseline[]> {
+): Promise<ReadBaseline[]> {
   let spentMs = 0
   for (let [reads, attempt] = [sample, 1]; ; attempt++) {
     const { baselines, harmful } = await withRunning(target => {
       const begunMs = performance.now()
-      return askRunning(reads, target, pace, onLeftOut).finally(() => (spentMs += performance.now() - begunMs))
+      return queryRunningRelease(reads, target, pace, onLeftOut).finally(() => (spentMs += performance.now() - begunMs))
     }, attempt > 1)
     for (const read of harmful) onLeftOut?.(read, 'harmful')
     reads = reads.filter(each => !harmful.includes(each))
@@ -70,46 +77,57 @@ export async function learnBaseline(
   }
 }
 
-async function askRunning(reads: readonly SampledRead[], target: ReplayTarget, pace: Pace, onLeftOut?: OnLeftOut) {
+async function queryRunningRelease(
+  reads: readonly SampledRead[],
+  target: ReplayTarget,
+  pace: ReplayTiming,
+  onLeftOut?: OnLeftOut
+) {
   const served = new Set<string>()
   const ask = async (read: SampledRead | undefined, signal: AbortSignal) =>
-    read && summarise(read, senderOf(target, pace.hangMs, signal), served)
-  const wentWell = (answers: ReadonlyMap<SampledRead, Summary>) =>
-    reads.filter(read => isSuccess(answers.get(read) ?? { status: 0 }))
-  const first = await runPass(reads, pace, ask)
+    read && sendAndSummarise(read, createReadSender(target, pace.hangMs, signal), served)
+  const listSuccessful = (responses: ReadonlyMap<SampledRead, ResponseSummary>) =>
+    reads.filter(read => hasSuccessStatus(responses.get(read) ?? { status: 0 }))
+  const first = await runReplayPass(reads, pace, ask)
   // Check whether a hanging request has blocked the whole server. A single-threaded server responds to nothing else while a request hangs.
   const hung = reads.find(read => first.get(read)?.status === 0)
-  const other = wentWell(first)[0] ?? reads.find(read => read.route !== hung?.route)
+  const other = listSuccessful(first)[0] ?? reads.find(read => read.route !== hung?.route)
   if (
     hung !== undefined &&
     other !== undefined &&
-    (await senderOf(target, pace.hangMs, pace.signal)(other)) === undefined
+    (await createReadSender(target, pace.hangMs, pace.signal)(other)) === undefined
   )
     return { baselines: [], harmful: reads.filter(read => read.route === hung.route) }
-  const second = await runPass(wentWell(first), pace, ask)
-  for (const [read, answer] of [...first, ...second])
-    if (!isSuccess(answer)) onLeftOut?.(read, isRefusal(answer) ? 'refused' : answer.status === 0 ? 'hangs' : 'fails')
-  const strangers = await runPass(wentWell(second), pace, (read, signal) => ask(read.withoutCredentials(), signal))
+  const second = await runReplayPass(listSuccessful(first), pace, ask)
+  for (const [read, response] of [...first, ...second])
+    if (!hasSuccessStatus(response))
+      onLeftOut?.(read, isAuthErrorOrRedirect(response) ? 'refused' : response.status === 0 ? 'hangs' : 'fails')
+  const strangers = await runReplayPass(listSuccessful(second), pace, (read, signal) =>
+    ask(read.withoutCredentials(), signal)
+  )
   // Keep a request with credentials only if its anonymous response is known. Without that response, a logout could look like data loss.
-  const known = wentWell(second).filter(read => strangers.has(read) || read.withoutCredentials() === undefined)
-  const withoutCookies = await runPass(known, pace, async (read, signal) => {
+  const known = listSuccessful(second).filter(read => strangers.has(read) || read.withoutCredentials() === undefined)
+  const withoutCookies = await runReplayPass(known, pace, async (read, signal) => {
     const bare = read.withAuthorizationOnly?.()
     return bare === read ? second.get(read) : ask(bare, signal)
   })
   const baselines = known.map(read => {
     const baseline = { read, old: [first, second].flatMap(each => each.get(read) ?? []), stranger: strangers.get(read) }
     const bare = withoutCookies.get(read)
-    return { ...baseline, isAuthorized: bare !== undefined && isStillAccepted(baseline, bare) }
+    return { ...baseline, isAuthorized: bare !== undefined && areCredentialsStillAccepted(baseline, bare) }
   })
-  return { baselines, harmful: suspectedLogouts(wentWell(first), second) }
+  return { baselines, harmful: findSuspectedLogouts(listSuccessful(first), second) }
 }
 
 /**
  * Finds the requests that may have logged their caller out, if a session worked in the first pass but not in the second. The cause is the
  * last request that needed the session, or a later request of the same caller.
  */
-function suspectedLogouts(reads: readonly SampledRead[], second: ReadonlyMap<SampledRead, Summary>): SampledRead[] {
-  const lost = [...second].flatMap(([read, answer]) => (isRefusal(answer) ? read : []))
+function findSuspectedLogouts(
+  reads: readonly SampledRead[],
+  second: ReadonlyMap<SampledRead, ResponseSummary>
+): SampledRead[] {
+  const lost = [...second].flatMap(([read, response]) => (isAuthErrorOrRedirect(response) ? read : []))
   return lost.flatMap(read => {
     const later = reads.slice(reads.indexOf(read) + 1).filter(each => each.hasSameCaller(read))
     if (later.some(each => lost.includes(each))) return []
@@ -119,72 +137,88 @@ function suspectedLogouts(reads: readonly SampledRead[], second: ReadonlyMap<Sam
 
 /** Sends the sampled requests to the new release, and returns the differences that persist on a retry. */
 export async function replayReads(
-  baselines: readonly Baseline[],
+  baselines: readonly ReadBaseline[],
   target: ReplayTarget,
-  pace: Pace,
+  pace: ReplayTiming,
   hasNewContract: boolean
-): Promise<Replay> {
+): Promise<ReplayResult> {
   const served = new Set<string>()
-  const ask = async (baseline: Baseline, signal: AbortSignal): Promise<Compared> => {
+  const ask = async (baseline: ReadBaseline, signal: AbortSignal): Promise<ComparedRead> => {
     const slowMs = 10 * Math.min(...baseline.old.map(each => each.elapsedMs))
     // Cap the timeout at twice `hangMs`, because a longer wait would not fit into a pass.
     const timeoutMs = Math.min(2 * pace.hangMs, Math.max(pace.hangMs, slowMs))
-    return { ...baseline, next: await summarise(baseline.read, senderOf(target, timeoutMs, signal), served) }
+    return {
+      ...baseline,
+      next: await sendAndSummarise(baseline.read, createReadSender(target, timeoutMs, signal), served)
+    }
   }
-  const first = [...(await runPass(baselines, pace, ask)).values()]
-  const differing = first.filter(each => compare(each.old, each.next) !== undefined)
+  const first = [...(await runReplayPass(baselines, pace, ask)).values()]
+  const differing = first.filter(each => findWorstDifference(each.old, each.next) !== undefined)
   if (differing.length > 0) await delay(pace.settleMs, undefined, { signal: pace.signal })
   // Retry the differing requests strictly sequentially. A slow request gets a second attempt with warm caches, as it had at the running release.
-  const again = await runPass(differing, { ...pace, headStartMs: pace.passMs }, async (each, signal) => {
+  const again = await runReplayPass(differing, { ...pace, headStartMs: pace.passMs }, async (each, signal) => {
     const compared = await ask(each, signal)
-    return compare(each.old, compared.next)?.[0] === 'slow' ? ask(each, signal) : compared
+    return findWorstDifference(each.old, compared.next)?.[0] === 'slow' ? ask(each, signal) : compared
   })
   const compared = [...first.filter(each => !differing.includes(each)), ...again.values()]
-  if (compared.length === 0) return skippedReplay('the time was too short for any request')
+  if (compared.length === 0) return createSkippedReplay('the time was too short for any request')
   const routes = [...new Set(compared.map(each => each.read.route))]
-  const exposed = await findExposed(baselines, target, differing.length > 0 ? { ...pace, settleMs: 0 } : pace, served)
+  const exposed = await findExposedReads(
+    baselines,
+    target,
+    differing.length > 0 ? { ...pace, settleMs: 0 } : pace,
+    served
+  )
   const judged = compared.map(each => ({ ...each, isExposed: exposed.includes(each.read) }))
-  return { reads: compared.length, routes, differences: differencesOf(judged, hasNewContract) }
+  return { reads: compared.length, routes, differences: listReplayDifferences(judged, hasNewContract) }
 }
 
 /**
  * Returns the requests whose private content the new release shows to an anonymous caller in two attempts. This runs last, because a
  * program may ban a caller after rejected requests.
  */
-async function findExposed(baselines: readonly Baseline[], target: ReplayTarget, pace: Pace, served: Set<string>) {
+async function findExposedReads(
+  baselines: readonly ReadBaseline[],
+  target: ReplayTarget,
+  pace: ReplayTiming,
+  served: Set<string>
+) {
   const ask = async (content: PrivateContent, signal: AbortSignal) => {
     const read = content.baseline.read.withoutCredentials()
-    const answer = read && (await summarise(read, senderOf(target, pace.hangMs, signal), served))
-    return answer !== undefined && isExposed(content, answer) ? content.baseline.read : undefined
+    const response = read && (await sendAndSummarise(read, createReadSender(target, pace.hangMs, signal), served))
+    return response !== undefined && isPrivateContentExposed(content, response) ? content.baseline.read : undefined
   }
-  const first = await runPass(findPrivateContent(baselines), pace, ask)
+  const first = await runReplayPass(findPrivateContent(baselines), pace, ask)
   if (first.size > 0) await delay(pace.settleMs, undefined, { signal: pace.signal })
-  return [...(await runPass([...first.keys()], pace, ask)).values()]
+  return [...(await runReplayPass([...first.keys()], pace, ask)).values()]
 }
 
 /**
  * Reclassifies a lock-out as a harmless logout if the running release now rejects those callers too, which means that their tokens have
  * expired. Call it after the new release has stopped.
  */
-export async function excuseExpiredTokens(
-  replay: Replay,
-  baselines: readonly Baseline[],
-  withRunning: WithRunning,
-  pace: Pace
-): Promise<Replay> {
+export async function reclassifyExpiredTokens(
+  replay: ReplayResult,
+  baselines: readonly ReadBaseline[],
+  withRunning: WithRunningRelease,
+  pace: ReplayTiming
+): Promise<ReplayResult> {
   const lockOut = replay.differences.find(each => each.kind === 'lockOut')
   if (lockOut === undefined) return replay
   const refused = baselines.filter(
-    each => each.isAuthorized === true && (isPrivate(each) || each.read.route === lockOut.route)
+    each => each.isAuthorized === true && (isPrivateRead(each) || each.read.route === lockOut.route)
   )
   const served = new Set<string>()
-  const answers = await withRunning(
+  const responses = await withRunning(
     target =>
-      runPass(refused, pace, ({ read }, signal) => summarise(read, senderOf(target, pace.hangMs, signal), served)),
+      runReplayPass(refused, pace, ({ read }, signal) =>
+        sendAndSummarise(read, createReadSender(target, pace.hangMs, signal), served)
+      ),
     true
   )
-  const answered = [...answers].filter(([, { status }]) => status > 0 && status < 500)
-  if (answered.length === 0 || answered.some(([baseline, answer]) => isStillAccepted(baseline, answer))) return replay
+  const answered = [...responses].filter(([, { status }]) => status > 0 && status < 500)
+  if (answered.length === 0 || answered.some(([baseline, response]) => areCredentialsStillAccepted(baseline, response)))
+    return replay
   const logout = {
     ...lockOut,
     kind: 'logout',
@@ -198,11 +232,11 @@ export async function excuseExpiredTokens(
  * Adds to a replay's result the sampled routes for which no request was compared, grouped by cause. A request without an entry in `causes`
  * did not fit into a pass's time limit.
  */
-export function withLeftOut(
-  replay: Replay,
+export function addLeftOutRoutes(
+  replay: ReplayResult,
   sample: readonly SampledRead[],
-  causes: ReadonlyMap<SampledRead, LeftOutCause>
-): Replay {
+  causes: ReadonlyMap<SampledRead, RouteOmissionCause>
+): ReplayResult {
   const missing = sample.filter(each => replay.routes?.includes(each.route) !== true)
   const byRoute = new Map(missing.map(read => [read.route, causes.get(read) ?? 'late']))
   const leftOut = [...Map.groupBy(byRoute, ([, cause]) => cause)].map(([cause, all]) => {
@@ -212,18 +246,18 @@ export function withLeftOut(
 }
 
 /** Creates the result of a replay that was skipped. `skipped` is the reason. */
-export function skippedReplay(skipped: string): Replay {
+export function createSkippedReplay(skipped: string): ReplayResult {
   return { reads: 0, differences: [], skipped }
 }
 
 /** Runs `ask` for each item in order, and returns the results that arrive within the time limit of one pass. @throws the reason of the signal */
-export async function runPass<Item, Result>(
+export async function runReplayPass<Item, Result>(
   items: readonly Item[],
-  pace: Pace,
+  pace: ReplayTiming,
   ask: (item: Item, signal: AbortSignal) => Promise<Result | undefined>
 ): Promise<Map<Item, Result>> {
   const results = new Map<Item, Result>()
-  await within(pace.passMs, pace.signal, async signal => {
+  await runWithTimeout(pace.passMs, pace.signal, async signal => {
     const running: Promise<unknown>[] = []
     for (const item of items) {
       if (signal.aborted) break
@@ -240,11 +274,15 @@ export async function runPass<Item, Result>(
 }
 
 /** Returns a function that sends a request to the target with a timeout. It discards errors, because their messages could quote the request. */
-export function senderOf(target: ReplayTarget, timeoutMs: number, signal: AbortSignal): Send {
-  return read => within(timeoutMs, signal, limited => read.send(target, limited)).catch(() => undefined)
+export function createReadSender(target: ReplayTarget, timeoutMs: number, signal: AbortSignal): SendSampledRead {
+  return read => runWithTimeout(timeoutMs, signal, limited => read.send(target, limited)).catch(() => undefined)
 }
 
-async function within<T>(ms: number, signal: AbortSignal, work: (limited: AbortSignal) => Promise<T>): Promise<T> {
+async function runWithTimeout<T>(
+  ms: number,
+  signal: AbortSignal,
+  work: (limited: AbortSignal) => Promise<T>
+): Promise<T> {
   const late = new AbortController()
   const timer = setTimeout(() => late.abort(), ms)
   return work(AbortSignal.any([signal, late.signal])).finally(() => clearTimeout(timer))

@@ -1,13 +1,13 @@
 import { Failed, timerCaller } from '@instar/simulator-runtime'
 import { Accounts } from './accounts.ts'
-import type { BoardContract, Edit, Row } from './contract.ts'
+import type { BoardContract, Edit, TaskRow } from './contract.ts'
 
 /** A list of tasks. Each peer has a complete copy, and sends its edits to the other peers. */
 export abstract class Board<Task> extends Accounts {
   protected abstract readonly contract: BoardContract<Task>
 
   /** Returns all data of the page. A visitor without a login gets no tasks. */
-  async view(): Promise<{ user: string | null; rows: Array<Row<Task>> }> {
+  async view(): Promise<{ user: string | null; rows: Array<TaskRow<Task>> }> {
     const user = await this.findUser()
     const edits = user === null ? [] : await this.#edits().values().all()
     return { user, rows: edits.flatMap(({ id, task, editor }) => (task === null ? [] : { id, task, editor })) }

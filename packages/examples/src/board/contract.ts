@@ -38,7 +38,7 @@ export type BoardContract<Task> = ReturnType<typeof createContract<Task>>
 export type Edit<Task> = z.infer<ReturnType<typeof createEditType<Task>>>
 
 /** A task as a page shows it, with the name of its last editor. */
-export interface Row<Task> {
+export interface TaskRow<Task> {
   id: string
   task: Task
   editor: string

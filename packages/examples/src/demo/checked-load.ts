@@ -1,7 +1,7 @@
 import { randomInt } from 'node:crypto'
 import { setTimeout as pause } from 'node:timers/promises'
 import { CallError, messageOf } from '@instar/core'
-import { ringIsChanging } from '../store/replica.js'
+import { ringIsChangingReason } from '../store/replica.js'
 
 /** A client of the example store, such as one that calls version 1 or the gateway. Each call may go to a different peer. */
 export interface StoreClient {
@@ -13,7 +13,7 @@ export interface StoreClient {
 }
 
 /** The numbers of successful and retried calls of one client. */
-export interface CallCounts {
+export interface ClientCallCounts {
   answered: number
   /** The number of retries, which happen while a peer is switching versions or is down, or while the ring is changing. */
   repeated: number
@@ -21,16 +21,16 @@ export interface CallCounts {
 
 /** The pause between two edits of one client. It leaves processor time for the peers. */
 const pauseMs = 60
-const repeatForMs = 90_000
+const retryTimeoutMs = 90_000
 
 /**
  * A workload that edits pages through several clients, and verifies every response. Calls for one key never overlap, so exactly one
  * response is correct.
  */
-export class CheckedLoad {
+export class VerifiedClientLoad {
   /** The last acknowledged value of each key. */
   readonly expected = new Map<string, string>()
-  readonly counts = new Map<string, CallCounts>()
+  readonly counts = new Map<string, ClientCallCounts>()
   readonly #pages: ReadonlyMap<string, string>
   readonly #idleKeys: string[]
   readonly #onError: (error: Error) => void
@@ -95,15 +95,14 @@ export class CheckedLoad {
   async #call<T>({ name }: StoreClient, call: () => Promise<T>): Promise<T> {
     const counts = this.counts.get(name) ?? { answered: 0, repeated: 0 }
     this.counts.set(name, counts)
-    const endMs = performance.now() + repeatForMs
+    const endMs = performance.now() + retryTimeoutMs
     for (;;) {
       try {
-        const answer = await call()
+        const result = await call()
         counts.answered++
-        return answer
+        return result
       } catch (cause) {
-        if (!isWorthRepeating(cause) || performance.now() > endMs)
-          throw new Error(`${name}: ${messageOf(cause)}`, { cause })
+        if (!isRetryable(cause) || performance.now() > endMs) throw new Error(`${name}: ${messageOf(cause)}`, { cause })
         counts.repeated++
         await pause(pauseMs)
       }
@@ -115,12 +114,12 @@ export class CheckedLoad {
  * Whether a failed call should be retried. Instar does not retry an interrupted flow (a method with several steps). The methods of this
  * store are idempotent, so its clients retry them.
  */
-function isWorthRepeating(error: unknown): boolean {
+function isRetryable(error: unknown): boolean {
   if (!(error instanceof CallError)) return false
   const interrupted = /^(AnswerTooOld|DeadlineExceeded|NotYet|Unreachable|Upgrading)$/
   // If a flow's own call to a store fails, the flow reports `Failed`. The original error code is then in the message.
   const code = /failed with (\w+)/.exec(error.message)?.[1] ?? error.code
-  return interrupted.test(code) || error.message.includes(ringIsChanging)
+  return interrupted.test(code) || error.message.includes(ringIsChangingReason)
 }
 
 function firstLines(values: readonly string[]): string {

@@ -8,9 +8,9 @@ import { parseArgs, styleText } from 'node:util'
 import { errorCodeOf, messageOf } from '@instar/core'
 import { serveDashboard } from '@instar/dashboard'
 import { createLocalNetwork, type LocalNetwork, type LocalPeer } from '@instar/local-network'
-import { runScenario } from './scenario.js'
-import { Screen } from './screen.js'
-import { storeClasses, StoreNetwork } from './store-network.js'
+import { runDemoScenario } from './scenario.js'
+import { DemoScreen } from './screen.js'
+import { storeClassPaths, StoreNetwork } from './store-network.js'
 
 const helpText = `Usage: npm run demo -- [options]
 
@@ -33,7 +33,7 @@ if (options.help) print(helpText)
 else process.exit(await main())
 
 async function main(): Promise<number> {
-  const screen = new Screen()
+  const screen = new DemoScreen()
   const interrupted = watchSignals(screen)
   const directory = mkdtempSync(join(tmpdir(), 'instar-demo-'))
   let network: LocalNetwork | undefined
@@ -43,12 +43,17 @@ async function main(): Promise<number> {
   })
   try {
     screen.log('creating a network with a gateway and five stores')
-    network = await createLocalNetwork({ classes: storeClasses, directory })
+    network = await createLocalNetwork({ classes: storeClassPaths, directory })
     const service = new StoreNetwork(network, interrupted)
     screen.watch(service, process.stdout.isTTY && !options.plain)
-    const summary = await runScenario(service, line => screen.log(line))
+    const summary = await runDemoScenario(service, line => screen.log(line))
     screen.close()
-    print('', screen.withNames(summary.join('\n')), '', styleText('green', `No error. ${screen.elapsed} in all.`))
+    print(
+      '',
+      screen.replaceIdsWithNames(summary.join('\n')),
+      '',
+      styleText('green', `No error. ${screen.elapsed} in all.`)
+    )
     if (options.keep) await keepRunning(service.gateway, interrupted)
     return 0
   } catch (thrown) {
@@ -72,7 +77,7 @@ function parseOptions() {
 }
 
 /** Returns a signal that aborts at the first Ctrl-C. A second Ctrl-C exits the process at once. */
-function watchSignals(screen: Screen): AbortSignal {
+function watchSignals(screen: DemoScreen): AbortSignal {
   const interrupt = new AbortController()
   for (const signal of ['SIGINT', 'SIGTERM', 'SIGHUP'] as const) {
     process.on(signal, () => {

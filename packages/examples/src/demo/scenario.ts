@@ -1,16 +1,16 @@
 import { unlessAborted } from '@instar/core'
 import type { LocalPeer, PeerStatus } from '@instar/local-network'
-import { storeModule, type StoreNetwork } from './store-network.js'
+import { storeModulePath, type StoreNetwork } from './store-network.js'
 
 type Log = (line: string) => void
 
 /** Starts a gateway and five stores, and fills them with pages. The store `dan` is set up to be killed during its switch to version 2. */
-export async function startService(service: StoreNetwork, log: Log): Promise<void> {
+export async function startAndFillStores(service: StoreNetwork, log: Log): Promise<void> {
   const { load, signal } = service
   await service.start({ ada: {}, ben: {}, cleo: {}, dan: { faults: 'kill-all:before:running@2' }, eve: {} })
-  await unlessAborted(load.fill(await service.gatewayClient()), signal)
+  await unlessAborted(load.fill(await service.createGatewayClient()), signal)
   log(`five stores hold ${load.expected.size} pages of Instar's docs, with three copies of each`)
-  load.start(await service.gatewayClient(), await service.oldClient())
+  load.start(await service.createGatewayClient(), await service.createOldVersionClient())
   log('clients edit these pages from now on, and check every answer')
 }
 
@@ -18,22 +18,22 @@ export async function startService(service: StoreNetwork, log: Log): Promise<voi
 export async function upgradeStores(service: StoreNetwork, log: Log, meanwhile?: () => Promise<void>): Promise<void> {
   const { network, gateway, stores, statuses, load } = service
   await network.upgrade(gateway, {
-    modules: [storeModule('causal-store')],
+    modules: [storeModulePath('causal-store')],
     title: 'Version vectors',
-    schedule: storeModule('spare-neighbours'),
+    schedule: storeModulePath('spare-neighbours'),
     retireAfter: '5s'
   })
   log('version 2 is published: it changes the stored form and the protocol')
-  await service.until('a store serves version 2', () => stores.some(peer => statuses.get(peer)?.served?.[1] === 2))
-  load.start(await service.newClient())
+  await service.waitUntil('a store serves version 2', () => stores.some(peer => statuses.get(peer)?.served?.[1] === 2))
+  load.start(await service.createNewVersionClient())
 
   const findKilled = () => stores.filter(({ lastEnd }) => lastEnd?.signal === 'SIGKILL')
-  await service.until('a store is killed', () => findKilled().length > 0)
+  await service.waitUntil('a store is killed', () => findKilled().length > 0)
   for (const peer of findKilled()) {
     log(`${peer.name} is killed in the middle of its switch`)
     await Promise.all([meanwhile?.(), service.startPeer(peer).then(() => log(`${peer.name} is back`))])
   }
-  await service.untilAll('all peers commit version 2', ({ floor }) => floor >= 2)
+  await service.waitUntilAllPeers('all peers commit version 2', ({ floor }) => floor >= 2)
   log('all stores have committed version 2; the gateway still calls version 1')
 }
 
@@ -57,16 +57,16 @@ export async function releaseBadPatch(service: StoreNetwork, module: string): Pr
     const { phase, spread } = progressIn(statuses.get(peer)) ?? {}
     return phase === 'rolledBack' || (phase === 'waiting' && spread?.failing === 1)
   }
-  await service.until(`version ${version} stops at one store`, () => stores.every(hasStopped))
+  await service.waitUntil(`version ${version} stops at one store`, () => stores.every(hasStopped))
   const [peer, ...others] = stores.filter(each => progressIn(statuses.get(each))?.phase === 'rolledBack')
   if (peer === undefined || others.length > 0) throw new Error(`version ${version} did not stop at one store`)
   return { peer, reason: progressIn(statuses.get(peer))?.reason ?? '' }
 }
 
 /** Runs the whole demo, and returns its summary. The peers keep running. @throws Error if a response is wrong, or a step takes too long */
-export async function runScenario(service: StoreNetwork, log: Log): Promise<readonly string[]> {
+export async function runDemoScenario(service: StoreNetwork, log: Log): Promise<readonly string[]> {
   const { load } = service
-  await startService(service, log)
+  await startAndFillStores(service, log)
   await upgradeStores(service, log, async () => {
     await service.addStore('fay')
     log('fay joins as a sixth store, and gets its share of the pages')
@@ -74,13 +74,17 @@ export async function runScenario(service: StoreNetwork, log: Log): Promise<read
 
   // Only writes through version 2's contract run the faulty code. So replace the client of version 1 with a second client of version 2.
   await load.stop()
-  load.start(await service.gatewayClient(), await service.newClient(), await service.newClient())
+  load.start(
+    await service.createGatewayClient(),
+    await service.createNewVersionClient(),
+    await service.createNewVersionClient()
+  )
   log('version 3 is a bad patch: it loses third copies, which no client notices')
-  const { peer, reason } = await releaseBadPatch(service, storeModule('thin-copies'))
+  const { peer, reason } = await releaseBadPatch(service, storeModulePath('thin-copies'))
   log(`${peer.name} has rolled back, and the other stores never run version 3`)
 
-  await service.untilThreeCopies()
-  await load.readAll(await service.oldClient())
+  await service.waitUntilFullyReplicated()
+  await load.readAll(await service.createOldVersionClient())
   return [
     `Version 3 stopped at ${peer.name}: ${reason}`,
     '',

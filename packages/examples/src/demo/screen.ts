@@ -1,5 +1,5 @@
 import { styleText } from 'node:util'
-import { shortPeer, stateOf } from '@instar/core'
+import { shortenPeerId, toVersionState } from '@instar/core'
 import type { LocalPeer, PeerStatus } from '@instar/local-network'
 import type { StoreNetwork } from './store-network.js'
 
@@ -14,7 +14,7 @@ const colours = {
 } as const
 
 /** Prints the events of the demo. On a terminal, a table of the peers and clients stays below them. */
-export class Screen {
+export class DemoScreen {
   readonly #startedMs = performance.now()
   readonly #versions = new Map<LocalPeer, number>()
   #service: StoreNetwork | undefined
@@ -46,8 +46,8 @@ export class Screen {
   }
 
   /** Replaces the ids of peers in a text by their names. */
-  withNames(text: string): string {
-    return [...this.#versions.keys()].reduce((named, { id, name }) => named.replaceAll(shortPeer(id), name), text)
+  replaceIdsWithNames(text: string): string {
+    return [...this.#versions.keys()].reduce((named, { id, name }) => named.replaceAll(shortenPeerId(id), name), text)
   }
 
   #logUpgrade(peer: LocalPeer, { running: { version }, versions, served }: PeerStatus): void {
@@ -65,28 +65,28 @@ export class Screen {
       for (const line of events) stdout.write(`${line}\n`)
       return
     }
-    const table = this.#table(this.#service).slice(0, stdout.rows - 1)
+    const table = this.#formatTable(this.#service).slice(0, stdout.rows - 1)
     // To avoid flicker, overwrite the previous table in a single write, and clear only the rest of each line.
     const up = this.#tableHeight === 0 ? '' : `\u001b[${this.#tableHeight}A`
     stdout.write(`${up}${[...events, ...table].map(line => `${line}\u001b[K\n`).join('')}\u001b[J`)
     this.#tableHeight = table.length
   }
 
-  #table({ network, statuses, load }: StoreNetwork): string[] {
+  #formatTable({ network, statuses, load }: StoreNetwork): string[] {
     const peers = network.peers.map(peer => {
       const { running, served, versions } = statuses.get(peer) ?? {}
       const newest = versions?.at(-1)
       if (running === undefined || served === undefined || newest === undefined)
-        return styleText('dim', row(peer.name, peer.running ? 'starting' : 'down'))
-      const state = stateOf(newest.phase)
-      const news = `v${newest.version} ${state}  ${this.withNames(newest.reason ?? '')}`
+        return styleText('dim', formatRow(peer.name, peer.running ? 'starting' : 'down'))
+      const state = toVersionState(newest.phase)
+      const newestColumn = `v${newest.version} ${state}  ${this.replaceIdsWithNames(newest.reason ?? '')}`
       return styleText(
         colours[state],
-        row(peer.name, `v${running.version}`, `v${[...new Set(served)].join('–')}`, news)
+        formatRow(peer.name, `v${running.version}`, `v${[...new Set(served)].join('–')}`, newestColumn)
       )
     })
-    const clients = [...load.counts].map(([name, each]) => row(`${each.answered}`, `${each.repeated}`, name))
-    const heading = (...cells: string[]) => ['', styleText('bold', row(...cells))]
+    const clients = [...load.counts].map(([name, each]) => formatRow(`${each.answered}`, `${each.repeated}`, name))
+    const heading = (...cells: string[]) => ['', styleText('bold', formatRow(...cells))]
     return [
       ...heading('PEER', 'RUNS', 'SERVES', 'NEWEST'),
       ...peers,
@@ -97,7 +97,7 @@ export class Screen {
 }
 
 /** Joins table cells into one line, and truncates it so that the terminal does not wrap it. */
-function row(...cells: readonly string[]): string {
+function formatRow(...cells: readonly string[]): string {
   const line = cells.map(cell => cell.padEnd(9)).join('')
   return line.replaceAll('\n', ' ').slice(0, process.stdout.columns - 1)
 }

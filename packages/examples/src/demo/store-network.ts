@@ -4,10 +4,10 @@ import { join } from 'node:path'
 import { setTimeout as pause } from 'node:timers/promises'
 import type { Client } from '@instar/client'
 import { messageOf, unlessAborted } from '@instar/core'
-import type { LocalNetwork, LocalPeer, PeerStatus, StartOptions } from '@instar/local-network'
-import { causalStore, gateway, store, type Vector } from '../store/contracts.js'
+import type { LocalNetwork, LocalPeer, LocalPeerStartOptions, PeerStatus } from '@instar/local-network'
+import { causalStore, gateway, store, type VersionVector } from '../store/contracts.js'
 import { Ring } from '../store/ring.js'
-import { CheckedLoad, type StoreClient } from './checked-load.js'
+import { type StoreClient, VerifiedClientLoad } from './checked-load.js'
 
 /** The timeout for each step of the demo. It is generous, because its only purpose is to end a run that hangs. */
 const stepTimeoutMs = 120_000
@@ -15,12 +15,12 @@ const stepTimeoutMs = 120_000
 const deadlineMs = 5000
 
 /** Returns the path of a module of the example. */
-export function storeModule(name: string): string {
+export function storeModulePath(name: string): string {
   return join(import.meta.dirname, `../../src/store/${name}.ts`)
 }
 
 /** The modules of version 1. */
-export const storeClasses = [storeModule('gateway'), storeModule('store')]
+export const storeClassPaths = [storeModulePath('gateway'), storeModulePath('store')]
 
 /** The example store on real peers, with clients that check every response. The demo and the tests both use it. */
 export class StoreNetwork {
@@ -28,7 +28,7 @@ export class StoreNetwork {
   readonly gateway: LocalPeer
   /** The members of the ring, whether they run or not. */
   readonly stores: LocalPeer[] = []
-  readonly load: CheckedLoad
+  readonly load: VerifiedClientLoad
   /** Aborts at the first wrong response, or when the signal passed to the constructor aborts. */
   readonly signal: AbortSignal
   /** The latest status of each running peer. */
@@ -40,24 +40,27 @@ export class StoreNetwork {
 
   /**
    * Adds the gateway peer to the network, without starting it.
-   * @param network a network of {@link storeClasses} without peers. The caller stops it
+   * @param network a network of {@link storeClassPaths} without peers. The caller stops it
    */
   constructor(network: LocalNetwork, signal: AbortSignal) {
     this.network = network
     this.signal = AbortSignal.any([signal, this.#failed.signal])
     this.gateway = network.addPeer('gate')
-    this.load = new CheckedLoad(readDocs(), error => this.#failed.abort(error))
+    this.load = new VerifiedClientLoad(readDocs(), error => this.#failed.abort(error))
   }
 
   /** Starts the gateway and the named stores, and waits until all know each other. */
-  async start(stores: Readonly<Record<string, StartOptions>>): Promise<void> {
+  async start(stores: Readonly<Record<string, LocalPeerStartOptions>>): Promise<void> {
     await this.startPeer(this.gateway, { className: gateway.name })
     await Promise.all(Object.entries(stores).map(([name, options]) => this.addStore(name, options)))
-    await this.untilAll('all peers know each other', ({ peerCounts }) => peerCounts.admitted === this.stores.length)
+    await this.waitUntilAllPeers(
+      'all peers know each other',
+      ({ peerCounts }) => peerCounts.admitted === this.stores.length
+    )
   }
 
   /** Lets a new store join. */
-  async addStore(name: string, options: StartOptions = {}): Promise<LocalPeer> {
+  async addStore(name: string, options: LocalPeerStartOptions = {}): Promise<LocalPeer> {
     const peer = this.network.addPeer(name)
     this.stores.push(peer)
     await this.startPeer(peer, { className: store.name, groups: ['ring'], ...options })
@@ -65,23 +68,23 @@ export class StoreNetwork {
   }
 
   /** Starts or restarts a peer, and waits until it serves calls. */
-  async startPeer(peer: LocalPeer, options: StartOptions = {}): Promise<void> {
+  async startPeer(peer: LocalPeer, options: LocalPeerStartOptions = {}): Promise<void> {
     this.signal.throwIfAborted()
     await peer.start({ ownGroup: true, words: ['--name', peer.name], ...options })
-    void this.#follow(peer)
-    await this.until(`${peer.name} serves calls`, () => this.statuses.get(peer)?.served !== undefined)
+    void this.#followStatusEvents(peer)
+    await this.waitUntil(`${peer.name} serves calls`, () => this.statuses.get(peer)?.served !== undefined)
   }
 
   /** Returns a client that calls the given version of the gateway. */
-  async gatewayClient(version = 1): Promise<StoreClient> {
+  async createGatewayClient(version = 1): Promise<StoreClient> {
     const stub = (await this.#connect()).object(gateway, this.gateway.id, { version, deadlineMs })
     return { name: 'through the gateway', read: async key => listOf(await stub.get(key)), write: stub.put }
   }
 
   /** Returns a client that calls version 1 of a random store. */
-  async oldClient(): Promise<StoreClient> {
+  async createOldVersionClient(): Promise<StoreClient> {
     const client = await this.#connect()
-    const stub = () => client.object(store, this.#anyStore(), { version: 1, deadlineMs })
+    const stub = () => client.object(store, this.#pickRandomStore(), { version: 1, deadlineMs })
     return {
       name: 'version 1',
       read: async key => listOf(await stub().get(key)),
@@ -90,10 +93,10 @@ export class StoreNetwork {
   }
 
   /** Returns a client that calls a random store with version vectors. */
-  async newClient(version = 2): Promise<StoreClient> {
+  async createNewVersionClient(version = 2): Promise<StoreClient> {
     const client = await this.#connect()
-    const stub = () => client.object(causalStore, this.#anyStore(), { version, deadlineMs })
-    const vectors = new Map<string, Vector>()
+    const stub = () => client.object(causalStore, this.#pickRandomStore(), { version, deadlineMs })
+    const vectors = new Map<string, VersionVector>()
     return {
       name: `version ${version}`,
       async read(key) {
@@ -106,7 +109,7 @@ export class StoreNetwork {
   }
 
   /** Stops the workload, and waits until each key is stored with its last value at its three owners, and nowhere else. */
-  async untilThreeCopies(version = 2): Promise<void> {
+  async waitUntilFullyReplicated(version = 2): Promise<void> {
     await unlessAborted(this.load.stop(), this.signal)
     const client = await this.#connect()
     const ring = new Ring(this.stores.map(({ id }) => id))
@@ -120,19 +123,19 @@ export class StoreNetwork {
         if (siblings.length !== 1 || siblings[0]?.value !== value) throw new Error(`${name} has a wrong copy of ${key}`)
       }
     }
-    await this.until('each key has three copies', () => Promise.all(this.stores.map(assertCopies)).then(() => true))
+    await this.waitUntil('each key has three copies', () => Promise.all(this.stores.map(assertCopies)).then(() => true))
   }
 
   /** Waits until the status of every running peer meets a condition. */
-  untilAll(what: string, condition: (status: PeerStatus) => boolean): Promise<void> {
-    return this.until(what, () => [...this.statuses.values()].every(condition))
+  waitUntilAllPeers(what: string, condition: (status: PeerStatus) => boolean): Promise<void> {
+    return this.waitUntil(what, () => [...this.statuses.values()].every(condition))
   }
 
   /**
    * Waits until a condition returns true without throwing.
    * @throws Error if a client gets a wrong response, or after a timeout, with the status of each peer
    */
-  async until(what: string, condition: () => boolean | Promise<boolean>): Promise<void> {
+  async waitUntil(what: string, condition: () => boolean | Promise<boolean>): Promise<void> {
     let lastError: string[] = []
     const endMs = performance.now() + stepTimeoutMs
     while (performance.now() < endMs) {
@@ -156,12 +159,12 @@ export class StoreNetwork {
     return (this.#client ??= this.network.client())
   }
 
-  #anyStore(): string {
+  #pickRandomStore(): string {
     const serving = this.stores.filter(peer => this.statuses.get(peer)?.served !== undefined)
     return serving[randomInt(serving.length)]?.id ?? ''
   }
 
-  async #follow(peer: LocalPeer): Promise<void> {
+  async #followStatusEvents(peer: LocalPeer): Promise<void> {
     try {
       for await (const event of peer.control.events()) {
         if (event.type !== 'status') continue

@@ -1,7 +1,7 @@
 import { defineContract, get, json, post } from '@instar/simulator-runtime'
 
 /** A key-value pair in etcd's JSON API. The key and the value are in base64. */
-export interface Entry {
+export interface EtcdKeyValue {
   key: string
   value: string
 }
@@ -10,10 +10,10 @@ export interface Entry {
  * The contract covers a part of etcd's JSON API that is the same in etcd 3.4 and 3.5. The peer's HTTP listener also forwards requests for
  * all other routes.
  */
-export const api = defineContract('Etcd', {
+export const etcdContract = defineContract('Etcd', {
   health: get('/health', json<{ health: string }>()),
-  put: post('/v3/kv/put', json<Entry>(), json<object>()),
-  range: post('/v3/kv/range', json<{ key: string; range_end?: string }>(), json<{ kvs?: Entry[] }>())
+  put: post('/v3/kv/put', json<EtcdKeyValue>(), json<object>()),
+  range: post('/v3/kv/range', json<{ key: string; range_end?: string }>(), json<{ kvs?: EtcdKeyValue[] }>())
 })
 
 export const member = {

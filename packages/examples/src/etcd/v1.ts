@@ -1,4 +1,4 @@
 import { defineProgram } from '@instar/simulator-runtime'
-import { api, member } from './member.ts'
+import { etcdContract, member } from './member.ts'
 
-export default defineProgram(api, { ...member, files: '../../../../.cache/etcd/3.4' })
+export default defineProgram(etcdContract, { ...member, files: '../../../../.cache/etcd/3.4' })

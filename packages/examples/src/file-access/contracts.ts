@@ -10,8 +10,8 @@ const user = z
   .refine(name => name !== everyone, `${everyone} is reserved and cannot be a user`)
 
 const access = z.object({ read: z.boolean(), write: z.boolean() })
-export type Access = z.infer<typeof access>
-export const noAccess: Access = { read: false, write: false }
+export type AccessRights = z.infer<typeof access>
+export const noAccess: AccessRights = { read: false, write: false }
 
 const mode = z.object({ owner: access, world: access })
 export type Mode = z.infer<typeof mode>

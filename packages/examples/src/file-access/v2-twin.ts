@@ -1,7 +1,7 @@
 import { callsOf, defineUpgrade, type Shadowed } from '@instar/simulator-runtime'
 import { fileAccess, filePermissions, type Mode } from './contracts.ts'
 import oldClass, { FilePermissions } from './v1.ts'
-import shadowed, { FileAccess, toAcl, toMode } from './v2.ts'
+import shadowed, { FileAccess, toAcl, toPermissionMode } from './v2.ts'
 
 const v1 = callsOf(filePermissions)
 const v2 = callsOf(fileAccess)
@@ -51,7 +51,7 @@ class PastFilePermissions extends FilePermissions {
 
   async $setAcl({ args: [file], after }: Shadowed<typeof fileAccess, 'setAcl'>) {
     const { owner, acl } = await after.getAcl(file)
-    const mode = toMode(owner, acl)
+    const mode = toPermissionMode(owner, acl)
     await this.chmod(file, mode)
     return [v1.chmod(file, mode)]
   }

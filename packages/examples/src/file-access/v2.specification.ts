@@ -1,6 +1,6 @@
 import { defineSpecification, type Lens } from '@instar/check'
-import { everyone, noAccess, type Access, type Acl, type Mode } from './contracts.ts'
-import { toAcl, toMode } from './v2.ts'
+import { everyone, noAccess, type AccessRights, type Acl, type Mode } from './contracts.ts'
+import { toAcl, toPermissionMode } from './v2.ts'
 import upgrade from './v2.ts'
 
 type Modes = Readonly<Record<string, { readonly owner: string; readonly mode: Mode }>>
@@ -11,13 +11,13 @@ type Acls = Readonly<Record<string, { readonly owner: string; readonly acl: Acl 
  * entry, and the bits for other users must match the entry `everyone`. All other entries are unconstrained.
  */
 export default defineSpecification(upgrade, {
-  views: { old: byFile<Modes>(), new: byFile<Acls>() },
+  views: { old: createFileLens<Modes>(), new: createFileLens<Acls>() },
   invariant: (old, next) => {
     for (const file of new Set([...Object.keys(old), ...Object.keys(next)])) {
       const [bits, list] = [old[file], next[file]]
       if (bits === undefined || list === undefined) return `${file} exists at one version only`
       if (bits.owner !== list.owner) return `${file} has different owners`
-      const { owner, world } = toMode(list.owner, list.acl)
+      const { owner, world } = toPermissionMode(list.owner, list.acl)
       if (!areSame(bits.mode.owner, owner) || !areSame(bits.mode.world, world))
         return `${file} has different permissions`
     }
@@ -36,25 +36,25 @@ export default defineSpecification(upgrade, {
       },
       remove: (next, { args: [file] }) => without(next, file),
       chmod: (next, { args: [file, mode] }) => {
-        const { owner, acl } = found(next, file)
+        const { owner, acl } = requireFile(next, file)
         return { ...next, [file]: { owner, acl: toAcl(owner, mode, acl) } }
       }
     },
     new: {
-      create: (old, { args: [file], after }) => ({ ...old, [file]: projected(found(after, file)) }),
+      create: (old, { args: [file], after }) => ({ ...old, [file]: toPermissionBits(requireFile(after, file)) }),
       remove: (old, { args: [file] }) => without(old, file),
-      setAcl: (old, { args: [file], after }) => ({ ...old, [file]: projected(found(after, file)) })
+      setAcl: (old, { args: [file], after }) => ({ ...old, [file]: toPermissionBits(requireFile(after, file)) })
     }
   },
   arguments: {
     create: fc => fc.tuple(fc.constantFrom('f', 'g'), fc.constantFrom('alice', 'bob')),
     remove: fc => fc.tuple(fc.constantFrom('f', 'g')),
     chmod: fc => {
-      const access = fc.constantFrom<Access>(noAccess, { read: true, write: false }, { read: true, write: true })
+      const access = fc.constantFrom<AccessRights>(noAccess, { read: true, write: false }, { read: true, write: true })
       return fc.tuple(fc.constantFrom('f', 'g'), fc.record({ owner: access, world: access }))
     },
     setAcl: fc => {
-      const access = fc.constantFrom<Access>(noAccess, { read: true, write: false }, { read: true, write: true })
+      const access = fc.constantFrom<AccessRights>(noAccess, { read: true, write: false }, { read: true, write: true })
       const acl = fc.dictionary(fc.constantFrom('alice', 'bob', everyone), access, { noNullPrototype: true })
       return fc.tuple(fc.constantFrom('f', 'g'), acl)
     },
@@ -65,11 +65,11 @@ export default defineSpecification(upgrade, {
   }
 })
 
-function projected({ owner, acl }: Acls[string]): Modes[string] {
-  return { owner, mode: toMode(owner, acl) }
+function toPermissionBits({ owner, acl }: Acls[string]): Modes[string] {
+  return { owner, mode: toPermissionMode(owner, acl) }
 }
 
-function byFile<T extends Readonly<Record<string, unknown>>>(): Lens<T> {
+function createFileLens<T extends Readonly<Record<string, unknown>>>(): Lens<T> {
   return {
     read: async state => Object.fromEntries(await state.iterator().all()) as T,
     write: async (files, state) => {
@@ -78,7 +78,7 @@ function byFile<T extends Readonly<Record<string, unknown>>>(): Lens<T> {
   }
 }
 
-function found<T>(files: Readonly<Record<string, T>>, file: string): T {
+function requireFile<T>(files: Readonly<Record<string, T>>, file: string): T {
   const each = files[file]
   if (each === undefined) throw new RangeError(`there is no file ${file}`)
   return each
@@ -89,6 +89,6 @@ function without<T>(files: Readonly<Record<string, T>>, file: string): Readonly<
   return others
 }
 
-function areSame(a: Access, b: Access): boolean {
+function areSame(a: AccessRights, b: AccessRights): boolean {
   return a.read === b.read && a.write === b.write
 }

@@ -14,7 +14,7 @@ import {
   fileAccess,
   filePermissions,
   noAccess,
-  type Access,
+  type AccessRights,
   type Acl,
   type Mode
 } from './contracts.ts'
@@ -32,11 +32,11 @@ export function toAcl(owner: string, mode: Mode, named: Acl = {}): Acl {
   return { ...named, [owner]: mode.owner, [everyone]: mode.world }
 }
 
-export function toMode(owner: string, acl: Acl): Mode {
+export function toPermissionMode(owner: string, acl: Acl): Mode {
   return { owner: acl[owner] ?? noAccess, world: acl[everyone] ?? noAccess }
 }
 
-function allows({ acl }: File, user: string, what: keyof Access): boolean {
+function aclAllows({ acl }: File, user: string, what: keyof AccessRights): boolean {
   return (acl[user] ?? noAccess)[what] || (acl[everyone] ?? noAccess)[what]
 }
 
@@ -70,12 +70,12 @@ export class FileAccess implements ObjectOf<typeof fileAccess> {
 
   async mayRead(file: string, user: string): Promise<boolean> {
     const found = await this.ctx.state.get<string, File>(file)
-    return found !== undefined && allows(found, user, 'read')
+    return found !== undefined && aclAllows(found, user, 'read')
   }
 
   async mayWrite(file: string, user: string): Promise<boolean> {
     const found = await this.ctx.state.get<string, File>(file)
-    return found !== undefined && allows(found, user, 'write')
+    return found !== undefined && aclAllows(found, user, 'write')
   }
 }
 
@@ -83,7 +83,7 @@ export class FileAccess implements ObjectOf<typeof fileAccess> {
  * Turns the error `Failed` (the file is missing) into undefined, and rethrows other errors. Access to a missing file is simply denied (step
  * B5 of the reference example). `instanceof` would not work here, because each bundle has its own copy of `Failed`.
  */
-function unlessMissing(error: unknown): undefined {
+function ignoreMissingFileError(error: unknown): undefined {
   if ((error as { instar?: unknown }).instar !== 'failed') throw error
 }
 
@@ -113,7 +113,7 @@ class FutureFileAccess implements ObjectOf<typeof fileAccess> {
   /** Stores the rights of the owner and of `everyone` in the version 1 object, and all other entries in this object's state. */
   async setAcl(file: string, acl: Acl): Promise<void> {
     const { owner } = await this.ctx.delegate.mode(file)
-    await this.ctx.delegate.chmod(file, toMode(owner, acl))
+    await this.ctx.delegate.chmod(file, toPermissionMode(owner, acl))
     const { [owner]: _owner, [everyone]: _everyone, ...named } = acl
     await this.ctx.state.put(file, named)
   }
@@ -154,9 +154,9 @@ class FutureFileAccess implements ObjectOf<typeof fileAccess> {
     return (await this.ctx.state.get<string, Acl>(file)) ?? {}
   }
 
-  async #allows(file: string, user: string, what: keyof Access): Promise<boolean> {
-    const found = await this.getAcl(file).catch(unlessMissing)
-    return found !== undefined && allows(found, user, what)
+  async #allows(file: string, user: string, what: keyof AccessRights): Promise<boolean> {
+    const found = await this.getAcl(file).catch(ignoreMissingFileError)
+    return found !== undefined && aclAllows(found, user, what)
   }
 }
 
@@ -186,7 +186,7 @@ class PastFilePermissions implements ObjectOf<typeof filePermissions> {
 
   async mode(file: string): Promise<{ owner: string; mode: Mode }> {
     const { owner, acl } = await this.ctx.delegate.getAcl(file)
-    return { owner, mode: toMode(owner, acl) }
+    return { owner, mode: toPermissionMode(owner, acl) }
   }
 
   async mayRead(file: string, user: string): Promise<boolean> {
@@ -207,11 +207,11 @@ class PastFilePermissions implements ObjectOf<typeof filePermissions> {
 
   async $setAcl({ args: [file], after }: Shadowed<typeof fileAccess, 'setAcl'>) {
     const { owner, acl } = await after.getAcl(file)
-    return [v1.chmod(file, toMode(owner, acl))]
+    return [v1.chmod(file, toPermissionMode(owner, acl))]
   }
 
-  async #access(file: string, user: string): Promise<Access> {
-    const found = await this.mode(file).catch(unlessMissing)
+  async #access(file: string, user: string): Promise<AccessRights> {
+    const found = await this.mode(file).catch(ignoreMissingFileError)
     if (found === undefined) return noAccess
     return user === found.owner ? found.mode.owner : found.mode.world
   }

@@ -3,7 +3,7 @@ import { colours, type colorSet, type Colour, type intSet } from './contracts.ts
 import upgrade from './v2.ts'
 
 /** The elements of a set, each with its colour. */
-export type Colours = Readonly<Record<string, Colour>>
+export type ColoursByElement = Readonly<Record<string, Colour>>
 
 const elements: Lens<readonly string[]> = {
   read: state => state.sublevel('items').keys().all(),
@@ -13,17 +13,17 @@ const elements: Lens<readonly string[]> = {
   }
 }
 
-export const coloursView: Lens<Colours> = {
+export const coloursView: Lens<ColoursByElement> = {
   read: async state => Object.fromEntries(await state.sublevel<string, Colour>('items').iterator().all()),
   write: async (next, state) => {
     for (const [x, color] of Object.entries(next)) await state.sublevel('items').put(x, color)
   }
 }
 
-type Init = SpecificationInit<typeof intSet, typeof colorSet, readonly string[], Colours>
+type Init = SpecificationInit<typeof intSet, typeof colorSet, readonly string[], ColoursByElement>
 
 /** Specifies that the sets of both versions always have the same elements, whichever simulation model the upgrade uses. */
-export const init: Init = {
+export const colorSetSpecificationInit: Init = {
   views: { old: elements, new: coloursView },
   invariant: (old, next) =>
     old.toSorted().join() === Object.keys(next).sort().join() || 'the sets have different elements',
@@ -52,14 +52,14 @@ export const init: Init = {
  * every call correctly.
  */
 export default defineSpecification(upgrade, {
-  ...init,
+  ...colorSetSpecificationInit,
   disallow: {
     old: { size: 'a colour set cannot say how many elements it has' },
     new: { insertColor: ([, color]) => (color === 'blue' ? undefined : 'only blue can be kept') }
   }
 })
 
-function without(next: Colours, x: number): Colours {
+function without(next: ColoursByElement, x: number): ColoursByElement {
   const { [x]: _, ...others } = next
   return others
 }

@@ -1,11 +1,11 @@
 import { callsOf, defineUpgrade, type Shadowed } from '@instar/simulator-runtime'
 import { colorSet, countingColorSet } from './contracts.ts'
-import direct, { Forwarding } from './v3.ts'
+import direct, { ForwardingColorSet } from './v3.ts'
 
 // Both classes forward all calls to the other version. They still need `$…` methods, although they have no state to update. These methods
 // pass each command on to any third version that the peer serves.
 
-class PastColorSet extends Forwarding {
+class PastColorSet extends ForwardingColorSet {
   $insertColor({ args }: Shadowed<typeof countingColorSet, 'insertColor'>) {
     return [callsOf(colorSet).insertColor(...args)]
   }
@@ -15,7 +15,7 @@ class PastColorSet extends Forwarding {
   }
 }
 
-class FutureCountingColorSet extends Forwarding {
+class FutureCountingColorSet extends ForwardingColorSet {
   $insertColor({ args }: Shadowed<typeof colorSet, 'insertColor'>) {
     return [callsOf(countingColorSet).insertColor(...args)]
   }

@@ -1,6 +1,9 @@
 import { defineSpecification } from '@instar/check'
 import { coloursView } from './v2.specification.ts'
 import upgrade from './v3-twin.ts'
-import { init } from './v3.specification.ts'
+import { countingSpecificationInit } from './v3.specification.ts'
 
-export default defineSpecification(upgrade, { ...init, views: { old: coloursView, new: coloursView } })
+export default defineSpecification(upgrade, {
+  ...countingSpecificationInit,
+  views: { old: coloursView, new: coloursView }
+})

@@ -1,9 +1,9 @@
 import { defineSpecification, type Lens, type SpecificationInit } from '@instar/check'
 import type { colorSet, Colour, countingColorSet } from './contracts.ts'
-import { coloursView, init as initV2, type Colours } from './v2.specification.ts'
+import { coloursView, colorSetSpecificationInit as initV2, type ColoursByElement } from './v2.specification.ts'
 import upgrade from './v3.ts'
 
-const countedView: Lens<Colours> = {
+const countedView: Lens<ColoursByElement> = {
   read: coloursView.read,
   write: async (next, state) => {
     await coloursView.write(next, state)
@@ -12,11 +12,11 @@ const countedView: Lens<Colours> = {
   }
 }
 
-type Init = SpecificationInit<typeof colorSet, typeof countingColorSet, Colours, Colours>
+type Init = SpecificationInit<typeof colorSet, typeof countingColorSet, ColoursByElement, ColoursByElement>
 
-const same = (_: Colours, { after }: { readonly after: Colours }): Colours => after
+const same = (_: ColoursByElement, { after }: { readonly after: ColoursByElement }): ColoursByElement => after
 
-export const init: Init = {
+export const countingSpecificationInit: Init = {
   views: { old: coloursView, new: countedView },
   invariant: (old, next) => show(old) === show(next) || 'the sets have different elements or colours',
   map: old => old,
@@ -25,8 +25,11 @@ export const init: Init = {
 }
 
 /** Specifies that `countByColor` may be refused until the upgrade. */
-export default defineSpecification(upgrade, { ...init, disallow: { new: { countByColor: 'counting has not begun' } } })
+export default defineSpecification(upgrade, {
+  ...countingSpecificationInit,
+  disallow: { new: { countByColor: 'counting has not begun' } }
+})
 
-function show(set: Colours): string {
+function show(set: ColoursByElement): string {
   return JSON.stringify(Object.entries(set).sort())
 }

@@ -58,7 +58,7 @@ export class CountingColorSet implements ObjectOf<typeof countingColorSet> {
 }
 
 /** Implements the methods that both versions share by forwarding them to the other version. */
-export class Forwarding implements ObjectOf<typeof colorSet> {
+export class ForwardingColorSet implements ObjectOf<typeof colorSet> {
   private readonly ctx: SimulationContext<typeof colorSet>
 
   constructor(ctx: SimulationContext<typeof colorSet>) {
@@ -86,10 +86,10 @@ export default defineUpgrade({
   from: colorSet,
   to: defineClass(countingColorSet, CountingColorSet),
   future: {
-    implementation: Forwarding,
+    implementation: ForwardingColorSet,
     disallow: { countByColor: 'counting starts when this peer is upgraded' }
   },
-  past: Forwarding,
+  past: ForwardingColorSet,
   transform: async ({ oldState, newState }) => {
     const items = newState.sublevel<string, Colour>('items')
     const counts = new Map<Colour, number>()

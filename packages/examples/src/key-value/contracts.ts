@@ -26,7 +26,7 @@ export type Lifetime = z.infer<typeof lifetime>
 
 const expiresAt = z.int().nullable()
 const entry = z.object({ value, expiresAt })
-export type Entry = z.infer<typeof entry>
+export type KeyValueEntry = z.infer<typeof entry>
 
 /** Version 2 of the key-value store: values can also be numbers or booleans, and can expire. An expired value counts as deleted. */
 export const typedKeyValue = defineContract('TypedKeyValue', {

@@ -24,12 +24,12 @@ export class KeyValue implements ObjectOf<typeof keyValue> {
   }
 
   list(prefix: string, limit: number): Promise<string[]> {
-    return this.ctx.state.keys({ ...startingWith(prefix), limit }).all()
+    return this.ctx.state.keys({ ...toPrefixRange(prefix), limit }).all()
   }
 }
 
 /** Returns the range of all keys with this prefix. The character `~` sorts after every character that a key can contain. */
-export function startingWith(prefix: string): { readonly gte: string; readonly lt: string } {
+export function toPrefixRange(prefix: string): { readonly gte: string; readonly lt: string } {
   return { gte: prefix, lt: `${prefix}~` }
 }
 

@@ -1,6 +1,6 @@
 import { callsOf, defineUpgrade, Disallowed, type Shadowed, type SimulationContext } from '@instar/simulator-runtime'
-import { keyValue, typedKeyValue, type Entry, type Lifetime, type Value } from './contracts.ts'
-import twin, { TypedKeyValue, type Stored } from './v2.ts'
+import { keyValue, typedKeyValue, type KeyValueEntry, type Lifetime, type Value } from './contracts.ts'
+import twin, { TypedKeyValue, type StoredKeyValue } from './v2.ts'
 
 const v1 = callsOf(keyValue)
 const v2 = callsOf(typedKeyValue)
@@ -33,14 +33,14 @@ class FutureTypedKeyValue extends TypedKeyValue {
     return wasThere
   }
 
-  override async get(key: string): Promise<Entry | null> {
+  override async get(key: string): Promise<KeyValueEntry | null> {
     const hidden = await super.get(key)
     if (hidden !== null) return hidden
     const value = await this.#delegate.get(key)
     return value === null ? null : { value, expiresAt: null }
   }
 
-  override async list(prefix: string, limit: number): Promise<Array<Entry & { key: string }>> {
+  override async list(prefix: string, limit: number): Promise<Array<KeyValueEntry & { key: string }>> {
     const found = await super.list(prefix, limit)
     for (const key of await this.#delegate.list(prefix, limit)) {
       const value = await this.#delegate.get(key)
@@ -80,11 +80,11 @@ class PastKeyValue {
   }
 
   async list(prefix: string, limit: number): Promise<string[]> {
-    const entries = await this.ctx.delegate.list(prefix, asked)
+    const entries = await this.ctx.delegate.list(prefix, listScanLimit)
     const keys = entries.filter(each => textOf(each) !== null).map(({ key }) => key)
     // Version 2's `list` returns at most 1,000 entries, so matching keys may be missing. Refuse the call rather than return an incomplete
     // list (R8).
-    if (keys.length < limit && entries.length === asked) throw new Disallowed(tooMany)
+    if (keys.length < limit && entries.length === listScanLimit) throw new Disallowed(incompleteListReason)
     return keys.slice(0, limit)
   }
 
@@ -102,11 +102,11 @@ class PastKeyValue {
   }
 }
 
-const asked = 1000
-const tooMany = `the list may be incomplete, because version 2 has ${asked} or more entries with this prefix: use a longer prefix`
+const listScanLimit = 1000
+const incompleteListReason = `the list may be incomplete, because version 2 has ${listScanLimit} or more entries with this prefix: use a longer prefix`
 
 /** Returns the text that version 1 sees. Returns null for an entry that version 1 does not support. */
-function textOf(entry: Entry | null): string | null {
+function textOf(entry: KeyValueEntry | null): string | null {
   return typeof entry?.value === 'string' && entry.expiresAt === null ? entry.value : null
 }
 
@@ -116,9 +116,9 @@ export default defineUpgrade({
   future: { model: 'shadowed', implementation: FutureTypedKeyValue },
   past: { model: 'shadowed', implementation: PastKeyValue },
   transform: async ({ oldState, futureState, newState }) => {
-    const entries = newState.sublevel<string, Stored>('entries')
+    const entries = newState.sublevel<string, StoredKeyValue>('entries')
     for await (const [key, value] of oldState.iterator<string, string>()) await entries.put(key, { value })
-    for await (const [key, stored] of futureState.sublevel<string, Stored>('entries').iterator()) {
+    for await (const [key, stored] of futureState.sublevel<string, StoredKeyValue>('entries').iterator()) {
       await entries.put(key, stored)
     }
     const expiry = newState.sublevel('expiry')

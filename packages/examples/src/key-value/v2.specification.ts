@@ -1,16 +1,17 @@
 import { defineSpecification, type Lens } from '@instar/check'
-import { keys, lifetimes, limits, texts, values } from './arguments.ts'
-import upgrade, { expiryKey, type Stored } from './v2.ts'
+import { arbitraryKey, arbitraryLifetime, arbitraryLimit, arbitraryText, arbitraryValue } from './arguments.ts'
+import upgrade, { type StoredKeyValue, toExpiryIndexKey } from './v2.ts'
 
 type Texts = Readonly<Record<string, string>>
-export type Entries = Readonly<Record<string, Stored>>
+export type StoredValuesByKey = Readonly<Record<string, StoredKeyValue>>
 
-export const entriesView: Lens<Entries> = {
-  read: async state => Object.fromEntries(await state.sublevel<string, Stored>('entries').iterator().all()),
+export const entriesView: Lens<StoredValuesByKey> = {
+  read: async state => Object.fromEntries(await state.sublevel<string, StoredKeyValue>('entries').iterator().all()),
   write: async (entries, state) => {
     for (const [key, stored] of Object.entries(entries)) {
       await state.sublevel('entries').put(key, stored)
-      if (stored.expiresAt !== undefined) await state.sublevel('expiry').put(expiryKey(key, stored.expiresAt), key)
+      if (stored.expiresAt !== undefined)
+        await state.sublevel('expiry').put(toExpiryIndexKey(key, stored.expiresAt), key)
     }
   }
 }
@@ -36,14 +37,14 @@ export default defineSpecification(upgrade, {
   shadows: {
     old: {
       put: (next, { args: [key, value] }) => ({ ...next, [key]: { value } }),
-      delete: (next, { args: [key], result: wasThere }) => (wasThere ? without(next, key) : next)
+      delete: (next, { args: [key], result: wasThere }) => (wasThere ? omitKey(next, key) : next)
     },
     new: {
       put: (old, { args: [key], after }) => {
         const text = textOf(after[key])
-        return text === undefined ? without(old, key) : { ...old, [key]: text }
+        return text === undefined ? omitKey(old, key) : { ...old, [key]: text }
       },
-      delete: (old, { args: [key] }) => without(old, key),
+      delete: (old, { args: [key] }) => omitKey(old, key),
       sweep: old => old
     }
   },
@@ -53,20 +54,24 @@ export default defineSpecification(upgrade, {
     old: { list: (_, { new: entries }) => (Object.keys(entries).length >= 1000 ? 'too many other entries' : undefined) }
   },
   arguments: {
-    put: fc => fc.oneof(fc.tuple(keys(fc), texts(fc)), fc.tuple(keys(fc), values(fc), lifetimes(fc))),
-    delete: fc => fc.tuple(keys(fc)),
-    get: fc => fc.tuple(keys(fc)),
-    list: fc => fc.tuple(fc.constantFrom('', 'a'), limits(fc)),
-    sweep: fc => fc.tuple(limits(fc))
+    put: fc =>
+      fc.oneof(
+        fc.tuple(arbitraryKey(fc), arbitraryText(fc)),
+        fc.tuple(arbitraryKey(fc), arbitraryValue(fc), arbitraryLifetime(fc))
+      ),
+    delete: fc => fc.tuple(arbitraryKey(fc)),
+    get: fc => fc.tuple(arbitraryKey(fc)),
+    list: fc => fc.tuple(fc.constantFrom('', 'a'), arbitraryLimit(fc)),
+    sweep: fc => fc.tuple(arbitraryLimit(fc))
   }
 })
 
 /** Returns the text that version 1 sees. Returns undefined for an entry that version 1 does not support. */
-function textOf(stored: Stored | undefined): string | undefined {
+function textOf(stored: StoredKeyValue | undefined): string | undefined {
   return typeof stored?.value === 'string' && stored.expiresAt === undefined ? stored.value : undefined
 }
 
-export function without<T>(entries: Readonly<Record<string, T>>, key: string): Readonly<Record<string, T>> {
+export function omitKey<T>(entries: Readonly<Record<string, T>>, key: string): Readonly<Record<string, T>> {
   const { [key]: _, ...others } = entries
   return others
 }

@@ -7,11 +7,11 @@ import {
   type Shadowed,
   type StateView
 } from '@instar/simulator-runtime'
-import { keyValue, typedKeyValue, type Entry, type Lifetime, type Value } from './contracts.ts'
-import v1Class, { KeyValue, startingWith } from './v1.ts'
+import { keyValue, typedKeyValue, type KeyValueEntry, type Lifetime, type Value } from './contracts.ts'
+import v1Class, { KeyValue, toPrefixRange } from './v1.ts'
 
 /** A stored value. Without `expiresAt`, it never expires. */
-export interface Stored {
+export interface StoredKeyValue {
   readonly value: Value
   readonly expiresAt?: number
 }
@@ -22,14 +22,14 @@ export interface Stored {
  * - `!expiry!<time> <key>` indexes the keys by expiry time, so that `sweep` finds expired values quickly.
  */
 export class TypedKeyValue implements ObjectOf<typeof typedKeyValue> {
-  readonly #entries: StateView<string, Stored>
+  readonly #entries: StateView<string, StoredKeyValue>
   readonly #expiry: StateView<string, string>
 
   protected readonly ctx: ObjectContext
 
   constructor(ctx: ObjectContext) {
     this.ctx = ctx
-    this.#entries = ctx.state.sublevel<string, Stored>('entries')
+    this.#entries = ctx.state.sublevel<string, StoredKeyValue>('entries')
     this.#expiry = ctx.state.sublevel<string, string>('expiry')
   }
 
@@ -38,7 +38,7 @@ export class TypedKeyValue implements ObjectOf<typeof typedKeyValue> {
     if (ttlMs === undefined) return this.#entries.put(key, { value })
     const expiresAt = this.ctx.now() + ttlMs
     await this.#entries.put(key, { value, expiresAt })
-    await this.#expiry.put(expiryKey(key, expiresAt), key)
+    await this.#expiry.put(toExpiryIndexKey(key, expiresAt), key)
   }
 
   async delete(key: string): Promise<boolean> {
@@ -49,20 +49,20 @@ export class TypedKeyValue implements ObjectOf<typeof typedKeyValue> {
 
   async sweep(limit: number): Promise<string[]> {
     // Append `!` to include values that expire exactly now: their index keys are `<time> <key>`, and a space sorts before `!`.
-    const expired = await this.#expiry.values({ lt: `${timeKey(this.ctx.now())}!`, limit }).all()
+    const expired = await this.#expiry.values({ lt: `${toSortableNumberKey(this.ctx.now())}!`, limit }).all()
     for (const key of expired) await this.remove(key)
     return expired
   }
 
-  async get(key: string): Promise<Entry | null> {
+  async get(key: string): Promise<KeyValueEntry | null> {
     const stored = await this.#entries.get(key)
-    return stored === undefined || hasExpired(stored, this.ctx.now()) ? null : toEntry(stored)
+    return stored === undefined || hasValueExpired(stored, this.ctx.now()) ? null : toEntry(stored)
   }
 
-  async list(prefix: string, limit: number): Promise<Array<Entry & { key: string }>> {
-    const found: Array<Entry & { key: string }> = []
-    for await (const [key, stored] of this.#entries.iterator(startingWith(prefix))) {
-      if (hasExpired(stored, this.ctx.now())) continue
+  async list(prefix: string, limit: number): Promise<Array<KeyValueEntry & { key: string }>> {
+    const found: Array<KeyValueEntry & { key: string }> = []
+    for await (const [key, stored] of this.#entries.iterator(toPrefixRange(prefix))) {
+      if (hasValueExpired(stored, this.ctx.now())) continue
       found.push({ key, ...toEntry(stored) })
       if (found.length === limit) break
     }
@@ -71,26 +71,26 @@ export class TypedKeyValue implements ObjectOf<typeof typedKeyValue> {
 
   protected async remove(key: string): Promise<void> {
     const stored = await this.#entries.get(key)
-    if (stored?.expiresAt !== undefined) await this.#expiry.del(expiryKey(key, stored.expiresAt))
+    if (stored?.expiresAt !== undefined) await this.#expiry.del(toExpiryIndexKey(key, stored.expiresAt))
     await this.#entries.del(key)
   }
 }
 
 /** Pads a time so that string order matches numeric order. 16 digits are enough for every safe integer. */
-export function timeKey(ms: number): string {
+export function toSortableNumberKey(ms: number): string {
   return String(ms).padStart(16, '0')
 }
 
 /** Returns the key of the index entry with which `sweep` finds an expired value. */
-export function expiryKey(key: string, expiresAt: number, version?: number): string {
-  return `${timeKey(expiresAt)} ${key}${version === undefined ? '' : ` ${version}`}`
+export function toExpiryIndexKey(key: string, expiresAt: number, version?: number): string {
+  return `${toSortableNumberKey(expiresAt)} ${key}${version === undefined ? '' : ` ${version}`}`
 }
 
-export function hasExpired({ expiresAt }: { readonly expiresAt?: number }, now: number): boolean {
+export function hasValueExpired({ expiresAt }: { readonly expiresAt?: number }, now: number): boolean {
   return expiresAt !== undefined && expiresAt <= now
 }
 
-function toEntry({ value, expiresAt = null }: { value: Value; expiresAt?: number | null }): Entry {
+function toEntry({ value, expiresAt = null }: { value: Value; expiresAt?: number | null }): KeyValueEntry {
   return { value, expiresAt }
 }
 

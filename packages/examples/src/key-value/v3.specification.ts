@@ -1,38 +1,45 @@
-import { defined } from '@instar/core'
+import { omitUndefined } from '@instar/core'
 import { defineSpecification, type Lens } from '@instar/check'
-import { contexts, keys, lifetimes, limits, values, versions } from './arguments.ts'
-import { entriesView, without, type Entries } from './v2.specification.ts'
-import { expiryKey, type Stored } from './v2.ts'
-import upgrade, { versionOfOld, type Write } from './v3.ts'
+import {
+  arbitraryContext,
+  arbitraryKey,
+  arbitraryLifetime,
+  arbitraryLimit,
+  arbitraryValue,
+  arbitraryVersion
+} from './arguments.ts'
+import { entriesView, omitKey, type StoredValuesByKey } from './v2.specification.ts'
+import { type StoredKeyValue, toExpiryIndexKey } from './v2.ts'
+import upgrade, { migratedValueVersion, type VersionedWrite } from './v3.ts'
 
-export interface Writes {
+export interface CausalStoreState {
   /** The sequence number of the last write to the store. */
   readonly version: number
-  readonly writes: Readonly<Record<string, readonly Write[]>>
+  readonly writes: Readonly<Record<string, readonly VersionedWrite[]>>
 }
 
-export const writesView: Lens<Writes> = {
+export const writesView: Lens<CausalStoreState> = {
   read: async state => ({
     version: (await state.get<string, number>('version')) ?? 0,
-    writes: Object.fromEntries(await state.sublevel<string, readonly Write[]>('writes').iterator().all())
+    writes: Object.fromEntries(await state.sublevel<string, readonly VersionedWrite[]>('writes').iterator().all())
   }),
   write: async ({ version, writes }, state) => {
     if (version > 0) await state.put('version', version)
     for (const [key, each] of Object.entries(writes)) {
       await state.sublevel('writes').put(key, each)
-      await indexExpiry(state, key, each)
+      await writeExpiryIndex(state, key, each)
     }
   }
 }
 
-export async function indexExpiry(
+export async function writeExpiryIndex(
   state: Parameters<typeof writesView.write>[1],
   key: string,
-  writes: readonly Write[]
+  writes: readonly VersionedWrite[]
 ) {
   for (const { version, expiresAt } of writes) {
     if (expiresAt !== undefined)
-      await state.sublevel('expiry').put(expiryKey(key, expiresAt, version), { key, version })
+      await state.sublevel('expiry').put(toExpiryIndexKey(key, expiresAt, version), { key, version })
   }
 }
 
@@ -45,57 +52,64 @@ export default defineSpecification(upgrade, {
   },
   map: old => ({
     version: 0,
-    writes: Object.fromEntries(Object.entries(old).map(([key, each]) => [key, [{ version: versionOfOld, ...each }]]))
+    writes: Object.fromEntries(
+      Object.entries(old).map(([key, each]) => [key, [{ version: migratedValueVersion, ...each }]])
+    )
   }),
   shadows: {
     old: {
-      put: (next, { args: [key], after }) => insteadOfLast(next, key, after[key]),
-      delete: (next, { args: [key] }) => (lastOf(next.writes, key) === undefined ? next : insteadOfLast(next, key)),
-      sweep: (next, { result: keys }) => keys.reduce((swept, key) => insteadOfLast(swept, key), next)
+      put: (next, { args: [key], after }) => replaceNewestValue(next, key, after[key]),
+      delete: (next, { args: [key] }) =>
+        lastOf(next.writes, key) === undefined ? next : replaceNewestValue(next, key),
+      sweep: (next, { result: keys }) => keys.reduce((swept, key) => replaceNewestValue(swept, key), next)
     },
     new: {
-      put: (old, { args: [key], after }) => asLast(old, key, after),
-      delete: (old, { args: [key], after }) => asLast(old, key, after),
-      resolve: (old, { args: [key], after }) => asLast(old, key, after),
-      sweep: (old, { result, after }) => result.reduce((swept, { key }) => asLast(swept, key, after), old)
+      put: (old, { args: [key], after }) => copyNewestValue(old, key, after),
+      delete: (old, { args: [key], after }) => copyNewestValue(old, key, after),
+      resolve: (old, { args: [key], after }) => copyNewestValue(old, key, after),
+      sweep: (old, { result, after }) => result.reduce((swept, { key }) => copyNewestValue(swept, key, after), old)
     }
   },
   arguments: {
     put: fc =>
       fc.oneof(
-        fc.tuple(keys(fc), values(fc), lifetimes(fc)),
+        fc.tuple(arbitraryKey(fc), arbitraryValue(fc), arbitraryLifetime(fc)),
         fc.tuple(
-          keys(fc),
-          values(fc),
-          fc.tuple(lifetimes(fc), contexts(fc)).map(([lifetime, context]) => ({ ...lifetime, context }))
+          arbitraryKey(fc),
+          arbitraryValue(fc),
+          fc.tuple(arbitraryLifetime(fc), arbitraryContext(fc)).map(([lifetime, context]) => ({ ...lifetime, context }))
         )
       ),
-    delete: fc => fc.oneof(fc.tuple(keys(fc)), fc.tuple(keys(fc), contexts(fc))),
-    resolve: fc => fc.tuple(keys(fc), versions(fc)),
-    get: fc => fc.tuple(keys(fc)),
-    list: fc => fc.tuple(fc.constantFrom('', 'a'), limits(fc)),
-    sweep: fc => fc.tuple(limits(fc))
+    delete: fc => fc.oneof(fc.tuple(arbitraryKey(fc)), fc.tuple(arbitraryKey(fc), arbitraryContext(fc))),
+    resolve: fc => fc.tuple(arbitraryKey(fc), arbitraryVersion(fc)),
+    get: fc => fc.tuple(arbitraryKey(fc)),
+    list: fc => fc.tuple(fc.constantFrom('', 'a'), arbitraryLimit(fc)),
+    sweep: fc => fc.tuple(arbitraryLimit(fc))
   }
 })
 
-function lastOf(writes: Writes['writes'], key: string): Write | undefined {
+function lastOf(writes: CausalStoreState['writes'], key: string): VersionedWrite | undefined {
   return writes[key]?.at(-1)
 }
 
 /** Models a version 2 write, which replaces the newest value of a key and keeps any conflicting values. */
-function insteadOfLast({ version, writes }: Writes, key: string, stored?: Stored): Writes {
+function replaceNewestValue(
+  { version, writes }: CausalStoreState,
+  key: string,
+  stored?: StoredKeyValue
+): CausalStoreState {
   const after = [...(writes[key] ?? []).slice(0, -1), { version: version + 1, ...stored }]
   const isAnything = after.some(each => 'value' in each)
-  return { version: version + 1, writes: isAnything ? { ...writes, [key]: after } : without(writes, key) }
+  return { version: version + 1, writes: isAnything ? { ...writes, [key]: after } : omitKey(writes, key) }
 }
 
 /** Returns the state of version 2 after a write of version 3. */
-function asLast(old: Entries, key: string, { writes }: Writes): Entries {
+function copyNewestValue(old: StoredValuesByKey, key: string, { writes }: CausalStoreState): StoredValuesByKey {
   const { version: _, value, expiresAt } = lastOf(writes, key) ?? { version: 0 }
-  if (value === undefined) return without(old, key)
-  return { ...old, [key]: { value, ...defined({ expiresAt }) } }
+  if (value === undefined) return omitKey(old, key)
+  return { ...old, [key]: { value, ...omitUndefined({ expiresAt }) } }
 }
 
-function areSame(a: Partial<Stored> | undefined, b: Partial<Stored> | undefined): boolean {
+function areSame(a: Partial<StoredKeyValue> | undefined, b: Partial<StoredKeyValue> | undefined): boolean {
   return a?.value === b?.value && a?.expiresAt === b?.expiresAt
 }

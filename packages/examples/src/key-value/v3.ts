@@ -9,11 +9,17 @@ import {
   type StateView
 } from '@instar/simulator-runtime'
 import { causalKeyValue, siblingsMax, typedKeyValue, type Lifetime, type Sibling, type Value } from './contracts.ts'
-import { startingWith } from './v1.ts'
-import v2Upgrade, { expiryKey, hasExpired, timeKey, TypedKeyValue, type Stored } from './v2.ts'
+import { toPrefixRange } from './v1.ts'
+import v2Upgrade, {
+  hasValueExpired,
+  toExpiryIndexKey,
+  toSortableNumberKey,
+  TypedKeyValue,
+  type StoredKeyValue
+} from './v2.ts'
 
 /** One value of a key, or a deletion marker if `value` is absent. Markers are kept only while the key also has other values. */
-export interface Write extends Partial<Stored> {
+export interface VersionedWrite extends Partial<StoredKeyValue> {
   readonly version: number
 }
 
@@ -24,14 +30,14 @@ export interface Write extends Partial<Stored> {
  * - `version` stores the sequence number of the last write.
  */
 export class CausalKeyValue implements ObjectOf<typeof causalKeyValue> {
-  readonly #writes: StateView<string, readonly Write[]>
+  readonly #writes: StateView<string, readonly VersionedWrite[]>
   readonly #expiry: StateView<string, { key: string; version: number }>
 
   protected readonly ctx: ObjectContext
 
   constructor(ctx: ObjectContext) {
     this.ctx = ctx
-    this.#writes = ctx.state.sublevel<string, readonly Write[]>('writes')
+    this.#writes = ctx.state.sublevel<string, readonly VersionedWrite[]>('writes')
     this.#expiry = ctx.state.sublevel<string, { key: string; version: number }>('expiry')
   }
 
@@ -52,18 +58,18 @@ export class CausalKeyValue implements ObjectOf<typeof causalKeyValue> {
     const unseen = before.filter(each => !seen.includes(each))
     // This deletion conflicts with values that the client has not read. Store a deletion marker, so that readers see the conflict.
     await this.#replace(key, before, [...unseen, { version: await this.#nextVersion() }])
-    return seen.some(each => this.#isThere(each))
+    return seen.some(each => this.#hasLiveValue(each))
   }
 
   async resolve(key: string, version: number): Promise<void> {
     const before = await this.writesOf(key)
-    const chosen = before.find(each => each.version === version && this.#isThere(each))
+    const chosen = before.find(each => each.version === version && this.#hasLiveValue(each))
     if (chosen === undefined) throw new Failed(`${key} has no value of version ${version}`)
     await this.#replace(key, before, [chosen])
   }
 
   async sweep(limit: number): Promise<Array<{ key: string; version: number }>> {
-    const expired = await this.#expiry.values({ lt: `${timeKey(this.ctx.now())}!`, limit }).all()
+    const expired = await this.#expiry.values({ lt: `${toSortableNumberKey(this.ctx.now())}!`, limit }).all()
     for (const { key, version } of expired) {
       const before = await this.writesOf(key)
       // Replace the expired value with a deletion marker. Without the marker, an older value of the key would become the newest.
@@ -76,9 +82,9 @@ export class CausalKeyValue implements ObjectOf<typeof causalKeyValue> {
   async get(key: string): Promise<{ values: Sibling[]; context: number[] }> {
     const writes = await this.writesOf(key)
     const context = writes.map(({ version }) => version)
-    if (!writes.some(each => this.#isThere(each))) return { values: [], context }
+    if (!writes.some(each => this.#hasLiveValue(each))) return { values: [], context }
     const values = writes.map(each => {
-      const { version, value = null, expiresAt = null } = this.#isThere(each) ? each : { version: each.version }
+      const { version, value = null, expiresAt = null } = this.#hasLiveValue(each) ? each : { version: each.version }
       return { version, value, expiresAt }
     })
     return { values, context }
@@ -87,34 +93,38 @@ export class CausalKeyValue implements ObjectOf<typeof causalKeyValue> {
   async list(prefix: string, limit: number): Promise<string[]> {
     const keys: string[] = []
     for await (const [key, writes] of this.keysWithWrites(prefix)) {
-      if (!writes.some(each => this.#isThere(each))) continue
+      if (!writes.some(each => this.#hasLiveValue(each))) continue
       keys.push(key)
       if (keys.length === limit) break
     }
     return keys
   }
 
-  protected async writesOf(key: string): Promise<readonly Write[]> {
+  protected async writesOf(key: string): Promise<readonly VersionedWrite[]> {
     return (await this.#writes.get(key)) ?? []
   }
 
-  protected keysWithWrites(prefix: string): AsyncIterable<[string, readonly Write[]]> {
-    return this.#writes.iterator<string, readonly Write[]>(startingWith(prefix))
+  protected keysWithWrites(prefix: string): AsyncIterable<[string, readonly VersionedWrite[]]> {
+    return this.#writes.iterator<string, readonly VersionedWrite[]>(toPrefixRange(prefix))
   }
 
-  protected setWrites(key: string, _before: readonly Write[], after: readonly Write[]): Promise<void> {
+  protected setWrites(
+    key: string,
+    _before: readonly VersionedWrite[],
+    after: readonly VersionedWrite[]
+  ): Promise<void> {
     return after.length === 0 ? this.#writes.del(key) : this.#writes.put(key, after)
   }
 
-  async #replace(key: string, before: readonly Write[], written: readonly Write[]): Promise<void> {
+  async #replace(key: string, before: readonly VersionedWrite[], written: readonly VersionedWrite[]): Promise<void> {
     // If only deletions are left, remove the key.
     const after = written.some(each => each.value !== undefined) ? written : []
     for (const { version, expiresAt } of before) {
-      if (expiresAt !== undefined) await this.#expiry.del(expiryKey(key, expiresAt, version))
+      if (expiresAt !== undefined) await this.#expiry.del(toExpiryIndexKey(key, expiresAt, version))
     }
     await this.setWrites(key, before, after)
     for (const { version, expiresAt } of after) {
-      if (expiresAt !== undefined) await this.#expiry.put(expiryKey(key, expiresAt, version), { key, version })
+      if (expiresAt !== undefined) await this.#expiry.put(toExpiryIndexKey(key, expiresAt, version), { key, version })
     }
   }
 
@@ -124,8 +134,8 @@ export class CausalKeyValue implements ObjectOf<typeof causalKeyValue> {
     return version
   }
 
-  #isThere(write: Write): write is Write & Stored {
-    return write.value !== undefined && !hasExpired(write, this.ctx.now())
+  #hasLiveValue(write: VersionedWrite): write is VersionedWrite & StoredKeyValue {
+    return write.value !== undefined && !hasValueExpired(write, this.ctx.now())
   }
 }
 
@@ -133,7 +143,7 @@ const v2 = callsOf(typedKeyValue)
 const v3 = callsOf(causalKeyValue)
 
 /** The sequence number given to every value that was written before version 3. Later writes get higher numbers. */
-export const versionOfOld = 0
+export const migratedValueVersion = 0
 
 /**
  * Serves version 3 until the upgrade. Version 2 sees only the newest value of a key, and its commands replace only that value. Conflicting
@@ -205,11 +215,11 @@ export default defineUpgrade({
     map: async ({ sublevel: [name], key, value }, { newState }) => {
       // Skip the old index of expiry times. The code below creates the new index from the entries themselves.
       if (name !== 'entries') return
-      const stored = value as Stored
-      const version = versionOfOld
+      const stored = value as StoredKeyValue
+      const version = migratedValueVersion
       await newState.sublevel('writes').put(key, [{ version, ...stored }])
       if (stored.expiresAt === undefined) return
-      await newState.sublevel('expiry').put(expiryKey(key, stored.expiresAt, version), { key, version })
+      await newState.sublevel('expiry').put(toExpiryIndexKey(key, stored.expiresAt, version), { key, version })
     },
     future: FutureCausalKeyValue,
     past: PastTypedKeyValue

@@ -1,14 +1,21 @@
 import { defineSpecification, type Lens } from '@instar/check'
-import { contexts, keys, lifetimes, limits, values, versions } from './arguments.ts'
-import { indexExpiry, writesView, type Writes } from './v3.specification.ts'
-import { timeKey, type Stored } from './v2.ts'
-import type { Write } from './v3.ts'
+import {
+  arbitraryContext,
+  arbitraryKey,
+  arbitraryLifetime,
+  arbitraryLimit,
+  arbitraryValue,
+  arbitraryVersion
+} from './arguments.ts'
+import { writeExpiryIndex, writesView, type CausalStoreState } from './v3.specification.ts'
+import { toSortableNumberKey, type StoredKeyValue } from './v2.ts'
+import type { VersionedWrite } from './v3.ts'
 import upgrade from './v4.ts'
 
-const apartView: Lens<Writes> = {
+const separateValuesView: Lens<CausalStoreState> = {
   read: async state => {
-    const writes: Record<string, Write[]> = {}
-    for await (const [at, value] of state.sublevel<string, Partial<Stored>>('values').iterator()) {
+    const writes: Record<string, VersionedWrite[]> = {}
+    for await (const [at, value] of state.sublevel<string, Partial<StoredKeyValue>>('values').iterator()) {
       const [key = '', version] = at.split(' ')
       const ofKey = (writes[key] ??= [])
       ofKey.push({ version: Number(version), ...value })
@@ -18,18 +25,19 @@ const apartView: Lens<Writes> = {
   write: async ({ version, writes }, state) => {
     if (version > 0) await state.put('version', version)
     for (const [key, each] of Object.entries(writes)) {
-      for (const { version, ...value } of each) await state.sublevel('values').put(`${key} ${timeKey(version)}`, value)
+      for (const { version, ...value } of each)
+        await state.sublevel('values').put(`${key} ${toSortableNumberKey(version)}`, value)
       if (each.length > 1) await state.sublevel('conflicts').put(key, each.length)
-      await indexExpiry(state, key, each)
+      await writeExpiryIndex(state, key, each)
     }
   }
 }
 
-const same = (_: Writes, { after }: { readonly after: Writes }): Writes => after
+const same = (_: CausalStoreState, { after }: { readonly after: CausalStoreState }): CausalStoreState => after
 
 /** Specifies that both versions always have the same data. Only the storage layout differs. */
 export default defineSpecification(upgrade, {
-  views: { old: writesView, new: apartView },
+  views: { old: writesView, new: separateValuesView },
   invariant: (old, next) => JSON.stringify(old) === JSON.stringify(next) || 'the versions have different values',
   map: old => old,
   shadows: {
@@ -39,15 +47,15 @@ export default defineSpecification(upgrade, {
   arguments: {
     put: fc =>
       fc.tuple(
-        keys(fc),
-        values(fc),
-        fc.tuple(lifetimes(fc), contexts(fc)).map(([lifetime, context]) => ({ ...lifetime, context }))
+        arbitraryKey(fc),
+        arbitraryValue(fc),
+        fc.tuple(arbitraryLifetime(fc), arbitraryContext(fc)).map(([lifetime, context]) => ({ ...lifetime, context }))
       ),
-    delete: fc => fc.tuple(keys(fc), contexts(fc)),
-    resolve: fc => fc.tuple(keys(fc), versions(fc)),
-    get: fc => fc.tuple(keys(fc)),
-    list: fc => fc.tuple(fc.constantFrom('', 'a'), limits(fc)),
-    conflicts: fc => fc.tuple(fc.constantFrom('', 'a'), limits(fc)),
-    sweep: fc => fc.tuple(limits(fc))
+    delete: fc => fc.tuple(arbitraryKey(fc), arbitraryContext(fc)),
+    resolve: fc => fc.tuple(arbitraryKey(fc), arbitraryVersion(fc)),
+    get: fc => fc.tuple(arbitraryKey(fc)),
+    list: fc => fc.tuple(fc.constantFrom('', 'a'), arbitraryLimit(fc)),
+    conflicts: fc => fc.tuple(fc.constantFrom('', 'a'), arbitraryLimit(fc)),
+    sweep: fc => fc.tuple(arbitraryLimit(fc))
   }
 })

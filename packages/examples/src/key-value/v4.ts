@@ -8,11 +8,11 @@ import {
   type StateView
 } from '@instar/simulator-runtime'
 import { causalKeyValue, reviewedKeyValue } from './contracts.ts'
-import { startingWith } from './v1.ts'
-import { timeKey, type Stored } from './v2.ts'
-import v3Upgrade, { CausalKeyValue, type Write } from './v3.ts'
+import { toPrefixRange } from './v1.ts'
+import { toSortableNumberKey, type StoredKeyValue } from './v2.ts'
+import v3Upgrade, { CausalKeyValue, type VersionedWrite } from './v3.ts'
 
-type Value = Partial<Stored>
+type Value = Partial<StoredKeyValue>
 
 /**
  * Version 4 of the key-value store. It stores each value separately, so adding a conflicting value does not rewrite the existing values.
@@ -31,17 +31,17 @@ class ReviewedKeyValue extends CausalKeyValue implements ObjectOf<typeof reviewe
   }
 
   conflicts(prefix: string, limit: number): Promise<string[]> {
-    return this.#conflicts.keys({ ...startingWith(prefix), limit }).all()
+    return this.#conflicts.keys({ ...toPrefixRange(prefix), limit }).all()
   }
 
-  protected override async writesOf(key: string): Promise<readonly Write[]> {
+  protected override async writesOf(key: string): Promise<readonly VersionedWrite[]> {
     const values = await this.#values.iterator({ gt: `${key} `, lt: `${key}!` }).all()
     return values.map(([at, value]) => toWrite(at, value))
   }
 
-  protected override async *keysWithWrites(prefix: string): AsyncGenerator<[string, readonly Write[]]> {
-    let last: [string, Write[]] | undefined
-    for await (const [at, value] of this.#values.iterator(startingWith(prefix))) {
+  protected override async *keysWithWrites(prefix: string): AsyncGenerator<[string, readonly VersionedWrite[]]> {
+    let last: [string, VersionedWrite[]] | undefined
+    for await (const [at, value] of this.#values.iterator(toPrefixRange(prefix))) {
       const key = at.slice(0, at.indexOf(' '))
       if (last?.[0] !== key) {
         if (last !== undefined) yield last
@@ -52,7 +52,11 @@ class ReviewedKeyValue extends CausalKeyValue implements ObjectOf<typeof reviewe
     if (last !== undefined) yield last
   }
 
-  protected override async setWrites(key: string, before: readonly Write[], after: readonly Write[]): Promise<void> {
+  protected override async setWrites(
+    key: string,
+    before: readonly VersionedWrite[],
+    after: readonly VersionedWrite[]
+  ): Promise<void> {
     for (const each of before) {
       if (!after.includes(each)) await this.#values.del(valueKey(key, each))
     }
@@ -63,15 +67,15 @@ class ReviewedKeyValue extends CausalKeyValue implements ObjectOf<typeof reviewe
   }
 }
 
-function valueKey(key: string, { version }: Write): string {
-  return `${key} ${timeKey(version)}`
+function valueKey(key: string, { version }: VersionedWrite): string {
+  return `${key} ${toSortableNumberKey(version)}`
 }
 
-function toWrite(at: string, value: Value): Write {
+function toWrite(at: string, value: Value): VersionedWrite {
   return { version: Number(at.slice(at.indexOf(' ') + 1)), ...value }
 }
 
-function toValue({ version: _, ...value }: Write): Value {
+function toValue({ version: _, ...value }: VersionedWrite): Value {
   return value
 }
 
@@ -126,7 +130,7 @@ export default defineUpgrade({
     map: async ({ sublevel: [name], key, value }, { newState }) => {
       if (name === undefined) return newState.put(key, value)
       if (name === 'expiry') return newState.sublevel(name).put(key, value)
-      const writes = value as readonly Write[]
+      const writes = value as readonly VersionedWrite[]
       for (const each of writes) await newState.sublevel('values').put(valueKey(key, each), toValue(each))
       if (writes.length > 1) await newState.sublevel('conflicts').put(key, writes.length)
     },

@@ -1,7 +1,7 @@
 import { defineContract, get, json } from '@instar/simulator-runtime'
 
 /** The contract covers only the monitoring port. Clients of NATS connect to port 4222 of any member, and choose another when it stops. */
-export const api = defineContract('Nats', { facts: get('/varz', json<{ version: string }>()) })
+export const natsContract = defineContract('Nats', { facts: get('/varz', json<{ version: string }>()) })
 
 export const member = {
   replicated: true,

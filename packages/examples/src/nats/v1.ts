@@ -1,4 +1,4 @@
 import { defineProgram } from '@instar/simulator-runtime'
-import { api, member } from './member.ts'
+import { member, natsContract } from './member.ts'
 
-export default defineProgram(api, { ...member, files: '../../../../.cache/nats/2.9' })
+export default defineProgram(natsContract, { ...member, files: '../../../../.cache/nats/2.9' })

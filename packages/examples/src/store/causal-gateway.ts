@@ -1,5 +1,5 @@
 import { defineClass } from '@instar/simulator-runtime'
-import { read, replicate } from './causal-store.ts'
+import { readFromMajority, replicateToOwners } from './causal-store.ts'
 import { causalStore, gateway } from './contracts.ts'
 import { Gateway } from './gateway.ts'
 import { toSibling } from './siblings.ts'
@@ -7,11 +7,11 @@ import { toSibling } from './siblings.ts'
 /** A patch that makes the gateways call version 2 of the stores. The gateways' own clients see no change. */
 class CausalGateway extends Gateway {
   override put(key: string, value: string): Promise<void> {
-    return replicate(this.ctx, key, toSibling({ value, time: this.ctx.now() }))
+    return replicateToOwners(this.ctx, key, toSibling({ value, time: this.ctx.now() }))
   }
 
   override async get(key: string): Promise<string | null> {
-    return (await read(this.ctx, key)).values[0] ?? null
+    return (await readFromMajority(this.ctx, key)).values[0] ?? null
   }
 }
 

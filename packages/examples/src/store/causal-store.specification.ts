@@ -1,7 +1,7 @@
 import { isDeepStrictEqual } from 'node:util'
 import { defineSpecification, type ArgumentsArbitrary, type Lens } from '@instar/check'
 import upgrade from './causal-store.ts'
-import type { Entry, Sibling } from './contracts.ts'
+import type { Sibling, TimestampedValue } from './contracts.ts'
 import { network } from './network.specification.ts'
 import { Ring } from './ring.ts'
 import { survivors, toSibling } from './siblings.ts'
@@ -17,7 +17,7 @@ function view<T>(): Lens<Copies<T>> {
   }
 }
 
-function latest(copies: Copies<Sibling[]>): Copies<Entry> {
+function latest(copies: Copies<Sibling[]>): Copies<TimestampedValue> {
   return new Map(
     [...copies].flatMap(([key, [first]]) => (first ? [[key, { value: first.value, time: first.time }]] : []))
   )
@@ -36,7 +36,7 @@ const oneKey = (fc: Arbitraries) => fc.tuple(ringId(fc), text(fc))
 
 export default defineSpecification(upgrade, {
   network,
-  views: { old: view<Entry>(), new: view<Sibling[]>() },
+  views: { old: view<TimestampedValue>(), new: view<Sibling[]>() },
   invariant: (old, next) => isDeepStrictEqual(old, latest(next)) || 'an entry is not the latest sibling',
   map: old => new Map([...old].map(([key, entry]) => [key, [toSibling(entry)]])),
   shadows: {

@@ -1,23 +1,26 @@
 import { callsOf, defineClass, defineUpgrade } from '@instar/simulator-runtime'
 import type { ObjectContext, ObjectOf, Shadowed } from '@instar/simulator-runtime'
-import { causalStore, store, type Entry, type Sibling, type Vector } from './contracts.ts'
+import { causalStore, store, type Sibling, type TimestampedValue, type VersionVector } from './contracts.ts'
 import { majority, Replica, ringOf } from './replica.ts'
 import type { Ring } from './ring.ts'
-import { survivors, toSibling, vectorOf } from './siblings.ts'
+import { mergeVersionVectors, survivors, toSibling } from './siblings.ts'
 import { Store } from './store.ts'
 
 /** Sends a write to the three stores that own the key, and returns when two of them have stored it. */
-export async function replicate(ctx: ObjectContext, key: string, write: Sibling): Promise<void> {
+export async function replicateToOwners(ctx: ObjectContext, key: string, write: Sibling): Promise<void> {
   const ring = ringOf(ctx, causalStore)
   await majority(ring.ownersOf(key).map(id => ctx.peer(id, causalStore).merge(ring.id, key, [write])))
 }
 
 /** Returns all conflicting values of a key, latest first. It also returns the version vector that a write must pass to replace them. */
-export async function read(ctx: ObjectContext, key: string): Promise<{ values: string[]; seen: Vector }> {
+export async function readFromMajority(
+  ctx: ObjectContext,
+  key: string
+): Promise<{ values: string[]; seen: VersionVector }> {
   const ring = ringOf(ctx, causalStore)
   const answers = await majority(ring.readersOf(key).map(id => ctx.peer(id, causalStore).siblings(ring.id, key)))
   const siblings = survivors(answers.flat())
-  return { values: siblings.map(({ value }) => value), seen: vectorOf(siblings) }
+  return { values: siblings.map(({ value }) => value), seen: mergeVersionVectors(siblings) }
 }
 
 /**
@@ -27,14 +30,14 @@ export async function read(ctx: ObjectContext, key: string): Promise<{ values: s
 export class CausalStore extends Replica implements ObjectOf<typeof causalStore> {
   protected readonly contract = causalStore
 
-  write(key: string, value: string, writer: string, seen: Vector): Promise<void> {
+  write(key: string, value: string, writer: string, seen: VersionVector): Promise<void> {
     // A write's timestamp must be later than those of all writes that its writer has seen, even if this machine's clock is behind.
     const time = Math.max(this.ctx.now(), ...Object.values(seen).map(each => each + 1))
     return this.replicate(key, { value, time, writer, seen: { ...seen, [writer]: time } })
   }
 
-  read(key: string): Promise<{ values: string[]; seen: Vector }> {
-    return read(this.ctx, key)
+  read(key: string): Promise<{ values: string[]; seen: VersionVector }> {
+    return readFromMajority(this.ctx, key)
   }
 
   async merge(ringId: number, key: string, writes: Sibling[]): Promise<void> {
@@ -47,7 +50,7 @@ export class CausalStore extends Replica implements ObjectOf<typeof causalStore>
   }
 
   protected replicate(key: string, write: Sibling): Promise<void> {
-    return replicate(this.ctx, key, write)
+    return replicateToOwners(this.ctx, key, write)
   }
 
   protected async sendCopy(to: string, ring: Ring, key: string): Promise<void> {
@@ -97,7 +100,7 @@ export default defineUpgrade({
   from: store,
   to: defineClass(causalStore, CausalStore, { onMembersChanged: 'startRepair' }),
   twin: {
-    map: ({ key, value }, { newState }) => newState.put(key, [toSibling(value as Entry)]),
+    map: ({ key, value }, { newState }) => newState.put(key, [toSibling(value as TimestampedValue)]),
     future: FutureStore,
     past: PastStore
   }

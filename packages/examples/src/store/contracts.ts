@@ -13,11 +13,11 @@ const digests = z.array(z.tuple([key, z.int()]))
 
 const entry = z.object({ value, time })
 /** A value with its timestamp, as version 1 stores it. */
-export type Entry = z.infer<typeof entry>
+export type TimestampedValue = z.infer<typeof entry>
 
 const vector = z.record(name, time)
 /** A version vector: for each writer, the time of its latest write that has been seen. */
-export type Vector = z.infer<typeof vector>
+export type VersionVector = z.infer<typeof vector>
 
 const sibling = z.object({ value, time, writer: name, seen: vector })
 /** One write of a key that no later write has replaced. Version 2 stores a list of these siblings for each key. */

@@ -1,6 +1,6 @@
 import { defineClass, type ObjectContext, type ObjectOf } from '@instar/simulator-runtime'
 import { gateway, store } from './contracts.ts'
-import { get, put } from './store.ts'
+import { getLatestValue, put } from './store.ts'
 
 /** Serves clients by calling version 1 of the stores. */
 export class Gateway implements ObjectOf<typeof gateway> {
@@ -15,7 +15,7 @@ export class Gateway implements ObjectOf<typeof gateway> {
   }
 
   get(key: string): Promise<string | null> {
-    return get(this.ctx, key)
+    return getLatestValue(this.ctx, key)
   }
 }
 

@@ -1,7 +1,7 @@
 import { isDeepStrictEqual } from 'node:util'
 import { defineNetwork, type ClientCall, type NetworkHistory, type RestingNode } from '@instar/check'
 import causalGateway from './causal-gateway.ts'
-import { causalStore, gateway, store, type Vector } from './contracts.ts'
+import { causalStore, gateway, store, type VersionVector } from './contracts.ts'
 import firstGateway from './gateway.ts'
 import { Ring } from './ring.ts'
 
@@ -34,8 +34,8 @@ export const network = defineNetwork({
   },
   atRest: async (nodes, history) => {
     for (const key of new Set(keys)) {
-      const flaw = await flawOfCopies(key, nodes, history)
-      if (flaw !== undefined) return flaw
+      const violation = await validateCopies(key, nodes, history)
+      if (violation !== undefined) return violation
     }
     return true
   }
@@ -45,12 +45,12 @@ interface Write extends ClientCall {
   readonly value: string
   /** A write of version 1 has no writer. */
   readonly writer?: string
-  readonly seen?: Vector
+  readonly seen?: VersionVector
   /** The values that the writer had read. */
   readonly replaces?: readonly string[] | undefined
 }
 
-function writesOf(key: unknown, { calls }: NetworkHistory): Write[] {
+function collectWrites(key: unknown, { calls }: NetworkHistory): Write[] {
   const reads = calls(causalStore, 'read')
   const puts = [...calls(store, 'put'), ...calls(gateway, 'put')].map(call => ({ ...call, value: call.args[1] }))
   const writes = calls(causalStore, 'write').map(call => {
@@ -68,7 +68,7 @@ function flawOfRead(read: ClientCall, history: NetworkHistory): string | undefin
   if (read.method !== 'get' && read.method !== 'read') return undefined
   const result = read.result as { values: string[] } | string | null
   const values = typeof result === 'string' ? [result] : (result?.values ?? [])
-  const writes = writesOf(read.args[0], history)
+  const writes = collectWrites(read.args[0], history)
   const returned = values.flatMap(value => writes.filter(write => write.value === value))
   if (new Set(returned).size < values.length) return 'a value was never written, or is returned twice'
 
@@ -100,7 +100,7 @@ function flawOfRead(read: ClientCall, history: NetworkHistory): string | undefin
 }
 
 /** Checks the final state of a key: its three owners must have the same copy, and no other store may have one. Returns the violation, if any. */
-async function flawOfCopies(
+async function validateCopies(
   key: string,
   nodes: readonly RestingNode[],
   history: NetworkHistory

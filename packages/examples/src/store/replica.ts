@@ -1,14 +1,15 @@
 import { Failed, type Contract, type ObjectContext } from '@instar/simulator-runtime'
 import type { repairMethods } from './contracts.ts'
-import { copies, hash, Ring } from './ring.ts'
+import { hashToUint32, replicationFactor, Ring } from './ring.ts'
 
 /** The error reason of a call between two peers that know different lists of stores, as happens just after a store joins or leaves. */
-export const ringIsChanging = 'the list of stores is changing; try again'
+export const ringIsChangingReason = 'the list of stores is changing; try again'
 
 /** Returns the ring of the stores that this peer knows. @throws Failed if the stores are too few */
 export function ringOf(ctx: ObjectContext, contract: Contract): Ring {
   const stores = ctx.members(contract).map(({ id }) => id)
-  if (stores.length < copies) throw new Failed(`the service needs ${copies} stores, and has ${stores.length}`)
+  if (stores.length < replicationFactor)
+    throw new Failed(`the service needs ${replicationFactor} stores, and has ${stores.length}`)
   return new Ring(stores)
 }
 
@@ -84,7 +85,7 @@ export abstract class Replica {
    * same list.
    */
   protected assertRing(ringId: number): void {
-    if (ringId !== ringOf(this.ctx, this.contract).id) throw new Failed(ringIsChanging)
+    if (ringId !== ringOf(this.ctx, this.contract).id) throw new Failed(ringIsChangingReason)
   }
 
   /** Sends this store's copy of a key to another store. */
@@ -92,5 +93,5 @@ export abstract class Replica {
 }
 
 function digestOf(stored: unknown): number {
-  return hash(JSON.stringify(stored ?? null))
+  return hashToUint32(JSON.stringify(stored ?? null))
 }

@@ -1,5 +1,5 @@
 /** How many stores keep each key. */
-export const copies = 3
+export const replicationFactor = 3
 
 /** Consistent hashing: stores and keys lie on a circle, and a key belongs to the stores that follow it. */
 export class Ring {
@@ -9,13 +9,13 @@ export class Ring {
   readonly id: number
 
   constructor(stores: readonly string[]) {
-    this.stores = stores.toSorted().sort((a, b) => hash(a) - hash(b))
-    this.id = hash(this.stores.join())
+    this.stores = stores.toSorted().sort((a, b) => hashToUint32(a) - hashToUint32(b))
+    this.id = hashToUint32(this.stores.join())
   }
 
   /** Returns the stores that keep a key. */
   ownersOf(key: string): string[] {
-    return this.#following(key).slice(0, copies)
+    return this.#listStoresAfter(key).slice(0, replicationFactor)
   }
 
   /**
@@ -23,7 +23,7 @@ export class Ring {
    * hold the copy.
    */
   readersOf(key: string): string[] {
-    return this.#following(key).slice(0, copies + 1)
+    return this.#listStoresAfter(key).slice(0, replicationFactor + 1)
   }
 
   /** Whether the two stores are close enough on the ring that some read queries both. */
@@ -31,9 +31,9 @@ export class Ring {
     return this.readersOf(a).includes(b) || this.readersOf(b).includes(a)
   }
 
-  #following(key: string): string[] {
-    const position = hash(key)
-    const before = this.stores.filter(id => hash(id) < position)
+  #listStoresAfter(key: string): string[] {
+    const position = hashToUint32(key)
+    const before = this.stores.filter(id => hashToUint32(id) < position)
     return [...this.stores.slice(before.length), ...before]
   }
 }
@@ -42,7 +42,7 @@ export class Ring {
  * Hashes a text with 32-bit FNV-1a. It does not use `node:crypto`, because the scheduling function also needs the ring, and cannot import
  * that module.
  */
-export function hash(text: string): number {
+export function hashToUint32(text: string): number {
   let sum = 0x811c9dc5
   for (let i = 0; i < text.length; i++) sum = Math.imul(sum ^ text.charCodeAt(i), 0x01000193)
   // Mix once more, so that keys which differ only at their end lie far apart.

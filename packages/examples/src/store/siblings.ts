@@ -1,38 +1,38 @@
-import type { Entry, Sibling, Vector } from './contracts.ts'
+import type { Sibling, TimestampedValue, VersionVector } from './contracts.ts'
 import { latestFirst } from './store.ts'
 
 /** The writer name for writes of version 1, which records no writer. These writes never conflict: the later write wins. */
-export const anonymous = '*'
+export const anonymousWriter = '*'
 
 /** Converts an entry of version 1 to a sibling of version 2. */
-export function toSibling({ value, time }: Entry): Sibling {
-  return { value, time, writer: anonymous, seen: { [anonymous]: time } }
+export function toSibling({ value, time }: TimestampedValue): Sibling {
+  return { value, time, writer: anonymousWriter, seen: { [anonymousWriter]: time } }
 }
 
 /** Returns the writes that no later write replaces, with the latest first. */
 export function survivors(writes: readonly Sibling[]): Sibling[] {
   const kept: Sibling[] = []
-  for (const write of writes.toSorted((a, b) => latestFirst(a, b) || namedFirst(a.writer, b.writer))) {
+  for (const write of writes.toSorted((a, b) => latestFirst(a, b) || compareNamedWritersFirst(a.writer, b.writer))) {
     if (!kept.some(later => replaces(later, write))) kept.push(write)
   }
   return kept
 }
 
 /** Returns the version vector of a client that has read these siblings. */
-export function vectorOf(siblings: readonly Sibling[]): Vector {
+export function mergeVersionVectors(siblings: readonly Sibling[]): VersionVector {
   const entries = siblings.flatMap(({ seen }) => Object.entries(seen))
   // Sort by time, because `fromEntries` keeps the last of several entries for one writer, which must be the latest.
   return Object.fromEntries(entries.sort(([, a], [, b]) => a - b))
 }
 
 function replaces({ seen }: Sibling, { writer, time }: Sibling): boolean {
-  return writer === anonymous || [writer, anonymous].some(name => (seen[name] ?? 0) >= time)
+  return writer === anonymousWriter || [writer, anonymousWriter].some(name => (seen[name] ?? 0) >= time)
 }
 
 /**
  * Sorts named writers before the anonymous one. Version 1's repair copies a write without its writer's name, and the original must win over
  * that copy.
  */
-function namedFirst(a: string, b: string): number {
-  return Number(a === anonymous) - Number(b === anonymous) || Number(a > b) - Number(a < b)
+function compareNamedWritersFirst(a: string, b: string): number {
+  return Number(a === anonymousWriter) - Number(b === anonymousWriter) || Number(a > b) - Number(a < b)
 }

@@ -1,5 +1,5 @@
 import { defineClass, type ObjectContext, type ObjectOf } from '@instar/simulator-runtime'
-import { store, type Entry } from './contracts.ts'
+import { store, type TimestampedValue } from './contracts.ts'
 import { majority, Replica, ringOf } from './replica.ts'
 import type { Ring } from './ring.ts'
 
@@ -11,18 +11,18 @@ export async function put(ctx: ObjectContext, key: string, value: string): Promi
 }
 
 /** Reads a key from a majority of its stores, and returns the latest of their values. */
-export async function get(ctx: ObjectContext, key: string): Promise<string | null> {
+export async function getLatestValue(ctx: ObjectContext, key: string): Promise<string | null> {
   const ring = ringOf(ctx, store)
   const entries = await majority(ring.readersOf(key).map(id => ctx.peer(id, store).fetch(ring.id, key)))
   return entries.filter(each => each !== null).sort(latestFirst)[0]?.value ?? null
 }
 
 /** Orders writes by their time. The value breaks a tie, so that all stores choose the same write. */
-export function latestFirst(a: Entry, b: Entry): number {
+export function latestFirst(a: TimestampedValue, b: TimestampedValue): number {
   return b.time - a.time || Number(a.value < b.value) - Number(a.value > b.value)
 }
 
-/** Version 1: the last writer wins. The state has one `Entry` for each key. */
+/** Version 1: the last writer wins. The state has one `TimestampedValue` for each key. */
 export class Store extends Replica implements ObjectOf<typeof store> {
   protected readonly contract = store
 
@@ -31,17 +31,17 @@ export class Store extends Replica implements ObjectOf<typeof store> {
   }
 
   get(key: string): Promise<string | null> {
-    return get(this.ctx, key)
+    return getLatestValue(this.ctx, key)
   }
 
-  async keep(ringId: number, key: string, entry: Entry): Promise<void> {
+  async keep(ringId: number, key: string, entry: TimestampedValue): Promise<void> {
     const kept = await this.fetch(ringId, key)
     if (kept === null || latestFirst(entry, kept) < 0) await this.ctx.state.put(key, entry)
   }
 
-  async fetch(ringId: number, key: string): Promise<Entry | null> {
+  async fetch(ringId: number, key: string): Promise<TimestampedValue | null> {
     this.assertRing(ringId)
-    return (await this.ctx.state.get<string, Entry>(key)) ?? null
+    return (await this.ctx.state.get<string, TimestampedValue>(key)) ?? null
   }
 
   protected async sendCopy(to: string, ring: Ring, key: string): Promise<void> {

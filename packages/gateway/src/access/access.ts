@@ -1,58 +1,60 @@
 import { hash } from 'node:crypto'
 import {
+  type CallerIdentity,
   CallError,
-  toIsoTime,
-  tokenSecretPattern,
-  type Admission,
-  type Token,
+  type PeerAdmission,
   toCallerName,
-  type CallerIdentity
+  toIsoTime,
+  type Token,
+  tokenSecretPattern
 } from '@instar/core'
-import type { Announcer } from '@instar/network'
-import type { Hello } from '@instar/rpc'
-import { createTokenSecret, isTokenProven, tokenKeyOf } from '@instar/rpc/token'
-import { admissionOf, latestAdmission, type TrustState } from '@instar/signer'
+import type { AdmissionSubject } from '@instar/network'
+import type { RpcHello } from '@instar/rpc'
+import { createTokenSecret, deriveTokenPublicKey, isTokenProofValid } from '@instar/rpc/token'
+import { effectiveAdmissionRules, latestAdmissionRules, type TrustState } from '@instar/signer'
 
 // Decides who may call this peer, over libp2p and HTTP. A member shows its certificate, and a client shows a token. The admission document
 // lists the tokens and the revocations, so every peer comes to the same decision. `scope.ts` decides what a token may call.
 
-export interface AccessInit {
+export interface CallerAuthenticatorInit {
   /** Returns the same object until a trust document changes. */
   readonly trusted: () => TrustState
-  readonly judge: (announcer: Announcer) => Admission
+  readonly verifyAdmission: (announcer: AdmissionSubject) => PeerAdmission
   /** Whether the operator admits callers that have no credential. */
   readonly isPublic: boolean
   /** Returns the access rule of a private network. The rule returns an error if a member of the given class may not call this peer. */
-  readonly memberRule?: () => ((className: string, hello: Hello) => CallError | undefined) | undefined
+  readonly memberRule?: () => ((className: string, hello: RpcHello) => CallError | undefined) | undefined
   readonly wallMs: () => number
 }
 
 /** A caller that has passed the access check. */
-export interface Identified {
+export interface AuthenticatedCaller {
   /** The name under which the host stores the caller's sessions. Clients that share a token have different names. */
   readonly caller: string
   readonly kind: CallerIdentity['kind']
   readonly token?: Token
 }
 
-interface Decision {
-  readonly outcome: Identified | CallError
+interface AccessDecision {
+  readonly outcome: AuthenticatedCaller | CallError
   /** The wall clock time at which this decision expires, and the caller must be checked again. */
   readonly untilMs: number
 }
 
 /** The rule for members depends on the versions that this peer serves, so its result is cached only briefly. */
-const memberRuleMs = 200
-const ownTokenLifeMs = 86_400_000
+const memberRuleCacheMs = 200
+const ownTokenLifetimeMs = 86_400_000
 
 /** Checks the credentials of callers. */
-export class Access {
-  readonly #init: AccessInit
-  #listed: { trusted: TrustState; byKey: Map<string, Listed>; bySecretHash: Map<string, Listed> } | undefined
+export class CallerAuthenticator {
+  readonly #init: CallerAuthenticatorInit
+  #tokenIndex:
+    | { trusted: TrustState; byKey: Map<string, TokenEntry>; bySecretHash: Map<string, TokenEntry> }
+    | undefined
   /** The tokens with which this process checks its own listeners, by key. */
-  readonly #own = new Map<string, Listed>()
+  readonly #ownTokens = new Map<string, TokenEntry>()
 
-  constructor(init: AccessInit) {
+  constructor(init: CallerAuthenticatorInit) {
     this.#init = init
   }
 
@@ -62,8 +64,10 @@ export class Access {
    *
    * @param peer the authenticated id of the other end
    */
-  guard(peer: string): (hello: Hello) => Identified | CallError {
-    let last: (Decision & { readonly hello: Hello; readonly trusted: TrustState; readonly fromMs: number }) | undefined
+  createChannelGuard(peer: string): (hello: RpcHello) => AuthenticatedCaller | CallError {
+    let last:
+      | (AccessDecision & { readonly hello: RpcHello; readonly trusted: TrustState; readonly fromMs: number })
+      | undefined
     return hello => {
       const trusted = this.#init.trusted()
       const nowMs = this.#init.wallMs()
@@ -74,127 +78,131 @@ export class Access {
   }
 
   /** Whether a caller's `Hello` message has a valid token or certificate. This does not check which methods the caller may call. */
-  hasCredential(peer: string, { token, certificate, network }: Hello): boolean {
+  hasCredential(peer: string, { token, certificate, network }: RpcHello): boolean {
     if (token !== undefined)
-      return !(this.tokenWithKey(token.key) instanceof CallError) && isTokenProven(token, network, peer)
-    const admission = this.#init.judge({ peer, epoch: Infinity, certificate })
+      return !(this.findTokenByKey(token.key) instanceof CallError) && isTokenProofValid(token, network, peer)
+    const admission = this.#init.verifyAdmission({ peer, epoch: Infinity, certificate })
     return admission.by === 'certificate' && this.#init.wallMs() < admission.untilMs
   }
 
   /** Returns the valid token with this secret, or an error that says why the secret is rejected. */
-  tokenWithSecret(secret: string): Token | CallError {
-    const { byKey, bySecretHash } = this.#tokens()
+  findTokenBySecret(secret: string): Token | CallError {
+    const { byKey, bySecretHash } = this.#indexTokens()
     const digest = hash('sha256', secret)
     let listed = bySecretHash.get(digest)
     if (listed === undefined && tokenSecretPattern.test(secret)) {
-      const key = tokenKeyOf(secret)
+      const key = deriveTokenPublicKey(secret)
       listed = byKey.get(key)
       if (listed !== undefined) bySecretHash.set(digest, listed)
-      listed ??= this.#own.get(key)
+      listed ??= this.#ownTokens.get(key)
     }
-    return this.#ifValid(listed)
+    return this.#validateToken(listed)
   }
 
   /** Returns the valid token with this public key, or an error that says why the key is rejected. */
-  tokenWithKey(key: string): Token | CallError {
-    return this.#ifValid(this.#tokens().byKey.get(key) ?? this.#own.get(key))
+  findTokenByKey(key: string): Token | CallError {
+    return this.#validateToken(this.#indexTokens().byKey.get(key) ?? this.#ownTokens.get(key))
   }
 
   /** Calls `use` with the secret of a temporary read-only token. The token is valid only at this peer, and only until `use` has finished. */
   async withOwnToken<T>(use: (secret: string) => Promise<T>): Promise<T> {
     const secret = createTokenSecret()
-    const key = tokenKeyOf(secret)
-    const expiresMs = this.#init.wallMs() + ownTokenLifeMs
-    this.#own.set(key, {
+    const key = deriveTokenPublicKey(secret)
+    const expiresMs = this.#init.wallMs() + ownTokenLifetimeMs
+    this.#ownTokens.set(key, {
       token: { name: 'instar-check', key, expires: toIsoTime(expiresMs), scope: 'read' },
       expiresMs
     })
-    return use(secret).finally(() => this.#own.delete(key))
+    return use(secret).finally(() => this.#ownTokens.delete(key))
   }
 
   /** Returns the tokens that are not revoked, by name. Some may be invalid until they are renewed. */
-  unrevoked(): ReadonlyMap<string, Token> {
-    return latestAdmission(this.#init.trusted()).tokens
+  unrevokedTokens(): ReadonlyMap<string, Token> {
+    return latestAdmissionRules(this.#init.trusted()).tokens
   }
 
-  #decide(peer: string, hello: Hello, nowMs: number): Decision {
+  #decide(peer: string, hello: RpcHello, nowMs: number): AccessDecision {
     const { token: proof, certificate, role, network } = hello
-    const lasting = (outcome: Decision['outcome']): Decision => ({ outcome, untilMs: Infinity })
+    const lasting = (outcome: AccessDecision['outcome']): AccessDecision => ({ outcome, untilMs: Infinity })
     if (proof !== undefined) {
-      const token = this.tokenWithKey(proof.key)
+      const token = this.findTokenByKey(proof.key)
       if (token instanceof CallError) return lasting(token)
-      if (!isTokenProven(proof, network, peer))
+      if (!isTokenProofValid(proof, network, peer))
         return lasting(
-          this.#refusal('The proof of the token is not signed for this caller: connect with the secret of the token.')
+          this.#createRejection(
+            'The proof of the token is not signed for this caller: connect with the secret of the token.'
+          )
         )
       return {
-        outcome: { ...identified({ kind: 'client', peer, token: token.name }), token },
+        outcome: { ...toAuthenticatedCaller({ kind: 'client', peer, token: token.name }), token },
         untilMs: Date.parse(token.expires)
       }
     }
     // A member that was declared gone has not been revoked, so it may still call. `epoch: Infinity` accepts it in any epoch.
-    const admission = this.#init.judge({ peer, epoch: Infinity, certificate })
+    const admission = this.#init.verifyAdmission({ peer, epoch: Infinity, certificate })
     // Only the expiry is checked, because a certificate is valid as soon as it is signed. A check of its start time would only lock members
     // out of a peer whose clock is behind.
     if (admission.by === 'certificate' && nowMs < admission.untilMs) {
       const rule = this.#init.isPublic ? undefined : this.#init.memberRule?.()
       return {
-        outcome: rule?.(admission.class, hello) ?? identified({ kind: 'member', peer }),
-        untilMs: Math.min(admission.untilMs, rule === undefined ? Infinity : nowMs + memberRuleMs)
+        outcome: rule?.(admission.class, hello) ?? toAuthenticatedCaller({ kind: 'member', peer }),
+        untilMs: Math.min(admission.untilMs, rule === undefined ? Infinity : nowMs + memberRuleCacheMs)
       }
     }
-    if (this.#init.isPublic) return lasting(identified({ kind: 'client', peer }))
+    if (this.#init.isPublic) return lasting(toAuthenticatedCaller({ kind: 'client', peer }))
     if (role === 'client')
       return lasting(
-        this.#refusal(
+        this.#createRejection(
           'Only members and clients with a token may call this peer: ask for a connection string from `instar service token create <name> --ticket`.'
         )
       )
     const reason =
       admission.by === 'nothing' ? admission.reason : `its certificate expired at ${toIsoTime(admission.untilMs)}`
     return lasting(
-      this.#refusal(`The calling peer is not admitted (${reason}): \`instar status\` at that peer says what to do.`)
+      this.#createRejection(
+        `The calling peer is not admitted (${reason}): \`instar status\` at that peer says what to do.`
+      )
     )
   }
 
-  #ifValid(listed: Listed | undefined): Token | CallError {
+  #validateToken(listed: TokenEntry | undefined): Token | CallError {
     if (listed === undefined)
-      return this.#refusal(
+      return this.#createRejection(
         this.#init.trusted().admission === undefined
           ? 'No token is valid, because the admission keys were replaced: their holders must run `instar network renew --role admission`.'
           : 'The token is unknown to this peer, or was revoked: ask for a new one from `instar service token create`.'
       )
     const { token, expiresMs } = listed
     if (this.#init.wallMs() < expiresMs) return token
-    return this.#refusal(
+    return this.#createRejection(
       `The token ${token.name} expired at ${token.expires}: \`instar service token renew ${token.name}\` extends it.`
     )
   }
 
   /** Creates the error for a rejected caller. A peer that is still joining has no admission document yet, so it returns the retryable `NotYet`. */
-  #refusal(message: string): CallError {
+  #createRejection(message: string): CallError {
     const { admission, lapsed } = this.#init.trusted()
     return admission === undefined && lapsed.admissions.length === 0
       ? new CallError('NotYet', { message: 'This peer does not know yet who may call it.', retryAfterMs: 200 })
       : new CallError('NotAdmitted', { message })
   }
 
-  #tokens() {
+  #indexTokens() {
     const trusted = this.#init.trusted()
-    if (this.#listed?.trusted !== trusted) {
-      const tokens = [...admissionOf(trusted).tokens.values()]
+    if (this.#tokenIndex?.trusted !== trusted) {
+      const tokens = [...effectiveAdmissionRules(trusted).tokens.values()]
       const byKey = new Map(tokens.map(token => [token.key, { token, expiresMs: Date.parse(token.expires) }]))
-      this.#listed = { trusted, byKey, bySecretHash: new Map() }
+      this.#tokenIndex = { trusted, byKey, bySecretHash: new Map() }
     }
-    return this.#listed
+    return this.#tokenIndex
   }
 }
 
-function identified(identity: CallerIdentity): Identified {
+function toAuthenticatedCaller(identity: CallerIdentity): AuthenticatedCaller {
   return { caller: toCallerName(identity), kind: identity.kind }
 }
 
-interface Listed {
+interface TokenEntry {
   readonly token: Token
   readonly expiresMs: number
 }

@@ -1,5 +1,5 @@
 import { unescape } from 'node:querystring'
-import { pathPattern } from '@instar/simulator-runtime/codec'
+import { buildRoutePathPattern } from '@instar/simulator-runtime/codec'
 import type { FacadeDescription } from '@instar/simulator-runtime/host'
 
 type DescribedMethod = FacadeDescription['methods'][number]
@@ -14,17 +14,19 @@ export interface RoutedMethod extends DescribedMethod {
 
 /** The HTTP routes of one contract. A method without a declared route gets `POST /name`. A query also gets `GET /name`. */
 export class ContractRoutes {
-  static readonly #known = new WeakMap<FacadeDescription, ContractRoutes>()
+  static readonly #cache = new WeakMap<FacadeDescription, ContractRoutes>()
   static readonly none = new ContractRoutes({ methods: [] })
   readonly methods: readonly RoutedMethod[]
 
   private constructor(facade: Pick<FacadeDescription, 'methods'>) {
-    this.methods = facade.methods.map(toRouted).sort((a, b) => vagueness(a).localeCompare(vagueness(b)))
+    this.methods = facade.methods
+      .map(toRoutedMethod)
+      .sort((a, b) => specificitySortKey(a).localeCompare(specificitySortKey(b)))
   }
 
   static of(facade: FacadeDescription): ContractRoutes {
-    let routes = ContractRoutes.#known.get(facade)
-    if (routes === undefined) ContractRoutes.#known.set(facade, (routes = new ContractRoutes(facade)))
+    let routes = ContractRoutes.#cache.get(facade)
+    if (routes === undefined) ContractRoutes.#cache.set(facade, (routes = new ContractRoutes(facade)))
     return routes
   }
 
@@ -40,20 +42,20 @@ export class ContractRoutes {
     )
   }
 
-  verbsAt(path: string): string[] {
+  listVerbsForPath(path: string): string[] {
     return this.methods.filter(each => each.pattern.test(path)).flatMap(each => each.verbs)
   }
 }
 
-function toRouted(method: DescribedMethod): RoutedMethod {
+function toRoutedMethod(method: DescribedMethod): RoutedMethod {
   const { verb = 'POST', path = `/${encodeURIComponent(method.name)}` } = method.http ?? {}
   const verbs = [...new Set(method.kind === 'query' ? ['GET', 'HEAD', verb] : [verb])]
-  const pattern = pathPattern(path)
+  const pattern = buildRoutePathPattern(path)
   return { ...method, verbs, path, pattern, anyCase: new RegExp(pattern, 'i') }
 }
 
 /** Returns a sort key that puts more specific paths first: `/notes/new`, then `/notes/{id}.txt`, then `/notes/{id}`. */
-function vagueness({ path }: RoutedMethod): string {
+function specificitySortKey({ path }: RoutedMethod): string {
   return path
     .split('/')
     .map(segment => Number(segment.includes('{')) + Number(/^\{.*\}$/.test(segment)))

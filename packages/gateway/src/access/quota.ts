@@ -1,22 +1,22 @@
 import { CallError } from '@instar/core'
 
 /** Limits a resource that callers share. One caller can use at most half of it, so that it cannot lock out the others. */
-export class Quota {
-  readonly #what: string
+export class CallerQuota {
+  readonly #resourceName: string
   readonly #max: number
   readonly #used = new Map<string, number>()
   #total = 0
 
   /** @param what - a plural noun that names the resource in error messages */
   constructor(what: string, max: number) {
-    this.#what = what
+    this.#resourceName = what
     this.#max = max
   }
 
   /** Returns an error if the caller's share or the total is over its limit. */
-  refusal(caller: string): CallError | undefined {
+  errorIfExceeded(caller: string): CallError | undefined {
     if (this.#total <= this.#max && (this.#used.get(caller) ?? 0) <= this.#max / 2) return undefined
-    const message = `This peer has too many ${this.#what}. Send fewer requests at once.`
+    const message = `This peer has too many ${this.#resourceName}. Send fewer requests at once.`
     return new CallError('Busy', { message, retryAfterMs: 1000 })
   }
 

@@ -1,6 +1,11 @@
-import { CallError, scopeWords, type Token } from '@instar/core'
+import { CallError, describeTokenScope, type Token } from '@instar/core'
 import type { CallHeader } from '@instar/rpc'
-import { contractMethod, decodeValue, openSessionMethod, toHttpRequest } from '@instar/simulator-runtime/codec'
+import {
+  contractMethodName,
+  decodeValue,
+  openSessionMethodName,
+  routeArgumentToHttpRequest
+} from '@instar/simulator-runtime/codec'
 import type { FacadeDescription } from '@instar/simulator-runtime/host'
 import { ContractRoutes, type RoutedMethod } from './contract-routes.js'
 
@@ -18,19 +23,19 @@ interface Request {
 export const safeVerbs: ReadonlySet<string> = new Set(['GET', 'HEAD', 'OPTIONS'])
 
 /** Whether a token may call a method. `name` is undefined for a request that matches no method of the contract. */
-export function allows({ scope, methods }: Token, name: string | undefined, isQuery: boolean): boolean {
+export function tokenAllowsMethod({ scope, methods }: Token, name: string | undefined, isQuery: boolean): boolean {
   return scope === 'write' || (scope === 'read' && isQuery) || (name !== undefined && methods?.includes(name) === true)
 }
 
 /** Checks that a token may call this class. @throws CallError NotAdmitted if the token is for another class */
-export function assertClass(token: Token, className: string): void {
-  if (token.class !== undefined && token.class !== className) throw outOfScope(token)
+export function assertTokenAllowsClass(token: Token, className: string): void {
+  if (token.class !== undefined && token.class !== className) throw createOutOfScopeError(token)
 }
 
 /** Checks that a token may read the static assets of a class. Such a read counts as a query without a method name. @throws CallError NotAdmitted */
 export function assertMayReadAssets(token: Token, className: string): void {
-  assertClass(token, className)
-  if (!allows(token, undefined, true)) throw outOfScope(token)
+  assertTokenAllowsClass(token, className)
+  if (!tokenAllowsMethod(token, undefined, true)) throw createOutOfScopeError(token)
 }
 
 /** Checks that a token allows an HTTP request. @throws CallError NotAdmitted */
@@ -40,12 +45,12 @@ export function assertRequestInScope(
   { className, method, contract }: { className: string; method: RoutedMethod | undefined; contract: ContractRoutes },
   isWebSocket: boolean
 ): void {
-  assertClass(token, className)
+  assertTokenAllowsClass(token, className)
   if (token.scope === 'write') return
   // A WebSocket never counts as a query, because its messages can change the state.
   const isQuery = !isWebSocket && (method === undefined ? safeVerbs.has(request.verb) : method.kind === 'query')
-  if (!allows(token, method?.name, isQuery)) throw outOfScope(token)
-  assertUnambiguous(token, request, contract, method)
+  if (!tokenAllowsMethod(token, method?.name, isQuery)) throw createOutOfScopeError(token)
+  assertUnambiguousRoute(token, request, contract, method)
 }
 
 /**
@@ -60,32 +65,34 @@ export function assertCallInScope(
   args: Uint8Array,
   facade: FacadeDescription | undefined
 ): void {
-  assertClass(token, header.className)
-  if (token.scope === 'write' || header.method === contractMethod || header.method === openSessionMethod) return
+  assertTokenAllowsClass(token, header.className)
+  if (token.scope === 'write' || header.method === contractMethodName || header.method === openSessionMethodName) return
   if (facade === undefined)
     throw new CallError('Upgrading', { message: 'The service is starting at this peer.', retryAfterMs: 100 })
   const contract = ContractRoutes.of(facade)
   const method = contract.methods.find(({ name }) => name === header.method)
-  if (!allows(token, header.method, method?.kind === 'query')) throw outOfScope(token)
+  if (!tokenAllowsMethod(token, header.method, method?.kind === 'query')) throw createOutOfScopeError(token)
   // The arguments of a route become a URL, so they could select another route of the program.
-  if (method?.http !== undefined) assertUnambiguous(token, requestOf(method.http, args), contract, method)
+  if (method?.http !== undefined) assertUnambiguousRoute(token, buildRouteRequest(method.http, args), contract, method)
 }
 
 /**
  * Returns an error if a token does not allow a subscription. The method is assumed to be a query, because the host refuses to watch any
  * other method.
  */
-export function checkWatchScope(
+export function validateWatchScope(
   token: Token,
   { className, method }: Pick<CallHeader, 'className' | 'method'>
 ): CallError | undefined {
-  return (token.class ?? className) === className && allows(token, method, true) ? undefined : outOfScope(token)
+  return (token.class ?? className) === className && tokenAllowsMethod(token, method, true)
+    ? undefined
+    : createOutOfScopeError(token)
 }
 
-function requestOf(route: NonNullable<RoutedMethod['http']>, args: Uint8Array): Request {
+function buildRouteRequest(route: NonNullable<RoutedMethod['http']>, args: Uint8Array): Request {
   try {
     const [argument] = decodeValue(args) as readonly object[]
-    const { verb, url } = toHttpRequest(route, { ...argument, body: undefined })
+    const { verb, url } = routeArgumentToHttpRequest(route, { ...argument, body: undefined })
     return { verb, url, path: url.split('?', 1)[0] ?? '', headers: {} }
   } catch {
     throw new CallError('InvalidInput', { message: `The arguments do not fit the route ${route.verb} ${route.path}.` })
@@ -98,7 +105,7 @@ const ambiguousPath = /\/(\.|%2e){1,2}(\/|$)|[\\;]|%(2f|5c|3b|[01]|25[\da-f]{2})
 const overridingHeader = /^x.((http.)?method(.override)?|(original|rewrite).ur[il])$/
 
 /** Refuses a request that the program's own router could send to a route outside the token's scope. */
-function assertUnambiguous(
+function assertUnambiguousRoute(
   { name }: Token,
   { verb, url, path, headers }: Request,
   contract: ContractRoutes,
@@ -115,6 +122,8 @@ function assertUnambiguous(
     })
 }
 
-function outOfScope(token: Token): CallError {
-  return new CallError('NotAdmitted', { message: `The token ${token.name} can only call ${scopeWords(token)}.` })
+function createOutOfScopeError(token: Token): CallError {
+  return new CallError('NotAdmitted', {
+    message: `The token ${token.name} can only call ${describeTokenScope(token)}.`
+  })
 }

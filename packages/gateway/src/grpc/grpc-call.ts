@@ -2,26 +2,26 @@ import type { OutgoingHttpHeaders, ServerHttp2Stream } from 'node:http2'
 import { CallError } from '@instar/core'
 import {
   grpcPrefixBytes,
-  nodeHttp2,
+  loadHttp2Module,
   parseGrpcTimeout,
   readGrpcMessage,
   toGrpcTimeout
 } from '@instar/simulator-runtime/codec'
-import { AdmittedRequest, type AdmittedInit } from '../http/admitted-request.js'
-import { ownHeaders } from '../http/headers.js'
-import { Refusal } from '../http/problem.js'
-import { trailersOf, withRepeats } from './status.js'
+import { AdmittedRequest, type AdmittedRequestInit } from '../http/admitted-request.js'
+import { neverForwardedHeaders } from '../http/headers.js'
+import { HttpRejection } from '../http/problem.js'
+import { splitRepeatedHeaders, toErrorTrailers } from './status.js'
 
 /** Receives the bytes of a request. */
-interface Sink {
-  write(part: Buffer): void
+interface RequestSink {
+  write(chunk: Buffer): void
   end(): void
 }
 
-const notSent = new Set([...ownHeaders, 'host', 'content-length'])
+const droppedRequestHeaders = new Set([...neverForwardedHeaders, 'host', 'content-length'])
 /** Stops Node from adding the header `date`, which a gRPC client would see as metadata. */
 const withoutDate = { sendDate: false }
-const smallBytesMax = 16 * 1024
+const smallMessageBytesMax = 16 * 1024
 const timerMsMax = 2 ** 31 - 1
 
 /**
@@ -30,8 +30,8 @@ const timerMsMax = 2 ** 31 - 1
  */
 export class GrpcCall extends AdmittedRequest {
   readonly stream: ServerHttp2Stream
-  readonly requests = new MessageCount()
-  readonly responses = new MessageCount()
+  readonly requests = new MessageCounter()
+  readonly responses = new MessageCounter()
   /** Whether the caller has sent its last message. */
   isEnded = false
   aborted = false
@@ -41,19 +41,19 @@ export class GrpcCall extends AdmittedRequest {
   readonly #timer: NodeJS.Timeout | undefined
   readonly #onAbort = new Set<() => void>()
   /** All request bytes received so far. They are buffered as long as the call can be retried. */
-  #kept: Buffer[] = []
-  #keptBytesMax = 0
+  #retryBuffer: Buffer[] = []
+  #retryBufferBytesMax = 0
   #smallRequest: readonly Buffer[] = []
-  #sink: Sink | undefined
+  #sink: RequestSink | undefined
 
-  constructor(init: AdmittedInit, stream: ServerHttp2Stream, rawHeaders: readonly string[]) {
+  constructor(init: AdmittedRequestInit, stream: ServerHttp2Stream, rawHeaders: readonly string[]) {
     super(init)
     this.#rawHeaders = rawHeaders
     this.stream = stream
     const timeoutMs = parseGrpcTimeout(init.head.headers['grpc-timeout']?.toString())
     this.#deadlineMs = performance.now() + timeoutMs
     if (timeoutMs < timerMsMax) this.#timer = setTimeout(() => this.#expire(), timeoutMs)
-    stream.pause().on('data', (part: Buffer) => this.#received(part))
+    stream.pause().on('data', (chunk: Buffer) => this.#onRequestChunk(chunk))
     stream.on('end', () => {
       // Node also emits `end` for a stream that the caller has cancelled. Do not forward that, or the program would treat a partial upload
       // as complete.
@@ -78,9 +78,9 @@ export class GrpcCall extends AdmittedRequest {
   }
 
   /** Returns the request headers to send upstream. `grpc-timeout` is reduced by the time that the call has already waited. */
-  headersOnward(): OutgoingHttpHeaders {
+  buildUpstreamHeaders(): OutgoingHttpHeaders {
     const { path, headers } = this.head
-    const list = this.headersWithout(notSent)
+    const list = this.buildForwardedHeaders(droppedRequestHeaders)
     const onward: Record<string, string> = {
       ':method': 'POST',
       ':path': path,
@@ -88,15 +88,15 @@ export class GrpcCall extends AdmittedRequest {
     }
     for (let at = 0; at < list.length; at += 2) onward[list[at] as string] = list[at + 1] as string
     if (this.#deadlineMs < Infinity) onward['grpc-timeout'] = toGrpcTimeout(this.remainingMs())
-    return withRepeats({ ...onward, te: 'trailers' }, this.#rawHeaders)
+    return splitRepeatedHeaders({ ...onward, te: 'trailers' }, this.#rawHeaders)
   }
 
   /** Sends the request to `sink`, from its first byte. The call can be retried until the request exceeds `retryBufferBytesMax`. */
-  forward(sink: Sink, keptBytesMax: number): void {
+  forward(sink: RequestSink, retryBufferBytesMax: number): void {
     this.#sink = sink
-    this.#keptBytesMax = keptBytesMax
+    this.#retryBufferBytesMax = retryBufferBytesMax
     this.stream.resume()
-    for (const part of this.#kept) sink.write(part)
+    for (const chunk of this.#retryBuffer) sink.write(chunk)
     if (this.isEnded) sink.end()
   }
 
@@ -117,37 +117,40 @@ export class GrpcCall extends AdmittedRequest {
     })
     this.stopForwarding()
     if (this.aborted) throw new CallError('DeadlineExceeded', { message: 'The caller has disconnected.' })
-    if (this.canRepeat) return Buffer.concat(this.#kept)
-    throw this.memoryRefusal() ?? new Refusal('TooLarge', `A translated request can have at most ${bytesMax} bytes.`)
+    if (this.canRepeat) return Buffer.concat(this.#retryBuffer)
+    throw (
+      this.memoryQuotaError() ??
+      new HttpRejection('TooLarge', `A translated request can have at most ${bytesMax} bytes.`)
+    )
   }
 
   /** Returns the request message of a call whose response has begun, if the request was a single small message. */
-  smallMessage(): Buffer | undefined {
+  smallRequestMessage(): Buffer | undefined {
     const message = readGrpcMessage(Buffer.concat(this.#smallRequest), this.head.headers['grpc-encoding']?.toString())
-    return message !== undefined && message.byteLength <= smallBytesMax ? message : undefined
+    return message !== undefined && message.byteLength <= smallMessageBytesMax ? message : undefined
   }
 
   /** Sends the response headers. From then on, the call cannot be retried. */
   respond(headers: OutgoingHttpHeaders): void {
-    if (this.heldBytes <= smallBytesMax) this.#smallRequest = this.#kept
-    this.#forget()
-    if (this.#isOpen()) this.stream.respond(toResponse(headers), { waitForTrailers: true, ...withoutDate })
+    if (this.heldBytes <= smallMessageBytesMax) this.#smallRequest = this.#retryBuffer
+    this.#dropRetryBuffer()
+    if (this.#isOpen()) this.stream.respond(toResponseHeaders(headers), { waitForTrailers: true, ...withoutDate })
   }
 
   /** Sends a chunk of the response. Returns false to signal backpressure from the caller. */
-  write(part: Buffer): boolean {
-    this.responses.add(part)
-    return !this.#isOpen() || this.stream.write(part)
+  write(chunk: Buffer): boolean {
+    this.responses.add(chunk)
+    return !this.#isOpen() || this.stream.write(chunk)
   }
 
   /** Ends the call with the status in these trailers. Does nothing if the call is over. */
   finish(trailers: OutgoingHttpHeaders): void {
     const { stream } = this
     if (!this.#isOpen()) return
-    if (!stream.headersSent) respondOnly(stream, trailers)
+    if (!stream.headersSent) respondTrailersOnly(stream, trailers)
     // The response has stopped in the middle of a message, where a client would report trailers as an internal error. So reset the stream
     // with REFUSED_STREAM. The client reports that as UNAVAILABLE, and does not retry a call whose response has begun.
-    else if (!this.responses.isBetween) stream.close(nodeHttp2().constants.NGHTTP2_REFUSED_STREAM)
+    else if (!this.responses.isAtMessageBoundary) stream.close(loadHttp2Module().constants.NGHTTP2_REFUSED_STREAM)
     else stream.once('wantTrailers', () => sendTrailers(stream, trailers)).end()
     this.#abort()
     stream.resume()
@@ -157,43 +160,44 @@ export class GrpcCall extends AdmittedRequest {
     return !this.aborted && !this.stream.closed && !this.stream.destroyed
   }
 
-  #received(part: Buffer): void {
-    this.requests.add(part)
+  #onRequestChunk(chunk: Buffer): void {
+    this.requests.add(chunk)
     if (this.canRepeat) {
       // Join the chunks if there are many tiny ones, because each buffer has a memory overhead.
-      if (this.#kept.push(part) > 1024) this.#kept = [Buffer.concat(this.#kept)]
-      this.hold(part.byteLength)
-      if (this.heldBytes > this.#keptBytesMax || this.memoryRefusal() !== undefined) this.#forget()
+      if (this.#retryBuffer.push(chunk) > 1024) this.#retryBuffer = [Buffer.concat(this.#retryBuffer)]
+      this.chargeMemory(chunk.byteLength)
+      if (this.heldBytes > this.#retryBufferBytesMax || this.memoryQuotaError() !== undefined) this.#dropRetryBuffer()
     }
-    this.#sink?.write(part)
+    this.#sink?.write(chunk)
   }
 
-  #forget(): void {
+  #dropRetryBuffer(): void {
     this.canRepeat = false
-    this.#kept = []
-    this.release()
+    this.#retryBuffer = []
+    this.releaseMemory()
   }
 
   #expire(): void {
     const message = 'The deadline of the call has passed.'
-    this.finish(trailersOf(new CallError('DeadlineExceeded', { message, executed: 'unknown' })))
+    this.finish(toErrorTrailers(new CallError('DeadlineExceeded', { message, executed: 'unknown' })))
   }
 
   #abort(): void {
     if (this.aborted) return
     this.aborted = true
     clearTimeout(this.#timer)
-    this.#forget()
+    this.#dropRetryBuffer()
     for (const listener of this.#onAbort) listener()
   }
 }
 
 /** Sends a gRPC "Trailers-Only" response, which has a status and no message. */
-export function respondOnly(stream: ServerHttp2Stream, trailers: OutgoingHttpHeaders): void {
-  if (!stream.closed && !stream.destroyed) stream.respond(toResponse(trailers), { endStream: true, ...withoutDate })
+export function respondTrailersOnly(stream: ServerHttp2Stream, trailers: OutgoingHttpHeaders): void {
+  if (!stream.closed && !stream.destroyed)
+    stream.respond(toResponseHeaders(trailers), { endStream: true, ...withoutDate })
 }
 
-function toResponse(headers: OutgoingHttpHeaders): OutgoingHttpHeaders {
+function toResponseHeaders(headers: OutgoingHttpHeaders): OutgoingHttpHeaders {
   return { ':status': 200, 'content-type': 'application/grpc', ...headers }
 }
 
@@ -207,7 +211,7 @@ function sendTrailers(stream: ServerHttp2Stream, trailers: OutgoingHttpHeaders):
 }
 
 /** Counts the length-prefixed messages in one direction of a gRPC call, without decoding them. */
-class MessageCount {
+class MessageCounter {
   /** The number of complete messages. */
   count = 0
   /** How many bytes of the current message's prefix have arrived. */
@@ -215,18 +219,18 @@ class MessageCount {
   #missingBytes = 0
 
   /** Whether the bytes so far end at a message boundary, so that no message is incomplete. */
-  get isBetween(): boolean {
+  get isAtMessageBoundary(): boolean {
     return this.#prefixBytes === 0
   }
 
-  add(part: Buffer): void {
-    for (let at = 0; at < part.byteLength;) {
+  add(chunk: Buffer): void {
+    for (let at = 0; at < chunk.byteLength;) {
       if (this.#prefixBytes === grpcPrefixBytes) {
-        const bytes = Math.min(this.#missingBytes, part.byteLength - at)
+        const bytes = Math.min(this.#missingBytes, chunk.byteLength - at)
         this.#missingBytes -= bytes
         at += bytes
       } else {
-        const byte = part[at++] as number
+        const byte = chunk[at++] as number
         if (this.#prefixBytes++ > 0) this.#missingBytes = this.#missingBytes * 256 + byte
       }
       if (this.#prefixBytes < grpcPrefixBytes || this.#missingBytes > 0) continue

@@ -1,40 +1,40 @@
 import type { IncomingHttpHeaders, ServerHttp2Session, ServerHttp2Stream } from 'node:http2'
 import type { Socket } from 'node:net'
 import { CallError, InFlightMap } from '@instar/core'
-import { grpcHealthPath, nodeHttp2 } from '@instar/simulator-runtime/codec'
-import { sessionMegabytesMax } from '@instar/simulator-runtime/host'
-import type { Access } from '../access/access.js'
+import { grpcHealthPath, loadHttp2Module } from '@instar/simulator-runtime/codec'
+import { http2SessionMegabytesMax } from '@instar/simulator-runtime/host'
+import type { CallerAuthenticator } from '../access/access.js'
 import type { DispatcherInit } from '../http/delivery.js'
-import type { Admission, Http2Connection } from '../http/listener.js'
+import type { Http2Connection, RequestAdmitter } from '../http/listener.js'
 import { parseRequestHead, type RequestHead } from '../http/request-head.js'
-import { GrpcCall, respondOnly } from './grpc-call.js'
+import { GrpcCall, respondTrailersOnly } from './grpc-call.js'
 import { GrpcDispatcher } from './grpc-dispatcher.js'
-import { outcomeOfError, trailersOf } from './status.js'
+import { classifyGrpcCallError, toErrorTrailers } from './status.js'
 
 /**
  * How long a rejected connection stays open. A gRPC client reuses its connection, so its calls would otherwise keep failing after the
  * target member is reachable again.
  */
-const refusedMs = 1000
+const rejectedConnectionTimeoutMs = 1000
 
 /** The HTTP/2 connection of one gRPC caller. Its listener checks the tokens and enforces the limits, as it does for HTTP/1.1. */
 export class GrpcConnection implements Http2Connection {
-  readonly #admission: Admission
+  readonly #admission: RequestAdmitter
   readonly #dispatcher: GrpcDispatcher
   readonly #session: ServerHttp2Session
   readonly #calls = new InFlightMap<GrpcCall, true>()
 
-  constructor(socket: Socket, admission: Admission, init: DispatcherInit) {
+  constructor(socket: Socket, admission: RequestAdmitter, init: DispatcherInit) {
     this.#admission = admission
     this.#dispatcher = new GrpcDispatcher(init)
-    this.#session = startSession(socket, init.limits.requestsMax, (...arrived) => void this.#answer(...arrived))
+    this.#session = startSession(socket, init.limits.requestsMax, (...arrived) => void this.#handleCall(...arrived))
     this.#session.on('close', () => this.#dispatcher.close())
   }
 
-  checkTokens(access: Pick<Access, 'tokenWithKey'>): void {
+  checkTokens(access: Pick<CallerAuthenticator, 'findTokenByKey'>): void {
     for (const [call] of this.#calls) {
-      const token = call.token && access.tokenWithKey(call.token.key)
-      if (token instanceof CallError) call.finish(trailersOf(token))
+      const token = call.token && access.findTokenByKey(call.token.key)
+      if (token instanceof CallError) call.finish(toErrorTrailers(token))
     }
   }
 
@@ -42,34 +42,34 @@ export class GrpcConnection implements Http2Connection {
     this.#session.close()
   }
 
-  async #answer(stream: ServerHttp2Stream, headers: IncomingHttpHeaders, rawHeaders: string[]): Promise<void> {
+  async #handleCall(stream: ServerHttp2Stream, headers: IncomingHttpHeaders, rawHeaders: string[]): Promise<void> {
     const admission = this.#admission
     let call: GrpcCall | undefined
     try {
-      const admitted = (call = new GrpcCall(admission.authorize(toHead(headers)), stream, rawHeaders))
+      const admitted = (call = new GrpcCall(admission.authorize(toRequestHead(headers)), stream, rawHeaders))
       this.#calls.set(call, true)
       stream.on('close', () => {
         this.#calls.delete(admitted)
         admission.leave(admitted)
       })
       admission.enter(call)
-      await this.#dispatcher.answer(call)
+      await this.#dispatcher.dispatch(call)
     } catch (thrown) {
-      const error = admission.errorOf(thrown)
-      call?.report(outcomeOfError(error))
-      if (call === undefined) respondOnly(stream, trailersOf(error))
-      else call.finish(trailersOf(error))
+      const error = admission.toCallerError(thrown)
+      call?.reportOutcome(classifyGrpcCallError(error))
+      if (call === undefined) respondTrailersOnly(stream, toErrorTrailers(error))
+      else call.finish(toErrorTrailers(error))
     }
   }
 }
 
 /** Responds to the first calls on a connection with an error, and then closes the connection. */
-export function refuseGrpc(socket: Socket, error: CallError): void {
+export function rejectGrpcConnection(socket: Socket, error: CallError): void {
   const session = startSession(socket, 100, stream => {
-    respondOnly(stream, trailersOf(error))
+    respondTrailersOnly(stream, toErrorTrailers(error))
     setImmediate(() => session.close())
   })
-  const timer = setTimeout(() => session.destroy(), refusedMs)
+  const timer = setTimeout(() => session.destroy(), rejectedConnectionTimeoutMs)
   session.on('close', () => clearTimeout(timer))
   socket.resume()
 }
@@ -81,8 +81,8 @@ function startSession(
 ): ServerHttp2Session {
   // HTTP/2 does not use half-open TCP connections.
   socket.allowHalfOpen = false
-  const options = { settings: { maxConcurrentStreams: callsMax }, maxSessionMemory: sessionMegabytesMax }
-  const session = nodeHttp2().performServerHandshake(socket, options)
+  const options = { settings: { maxConcurrentStreams: callsMax }, maxSessionMemory: http2SessionMegabytesMax }
+  const session = loadHttp2Module().performServerHandshake(socket, options)
   // Errors can be ignored: each error closes its connection or stream, and the `close` event is handled.
   const ignore = (): void => undefined
   session.on('error', ignore)
@@ -93,7 +93,7 @@ function startSession(
 }
 
 /** Converts the HTTP/2 headers of a gRPC call to a request head. @throws CallError InvalidInput if the request is not a gRPC call */
-function toHead(all: IncomingHttpHeaders): RequestHead {
+function toRequestHead(all: IncomingHttpHeaders): RequestHead {
   const { ':method': verb, ':path': url, ':authority': host = all.host, ':scheme': _, ...headers } = all
   if (
     verb !== 'POST' ||

@@ -3,19 +3,25 @@ import { connect } from 'node:net'
 import { CallError } from '@instar/core'
 import {
   grpcPrefixBytes,
-  grpcTrailerMark,
-  httpStatusOfGrpc,
+  grpcTrailerPrefix,
+  httpStatusByGrpcStatus,
   readGrpcMessage,
   toGrpcBody
 } from '@instar/simulator-runtime/codec'
 import { startGrpcSession } from '@instar/simulator-runtime/host'
 import { ContractRoutes, type RoutedMethod } from '../access/contract-routes.js'
-import { countPiped, deliver, notRunning, targetOf, type DispatcherInit } from '../http/delivery.js'
+import {
+  createProgramNotRunningError,
+  deliverWithRetries,
+  resolveRequestTarget,
+  trackPipedRequest,
+  type DispatcherInit
+} from '../http/delivery.js'
 import { callHost } from '../http/host-calls.js'
-import { callHeader, type Served, type Target } from '../http/route-request.js'
+import { createCallHeader, type RequestTarget, type ServedVersionsSnapshot } from '../http/route-request.js'
 import type { GrpcCall } from './grpc-call.js'
 import { GrpcPipe } from './grpc-pipe.js'
-import { outcomeOfGrpc, toMetadata } from './status.js'
+import { classifyGrpcStatus, toGrpcMetadata } from './status.js'
 
 /**
  * Dispatches the gRPC calls of one connection. A call is piped to the program if no translator changes it. Any other call goes to the host.
@@ -24,31 +30,31 @@ import { outcomeOfGrpc, toMetadata } from './status.js'
  */
 export class GrpcDispatcher {
   readonly #init: DispatcherInit
-  #program: { readonly port: number; readonly session: ClientHttp2Session } | undefined
+  #upstream: { readonly port: number; readonly session: ClientHttp2Session } | undefined
 
   constructor(init: DispatcherInit) {
     this.#init = init
   }
 
   /** Routes a call, and sends its response. @throws CallError, Refusal */
-  answer(call: GrpcCall): Promise<void> {
+  dispatch(call: GrpcCall): Promise<void> {
     let isRead = false
     const attempt = (): Promise<void> | 'wait' => {
-      const target = targetOf(this.#init, call, 'grpc')
+      const target = resolveRequestTarget(this.#init, call, 'grpc')
       isRead = call.head.verb === 'GET' || target.method?.kind === 'query'
       return this.#attempt(call, target, isRead)
     }
-    return deliver(this.#init, call, { attempt, isRepeatable: () => isRead })
+    return deliverWithRetries(this.#init, call, { attempt, isRepeatable: () => isRead })
   }
 
   close(): void {
-    this.#program?.session.close()
+    this.#upstream?.session.close()
   }
 
-  #attempt(call: GrpcCall, target: Target, isRead: boolean): Promise<void> | 'wait' {
+  #attempt(call: GrpcCall, target: RequestTarget, isRead: boolean): Promise<void> | 'wait' {
     const { programGate, endpoint, served, limits } = this.#init
     let pipe: GrpcPipe | undefined
-    const lease = programGate.enter(pipedRevision(served(), target), () => pipe?.cut(), {
+    const lease = programGate.enter(resolvePipedRevision(served(), target), () => pipe?.cut(), {
       isRead,
       endpoint,
       isOwn: call.member?.isSelf
@@ -56,16 +62,16 @@ export class GrpcDispatcher {
     if (lease === 'wait') return lease
     if (lease === undefined) return this.#callHost(call, target)
     try {
-      const { onStatus, onStream, onAbandoned } = countPiped(this.#init, call, target, lease, isRead)
+      const { onStatus, onStream, onAbandoned } = trackPipedRequest(this.#init, call, target, lease, isRead)
       pipe = new GrpcPipe({
         onStream,
         onAbandoned,
         onStatus: status => {
-          onStatus(status && httpStatusOfGrpc[status], outcomeOfGrpc(status ?? 'INTERNAL'))
+          onStatus(status && httpStatusByGrpcStatus[status], classifyGrpcStatus(status ?? 'INTERNAL'))
           if (status === 'OK') this.#maybeSample(call, target)
         },
         call,
-        session: this.#sessionAt(lease.port),
+        session: this.#ensureUpstreamSession(lease.port),
         version: target.version,
         isStream: target.method?.grpc?.isStream,
         repeatableBytesMax: limits.repeatableBytesMax
@@ -77,30 +83,30 @@ export class GrpcDispatcher {
     }
   }
 
-  #maybeSample(call: GrpcCall, { method, revision }: Target): void {
+  #maybeSample(call: GrpcCall, { method, revision }: RequestTarget): void {
     const { sample, endpoint } = this.#init
     if (sample === undefined || method?.kind !== 'query' || method.grpc?.isStream === true) return
-    const message = call.smallMessage()
+    const message = call.smallRequestMessage()
     if (message !== undefined) sample.add(call, { route: method.name, revision, endpoint, message })
   }
 
-  #sessionAt(port: number): ClientHttp2Session {
-    const known = this.#program
+  #ensureUpstreamSession(port: number): ClientHttp2Session {
+    const known = this.#upstream
     if (known?.port === port && !known.session.closed && !known.session.destroyed) return known.session
     this.close()
-    this.#program = { port, session: startGrpcSession(connect({ host: '127.0.0.1', port, noDelay: true })) }
-    return this.#program.session
+    this.#upstream = { port, session: startGrpcSession(connect({ host: '127.0.0.1', port, noDelay: true })) }
+    return this.#upstream.session
   }
 
-  async #callHost(call: GrpcCall, target: Target): Promise<void> {
+  async #callHost(call: GrpcCall, target: RequestTarget): Promise<void> {
     const { rpc, limits, served } = this.#init
     const { method, version } = target
-    if (method === undefined) throw notRunning()
+    if (method === undefined) throw createProgramNotRunningError()
     if (method.grpc?.isStream === true) {
-      const refusal = refusalOfStream(served(), target, method)
-      if (refusal === undefined) throw notRunning()
-      rpc.received.add(call.caller, callHeader(target, method.name), refusal.code)
-      throw refusal
+      const rejection = findDisallowedStreamError(served(), target, method)
+      if (rejection === undefined) throw createProgramNotRunningError()
+      rpc.received.add(call.caller, createCallHeader(target, method.name), rejection.code)
+      throw rejection
     }
     const body = await call.readAll(limits.jsonBytesMax + grpcPrefixBytes)
     const request = readGrpcMessage(body, call.head.headers['grpc-encoding']?.toString())
@@ -108,14 +114,14 @@ export class GrpcDispatcher {
       throw new CallError('InvalidInput', {
         message: `${method.name} takes one message of at most 4 MiB, without compression or with gzip or deflate.`
       })
-    const header = callHeader(target, method.name, Math.ceil(Math.min(limits.callMs, call.remainingMs())))
+    const header = createCallHeader(target, method.name, Math.ceil(Math.min(limits.callMs, call.remainingMs())))
     const { value, headers } = await callHost(rpc.router, call, header, [request])
-    call.report('ok', method.name)
-    const metadata = Object.entries(toMetadata(headers))
+    call.reportOutcome('ok', method.name)
+    const metadata = Object.entries(toGrpcMetadata(headers))
     const trailers = metadata.flatMap(([name, each]) =>
-      name.startsWith(grpcTrailerMark) ? [[name.slice(grpcTrailerMark.length), each] as const] : []
+      name.startsWith(grpcTrailerPrefix) ? [[name.slice(grpcTrailerPrefix.length), each] as const] : []
     )
-    const first = metadata.filter(([name]) => !name.startsWith(grpcTrailerMark))
+    const first = metadata.filter(([name]) => !name.startsWith(grpcTrailerPrefix))
     call.respond({ ...Object.fromEntries(first), 'instar-version': `${version}` })
     this.#maybeSample(call, target)
     call.write(toGrpcBody(value as Uint8Array))
@@ -124,7 +130,11 @@ export class GrpcDispatcher {
 }
 
 /** Returns the method's description in each simulation object that lies between the called version and the running program. */
-function onTheWay({ facades }: Served, { revision }: Target, { path }: RoutedMethod): Array<RoutedMethod | undefined> {
+function listMethodAlongChain(
+  { facades }: ServedVersionsSnapshot,
+  { revision }: RequestTarget,
+  { path }: RoutedMethod
+): Array<RoutedMethod | undefined> {
   return facades
     .filter(each =>
       each.role === 'past' ? each.revision >= revision : each.role === 'future' && each.revision <= revision
@@ -133,15 +143,19 @@ function onTheWay({ facades }: Served, { revision }: Target, { path }: RoutedMet
 }
 
 /** Returns the running program's revision if all simulation objects would forward the call unchanged. Otherwise returns the called revision. */
-function pipedRevision(served: Served, target: Target): number {
+function resolvePipedRevision(served: ServedVersionsSnapshot, target: RequestTarget): number {
   const { method, isRunning, revision } = target
   if (isRunning || method === undefined) return revision
-  const isPassed = onTheWay(served, target, method).every(each => each?.grpc?.isPassed === true)
+  const isPassed = listMethodAlongChain(served, target, method).every(each => each?.grpc?.isPassed === true)
   return (isPassed ? served.facades.find(each => each.role === 'object')?.revision : undefined) ?? revision
 }
 
-function refusalOfStream(served: Served, target: Target, method: RoutedMethod): CallError | undefined {
-  const reason = onTheWay(served, target, method).find(each => each?.disallowed !== undefined)?.disallowed
+function findDisallowedStreamError(
+  served: ServedVersionsSnapshot,
+  target: RequestTarget,
+  method: RoutedMethod
+): CallError | undefined {
+  const reason = listMethodAlongChain(served, target, method).find(each => each?.disallowed !== undefined)?.disallowed
   if (reason === undefined) return undefined
   const message = `This peer disallows ${method.name} at version ${target.version} of ${target.className}: ${reason}`
   return new CallError('Disallowed', { message, reason })

@@ -1,8 +1,8 @@
 import type { ClientHttp2Session, ClientHttp2Stream, IncomingHttpHeaders, OutgoingHttpHeaders } from 'node:http2'
 import { CallError, messageOf } from '@instar/core'
-import { grpcStatusOf, nodeHttp2, type GrpcStatus } from '@instar/simulator-runtime/codec'
+import { grpcStatusOf, loadHttp2Module, type GrpcStatus } from '@instar/simulator-runtime/codec'
 import type { GrpcCall } from './grpc-call.js'
-import { withRepeats } from './status.js'
+import { splitRepeatedHeaders } from './status.js'
 
 export interface GrpcPipeInit {
   readonly call: GrpcCall
@@ -27,9 +27,9 @@ export interface GrpcPipeInit {
  * How often a call is polled to detect a stream. A unary call closes each direction right after its one message. A call that has not done
  * so after two polls is a stream.
  */
-const lookEveryMs = 250
+const streamPollIntervalMs = 250
 /** A call without a deadline also counts as a stream after ten seconds without a response, so that it does not delay a switch. */
-const silentLooksMax = 40
+const silentPollsMax = 40
 /**
  * If the program returns DEADLINE_EXCEEDED this close to the caller's deadline, the timeout is attributed to that deadline, and not to the
  * program.
@@ -48,9 +48,9 @@ export class GrpcPipe {
   readonly #upstream: ClientHttp2Stream
   /** Cancels the upstream call. Node's `close` is not used, because it would first end the request as if it were complete. */
   readonly #cancel = new AbortController()
-  readonly #looking: NodeJS.Timeout | undefined
-  #looks = 0
-  #hadAnswer = false
+  readonly #pollTimer: NodeJS.Timeout | undefined
+  #pollCount = 0
+  #hadResponse = false
   #isStream = false
   #isCounted = false
   #isOver = false
@@ -59,20 +59,20 @@ export class GrpcPipe {
     const { call, session } = init
     this.#init = init
     this.done = this.#outcome.promise
-    const upstream = (this.#upstream = session.request(call.headersOnward(), { signal: this.#cancel.signal }))
+    const upstream = (this.#upstream = session.request(call.buildUpstreamHeaders(), { signal: this.#cancel.signal }))
     let failure = 'it sent no gRPC status'
     upstream.on('error', (error: Error) => (failure = messageOf(error.cause ?? error)))
-    upstream.on('close', () => this.#broke(failure))
+    upstream.on('close', () => this.#onUpstreamFailure(failure))
     upstream.on('response', (headers: IncomingHttpHeaders, _flags: number, raw: string[]) =>
-      this.#guard(() => this.#passOn(headers, raw))
+      this.#guard(() => this.#forwardResponse(headers, raw))
     )
     upstream.on('drain', () => this.#isOver || call.stream.resume())
-    call.addEventListener('abort', this.#onCallerGone)
-    const write = (part: Buffer): void => {
-      if (!upstream.write(part)) call.stream.pause()
+    call.addEventListener('abort', this.#onCallerAbort)
+    const write = (chunk: Buffer): void => {
+      if (!upstream.write(chunk)) call.stream.pause()
     }
     call.forward({ write, end: () => upstream.end() }, init.repeatableBytesMax)
-    if (init.isStream !== false) this.#looking = setInterval(() => this.#look(), lookEveryMs)
+    if (init.isStream !== false) this.#pollTimer = setInterval(() => this.#detectStream(), streamPollIntervalMs)
     // Defer this until the constructor has returned. The program gate may call `cut` on a stream immediately, and needs the finished pipe for that.
     if (init.isStream === true) queueMicrotask(() => this.#markAsStream())
   }
@@ -83,23 +83,23 @@ export class GrpcPipe {
     this.#end(new CallError('Upgrading', { message, executed: 'unknown', retryAfterMs: 10 }))
   }
 
-  #passOn(headers: IncomingHttpHeaders, raw: readonly string[]): void {
+  #forwardResponse(headers: IncomingHttpHeaders, raw: readonly string[]): void {
     const { call, version } = this.#init
     const upstream = this.#upstream
-    const passed = { ...withRepeats(headers, raw), 'instar-version': `${version}` }
+    const passed = { ...splitRepeatedHeaders(headers, raw), 'instar-version': `${version}` }
     // A call that fails immediately has its status in the response headers ("Trailers-Only").
     if (headers['grpc-status'] !== undefined) return this.#finish(headers, passed)
     if (Number(headers[':status']) !== 200) throw new Error(`its HTTP status is ${String(headers[':status'])}`)
     call.respond(passed)
     call.stream.on('drain', () => upstream.resume())
-    upstream.on('data', (part: Buffer) => this.#isOver || call.write(part) || upstream.pause())
-    upstream.on('end', () => this.#broke('it sent no gRPC status'))
+    upstream.on('data', (chunk: Buffer) => this.#isOver || call.write(chunk) || upstream.pause())
+    upstream.on('end', () => this.#onUpstreamFailure('it sent no gRPC status'))
     upstream.on('trailers', (trailers: IncomingHttpHeaders, _flags: number, rawTrailers: string[]) =>
       this.#guard(() => {
         // Flush the buffered chunks: each `read` emits one as `data`. The buffer is small, so backpressure is ignored here, and a slow
         // caller does not occupy the program.
         while (upstream.read() !== null);
-        this.#finish(trailers, withRepeats(trailers, rawTrailers))
+        this.#finish(trailers, splitRepeatedHeaders(trailers, rawTrailers))
       })
     )
   }
@@ -109,7 +109,7 @@ export class GrpcPipe {
     try {
       if (!this.#isOver) passOn()
     } catch (thrown) {
-      this.#broke(messageOf(thrown))
+      this.#onUpstreamFailure(messageOf(thrown))
     }
   }
 
@@ -119,21 +119,21 @@ export class GrpcPipe {
     if (status === 'DEADLINE_EXCEEDED' && call.remainingMs() < nearDeadlineMs) this.#countUnfinished()
     else if (status !== 'OK' || !this.#isCounted) onStatus(status)
     this.#isCounted = true
-    call.removeEventListener('abort', this.#onCallerGone)
+    call.removeEventListener('abort', this.#onCallerAbort)
     call.finish(passed)
     this.#end(undefined, true)
   }
 
-  #look(): void {
+  #detectStream(): void {
     const { call } = this.#init
-    const isWaiting = !call.isEnded && call.requests.isBetween
-    const isSilent = this.#looks >= silentLooksMax && call.remainingMs() === Infinity
-    if (this.#hadAnswer) {
-      clearInterval(this.#looking)
+    const isWaiting = !call.isEnded && call.requests.isAtMessageBoundary
+    const isSilent = this.#pollCount >= silentPollsMax && call.remainingMs() === Infinity
+    if (this.#hadResponse) {
+      clearInterval(this.#pollTimer)
       this.#countUnfinished()
     }
-    if (this.#hadAnswer || (++this.#looks > 1 && isWaiting) || isSilent) this.#markAsStream()
-    this.#hadAnswer = call.responses.count > 0
+    if (this.#hadResponse || (++this.#pollCount > 1 && isWaiting) || isSilent) this.#markAsStream()
+    this.#hadResponse = call.responses.count > 0
   }
 
   #markAsStream(): void {
@@ -151,31 +151,31 @@ export class GrpcPipe {
     else if (!this.#isStream) onAbandoned()
   }
 
-  readonly #onCallerGone = (): void => {
+  readonly #onCallerAbort = (): void => {
     this.#countUnfinished()
     this.#end(undefined)
   }
 
-  #broke(why: string): void {
+  #onUpstreamFailure(why: string): void {
     if (this.#isOver) return
     const { call, onStatus } = this.#init
     const { id, rstCode } = this.#upstream
     // A server that is closing the connection sends REFUSED_STREAM for calls that it has not started. Such calls have not run.
     const isUnsent =
-      id === undefined || (rstCode === nodeHttp2().constants.NGHTTP2_REFUSED_STREAM && !call.stream.headersSent)
+      id === undefined || (rstCode === loadHttp2Module().constants.NGHTTP2_REFUSED_STREAM && !call.stream.headersSent)
     if (!isUnsent && !this.#isCounted) onStatus(undefined)
     const message = `The program did not answer: ${why}.`
     this.#end(new CallError('Unreachable', { message, executed: isUnsent ? 'no' : 'unknown', retryAfterMs: 100 }))
   }
 
-  #end(error: CallError | undefined, isAnswered = false): void {
+  #end(error: CallError | undefined, hasResponse = false): void {
     if (this.#isOver) return
     this.#isOver = true
     const { call } = this.#init
-    clearInterval(this.#looking)
-    call.removeEventListener('abort', this.#onCallerGone)
+    clearInterval(this.#pollTimer)
+    call.removeEventListener('abort', this.#onCallerAbort)
     call.stopForwarding()
-    if (isAnswered && this.#upstream.writableFinished) this.#upstream.resume()
+    if (hasResponse && this.#upstream.writableFinished) this.#upstream.resume()
     else this.#cancel.abort()
     if (error === undefined) this.#outcome.resolve(undefined)
     else this.#outcome.reject(error)

@@ -1,22 +1,22 @@
 import type { IncomingHttpHeaders } from 'node:http'
-import { shownCaller, toCallerName, type CallError, type Token } from '@instar/core'
+import { toCallerName, toVisibleCallerName, type CallError, type Token } from '@instar/core'
 import type { CallOutcome, Cancellation } from '@instar/rpc'
 import type { MemberConnection } from '../member-connection.js'
-import { allowedOrigin } from './access.js'
-import { accountOf } from './bound-connections.js'
+import { findAllowedOrigin } from './access.js'
+import { resolveQuotaAccount } from './bound-connections.js'
 import { isCrossOrigin } from './cross-site-request.js'
-import { ownCheckMark } from './headers.js'
+import { selfCheckHeaderValue } from './headers.js'
 import { isLoopback } from './listen-address.js'
-import type { Quota } from '../access/quota.js'
-import { withoutToken, type RequestHead } from './request-head.js'
+import type { CallerQuota } from '../access/quota.js'
+import { redactUrlToken, type RequestHead } from './request-head.js'
 import type { HttpSettings } from './settings.js'
 
-export interface AdmittedInit {
+export interface AdmittedRequestInit {
   readonly remoteAddress: string | undefined
   readonly head: RequestHead
   readonly token: Token | undefined
   readonly settings: HttpSettings
-  readonly memory: Quota
+  readonly memory: CallerQuota
   readonly member?: MemberConnection | undefined
 }
 
@@ -39,9 +39,9 @@ export abstract class AdmittedRequest implements Cancellation {
   canRepeat = true
   /** The bytes that this request has in memory. */
   protected heldBytes = 0
-  protected readonly init: AdmittedInit
+  protected readonly init: AdmittedRequestInit
 
-  constructor(init: AdmittedInit, isWebSocket = false) {
+  constructor(init: AdmittedRequestInit, isWebSocket = false) {
     this.init = init
     this.head = init.head
     this.token = init.token
@@ -56,21 +56,21 @@ export abstract class AdmittedRequest implements Cancellation {
           : { kind: 'http', listener }
     )
     this.account = this.isPublic
-      ? accountOf(this.init.remoteAddress, init.head.headers['x-forwarded-for']?.toString())
+      ? resolveQuotaAccount(this.init.remoteAddress, init.head.headers['x-forwarded-for']?.toString())
       : this.caller
     this.isWebSocket = isWebSocket
   }
 
   /** Whether the peer has sent the request itself, to check its listener. */
   get isOwnCheck(): boolean {
-    return this.head.headers['instar-check'] === ownCheckMark
+    return this.head.headers['instar-check'] === selfCheckHeaderValue
   }
 
   /** Whether a page of another origin has sent the request, without a token or the operator's permission. */
   get isForeign(): boolean {
     const { headers } = this.head
     return (
-      this.token === undefined && isCrossOrigin(headers) && allowedOrigin(headers, this.init.settings) === undefined
+      this.token === undefined && isCrossOrigin(headers) && findAllowedOrigin(headers, this.init.settings) === undefined
     )
   }
 
@@ -82,18 +82,18 @@ export abstract class AdmittedRequest implements Cancellation {
    * Returns the headers to send to the service, as alternating names and values. Omits the headers in `dropped`, and adds the caller's name
    * and address.
    */
-  headersWithout(dropped: ReadonlySet<string>): string[] {
+  buildForwardedHeaders(dropped: ReadonlySet<string>): string[] {
     const headers = this.isPublic ? this.#publicHeaders() : this.head.headers
     const kept: string[] = []
     for (const name in headers) {
       const value = headers[name]
       if (typeof value === 'string' && !dropped.has(name) && name !== 'x-forwarded-for')
-        kept.push(name, withoutToken(value))
+        kept.push(name, redactUrlToken(value))
     }
     const before = headers['x-forwarded-for']?.toString()
     const address = this.init.remoteAddress ?? 'unknown'
     kept.push('x-forwarded-for', before === undefined ? address : `${before}, ${address}`)
-    kept.push('instar-caller', shownCaller(this.caller))
+    kept.push('instar-caller', toVisibleCallerName(this.caller))
     return kept
   }
 
@@ -101,13 +101,13 @@ export abstract class AdmittedRequest implements Cancellation {
    * Records the request's outcome in the error rate of the member that sent it. `method` must not contain the request path, because it may
    * be reported to other peers.
    */
-  report(outcome: CallOutcome | undefined, method = this.head.verb): void {
-    if (outcome !== undefined) this.member?.socket.report(outcome, method)
+  reportOutcome(outcome: CallOutcome | undefined, method = this.head.verb): void {
+    if (outcome !== undefined) this.member?.socket.reportOutcome(outcome, method)
   }
 
   /** Releases this request's share of the memory quota. Call it when the response is sent or the caller has disconnected. */
-  release(): void {
-    this.hold(-this.heldBytes)
+  releaseMemory(): void {
+    this.chargeMemory(-this.heldBytes)
   }
 
   /**
@@ -117,16 +117,16 @@ export abstract class AdmittedRequest implements Cancellation {
   #publicHeaders(): IncomingHttpHeaders {
     const { headers } = this.head
     const isLocal = isLoopback(this.init.remoteAddress)
-    const believed: IncomingHttpHeaders = { 'x-forwarded-proto': 'http', 'x-forwarded-host': headers.host }
-    for (const name in headers) if (isLocal || !proxyHeader.test(name)) believed[name] = headers[name]
-    return believed
+    const trusted: IncomingHttpHeaders = { 'x-forwarded-proto': 'http', 'x-forwarded-host': headers.host }
+    for (const name in headers) if (isLocal || !proxyHeader.test(name)) trusted[name] = headers[name]
+    return trusted
   }
 
-  protected memoryRefusal(): CallError | undefined {
-    return this.init.memory.refusal(this.account)
+  protected memoryQuotaError(): CallError | undefined {
+    return this.init.memory.errorIfExceeded(this.account)
   }
 
-  protected hold(bytes: number): void {
+  protected chargeMemory(bytes: number): void {
     this.heldBytes += bytes
     this.init.memory.add(this.account, bytes)
   }

@@ -3,12 +3,12 @@
 // the file system.
 
 import { unescape } from 'node:querystring'
-import { CallError, pinnedPrefix, toUrlPath } from '@instar/core'
+import { CallError, pinnedAssetUrlPrefix, toUrlPath } from '@instar/core'
 import { ContractRoutes } from '../access/contract-routes.js'
 import { assertMayReadAssets } from '../access/scope.js'
-import type { Exchange } from './exchange.js'
+import type { AdmittedHttpExchange } from './exchange.js'
 import type { RequestHead } from './request-head.js'
-import type { Served } from './route-request.js'
+import type { ServedVersionsSnapshot } from './route-request.js'
 import type { Asset } from './send-asset.js'
 
 /** The assets of one release. */
@@ -23,16 +23,16 @@ export interface AssetSet {
 /** The releases whose assets a peer may serve now. */
 export interface ServedAssets {
   /** Returns the assets of a served version, by default of the running one. Undefined if it has none. */
-  at(version: number | undefined): AssetSet | undefined
+  forVersion(version: number | undefined): AssetSet | undefined
   /** Returns the assets that have the id from a pinned URL. */
-  withId(id: string): AssetSet | undefined
+  findById(id: string): AssetSet | undefined
   /** Returns the assets of the releases that the peer has run lately, the latest first. */
   recent(): readonly AssetSet[]
 }
 
-type Choice = { readonly set: AssetSet } & ({ readonly asset: Asset } | { readonly location: string })
+type AssetChoice = { readonly set: AssetSet } & ({ readonly asset: Asset } | { readonly location: string })
 
-const pinnedPath = new RegExp(`^${pinnedPrefix}([0-9a-f]+)(/.*)$`)
+const pinnedPath = new RegExp(`^${pinnedAssetUrlPrefix}([0-9a-f]+)(/.*)$`)
 const htmlPath = /\.html?$/i
 
 /**
@@ -41,14 +41,14 @@ const htmlPath = /\.html?$/i
  * @throws CallError NotAdmitted, UnknownMethod
  */
 export function maybeServeAsset(
-  exchange: Exchange,
+  exchange: AdmittedHttpExchange,
   assets: ServedAssets,
-  served: Served
+  served: ServedVersionsSnapshot
 ): Promise<undefined> | undefined {
   const { head, token } = exchange
   if (exchange.isWebSocket || exchange.member !== undefined || head.path.startsWith('/.instar/')) return undefined
-  const isPinned = head.path.startsWith(pinnedPrefix)
-  const choice = isPinned ? choosePinned(head, assets) : choosePlain(head, assets, served)
+  const isPinned = head.path.startsWith(pinnedAssetUrlPrefix)
+  const choice = isPinned ? choosePinnedAsset(head, assets) : chooseUnpinnedAsset(head, assets, served)
   // The same URL can return an HTML page or the result of a query. Without `Vary`, the browser's back button could show the cached query result.
   if (!isPinned) exchange.response.setHeader('vary', 'Accept')
   if (choice === undefined) return undefined
@@ -60,9 +60,9 @@ export function maybeServeAsset(
   return Promise.resolve(undefined)
 }
 
-function choosePinned(head: RequestHead, assets: ServedAssets): Choice {
+function choosePinnedAsset(head: RequestHead, assets: ServedAssets): AssetChoice {
   const [, id = '', path = ''] = pinnedPath.exec(unescape(head.path)) ?? []
-  const set = assets.withId(id)
+  const set = assets.findById(id)
   const asset = set?.files.get(path)
   if (set === undefined || asset === undefined)
     throw new CallError('UnknownMethod', {
@@ -72,7 +72,11 @@ function choosePinned(head: RequestHead, assets: ServedAssets): Choice {
   return htmlPath.test(path) && acceptsHtml(head) ? { set, location: path } : { set, asset }
 }
 
-function choosePlain(head: RequestHead, assets: ServedAssets, { facades }: Served): Choice | undefined {
+function chooseUnpinnedAsset(
+  head: RequestHead,
+  assets: ServedAssets,
+  { facades }: ServedVersionsSnapshot
+): AssetChoice | undefined {
   // Until the first host has started, the routes are unknown. So the request is treated as a call, and waits.
   if (facades.length === 0) return undefined
   const path = unescape(head.path)
@@ -81,11 +85,12 @@ function choosePlain(head: RequestHead, assets: ServedAssets, { facades }: Serve
   const isPage = isNavigation(head)
   // A route without parameters takes precedence over a file. A route with parameters does not, because `/{name}` would hide all files.
   if ((isPage ? declared : methods).some(method => !method.path.includes('{'))) return undefined
-  const set = assets.at(head.version)
+  const set = assets.forVersion(head.version)
   const file = path.endsWith('/') ? `${path}index.html` : path
   if (isPage) return findAsset(set, file) ?? (declared.length === 0 ? choosePage(set, path) : undefined)
-  const referring = referringSet(head, assets)
-  if (referring?.files.has(path) === true) return { set: referring, location: pinnedPrefix + referring.id + path }
+  const referring = findRefererAssetSet(head, assets)
+  if (referring?.files.has(path) === true)
+    return { set: referring, location: pinnedAssetUrlPrefix + referring.id + path }
   const current = findAsset(set, file)
   if (current !== undefined || methods.length > 0 || htmlPath.test(file) || acceptsHtml(head)) return current
   // Bundlers load some files by absolute URLs that they compute at run time. Such file names contain a hash, so it is safe to look for them
@@ -95,13 +100,13 @@ function choosePlain(head: RequestHead, assets: ServedAssets, { facades }: Serve
 }
 
 /** Chooses the HTML page for a browser navigation whose path matches no file. */
-function choosePage(set: AssetSet | undefined, path: string): Choice | undefined {
+function choosePage(set: AssetSet | undefined, path: string): AssetChoice | undefined {
   // Redirect to the path with a trailing slash, which the relative links in the folder's `index.html` need.
   if (set?.files.has(`${path}/index.html`) === true) return { set, location: `${path}/` }
   return findAsset(set, `${path}.html`) ?? findAsset(set, '/index.html')
 }
 
-function findAsset(set: AssetSet | undefined, path: string): Choice | undefined {
+function findAsset(set: AssetSet | undefined, path: string): AssetChoice | undefined {
   const asset = set?.files.get(path)
   return set && asset && { set, asset }
 }
@@ -110,9 +115,9 @@ function findAsset(set: AssetSet | undefined, path: string): Choice | undefined 
  * Returns the assets of the release whose stylesheet or worker has sent a request, according to `Referer`. The page's import map does not
  * rewrite absolute URLs in such files.
  */
-function referringSet({ headers: { referer = '' } }: RequestHead, assets: ServedAssets): AssetSet | undefined {
+function findRefererAssetSet({ headers: { referer = '' } }: RequestHead, assets: ServedAssets): AssetSet | undefined {
   const [, id] = pinnedPath.exec(URL.parse(referer)?.pathname ?? '') ?? []
-  return id === undefined ? undefined : assets.withId(id)
+  return id === undefined ? undefined : assets.findById(id)
 }
 
 /** Whether a browser opens the URL as a page. `Sec-Fetch-Mode` would be exact, but browsers omit it without TLS. */

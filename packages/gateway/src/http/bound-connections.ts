@@ -3,7 +3,7 @@ import { fileDescriptorsMax } from '@instar/disk'
 import { isLoopback } from './listen-address.js'
 
 /** Tracks the connections that count towards a server's connection limit. */
-export interface BoundConnections {
+export interface ServerConnectionLimiter {
   /** Records that the connection is in use. With `account`, it counts under that name from now on. */
   use(socket: Socket, account?: string): void
   /** Exempts the connection from the limit. */
@@ -15,11 +15,11 @@ export interface BoundConnections {
  * connections (decision 16). So one caller can neither exhaust the peer's file descriptors nor lock out the others.
  * @param evict closes the evicted connection
  */
-export function boundConnections(
+export function limitConnections(
   server: Server,
   max: number,
   evict = (socket: Socket): void => void socket.destroy()
-): BoundConnections {
+): ServerConnectionLimiter {
   // Use at most a quarter of the file descriptors. Each connection can need a second one for its upstream, and half must remain for the
   // rest of the peer.
   const limit = Math.min(max, fileDescriptorsMax() / 4)
@@ -43,7 +43,7 @@ export function boundConnections(
   }
 
   server.on('connection', socket => {
-    add(socket, accountOf(socket.remoteAddress))
+    add(socket, resolveQuotaAccount(socket.remoteAddress))
     socket.once('close', () => remove(socket))
     if (accounts.size <= limit) return
     const [idlest = socket] = [...sockets.values()].reduce((most, each) => (each.size > most.size ? each : most))
@@ -67,10 +67,10 @@ export function boundConnections(
  * @param forwardedFor - the header X-Forwarded-For. It is trusted only from a local proxy, and only its last entry, which that proxy has
  *   added.
  */
-export function accountOf(remoteAddress = '', forwardedFor = ''): string {
+export function resolveQuotaAccount(remoteAddress = '', forwardedFor = ''): string {
   const forwarded = forwardedFor.slice(forwardedFor.lastIndexOf(',') + 1).trim()
-  const believed = isLoopback(remoteAddress) && isIP(forwarded) !== 0 ? forwarded : remoteAddress
-  const address = believed.replace(/^::ffff:(?=\d+\.)/i, '')
+  const trusted = isLoopback(remoteAddress) && isIP(forwarded) !== 0 ? forwarded : remoteAddress
+  const address = trusted.replace(/^::ffff:(?=\d+\.)/i, '')
   if (!isIPv6(address)) return address
   // One machine can use all addresses of its /64 network, so they share one account.
   const [head = [], tail = []] = address.split('::').map(half => half.split(':').filter(group => group !== ''))

@@ -1,11 +1,11 @@
-import { CallError, type Routes, type VersionRoute } from '@instar/core'
+import { CallError, type RoutingTable, type VersionRoute } from '@instar/core'
 import type { FacadeDescription } from '@instar/simulator-runtime/host'
-import { matchFingerprint } from '@instar/simulator-runtime/web'
+import { filterByFingerprint } from '@instar/simulator-runtime/web'
 import type { RequestHead } from './request-head.js'
 
 /** A snapshot of the versions that a peer serves. */
-export interface Served {
-  readonly routes: Routes
+export interface ServedVersionsSnapshot {
+  readonly routes: RoutingTable
   readonly facades: readonly FacadeDescription[]
   /** The version that the peer's object runs. */
   readonly running: number
@@ -19,29 +19,34 @@ interface ContractIndex {
   readonly versions: Map<string, number>
 }
 
-const indexes = new WeakMap<Routes, ContractIndex>()
+const indexes = new WeakMap<RoutingTable, ContractIndex>()
 
 /** Returns the version that a request names, by its number or by its contract. @throws CallError UnknownVersion, Upgrading */
-export function findRequestedVersion(served: Served, { version, contract }: RequestHead): number | undefined {
+export function findRequestedVersion(
+  served: ServedVersionsSnapshot,
+  { version, contract }: RequestHead
+): number | undefined {
   if (contract === undefined) return version
-  if (version !== undefined) return followContract(served, version)
+  if (version !== undefined) return resolveContractVersion(served, version)
   return indexContracts(served).versions.get(contract.id ?? '') ?? findByFingerprint(served, contract.fingerprint)
 }
 
 /** Returns the id of a served version's contract. */
-export function servedContractId(served: Served, version: number): string {
+export function servedContractId(served: ServedVersionsSnapshot, version: number): string {
   return indexContracts(served).ids.get(version) ?? ''
 }
 
 /** Returns the version that currently serves the contract of `version`. The result changes when a patch is installed or rolled back. */
-export function followContract(served: Served, version: number): number {
+export function resolveContractVersion(served: ServedVersionsSnapshot, version: number): number {
   const { ids, versions } = indexContracts(served)
   return versions.get(ids.get(version) ?? '') ?? version
 }
 
-function findByFingerprint(served: Served, fingerprint: string): number {
+function findByFingerprint(served: ServedVersionsSnapshot, fingerprint: string): number {
   const { facades, routes } = served
-  const found = new Set(matchFingerprint(facades, fingerprint).map(each => followContract(served, each.revision)))
+  const found = new Set(
+    filterByFingerprint(facades, fingerprint).map(each => resolveContractVersion(served, each.revision))
+  )
   const [only] = found
   if (only !== undefined && found.size === 1) return only
   if (facades[0] === undefined)
@@ -58,7 +63,7 @@ function findByFingerprint(served: Served, fingerprint: string): number {
  * Maps each contract to one version. It prefers the served version that is nearest to the running one, so that the peer can retire the
  * others. If none is served, it prefers a version that may be served later, because callers retry such a version.
  */
-function indexContracts({ routes, running, contractIdOf }: Served): ContractIndex {
+function indexContracts({ routes, running, contractIdOf }: ServedVersionsSnapshot): ContractIndex {
   let index = indexes.get(routes)
   if (index !== undefined) return index
   indexes.set(routes, (index = { ids: new Map(), versions: new Map() }))

@@ -1,16 +1,16 @@
 import type { IncomingHttpHeaders } from 'node:http'
 
 /** Matches `localhost` or an IP address, with or without a port. No public web site has such a host name. */
-const ownHost = /^(?:localhost|[\d.]+|\[[\da-f:.]+\])(?::\d+)?$/i
+const localHostPattern = /^(?:localhost|[\d.]+|\[[\da-f:.]+\])(?::\d+)?$/i
 
 /**
  * Detects cross-site requests from a browser. Returns the reason for refusing the request, or undefined if it is allowed.
  *
- * Checking `Origin` is not enough. In a DNS rebinding attack, the attacker's host name resolves to this machine, so the request looks
+ * Checking `CommandOrigin` is not enough. In a DNS rebinding attack, the attacker's host name resolves to this machine, so the request looks
  * same-origin. The `Host` header is checked too, because it still contains the attacker's host name.
  */
-export function crossSiteReason({ host = '', origin }: IncomingHttpHeaders): string | undefined {
-  if (!ownHost.test(host)) return `the Host "${host.slice(0, 100)}" is neither localhost nor an IP address`
+export function detectCrossSiteRequest({ host = '', origin }: IncomingHttpHeaders): string | undefined {
+  if (!localHostPattern.test(host)) return `the Host "${host.slice(0, 100)}" is neither localhost nor an IP address`
   if (origin !== undefined && origin.toLowerCase() !== `http://${host.toLowerCase()}`)
     return `the web page ${origin.slice(0, 100)} is not allowed to use it`
   return undefined
@@ -18,7 +18,7 @@ export function crossSiteReason({ host = '', origin }: IncomingHttpHeaders): str
 
 /**
  * Whether a page of another origin has sent a request, by the algorithm of Go's `CrossOriginProtection`. Browsers send `Sec-Fetch-Site`
- * only over HTTPS and to localhost, so `Origin` decides otherwise. A request with neither header does not come from a page.
+ * only over HTTPS and to localhost, so `CommandOrigin` decides otherwise. A request with neither header does not come from a page.
  */
 export function isCrossOrigin(headers: IncomingHttpHeaders): boolean {
   const { origin, 'sec-fetch-site': site } = headers

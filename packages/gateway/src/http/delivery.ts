@@ -1,20 +1,26 @@
 // The steps that HTTP requests and gRPC calls share on their way to the service: routing, waiting during a switch, retries and health statistics.
 
 import { setTimeout as pause } from 'node:timers/promises'
-import { CallError, isErrorStatus, type CallErrorCode } from '@instar/core'
-import { toPattern, type HealthWatch } from '@instar/driver'
+import { CallError, isServerErrorStatus, type CallErrorCode } from '@instar/core'
+import { toRoutePattern, type CallHealthMonitor } from '@instar/driver'
 import type { ProgramGate, ProgramLease } from '@instar/program'
 import type { CallOutcome } from '@instar/rpc'
 import type { Logger } from 'pino'
 import { assertRequestInScope } from '../access/scope.js'
 import type { Rpc } from '../rpc/rpc.js'
 import type { AdmittedRequest } from './admitted-request.js'
-import { assertIntendedMethod, assertNoProgram } from './fetch-protocol.js'
+import { assertIntendedMethod, assertServiceIsClass } from './fetch-protocol.js'
 import type { ServedAssets } from './assets.js'
-import type { KeyStore } from './key-store.js'
+import type { IdempotencyKeyStore } from './key-store.js'
 import type { HttpLimits } from './limits.js'
-import { Refusal } from './problem.js'
-import { callHeader, routeRequest, runningTarget, type Served, type Target } from './route-request.js'
+import { HttpRejection } from './problem.js'
+import {
+  createCallHeader,
+  type RequestTarget,
+  resolveRunningTarget,
+  routeRequest,
+  type ServedVersionsSnapshot
+} from './route-request.js'
 import type { HttpSettings } from './settings.js'
 
 export interface DispatcherInit {
@@ -24,7 +30,7 @@ export interface DispatcherInit {
   readonly limits: HttpLimits
   /** How long a request may wait while the service is being replaced or restarted. */
   readonly holdMs: number
-  readonly served: () => Served
+  readonly served: () => ServedVersionsSnapshot
   /** Returns undefined if no release has assets to serve. */
   readonly assets?: () => ServedAssets | undefined
   readonly isProgram: () => boolean
@@ -34,19 +40,19 @@ export interface DispatcherInit {
   readonly whyNoEndpoint?: () => string | undefined
   readonly programGate: Pick<ProgramGate, 'enter' | 'opened'>
   readonly rpc: Pick<Rpc, 'router' | 'subscribe'> & { readonly received: Pick<Rpc['received'], 'add'> }
-  readonly health: Pick<HealthWatch, 'windowOf' | 'answered' | 'abandoned'>
+  readonly health: Pick<CallHealthMonitor, 'selectWindow' | 'recordResponse' | 'recordAbandonedCall'>
   /** Collects a program's successful read requests, which the next rehearsal replays. */
-  readonly sample?: { add(request: AdmittedRequest, read: AnsweredRead): void } | undefined
+  readonly sample?: { add(request: AdmittedRequest, read: SuccessfulRead): void } | undefined
   readonly refuseCommands: () => CallError | undefined
   /** The store of Idempotency-Keys. Without it, the peer leaves the header Idempotency-Key to the program. */
-  readonly keys?: KeyStore
+  readonly keys?: IdempotencyKeyStore
   /** Returns monotonic milliseconds. */
   readonly now: () => number
   readonly log: Pick<Logger, 'warn'>
 }
 
 /** A read request that has succeeded: its route, revision and endpoint, and its payload if it has one. */
-export interface AnsweredRead {
+export interface SuccessfulRead {
   readonly route: string
   readonly revision: number
   /** Undefined for the main endpoint. */
@@ -57,7 +63,7 @@ export interface AnsweredRead {
   readonly body?: Uint8Array | undefined
 }
 
-interface Attempts<T> {
+interface DeliveryAttempts<T> {
   /** Routes the request, and sends it once. Returns `wait` if the program is being replaced. */
   readonly attempt: (mayHaveRun: boolean) => Promise<T> | 'wait'
   /** Whether the request is idempotent, so that it may run twice. */
@@ -70,10 +76,10 @@ interface Attempts<T> {
  * Sends a request, and retries it after transient errors until `holdMs` has passed. A request that may already have run is resent only
  * once, because it might be crashing the service.
  */
-export async function deliver<T>(
+export async function deliverWithRetries<T>(
   { now, holdMs, programGate }: DispatcherInit,
   exchange: AdmittedRequest,
-  attempts: Attempts<T>
+  attempts: DeliveryAttempts<T>
 ): Promise<T> {
   let untilMs: number | undefined
   let interruptions = 0
@@ -84,11 +90,11 @@ export async function deliver<T>(
       const attempt = attempts.attempt(mayHaveRun)
       if (attempt !== 'wait') return await attempt
       untilMs ??= now() + holdMs
-      await waitFor(programGate, exchange, untilMs - now())
-      if (now() >= untilMs) throw notRunning()
+      await waitForProgramGate(programGate, exchange, untilMs - now())
+      if (now() >= untilMs) throw createProgramNotRunningError()
     } catch (thrown) {
       untilMs ??= now() + holdMs
-      const error = mayHaveRun ? toUncertain(thrown) : thrown
+      const error = mayHaveRun ? markMayHaveRun(thrown) : thrown
       if (!isTransient(thrown) || !exchange.canRepeat || now() >= untilMs) throw error
       if (thrown.detail.executed === 'unknown' && (++interruptions > 1 || !attempts.isRepeatable())) throw error
       await pause(thrown.detail.retryAfterMs ?? 100)
@@ -97,15 +103,20 @@ export async function deliver<T>(
 }
 
 /** Chooses the version and the method of a request, and checks its token. @throws CallError, Refusal */
-export function targetOf(init: DispatcherInit, exchange: AdmittedRequest, protocol: 'http' | 'grpc'): Target {
+export function resolveRequestTarget(
+  init: DispatcherInit,
+  exchange: AdmittedRequest,
+  protocol: 'http' | 'grpc'
+): RequestTarget {
   const { served, settings, rpc, endpoint } = init
   const { token, caller, isWebSocket } = exchange
   let { head } = exchange
   try {
     // A member's request uses the version of the release that sent it. Its version header is ignored.
     if (exchange.member !== undefined && endpoint === undefined) head = { ...head, version: exchange.member.version() }
-    if (head.contract !== undefined) assertNoProgram(init.isProgram())
-    const target = endpoint === undefined ? routeRequest(head, served(), settings.version) : runningTarget(served())
+    if (head.contract !== undefined) assertServiceIsClass(init.isProgram())
+    const target =
+      endpoint === undefined ? routeRequest(head, served(), settings.version) : resolveRunningTarget(served())
     assertProtocol(init, target, protocol)
     if (head.contract !== undefined) assertIntendedMethod(head, target)
     if (token !== undefined) assertRequestInScope(token, head, target, isWebSocket)
@@ -119,7 +130,7 @@ export function targetOf(init: DispatcherInit, exchange: AdmittedRequest, protoc
       })
     const version = head.version ?? settings.version ?? 0
     if (thrown instanceof CallError && thrown.code !== 'NotAdmitted')
-      rpc.received.add(caller, callHeader({ version, className: '' }, ''), thrown.code)
+      rpc.received.add(caller, createCallHeader({ version, className: '' }, ''), thrown.code)
     throw thrown
   }
 }
@@ -128,7 +139,7 @@ export function targetOf(init: DispatcherInit, exchange: AdmittedRequest, protoc
  * Rejects an HTTP request to a gRPC endpoint, and the reverse. The program would drop such a request, which counts as a program error, so
  * any caller could make a trial fail.
  */
-function assertProtocol({ isGrpc }: DispatcherInit, { method }: Target, protocol: 'http' | 'grpc'): void {
+function assertProtocol({ isGrpc }: DispatcherInit, { method }: RequestTarget, protocol: 'http' | 'grpc'): void {
   const needsGrpc = method === undefined ? isGrpc?.() === true : method.grpc !== undefined
   if (needsGrpc === (protocol === 'grpc')) return
   const message = needsGrpc
@@ -138,11 +149,15 @@ function assertProtocol({ isGrpc }: DispatcherInit, { method }: Target, protocol
 }
 
 /** Returns the name under which trials and replays group a request: its declared method, or else its verb and the pattern of its path. */
-function routeOf({ endpoint, isGrpc }: DispatcherInit, { head }: AdmittedRequest, { method }: Target): string {
+function formatRouteName(
+  { endpoint, isGrpc }: DispatcherInit,
+  { head }: AdmittedRequest,
+  { method }: RequestTarget
+): string {
   if (method !== undefined) return method.name
   // The path of a gRPC call is only its method name, so it needs no pattern.
   const route =
-    isGrpc?.() === true ? head.path.replace(/[^\w./]/g, '').slice(0, 200) : `${head.verb} ${toPattern(head.path)}`
+    isGrpc?.() === true ? head.path.replace(/[^\w./]/g, '').slice(0, 200) : `${head.verb} ${toRoutePattern(head.path)}`
   return endpoint === undefined ? route : `${endpoint}: ${route}`
 }
 
@@ -151,44 +166,48 @@ function routeOf({ endpoint, isGrpc }: DispatcherInit, { head }: AdmittedRequest
  * `onStatus` takes the HTTP status, and the outcome for the error rate of a calling member.
  * @throws CallError if the request is not a read, and the peer refuses commands
  */
-export function countPiped(
+export function trackPipedRequest(
   init: DispatcherInit,
   exchange: AdmittedRequest,
-  target: Target,
+  target: RequestTarget,
   lease: ProgramLease,
   isRead: boolean
 ) {
   const { rpc, health, refuseCommands, now } = init
   const { caller, head } = exchange
-  const header = callHeader(target, target.method?.name ?? '')
-  const refusal = isRead ? undefined : refuseCommands()
-  if (refusal !== undefined) {
-    rpc.received.add(caller, header, refusal.code)
-    throw refusal
+  const header = createCallHeader(target, target.method?.name ?? '')
+  const rejection = isRead ? undefined : refuseCommands()
+  if (rejection !== undefined) {
+    rpc.received.add(caller, header, rejection.code)
+    throw rejection
   }
   // The name may reach other peers in a failure report, so it leaves out the request's path.
   const method = target.method?.name ?? head.verb
-  const call = { revision: target.revision, method, caller, route: routeOf(init, exchange, target) }
+  const call = { revision: target.revision, method, caller, route: formatRouteName(init, exchange, target) }
   // Leave the peer's own listener checks out of the health statistics. A program may reject all of them, which must not make a trial inconclusive.
-  const window = exchange.isOwnCheck ? undefined : health.windowOf(call)
+  const window = exchange.isOwnCheck ? undefined : health.selectWindow(call)
   const sentMs = now()
   return {
     route: call.route,
     onStream: () => lease.streaming(),
-    onAbandoned: () => health.abandoned(window, now() - sentMs),
+    onAbandoned: () => health.recordAbandonedCall(window, now() - sentMs),
     onStatus: (status: number | undefined, outcome: CallOutcome | undefined): void => {
       if (status !== undefined) lease.answered()
-      exchange.report(outcome, call.method)
-      const code = codeOf(status)
+      exchange.reportOutcome(outcome, call.method)
+      const code = toCallErrorCode(status)
       rpc.received.add(caller, header, code ?? 'ok')
       const isRedirect = status !== undefined && status >= 300 && status < 400 && status !== 304
-      health.answered(window, call, now() - sentMs, isRedirect ? { code: 'Failed', status } : code && { code })
+      health.recordResponse(window, call, now() - sentMs, isRedirect ? { code: 'Failed', status } : code && { code })
     }
   }
 }
 
 /** Waits until the program accepts requests again, the caller disconnects, or the timeout expires. */
-async function waitFor(gate: DispatcherInit['programGate'], exchange: AdmittedRequest, ms: number): Promise<void> {
+async function waitForProgramGate(
+  gate: DispatcherInit['programGate'],
+  exchange: AdmittedRequest,
+  ms: number
+): Promise<void> {
   const waiting = new AbortController()
   const stop = (): void => waiting.abort()
   const timer = setTimeout(stop, Math.max(ms, 1))
@@ -199,7 +218,7 @@ async function waitFor(gate: DispatcherInit['programGate'], exchange: AdmittedRe
 }
 
 /** Creates the `Upgrading` error for a request that arrives while the program is being replaced or restarted. */
-export function notRunning(): CallError {
+export function createProgramNotRunningError(): CallError {
   return new CallError('Upgrading', { message: 'The program is being replaced or restarted.', retryAfterMs: 50 })
 }
 
@@ -213,14 +232,15 @@ function isTransient(thrown: unknown): thrown is CallError {
 }
 
 /** Marks an error as "may have run". Use it if an earlier attempt may have run the request, so that the caller is not misled. */
-function toUncertain(thrown: unknown): unknown {
-  if (thrown instanceof Refusal) return new CallError('Upgrading', { message: thrown.message, executed: 'unknown' })
+function markMayHaveRun(thrown: unknown): unknown {
+  if (thrown instanceof HttpRejection)
+    return new CallError('Upgrading', { message: thrown.message, executed: 'unknown' })
   if (!(thrown instanceof CallError) || thrown.detail.isStored === true) return thrown
   return new CallError(thrown.code, { ...thrown.detail, executed: 'unknown' })
 }
 
 /** Returns the error code that metrics and trials record for a program's HTTP status. A missing response counts as a server error. */
-function codeOf(status = 500): CallErrorCode | undefined {
-  if (isErrorStatus(status)) return 'OutOfContract'
+function toCallErrorCode(status = 500): CallErrorCode | undefined {
+  if (isServerErrorStatus(status)) return 'OutOfContract'
   return status >= 400 ? 'Failed' : undefined
 }

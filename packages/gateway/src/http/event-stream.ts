@@ -1,13 +1,19 @@
 import { CallError, isRetryable, messageOf } from '@instar/core'
 import { decodeValue } from '@instar/simulator-runtime/codec'
 import { toTaggedJson } from '@instar/simulator-runtime/web'
-import type { Delivery, Subscribe, Subscription, WatchRequest, WatchResult } from '../rpc/watch/subscription.js'
-import type { Exchange } from './exchange.js'
-import { toProblem, type Answer } from './problem.js'
+import type {
+  Subscribe,
+  Subscription,
+  SubscriptionDelivery,
+  WatchRequest,
+  WatchResult
+} from '../rpc/watch/subscription.js'
+import type { AdmittedHttpExchange } from './exchange.js'
+import { toProblemResponse, type BufferedResponse } from './problem.js'
 import { toJsonText } from './reply.js'
 
-export interface EventStreamInit {
-  readonly exchange: Exchange
+export interface SubscriptionStreamInit {
+  readonly exchange: AdmittedHttpExchange
   readonly subscribe: Subscribe
   /** The version that all subscriptions of the stream call. */
   readonly version: number
@@ -47,17 +53,17 @@ const copiedBytesMax = 4000
  * Writes the results of subscriptions as server-sent events. It respects backpressure, and takes a result only while the socket accepts
  * more bytes.
  */
-export class EventStream {
-  readonly #init: EventStreamInit
+export class SubscriptionStream {
+  readonly #init: SubscriptionStreamInit
   readonly #feeds = new Set<Feed>()
   /** The feeds that have a result ready and wait for the socket to drain, oldest first. */
   readonly #waiting = new Set<Feed>()
   readonly #isShared: boolean
   #version: number
   #isBlocked = false
-  #quietMs = 0
+  #idleMs = 0
 
-  constructor(init: EventStreamInit) {
+  constructor(init: SubscriptionStreamInit) {
     this.#init = init
     this.#version = init.version
     init.exchange.response.on('drain', () => this.#onDrain()).on('close', () => this.#unsubscribe())
@@ -69,15 +75,15 @@ export class EventStream {
 
   /** The size of the response's write buffer, if nothing was written since the last `tick`. Otherwise 0. */
   get stalledBytes(): number {
-    return this.#quietMs > 0 ? this.#init.exchange.response.writableLength : 0
+    return this.#idleMs > 0 ? this.#init.exchange.response.writableLength : 0
   }
 
   /** Moves the subscriptions if another version now serves their contract, and sends a heartbeat if one is due. */
   tick(elapsedMs: number, heartbeatMs: number): void {
-    this.#quietMs += elapsedMs
+    this.#idleMs += elapsedMs
     if (this.#feeds.size === 0) return
-    this.#maybeMove()
-    if (this.#quietMs >= heartbeatMs && !this.#isBlocked && this.#init.exchange.response.headersSent) this.#write(':\n')
+    this.#maybeChangeVersion()
+    if (this.#idleMs >= heartbeatMs && !this.#isBlocked && this.#init.exchange.response.headersSent) this.#write(':\n')
   }
 
   /** Ends the stream cleanly. The caller gets the error only if the response has not begun. */
@@ -85,7 +91,7 @@ export class EventStream {
     const { exchange } = this.#init
     this.#unsubscribe()
     if (exchange.response.headersSent) exchange.response.end()
-    else exchange.reply(toReconnection(exchange.head.verb, error) ?? toProblem(error))
+    else exchange.reply(toReconnectResponse(exchange.head.verb, error) ?? toProblemResponse(error))
   }
 
   #subscribe(feed: Feed): void {
@@ -103,7 +109,7 @@ export class EventStream {
     this.#waiting.clear()
   }
 
-  #maybeMove(): boolean {
+  #maybeChangeVersion(): boolean {
     const version = this.#init.follow(this.#version)
     if (version === this.#version) return false
     this.#version = version
@@ -126,11 +132,11 @@ export class EventStream {
     if (this.#isBlocked) return void this.#waiting.add(feed)
     const delivery = feed.subscription?.take()
     if (delivery instanceof CallError) {
-      if (!this.#maybeMove()) this.#fail(feed, delivery)
+      if (!this.#maybeChangeVersion()) this.#fail(feed, delivery)
     } else if (delivery !== undefined) this.#send(feed, delivery)
   }
 
-  #send(feed: Feed, { result, isReset }: Delivery): void {
+  #send(feed: Feed, { result, isReset }: SubscriptionDelivery): void {
     const { sent, hasMoved } = feed
     feed.sent = result
     feed.hasMoved = false
@@ -163,9 +169,9 @@ export class EventStream {
     this.#write(toRetryField(0))
   }
 
-  #write(part: string | Buffer): void {
-    this.#quietMs = 0
-    this.#isBlocked = !this.#init.exchange.response.write(part)
+  #write(chunk: string | Buffer): void {
+    this.#idleMs = 0
+    this.#isBlocked = !this.#init.exchange.response.write(chunk)
   }
 }
 
@@ -173,15 +179,18 @@ export class EventStream {
  * Converts a temporary error to an empty event stream with status 200, so that an EventSource reconnects. It would give up after any other
  * status. Returns undefined for other errors, and for verbs that an EventSource does not use.
  */
-export function toReconnection(verb: string | undefined, error: unknown): Answer | undefined {
+export function toReconnectResponse(verb: string | undefined, error: unknown): BufferedResponse | undefined {
   if (verb !== 'GET' || !(error instanceof CallError) || !isTemporary(error)) return undefined
-  const body = Buffer.concat([Buffer.from(`${toRetryField(error.detail.retryAfterMs)}: `), toProblem(error).body])
+  const body = Buffer.concat([
+    Buffer.from(`${toRetryField(error.detail.retryAfterMs)}: `),
+    toProblemResponse(error).body
+  ])
   return { status: 200, headers: streamHeaders, body }
 }
 
 /** Formats an error as the data of an event. An event cannot have a Retry-After header, so the field `retryAfterMs` marks a temporary error. */
 function toProblemData(error: CallError): string {
-  const problem = JSON.parse(Buffer.from(toProblem(error).body).toString()) as object
+  const problem = JSON.parse(Buffer.from(toProblemResponse(error).body).toString()) as object
   return JSON.stringify(isTemporary(error) ? { ...problem, retryAfterMs: error.detail.retryAfterMs ?? 0 } : problem)
 }
 

@@ -3,10 +3,10 @@
 import { CallError } from '@instar/core'
 import { parseTaggedJson, watchesPerStreamMax, type WatchedQuery } from '@instar/simulator-runtime/web'
 import * as z from 'zod'
-import { valueOf } from './headers.js'
-import type { Answer } from './problem.js'
+import { findHeaderValue } from './headers.js'
+import type { BufferedResponse } from './problem.js'
 import type { RequestHead } from './request-head.js'
-import type { Target } from './route-request.js'
+import type { RequestTarget } from './route-request.js'
 
 const querySchema = z.object({
   method: z.string().max(200),
@@ -29,7 +29,7 @@ export function parseWatchedQueries(body: string): WatchedQuery[] {
  * Rejects a request of `@instar/client/fetch` if the service is a program, because a program cannot read tagged JSON.
  * @throws CallError Disallowed
  */
-export function assertNoProgram(isProgram: boolean): void {
+export function assertServiceIsClass(isProgram: boolean): void {
   const message = 'This service is a program, and @instar/client/fetch calls only classes: use fetch itself.'
   if (isProgram) throw new CallError('Disallowed', { message })
 }
@@ -39,7 +39,7 @@ export function assertNoProgram(isProgram: boolean): void {
  * `/notes/{id}` into `/notes/new`.
  * @throws CallError InvalidInput
  */
-export function assertIntendedMethod({ headers, path }: RequestHead, { method }: Target): void {
+export function assertIntendedMethod({ headers, path }: RequestHead, { method }: RequestTarget): void {
   if (method === undefined || headers['instar-method'] === encodeURIComponent(method.name)) return
   const message = `The path ${path.slice(0, 200)} belongs to the method ${method.name}: pass another path parameter.`
   throw new CallError('InvalidInput', { message })
@@ -49,7 +49,7 @@ export function assertIntendedMethod({ headers, path }: RequestHead, { method }:
  * Adds the response headers that `@instar/client/fetch` needs. `instar-sets-cookies` is among them, because a page cannot read `Set-Cookie`
  * itself.
  */
-export function toFetchAnswer(answer: Answer, contractId: string): Answer {
-  const cookies = valueOf(answer.headers, 'set-cookie') === undefined ? [] : ['instar-sets-cookies', 'true']
-  return { ...answer, headers: [...answer.headers, 'instar-contract', contractId, ...cookies] }
+export function addFetchClientHeaders(response: BufferedResponse, contractId: string): BufferedResponse {
+  const cookies = findHeaderValue(response.headers, 'set-cookie') === undefined ? [] : ['instar-sets-cookies', 'true']
+  return { ...response, headers: [...response.headers, 'instar-contract', contractId, ...cookies] }
 }

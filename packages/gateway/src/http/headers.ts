@@ -1,10 +1,10 @@
 import { randomUUID } from 'node:crypto'
 
 /** The secret value of the header `instar-check`, which marks the requests of this process to its own listeners. It grants no access. */
-export const ownCheckMark = randomUUID()
+export const selfCheckHeaderValue = randomUUID()
 
 /** Headers that are never forwarded: hop-by-hop headers (RFC 9110, 7.6.1), and those that only the peer may set. */
-export const ownHeaders: ReadonlySet<string> = new Set([
+export const neverForwardedHeaders: ReadonlySet<string> = new Set([
   'connection',
   'keep-alive',
   'proxy-connection',
@@ -28,7 +28,7 @@ export const ownHeaders: ReadonlySet<string> = new Set([
  * or the response.
  */
 export const bodyHeaders: ReadonlySet<string> = new Set([
-  ...ownHeaders,
+  ...neverForwardedHeaders,
   'content-length',
   'content-type',
   'content-encoding',
@@ -46,7 +46,7 @@ export const bodyHeaders: ReadonlySet<string> = new Set([
 ])
 
 /** Returns the headers that are not in `dropped`. Both `headers` and the result alternate names and values. */
-export function without(headers: readonly string[], dropped: Pick<ReadonlySet<string>, 'has'>): string[] {
+export function omitHeaders(headers: readonly string[], dropped: Pick<ReadonlySet<string>, 'has'>): string[] {
   const kept: string[] = []
   for (let at = 0; at < headers.length; at += 2) {
     const name = headers[at] as string
@@ -56,7 +56,7 @@ export function without(headers: readonly string[], dropped: Pick<ReadonlySet<st
 }
 
 /** Returns the first value of a header. `headers` alternates names and values, and `name` is in lower case. */
-export function valueOf(headers: readonly string[], name: string): string | undefined {
+export function findHeaderValue(headers: readonly string[], name: string): string | undefined {
   for (let at = 0; at < headers.length; at += 2)
     if (headers[at]?.length === name.length && headers[at]?.toLowerCase() === name) return headers[at + 1]
   return undefined

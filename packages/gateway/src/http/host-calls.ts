@@ -1,25 +1,25 @@
 import { validateHeaderName, validateHeaderValue } from 'node:http'
 import { CallError, messageOf } from '@instar/core'
-import { fromEnvelope, toEnvelope } from '@instar/host'
+import { fromResultEnvelope, toRequestEnvelope } from '@instar/host'
 import type { CallHeader } from '@instar/rpc'
-import { callWithValues, fromHttpRequest } from '@instar/simulator-runtime/codec'
+import { callWithCodec, httpRequestToRouteArgument } from '@instar/simulator-runtime/codec'
 import { parseTaggedJson, toTaggedJson } from '@instar/simulator-runtime/web'
-import { toFetchAnswer } from './fetch-protocol.js'
+import { addFetchClientHeaders } from './fetch-protocol.js'
 import { toJsonText } from './reply.js'
 import type { Router } from '../rpc/router.js'
 import type { RoutedMethod } from '../access/contract-routes.js'
 import type { AdmittedRequest } from './admitted-request.js'
-import { bodyHeaders, without } from './headers.js'
-import { Refusal, toProblem, type Answer } from './problem.js'
+import { bodyHeaders, omitHeaders } from './headers.js'
+import { HttpRejection, toProblemResponse, type BufferedResponse } from './problem.js'
 import type { RequestHead } from './request-head.js'
 
-const never = new AbortController().signal
+const neverAborted = new AbortController().signal
 /**
  * The headers to drop from queries. They include conditional headers: a simulation object needs the program's data, and cannot translate
  * "304 Not Modified".
  */
-export const droppedFromQueries = new Set([...bodyHeaders, 'if-none-match', 'if-modified-since'])
-const droppedFromRefusals = new Set([...bodyHeaders].filter(name => name !== 'content-type'))
+export const headersDroppedFromQueries = new Set([...bodyHeaders, 'if-none-match', 'if-modified-since'])
+const headersDroppedFromFailures = new Set([...bodyHeaders].filter(name => name !== 'content-type'))
 
 interface HostResult {
   readonly value: unknown
@@ -36,26 +36,26 @@ export async function callHost(
   args: readonly unknown[]
 ): Promise<HostResult> {
   const verb = exchange.head.verb === 'HEAD' ? 'GET' : exchange.head.verb
-  const headers = exchange.headersWithout(verb === 'GET' ? droppedFromQueries : bodyHeaders)
+  const headers = exchange.buildForwardedHeaders(verb === 'GET' ? headersDroppedFromQueries : bodyHeaders)
   const call = {
     from: 'http' as const,
-    signal: header.session === undefined ? exchange : never,
+    signal: header.session === undefined ? exchange : neverAborted,
     remainingMs: header.remainingMs
   }
   const { isForeign } = exchange
   const result = callInEnvelope({ method: header.method, args, verb, headers, isForeign }, envelope =>
     router(exchange.caller, header, envelope, call)
   )
-  return isForeign ? result.catch(explainForeign) : result
+  return isForeign ? result.catch(rethrowCrossOriginError) : result
 }
 
 /**
  * If a class uses headers, the host rejects commands and flows from a cross-origin page. This rethrows that rejection as `Forbidden`, with
  * advice.
  */
-function explainForeign(thrown: unknown): never {
+function rethrowCrossOriginError(thrown: unknown): never {
   if (!(thrown instanceof CallError) || thrown.code !== 'NotAdmitted' || thrown.detail.executed !== 'no') throw thrown
-  throw new Refusal(
+  throw new HttpRejection(
     'Forbidden',
     'The service refuses this request, because a page of another origin has sent it. Send a token, or allow that page with --set http.origins=<origin>.'
   )
@@ -68,13 +68,13 @@ export async function callInEnvelope(
 ): Promise<HostResult> {
   let head: Omit<HostResult, 'value'> = { status: undefined, headers: [] }
   const send = async (bytes: Uint8Array) => {
-    const answer = await pass(toEnvelope(call.verb, call.headers, bytes, call.isForeign))
-    const [status, headers, result] = fromEnvelope(answer)
+    const response = await pass(toRequestEnvelope(call.verb, call.headers, bytes, call.isForeign))
+    const [status, headers, result] = fromResultEnvelope(response)
     head = { status, headers }
     return result
   }
   // No size limit applies here. The listener has already limited the body, and the encoded arguments can be slightly larger.
-  const value = await callWithValues(call.method, call.args, send, Infinity)
+  const value = await callWithCodec(call.method, call.args, send, Infinity)
   return { value, ...head }
 }
 
@@ -84,26 +84,26 @@ export async function callInEnvelope(
  *
  * @param contractId present if the caller is `@instar/client/fetch`
  */
-export async function answerOf(
+export async function awaitHttpResponse(
   call: Promise<HostResult>,
   method: RoutedMethod,
   version: number,
   contractId?: string
-): Promise<Answer> {
-  const convert = contractId === undefined ? toSuccess : toTaggedSuccess
-  const { status, headers, body } = await call.then(result => convert(result, method), toFailure)
-  const answer = { status, headers: [...headers, 'instar-version', `${version}`], body }
-  return contractId === undefined ? answer : toFetchAnswer(answer, contractId)
+): Promise<BufferedResponse> {
+  const convert = contractId === undefined ? toSuccessResponse : toTaggedSuccessResponse
+  const { status, headers, body } = await call.then(result => convert(result, method), toFailureResponse)
+  const response = { status, headers: [...headers, 'instar-version', `${version}`], body }
+  return contractId === undefined ? response : addFetchClientHeaders(response, contractId)
 }
 
 /** The status is always 200, because a page cannot read the result from a redirect or from status 204. */
-function toTaggedSuccess({ value, headers }: HostResult): Answer {
+function toTaggedSuccessResponse({ value, headers }: HostResult): BufferedResponse {
   const body = Buffer.from(toTaggedJson(value))
-  return { status: 200, headers: [...without(headers, bodyHeaders), 'content-type', 'application/json'], body }
+  return { status: 200, headers: [...omitHeaders(headers, bodyHeaders), 'content-type', 'application/json'], body }
 }
 
-function toSuccess({ value, status, headers }: HostResult, { http }: RoutedMethod): Answer {
-  const passed = without(headers, bodyHeaders)
+function toSuccessResponse({ value, status, headers }: HostResult, { http }: RoutedMethod): BufferedResponse {
+  const passed = omitHeaders(headers, bodyHeaders)
   // A successful call has a status of 300 or more only if it used `ctx.redirect`.
   if (status !== undefined && status >= 300) return { status, headers: passed, body: new Uint8Array() }
   if (value === undefined) return { status: http?.status ?? status ?? 204, headers: passed, body: new Uint8Array() }
@@ -114,15 +114,15 @@ function toSuccess({ value, status, headers }: HostResult, { http }: RoutedMetho
   }
 }
 
-function toFailure(thrown: unknown): Answer {
+function toFailureResponse(thrown: unknown): BufferedResponse {
   if (!(thrown instanceof CallError) || thrown.code !== 'Failed') throw thrown
   const { status = 0, headers = [], body } = thrown.detail.http ?? {}
-  if (body === undefined || !areValid(headers)) return toProblem(thrown)
-  return { status, headers: without(headers, droppedFromRefusals), body: Buffer.from(body) }
+  if (body === undefined || !areHeadersValid(headers)) return toProblemResponse(thrown)
+  return { status, headers: omitHeaders(headers, headersDroppedFromFailures), body: Buffer.from(body) }
 }
 
 /** Whether all header names and values are valid HTTP. The author's code can put any text into the headers of an `HttpFailed`. */
-function areValid(headers: readonly string[]): boolean {
+function areHeadersValid(headers: readonly string[]): boolean {
   try {
     headers.forEach((text, at) => (at % 2 === 0 ? validateHeaderName(text) : validateHeaderValue('value', text)))
     return true
@@ -132,39 +132,42 @@ function areValid(headers: readonly string[]): boolean {
 }
 
 /** Converts a request into the arguments of its method. @throws CallError InvalidInput, Refusal NotJson */
-export function argumentsOf(head: RequestHead, method: RoutedMethod, body: Buffer): unknown[] {
+export function extractMethodArguments(head: RequestHead, method: RoutedMethod, body: Buffer): unknown[] {
   const { verb, url, path, headers } = head
   const parse = head.contract === undefined ? JSON.parse : parseTaggedJson
   const isJson = /^application\/([\w.-]+\+)?json\s*(;|$)/i.test(headers['content-type'] ?? '')
   if ((headers['content-encoding'] ?? 'identity') !== 'identity')
-    throw new Refusal('NotJson', 'This route takes JSON without compression: remove Content-Encoding.')
+    throw new HttpRejection('NotJson', 'This route takes JSON without compression: remove Content-Encoding.')
   // Require JSON from web pages, because any site can submit a form. The service cannot detect a form itself, because a simulation object
   // replaces the content type.
   if (!isJson && body.byteLength > 0 && headers.origin !== undefined)
-    throw new Refusal('NotJson', 'A web page must send the header "Content-Type: application/json".')
+    throw new HttpRejection('NotJson', 'A web page must send the header "Content-Type: application/json".')
   if (method.http !== undefined) {
-    const argument = fromHttpRequest(method.pattern, url, toValue(body, isJson, parse))
-    if (argument === undefined) throw invalid('The path has an invalid percent-encoding.')
+    const argument = httpRequestToRouteArgument(method.pattern, url, parseJsonBody(body, isJson, parse))
+    if (argument === undefined) throw createInvalidInputError('The path has an invalid percent-encoding.')
     return [argument]
   }
   const inQuery = verb === 'POST' ? undefined : (new URLSearchParams(url.slice(path.length)).get('args') ?? '')
-  const args = (inQuery === undefined ? toValue(body, isJson, parse) : toValue(Buffer.from(inQuery), true, parse)) ?? []
-  if (!Array.isArray(args)) throw invalid(`Send the arguments of ${method.name} as a JSON array, such as ["a", 1].`)
+  const args =
+    (inQuery === undefined ? parseJsonBody(body, isJson, parse) : parseJsonBody(Buffer.from(inQuery), true, parse)) ??
+    []
+  if (!Array.isArray(args))
+    throw createInvalidInputError(`Send the arguments of ${method.name} as a JSON array, such as ["a", 1].`)
   return args
 }
 
 const utf8 = new TextDecoder('utf-8', { fatal: true })
 
 /** Parses a body as JSON whatever its content type, because `curl -d` labels JSON as a form. */
-function toValue(bytes: Buffer, isLabelledJson: boolean, parse: (text: string) => unknown): unknown {
+function parseJsonBody(bytes: Buffer, isLabelledJson: boolean, parse: (text: string) => unknown): unknown {
   try {
     return bytes.byteLength === 0 ? undefined : parse(utf8.decode(bytes))
   } catch (thrown) {
     const message = `This route needs a JSON body, but the request has none: ${messageOf(thrown)}.`
-    throw isLabelledJson ? invalid(message) : new Refusal('NotJson', message)
+    throw isLabelledJson ? createInvalidInputError(message) : new HttpRejection('NotJson', message)
   }
 }
 
-function invalid(message: string): CallError {
+function createInvalidInputError(message: string): CallError {
   return new CallError('InvalidInput', { message })
 }

@@ -1,52 +1,52 @@
 import { createHash, hash } from 'node:crypto'
 import { CallError, InFlightMap, messageOf } from '@instar/core'
 import type { Logger } from 'pino'
-import type { Exchange } from './exchange.js'
-import type { KeyRecord, KeyStore } from './key-store.js'
+import type { AdmittedHttpExchange } from './exchange.js'
+import type { IdempotencyKeyRecord, IdempotencyKeyStore } from './key-store.js'
 import type { HttpLimits } from './limits.js'
-import { Refusal, type Answer } from './problem.js'
+import { HttpRejection, type BufferedResponse } from './problem.js'
 
 /** How to send a request that has an Idempotency-Key. */
-export interface Keyed {
+export interface IdempotentSendOptions {
   /** The session in which the host process runs the request. Undefined if the service is a program. */
   readonly session: string | undefined
   /** Whether the request may have run before in this session. */
   readonly isRepeat: boolean
 }
 
-interface KeyedRequest {
+interface IdempotentRequest {
   readonly openSession: () => Promise<string | undefined>
   /** Sends the request and responds to the caller. Returns the response if it can be stored for retries. */
-  readonly send: (keyed: Keyed) => Promise<Answer | undefined>
+  readonly send: (keyed: IdempotentSendOptions) => Promise<BufferedResponse | undefined>
 }
 
 /** A margin for the time that a retry spends in transit. It is added to the age in the retry's header `instar-retry-age`. */
-const transitMs = 10_000
-const secretKey = /^[\da-f]{32}$/
+const transitMarginMs = 10_000
+const randomKeyPattern = /^[\da-f]{32}$/
 
 /** Runs a request with an Idempotency-Key at most once. Each retry with the same key gets the first response. */
-export class Idempotency {
-  readonly #store: KeyStore
+export class IdempotencyHandler {
+  readonly #store: IdempotencyKeyStore
   readonly #limits: HttpLimits
   readonly #log: Pick<Logger, 'warn'>
   readonly #running = new InFlightMap<string, Promise<void>>()
   /** The newest responses that are too large for the store, by session. */
-  readonly #recent = new Map<string, NonNullable<KeyRecord['outcome']>>()
+  readonly #recent = new Map<string, NonNullable<IdempotencyKeyRecord['outcome']>>()
   #recentBytes = 0
 
-  constructor(store: KeyStore, limits: HttpLimits, log: Pick<Logger, 'warn'>) {
+  constructor(store: IdempotencyKeyStore, limits: HttpLimits, log: Pick<Logger, 'warn'>) {
     this.#store = store
     this.#limits = limits
     this.#log = log
   }
 
   /** Handles a request with an Idempotency-Key. A retry waits until the first request has finished. @throws CallError, Refusal */
-  async answer(exchange: Exchange, givenKey: string, request: KeyedRequest): Promise<void> {
+  async handle(exchange: AdmittedHttpExchange, givenKey: string, request: IdempotentRequest): Promise<void> {
     if (givenKey === '') throw new CallError('InvalidInput', { message: 'The Idempotency-Key is empty: send a UUID.' })
-    const fingerprint = fingerprintOf(exchange, givenKey, await exchange.readAll(this.#limits.jsonBytesMax))
+    const fingerprint = fingerprintRequest(exchange, givenKey, await exchange.readAll(this.#limits.jsonBytesMax))
     const key = hash('sha256', givenKey, 'base64url')
     const id = `${exchange.caller} ${key}`
-    const run = (): Promise<void> => this.#answerAlone(exchange, key, fingerprint, request)
+    const run = (): Promise<void> => this.#handleExclusively(exchange, key, fingerprint, request)
     const done = this.#running.get(id)?.then(run, run) ?? run()
     this.#running.set(id, done)
     try {
@@ -56,29 +56,41 @@ export class Idempotency {
     }
   }
 
-  async #answerAlone(exchange: Exchange, key: string, fingerprint: string, request: KeyedRequest): Promise<void> {
+  async #handleExclusively(
+    exchange: AdmittedHttpExchange,
+    key: string,
+    fingerprint: string,
+    request: IdempotentRequest
+  ): Promise<void> {
     const { caller } = exchange
-    const known = await this.#store.get(caller, key).catch(this.#refuse)
-    if (known !== undefined) return this.#repeat(exchange, known, fingerprint, request)
+    const known = await this.#store.get(caller, key).catch(this.#throwStoreError)
+    if (known !== undefined) return this.#handleRetry(exchange, known, fingerprint, request)
     this.#assertNotEvicted(exchange)
     const session = await request.openSession()
-    const record = await this.#store.begin(caller, key, fingerprint, session).catch(this.#refuse)
+    const record = await this.#store.begin(caller, key, fingerprint, session).catch(this.#throwStoreError)
     // A failed write is safe here. The stored record still says that the request has started, so a retry will not run it again.
-    const end = (answer?: Answer): Promise<void> => this.#store.end(caller, key, record, answer).catch(this.#warn)
+    const end = (answer?: BufferedResponse): Promise<void> =>
+      this.#store.end(caller, key, record, answer).catch(this.#warn)
     try {
       const answer = await request.send({ session, isRepeat: false })
       if (answer !== undefined && answer.body.byteLength <= this.#limits.keptBytesMax) await end(answer)
-      else if (answer && session && exchange.head.contract) this.#keepInMemory(session, answer)
+      else if (answer && session && exchange.head.contract) this.#cacheInMemory(session, answer)
     } catch (thrown) {
-      if (thrown instanceof Refusal || (thrown instanceof CallError && thrown.detail.executed === 'no')) await end()
+      if (thrown instanceof HttpRejection || (thrown instanceof CallError && thrown.detail.executed === 'no'))
+        await end()
       throw thrown
     }
   }
 
-  async #repeat(exchange: Exchange, known: KeyRecord, fingerprint: string, request: KeyedRequest): Promise<void> {
+  async #handleRetry(
+    exchange: AdmittedHttpExchange,
+    known: IdempotencyKeyRecord,
+    fingerprint: string,
+    request: IdempotentRequest
+  ): Promise<void> {
     const { session, outcome = this.#recent.get(session ?? '') } = known
     if (known.fingerprint !== fingerprint)
-      throw new Refusal(
+      throw new HttpRejection(
         'KeyReused',
         'This Idempotency-Key was used with another URL, version, body, Authorization or Cookie. Use a new key for a new request.'
       )
@@ -100,15 +112,15 @@ export class Idempotency {
    * Rejects a retry whose key may have been evicted. All public callers share one ring buffer of keys, so a flood of requests can evict a
    * key between two attempts.
    */
-  #assertNotEvicted({ caller, head }: Exchange): void {
+  #assertNotEvicted({ caller, head }: AdmittedHttpExchange): void {
     const age = head.headers['instar-retry-age']
-    if (age === undefined || !this.#store.hasEvictedWithin(caller, Number(age) + transitMs)) return
+    if (age === undefined || !this.#store.hasEvictedWithin(caller, Number(age) + transitMarginMs)) return
     const message =
       'This peer may have evicted the Idempotency-Key. Read the data to see whether the request took effect.'
     throw new CallError('SessionLost', { message, executed: 'unknown' })
   }
 
-  #keepInMemory(session: string, answer: Answer): void {
+  #cacheInMemory(session: string, answer: BufferedResponse): void {
     this.#recent.set(session, this.#store.toOutcome(answer))
     this.#recentBytes += answer.body.byteLength
     for (const [oldest, outcome] of this.#recent) {
@@ -122,21 +134,22 @@ export class Idempotency {
     this.#log.warn(`an Idempotency-Key cannot be stored: ${messageOf(thrown)}`)
   }
 
-  readonly #refuse = (thrown: unknown): never => {
+  readonly #throwStoreError = (thrown: unknown): never => {
     this.#warn(thrown)
     throw new CallError('Busy', { message: 'This peer cannot store the Idempotency-Key now.', retryAfterMs: 1000 })
   }
 }
 
 /** Hashes a request. The hash includes any credentials for the service, so that one user cannot get another user's stored response. */
-function fingerprintOf(
-  { head: { verb, url, version, contract, headers } }: Exchange,
+function fingerprintRequest(
+  { head: { verb, url, version, contract, headers } }: AdmittedHttpExchange,
   key: string,
   body: Buffer
 ): string {
   // For `@instar/client/fetch`, leave out the credentials, because cookies can change between two attempts, as in a login. That client's
   // random key cannot be guessed, so it serves as a credential.
-  const owner = contract && secretKey.test(key) ? [contract.fingerprint] : [headers.authorization, headers.cookie]
+  const owner =
+    contract && randomKeyPattern.test(key) ? [contract.fingerprint] : [headers.authorization, headers.cookie]
   const head = JSON.stringify([verb, url, version, ...owner])
   return createHash('sha256').update(head).update(body).digest('base64url')
 }

@@ -1,10 +1,10 @@
 import { decodeValue, encodeValue } from '@instar/simulator-runtime/codec'
 import { InstarError } from '@instar/core'
 import { ReopeningDatabase } from '@instar/disk/level'
-import type { Answer } from './problem.js'
+import type { BufferedResponse } from './problem.js'
 
 /** The stored record of one Idempotency-Key: the request's hash and, once it is known, the response. */
-export interface KeyRecord {
+export interface IdempotencyKeyRecord {
   /** A hash of the request. It reveals whether the key is reused for a different request. */
   readonly fingerprint: string
   /** The position of the key in the ring buffer of the caller's keys. */
@@ -14,7 +14,7 @@ export interface KeyRecord {
   /** The session in which the host ran the request. The host may know the outcome even if the peer does not. */
   readonly session?: string | undefined
   /** The stored response. `version` is the version that was running then, and `backs` counts this peer's earlier rollbacks. */
-  readonly outcome?: { readonly answer: Answer; readonly version: number; readonly backs: number }
+  readonly outcome?: { readonly answer: BufferedResponse; readonly version: number; readonly backs: number }
 }
 
 /** `running` is the running version. `backs` lists the versions that this peer has rolled back to, oldest first. */
@@ -29,7 +29,7 @@ type Change = readonly [key: string, value: unknown]
  * Stores the newest Idempotency-Keys of each caller in a ring buffer, where a new key replaces the oldest one. The database has the entries
  * `history`, `<caller>!next`, `<caller>!evicted`, `<caller>!slot!<n>` and `<caller>!key!<key>`.
  */
-export class KeyStore {
+export class IdempotencyKeyStore {
   readonly #keysMax: number
   readonly #running: () => number
   readonly #nextSlots = new Map<string, number>()
@@ -49,28 +49,33 @@ export class KeyStore {
    * @param running - returns the version of the object, or 0 before it has started
    * @throws InstarError DataDirectoryDamaged
    */
-  static async open(path: string, keysMax: number, running: () => number): Promise<KeyStore> {
+  static async open(path: string, keysMax: number, running: () => number): Promise<IdempotencyKeyStore> {
     const damaged = (file: string, what: string) =>
       new InstarError(
         'DataDirectoryDamaged',
         `${file} is damaged (${what}): restore the data directory from a backup, or delete ${path} to discard all Idempotency-Keys.`
       )
-    return new KeyStore(await ReopeningDatabase.open(path, damaged), keysMax, running)
+    return new IdempotencyKeyStore(await ReopeningDatabase.open(path, damaged), keysMax, running)
   }
 
-  async get(caller: string, key: string): Promise<KeyRecord | undefined> {
+  async get(caller: string, key: string): Promise<IdempotencyKeyRecord | undefined> {
     await this.#db.recover()
-    return this.#read(`${caller}!key!${key}`) as KeyRecord | undefined
+    return this.#read(`${caller}!key!${key}`) as IdempotencyKeyRecord | undefined
   }
 
   /** Records that a request is about to run. Resolves when the record is on the disk. */
-  async begin(caller: string, key: string, fingerprint: string, session: string | undefined): Promise<KeyRecord> {
+  async begin(
+    caller: string,
+    key: string,
+    fingerprint: string,
+    session: string | undefined
+  ): Promise<IdempotencyKeyRecord> {
     const slot = this.#nextSlots.get(caller) ?? (this.#read(`${caller}!next`) as number | undefined) ?? 0
     const next = (slot + 1) % this.#keysMax
     this.#nextSlots.set(caller, next)
     const oldest = this.#read(`${caller}!slot!${slot}`) as string | undefined
     const record = { fingerprint, slot, session, atMs: Date.now() }
-    const changes = oldest === undefined ? [] : this.#toEviction(caller, oldest)
+    const changes = oldest === undefined ? [] : this.#buildEvictionChanges(caller, oldest)
     changes.push([`${caller}!key!${key}`, record], [`${caller}!slot!${slot}`, key], [`${caller}!next`, next])
     await this.#write(changes, true)
     return record
@@ -82,7 +87,12 @@ export class KeyStore {
   }
 
   /** Stores the response to a request. If the request definitely did not run, pass no response: this frees its key. */
-  async end(caller: string, key: string, record: KeyRecord, answer: Answer | undefined): Promise<void> {
+  async end(
+    caller: string,
+    key: string,
+    record: IdempotencyKeyRecord,
+    answer: BufferedResponse | undefined
+  ): Promise<void> {
     const slot = `${caller}!slot!${record.slot}`
     if (this.#read(slot) !== key) return
     const ended = answer && { ...record, outcome: this.toOutcome(answer) }
@@ -91,25 +101,25 @@ export class KeyStore {
   }
 
   /** Marks a response with the running version, for `hasRolledBack`. */
-  toOutcome(answer: Answer): NonNullable<KeyRecord['outcome']> {
-    const { running: version, backs } = this.#historyNow()
+  toOutcome(answer: BufferedResponse): NonNullable<IdempotencyKeyRecord['outcome']> {
+    const { running: version, backs } = this.#refreshHistory()
     return { answer, version, backs: backs.length }
   }
 
   /** Records the running version if it has changed. Call it whenever the version may have changed. */
   async saveHistory(): Promise<void> {
-    if (this.#historyNow() !== this.#savedHistory && !this.#db.hasFailed) await this.#write([], true)
+    if (this.#refreshHistory() !== this.#savedHistory && !this.#db.hasFailed) await this.#write([], true)
   }
 
   /** Whether the version that gave this response was later rolled back. If so, the request's effects may be lost. */
-  hasRolledBack({ version, backs }: NonNullable<KeyRecord['outcome']>): boolean {
-    return this.#historyNow()
+  hasRolledBack({ version, backs }: NonNullable<IdempotencyKeyRecord['outcome']>): boolean {
+    return this.#refreshHistory()
       .backs.slice(backs)
       .some(to => to < version)
   }
 
   /** Deletes all keys of a caller. */
-  async forget(caller: string): Promise<void> {
+  async deleteCallerKeys(caller: string): Promise<void> {
     await this.#db.recover()
     const keys = await this.#db.reader.keys({ gt: `${caller}!`, lt: `${caller}"` }).all()
     await this.#write(
@@ -122,15 +132,15 @@ export class KeyStore {
     await this.#db.close()
   }
 
-  #toEviction(caller: string, key: string): Change[] {
+  #buildEvictionChanges(caller: string, key: string): Change[] {
     const entry = `${caller}!key!${key}`
     return [
       [entry, undefined],
-      [`${caller}!evicted`, (this.#read(entry) as KeyRecord | undefined)?.atMs]
+      [`${caller}!evicted`, (this.#read(entry) as IdempotencyKeyRecord | undefined)?.atMs]
     ]
   }
 
-  #historyNow(): RollbackRecord {
+  #refreshHistory(): RollbackRecord {
     const { running: before, backs } = this.#history
     const running = this.#running()
     if (running !== before && running !== 0)

@@ -15,11 +15,11 @@ const servers = {
   tcp: { subject: 'TCP', object: 'TCP', port: 6379, flag: '--tcp' }
 }
 
-const form = /^(?:(?:\[([\da-f:.]+)\]|([\w.-]+)):)?(\d{1,5})$/i
+const listenAddressPattern = /^(?:(?:\[([\da-f:.]+)\]|([\w.-]+)):)?(\d{1,5})$/i
 
 /** Parses an address: `9464` (on loopback), `host:9464` or `[::1]:9464`. @throws InstarError BadConfig */
 export function parseListenAddress(text: string, option: keyof typeof servers = 'metrics'): ListenAddress {
-  const [, bracketed, name, digits = ''] = form.exec(text) ?? []
+  const [, bracketed, name, digits = ''] = listenAddressPattern.exec(text) ?? []
   if (digits === '' || Number(digits) > 65_535) {
     const { subject, port } = servers[option]
     throw new InstarError(
@@ -31,7 +31,7 @@ export function parseListenAddress(text: string, option: keyof typeof servers = 
 }
 
 /** Starts a server, and returns its URL. @throws InstarError PortInUse, BadConfig */
-export async function listenAt(
+export async function startListening(
   server: Server,
   at: ListenAddress,
   option: keyof typeof servers,
@@ -42,7 +42,7 @@ export async function listenAt(
     server.listen(at)
     await once(server, 'listening')
   } catch (cause) {
-    const address = toAddressText(at)
+    const address = formatListenAddress(at)
     const flag = endpoint === undefined ? setting : `\`instar service endpoint bind ${endpoint} <address>\``
     const failure = `The peer cannot serve ${servers[option].object} at ${address}`
     const isInUse = errorCodeOf(cause) === 'EADDRINUSE'
@@ -52,7 +52,7 @@ export async function listenAt(
     throw new InstarError(isInUse ? 'PortInUse' : 'BadConfig', message, { detail: { address }, cause })
   }
   const { address: host, port } = server.address() as AddressInfo
-  return `${option === 'tcp' ? 'tcp' : 'http'}://${toAddressText({ host, port })}`
+  return `${option === 'tcp' ? 'tcp' : 'http'}://${formatListenAddress({ host, port })}`
 }
 
 /** Whether an IP address can only belong to this machine. */
@@ -66,6 +66,6 @@ export function isLoopbackHost(host: string): boolean {
 }
 
 /** Returns `host:port`, with brackets around an IPv6 address. */
-export function toAddressText({ host, port }: ListenAddress): string {
+export function formatListenAddress({ host, port }: ListenAddress): string {
   return host.includes(':') ? `[${host}]:${port}` : `${host}:${port}`
 }

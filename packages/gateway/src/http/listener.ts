@@ -1,47 +1,47 @@
 import { createServer, ServerResponse, type IncomingMessage, type Server } from 'node:http'
 import type { Socket } from 'node:net'
 import { CallError, errorCodeOf, InFlightMap, messageOf, type Token, toCallerName } from '@instar/core'
-import { countedOutcome } from '@instar/simulator-runtime/host'
+import { classifyOutgoingCallError } from '@instar/simulator-runtime/host'
 import type { MemberConnection } from '../member-connection.js'
-import { boundConnections, type BoundConnections } from './bound-connections.js'
-import { listenAt, parseListenAddress } from './listen-address.js'
-import { allowedOrigin, assertNotForeign, authenticate } from './access.js'
-import type { AdmittedInit, AdmittedRequest } from './admitted-request.js'
+import { limitConnections, type ServerConnectionLimiter } from './bound-connections.js'
+import { parseListenAddress, startListening } from './listen-address.js'
+import { assertNotCrossSite, authenticateHttpRequest, findAllowedOrigin } from './access.js'
+import type { AdmittedRequest, AdmittedRequestInit } from './admitted-request.js'
 import type { DispatcherInit } from './delivery.js'
-import { Dispatcher } from './dispatcher.js'
-import { toReconnection } from './event-stream.js'
-import { EventStreams } from './event-streams.js'
-import { Exchange } from './exchange.js'
-import { Refusal, toProblem, type Answer } from './problem.js'
-import { Quota } from '../access/quota.js'
-import { abortResponse, isPreflight, reply } from './reply.js'
+import { HttpDispatcher } from './dispatcher.js'
+import { toReconnectResponse } from './event-stream.js'
+import { SubscriptionStreams } from './event-streams.js'
+import { AdmittedHttpExchange } from './exchange.js'
+import { HttpRejection, toProblemResponse, type BufferedResponse } from './problem.js'
+import { CallerQuota } from '../access/quota.js'
+import { abortResponse, isPreflight, sendResponse } from './reply.js'
 import { parseRequestHead, type RequestHead } from './request-head.js'
-import type { Access } from '../access/access.js'
+import type { CallerAuthenticator } from '../access/access.js'
 
-export interface ListenerInit extends DispatcherInit {
-  readonly access: Access
+export interface HttpListenerInit extends DispatcherInit {
+  readonly access: CallerAuthenticator
   /** Serves the connections that begin with the HTTP/2 preface. The listener checks for that preface only while `isExpected` returns true. */
   readonly http2?: {
     readonly isExpected: () => boolean
-    readonly serve: (socket: Socket, admission: Admission, init: DispatcherInit) => Http2Connection
+    readonly serve: (socket: Socket, admission: RequestAdmitter, init: DispatcherInit) => Http2Connection
   }
 }
 
 /** Applies a listener's authorization and limits to the requests of one connection. */
-export interface Admission {
+export interface RequestAdmitter {
   /** Checks the credentials of a request. @throws Refusal, CallError NotYet */
-  authorize(head: RequestHead): AdmittedInit
+  authorize(head: RequestHead): AdmittedRequestInit
   /** Counts a request as open. Call `leave` when the request ends, even if this method throws. @throws CallError Busy */
   enter(request: AdmittedRequest): void
   leave(request: AdmittedRequest): void
   /** Converts a thrown value to the error that the caller gets. Logs unexpected errors, which are bugs of the peer. */
-  errorOf(thrown: unknown): CallError | Refusal
+  toCallerError(thrown: unknown): CallError | HttpRejection
 }
 
 /** An HTTP/2 connection, which multiplexes many requests. */
 export interface Http2Connection {
   /** Ends the requests whose token is no longer valid. */
-  checkTokens(access: Pick<Access, 'tokenWithKey'>): void
+  checkTokens(access: Pick<CallerAuthenticator, 'findTokenByKey'>): void
   /** Drains the connection: accepts no new requests, and closes when the open ones have ended. */
   close(): void
 }
@@ -50,7 +50,7 @@ const checkTokensEveryMs = 1000
 
 interface Connection {
   /** The request that is being handled. */
-  exchange: Exchange | undefined
+  exchange: AdmittedHttpExchange | undefined
   /** The number of pipelined requests that are queued behind the current one. */
   pipelined: number
   /** Present if the connection comes from the program of a member. */
@@ -58,28 +58,28 @@ interface Connection {
   http2?: Http2Connection
 }
 
-/** The HTTP server for callers of the service. It limits connections and checks tokens. The `Dispatcher` handles the requests. */
-export class Listener {
-  readonly #init: ListenerInit
+/** The HTTP server for callers of the service. It limits connections and checks tokens. The `HttpDispatcher` handles the requests. */
+export class HttpListener {
+  readonly #init: HttpListenerInit
   readonly #server: Server
-  readonly #dispatcher: Dispatcher
-  readonly #streams: EventStreams
+  readonly #dispatcher: HttpDispatcher
+  readonly #streams: SubscriptionStreams
   readonly #connections = new InFlightMap<Socket, Connection>()
-  readonly #bound: BoundConnections
-  readonly #unauthorized: BoundConnections
-  readonly #requests: Quota
-  readonly #memory: Quota
-  #unrevoked: ReadonlyMap<string, Token>
-  #checking: NodeJS.Timeout | undefined
+  readonly #connectionLimiter: ServerConnectionLimiter
+  readonly #unauthorizedLimiter: ServerConnectionLimiter
+  readonly #requestQuota: CallerQuota
+  readonly #memoryQuota: CallerQuota
+  #unrevokedTokens: ReadonlyMap<string, Token>
+  #tokenCheckTimer: NodeJS.Timeout | undefined
   #isStopped = false
 
-  constructor(init: ListenerInit) {
+  constructor(init: HttpListenerInit) {
     const { limits } = init
     this.#init = init
-    this.#dispatcher = new Dispatcher(init)
-    this.#streams = new EventStreams(init)
-    this.#requests = new Quota('open requests', limits.requestsMax)
-    this.#memory = new Quota('bodies in memory', limits.memoryBytesMax)
+    this.#dispatcher = new HttpDispatcher(init)
+    this.#streams = new SubscriptionStreams(init)
+    this.#requestQuota = new CallerQuota('open requests', limits.requestsMax)
+    this.#memoryQuota = new CallerQuota('bodies in memory', limits.memoryBytesMax)
     const server = (this.#server = createServer({
       headersTimeout: limits.headersMs,
       connectionsCheckingInterval: Math.ceil(limits.headersMs / 4),
@@ -90,20 +90,20 @@ export class Listener {
       shouldUpgradeCallback: ({ method, headers }) => method === 'GET' && headers.upgrade?.toLowerCase() === 'websocket'
     }))
     // Node's HTTP/1.1 server starts to read as soon as it gets a connection. So detach its handler, and pass it only connections that are not HTTP/2.
-    const [speakHttp] = server.listeners('connection') as [(socket: Socket) => void]
+    const [serveHttp1] = server.listeners('connection') as [(socket: Socket) => void]
     server
-      .off('connection', speakHttp)
-      .on('connection', socket => this.#choose(socket, () => speakHttp.call(server, socket)))
-    this.#bound = boundConnections(server, limits.connectionsMax, socket => this.#cut(socket))
-    this.#unauthorized = boundConnections(server, limits.unknownConnectionsMax)
+      .off('connection', serveHttp1)
+      .on('connection', socket => this.#detectProtocol(socket, () => serveHttp1.call(server, socket)))
+    this.#connectionLimiter = limitConnections(server, limits.connectionsMax, socket => this.#abortConnection(socket))
+    this.#unauthorizedLimiter = limitConnections(server, limits.unknownConnectionsMax)
     server.on('connection', socket => {
       this.#connections.set(socket, { exchange: undefined, pipelined: 0 })
       socket.once('close', () => this.#connections.delete(socket))
     })
-    server.setTimeout(limits.stallMs, socket => this.#onSilence(socket))
+    server.setTimeout(limits.stallMs, socket => this.#onIdleTimeout(socket))
     server.on('request', (request, response) => this.#onRequest(request, response))
     server.on('upgrade', (request, _, first) => this.#onWebSocket(request, first))
-    this.#unrevoked = init.access.unrevoked()
+    this.#unrevokedTokens = init.access.unrevokedTokens()
   }
 
   /**
@@ -113,9 +113,9 @@ export class Listener {
    */
   async start(setting?: string): Promise<string> {
     const at = parseListenAddress(this.#init.settings.address, 'http')
-    const url = await listenAt(this.#server, at, 'http', this.#init.endpoint, setting)
+    const url = await startListening(this.#server, at, 'http', this.#init.endpoint, setting)
     this.#server.on('error', error => this.#init.log.warn(`an HTTP connection was not accepted: ${error.message}`))
-    this.#checking = setInterval(() => this.#checkTokens(), checkTokensEveryMs).unref()
+    this.#tokenCheckTimer = setInterval(() => this.#checkTokens(), checkTokensEveryMs).unref()
     return url
   }
 
@@ -134,7 +134,7 @@ export class Listener {
     const code = errorCodeOf(error)
     const isMalformed = code.startsWith('HPE_') && code !== 'HPE_INVALID_EOF_STATE'
     if (!isMalformed || exchange !== undefined || !socket.writable) return void socket.destroy()
-    member?.socket.report('InvalidInput', 'HTTP')
+    member?.socket.reportOutcome('InvalidInput', 'HTTP')
     socket.end('HTTP/1.1 400 Bad Request\r\nConnection: close\r\n\r\n', () => socket.destroy())
   }
 
@@ -148,49 +148,49 @@ export class Listener {
     for (const [socket, { exchange, http2 }] of ofMembers) if ((exchange ?? http2) === undefined) socket.destroySoon()
     for (const [, { http2 }] of this.#connections) http2?.close()
     const timer = setTimeout(() => {
-      for (const [socket] of this.#connections) this.#cut(socket)
+      for (const [socket] of this.#connections) this.#abortConnection(socket)
     }, this.#init.limits.stopMs)
     await Promise.all([new Promise(resolve => this.#server.close(resolve)), ...closed])
     clearTimeout(timer)
-    clearInterval(this.#checking)
+    clearInterval(this.#tokenCheckTimer)
     this.#dispatcher.stop()
   }
 
-  #choose(socket: Socket, speakHttp: () => void): void {
+  #detectProtocol(socket: Socket, serveHttp1: () => void): void {
     const { http2, limits } = this.#init
-    if (http2?.isExpected() !== true) return speakHttp()
+    if (http2?.isExpected() !== true) return serveHttp1()
     awaitPreface(socket, limits.headersMs, isHttp2 => {
       const connection = this.#connections.get(socket)
       if (connection === undefined || this.#isStopped) return void socket.destroy()
       if (!isHttp2) {
-        speakHttp()
+        serveHttp1()
         return void socket.resume()
       }
       // A gRPC client keeps an idle connection for hours. TCP keepalive detects a client that has vanished.
       socket.setKeepAlive(true, limits.stallMs)
-      connection.http2 = http2.serve(socket, this.#admissionOf(socket, connection), this.#init)
+      connection.http2 = http2.serve(socket, this.#createAdmitter(socket, connection), this.#init)
     })
   }
 
-  #admissionOf(socket: Socket, { member }: Connection): Admission {
+  #createAdmitter(socket: Socket, { member }: Connection): RequestAdmitter {
     return {
       authorize: head => this.#authorize(socket, head, member),
       enter: request => this.#enter(socket, request),
       leave: request => this.#leave(request),
-      errorOf: thrown => this.#errorOf(thrown)
+      toCallerError: thrown => this.#toCallerError(thrown)
     }
   }
 
   #onRequest({ socket }: IncomingMessage, response: ServerResponse): void {
     const connection = this.#connections.get(socket)
     if (connection === undefined) return
-    if (response.socket !== null) return void this.#answer(connection, response, false)
+    if (response.socket !== null) return void this.#handleRequest(connection, response, false)
     // Start a pipelined request only once Node assigns it the socket. Before that, Node does not notify the request if the connection
     // closes.
     if (++connection.pipelined > this.#init.limits.pipelinedMax) socket.destroy()
     response.once('socket', () => {
       connection.pipelined--
-      queueMicrotask(() => void this.#answer(connection, response, false))
+      queueMicrotask(() => void this.#handleRequest(connection, response, false))
     })
   }
 
@@ -209,16 +209,16 @@ export class Listener {
     if (connection === undefined || socket.destroyed) return
     response.shouldKeepAlive = false
     response.on('finish', () => socket.destroySoon())
-    socket.on('drain', () => response.emit('drain')).on('timeout', () => this.#onSilence(socket))
+    socket.on('drain', () => response.emit('drain')).on('timeout', () => this.#onIdleTimeout(socket))
     socket.on('end', () => {
       // Do not destroy an established WebSocket here, because its last bytes must still reach the program.
       if (response.statusCode !== 101) socket.destroy()
     })
     socket.unshift(first)
-    void this.#answer(connection, response, true)
+    void this.#handleRequest(connection, response, true)
   }
 
-  async #answer(connection: Connection, response: ServerResponse, isWebSocket: boolean): Promise<void> {
+  async #handleRequest(connection: Connection, response: ServerResponse, isWebSocket: boolean): Promise<void> {
     const exchange = this.#admit(response, isWebSocket, connection.member)
     if (exchange === undefined) return
     const { request } = exchange
@@ -229,15 +229,15 @@ export class Listener {
       isStream = this.#streams.isRequested(request) && (await this.#streams.maybeStart(exchange))
       // Subscriptions have their own limits, so that they cannot starve commands.
       if (isStream) this.#leave(exchange)
-      else await this.#dispatcher.answer(exchange)
+      else await this.#dispatcher.dispatch(exchange)
     } catch (thrown) {
-      exchange.report(thrown instanceof Refusal ? 'InvalidInput' : countedOutcome(thrown))
-      exchange.reply(this.#toAnswer(request, thrown))
+      exchange.reportOutcome(thrown instanceof HttpRejection ? 'InvalidInput' : classifyOutgoingCallError(thrown))
+      exchange.reply(this.#toErrorResponse(request, thrown))
     }
     // Read and discard the rest of the body, because many clients do not read the response until they have sent the whole request.
     if (exchange.body === undefined) request.resume()
     const release = (): void => {
-      if (isStream) exchange.release()
+      if (isStream) exchange.releaseMemory()
       else this.#leave(exchange)
       if (connection.exchange === exchange) connection.exchange = undefined
       if (this.#isStopped) request.socket.destroySoon()
@@ -247,74 +247,82 @@ export class Listener {
   }
 
   /**
-   * Returns the `Exchange` of an authorized request. For a CORS preflight or a rejected request, it sends the response itself, and returns
+   * Returns the `AdmittedHttpExchange` of an authorized request. For a CORS preflight or a rejected request, it sends the response itself, and returns
    * undefined.
    */
-  #admit(response: ServerResponse, isWebSocket: boolean, member: MemberConnection | undefined): Exchange | undefined {
+  #admit(
+    response: ServerResponse,
+    isWebSocket: boolean,
+    member: MemberConnection | undefined
+  ): AdmittedHttpExchange | undefined {
     const { settings } = this.#init
     const { req: request } = response
     try {
-      if (isPreflight(request) && allowedOrigin(request.headers, settings) !== undefined) {
-        reply(response, settings, { status: 204, headers: [], body: new Uint8Array() })
+      if (isPreflight(request) && findAllowedOrigin(request.headers, settings) !== undefined) {
+        sendResponse(response, settings, { status: 204, headers: [], body: new Uint8Array() })
         return undefined
       }
-      return new Exchange(this.#authorize(request.socket, parseRequestHead(request), member), response, isWebSocket)
+      return new AdmittedHttpExchange(
+        this.#authorize(request.socket, parseRequestHead(request), member),
+        response,
+        isWebSocket
+      )
     } catch (thrown) {
       response.shouldKeepAlive = false
-      reply(response, settings, this.#toAnswer(request, thrown))
+      sendResponse(response, settings, this.#toErrorResponse(request, thrown))
       return undefined
     }
   }
 
-  #authorize(socket: Socket, head: RequestHead, member: MemberConnection | undefined): AdmittedInit {
+  #authorize(socket: Socket, head: RequestHead, member: MemberConnection | undefined): AdmittedRequestInit {
     const { settings, access } = this.#init
     const { remoteAddress } = socket
     // A member needs no token. But a browser on the member's machine can reach the same loopback address as its program, so reject
     // cross-site requests.
     if (member !== undefined)
-      assertNotForeign(head.headers, settings, ' The addresses of members are only for programs.')
-    const token = member === undefined ? authenticate(head, remoteAddress, settings, access) : undefined
-    this.#unauthorized.delete(socket)
-    return { head, token, settings, memory: this.#memory, member, remoteAddress }
+      assertNotCrossSite(head.headers, settings, ' The addresses of members are only for programs.')
+    const token = member === undefined ? authenticateHttpRequest(head, remoteAddress, settings, access) : undefined
+    this.#unauthorizedLimiter.delete(socket)
+    return { head, token, settings, memory: this.#memoryQuota, member, remoteAddress }
   }
 
   #enter(socket: Socket, { account }: AdmittedRequest): void {
-    this.#bound.use(socket, account)
-    this.#requests.add(account, 1)
-    const refusal = this.#requests.refusal(account) ?? this.#memory.refusal(account)
-    if (refusal !== undefined) throw refusal
+    this.#connectionLimiter.use(socket, account)
+    this.#requestQuota.add(account, 1)
+    const rejection = this.#requestQuota.errorIfExceeded(account) ?? this.#memoryQuota.errorIfExceeded(account)
+    if (rejection !== undefined) throw rejection
   }
 
   #leave(request: AdmittedRequest): void {
-    request.release()
-    this.#requests.add(request.account, -1)
+    request.releaseMemory()
+    this.#requestQuota.add(request.account, -1)
   }
 
-  #toAnswer(request: IncomingMessage, thrown: unknown): Answer {
-    const reconnection = this.#streams.isRequested(request) ? toReconnection(request.method, thrown) : undefined
-    return reconnection ?? toProblem(this.#errorOf(thrown))
+  #toErrorResponse(request: IncomingMessage, thrown: unknown): BufferedResponse {
+    const reconnection = this.#streams.isRequested(request) ? toReconnectResponse(request.method, thrown) : undefined
+    return reconnection ?? toProblemResponse(this.#toCallerError(thrown))
   }
 
-  #errorOf(thrown: unknown): CallError | Refusal {
-    if (thrown instanceof CallError || thrown instanceof Refusal) return thrown
+  #toCallerError(thrown: unknown): CallError | HttpRejection {
+    if (thrown instanceof CallError || thrown instanceof HttpRejection) return thrown
     this.#init.log.warn({ err: thrown }, `an HTTP request has failed: ${messageOf(thrown)}`)
     const message = 'The peer could not handle the request. Its log has the reason.'
     return new CallError('OutOfContract', { message, executed: 'unknown' })
   }
 
-  #cut(socket: Socket): void {
+  #abortConnection(socket: Socket): void {
     const response = this.#connections.get(socket)?.exchange?.response
     if (response !== undefined) abortResponse(response)
     socket.destroy()
   }
 
   /** Closes an inactive connection, unless the caller is waiting for the service's response. */
-  #onSilence(socket: Socket): void {
+  #onIdleTimeout(socket: Socket): void {
     const request = this.#connections.get(socket)?.exchange?.request
     const isWaiting = request !== undefined && (request.complete || request.readableFlowing !== true)
     // Close an idle connection cleanly. Otherwise a calling member would forward a connection reset to its program.
     if (request === undefined && socket.writableLength === 0) socket.destroySoon()
-    else if (!isWaiting || socket.writableLength > 0) this.#cut(socket)
+    else if (!isWaiting || socket.writableLength > 0) this.#abortConnection(socket)
     // TCP keepalive detects a caller that vanishes while a stream is quiet.
     else socket.setKeepAlive(true, this.#init.limits.stallMs).setTimeout(this.#init.limits.stallMs)
   }
@@ -326,14 +334,14 @@ export class Listener {
       http2?.checkTokens(access)
       // Skip subscriptions: each checks its own token, and ends with an error that gives the reason.
       if (exchange?.token === undefined || this.#streams.has(exchange)) continue
-      if (access.tokenWithKey(exchange.token.key) instanceof CallError) this.#cut(socket)
+      if (access.findTokenByKey(exchange.token.key) instanceof CallError) this.#abortConnection(socket)
     }
-    const before = this.#unrevoked
-    this.#unrevoked = access.unrevoked()
+    const before = this.#unrevokedTokens
+    this.#unrevokedTokens = access.unrevokedTokens()
     for (const name of before.keys())
-      if (!this.#unrevoked.has(name))
+      if (!this.#unrevokedTokens.has(name))
         keys
-          ?.forget(toCallerName({ kind: 'http', token: name }))
+          ?.deleteCallerKeys(toCallerName({ kind: 'http', token: name }))
           .catch((thrown: unknown) =>
             log.warn(`the stored responses of token ${name} were not deleted: ${messageOf(thrown)}`)
           )
@@ -348,8 +356,8 @@ function awaitPreface(socket: Socket, timeoutMs: number, onKnown: (isHttp2: bool
   const giveUp = (): void => void socket.destroy()
   const timer = setTimeout(giveUp, timeoutMs)
   let first = Buffer.alloc(0)
-  const onData = (part: Buffer): void => {
-    first = Buffer.concat([first, part])
+  const onData = (chunk: Buffer): void => {
+    first = Buffer.concat([first, chunk])
     if (first.byteLength < 3) return
     clearTimeout(timer)
     socket.pause().off('data', onData).off('end', giveUp).unshift(first)

@@ -2,37 +2,37 @@ import { createServer } from 'node:http'
 import type { Socket } from 'node:net'
 import { CallError } from '@instar/core'
 import type { CallOutcome } from '@instar/rpc'
-import { toProblem } from './problem.js'
-import { reply } from './reply.js'
-import type { Target } from './route-request.js'
+import { toProblemResponse } from './problem.js'
+import { sendResponse } from './reply.js'
+import type { RequestTarget } from './route-request.js'
 
 /** The statuses with which a server rejects a malformed request. */
-const invalidStatuses = new Set([400, 405, 411, 415, 422])
+const invalidRequestStatuses = new Set([400, 405, 411, 415, 422])
 
 /**
  * Classifies a program's HTTP status for the error rate of the calling member. Returns undefined if the call does not count. 404 can also
  * mean that a record is missing. So it is an error only if the contract declares routes and the request matches none of them.
  */
-export function outcomeOfStatus(status: number, { contract, method }: Target): CallOutcome | undefined {
+export function classifyHttpStatus(status: number, { contract, method }: RequestTarget): CallOutcome | undefined {
   // A receiver that is unavailable or busy, or that disallows the call, is no evidence of a fault in the caller. Calls between classes
   // follow the same rule.
   if (status === 429 || status > 500) return undefined
-  if (invalidStatuses.has(status)) return 'InvalidInput'
+  if (invalidRequestStatuses.has(status)) return 'InvalidInput'
   if (status === 404 && method === undefined && contract.methods.length > 0) return 'UnknownMethod'
   return status === 500 ? 'OutOfContract' : 'ok'
 }
 
 /** How long a rejected connection waits for the program's request before it is closed. */
-const refusedMs = 10_000
+const rejectedConnectionTimeoutMs = 10_000
 
 /** Returns a function that responds to the first request on a connection with an error, and then closes the connection. */
-export function createRefuser(): (socket: Socket, error: CallError) => void {
+export function createHttpConnectionRejecter(): (socket: Socket, error: CallError) => void {
   const errors = new WeakMap<Socket, CallError>()
   const server = createServer((request, response) => {
     response.shouldKeepAlive = false
     const error = errors.get(request.socket) ?? new CallError('Unreachable', { message: 'The member is absent.' })
-    reply(response, { address: '' }, toProblem(error), true)
-  }).setTimeout(refusedMs)
+    sendResponse(response, { address: '' }, toProblemResponse(error), true)
+  }).setTimeout(rejectedConnectionTimeoutMs)
   return (socket, error) => {
     errors.set(socket, error)
     server.emit('connection', socket)

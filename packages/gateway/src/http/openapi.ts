@@ -1,4 +1,4 @@
-import { parameterNames, type JsonSchema, type MethodSchemas } from '@instar/simulator-runtime/codec'
+import { listPathParameters, type JsonSchemaDocument, type MethodSchemas } from '@instar/simulator-runtime/codec'
 import type { RoutedMethod } from '../access/contract-routes.js'
 import type { ServedVersion } from './route-request.js'
 
@@ -18,24 +18,25 @@ const problemSchema = {
 }
 
 /** Describes one version of the service in OpenAPI 3.1. A value whose validator has no JSON Schema is shown as arbitrary JSON. */
-export function toOpenApi(
+export function buildServiceOpenApi(
   { className, version }: ServedVersion,
   methods: readonly RoutedMethod[],
   schemasByMethod: Readonly<Record<string, MethodSchemas>>
 ): object {
   const paths: Record<string, object> = {}
-  const schemas: Record<string, JsonSchema> = { Problem: problemSchema }
+  const schemas: Record<string, JsonSchemaDocument> = { Problem: problemSchema }
   for (const method of methods) {
     const name = method.name.replace(/\W/g, character => `-${character.charCodeAt(0)}`)
     const own = schemasByMethod[method.name] ?? {}
-    const placeOf = (part: string): string => `#/components/schemas/${name}.${part}`
-    for (const [part, schema] of Object.entries(own)) schemas[`${name}.${part}`] = moved(schema, placeOf(part))
+    const schemaRef = (part: string): string => `#/components/schemas/${name}.${part}`
+    for (const [part, schema] of Object.entries(own))
+      schemas[`${name}.${part}`] = rebaseSchemaRefs(schema, schemaRef(part))
     const operation = {
       operationId: method.name,
       description: method.disallowed && `This peer refuses the method at this version: ${method.disallowed}`,
-      parameters: parametersOf(method, version, schemas[`${name}.query`]),
-      requestBody: own.body && { content: content('json', placeOf('body')) },
-      responses: responsesOf(method, placeOf('result'))
+      parameters: buildParameters(method, version, schemas[`${name}.query`]),
+      requestBody: own.body && { content: buildContent('json', schemaRef('body')) },
+      responses: buildResponses(method, schemaRef('result'))
     }
     paths[method.path] = { ...paths[method.path], [(method.http?.verb ?? 'POST').toLowerCase()]: operation }
   }
@@ -48,12 +49,12 @@ export function toOpenApi(
   }
 }
 
-function parametersOf({ path, kind }: RoutedMethod, version: number, query: JsonSchema = {}): object[] {
-  const { properties = {}, required = [] } = query as { properties?: JsonSchema; required?: string[] }
+function buildParameters({ path, kind }: RoutedMethod, version: number, query: JsonSchemaDocument = {}): object[] {
+  const { properties = {}, required = [] } = query as { properties?: JsonSchemaDocument; required?: string[] }
   const text = { type: 'string' }
   const only = { ...text, enum: [`${version}`], default: `${version}` }
   return [
-    ...parameterNames(path).map(name => ({ name, in: 'path', required: true, schema: text })),
+    ...listPathParameters(path).map(name => ({ name, in: 'path', required: true, schema: text })),
     ...Object.entries(properties).map(([name, schema]) => ({
       name,
       in: 'query',
@@ -65,21 +66,21 @@ function parametersOf({ path, kind }: RoutedMethod, version: number, query: Json
   ]
 }
 
-function responsesOf({ http }: RoutedMethod, result: string): object {
+function buildResponses({ http }: RoutedMethod, result: string): object {
   const status = http?.status ?? '2XX'
   return {
-    [status]: { description: 'The result.', content: status === 204 ? undefined : content('json', result) },
-    default: { description: 'An error.', content: content('problem+json', '#/components/schemas/Problem') }
+    [status]: { description: 'The result.', content: status === 204 ? undefined : buildContent('json', result) },
+    default: { description: 'An error.', content: buildContent('problem+json', '#/components/schemas/Problem') }
   }
 }
 
-function content(type: string, $ref: string): object {
+function buildContent(type: string, $ref: string): object {
   return { [`application/${type}`]: { schema: { $ref } } }
 }
 
 /** Rewrites the references inside a schema, so that they stay valid when the schema is embedded in the OpenAPI document. */
-function moved({ $schema: _, ...schema }: JsonSchema, place: string): JsonSchema {
+function rebaseSchemaRefs({ $schema: _, ...schema }: JsonSchemaDocument, baseRef: string): JsonSchemaDocument {
   return JSON.parse(JSON.stringify(schema), (key, value: unknown) =>
-    key === '$ref' && typeof value === 'string' && value.startsWith('#') ? `${place}${value.slice(1)}` : value
-  ) as JsonSchema
+    key === '$ref' && typeof value === 'string' && value.startsWith('#') ? `${baseRef}${value.slice(1)}` : value
+  ) as JsonSchemaDocument
 }

@@ -1,16 +1,16 @@
 import type { ClientRequest, IncomingMessage } from 'node:http'
 import type { Socket } from 'node:net'
 import { CallError, errorCodeOf } from '@instar/core'
-import { nextBatch } from './batch.js'
-import type { Exchange } from './exchange.js'
-import { ownHeaders, valueOf, without } from './headers.js'
+import { waitForNextBatch } from './batch.js'
+import type { AdmittedHttpExchange } from './exchange.js'
+import { findHeaderValue, neverForwardedHeaders, omitHeaders } from './headers.js'
 import type { HttpLimits } from './limits.js'
-import type { Answer } from './problem.js'
-import { free, toOwned, type ProgramConnections } from './program-connections.js'
+import type { BufferedResponse } from './problem.js'
+import { copyIfInReadBuffer, freeSentChunk, type ProgramConnectionPool } from './program-connections.js'
 
-export interface PipeInit {
-  readonly exchange: Exchange
-  readonly connections: ProgramConnections
+export interface HttpPipeInit {
+  readonly exchange: AdmittedHttpExchange
+  readonly connections: ProgramConnectionPool
   readonly version: number
   /** If set, a small response is stored for retries, and the request keeps running for `callMs` after its caller disconnects. */
   readonly keeping: Pick<HttpLimits, 'keptBytesMax' | 'callMs'> | undefined
@@ -24,48 +24,50 @@ export interface PipeInit {
 
 const lengthHeader = new Set(['content-length'])
 const bodilessVerbs = new Set(['GET', 'HEAD', 'OPTIONS', 'DELETE'])
-const notSent = new Set([...ownHeaders, 'content-length'])
+const droppedRequestHeaders = new Set([...neverForwardedHeaders, 'content-length'])
 
 /** Forwards one request to the running program, and the response back to the caller. Backpressure works in both directions. */
-export class Pipe {
+export class HttpPipe {
   /**
    * Resolves when the request no longer needs the program. The value is the response, if it was stored for retries. Rejects with a
    * CallError.
    */
-  readonly done: Promise<Answer | undefined>
-  readonly #init: PipeInit
-  readonly #outcome = Promise.withResolvers<Answer | undefined>()
+  readonly done: Promise<BufferedResponse | undefined>
+  readonly #init: HttpPipeInit
+  readonly #outcome = Promise.withResolvers<BufferedResponse | undefined>()
   readonly #upstream: ClientRequest
-  #answer: IncomingMessage | undefined
-  #kept: Buffer[] | undefined
-  #giveUp: NodeJS.Timeout | undefined
+  #upstreamResponse: IncomingMessage | undefined
+  #storedChunks: Buffer[] | undefined
+  #abandonTimer: NodeJS.Timeout | undefined
   #isOver = false
   #isCheckDue = false
   /** Whether the program has ever sent faster than the caller reads. */
-  #wasAhead = false
+  #hadBackpressure = false
   /** The number of bytes transferred at the last poll, and the time at which a poll last saw that number change. */
-  #moved: { readonly bytes: number; readonly atMs: number } | undefined
+  #lastProgress: { readonly bytes: number; readonly atMs: number } | undefined
 
-  constructor(init: PipeInit) {
+  constructor(init: HttpPipeInit) {
     const { exchange, connections } = init
     const { head, body, request, response } = exchange
     this.#init = init
     this.done = this.#outcome.promise
-    if (init.keeping !== undefined) this.#kept = []
-    const upstream = connections.request(head.verb, head.url, headersOf(exchange), exchange.isWebSocket)
+    if (init.keeping !== undefined) this.#storedChunks = []
+    const upstream = connections.request(head.verb, head.url, buildUpstreamHeaders(exchange), exchange.isWebSocket)
     this.#upstream = upstream
-    upstream.on('response', answer => this.#guard(() => this.#passOn(answer)))
+    upstream.on('response', upstreamResponse => this.#guard(() => this.#forwardResponse(upstreamResponse)))
     // A complete response stays valid even if the connection then breaks, for example because the program has rejected an upload.
-    upstream.on('error', error => this.#answer?.complete === true || this.#broke(error))
-    upstream.on('upgrade', (answer, socket, first) => this.#guard(() => this.#join(answer, socket, first)))
-    response.on('close', this.#onCallerGone)
+    upstream.on('error', error => this.#upstreamResponse?.complete === true || this.#onUpstreamFailure(error))
+    upstream.on('upgrade', (upstreamResponse, socket, first) =>
+      this.#guard(() => this.#bridgeWebSocket(upstreamResponse, socket, first))
+    )
+    response.on('close', this.#onCallerDisconnect)
     if (body !== undefined) {
       upstream.end(body.byteLength === 0 ? undefined : body)
       return
     }
     exchange.canRepeat = false
     upstream.flushHeaders()
-    for (const part of exchange.firstParts) upstream.write(part)
+    for (const chunk of exchange.bufferedChunks) upstream.write(chunk)
     request.pipe(upstream)
   }
 
@@ -80,22 +82,22 @@ export class Pipe {
    * request is neither an upload nor a download. A response that is not a file may never end, so it counts as a download only after the
    * caller has caused backpressure.
    */
-  stillMs(): number {
+  measureStallMs(): number {
     const { request, response, body } = this.#init.exchange
     // Backpressure counts as progress, because the kernel accepts bytes for a slow caller only in large bursts. The listener closes the
     // connection if the caller stops reading.
     if (response.writableNeedDrain) return 0
-    const { 'content-length': length, 'content-disposition': disposition } = this.#answer?.headers ?? {}
-    const isDownload = (length ?? disposition) !== undefined || this.#wasAhead
+    const { 'content-length': length, 'content-disposition': disposition } = this.#upstreamResponse?.headers ?? {}
+    const isDownload = (length ?? disposition) !== undefined || this.#hadBackpressure
     if (!isDownload && body !== undefined) return Infinity
     const bytes = request.socket.bytesRead + (isDownload ? request.socket.bytesWritten : 0)
-    if (this.#moved?.bytes !== bytes) this.#moved = { bytes, atMs: performance.now() }
-    return performance.now() - this.#moved.atMs
+    if (this.#lastProgress?.bytes !== bytes) this.#lastProgress = { bytes, atMs: performance.now() }
+    return performance.now() - this.#lastProgress.atMs
   }
 
-  readonly #onCallerGone = (): void => {
-    if (this.#kept === undefined) this.#end(undefined)
-    else this.#giveUp ??= setTimeout(() => this.#end(undefined), this.#init.keeping?.callMs)
+  readonly #onCallerDisconnect = (): void => {
+    if (this.#storedChunks === undefined) this.#end(undefined)
+    else this.#abandonTimer ??= setTimeout(() => this.#end(undefined), this.#init.keeping?.callMs)
   }
 
   /** Catches errors from forwarding a response, so that a malformed response cannot crash the peer. */
@@ -103,69 +105,73 @@ export class Pipe {
     try {
       passOn()
     } catch (thrown) {
-      this.#broke(thrown as Error)
+      this.#onUpstreamFailure(thrown as Error)
     }
   }
 
-  #passOn(answer: IncomingMessage): void {
+  #forwardResponse(upstreamResponse: IncomingMessage): void {
     const { exchange, version, onStatus, onStream } = this.#init
     const { response } = exchange
-    const { statusCode: status = 0 } = answer
-    this.#answer = answer.pause()
-    answer.on('error', error => this.#broke(error))
+    const { statusCode: status = 0 } = upstreamResponse
+    this.#upstreamResponse = upstreamResponse.pause()
+    upstreamResponse.on('error', error => this.#onUpstreamFailure(error))
     if (status < 200) throw new Error(`its status is ${status}`)
-    const headers = without(answer.rawHeaders, ownHeaders)
+    const headers = omitHeaders(upstreamResponse.rawHeaders, neverForwardedHeaders)
     headers.push('instar-version', `${version}`)
     onStatus(status)
     exchange.writeHead(status, headers)
-    if (valueOf(headers, 'content-length') === undefined) {
+    if (findHeaderValue(headers, 'content-length') === undefined) {
       // Send the headers without waiting for the body, because a stream's first bytes can take a long time.
-      process.nextTick(() => answer.complete || response.flushHeaders())
-      if (valueOf(headers, 'content-type')?.startsWith('text/event-stream') === true) onStream()
+      process.nextTick(() => upstreamResponse.complete || response.flushHeaders())
+      if (findHeaderValue(headers, 'content-type')?.startsWith('text/event-stream') === true) onStream()
     }
     let bytes = 0
-    answer.on('data', (received: Buffer) => {
-      const part = toOwned(received)
-      bytes += part.byteLength
-      if (bytes > (this.#init.keeping?.keptBytesMax ?? 0)) this.#kept = undefined
-      this.#kept?.push(part)
-      if (exchange.aborted) this.#onCallerGone()
+    upstreamResponse.on('data', (received: Buffer) => {
+      const chunk = copyIfInReadBuffer(received)
+      bytes += chunk.byteLength
+      if (bytes > (this.#init.keeping?.keptBytesMax ?? 0)) this.#storedChunks = undefined
+      this.#storedChunks?.push(chunk)
+      if (exchange.aborted) this.#onCallerDisconnect()
       // Passing the last chunk to `end` saves a system call.
-      else if (answer.complete && answer.readableLength === 0) response.end(part)
-      else if (this.#kept === undefined) this.#stream(answer, part)
-      else response.write(part)
+      else if (upstreamResponse.complete && upstreamResponse.readableLength === 0) response.end(chunk)
+      else if (this.#storedChunks === undefined) this.#streamChunk(upstreamResponse, chunk)
+      else response.write(chunk)
     })
-    answer.on('end', () => {
+    upstreamResponse.on('end', () => {
       // If the connection breaks, Node still emits `end` for a body without a length. The pipe has then already failed.
       if (this.#isOver) return
       if (!response.writableEnded) response.end()
       this.#end(
-        this.#kept && { status, headers: without(headers, lengthHeader), body: Buffer.concat(this.#kept) },
+        this.#storedChunks && {
+          status,
+          headers: omitHeaders(headers, lengthHeader),
+          body: Buffer.concat(this.#storedChunks)
+        },
         true
       )
     })
-    void nextBatch().then(() => answer.resume())
+    void waitForNextBatch().then(() => upstreamResponse.resume())
   }
 
   /**
    * Writes a chunk of the body, and pauses the upstream on backpressure. Node sends all chunks of one read together, so backpressure shows
    * only on the next tick.
    */
-  #stream(answer: IncomingMessage, part: Buffer): void {
+  #streamChunk(upstreamResponse: IncomingMessage, chunk: Buffer): void {
     const { response } = this.#init.exchange
-    if (response.write(part, error => error ?? free(part)) || this.#isCheckDue) return
+    if (response.write(chunk, error => error ?? freeSentChunk(chunk)) || this.#isCheckDue) return
     this.#isCheckDue = true
     process.nextTick(() => {
       this.#isCheckDue = false
       if (!response.writableNeedDrain || response.writableLength === 0) return
-      this.#wasAhead = true
-      answer.pause()
-      response.once('drain', () => answer.resume())
+      this.#hadBackpressure = true
+      upstreamResponse.pause()
+      response.once('drain', () => upstreamResponse.resume())
     })
   }
 
   /** Pipes the sockets of the caller and the program to each other, after the program has accepted a WebSocket. */
-  #join({ rawHeaders }: IncomingMessage, program: Socket, first: Buffer): void {
+  #bridgeWebSocket({ rawHeaders }: IncomingMessage, program: Socket, first: Buffer): void {
     const { exchange, version, onStatus, onStream } = this.#init
     const caller = exchange.request.socket
     if (!exchange.isWebSocket) throw new Error('it has switched protocols without being asked')
@@ -181,7 +187,7 @@ export class Pipe {
     onStream()
   }
 
-  #broke(error: Error): void {
+  #onUpstreamFailure(error: Error): void {
     if (this.#isOver) return
     const isUnsent = errorCodeOf(error) === 'ECONNREFUSED'
     if (!isUnsent && !this.#init.exchange.response.headersSent) this.#init.onStatus(undefined)
@@ -189,25 +195,25 @@ export class Pipe {
     this.#end(new CallError('Unreachable', { message, executed: isUnsent ? 'no' : 'unknown', retryAfterMs: 100 }))
   }
 
-  #end(outcome: Answer | CallError | undefined, isAnswered = false): void {
+  #end(outcome: BufferedResponse | CallError | undefined, hasResponse = false): void {
     if (this.#isOver) return
     this.#isOver = true
-    clearTimeout(this.#giveUp)
+    clearTimeout(this.#abandonTimer)
     const { request, response, body } = this.#init.exchange
-    response.off('close', this.#onCallerGone)
-    if (outcome === undefined && !isAnswered && !response.headersSent) this.#init.onAbandoned()
+    response.off('close', this.#onCallerDisconnect)
+    if (outcome === undefined && !hasResponse && !response.headersSent) this.#init.onAbandoned()
     if (body === undefined) request.unpipe(this.#upstream)
     // A connection can be reused only if both the request and the response are complete.
-    if (!isAnswered || !this.#upstream.writableEnded) this.#upstream.destroy()
+    if (!hasResponse || !this.#upstream.writableEnded) this.#upstream.destroy()
     if (outcome instanceof CallError) this.#outcome.reject(outcome)
     else this.#outcome.resolve(outcome)
   }
 }
 
 /** Returns the headers for the program. The peer sets the body length or chunked encoding itself, which prevents request smuggling. */
-function headersOf(exchange: Exchange): string[] {
-  const headers = exchange.headersWithout(notSent)
-  const bytes = exchange.body?.byteLength ?? exchange.announcedBytes
+function buildUpstreamHeaders(exchange: AdmittedHttpExchange): string[] {
+  const headers = exchange.buildForwardedHeaders(droppedRequestHeaders)
+  const bytes = exchange.body?.byteLength ?? exchange.contentLength
   if (bytes === undefined) headers.push('transfer-encoding', 'chunked')
   else if (bytes > 0 || !bodilessVerbs.has(exchange.head.verb)) headers.push('content-length', `${bytes}`)
   if (exchange.head.headers.host === undefined) headers.push('host', 'localhost')

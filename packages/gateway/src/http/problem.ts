@@ -2,13 +2,13 @@ import { STATUS_CODES } from 'node:http'
 import { CallError, type CallErrorCode } from '@instar/core'
 
 /** A complete HTTP response. `headers` alternates names and values. */
-export interface Answer {
+export interface BufferedResponse {
   readonly status: number
   readonly headers: readonly string[]
   readonly body: Uint8Array
 }
 
-const refusalStatus = {
+const statusByRejectionCode = {
   Unauthorized: 401,
   Forbidden: 403,
   MethodNotAllowed: 405,
@@ -18,9 +18,9 @@ const refusalStatus = {
 }
 
 /** An HTTP-specific error with which the listener rejects a request. The request has not run. */
-export class Refusal extends Error {
+export class HttpRejection extends Error {
   constructor(
-    readonly code: keyof typeof refusalStatus,
+    readonly code: keyof typeof statusByRejectionCode,
     message: string,
     readonly headers: readonly string[] = []
   ) {
@@ -28,7 +28,7 @@ export class Refusal extends Error {
   }
 }
 
-const callStatus: Record<CallErrorCode, number> = {
+const statusByCallErrorCode: Record<CallErrorCode, number> = {
   InvalidInput: 400,
   NotAdmitted: 403,
   UnknownVersion: 404,
@@ -54,19 +54,23 @@ const callStatus: Record<CallErrorCode, number> = {
 }
 
 /** Converts an error into `application/problem+json` (RFC 9457). */
-export function toProblem(error: Refusal | CallError): Answer {
+export function toProblemResponse(error: HttpRejection | CallError): BufferedResponse {
   const { code, message: detail } = error
   if (!(error instanceof CallError))
-    return problem(refusalStatus[error.code], error.headers, { code, detail, executed: 'no' })
+    return buildProblemResponse(statusByRejectionCode[error.code], error.headers, { code, detail, executed: 'no' })
   const { executed, retryAfterMs, served, newest, by, reason, http } = error.detail
   const fields = { code, detail, executed, served, newest, by, reason }
-  const status = http?.status ?? callStatus[error.code]
+  const status = http?.status ?? statusByCallErrorCode[error.code]
   // Send neither 503 nor Retry-After if the request may have run, because many clients would retry it automatically.
-  if (executed === 'unknown') return problem(status === 503 || status === 422 ? 502 : status, [], fields)
-  return problem(status, retryAfterMs === undefined ? [] : ['retry-after', `${Math.ceil(retryAfterMs / 1000)}`], fields)
+  if (executed === 'unknown') return buildProblemResponse(status === 503 || status === 422 ? 502 : status, [], fields)
+  return buildProblemResponse(
+    status,
+    retryAfterMs === undefined ? [] : ['retry-after', `${Math.ceil(retryAfterMs / 1000)}`],
+    fields
+  )
 }
 
-function problem(status: number, headers: readonly string[], fields: object): Answer {
+function buildProblemResponse(status: number, headers: readonly string[], fields: object): BufferedResponse {
   return {
     status,
     headers: ['content-type', 'application/problem+json', 'cache-control', 'no-store', ...headers],

@@ -8,7 +8,7 @@ const host = '127.0.0.1'
  * How long an idle connection stays open. It is shorter than the keep-alive timeouts of servers, so that a POST is not sent just as the
  * program closes the connection.
  */
-const idleMs = 750
+const idleTimeoutMs = 750
 /** All connections read into this shared buffer. Otherwise Node would allocate 64 KiB for each read. */
 const readBuffer = Buffer.allocUnsafeSlow(1024 * 1024)
 const smallReadBuffer = readBuffer.subarray(0, 64 * 1024)
@@ -22,7 +22,7 @@ const largeReadersMax = 32
  * A pool of keep-alive connections to one port of a program. Node's HTTP client writes and parses the messages, and uses this class as its
  * agent. Node's own `Agent` is slower: it supports many hosts and queues, and copies its options several times for each request.
  */
-export class ProgramConnections {
+export class ProgramConnectionPool {
   /** Makes Node's client offer a connection for reuse after a complete response. */
   readonly keepAlive = true
   /** The program listens on this port of 127.0.0.1. */
@@ -67,7 +67,7 @@ export class ProgramConnections {
       const at = this.#idle.indexOf(socket)
       if (at >= 0) this.#idle.splice(at, 1)[0]?.destroy()
     }
-    const timer = setTimeout(closeIfIdle, idleMs).unref()
+    const timer = setTimeout(closeIfIdle, idleTimeoutMs).unref()
     // Turn an `end` that was really a reset into an error. This listener runs before that of Node's client, which would treat a body
     // without a length as complete.
     socket.on('end', () => isEndedByReset(socket) && socket.emit('error', new Error('read ECONNRESET')))
@@ -89,14 +89,14 @@ export class ProgramConnections {
  * Copies a response chunk if it lies in the shared read buffer, which the next read overwrites. Node's parser already makes such a copy,
  * but does not guarantee it.
  */
-export function toOwned(part: Buffer): Buffer {
-  return part.buffer === readBuffer.buffer ? Buffer.from(part) : part
+export function copyIfInReadBuffer(chunk: Buffer): Buffer {
+  return chunk.buffer === readBuffer.buffer ? Buffer.from(chunk) : chunk
 }
 
 /**
  * Frees the memory of a sent chunk immediately, unless the chunk shares its `ArrayBuffer`. Otherwise a download piles up buffers, and
  * causes many full garbage collections.
  */
-export function free({ buffer, byteLength }: Buffer): void {
+export function freeSentChunk({ buffer, byteLength }: Buffer): void {
   if (buffer instanceof ArrayBuffer && buffer.byteLength === byteLength) buffer.transfer(0)
 }

@@ -1,31 +1,31 @@
 import type { IncomingMessage, ServerResponse } from 'node:http'
 import { resetSocket } from '@instar/program/sockets'
-import { allowedOrigin } from './access.js'
-import { without } from './headers.js'
-import type { Answer } from './problem.js'
+import { findAllowedOrigin } from './access.js'
+import { omitHeaders } from './headers.js'
+import type { BufferedResponse } from './problem.js'
 import type { HttpSettings } from './settings.js'
 
 const corsHeaders = { has: (name: string) => name.startsWith('access-control-') }
 
 /** Writes the status and the headers of a response, and adds the headers that caches and browsers need. */
-export function writeHead(
+export function writeResponseHead(
   response: ServerResponse,
   settings: HttpSettings,
   status: number,
   headers: readonly string[]
 ): void {
-  response.writeHead(status, completeHeaders(response, settings, headers))
+  response.writeHead(status, addCorsAndVaryHeaders(response, settings, headers))
 }
 
-/** Like {@link writeHead}, but only sets the headers. Use it for a response whose status and body are written by a library. */
-export function setHeaders(response: ServerResponse, settings: HttpSettings, headers: readonly string[]): void {
-  const all = completeHeaders(response, settings, headers)
+/** Like {@link writeResponseHead}, but only sets the headers. Use it for a response whose status and body are written by a library. */
+export function setResponseHeaders(response: ServerResponse, settings: HttpSettings, headers: readonly string[]): void {
+  const all = addCorsAndVaryHeaders(response, settings, headers)
   response.removeHeader('vary')
   for (let at = 0; at < all.length; at += 2) response.appendHeader(all[at] ?? '', all[at + 1] ?? '')
 }
 
-function completeHeaders(response: ServerResponse, settings: HttpSettings, headers: readonly string[]): string[] {
-  const origin = allowedOrigin(response.req.headers, settings)
+function addCorsAndVaryHeaders(response: ServerResponse, settings: HttpSettings, headers: readonly string[]): string[] {
+  const origin = findAllowedOrigin(response.req.headers, settings)
   const all = origin === undefined ? [...headers] : withCors(headers, origin, response.req)
   all.push('vary', settings.origins === undefined ? 'Instar-Version' : 'Instar-Version, Origin')
   if (response.hasHeader('vary')) all.push('vary', String(response.getHeader('vary')))
@@ -38,10 +38,10 @@ function completeHeaders(response: ServerResponse, settings: HttpSettings, heade
  * @param isUploading keeps the connection open until the request has ended. A caller that reads only after it has sent everything would
  *   otherwise get a broken pipe in place of the response.
  */
-export function reply(
+export function sendResponse(
   response: ServerResponse,
   settings: HttpSettings,
-  { status, headers, body }: Answer,
+  { status, headers, body }: BufferedResponse,
   isUploading = false
 ): void {
   if (response.headersSent) {
@@ -49,7 +49,12 @@ export function reply(
     return
   }
   const hasBody = status !== 204 && status !== 304
-  writeHead(response, settings, status, hasBody ? [...headers, 'content-length', `${body.byteLength}`] : headers)
+  writeResponseHead(
+    response,
+    settings,
+    status,
+    hasBody ? [...headers, 'content-length', `${body.byteLength}`] : headers
+  )
   if (isUploading && hasBody && !response.shouldKeepAlive) {
     response.write(body)
     response.req.once('end', () => response.end()).resume()
@@ -69,7 +74,7 @@ export function isPreflight({ method, headers }: IncomingMessage): boolean {
 
 /** Replaces the service's own CORS headers, because browsers reject a response with duplicate CORS headers. */
 function withCors(headers: readonly string[], origin: string, request: IncomingMessage): string[] {
-  const all = without(headers, corsHeaders)
+  const all = omitHeaders(headers, corsHeaders)
   const permissions = isPreflight(request)
     ? {
         'allow-methods': request.headers['access-control-request-method'],

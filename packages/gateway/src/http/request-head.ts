@@ -19,8 +19,8 @@ export interface RequestHead {
  * Matches an Instar-Version header that names a contract. An older peer rejects such a value, whereas it would ignore a new header and
  * choose its default version.
  */
-const namedContract = /^contract=([\da-f]{32})(?:; id=([\da-f]{16})|; version=(.*))?$/
-const bearer = new RegExp(`^Bearer +(${tokenPrefix}.*)$`, 'i')
+const contractVersionPattern = /^contract=([\da-f]{32})(?:; id=([\da-f]{16})|; version=(.*))?$/
+const bearerPattern = new RegExp(`^Bearer +(${tokenPrefix}.*)$`, 'i')
 
 /** Parses the request line and the headers. @throws CallError InvalidInput */
 export function parseRequestHead(request: Pick<IncomingMessage, 'method' | 'url' | 'headers'>): RequestHead {
@@ -29,11 +29,11 @@ export function parseRequestHead(request: Pick<IncomingMessage, 'method' | 'url'
     throw new CallError('InvalidInput', { message: 'The URL of a request must begin with / and contain no #.' })
   const queryAt = target.indexOf('?')
   const path = queryAt < 0 ? target : target.slice(0, queryAt)
-  const { url, own } = target.includes('instar-', path.length) ? takeOwnParameters(path, target) : { url: target }
-  const token = bearer.exec(request.headers.authorization ?? '')?.[1]
+  const { url, own } = target.includes('instar-', path.length) ? extractInstarParameters(path, target) : { url: target }
+  const token = bearerPattern.exec(request.headers.authorization ?? '')?.[1]
   const headers = token === undefined ? request.headers : { ...request.headers, authorization: undefined }
   const asked = headers['instar-version']?.toString()
-  const named = asked === undefined ? null : namedContract.exec(asked)
+  const named = asked === undefined ? null : contractVersionPattern.exec(asked)
   const contract = named === null ? undefined : { fingerprint: named[1] as string, id: named[2] }
   const version = named === null ? (asked ?? own?.get('version')) : named[3]
   if (version !== undefined && !/^[1-9]\d{0,8}$/.test(version))
@@ -46,7 +46,7 @@ export function parseRequestHead(request: Pick<IncomingMessage, 'method' | 'url'
  * Removes the query parameters `instar-version` and `instar-token` from a URL, and returns them. They exist because browsers cannot set
  * headers for an EventSource or a WebSocket.
  */
-function takeOwnParameters(path: string, target: string): { url: string; own?: Map<string, string> } {
+function extractInstarParameters(path: string, target: string): { url: string; own?: Map<string, string> } {
   const own = new Map<string, string>()
   const others: string[] = []
   for (const pair of target.slice(path.length + 1).split('&')) {
@@ -58,6 +58,6 @@ function takeOwnParameters(path: string, target: string): { url: string; own?: M
 }
 
 /** Removes the token from a header's value that quotes a URL, such as `Referer` or a proxy's `X-Original-URI`. */
-export function withoutToken(value: string): string {
+export function redactUrlToken(value: string): string {
   return value.includes('instar-token') ? value.replace(/((?:[?&]|%3F|%26)instar-token(?:=|%3D))[\w-]+/gi, '$1') : value
 }

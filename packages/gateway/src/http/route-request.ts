@@ -2,11 +2,11 @@ import { CallError } from '@instar/core'
 import type { CallHeader } from '@instar/rpc'
 import { routeCall } from '../rpc/router.js'
 import { ContractRoutes, type RoutedMethod } from '../access/contract-routes.js'
-import { findRequestedVersion, type Served } from './contract-version.js'
-import { Refusal } from './problem.js'
+import { findRequestedVersion, type ServedVersionsSnapshot } from './contract-version.js'
+import { HttpRejection } from './problem.js'
 import type { RequestHead } from './request-head.js'
 
-export type { Served }
+export type { ServedVersionsSnapshot }
 
 /** A version that the peer serves. */
 export interface ServedVersion {
@@ -18,7 +18,7 @@ export interface ServedVersion {
 }
 
 /** The version and method that handle a request. If no method matches, only a program can serve the request. */
-export interface Target extends ServedVersion {
+export interface RequestTarget extends ServedVersion {
   readonly method: RoutedMethod | undefined
 }
 
@@ -33,42 +33,53 @@ const retryAfterMs = 250
  *
  * If no version declares the route, the request goes to the running version.
  *
- * @throws CallError if the requested or default version is not served, and the errors of {@link noRoute}
+ * @throws CallError if the requested or default version is not served, and the errors of {@link createNoRouteError}
  */
-export function routeRequest(head: RequestHead, served: Served, byDefault: number | undefined): Target {
+export function routeRequest(
+  head: RequestHead,
+  served: ServedVersionsSnapshot,
+  byDefault: number | undefined
+): RequestTarget {
   const { verb, path } = head
   const requested = findRequestedVersion(served, head)
-  const wanted = chooseVersion(served, requested ?? byDefault)
+  const wanted = chooseServedVersion(served, requested ?? byDefault)
   const method = wanted.contract.find(verb, path)
   if (method !== undefined || (requested !== undefined && wanted.isRunning)) return toTarget(wanted, method)
-  const all = onePerContract(served).map(version => servedAt(served, version))
+  const all = listOneVersionPerContract(served).map(version => resolveServedVersion(served, version))
   const other = all.find(each => each.contract.find(verb, path) !== undefined)
   if (other === undefined) return toTarget(all.find(each => each.isRunning) ?? wanted, undefined)
-  if (requested !== undefined) throw noRoute(head, wanted)
+  if (requested !== undefined) throw createNoRouteError(head, wanted)
   return toTarget(other, other.contract.find(verb, path))
 }
 
 /** Returns a target at the running version, for a request that no contract describes. @throws CallError if the running version is not served */
-export function runningTarget(served: Served): Target {
-  return { ...servedAt(served, Math.max(served.running, 1)), contract: ContractRoutes.none, method: undefined }
+export function resolveRunningTarget(served: ServedVersionsSnapshot): RequestTarget {
+  return {
+    ...resolveServedVersion(served, Math.max(served.running, 1)),
+    contract: ContractRoutes.none,
+    method: undefined
+  }
 }
 
 /** Returns the given version, or else the oldest served one. @throws CallError if it is not served */
-export function chooseVersion(served: Served, version: number | undefined): ServedVersion {
-  return servedAt(served, version ?? onePerContract(served)[0] ?? Math.max(served.running, 1))
+export function chooseServedVersion(served: ServedVersionsSnapshot, version: number | undefined): ServedVersion {
+  return resolveServedVersion(served, version ?? listOneVersionPerContract(served)[0] ?? Math.max(served.running, 1))
 }
 
 /** Returns the error for a request that matches none of a version's routes. */
-export function noRoute({ verb, path }: RequestHead, { className, version, contract }: ServedVersion): Error {
+export function createNoRouteError(
+  { verb, path }: RequestHead,
+  { className, version, contract }: ServedVersion
+): Error {
   const message = `Version ${version} of ${className} has no route ${verb} ${path.slice(0, 200)}. /.instar/openapi.json lists its routes.`
-  const verbs = contract.verbsAt(path)
+  const verbs = contract.listVerbsForPath(path)
   return verbs.length === 0
     ? new CallError('UnknownMethod', { message })
-    : new Refusal('MethodNotAllowed', message, ['allow', verbs.join(', ')])
+    : new HttpRejection('MethodNotAllowed', message, ['allow', verbs.join(', ')])
 }
 
 /** Returns the header of a call without a session. */
-export function callHeader(
+export function createCallHeader(
   { version, className }: Pick<ServedVersion, 'version' | 'className'>,
   method: string,
   remainingMs = 1
@@ -76,7 +87,7 @@ export function callHeader(
   return { version, className, method, seq: 0, doneBelow: 0, remainingMs }
 }
 
-function toTarget(at: ServedVersion, method: RoutedMethod | undefined): Target {
+function toTarget(at: ServedVersion, method: RoutedMethod | undefined): RequestTarget {
   const { version, revision, className, isRunning, contract } = at
   return { version, revision, className, isRunning, contract, method }
 }
@@ -85,7 +96,7 @@ function toTarget(at: ServedVersion, method: RoutedMethod | undefined): Target {
  * Returns one served version for each contract, oldest first. If several versions share a contract, picks the one nearest to the running
  * version, so that the peer can stop serving the others.
  */
-function onePerContract({ routes, running }: Served): number[] {
+function listOneVersionPerContract({ routes, running }: ServedVersionsSnapshot): number[] {
   const versions: number[] = []
   const current = routes.entries.find(each => each.version === running)?.revision
   let last: number | undefined
@@ -99,9 +110,9 @@ function onePerContract({ routes, running }: Served): number[] {
   return versions
 }
 
-function servedAt({ routes, facades }: Served, version: number): ServedVersion {
+function resolveServedVersion({ routes, facades }: ServedVersionsSnapshot, version: number): ServedVersion {
   const className = routes.entries.find(each => each.version === version)?.className ?? ''
-  const routing = routeCall(callHeader({ version, className }, ''), routes, retryAfterMs)
+  const routing = routeCall(createCallHeader({ version, className }, ''), routes, retryAfterMs)
   if ('refusal' in routing) throw routing.refusal
   const { revision } = routing
   const facade = facades.find(each => each.revision === revision)

@@ -28,7 +28,7 @@ export const httpSettingsSchema = z.strictObject({
 export type HttpSettings = z.infer<typeof httpSettingsSchema>
 
 /** Checks that the peer can start a listener with these settings. @throws InstarError BadConfig */
-export function assertHttp(settings: HttpSettings): void {
+export function assertValidHttpSettings(settings: HttpSettings): void {
   for (const address of [settings.address, ...Object.values(settings.versions ?? {})])
     parseListenAddress(address, 'http')
   if (settings.public === true && settings.requireToken === true)

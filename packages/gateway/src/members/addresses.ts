@@ -10,11 +10,11 @@ import { once } from 'node:events'
 import { readFile } from 'node:fs/promises'
 import { createServer, type Server, type Socket } from 'node:net'
 import { setImmediate } from 'node:timers/promises'
-import { errorCodeOf, InstarError, maybeParseJson, messageOf, shortPeer, unlessMissing } from '@instar/core'
-import { onDisk, replaceFile } from '@instar/disk'
+import { errorCodeOf, ignoreMissingFile, InstarError, maybeParseJson, messageOf, shortenPeerId } from '@instar/core'
+import { replaceFileAtomically, withDiskErrors } from '@instar/disk'
 import type { Logger } from 'pino'
 import * as z from 'zod'
-import { parseListenAddress, toAddressText, type ListenAddress } from '../http/listen-address.js'
+import { formatListenAddress, parseListenAddress, type ListenAddress } from '../http/listen-address.js'
 
 /** One endpoint of one member. */
 export interface MemberEndpoint {
@@ -41,10 +41,10 @@ const fileSchema = z.strictObject({
   isShared: z.boolean(),
   addresses: z.record(z.string(), z.string().regex(/^127(\.\d{1,3}){3}:\d{1,5}$/))
 })
-type Given = z.infer<typeof fileSchema>
+type AssignedAddresses = z.infer<typeof fileSchema>
 
 const attemptsMax = 100
-const openedAtOnce = 200
+const listenBatchSize = 200
 /** The share of the open-file limit that member addresses may use. The rest remains for the peer's connections and its store. */
 const openFilesShare = 0.75
 const socketOptions = { allowHalfOpen: true, noDelay: true, pauseOnConnect: true }
@@ -53,7 +53,7 @@ const socketOptions = { allowHalfOpen: true, noDelay: true, pauseOnConnect: true
 export class MemberAddresses {
   readonly #init: MemberAddressesInit
   readonly #open = new Map<string, { readonly server: Server; readonly at: ListenAddress }>()
-  #given: Given | undefined
+  #assigned: AssignedAddresses | undefined
   #claim: Server | undefined
 
   constructor(init: MemberAddressesInit) {
@@ -61,14 +61,14 @@ export class MemberAddresses {
   }
 
   /** Returns the addresses at which the peer listens now. */
-  all(): ListenAddress[] {
+  listAddresses(): ListenAddress[] {
     return Array.from(this.#open.values(), each => each.at)
   }
 
   /** Returns `host:port`, or undefined if the address is not open. */
-  of(to: MemberEndpoint): string | undefined {
+  findAddress(to: MemberEndpoint): string | undefined {
     const at = this.#open.get(keyOf(to))?.at
-    return at && toAddressText(at)
+    return at && formatListenAddress(at)
   }
 
   /**
@@ -76,29 +76,30 @@ export class MemberAddresses {
    * @param filesEach - how many open files each address costs the peer
    * @throws InstarError ProcessNotStarted, DiskFull
    */
-  async keep(wanted: readonly MemberEndpoint[], filesEach = 1): Promise<void> {
+  async reconcile(wanted: readonly MemberEndpoint[], filesEach = 1): Promise<void> {
     const keys = new Set(wanted.map(keyOf))
     for (const [key, { server }] of this.#open) if (!keys.has(key) && this.#open.delete(key)) server.close()
     const missing = wanted.filter(each => !this.#open.has(keyOf(each)))
     if (missing.length === 0) return
-    const before = (this.#given ??= await this.#load())
-    const given = { ...before, addresses: { ...before.addresses } }
+    const before = (this.#assigned ??= await this.#load())
+    const assigned = { ...before, addresses: { ...before.addresses } }
     const failures: unknown[] = []
-    const taken = new Set(Object.values(given.addresses))
+    const taken = new Set(Object.values(assigned.addresses))
     const filesMax = this.#init.openFilesMax ?? (await findOpenFilesMax())
-    const room = Math.max(0, Math.floor((filesMax * openFilesShare) / filesEach) - this.#open.size)
-    if (missing.length > room) failures.push(tooFewFiles(wanted.length, filesEach, filesMax))
-    for (const [index, to] of missing.slice(0, room).entries()) {
+    const capacity = Math.max(0, Math.floor((filesMax * openFilesShare) / filesEach) - this.#open.size)
+    if (missing.length > capacity) failures.push(createFileLimitError(wanted.length, filesEach, filesMax))
+    for (const [index, to] of missing.slice(0, capacity).entries()) {
       // Yield to the event loop after each batch. `listen` does not yield, so calls would otherwise wait until all addresses are open.
-      if (index > 0 && index % openedAtOnce === 0) await setImmediate()
-      await this.#listenFor(to, given, taken).catch((thrown: unknown) => failures.push(thrown))
+      if (index > 0 && index % listenBatchSize === 0) await setImmediate()
+      await this.#listenFor(to, assigned, taken).catch((thrown: unknown) => failures.push(thrown))
     }
     try {
-      if (missing.some(each => given.addresses[keyOf(each)] !== before.addresses[keyOf(each)])) await this.#store(given)
+      if (missing.some(each => assigned.addresses[keyOf(each)] !== before.addresses[keyOf(each)]))
+        await this.#store(assigned)
     } catch (thrown) {
       // Close the new addresses again. A program must not be given an address that the peer has failed to persist.
       const unstored = new Set(missing)
-      await this.keep(wanted.filter(each => !unstored.has(each)))
+      await this.reconcile(wanted.filter(each => !unstored.has(each)))
       throw thrown
     }
     if (failures.length > 0) throw failures[0]
@@ -106,13 +107,13 @@ export class MemberAddresses {
 
   /** Stops listening at all addresses. Established connections stay open. */
   async stop(): Promise<void> {
-    await this.keep([])
+    await this.reconcile([])
     this.#claim?.close()
   }
 
-  async #load(): Promise<Given> {
+  async #load(): Promise<AssignedAddresses> {
     const { path, network, log, hasManyHosts = process.platform === 'linux' } = this.#init
-    const text = await onDisk(path, () => readFile(path, 'utf8').catch(unlessMissing))
+    const text = await withDiskErrors(path, () => readFile(path, 'utf8').catch(ignoreMissingFile))
     const stored = text === undefined ? undefined : fileSchema.safeParse(maybeParseJson(text))
     if (stored?.success === false)
       throw new InstarError(
@@ -121,27 +122,28 @@ export class MemberAddresses {
       )
     if (stored?.data.isShared === false) return stored.data
     const claim = createServer(socket => socket.destroy())
-    const at = addressFrom(network, true)
-    const obstacle = hasManyHosts ? await whyNotListening(claim, at) : 'only Linux has enough loopback addresses'
-    if (obstacle === undefined) this.#claim = claim
-    else if (stored !== undefined || (hasManyHosts && !isTaken(obstacle))) throw this.#failure('the members', obstacle)
+    const at = deriveAddress(network, true)
+    const listenError = hasManyHosts ? await tryListen(claim, at) : 'only Linux has enough loopback addresses'
+    if (listenError === undefined) this.#claim = claim
+    else if (stored !== undefined || (hasManyHosts && !isAddressInUse(listenError)))
+      throw this.#createListenError('the members', listenError)
     else
       log.warn(
-        `the members' addresses at this peer differ from those at other members, because ${hasManyHosts ? `another peer of the network or another server has ${toAddressText(at)}` : messageOf(obstacle)}`
+        `the members' addresses at this peer differ from those at other members, because ${hasManyHosts ? `another peer of the network or another server has ${formatListenAddress(at)}` : messageOf(listenError)}`
       )
-    return stored?.data ?? { isShared: obstacle === undefined, addresses: {} }
+    return stored?.data ?? { isShared: listenError === undefined, addresses: {} }
   }
 
-  async #listenFor(to: MemberEndpoint, { isShared, addresses }: Given, taken: Set<string>): Promise<void> {
+  async #listenFor(to: MemberEndpoint, { isShared, addresses }: AssignedAddresses, taken: Set<string>): Promise<void> {
     const { network, self, log, onConnection, hasManyHosts = process.platform === 'linux' } = this.#init
     const key = keyOf(to)
     const known = addresses[key]
     const server = createServer(socketOptions, socket => onConnection(to, socket))
-    const what = `the endpoint ${to.endpoint} of ${shortPeer(to.peer)}`
+    const what = `the endpoint ${to.endpoint} of ${shortenPeerId(to.peer)}`
     for (let attempt = 0; ; attempt++) {
       const seed = `${network} ${key} ${isShared ? '' : self} ${attempt}`
-      const at = known === undefined ? addressFrom(seed, hasManyHosts) : parseListenAddress(known)
-      const text = toAddressText(at)
+      const at = known === undefined ? deriveAddress(seed, hasManyHosts) : parseListenAddress(known)
+      const text = formatListenAddress(at)
       if (known === undefined && taken.has(text)) {
         if (attempt < attemptsMax) continue
         throw new InstarError(
@@ -149,29 +151,30 @@ export class MemberAddresses {
           `The peer has no free port for ${what}: run it on Linux, which has more loopback addresses.`
         )
       }
-      const obstacle = await whyNotListening(server, at)
-      if (obstacle === undefined) {
+      const listenError = await tryListen(server, at)
+      if (listenError === undefined) {
         if (isShared && attempt > 0) log.warn(`the usual address of ${what} is taken, so this peer uses ${text}`)
         addresses[key] = text
         taken.add(text)
         return void this.#open.set(key, { server, at })
       }
-      if (known !== undefined || !isTaken(obstacle) || attempt >= attemptsMax) throw this.#failure(what, obstacle)
+      if (known !== undefined || !isAddressInUse(listenError) || attempt >= attemptsMax)
+        throw this.#createListenError(what, listenError)
     }
   }
 
-  #failure(what: string, cause: unknown): InstarError {
-    const remedy = isTaken(cause)
+  #createListenError(what: string, cause: unknown): InstarError {
+    const remedy = isAddressInUse(cause)
       ? `Stop the process that has it. If that is another peer on this machine, stop this peer instead, and delete ${this.#init.path} to get new addresses`
       : 'The peer tries again'
     const message = `The peer cannot open the address of ${what}: ${messageOf(cause)}. ${remedy}.`
     return new InstarError('ProcessNotStarted', message, { cause })
   }
 
-  async #store(given: Given): Promise<void> {
+  async #store(assigned: AssignedAddresses): Promise<void> {
     const { path } = this.#init
-    await onDisk(path, () => replaceFile(path, Buffer.from(`${JSON.stringify(given)}\n`), 0o600))
-    this.#given = given
+    await withDiskErrors(path, () => replaceFileAtomically(path, Buffer.from(`${JSON.stringify(assigned)}\n`), 0o600))
+    this.#assigned = assigned
   }
 }
 
@@ -181,7 +184,7 @@ async function findOpenFilesMax(): Promise<number> {
   return Number(/^Max open files +(\d+)/m.exec(limits)?.[1] ?? Infinity)
 }
 
-function tooFewFiles(addressCount: number, filesEach: number, filesMax: number): InstarError {
+function createFileLimitError(addressCount: number, filesEach: number, filesMax: number): InstarError {
   const needed = Math.ceil((addressCount * filesEach) / openFilesShare)
   return new InstarError(
     'ProcessNotStarted',
@@ -198,7 +201,7 @@ function keyOf({ peer, endpoint }: MemberEndpoint): string {
  * ports lie above the ephemeral range of Linux, where hardly any server listens. If only 127.0.0.1 is available, they lie below the ports
  * of programs. Never change this function, because all peers must derive the same addresses.
  */
-function addressFrom(seed: string, hasManyHosts: boolean): ListenAddress {
+function deriveAddress(seed: string, hasManyHosts: boolean): ListenAddress {
   const bytes = hash('sha256', seed, 'buffer')
   if (!hasManyHosts) return { host: '127.0.0.1', port: 10_000 + (bytes.readUInt32BE() % 10_000) }
   const [a = 0, b = 0, c = 0, d = 0] = bytes
@@ -206,7 +209,7 @@ function addressFrom(seed: string, hasManyHosts: boolean): ListenAddress {
 }
 
 /** Starts listening. Returns the error, or undefined on success. */
-function whyNotListening(server: Server, at: ListenAddress): Promise<unknown> {
+function tryListen(server: Server, at: ListenAddress): Promise<unknown> {
   return once(server.listen(at), 'listening').then(
     // Ignore later errors. They affect single connections, whose callers notice the failure.
     () => void server.on('error', () => undefined),
@@ -214,6 +217,6 @@ function whyNotListening(server: Server, at: ListenAddress): Promise<unknown> {
   )
 }
 
-function isTaken(thrown: unknown): boolean {
+function isAddressInUse(thrown: unknown): boolean {
   return errorCodeOf(thrown) === 'EADDRINUSE'
 }

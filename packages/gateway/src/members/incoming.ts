@@ -1,26 +1,26 @@
 import {
+  type CalledClass,
   CallError,
-  classAt,
+  classAtVersion,
+  type Endpoint,
   endpointsOf,
-  endpointsOpenTo,
-  isDirect,
+  isDirectEndpoint,
   isFailurePhase,
   isSameClass,
-  versionsWithContract,
-  type CalledClass,
-  type Endpoint,
+  listEndpointsOpenToClass,
+  listVersionsWithContract,
+  mayInstallVersion,
   type PeerState,
-  type Routes,
-  mayInstall
+  type RoutingTable
 } from '@instar/core'
-import { Tunnel, type Acceptor, type FrameTransport, type TunnelSocket } from '@instar/rpc'
+import { Tunnel, type FrameTransport, type TunnelSocket, type TunnelSocketHandler } from '@instar/rpc'
 import type { MemberProtocol, MemberServer } from '../member-connection.js'
-import { parseLabel, type Label, type ProxiedKind } from './label.js'
+import { parseConnectionLabel, type ConnectionLabel, type ProxiedKind } from './label.js'
 
-export interface IncomingInit {
+export interface IncomingConnectionsInit {
   readonly self: string
   readonly state: () => Readonly<PeerState>
-  readonly routes: () => Routes
+  readonly routes: () => RoutingTable
   /** Returns the class in a member's certificate, or undefined if the peer is not admitted. */
   readonly classOf: (peer: string) => string | undefined
   readonly protocolOf: (kind: ProxiedKind) => Promise<MemberProtocol>
@@ -32,23 +32,23 @@ const retryAfterMs = 250
 
 /** Accepts the connections of other members' programs, and gives each to the server of its endpoint. */
 export class IncomingConnections {
-  readonly #init: IncomingInit
-  readonly #tunnels = new Map<Tunnel, { readonly peer: string; readonly sockets: Map<TunnelSocket, Label> }>()
+  readonly #init: IncomingConnectionsInit
+  readonly #tunnels = new Map<Tunnel, { readonly peer: string; readonly sockets: Map<TunnelSocket, ConnectionLabel> }>()
   readonly #servers = new Map<string, Promise<MemberServer>>()
-  #checking: NodeJS.Timeout | undefined
+  #checkTimer: NodeJS.Timeout | undefined
   #isStopping = false
 
-  constructor(init: IncomingInit) {
+  constructor(init: IncomingConnectionsInit) {
     this.#init = init
   }
 
   /** Accepts connections over a tunnel that this peer or another member has opened. */
   add(peer: string, transport: FrameTransport): void {
-    const sockets = new Map<TunnelSocket, Label>()
-    const tunnel = new Tunnel({ transport, onOpen: bytes => this.#decide(peer, bytes, sockets) })
+    const sockets = new Map<TunnelSocket, ConnectionLabel>()
+    const tunnel = new Tunnel({ transport, onOpen: bytes => this.#authorizeConnection(peer, bytes, sockets) })
     this.#tunnels.set(tunnel, { peer, sockets })
     void tunnel.closed.then(() => this.#tunnels.delete(tunnel))
-    this.#checking ??= setInterval(() => this.#check(), checkEveryMs).unref()
+    this.#checkTimer ??= setInterval(() => this.#closeUnauthorized(), checkEveryMs).unref()
   }
 
   /** Rejects new connections and requests. Those in flight continue until `stop`. */
@@ -58,15 +58,19 @@ export class IncomingConnections {
   }
 
   async stop(): Promise<void> {
-    clearInterval(this.#checking)
+    clearInterval(this.#checkTimer)
     await Promise.all(Array.from(this.#tunnels.keys(), each => each.close()))
   }
 
-  async #decide(peer: string, bytes: Uint8Array, sockets: Map<TunnelSocket, Label>): Promise<Acceptor> {
-    const label = parseLabel(bytes)
+  async #authorizeConnection(
+    peer: string,
+    bytes: Uint8Array,
+    sockets: Map<TunnelSocket, ConnectionLabel>
+  ): Promise<TunnelSocketHandler> {
+    const label = parseConnectionLabel(bytes)
     if (label === undefined) throw new CallError('InvalidInput', { message: 'it cannot read the label of the call' })
     if (this.#isStopping) throw new CallError('Unreachable', { message: 'it is stopping' })
-    const endpoint = this.#endpointFor(peer, label)
+    const endpoint = this.#findOpenEndpoint(peer, label)
     if (endpoint instanceof CallError) throw endpoint
     const { name, kind } = endpoint
     const key = `${kind} ${name}`
@@ -76,7 +80,7 @@ export class IncomingConnections {
     return socket => {
       sockets.set(socket, label)
       socket.once('close', () => sockets.delete(socket))
-      server.acceptMember({ peer, isSelf: peer === this.#init.self, socket, version: () => this.#versionFor(label) })
+      server.acceptMember({ peer, isSelf: peer === this.#init.self, socket, version: () => this.#selectVersion(label) })
     }
   }
 
@@ -84,7 +88,7 @@ export class IncomingConnections {
    * Returns the running program's endpoint if the caller's class may call it, or else an error. The permission can also come from a newer
    * release that this peer serves and may install. Otherwise the first member that installs such a release could not call any other member.
    */
-  #endpointFor(peer: string, { endpoint: name }: Label): Endpoint | CallError {
+  #findOpenEndpoint(peer: string, { endpoint: name }: ConnectionLabel): Endpoint | CallError {
     const state = this.#init.state()
     const { log, lineage, running } = state
     const callerClass = this.#init.classOf(peer)
@@ -92,16 +96,22 @@ export class IncomingConnections {
       return new CallError('NotYet', { message: 'it does not know its class or that of the caller yet', retryAfterMs })
     const newer = this.#init
       .routes()
-      .entries.filter(each => each.version > running && each.state === 'served' && mayInstall(state, each.version))
+      .entries.filter(
+        each => each.version > running && each.state === 'served' && mayInstallVersion(state, each.version)
+      )
     const isOpen = [running, ...newer.map(each => each.version)].some(version =>
-      endpointsOpenTo(log, classAt(log, lineage, version).upgrade, callerClass).some(each => each.name === name)
+      listEndpointsOpenToClass(log, classAtVersion(log, lineage, version).upgrade, callerClass).some(
+        each => each.name === name
+      )
     )
     if (!isOpen) {
       const message = `its release ${running} does not open the endpoint ${name} to the class ${callerClass}`
       return new CallError('NotAdmitted', { message })
     }
-    const found = endpointsOf(classAt(log, lineage, running).upgrade.program ?? {}).find(each => each.name === name)
-    return found !== undefined && !isDirect(found)
+    const found = endpointsOf(classAtVersion(log, lineage, running).upgrade.program ?? {}).find(
+      each => each.name === name
+    )
+    return found !== undefined && !isDirectEndpoint(found)
       ? found
       : new CallError('NotYet', { message: `it has no endpoint ${name} before its upgrade`, retryAfterMs })
   }
@@ -110,10 +120,10 @@ export class IncomingConnections {
    * Selects the version by the same rule as the caller of a class (R2). If this peer will serve the contract soon, it throws `Upgrading`,
    * so that the call waits.
    */
-  #versionFor({ className, contractId }: Label): number {
+  #selectVersion({ className, contractId }: ConnectionLabel): number {
     const { log, lineage, versions: progress } = this.#init.state()
     const { entries } = this.#init.routes()
-    const versions = versionsWithContract(log, className, contractId)
+    const versions = listVersionsWithContract(log, className, contractId)
     if (versions.length > 0 && !isSameClass(log, className, lineage?.className ?? ''))
       throw new CallError('UnknownClass', { message: `This peer does not run ${className}.` })
     const stateOf = ({ version }: CalledClass) => entries.find(each => each.version === version)?.state
@@ -126,10 +136,11 @@ export class IncomingConnections {
     throw new CallError('Upgrading', { message: 'This peer does not serve the called contract yet.', retryAfterMs })
   }
 
-  #check(): void {
+  #closeUnauthorized(): void {
     for (const [tunnel, { peer, sockets }] of this.#tunnels) {
       if (this.#init.classOf(peer) === undefined) tunnel.abort('the caller is not a member')
-      for (const [socket, label] of sockets) if (this.#endpointFor(peer, label) instanceof CallError) socket.destroy()
+      for (const [socket, label] of sockets)
+        if (this.#findOpenEndpoint(peer, label) instanceof CallError) socket.destroy()
     }
   }
 }

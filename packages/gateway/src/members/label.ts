@@ -2,7 +2,7 @@ import { parseBoundedJson, type Endpoint } from '@instar/core'
 import * as z from 'zod'
 
 /** Unknown fields are dropped, so that a later release can add some (§16). */
-const labelSchema = z.object({
+const connectionLabelSchema = z.object({
   endpoint: z.string().regex(/^\w{1,32}$/),
   /** The name under which the caller knows the receiver's class. */
   className: z.string().regex(/^[\w.-]{1,64}$/),
@@ -11,17 +11,17 @@ const labelSchema = z.object({
 })
 
 /** The header of a tunnelled connection between members. It names the target endpoint, and the contract that the calls use. */
-export type Label = Readonly<z.infer<typeof labelSchema>>
+export type ConnectionLabel = Readonly<z.infer<typeof connectionLabelSchema>>
 
 /** The kinds of endpoint that the peer proxies. */
 export type ProxiedKind = Exclude<Endpoint['kind'], 'direct' | 'udp'>
 
-export function encodeLabel(label: Label): Uint8Array {
+export function encodeConnectionLabel(label: ConnectionLabel): Uint8Array {
   return Buffer.from(JSON.stringify(label))
 }
 
 /** Parses the label of a tunnelled connection. Returns undefined if the bytes are not a valid label. Never throws. */
-export function parseLabel(bytes: Uint8Array): Label | undefined {
+export function parseConnectionLabel(bytes: Uint8Array): ConnectionLabel | undefined {
   const json = parseBoundedJson(bytes, { bytesMax: 4096, depthMax: 4, itemsMax: 64 })
-  return labelSchema.safeParse(json.verdict === 'accept' ? json.value : undefined).data
+  return connectionLabelSchema.safeParse(json.verdict === 'accept' ? json.value : undefined).data
 }

@@ -8,9 +8,16 @@
 import { mkdir, rename, writeFile } from 'node:fs/promises'
 import type { Socket } from 'node:net'
 import { join } from 'node:path'
-import { classAt, isSameClass, messageOf, programsCalledBy, shortPeer, type CalledProgram } from '@instar/core'
-import { onDisk, type DataPaths } from '@instar/disk'
-import type { HealthWatch } from '@instar/driver'
+import {
+  classAtVersion,
+  isSameClass,
+  listCalledPrograms,
+  messageOf,
+  shortenPeerId,
+  type CalledProgram
+} from '@instar/core'
+import { withDiskErrors, type DataPaths } from '@instar/disk'
+import type { CallHealthMonitor } from '@instar/driver'
 import type { Overlay } from '@instar/network'
 import { hasPrivateNetwork, membersFileName, type MemberSource, type ProgramMember } from '@instar/program'
 import { resetSocket } from '@instar/program/sockets'
@@ -18,26 +25,26 @@ import { createTransportPair, Libp2pTransport, tunnelProtocol, type FrameTranspo
 import pLimit from 'p-limit'
 import type { Logger } from 'pino'
 import type { ListenAddress } from '../http/listen-address.js'
-import type { FoundMember } from '../member-watch.js'
+import type { AdmittedMember } from '../member-watch.js'
 import { MemberAddresses, type MemberEndpoint } from './addresses.js'
-import { IncomingConnections, type IncomingInit } from './incoming.js'
-import { encodeLabel, type ProxiedKind } from './label.js'
-import { OutgoingConnections, type Destination } from './outgoing.js'
+import { IncomingConnections, type IncomingConnectionsInit } from './incoming.js'
+import { encodeConnectionLabel, type ProxiedKind } from './label.js'
+import { OutgoingConnections, type MemberDestination } from './outgoing.js'
 
-export interface MemberCallsInit extends Omit<IncomingInit, 'self'> {
+export interface MemberCallsInit extends Omit<IncomingConnectionsInit, 'self'> {
   readonly network: string
   readonly paths: Pick<DataPaths, 'members' | 'memberAddresses'>
   readonly overlay: Pick<Overlay, 'peerId' | 'openStream' | 'handle' | 'privacy'>
   /** Returns the admitted members. Call `membersChanged` when the result changes. */
-  readonly members: () => readonly FoundMember[]
-  readonly health: Pick<HealthWatch, 'callsEnded'>
+  readonly members: () => readonly AdmittedMember[]
+  readonly health: Pick<CallHealthMonitor, 'recordOutgoingCalls'>
   /** Runs when `problem` has changed. */
   readonly onChange: () => void
   readonly log: Pick<Logger, 'warn'>
 }
 
 /** A member, together with the description of the program that the local program calls there. */
-type CalledMember = FoundMember & { readonly called: CalledProgram }
+type CalledMember = AdmittedMember & { readonly called: CalledProgram }
 
 const retryMs = 5000
 /** A member needs only one tunnel. The limit is higher, because a member may open a new tunnel before this peer has detected a broken one. */
@@ -52,12 +59,12 @@ export class MemberCalls implements MemberSource {
   readonly #addresses: MemberAddresses
   readonly #incoming: IncomingConnections
   readonly #outgoing: OutgoingConnections
-  readonly #inTurn = pLimit(1)
+  readonly #serialize = pLimit(1)
   /** The version whose code was started last. Its program makes the calls. */
   #version: number | undefined
-  #called = new Map<string, CalledMember>()
+  #calledMembers = new Map<string, CalledMember>()
   #list: readonly ProgramMember[] = []
-  #written: string | undefined
+  #writtenText: string | undefined
   #retry: NodeJS.Timeout | undefined
 
   constructor(init: MemberCallsInit) {
@@ -95,7 +102,7 @@ export class MemberCalls implements MemberSource {
 
   /** Closes all addresses and tunnels. Call it when the program has exited. */
   async stop(): Promise<void> {
-    await this.#inTurn(() => {
+    await this.#serialize(() => {
       this.#version = undefined
       clearTimeout(this.#retry)
       return this.#addresses.stop()
@@ -105,19 +112,19 @@ export class MemberCalls implements MemberSource {
 
   /** Returns the addresses that are open now. */
   addresses(): readonly ListenAddress[] {
-    return this.#addresses.all()
+    return this.#addresses.listAddresses()
   }
 
   follow(version: number): Promise<void> {
-    return this.#inTurn(() => {
+    return this.#serialize(() => {
       this.#version = version
       return this.#update()
     })
   }
 
   membersChanged(): void {
-    if (this.#inTurn.pendingCount > 0) return
-    this.#inTurn(() => this.#update()).catch((thrown: unknown) => {
+    if (this.#serialize.pendingCount > 0) return
+    this.#serialize(() => this.#update()).catch((thrown: unknown) => {
       this.#setProblem(messageOf(thrown))
       clearTimeout(this.#retry)
       this.#retry = setTimeout(() => this.membersChanged(), retryMs).unref()
@@ -129,25 +136,25 @@ export class MemberCalls implements MemberSource {
   }
 
   listAlone(version: number, addressOf: (endpoint: string) => string): readonly ProgramMember[] {
-    const own = this.#calledAt(version).filter(each => each.member.id === this.#init.overlay.peerId)
-    return own.map(each => this.#entryOf(each, ({ endpoint }) => addressOf(endpoint)))
+    const own = this.#listCalledMembers(version).filter(each => each.member.id === this.#init.overlay.peerId)
+    return own.map(each => this.#toProgramMember(each, ({ endpoint }) => addressOf(endpoint)))
   }
 
   async #update(): Promise<void> {
     if (this.#version === undefined) return
-    const called = this.#calledAt(this.#version)
-    this.#called = new Map(called.map(each => [each.member.id, each]))
-    this.#outgoing.keep(new Set(this.#called.keys()))
+    const called = this.#listCalledMembers(this.#version)
+    this.#calledMembers = new Map(called.map(each => [each.member.id, each]))
+    this.#outgoing.retainPeers(new Set(this.#calledMembers.keys()))
     const wanted = called.flatMap(({ member, called: { endpoints } }) =>
       endpoints.map(({ name }) => ({ peer: member.id, endpoint: name }))
     )
     try {
-      await this.#addresses.keep(wanted, this.#countFilesPerAddress(this.#version))
+      await this.#addresses.reconcile(wanted, this.#countFilesPerAddress(this.#version))
     } finally {
-      const entries = called.map(each => this.#entryOf(each, to => this.#addresses.of(to)))
+      const entries = called.map(each => this.#toProgramMember(each, to => this.#addresses.findAddress(to)))
       // Leave out members with a missing address, so that a program can rely on each entry being complete.
       this.#list = entries.filter(each => !Object.values(each.endpoints).includes(''))
-      if (this.#programsCalledAt(this.#version).length > 0) await this.#write()
+      if (this.#listCalledPrograms(this.#version).length > 0) await this.#writeMembersFile()
     }
     this.#setProblem(undefined)
   }
@@ -158,20 +165,20 @@ export class MemberCalls implements MemberSource {
    */
   #countFilesPerAddress(version: number): number {
     const { log, lineage } = this.#init.state()
-    const program = lineage && version <= log.length ? classAt(log, lineage, version).upgrade.program : undefined
+    const program = lineage && version <= log.length ? classAtVersion(log, lineage, version).upgrade.program : undefined
     return program !== undefined && hasPrivateNetwork(program) ? 2 : 1
   }
 
-  #programsCalledAt(version: number): CalledProgram[] {
+  #listCalledPrograms(version: number): CalledProgram[] {
     const { log, lineage } = this.#init.state()
     if (lineage === undefined || version > log.length) return []
-    const { upgrade, codeVersion } = classAt(log, lineage, version)
-    return programsCalledBy(log, upgrade, codeVersion)
+    const { upgrade, codeVersion } = classAtVersion(log, lineage, version)
+    return listCalledPrograms(log, upgrade, codeVersion)
   }
 
   /** Returns the members that the program of a version calls, sorted by id. */
-  #calledAt(version: number): CalledMember[] {
-    const programs = this.#programsCalledAt(version)
+  #listCalledMembers(version: number): CalledMember[] {
+    const programs = this.#listCalledPrograms(version)
     if (programs.length === 0) return []
     const { log, lineage, config } = this.#init.state()
     // Always list this peer. A new member's program can start before its certificate arrives, and must still find itself.
@@ -188,8 +195,8 @@ export class MemberCalls implements MemberSource {
       .sort((a, b) => (a.member.id < b.member.id ? -1 : 1))
   }
 
-  #entryOf(
-    { member: { id, labels }, name = shortPeer(id).replace(/\W/g, ''), called }: CalledMember,
+  #toProgramMember(
+    { member: { id, labels }, name = shortenPeerId(id).replace(/\W/g, ''), called }: CalledMember,
     addressOf: (to: MemberEndpoint) => string | undefined
   ): ProgramMember {
     const pairs = called.endpoints.map(
@@ -200,16 +207,16 @@ export class MemberCalls implements MemberSource {
   }
 
   /** Replaces the members file atomically. It needs no fsync, because the peer writes it again before each start of a program. */
-  async #write(): Promise<void> {
+  async #writeMembersFile(): Promise<void> {
     const text = `${JSON.stringify(this.#list, undefined, 2)}\n`
-    if (text === this.#written) return
+    if (text === this.#writtenText) return
     const path = join(this.folder, membersFileName)
-    await onDisk(path, async () => {
+    await withDiskErrors(path, async () => {
       await mkdir(this.folder, { recursive: true })
       await writeFile(`${path}.new`, text)
       await rename(`${path}.new`, path)
     })
-    this.#written = text
+    this.#writtenText = text
   }
 
   #setProblem(problem: string | undefined): void {
@@ -223,17 +230,17 @@ export class MemberCalls implements MemberSource {
    * it, even after a switch.
    */
   #connect({ peer, endpoint }: MemberEndpoint, socket: Socket): void {
-    const [version, to] = [this.#version, this.#called.get(peer)]
+    const [version, to] = [this.#version, this.#calledMembers.get(peer)]
     const kind = to?.called.endpoints.find(each => each.name === endpoint)?.kind
     if (to === undefined || kind === undefined || version === undefined) return resetSocket(socket)
     const { className, contractId } = to.called
-    const onOutcome: Destination['onOutcome'] = (code, method) => {
+    const onOutcome: MemberDestination['onOutcome'] = (code, method) => {
       const { plan } = this.#init.state().host
       if (plan?.object.version !== version) return
       const lastError = code === 'ok' ? undefined : { receiver: peer, method, code }
-      this.#init.health.callsEnded(plan.plan, { version, calls: 1, errors: lastError ? 1 : 0, lastError })
+      this.#init.health.recordOutgoingCalls(plan.plan, { version, calls: 1, errors: lastError ? 1 : 0, lastError })
     }
-    const label = encodeLabel({ endpoint, className, contractId })
+    const label = encodeConnectionLabel({ endpoint, className, contractId })
     const { isReachable } = to.member
     this.#outgoing.connect(socket, { peer, kind: kind as ProxiedKind, label, isReachable, onOutcome })
   }

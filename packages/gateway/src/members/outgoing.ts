@@ -1,19 +1,19 @@
 import { Server, type Socket } from 'node:net'
-import { CallError, messageOf, shortPeer } from '@instar/core'
+import { CallError, messageOf, shortenPeerId } from '@instar/core'
 import { joinSockets, resetSocket } from '@instar/program/sockets'
 import { Tunnel, TunnelSocket, type FrameTransport } from '@instar/rpc'
-import { boundConnections } from '../http/bound-connections.js'
+import { limitConnections } from '../http/bound-connections.js'
 import type { MemberProtocol } from '../member-connection.js'
 import type { ProxiedKind } from './label.js'
 
-export interface OutgoingInit {
+export interface OutgoingConnectionsInit {
   /** Opens a stream to a member, which may be this peer. */
   readonly dial: (peer: string) => Promise<FrameTransport>
   readonly protocolOf: (kind: ProxiedKind) => Promise<MemberProtocol>
 }
 
 /** The target of a connection that the local program has opened to a member. */
-export interface Destination {
+export interface MemberDestination {
   readonly peer: string
   readonly kind: ProxiedKind
   readonly label: Uint8Array
@@ -23,12 +23,12 @@ export interface Destination {
 }
 
 /** A connection is rejected if its member has sent nothing for this long. The dial continues, so a later connection can succeed. */
-const answerMs = { live: 3000, silent: 500 }
+const connectTimeoutMs = { live: 3000, silent: 500 }
 /** After a failed dial, connections are rejected for this time, so that a busy program cannot flood the network with dials. */
-const redialMs = 250
+const redialDelayMs = 250
 const connectionsMax = 8192
 
-interface Link {
+interface MemberLink {
   /** Resolves with the tunnel, or with the error message if the dial has failed. */
   readonly dialled: Promise<Tunnel | string>
   tunnel?: Tunnel
@@ -36,33 +36,33 @@ interface Link {
 
 /** Forwards the connections of this peer's program to members as raw bytes. Only the receiving peer parses the protocol. */
 export class OutgoingConnections {
-  readonly #init: OutgoingInit
-  readonly #links = new Map<string, Link>()
+  readonly #init: OutgoingConnectionsInit
+  readonly #links = new Map<string, MemberLink>()
   readonly #sockets = new Set<Socket>()
   /** This server never listens. It only collects the connections of all addresses, so that one connection limit applies to them. */
-  readonly #all = new Server()
-  readonly #bound = boundConnections(this.#all, connectionsMax, resetSocket)
+  readonly #limitServer = new Server()
+  readonly #connectionLimiter = limitConnections(this.#limitServer, connectionsMax, resetSocket)
   #isStopped = false
 
-  constructor(init: OutgoingInit) {
+  constructor(init: OutgoingConnectionsInit) {
     this.#init = init
   }
 
   /** Connects a paused socket to a member, or sends it an error response. */
-  connect(socket: Socket, to: Destination): void {
+  connect(socket: Socket, to: MemberDestination): void {
     this.#sockets.add(socket)
-    this.#all.emit('connection', socket)
-    const link = this.#linkTo(to.peer)
-    const waitMs = to.isReachable ? answerMs.live : answerMs.silent
+    this.#limitServer.emit('connection', socket)
+    const link = this.#ensureLink(to.peer)
+    const waitMs = to.isReachable ? connectTimeoutMs.live : connectTimeoutMs.silent
     let withdraw: (() => void) | undefined
     let isSettled = false
-    const settle = (answer: TunnelSocket | CallError | undefined): void => {
+    const settle = (response: TunnelSocket | CallError | undefined): void => {
       if (isSettled) return
       isSettled = true
       clearTimeout(timer)
       withdraw?.()
-      if (answer instanceof TunnelSocket) this.#join(socket, answer, to)
-      else if (answer !== undefined) void this.#refuse(socket, answer, to)
+      if (response instanceof TunnelSocket) this.#join(socket, response, to)
+      else if (response !== undefined) void this.#reject(socket, response, to)
     }
     const timer = setTimeout(() => {
       // Keep waiting while the tunnel receives data. On a slow link, the response may be queued behind the data of other connections.
@@ -81,7 +81,7 @@ export class OutgoingConnections {
   }
 
   /** Aborts the tunnels to all peers that are not in `peers`. */
-  keep(peers: ReadonlySet<string>): void {
+  retainPeers(peers: ReadonlySet<string>): void {
     for (const [peer, { tunnel }] of this.#links) if (!peers.has(peer)) tunnel?.abort('it is not a member any more')
   }
 
@@ -91,13 +91,13 @@ export class OutgoingConnections {
     for (const socket of this.#sockets) resetSocket(socket)
   }
 
-  #linkTo(peer: string): Link {
+  #ensureLink(peer: string): MemberLink {
     const known = this.#links.get(peer)
     if (known !== undefined && known.tunnel?.isOpen !== false) return known
     const forget = (): void => {
       if (this.#links.get(peer) === link) this.#links.delete(peer)
     }
-    const link: Link = {
+    const link: MemberLink = {
       dialled: this.#init.dial(peer).then(
         transport => {
           const tunnel = (link.tunnel = new Tunnel({ transport }))
@@ -106,7 +106,7 @@ export class OutgoingConnections {
           return tunnel
         },
         (thrown: unknown) => {
-          setTimeout(forget, redialMs).unref()
+          setTimeout(forget, redialDelayMs).unref()
           return messageOf(thrown)
         }
       )
@@ -115,15 +115,15 @@ export class OutgoingConnections {
     return link
   }
 
-  #join(local: Socket, remote: TunnelSocket, { onOutcome }: Destination): void {
+  #join(local: Socket, remote: TunnelSocket, { onOutcome }: MemberDestination): void {
     remote.onOutcome = onOutcome
     joinSockets(local, remote)
-    local.on('data', () => this.#bound.use(local))
+    local.on('data', () => this.#connectionLimiter.use(local))
   }
 
-  async #refuse(socket: Socket, { code, message }: CallError, { peer, kind }: Destination): Promise<void> {
+  async #reject(socket: Socket, { code, message }: CallError, { peer, kind }: MemberDestination): Promise<void> {
     const error = new CallError(code === 'NotAdmitted' ? code : 'Unreachable', {
-      message: `The call has not reached the member ${shortPeer(peer)}: ${message.replace(/\.$/, '')}.`,
+      message: `The call has not reached the member ${shortenPeerId(peer)}: ${message.replace(/\.$/, '')}.`,
       ...(code !== 'NotAdmitted' && { retryAfterMs: 1000, http: { status: 503, headers: [] } })
     })
     await this.#init.protocolOf(kind).then(

@@ -3,24 +3,24 @@
 
 import { CallError, isAnonymousCaller, isHttpCaller } from '@instar/core'
 import { RouteTable, type HostCallHeader, type ReadAnswer, type ReplayTarget, type SampledRead } from '@instar/driver'
-import { fromEnvelope, fromRequestEnvelope, offersQuery, toEnvelope } from '@instar/host'
+import { fromRequestEnvelope, fromResultEnvelope, isQueryOffered, toRequestEnvelope } from '@instar/host'
 import { decodeValue } from '@instar/simulator-runtime/codec'
 import type { FacadeDescription } from '@instar/simulator-runtime/host'
-import { valueOf, without } from '../http/headers.js'
-import { toProblem } from '../http/problem.js'
+import { findHeaderValue, omitHeaders } from '../http/headers.js'
+import { toProblemResponse } from '../http/problem.js'
 import { toJsonText } from '../http/reply.js'
-import { callHeader } from '../http/route-request.js'
-import { ageMsMax, refreshMs, routesMax } from './read-sample.js'
-import { credentialHeader, hostCallMs } from './recorded-read.js'
+import { createCallHeader } from '../http/route-request.js'
+import { sampleAgeMsMax, sampledRoutesMax, sampleRefreshMs } from './read-sample.js'
+import { credentialHeaderPattern, replayHostCallTimeoutMs } from './recorded-read.js'
 
 /** One method is called with many kinds of arguments, so the sample keeps more calls per method than it does per route of a program. */
-const callsMax = 4
+const callsPerMethodMax = 4
 const argumentBytesMax = 16 * 1024
 const noBytes = Buffer.alloc(0)
 
 /** Keeps the newest successful queries of up to 200 methods, with four different calls each. */
 export class QuerySample {
-  readonly #methods = new RouteTable<RecordedQuery[]>(routesMax)
+  readonly #methods = new RouteTable<RecordedQuery[]>(sampledRoutesMax)
   readonly #now: () => number
   #onFirst: (() => void) | undefined
 
@@ -36,14 +36,14 @@ export class QuerySample {
   /** Records a call that has succeeded at a host with these facades. Ignores commands, probes and queries with large arguments. */
   add(header: HostCallHeader, body: Uint8Array, facades: readonly FacadeDescription[]): void {
     const { revision, method } = header
-    if (header.isProbe || body.byteLength > argumentBytesMax || !offersQuery(facades, revision, method)) return
-    const kept = this.#methods.use(`${method}/${revision}`, () => [])
-    const replaced = kept.find(each => each.isSameCall(header, body)) ?? kept[callsMax - 1]
+    if (header.isProbe || body.byteLength > argumentBytesMax || !isQueryOffered(facades, revision, method)) return
+    const sampled = this.#methods.use(`${method}/${revision}`, () => [])
+    const replaced = sampled.find(each => each.isSameCall(header, body)) ?? sampled[callsPerMethodMax - 1]
     const atMs = this.#now()
-    if (replaced !== undefined && atMs - replaced.atMs < refreshMs) return
-    if (replaced !== undefined) kept.splice(kept.indexOf(replaced), 1)
+    if (replaced !== undefined && atMs - replaced.atMs < sampleRefreshMs) return
+    if (replaced !== undefined) sampled.splice(sampled.indexOf(replaced), 1)
     const hasHeaders = isHttpCaller(header.caller) && facades.some(each => each.usesHeaders)
-    kept.unshift(new RecordedQuery(header, body, atMs, hasHeaders))
+    sampled.unshift(new RecordedQuery(header, body, atMs, hasHeaders))
     this.#onFirst?.()
     this.#onFirst = undefined
   }
@@ -51,9 +51,9 @@ export class QuerySample {
   /** Returns the queries of the last seven days, in round-robin order over the methods. */
   reads(): SampledRead[] {
     const methods = this.#methods.values()
-    return Array.from({ length: callsMax }, (_, at) => methods.flatMap(kept => kept[at] ?? []))
+    return Array.from({ length: callsPerMethodMax }, (_, at) => methods.flatMap(sampled => sampled[at] ?? []))
       .flat()
-      .filter(({ atMs }) => this.#now() - atMs < ageMsMax)
+      .filter(({ atMs }) => this.#now() - atMs < sampleAgeMsMax)
   }
 }
 
@@ -79,11 +79,11 @@ class RecordedQuery implements SampledRead {
     this.route = method
     this.revision = revision
     this.atMs = atMs
-    this.#header = { ...callHeader({ version, className }, method, hostCallMs), revision, caller }
+    this.#header = { ...createCallHeader({ version, className }, method, replayHostCallTimeoutMs), revision, caller }
     // Copy the body, because it can be a view that keeps a much larger buffer alive.
     this.#body = new Uint8Array(body)
     const headers = hasHeaders ? fromRequestEnvelope(body)[1] : []
-    this.#credentials = without(headers, { has: name => !credentialHeader.test(name) })
+    this.#credentials = omitHeaders(headers, { has: name => !credentialHeaderPattern.test(name) })
   }
 
   get isAuthenticated(): boolean {
@@ -105,17 +105,17 @@ class RecordedQuery implements SampledRead {
 
   /** Removes only the credential headers. The caller's name stays, because the peer checks tokens and certificates itself. */
   withoutCredentials(): SampledRead | undefined {
-    return this.#credentials.length === 0 ? undefined : this.#withoutHeaders(credentialHeader)
+    return this.#credentials.length === 0 ? undefined : this.#withoutHeaders(credentialHeaderPattern)
   }
 
   withAuthorizationOnly(): SampledRead | undefined {
-    if (valueOf(this.#credentials, 'authorization') === undefined) return undefined
-    return valueOf(this.#credentials, 'cookie') === undefined ? this : this.#withoutHeaders(/^cookie$/)
+    if (findHeaderValue(this.#credentials, 'authorization') === undefined) return undefined
+    return findHeaderValue(this.#credentials, 'cookie') === undefined ? this : this.#withoutHeaders(/^cookie$/)
   }
 
   #withoutHeaders(names: RegExp): RecordedQuery {
     const [verb, headers, args] = fromRequestEnvelope(this.#body)
-    const body = toEnvelope(verb, without(headers, { has: name => names.test(name) }), args)
+    const body = toRequestEnvelope(verb, omitHeaders(headers, { has: name => names.test(name) }), args)
     return new RecordedQuery(this.#header, body, this.atMs, true)
   }
 
@@ -125,17 +125,17 @@ class RecordedQuery implements SampledRead {
 
   async send({ host }: ReplayTarget, signal: AbortSignal): Promise<ReadAnswer> {
     const { revision, method, caller } = this.#header
-    if (host === undefined || !offersQuery(host.facades, revision, method))
+    if (host === undefined || !isQueryOffered(host.facades, revision, method))
       return { status: 404, contentType: '', body: noBytes }
     try {
       const bytes = await host.call(this.#header, this.#body, signal)
-      const [redirect, , result = bytes] = isHttpCaller(caller) ? fromEnvelope(bytes) : []
+      const [redirect, , result = bytes] = isHttpCaller(caller) ? fromResultEnvelope(bytes) : []
       if (redirect !== undefined && redirect >= 300) return { status: redirect, contentType: '', body: noBytes }
       const body = Buffer.from(toJsonText(decodeValue(result)))
       return { status: 200, contentType: 'application/json', body, isTranslated: revision < host.plan.object.revision }
     } catch (thrown) {
       if (!(thrown instanceof CallError) || thrown.code === 'Unreachable' || signal.aborted) throw thrown
-      return { status: toProblem(thrown).status, contentType: '', body: noBytes }
+      return { status: toProblemResponse(thrown).status, contentType: '', body: noBytes }
     }
   }
 }

@@ -3,21 +3,21 @@
 import type { IncomingHttpHeaders } from 'node:http'
 import { RouteTable, type SampledRead } from '@instar/driver'
 import type { AdmittedRequest } from '../http/admitted-request.js'
-import type { AnsweredRead } from '../http/delivery.js'
-import { ownHeaders } from '../http/headers.js'
-import { credentialHeader, RecordedRead } from './recorded-read.js'
+import type { SuccessfulRead } from '../http/delivery.js'
+import { neverForwardedHeaders } from '../http/headers.js'
+import { credentialHeaderPattern, RecordedRead } from './recorded-read.js'
 
-interface Kept {
+interface SampleEntry {
   readonly read: SampledRead
   readonly credentials: string
   readonly atMs: number
 }
 
-export const routesMax = 200
-const callersMax = 2
+export const sampledRoutesMax = 200
+const callersPerRouteMax = 2
 /** A newer request replaces a sampled one only after this time, so that sampling stays cheap on a busy route. */
-export const refreshMs = 1000
-export const ageMsMax = 7 * 86_400_000
+export const sampleRefreshMs = 1000
+export const sampleAgeMsMax = 7 * 86_400_000
 
 /**
  * Static assets are not sampled, because their file names change with each release. The replay instead loads the assets that the new pages
@@ -27,8 +27,8 @@ const assetPath = /\.(m?js|css|map|wasm|woff2?|[ot]tf|eot|ico|svg|png|jpe?g|gif|
 const assetDestination = /^(script|style|font)$/
 const logoutUrl = /(log|sign)[_-]?o(ut|ff)(?![a-z])/i
 /** The headers that are removed from sampled requests. A replay needs complete, uncompressed responses, and has its own timeouts. */
-const notKept = new Set([
-  ...ownHeaders,
+const unsampledHeaders = new Set([
+  ...neverForwardedHeaders,
   'accept-encoding',
   'range',
   'if-range',
@@ -44,7 +44,7 @@ const notKept = new Set([
 
 /** Keeps the newest successful reads of up to 200 routes, from two callers each. */
 export class ReadSample {
-  readonly #routes = new RouteTable<Kept[]>(routesMax)
+  readonly #routes = new RouteTable<SampleEntry[]>(sampledRoutesMax)
   readonly #now: () => number
 
   /** @param now returns monotonic milliseconds */
@@ -53,27 +53,27 @@ export class ReadSample {
   }
 
   /** Records a read that has succeeded. Ignores static assets and logout URLs. */
-  add(request: AdmittedRequest, answered: AnsweredRead): void {
+  add(request: AdmittedRequest, successfulRead: SuccessfulRead): void {
     const { verb, url, path, headers } = request.head
     if (assetPath.test(path) || assetDestination.test(headers['sec-fetch-dest'] ?? '') || logoutUrl.test(url)) return
-    const kept = this.#routes.use(answered.route, createList)
-    const credentials = request.caller + credentialsOf(headers)
-    const replaced = kept.find(each => each.credentials === credentials) ?? kept[callersMax - 1]
+    const entries = this.#routes.use(successfulRead.route, createList)
+    const credentials = request.caller + joinCredentialHeaders(headers)
+    const replaced = entries.find(each => each.credentials === credentials) ?? entries[callersPerRouteMax - 1]
     const atMs = this.#now()
-    if (replaced !== undefined && atMs - replaced.atMs < refreshMs) return
-    if (replaced !== undefined) kept.splice(kept.indexOf(replaced), 1)
+    if (replaced !== undefined && atMs - replaced.atMs < sampleRefreshMs) return
+    if (replaced !== undefined) entries.splice(entries.indexOf(replaced), 1)
     const { caller } = request
-    const sent = request.headersWithout(droppedHeadersOf(headers.authorization ?? url))
-    const read = new RecordedRead({ ...answered, caller, credentials, verb, url, headers: sent })
-    kept.unshift({ read, credentials, atMs })
+    const sent = request.buildForwardedHeaders(selectDroppedHeaders(headers.authorization ?? url))
+    const read = new RecordedRead({ ...successfulRead, caller, credentials, verb, url, headers: sent })
+    entries.unshift({ read, credentials, atMs })
   }
 
   /** Returns the reads of the last seven days. They are in round-robin order over the routes, because a replay may run out of time. */
   reads(): SampledRead[] {
     const routes = this.#routes.values()
-    return Array.from({ length: callersMax }, (_, at) => routes.flatMap(kept => kept[at] ?? []))
+    return Array.from({ length: callersPerRouteMax }, (_, at) => routes.flatMap(entries => entries[at] ?? []))
       .flat()
-      .flatMap(({ read, atMs }) => (this.#now() - atMs < ageMsMax ? read : []))
+      .flatMap(({ read, atMs }) => (this.#now() - atMs < sampleAgeMsMax ? read : []))
   }
 }
 
@@ -81,18 +81,18 @@ export class ReadSample {
  * Returns the headers to remove from a sampled request. Signed headers stay: S3 clients sign headers such as `accept-encoding`, and a
  * server rejects the request without them.
  */
-function droppedHeadersOf(signature: string): ReadonlySet<string> {
+function selectDroppedHeaders(signature: string): ReadonlySet<string> {
   const signed = /SignedHeaders=([^,&]+)/.exec(signature)?.[1]?.split(/;|%3B/i)
-  if (signed === undefined) return notKept
-  return new Set([...notKept].filter(name => ownHeaders.has(name) || !signed.includes(name)))
+  if (signed === undefined) return unsampledHeaders
+  return new Set([...unsampledHeaders].filter(name => neverForwardedHeaders.has(name) || !signed.includes(name)))
 }
 
-function createList(): Kept[] {
+function createList(): SampleEntry[] {
   return []
 }
 
-function credentialsOf(headers: IncomingHttpHeaders): string {
+function joinCredentialHeaders(headers: IncomingHttpHeaders): string {
   let credentials = ''
-  for (const name in headers) if (credentialHeader.test(name)) credentials += `\n${String(headers[name])}`
+  for (const name in headers) if (credentialHeaderPattern.test(name)) credentials += `\n${String(headers[name])}`
   return credentials
 }

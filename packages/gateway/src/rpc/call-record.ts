@@ -1,8 +1,8 @@
-import { setNewest } from '@instar/core'
+import { setAndEvictOldest } from '@instar/core'
 import type { CallHeader, CallOutcome } from '@instar/rpc'
 import { isBuiltInMethod } from '@instar/simulator-runtime/codec'
 
-export interface CallRecordInit {
+export interface CallStatisticsInit {
   /** Returns the newest version that this peer knows. */
   readonly newest: () => number
   /** Runs after a call to the given version was executed (§14), at most once a second per version. */
@@ -42,20 +42,20 @@ interface VersionRecord {
 /** The maximum number of peers that one call can pass through. The limit stops call loops before they overload the peers. */
 export const hopsMax = 32
 /** Callers can send arbitrary method names. Beyond these limits, calls are counted under an empty name, so that memory stays bounded. */
-const namedMax = { methodsPerVersion: 256, versions: 256 }
+const methodNameLimits = { methodsPerVersion: 256, versions: 256 }
 /** The number of recent callers that are kept for each version. */
 const callersMax = 64
-const useSpanMs = 1000
+const useReportIntervalMs = 1000
 
 /** These outcomes prove that the method ran. Other calls do not count as use, so they cannot keep an old version in service (§14). */
-const answers: ReadonlySet<CallOutcome> = new Set([
+const executedOutcomes: ReadonlySet<CallOutcome> = new Set([
   'ok',
   'Failed',
   'OutOfContract',
   'OutgoingCallInCommand',
   'TooManyHops'
 ])
-const errors: ReadonlySet<CallOutcome> = new Set([
+const serviceErrorOutcomes: ReadonlySet<CallOutcome> = new Set([
   'OutOfContract',
   'OutgoingCallInCommand',
   'SessionLost',
@@ -64,11 +64,11 @@ const errors: ReadonlySet<CallOutcome> = new Set([
 ])
 
 /** Counts all calls to this peer since its start. The status, the metrics, the load and the retirement of versions all use these counts. */
-export class CallRecord {
-  readonly #init: CallRecordInit
+export class CallStatistics {
+  readonly #init: CallStatisticsInit
   readonly #versions = new Map<number, VersionRecord>()
 
-  constructor(init: CallRecordInit) {
+  constructor(init: CallStatisticsInit) {
     this.#init = init
   }
 
@@ -78,16 +78,17 @@ export class CallRecord {
     { version, method, hops = 0 }: Pick<CallHeader, 'version' | 'method' | 'hops'>,
     outcome: CallOutcome
   ): void {
-    const record = this.#recordOf(outcome === 'ok' || version <= this.#init.newest() ? version : 0)
-    const outcomes = this.#outcomesOf(record, method)
+    const record = this.#ensureVersionRecord(outcome === 'ok' || version <= this.#init.newest() ? version : 0)
+    const outcomes = this.#ensureOutcomeCounts(record, method)
     outcomes.set(outcome, (outcomes.get(outcome) ?? 0) + 1)
     // Clients read the contract and open sessions automatically, so these calls do not count as use of the version.
-    if (answers.has(outcome) && hops <= hopsMax && !isBuiltInMethod(method)) this.#addUse(version, record, caller, 1)
+    if (executedOutcomes.has(outcome) && hops <= hopsMax && !isBuiltInMethod(method))
+      this.#addUse(version, record, caller, 1)
   }
 
   /** Records that a caller uses a version without a call, as an open subscription does. */
   addUse(caller: string, version: number): void {
-    this.#addUse(version, this.#recordOf(version), caller, 0)
+    this.#addUse(version, this.#ensureVersionRecord(version), caller, 0)
   }
 
   /** Yields the number of calls for each version, method and outcome. */
@@ -98,24 +99,24 @@ export class CallRecord {
   }
 
   /** Returns the sums for each known version. */
-  perVersion(): Readonly<Record<string, VersionCounts>> {
+  countPerVersion(): Readonly<Record<string, VersionCounts>> {
     const sums: Record<string, VersionCounts> = {}
     for (const { version, outcome, count } of this.entries()) {
       if (version === 0) continue
       const sum = (sums[version] ??= { calls: 0, disallowed: 0, errors: 0 })
       sum.calls += count
       if (outcome === 'Disallowed') sum.disallowed += count
-      else if (errors.has(outcome)) sum.errors += count
+      else if (serviceErrorOutcomes.has(outcome)) sum.errors += count
     }
     return sums
   }
 
   /** Returns the callers that have used a version, most recent first. */
-  callersOf(version: number): ReadonlyArray<Readonly<Caller>> {
+  listRecentCallers(version: number): ReadonlyArray<Readonly<Caller>> {
     return Array.from(this.#versions.get(version)?.callers.values() ?? [], each => ({ ...each })).reverse()
   }
 
-  #recordOf(version: number): VersionRecord {
+  #ensureVersionRecord(version: number): VersionRecord {
     let record = this.#versions.get(version)
     if (record === undefined) {
       record = { methods: new Map(), callers: new Map(), lastCaller: undefined, useReportedMs: -Infinity }
@@ -124,11 +125,12 @@ export class CallRecord {
     return record
   }
 
-  #outcomesOf(record: VersionRecord, method: string): Map<CallOutcome, number> {
+  #ensureOutcomeCounts(record: VersionRecord, method: string): Map<CallOutcome, number> {
     const known = record.methods.get(method)
     if (known !== undefined) return known
-    const isFull = record.methods.size >= namedMax.methodsPerVersion || this.#versions.size > namedMax.versions
-    if (isFull && method !== '') return this.#outcomesOf(record, '')
+    const isFull =
+      record.methods.size >= methodNameLimits.methodsPerVersion || this.#versions.size > methodNameLimits.versions
+    if (isFull && method !== '') return this.#ensureOutcomeCounts(record, '')
     const outcomes = new Map<CallOutcome, number>()
     record.methods.set(method, outcomes)
     return outcomes
@@ -137,12 +139,12 @@ export class CallRecord {
   #addUse(version: number, record: VersionRecord, peer: string, calls: number): void {
     if (record.lastCaller?.peer !== peer) {
       record.lastCaller = record.callers.get(peer) ?? { peer, lastMs: 0, calls: 0 }
-      setNewest(record.callers, peer, record.lastCaller, callersMax)
+      setAndEvictOldest(record.callers, peer, record.lastCaller, callersMax)
     }
     record.lastCaller.lastMs = this.#init.wallMs()
     record.lastCaller.calls += calls
     const nowMs = this.#init.monoMs()
-    if (nowMs - record.useReportedMs < useSpanMs) return
+    if (nowMs - record.useReportedMs < useReportIntervalMs) return
     record.useReportedMs = nowMs
     this.#init.onUse?.(version)
   }

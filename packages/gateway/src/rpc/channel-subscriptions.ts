@@ -1,8 +1,8 @@
 import { CallError, toCallerName, type Verdict } from '@instar/core'
 import {
-  decodeNumbers,
-  decodeOpening,
-  encodeUpdate,
+  decodeSubscribeBody,
+  decodeSubscriptionNumbers,
+  encodeSubscriptionUpdate,
   pullMethod,
   subscriptionsPerMessageMax,
   unwatchMethod,
@@ -10,8 +10,8 @@ import {
   type CallHeader,
   type Cancellation
 } from '@instar/rpc'
-import type { Identified } from '../access/access.js'
-import type { Delivery, Subscribe, Subscription } from './watch/subscription.js'
+import type { AuthenticatedCaller } from '../access/access.js'
+import type { Subscribe, Subscription, SubscriptionDelivery } from './watch/subscription.js'
 
 /** A reply batches several updates only up to this size, so that it does not delay the replies to commands. */
 const replyBytesMax = 256 * 1024
@@ -27,7 +27,7 @@ export function isSubscriptionMethod(method: string): boolean {
  */
 export class ChannelSubscriptions {
   readonly #subscribe: Subscribe
-  readonly #identify: () => Identified | CallError
+  readonly #identify: () => AuthenticatedCaller | CallError
   readonly #open = new Map<number, Subscription>()
   /** The subscriptions that have a result or an error ready, oldest first. */
   readonly #ready = new Set<number>()
@@ -38,17 +38,22 @@ export class ChannelSubscriptions {
   #isClosed = false
 
   /** @param identify checks the channel's current credential */
-  constructor(subscribe: Subscribe, identify: () => Identified | CallError) {
+  constructor(subscribe: Subscribe, identify: () => AuthenticatedCaller | CallError) {
     this.#subscribe = subscribe
     this.#identify = identify
   }
 
   /** Handles a `$watch`, `$pull` or `$unwatch` call of an admitted caller. @throws CallError */
-  async answer(who: Identified, header: CallHeader, body: Uint8Array, signal: Cancellation): Promise<Uint8Array> {
-    this.#assertAwaited(signal)
-    if (header.method === watchMethod) return this.#watch(who, header, body, signal)
+  async handle(
+    identity: AuthenticatedCaller,
+    header: CallHeader,
+    body: Uint8Array,
+    signal: Cancellation
+  ): Promise<Uint8Array> {
+    this.#assertActive(signal)
+    if (header.method === watchMethod) return this.#watch(identity, header, body, signal)
     if (header.method === pullMethod) return this.#pull(signal)
-    for (const number of accepted(decodeNumbers(body))) this.#end(number)
+    for (const number of unwrapVerdict(decodeSubscriptionNumbers(body))) this.#end(number)
     return new Uint8Array()
   }
 
@@ -59,19 +64,24 @@ export class ChannelSubscriptions {
     this.#waiting.get('pull')?.()
   }
 
-  async #watch(who: Identified, header: CallHeader, body: Uint8Array, signal: Cancellation): Promise<Uint8Array> {
-    const { number, method, args, lastEventId } = accepted(decodeOpening(body))
+  async #watch(
+    identity: AuthenticatedCaller,
+    header: CallHeader,
+    body: Uint8Array,
+    signal: Cancellation
+  ): Promise<Uint8Array> {
+    const { number, method, args, lastEventId } = unwrapVerdict(decodeSubscribeBody(body))
     if (this.#open.has(number))
       throw new CallError('InvalidInput', { message: `subscription ${number} is open already` })
     const { className, version, chainId, remainingMs } = header
     const subscription = this.#subscribe(
       {
-        caller: who.caller,
-        account: toAccount(who),
+        caller: identity.caller,
+        account: toQuotaAccount(identity),
         args,
         lastEventId,
         header: { className, version, chainId, method, remainingMs },
-        authorize: () => this.#authorize(who)
+        authorize: () => this.#authorize(identity)
       },
       () => this.#onReady(number)
     )
@@ -79,8 +89,8 @@ export class ChannelSubscriptions {
     try {
       for (;;) {
         await this.#wait(number, signal)
-        this.#assertAwaited(signal)
-        if (this.#open.get(number) !== subscription) throw ended()
+        this.#assertActive(signal)
+        if (this.#open.get(number) !== subscription) throw createClosingError()
         const first = subscription.take()
         if (first instanceof CallError) throw first
         if (first !== undefined) return encodeDelivery(number, first)
@@ -95,10 +105,10 @@ export class ChannelSubscriptions {
    * Checks that the channel still belongs to the caller that subscribed. Otherwise a new hello with another credential could keep the
    * subscriptions of a revoked credential alive.
    */
-  #authorize({ caller }: Identified): Identified['token'] | CallError {
-    const who = this.#identify()
-    if (who instanceof CallError) return who
-    if (who.caller === caller) return who.token
+  #authorize({ caller }: AuthenticatedCaller): AuthenticatedCaller['token'] | CallError {
+    const identity = this.#identify()
+    if (identity instanceof CallError) return identity
+    if (identity.caller === caller) return identity.token
     return new CallError('NotAdmitted', { message: 'The credential of the caller has changed: subscribe again.' })
   }
 
@@ -115,7 +125,7 @@ export class ChannelSubscriptions {
       const updates = this.#takeUpdates()
       if (updates.length > 0) return Buffer.concat(updates)
       await this.#wait('pull', signal)
-      this.#assertAwaited(signal)
+      this.#assertActive(signal)
     }
   }
 
@@ -156,8 +166,8 @@ export class ChannelSubscriptions {
     })
   }
 
-  #assertAwaited(signal: Cancellation): void {
-    if (this.#isClosed || signal.aborted) throw ended()
+  #assertActive(signal: Cancellation): void {
+    if (this.#isClosed || signal.aborted) throw createClosingError()
   }
 }
 
@@ -165,23 +175,23 @@ export class ChannelSubscriptions {
  * Returns the key under which quotas count a caller. A client can create any number of peer ids, so all clients of a token share one
  * account, and so do all clients without a token.
  */
-function toAccount({ caller, kind, token }: Identified): string {
+function toQuotaAccount({ caller, kind, token }: AuthenticatedCaller): string {
   if (kind === 'member') return caller
   // Use the token's HTTP account name, so that one limit applies to both HTTP and libp2p.
   return token === undefined ? 'public' : toCallerName({ kind: 'http', token: token.name })
 }
 
-function encodeDelivery(number: number, delivery: Delivery | CallError): Uint8Array {
-  if (delivery instanceof CallError) return encodeUpdate({ number, outcome: delivery })
+function encodeDelivery(number: number, delivery: SubscriptionDelivery | CallError): Uint8Array {
+  if (delivery instanceof CallError) return encodeSubscriptionUpdate({ number, outcome: delivery })
   const { result, isReset } = delivery
-  return encodeUpdate({ number, outcome: { id: result.id, bytes: result.bytes, isReset } })
+  return encodeSubscriptionUpdate({ number, outcome: { id: result.id, bytes: result.bytes, isReset } })
 }
 
-function accepted<T>(message: Verdict<T>): T {
+function unwrapVerdict<T>(message: Verdict<T>): T {
   if (message.verdict === 'accept') return message.value
   throw new CallError('InvalidInput', { message: message.detail })
 }
 
-function ended(): CallError {
+function createClosingError(): CallError {
   return new CallError('Unreachable', { message: 'the subscription or its connection is closing' })
 }

@@ -1,41 +1,41 @@
 import {
-  CallError,
   type CalledClass,
-  type Routes,
-  type VersionLog,
-  chainIdPrefix,
-  shortPeer,
-  supersederOf,
-  versionsWithContract
+  CallError,
+  chainIdPrefixOf,
+  findSupersedingVersion,
+  listVersionsWithContract,
+  type RoutingTable,
+  shortenPeerId,
+  type VersionLog
 } from '@instar/core'
 import {
-  Caller,
-  Watcher,
-  type Call,
-  type CallerInit,
+  QueryWatcher,
+  RpcCaller,
   type Channel,
   type ChannelPool,
-  type RetryCounters
+  type RetryCounters,
+  type RpcCall,
+  type RpcCallerInit
 } from '@instar/rpc'
-import { committedMethod, openSession, openSessionMethod } from '@instar/simulator-runtime/codec'
+import { committedMethodName, openSession, openSessionMethodName } from '@instar/simulator-runtime/codec'
 import { type OutgoingCall } from '@instar/simulator-runtime/host'
 import type { Subscribe } from './watch/subscription.js'
 import { ChannelSubscriptions } from './channel-subscriptions.js'
 import type { Router } from './router.js'
 
-export interface CallOut extends Omit<OutgoingCall, 'kind'>, Pick<Call, 'kind'> {
+export interface OutgoingRpcCall extends Omit<OutgoingCall, 'kind'>, Pick<RpcCall, 'kind'> {
   /** The contract that an object calls. An operator's call has none, and goes to its `version`. */
   readonly contractId?: string
   /** Chooses the class and version again for each attempt. @throws CallError */
   readonly at?: () => CalledClass
 }
 
-export interface OutgoingInit {
+export interface OutgoingRpcInit {
   readonly self: string
   readonly pool: Pick<ChannelPool, 'get'>
   readonly router: Router
   readonly subscribe: Subscribe
-  readonly routes: () => Routes
+  readonly routes: () => RoutingTable
   readonly versionLog: () => VersionLog
   /** Returns the versions that a peer serves, according to its last announcement. */
   readonly servedBy?: (peer: string) => readonly [number, number] | undefined
@@ -43,31 +43,31 @@ export interface OutgoingInit {
   readonly onOtherHistory?: (peer: string) => void
 }
 
-const never = new AbortController().signal
+const neverAborted = new AbortController().signal
 
 /** Sends this peer's calls and subscriptions to other peers, or to its own service. */
-export class Outgoing {
+export class OutgoingRpc {
   readonly counters: Readonly<RetryCounters>
-  readonly watcher: Watcher
-  readonly #init: OutgoingInit
-  readonly #caller: Caller
+  readonly watcher: QueryWatcher
+  readonly #init: OutgoingRpcInit
+  readonly #caller: RpcCaller
 
-  constructor(init: OutgoingInit) {
+  constructor(init: OutgoingRpcInit) {
     this.#init = init
     const { self, pool, router, versionLog } = init
     const toSelf: Pick<Channel, 'request'> = {
-      request: (header, args, { signal = never } = {}) =>
+      request: (header, args, { signal = neverAborted } = {}) =>
         router(self, header, args, { from: 'member', signal, remainingMs: header.remainingMs })
     }
-    const chainIdAt: CallerInit['chainIdAt'] = (_, version) => chainIdPrefix(versionLog(), version)
-    this.#caller = new Caller({
+    const chainIdAt: RpcCallerInit['chainIdAt'] = (_, version) => chainIdPrefixOf(versionLog(), version)
+    this.#caller = new RpcCaller({
       reach: async (peer, options) => (peer === self ? { channel: toSelf } : pool.get(peer, options)),
       chainIdAt,
       openSession
     })
     this.counters = this.#caller.counters
     const channel = createOwnSubscriptions(init)
-    this.watcher = new Watcher({
+    this.watcher = new QueryWatcher({
       reach: async (peer, options) => (peer === self ? { channel } : pool.get(peer, options)),
       chainIdAt
     })
@@ -79,13 +79,14 @@ export class Outgoing {
    *
    * @throws CallError
    */
-  async call({ peer, request, contractId, ...call }: CallOut): Promise<Uint8Array> {
-    const isQueued = request !== undefined || call.method === openSessionMethod || call.method === committedMethod
+  async call({ peer, request, contractId, ...call }: OutgoingRpcCall): Promise<Uint8Array> {
+    const isQueued =
+      request !== undefined || call.method === openSessionMethodName || call.method === committedMethodName
     // If this peer's service makes the call, add this peer to the call's trail of visited peers. An operator's call starts here and has no
     // trail.
-    const trail = call.hops === 0 ? call.trail : `${call.trail} at ${shortPeer(this.#init.self)}`
-    const address: Call['address'] = send => {
-      const noted: Send = at => this.#notingFork(peer, send(at))
+    const trail = call.hops === 0 ? call.trail : `${call.trail} at ${shortenPeerId(this.#init.self)}`
+    const address: RpcCall['address'] = send => {
+      const noted: Send = at => this.#reportForkOnRejection(peer, send(at))
       if (contractId === undefined) return noted(call.at?.() ?? call)
       const { self, routes, servedBy, versionLog } = this.#init
       const served = peer === self ? routes().served : servedBy?.(peer)
@@ -96,8 +97,8 @@ export class Outgoing {
   }
 
   /** Returns the response unchanged, and reports a peer that rejects the call because of a fork. */
-  #notingFork(peer: string, answer: Promise<Uint8Array>): Promise<Uint8Array> {
-    return answer.catch((thrown: unknown) => {
+  #reportForkOnRejection(peer: string, response: Promise<Uint8Array>): Promise<Uint8Array> {
+    return response.catch((thrown: unknown) => {
       if (thrown instanceof CallError && thrown.code === 'Diverged') this.#init.onOtherHistory?.(peer)
       throw thrown
     })
@@ -105,10 +106,10 @@ export class Outgoing {
 }
 
 /** Creates an in-process substitute for a channel, through which this peer subscribes to its own service. */
-function createOwnSubscriptions({ self, subscribe }: OutgoingInit): Pick<Channel, 'request'> {
+function createOwnSubscriptions({ self, subscribe }: OutgoingRpcInit): Pick<Channel, 'request'> {
   const who = { caller: self, kind: 'member' } as const
   const subscriptions = new ChannelSubscriptions(subscribe, () => who)
-  return { request: (header, body, { signal = never } = {}) => subscriptions.answer(who, header, body, signal) }
+  return { request: (header, body, { signal = neverAborted } = {}) => subscriptions.handle(who, header, body, signal) }
 }
 
 type Send = (at: CalledClass) => Promise<Uint8Array>
@@ -117,10 +118,10 @@ interface ContractCall {
   readonly className: string
   readonly contractId: string
   /** The versions that the receiver has last announced. They may have changed since. */
-  readonly served: Routes['served']
+  readonly served: RoutingTable['served']
   readonly isQueued: boolean
   /** Returns the sender's own routes. */
-  readonly routes: () => Routes
+  readonly routes: () => RoutingTable
 }
 
 /**
@@ -130,9 +131,9 @@ interface ContractCall {
  * @throws CallError NotYet if the receiver may serve the contract later, or Diverged if no version has the contract any more
  */
 async function sendToContract(log: VersionLog, call: ContractCall, send: Send): Promise<Uint8Array> {
-  const versions = versionsWithContract(log, call.className, call.contractId)
-  let left = versions
-  let at = firstServed(left, call.served) ?? left[0]
+  const versions = listVersionsWithContract(log, call.className, call.contractId)
+  let remaining = versions
+  let at = findFirstServed(remaining, call.served) ?? remaining[0]
   if (at === undefined) {
     const message = `the root has rejected the version with the called contract of ${call.className}, and no other version has that contract`
     throw new CallError('Diverged', { message })
@@ -141,24 +142,26 @@ async function sendToContract(log: VersionLog, call: ContractCall, send: Send): 
     try {
       return await send(at)
     } catch (thrown) {
-      if (!refusesVersion(thrown)) throw thrown
-      left = left.toSpliced(left.indexOf(at), 1)
-      at = firstServed(left, thrown.detail.served)
+      if (!isVersionRejection(thrown)) throw thrown
+      remaining = remaining.toSpliced(remaining.indexOf(at), 1)
+      at = findFirstServed(remaining, thrown.detail.served)
       if (at !== undefined) continue
       // After a fork error, only a call from the outbox is retried. Other calls cannot wait until the root role has resolved the fork.
-      const waits = forkCodes.includes(thrown.code) ? call.isQueued : mayServeLater(log, versions, thrown)
-      throw waits || awaitsOwnRollback(call, versions, thrown) ? new CallError('NotYet', thrown.detail) : thrown
+      const shouldWait = forkCodes.includes(thrown.code) ? call.isQueued : mayServeLater(log, versions, thrown)
+      throw shouldWait || shouldAwaitOwnRollback(call, versions, thrown)
+        ? new CallError('NotYet', thrown.detail)
+        : thrown
     }
   }
 }
 
-function firstServed(versions: readonly CalledClass[], served: Routes['served']): CalledClass | undefined {
+function findFirstServed(versions: readonly CalledClass[], served: RoutingTable['served']): CalledClass | undefined {
   return served && versions.find(({ version }) => version >= served[0] && version <= served[1])
 }
 
 const forkCodes = ['Diverged', 'UnknownVersion']
 
-function refusesVersion(thrown: unknown): thrown is CallError {
+function isVersionRejection(thrown: unknown): thrown is CallError {
   if (!(thrown instanceof CallError) || thrown.detail.executed !== 'no' || thrown.detail.isStored === true) return false
   return ['NotYet', 'Superseded', 'Retired', ...forkCodes].includes(thrown.code)
 }
@@ -167,7 +170,7 @@ function refusesVersion(thrown: unknown): thrown is CallError {
  * Whether a queued call that got `Superseded` should wait. Peers revert at different times, so this peer may still roll back too. That
  * rollback can convert the call to the old contract.
  */
-function awaitsOwnRollback(
+function shouldAwaitOwnRollback(
   { isQueued, routes }: ContractCall,
   versions: readonly CalledClass[],
   { code }: CallError
@@ -186,5 +189,5 @@ function mayServeLater(
   { detail: { served, newest = 0 } }: CallError
 ): boolean {
   if (served === undefined || newest > log.length) return true
-  return versions.some(({ version }) => version > served[1] && supersederOf(log, version) === undefined)
+  return versions.some(({ version }) => version > served[1] && findSupersedingVersion(log, version) === undefined)
 }

@@ -1,30 +1,30 @@
 import {
+  type CallerIdentity,
   CallError,
-  toCallError,
-  toProvisional,
-  type Routes,
-  createThrottle,
-  defined,
   type CallErrorDetail,
-  type VersionRoute,
+  createThrottle,
+  omitUndefined,
+  type RoutingTable,
+  toCallError,
   type Token,
-  type CallerIdentity
+  toProvisionalError,
+  type VersionRoute
 } from '@instar/core'
 import type { CallPort } from '@instar/driver'
 import type { CallHeader, Cancellation } from '@instar/rpc'
-import { committedMethod, contractMethod, encodeValue } from '@instar/simulator-runtime/codec'
+import { committedMethodName, contractMethodName, encodeValue } from '@instar/simulator-runtime/codec'
 import type { FacadeDescription } from '@instar/simulator-runtime/host'
-import { hopsMax, type CallRecord } from './call-record.js'
+import { hopsMax, type CallStatistics } from './call-record.js'
 import { assertCallInScope } from '../access/scope.js'
 
 export interface RouterInit {
   /** Returns the routing table for all versions. Runs on every call, so it must be fast. */
-  readonly routes: () => Routes
+  readonly routes: () => RoutingTable
   readonly host: Pick<CallPort, 'call'>
   /** Returns the description of a revision's methods, which is needed to check a token's scope. */
   readonly facadeOf?: (revision: number) => FacadeDescription | undefined
   /** Receives the outcome of every call, even if the router has refused the call. */
-  readonly record: CallRecord
+  readonly record: CallStatistics
   /**
    * Runs if the caller knows a version or a descriptor that this peer lacks, so that this peer can fetch it from the caller (R3, R20). Runs
    * at most once a second for each caller.
@@ -47,14 +47,14 @@ interface RoutedCall {
 export type Router = (caller: string, header: CallHeader, body: Uint8Array, call: RoutedCall) => Promise<Uint8Array>
 
 const retryAfterMsDefault = 200
-const spanMs = 1_000
+const higherVersionThrottleMs = 1_000
 
 /** Creates the function that handles all incoming calls (R2, R3). It does not change the body of a call. */
 export function createRouter(init: RouterInit): Router {
   const { host, record, now, notYetRetryAfterMs = retryAfterMsDefault } = init
-  const isNewsDue = createThrottle<string>({ spanMs, now })
+  const isNotificationDue = createThrottle<string>({ spanMs: higherVersionThrottleMs, now })
 
-  function failed(caller: string, header: CallHeader, error: CallError): CallError {
+  function recordFailure(caller: string, header: CallHeader, error: CallError): CallError {
     record.add(caller, header, error.code)
     return error
   }
@@ -65,18 +65,18 @@ export function createRouter(init: RouterInit): Router {
 
   return async (caller, header, body, call) => {
     const { version } = header
-    if ((header.hops ?? 0) > hopsMax) throw failed(caller, header, tooManyHops(header))
+    if ((header.hops ?? 0) > hopsMax) throw recordFailure(caller, header, createTooManyHopsError(header))
     const routing = routeCall(header, init.routes(), notYetRetryAfterMs)
     if ('refusal' in routing) {
       // Notify only if the caller is a member, because a client has no trust documents that this peer could fetch.
-      if (routing.news && call.from === 'member' && isNewsDue(caller)) init.onHigherVersion?.(caller, version)
-      throw failed(caller, header, routing.refusal)
+      if (routing.news && call.from === 'member' && isNotificationDue(caller)) init.onHigherVersion?.(caller, version)
+      throw recordFailure(caller, header, routing.refusal)
     }
     if (call.token !== undefined) assertCallInScope(call.token, header, body, init.facadeOf?.(routing.revision))
     const isFromObject = (header.hops ?? 0) > 0
     // A `$committed` call is sent through the host as a trivial call, so that it waits until a running switch has ended.
-    const asksIfCommitted = isFromObject && header.method === committedMethod
-    const method = asksIfCommitted ? contractMethod : header.method
+    const asksIfCommitted = isFromObject && header.method === committedMethodName
+    const method = asksIfCommitted ? contractMethodName : header.method
     try {
       // The caller named in the header can be forged. Replace it with the connection's authenticated identity.
       const { revision } = routing
@@ -88,12 +88,12 @@ export function createRouter(init: RouterInit): Router {
       const error = toCallError(thrown, 'the host failed: ')
       // Look at the route again, because a switch may have begun since the call arrived.
       const mayEnd = isFromObject && (routing.isProvisional ?? isProvisional(version))
-      throw failed(caller, header, mayEnd ? toProvisional(error) : error)
+      throw recordFailure(caller, header, mayEnd ? toProvisionalError(error) : error)
     }
   }
 }
 
-function tooManyHops({ className, method, hops, trail }: CallHeader): CallError {
+function createTooManyHopsError({ className, method, hops, trail }: CallHeader): CallError {
   const message = `${className}.${method} was called through ${hops} peers, at most ${hopsMax} are allowed: ${trail ?? ''} → ${className}.${method}`
   return new CallError('TooManyHops', { message })
 }
@@ -102,7 +102,7 @@ function tooManyHops({ className, method, hops, trail }: CallHeader): CallError 
  * The revision that serves a call, or the error that rejects it. If `news` is true, the caller seems to have trust documents that this peer
  * does not have yet.
  */
-export type Routing =
+export type RoutingDecision =
   | { readonly revision: number; readonly isProvisional?: true }
   | { readonly refusal: CallError; readonly news: boolean }
 
@@ -113,84 +113,87 @@ export type Routing =
  */
 export function routeCall(
   header: Pick<CallHeader, 'version' | 'chainId' | 'className'>,
-  routes: Routes,
+  routes: RoutingTable,
   retryAfterMs: number
-): Routing {
+): RoutingDecision {
   const { version } = header
   const { divergedAt } = routes
   if (divergedAt !== undefined && version >= divergedAt) {
-    const message = `this peer has committed a version ${divergedAt} that the root role decided against, so it serves no call at ${divergedAt} or above: ${servedText(routes)}`
-    return { refusal: new CallError('Diverged', describe(routes, message)), news: false }
+    const message = `this peer has committed a version ${divergedAt} that the root role decided against, so it serves no call at ${divergedAt} or above: ${describeServedVersions(routes)}`
+    return { refusal: new CallError('Diverged', buildErrorDetail(routes, message)), news: false }
   }
   const route = routes.entries.find(each => each.version === version)
-  if (route === undefined) return unknown(version, routes, retryAfterMs)
+  if (route === undefined) return routeUnknownVersion(version, routes, retryAfterMs)
   if (header.chainId !== undefined && header.chainId !== route.chainId) {
     // The caller has a different descriptor for the same version number (R20). Both peers exchange descriptors as evidence of the fork, and
     // refuse each other's calls.
     const message = `the caller expects a different version ${version} (chain id ${header.chainId}, here ${route.chainId}), so no call to that version or a later one is served`
-    return { refusal: new CallError('Diverged', describe(routes, message)), news: true }
+    return { refusal: new CallError('Diverged', buildErrorDetail(routes, message)), news: true }
   }
   if (header.className !== route.className) {
     const message = `this peer runs ${route.className} at version ${version}, not ${header.className}`
-    return { refusal: new CallError('UnknownClass', describe(routes, message)), news: false }
+    return { refusal: new CallError('UnknownClass', buildErrorDetail(routes, message)), news: false }
   }
   if (route.state === 'served' && route.revision !== undefined)
-    return { revision: route.revision, ...defined({ isProvisional: route.isProvisional }) }
-  return { refusal: refusalOf(route, routes, retryAfterMs), news: false }
+    return { revision: route.revision, ...omitUndefined({ isProvisional: route.isProvisional }) }
+  return { refusal: createNotServedError(route, routes, retryAfterMs), news: false }
 }
 
-function refusalOf(route: VersionRoute, routes: Routes, retryAfterMs: number): CallError {
+function createNotServedError(route: VersionRoute, routes: RoutingTable, retryAfterMs: number): CallError {
   const { version, className, cause, by } = route
   switch (route.state) {
     case 'served':
       // A served version always has a revision, unless the routing table is wrong. In that case the caller can retry after the table is
       // updated.
-      return notYet(`version ${version} of ${className} is being set up here`, routes, retryAfterMs)
+      return createNotYetError(`version ${version} of ${className} is being set up here`, routes, retryAfterMs)
     case 'notYet': {
       const message = `version ${version} of ${className} is not introduced here yet, or was rolled back`
-      return notYet(message, routes, retryAfterMs)
+      return createNotYetError(message, routes, retryAfterMs)
     }
     case 'halted': {
       const message = `version ${version} of ${className} is halted${cause === undefined ? '' : `: ${cause}`}`
-      return notYet(message, routes, retryAfterMs)
+      return createNotYetError(message, routes, retryAfterMs)
     }
     case 'retired': {
       const why = cause === undefined ? '' : `, because ${cause}`
-      const message = `version ${version} of ${className} is retired here${why}: ${servedText(routes)}`
-      return new CallError('Retired', { ...describe(routes, message), ...defined({ reason: cause }) })
+      const message = `version ${version} of ${className} is retired here${why}: ${describeServedVersions(routes)}`
+      return new CallError('Retired', { ...buildErrorDetail(routes, message), ...omitUndefined({ reason: cause }) })
     }
     case 'superseded': {
-      const message = `version ${version} was superseded${by === undefined ? '' : ` by ${by}`}: ${servedText(routes)}`
-      return new CallError('Superseded', { ...describe(routes, message), ...defined({ by }) })
+      const message = `version ${version} was superseded${by === undefined ? '' : ` by ${by}`}: ${describeServedVersions(routes)}`
+      return new CallError('Superseded', { ...buildErrorDetail(routes, message), ...omitUndefined({ by }) })
     }
     case 'forked': {
       const message = `version ${version} is forked: there are two valid descriptors for it, and the root role must decide`
-      return new CallError('UnknownVersion', describe(routes, message))
+      return new CallError('UnknownVersion', buildErrorDetail(routes, message))
     }
   }
 }
 
-function unknown(version: number, routes: Routes, retryAfterMs: number): Routing {
+function routeUnknownVersion(version: number, routes: RoutingTable, retryAfterMs: number): RoutingDecision {
   if (version > routes.newest || routes.entries.length === 0) {
     const message = `version ${version} is not known here yet; the newest known is ${routes.newest}`
-    return { refusal: notYet(message, routes, retryAfterMs), news: version > routes.newest }
+    return { refusal: createNotYetError(message, routes, retryAfterMs), news: version > routes.newest }
   }
   // A version older than every entry in the routing table went out of service before this peer joined.
-  const message = `version ${version} is not served here: ${servedText(routes)}`
+  const message = `version ${version} is not served here: ${describeServedVersions(routes)}`
   const code = version < (routes.entries[0] as VersionRoute).version ? 'Retired' : 'UnknownVersion'
-  return { refusal: new CallError(code, describe(routes, message)), news: false }
+  return { refusal: new CallError(code, buildErrorDetail(routes, message)), news: false }
 }
 
-function notYet(message: string, routes: Routes, retryAfterMs: number): CallError {
-  return new CallError('NotYet', { ...describe(routes, `${message}: ${servedText(routes)}`), retryAfterMs })
+function createNotYetError(message: string, routes: RoutingTable, retryAfterMs: number): CallError {
+  return new CallError('NotYet', {
+    ...buildErrorDetail(routes, `${message}: ${describeServedVersions(routes)}`),
+    retryAfterMs
+  })
 }
 
 /** Builds the error detail that every rejection includes. It lists the served versions, so that the caller can choose one or upgrade (§14). */
-function describe(routes: Routes, message: string): Omit<CallErrorDetail, 'executed'> {
-  return { message, newest: routes.newest, ...defined({ served: routes.served }) }
+function buildErrorDetail(routes: RoutingTable, message: string): Omit<CallErrorDetail, 'executed'> {
+  return { message, newest: routes.newest, ...omitUndefined({ served: routes.served }) }
 }
 
-function servedText({ served }: Routes): string {
+function describeServedVersions({ served }: RoutingTable): string {
   if (served === undefined) return 'nothing is served now'
   return served[0] === served[1] ? `version ${served[0]} is served` : `versions ${served[0]} to ${served[1]} are served`
 }

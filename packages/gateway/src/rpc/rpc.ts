@@ -1,57 +1,57 @@
-import { defined, CallError, InstarError, messageOf } from '@instar/core'
-import type { Overlay, Refusals } from '@instar/network'
+import { CallError, InstarError, messageOf, omitUndefined } from '@instar/core'
+import type { Overlay, RejectionCounter } from '@instar/network'
 import {
+  type CallerLimits,
   CallerQuotas,
+  type ChannelLimits,
   ChannelPool,
   createTransportPair,
+  type EncodedWatchEvent,
   encodeHello,
-  Libp2pTransport,
-  greet,
-  locateMethod,
-  rpcProtocol,
-  type CallerLimits,
-  type ChannelLimits,
-  type EncodedEvent,
+  exchangeHellos,
   type FrameTransport,
-  type Greeted,
-  type Hello,
+  type HelloExchangeResult,
+  Libp2pTransport,
+  locateMemberMethod,
   type RetryCounters,
+  type RpcHello,
+  rpcProtocol,
   type WatchedCall
 } from '@instar/rpc'
 import type { Stream } from '@libp2p/interface'
 import type { Logger } from 'pino'
-import type { Access } from '../access/access.js'
+import type { CallerAuthenticator } from '../access/access.js'
 import type { Subscribe } from './watch/subscription.js'
 import { Subscriptions, type SubscriptionsInit } from './watch/subscriptions.js'
-import { CallRecord, type CallRecordInit } from './call-record.js'
+import { CallStatistics, type CallStatisticsInit } from './call-record.js'
 import { ChannelSubscriptions, isSubscriptionMethod } from './channel-subscriptions.js'
-import { Outgoing, type CallOut, type OutgoingInit } from './outgoing.js'
+import { OutgoingRpc, type OutgoingRpcCall, type OutgoingRpcInit } from './outgoing.js'
 import { createRouter, type Router, type RouterInit } from './router.js'
 
 /**
  * Returns the part of this peer's `Hello` message that another peer or a client may see, if any. `theirs` is the remote `Hello`, if it has
  * arrived.
  */
-export type HelloFilter = (own: Hello, peer: string, theirs: Hello | undefined) => Hello | undefined
+export type HelloFilter = (own: RpcHello, peer: string, theirs: RpcHello | undefined) => RpcHello | undefined
 
 export interface RpcInit
   extends
     Omit<RouterInit & SubscriptionsInit, 'record'>,
-    Omit<OutgoingInit, 'self' | 'pool' | 'router' | 'subscribe'>,
-    Pick<CallRecordInit, 'onUse'> {
+    Omit<OutgoingRpcInit, 'self' | 'pool' | 'router' | 'subscribe'>,
+    Pick<CallStatisticsInit, 'onUse'> {
   readonly overlay: Pick<Overlay, 'peerId' | 'openStream' | 'handle'>
   /** Returns this peer's current hello, the first message on each connection. The remote hello must have the same network id. */
-  readonly hello: () => Hello
+  readonly hello: () => RpcHello
   /** Returns the filter for the hellos of a private network. Undefined means that every peer and client gets the complete hello. */
   readonly helloFilter?: () => HelloFilter | undefined
   /** Looks up the addresses of a member on behalf of a client. Default: no addresses. */
   readonly locate?: (peer: string) => Promise<readonly string[]>
-  readonly access: Pick<Access, 'guard'>
+  readonly access: Pick<CallerAuthenticator, 'createChannelGuard'>
   /** Runs when another peer or client sends its hello: once after connecting, and again after each change. */
-  readonly onHello?: (peer: string, hello: Hello) => void
+  readonly onHello?: (peer: string, hello: RpcHello) => void
   readonly limits?: Partial<ChannelLimits>
   readonly callerLimits?: Partial<CallerLimits>
-  readonly refusals?: Refusals
+  readonly refusals?: RejectionCounter
   /** Returns monotonic milliseconds. */
   readonly now: () => number
   readonly log: Pick<Logger, 'debug' | 'info'>
@@ -60,11 +60,11 @@ export interface RpcInit
 /** Two peers need only one stream. There can be more if both connect at the same time, or if a broken connection is still undetected. */
 const streamsPerConnectionMax = 8
 const channelsMax = 4096
-const helloSpanMs = 100
+const helloDebounceMs = 100
 
 /** Sends and receives calls. Two peers use one stream for the calls in both directions. */
 export class Rpc {
-  readonly received: CallRecord
+  readonly received: CallStatistics
   /** Handles a call that did not arrive over a libp2p stream, such as an HTTP call. */
   readonly router: Router
   readonly subscriptions: Subscriptions
@@ -73,9 +73,9 @@ export class Rpc {
   readonly #init: RpcInit
   readonly #quotas: CallerQuotas
   readonly #pool: ChannelPool
-  readonly #outgoing: Outgoing
-  readonly #peerOf = new WeakMap<Greeted, string>()
-  readonly #subscriptionsOf = new WeakMap<Greeted, ChannelSubscriptions>()
+  readonly #outgoing: OutgoingRpc
+  readonly #peerOf = new WeakMap<HelloExchangeResult, string>()
+  readonly #subscriptionsOf = new WeakMap<HelloExchangeResult, ChannelSubscriptions>()
   #helloTimer: NodeJS.Timeout | undefined
   #sentHello = ''
 
@@ -83,10 +83,10 @@ export class Rpc {
     this.#init = init
     const { overlay } = init
     this.#quotas = new CallerQuotas({
-      ...defined({ limits: init.callerLimits }),
+      ...omitUndefined({ limits: init.callerLimits }),
       onRefused: (caller, reason) => init.refusals?.count('call', reason, caller)
     })
-    this.received = new CallRecord({
+    this.received = new CallStatistics({
       newest: () => init.routes().newest,
       onUse: init.onUse,
       monoMs: init.now,
@@ -97,9 +97,9 @@ export class Rpc {
     this.subscribe = this.subscriptions.subscribe
     this.#pool = new ChannelPool({
       open: async (peer, signal) =>
-        this.#greet(new Libp2pTransport(await overlay.openStream(peer, rpcProtocol, { signal })), peer, { signal })
+        this.#handshake(new Libp2pTransport(await overlay.openStream(peer, rpcProtocol, { signal })), peer, { signal })
     })
-    this.#outgoing = new Outgoing({
+    this.#outgoing = new OutgoingRpc({
       ...init,
       self: overlay.peerId,
       pool: this.#pool,
@@ -109,13 +109,13 @@ export class Rpc {
     this.counters = this.#outgoing.counters
   }
 
-  /** Calls another peer, or this peer's own service. See `Outgoing.call`. */
-  call(call: CallOut): Promise<Uint8Array> {
+  /** Calls another peer, or this peer's own service. See `OutgoingRpc.call`. */
+  call(call: OutgoingRpcCall): Promise<Uint8Array> {
     return this.#outgoing.call(call)
   }
 
-  /** Watches a query at this peer or another one, as a member. See `Watcher.watch`. The iteration ends when this peer stops. */
-  watch(query: WatchedCall): AsyncIterable<EncodedEvent> {
+  /** Watches a query at this peer or another one, as a member. See `QueryWatcher.watch`. The iteration ends when this peer stops. */
+  watch(query: WatchedCall): AsyncIterable<EncodedWatchEvent> {
     return this.#outgoing.watcher.watch(query)
   }
 
@@ -138,7 +138,7 @@ export class Rpc {
 
   /** Resends this peer's hello to all connected peers if the hello has changed. Calls in quick succession cause only one resend. */
   helloChanged(): void {
-    this.#helloTimer ??= setTimeout(() => this.sendHello(), helloSpanMs).unref()
+    this.#helloTimer ??= setTimeout(() => this.sendHello(), helloDebounceMs).unref()
   }
 
   /** Resends the hello to all connected peers. Call it when the hello's list of other peers' addresses has a new entry. */
@@ -148,79 +148,82 @@ export class Rpc {
   }
 
   /** Returns the hello of a peer. Connects to it first if needed. @throws CallError Unreachable */
-  async helloOf(peer: string, options?: { signal?: AbortSignal }): Promise<Hello> {
+  async fetchHello(peer: string, options?: { signal?: AbortSignal }): Promise<RpcHello> {
     if (peer === this.#init.overlay.peerId) return this.#init.hello()
     const greeted = await this.#pool.get(peer, options)
     if (!greeted.channel.open) throw new CallError('Unreachable', { message: `${peer} has just disconnected` })
     return greeted.hello
   }
 
-  connected(): readonly string[] {
+  connectedPeers(): readonly string[] {
     return this.#pool.peers()
   }
 
   /** Connects an in-process client. It passes the same checks as a remote client that libp2p has authenticated with this id. */
-  async connectClient(id: string, credential: Pick<Hello, 'token'>): Promise<Greeted> {
+  async connectClient(id: string, credential: Pick<RpcHello, 'token'>): Promise<HelloExchangeResult> {
     const [transport, accepted] = createTransportPair()
     const { format, network, instar } = this.#init.hello()
-    const hello: Hello = { format, network, instar, role: 'client', versions: [], ...credential }
-    return (await Promise.all([greet({ transport, hello }), this.#greet(accepted, id, { isAsked: true })]))[0]
+    const hello: RpcHello = { format, network, instar, role: 'client', versions: [], ...credential }
+    return (
+      await Promise.all([exchangeHellos({ transport, hello }), this.#handshake(accepted, id, { isAsked: true })])
+    )[0]
   }
 
-  #greet(
+  #handshake(
     transport: FrameTransport,
     peer: string,
     { signal, isAsked }: { signal?: AbortSignal; isAsked?: true }
-  ): Promise<Greeted> {
-    let hello = this.#helloFor(peer, undefined)
+  ): Promise<HelloExchangeResult> {
+    let hello = this.#buildHello(peer, undefined)
     // In a private network, the remote credential decides how much of this peer's hello is sent. So wait for the remote hello first.
     const waits = isAsked && this.#init.helloFilter?.() !== undefined
-    const identify = this.#init.access.guard(peer)
-    let theirHello: Hello
+    const identify = this.#init.access.createChannelGuard(peer)
+    let theirHello: RpcHello
     const subscriptions = new ChannelSubscriptions(this.subscribe, () => identify(theirHello))
-    return greet({
+    return exchangeHellos({
       transport,
       name: peer,
       quotas: this.#quotas,
       hello,
-      ...(waits && { answer: theirs => (hello = this.#helloFor(peer, theirs)) }),
+      ...(waits && { answer: theirs => (hello = this.#buildHello(peer, theirs)) }),
       now: this.#init.now,
       // `peer` is the connection's authenticated identity. The caller named in the header can be forged.
       onCall: (header, body, { cancellation, remainingMs }, theirs) => {
         theirHello = theirs
-        const who = identify(theirs)
-        if (who instanceof CallError) {
-          this.#init.refusals?.count('call', who.code, peer, who.message)
-          return Promise.reject(who)
+        const identity = identify(theirs)
+        if (identity instanceof CallError) {
+          this.#init.refusals?.count('call', identity.code, peer, identity.message)
+          return Promise.reject(identity)
         }
-        if (header.method === locateMethod) return this.#locate(peer, theirs, body)
-        if (isSubscriptionMethod(header.method)) return subscriptions.answer(who, header, body, cancellation)
-        return this.router(who.caller, header, body, {
-          from: who.kind,
+        if (header.method === locateMemberMethod) return this.#locate(peer, theirs, body)
+        if (isSubscriptionMethod(header.method)) return subscriptions.handle(identity, header, body, cancellation)
+        return this.router(identity.caller, header, body, {
+          from: identity.kind,
           signal: cancellation,
           remainingMs,
-          token: who.token
+          token: identity.token
         })
       },
       onUpdate: theirs => {
         theirHello = theirs
         this.#init.onHello?.(peer, theirs)
       },
-      ...defined({ limits: this.#init.limits, signal })
+      ...omitUndefined({ limits: this.#init.limits, signal })
     }).then(greeted => {
-      this.#noteFaults(peer, greeted)
+      this.#countChannelFaults(peer, greeted)
       this.#subscriptionsOf.set(greeted, subscriptions)
       void greeted.channel.closed.then(() => subscriptions.close())
       // Resend the hello if it changed while the connection was being opened.
       this.#peerOf.set(greeted, peer)
-      const newest = this.#helloFor(peer, greeted.hello)
-      if (withoutAddresses(newest) !== withoutAddresses(hello)) greeted.channel.sendHello(encodeHello(newest))
+      const newest = this.#buildHello(peer, greeted.hello)
+      if (serializeWithoutAddresses(newest) !== serializeWithoutAddresses(hello))
+        greeted.channel.sendHello(encodeHello(newest))
       this.#init.onHello?.(peer, greeted.hello)
       return greeted
     })
   }
 
-  #helloFor(peer: string, theirs: Hello | undefined): Hello {
+  #buildHello(peer: string, theirs: RpcHello | undefined): RpcHello {
     const own = this.#init.hello()
     const filter = this.#init.helloFilter?.()
     if (filter === undefined) return own
@@ -231,13 +234,13 @@ export class Rpc {
   }
 
   /** Returns the addresses of a member. A caller gets them only if it may also see the addresses in this peer's hello. */
-  async #locate(caller: string, theirs: Hello, body: Uint8Array): Promise<Uint8Array> {
-    const mayKnow = this.#helloFor(caller, theirs).addresses !== undefined
+  async #locate(caller: string, theirs: RpcHello, body: Uint8Array): Promise<Uint8Array> {
+    const mayKnow = this.#buildHello(caller, theirs).addresses !== undefined
     const addresses = mayKnow ? await this.#init.locate?.(new TextDecoder().decode(body)) : undefined
     return Buffer.from(addresses?.join('\n') ?? '')
   }
 
-  #noteFaults(peer: string, { channel }: Greeted): void {
+  #countChannelFaults(peer: string, { channel }: HelloExchangeResult): void {
     void channel.closed.then(({ code, message }) => {
       if (code === 'protocol' || code === 'silent' || code === 'stalled')
         this.#init.refusals?.count('call', code, peer, message)
@@ -251,7 +254,7 @@ export class Rpc {
       return
     }
     try {
-      this.#pool.add(peer, await this.#greet(new Libp2pTransport(stream), peer, { isAsked: true }))
+      this.#pool.add(peer, await this.#handshake(new Libp2pTransport(stream), peer, { isAsked: true }))
     } catch (thrown) {
       // The remote end has already received the error. Tell the local operator only if the remote peer belongs to another network.
       const level = thrown instanceof InstarError && thrown.code === 'WrongNetwork' ? 'info' : 'debug'
@@ -264,7 +267,7 @@ export class Rpc {
     clearTimeout(this.#helloTimer)
     this.#helloTimer = undefined
     const hello = this.#init.hello()
-    const content = withoutAddresses(hello)
+    const content = serializeWithoutAddresses(hello)
     // Send nothing if only the addresses in the hello have changed, which happens often.
     if (content === this.#sentHello) return
     this.#sentHello = content
@@ -279,6 +282,6 @@ export class Rpc {
 }
 
 /** Serializes a hello for comparison. Leaves out the addresses, because every hello contains a new random selection of them. */
-function withoutAddresses({ addresses: _, strangers: __, ...rest }: Hello): string {
+function serializeWithoutAddresses({ addresses: _, strangers: __, ...rest }: RpcHello): string {
   return JSON.stringify(rest)
 }

@@ -1,8 +1,8 @@
-import type { Hello } from '@instar/rpc'
-import { createTokenSecret, proveToken } from '@instar/rpc/token'
-import { emptyTrust, parseCertificate } from '@instar/signer'
+import type { RpcHello } from '@instar/rpc'
+import { createTokenProof, createTokenSecret } from '@instar/rpc/token'
+import { createEmptyTrustState, parseCertificate } from '@instar/signer'
 import { expect, test } from 'vitest'
-import { Access } from '../../src/access/access.js'
+import { CallerAuthenticator } from '../../src/access/access.js'
 import { createAccess } from '../access-kit.js'
 
 const [ann, thief] = [`12D3KooW${'A'.repeat(44)}`, `12D3KooW${'B'.repeat(44)}`]
@@ -12,31 +12,33 @@ const refused = (words: string) => ({ code: 'NotAdmitted', message: expect.strin
 async function setUp(isPublic = false) {
   const kit = await createAccess(isPublic)
   const { network } = kit.network
-  const bare: Hello = { format: { min: 1, max: 1 }, network, role: 'client', versions: [], instar: '0.0.0' }
+  const bare: RpcHello = { format: { min: 1, max: 1 }, network, role: 'client', versions: [], instar: '0.0.0' }
   const { secret } = await kit.tokens.create({ name: 'shop' })
   const certificate = await kit.network.admit(ann)
-  const member: Hello = { ...bare, role: 'peer', certificate: Buffer.from(certificate).toString('base64') }
-  const client = { ...bare, token: proveToken(secret, network, ann) }
+  const member: RpcHello = { ...bare, role: 'peer', certificate: Buffer.from(certificate).toString('base64') }
+  const client = { ...bare, token: createTokenProof(secret, network, ann) }
   return { ...kit, bare, member, client, secret, serial: parseCertificate(certificate, network).serial }
 }
 
 test('a peer that has seen the hello of a client or a member cannot call with it', async () => {
   const { access, client, member } = await setUp()
-  expect(access.guard(ann)(client)).toMatchObject({ kind: 'client', caller: `token:shop:${ann}` })
-  expect(access.guard(ann)(member)).toEqual({ kind: 'member', caller: ann })
-  expect(access.guard(thief)(client)).toMatchObject(refused('not signed for this caller'))
-  expect(access.guard(thief)({ ...member, peer: ann })).toMatchObject(refused('for another peer'))
+  expect(access.createChannelGuard(ann)(client)).toMatchObject({ kind: 'client', caller: `token:shop:${ann}` })
+  expect(access.createChannelGuard(ann)(member)).toEqual({ kind: 'member', caller: ann })
+  expect(access.createChannelGuard(thief)(client)).toMatchObject(refused('not signed for this caller'))
+  expect(access.createChannelGuard(thief)({ ...member, peer: ann })).toMatchObject(refused('for another peer'))
   const keyAsSecret = `instar_${Buffer.from(client.token.key, 'hex').toString('base64url')}`
-  expect(access.tokenWithSecret(keyAsSecret)).toMatchObject(refused('unknown'))
+  expect(access.findTokenBySecret(keyAsSecret)).toMatchObject(refused('unknown'))
 })
 
 test('refuses a proof with an unlisted key, a proof for another network, and a certificate of another network', async () => {
   const { access, bare, client, secret } = await setUp()
-  const identify = access.guard(ann)
-  const own = proveToken(createTokenSecret(), bare.network, ann)
+  const identify = access.createChannelGuard(ann)
+  const own = createTokenProof(createTokenSecret(), bare.network, ann)
   expect(identify({ ...bare, token: own })).toMatchObject(refused('unknown'))
   expect(identify({ ...bare, token: { ...own, key: client.token.key } })).toMatchObject(refused('not signed'))
-  expect(identify({ ...bare, token: proveToken(secret, 'ab'.repeat(32), ann) })).toMatchObject(refused('not signed'))
+  expect(identify({ ...bare, token: createTokenProof(secret, 'ab'.repeat(32), ann) })).toMatchObject(
+    refused('not signed')
+  )
   expect(identify({ ...(await setUp()).member, network: bare.network })).toMatchObject(refused('not valid'))
 })
 
@@ -44,7 +46,7 @@ test.each(['client', 'member'] as const)(
   'a %s is verified once on a channel, and refused there after its expiry',
   async who => {
     const kit = await setUp()
-    const identify = kit.access.guard(ann)
+    const identify = kit.access.createChannelGuard(ann)
     const first = identify(kit[who])
     kit.clock.aheadMs = 60_000
     expect(identify(kit[who])).toBe(first)
@@ -57,8 +59,8 @@ test.each(['client', 'member'] as const)(
 
 test('a revocation reaches open channels, and a new token with the same name does not revive the old secret', async () => {
   const { access, client, member, secret, serial, change, tokens } = await setUp()
-  const [ofClient, ofMember] = [access.guard(ann), access.guard(ann)]
-  const outcomes = () => [ofClient(client), ofMember(member), access.tokenWithSecret(secret)]
+  const [ofClient, ofMember] = [access.createChannelGuard(ann), access.createChannelGuard(ann)]
+  const outcomes = () => [ofClient(client), ofMember(member), access.findTokenBySecret(secret)]
   await change({ exclude: [{ peer: ann, upToEpoch: 5 }] })
   expect(outcomes()).toMatchObject([{ token: { name: 'shop' } }, { caller: ann }, { name: 'shop' }])
   await change({ revoke: [serial], revokeTokens: ['shop'] })
@@ -68,18 +70,18 @@ test('a revocation reaches open channels, and a new token with the same name doe
 
 test('a public peer lets a stranger call, but never under the name of a member or a token', async () => {
   const { access, member, client } = await setUp(true)
-  expect(access.guard(thief)(member)).toEqual({ kind: 'client', caller: `public:${thief}` })
-  expect(access.guard(thief)(client)).toMatchObject(refused('not signed'))
+  expect(access.createChannelGuard(thief)(member)).toEqual({ kind: 'client', caller: `public:${thief}` })
+  expect(access.createChannelGuard(thief)(client)).toMatchObject(refused('not signed'))
 })
 
 test('a peer without trust documents asks for a retry', async () => {
   const { client } = await setUp()
-  const trusted = emptyTrust(client.network)
-  const access = new Access({
+  const trusted = createEmptyTrustState(client.network)
+  const access = new CallerAuthenticator({
     trusted: () => trusted,
-    judge: () => expect.unreachable(),
+    verifyAdmission: () => expect.unreachable(),
     isPublic: false,
     wallMs: Date.now
   })
-  expect(access.guard(ann)(client)).toMatchObject({ code: 'NotYet' })
+  expect(access.createChannelGuard(ann)(client)).toMatchObject({ code: 'NotYet' })
 })

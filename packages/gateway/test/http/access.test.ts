@@ -2,14 +2,19 @@ import { once } from 'node:events'
 import { get, type IncomingMessage } from 'node:http'
 import { expect, test } from 'vitest'
 import { startListener } from '../http-listener.js'
-import { authenticate } from '../../src/http/access.js'
+import { authenticateHttpRequest } from '../../src/http/access.js'
 import { parseRequestHead } from '../../src/http/request-head.js'
 import { needs } from '../../../../test/fixtures/needs.js'
 
 test('a caller on another machine needs a token, and so does every caller if the operator requires it', () => {
   const head = parseRequestHead({ method: 'GET', url: '/', headers: { host: 'localhost' } })
   const from = (address: string, requireToken = false) =>
-    authenticate(head, address, { address: '0', requireToken }, { tokenWithSecret: () => expect.unreachable() })
+    authenticateHttpRequest(
+      head,
+      address,
+      { address: '0', requireToken },
+      { findTokenBySecret: () => expect.unreachable() }
+    )
   for (const address of ['127.0.0.1', '::1', '::ffff:127.0.0.1']) expect(from(address)).toBeUndefined()
   for (const address of ['192.0.2.1', '::ffff:192.0.2.1', '2001:db8::1'])
     expect(() => from(address)).toThrow(/Bearer.*--http-public/)

@@ -6,7 +6,7 @@ import { buffer } from 'node:stream/consumers'
 import { gunzipSync } from 'node:zlib'
 import { expect, onTestFinished, test } from 'vitest'
 import type { AssetSet } from '../../src/http/assets.js'
-import type { Served } from '../../src/http/route-request.js'
+import type { ServedVersionsSnapshot } from '../../src/http/route-request.js'
 import type { HttpSettings } from '../../src/http/settings.js'
 import { startListener } from '../http-listener.js'
 
@@ -16,7 +16,7 @@ const methods = [
   { name: 'login', kind: 'query', http: { verb: 'GET', path: '/login' } },
   { name: 'follow', kind: 'query', http: { verb: 'GET', path: '/go/{name}' } }
 ] as const
-const serving: Served = {
+const serving: ServedVersionsSnapshot = {
   running: 1,
   contractIdOf: () => undefined,
   routes: {
@@ -52,7 +52,7 @@ async function start(settings: Partial<HttpSettings> = {}) {
   const listener = await startListener({
     settings,
     serving,
-    assets: { at: () => sets[0], withId: id => sets.find(each => each.id === id), recent: () => sets },
+    assets: { forVersion: () => sets[0], findById: id => sets.find(each => each.id === id), recent: () => sets },
     program: (_, response) => response.setHeader('set-cookie', ['a=1', 'b=2']).end('service')
   })
   async function get(path: string, sent: Record<string, string> = {}, verb = 'GET') {

@@ -4,7 +4,7 @@ import { CallError } from '@instar/core'
 import { decodeValue } from '@instar/simulator-runtime/codec'
 import { expect, test } from 'vitest'
 import { startListener } from '../http-listener.js'
-import { createSubscriptions, toRoutes } from '../watched-class.js'
+import { createFakeSubscriptions, toRoutes } from '../watched-class.js'
 
 const events = { accept: 'text/event-stream' }
 const methods = [
@@ -17,7 +17,7 @@ const retired = new CallError('Retired', { message: 'gone' })
 const large = 'x'.repeat(12_000_000)
 
 async function start(options: Parameters<typeof startListener>[0] = {}) {
-  const { all, subscribe, opened } = createSubscriptions()
+  const { all, subscribe, opened } = createFakeSubscriptions()
   const serving = { running: 1, facades, ...toRoutes([1]) }
   const router = () => Promise.reject(new CallError('Failed', { message: 'reached the host' }))
   const started = await startListener({ subscribe, serving, router, ...options })

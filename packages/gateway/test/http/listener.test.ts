@@ -6,7 +6,7 @@ import { Readable } from 'node:stream'
 import { text } from 'node:stream/consumers'
 import { CallError } from '@instar/core'
 import { expect, test } from 'vitest'
-import { accountOf } from '../../src/http/bound-connections.js'
+import { resolveQuotaAccount } from '../../src/http/bound-connections.js'
 import { startListener } from '../http-listener.js'
 
 const mirror: RequestListener = (request, response) => void request.pipe(response)
@@ -164,7 +164,7 @@ test.for([
   ['::1', '2001:db8::1', '2001:db8:0:0::/64'],
   ['2001:db8::7:1:2:3:4', '', '2001:db8:0:7::/64']
 ])('a connection from %s that is forwarded for "%s" counts as %s', ([address, forwardedFor, account]) => {
-  expect(accountOf(address, forwardedFor)).toBe(account)
+  expect(resolveQuotaAccount(address, forwardedFor)).toBe(account)
 })
 
 test('answers pipelined requests in order, and closes a connection with too many', async () => {

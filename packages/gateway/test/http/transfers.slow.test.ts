@@ -68,7 +68,7 @@ test.for([
 test('a rollback ends an upload at once, and lets other requests through', async () => {
   const { ask, gate, upload } = await start()
   const { status } = await upload()
-  await gate.cutTransfers(never)
+  await gate.abortTransfers(never)
   expect([await status, (await ask('GET /a')).status]).toEqual([502, 200])
 })
 

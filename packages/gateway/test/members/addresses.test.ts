@@ -39,8 +39,8 @@ test('300 members get the same addresses at two peers, in whatever order they jo
   // One peer runs at a time, as if each had its own machine.
   for (const [self, wanted] of Object.entries({ one: many, two: many.toReversed() })) {
     const addresses = start(self)
-    await addresses.keep(wanted)
-    lists.push(many.map(each => addresses.of(each)))
+    await addresses.reconcile(wanted)
+    lists.push(many.map(each => addresses.findAddress(each)))
     await addresses.stop()
   }
   expect([new Set(lists[0]).size, lists[1]]).toEqual([600, lists[0]])
@@ -48,14 +48,14 @@ test('300 members get the same addresses at two peers, in whatever order they jo
 
 test('the addresses leave a quarter of the open files to the peer', needs('Linux'), async () => {
   const addresses = createMachine()('one', 80)
-  await expect(addresses.keep(many, 2)).rejects.toThrow('only 80 open files: raise that limit to at least 1600')
-  expect(addresses.all()).toHaveLength(30)
+  await expect(addresses.reconcile(many, 2)).rejects.toThrow('only 80 open files: raise that limit to at least 1600')
+  expect(addresses.listAddresses()).toHaveLength(30)
 })
 
 test('later releases of Instar must derive this address', needs('Linux'), async () => {
   const addresses = createMachine('a network')('one')
-  await addresses.keep([ann])
-  expect(addresses.of(ann)).toMatchInlineSnapshot(`"127.43.123.192:63214"`)
+  await addresses.reconcile([ann])
+  expect(addresses.findAddress(ann)).toMatchInlineSnapshot(`"127.43.123.192:63214"`)
 })
 
 test.for([true, false])(
@@ -64,10 +64,10 @@ test.for([true, false])(
   async hasManyHosts => {
     const start = createMachine(randomUUID(), hasManyHosts)
     const [one, two] = [start('one'), start('two')]
-    for (const each of [one, two]) await each.keep([ann])
-    const before = [one.of(ann), two.of(ann)]
+    for (const each of [one, two]) await each.reconcile([ann])
+    const before = [one.findAddress(ann), two.findAddress(ann)]
     await Promise.all([one.stop(), two.stop()])
-    for (const self of ['two', 'one']) await start(self).keep([ann])
+    for (const self of ['two', 'one']) await start(self).reconcile([ann])
     expect(await Promise.all(before.map(ask))).toEqual(['one to ann port', 'two to ann port'])
     expect(before.map(each => each?.startsWith('127.0.0.1:'))).toEqual([!hasManyHosts, !hasManyHosts])
   }
@@ -79,18 +79,18 @@ test(
   async () => {
     const start = createMachine()
     const one = start('one')
-    await one.keep([ann])
-    const address = one.of(ann)!
-    await one.keep([])
+    await one.reconcile([ann])
+    const address = one.findAddress(ann)!
+    await one.reconcile([])
     await expect(ask(address)).rejects.toThrow('ECONNREFUSED')
     const other = createServer().listen(parseListenAddress(address))
     onTestFinished(() => void other.close())
     await once(other, 'listening')
-    await expect(one.keep([ann, many[0]!])).rejects.toThrow(/address of the endpoint port of …ann: .*EADDRINUSE/)
-    expect(one.all()).toHaveLength(1)
+    await expect(one.reconcile([ann, many[0]!])).rejects.toThrow(/address of the endpoint port of …ann: .*EADDRINUSE/)
+    expect(one.listAddresses()).toHaveLength(1)
     await one.stop()
     const two = start('two')
-    await two.keep([ann])
-    expect(await ask(two.of(ann))).toBe('two to ann port')
+    await two.reconcile([ann])
+    expect(await ask(two.findAddress(ann))).toBe('two to ann port')
   }
 )

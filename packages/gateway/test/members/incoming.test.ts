@@ -1,10 +1,23 @@
-import { contractIdOf, findLineage, type Phase, type Program, type Routes, type PeerState } from '@instar/core'
+import {
+  findCalledContractId,
+  findLineage,
+  type PeerState,
+  type Phase,
+  type Program,
+  type RoutingTable
+} from '@instar/core'
 import { createTransportPair, Tunnel, TunnelSocket } from '@instar/rpc'
 import { expect, onTestFinished, test } from 'vitest'
-import { classUpgrade, gateway, logOf, asPatch, versions as versionsOf } from '../../../core/test/descriptors.js'
+import {
+  asPatch,
+  classUpgrade,
+  createLogOfUpgrades,
+  gatewayUpgrade,
+  createVersionLog as versionsOf
+} from '../../../core/test/descriptors.js'
 import type { MemberConnection } from '../../src/member-connection.js'
 import { IncomingConnections } from '../../src/members/incoming.js'
-import { encodeLabel } from '../../src/members/label.js'
+import { encodeConnectionLabel } from '../../src/members/label.js'
 import { Simulation } from '../../../core/test/simulation.js'
 
 const program: Program = {
@@ -13,7 +26,7 @@ const program: Program = {
   config: [],
   endpoints: { port: { kind: 'http', openTo: ['Gateway'] }, raft: { kind: 'tcp' }, admin: { kind: 'http' } }
 }
-const log = logOf([classUpgrade(1, { program }), gateway(1, 1)], [classUpgrade(2, { program })])
+const log = createLogOfUpgrades([classUpgrade(1, { program }), gatewayUpgrade(1, 1)], [classUpgrade(2, { program })])
 
 const blank = new Simulation({ peers: 1, seed: 1 }).peers[0]!.state as unknown as PeerState
 
@@ -36,7 +49,7 @@ function createReceiver(over: Partial<PeerState> = {}, second = 'notYet') {
       versions: versions as never,
       ...over
     }),
-    routes: () => ({ entries }) as unknown as Routes,
+    routes: () => ({ entries }) as unknown as RoutingTable,
     classOf: peer => (revoked.has(peer) ? undefined : peer),
     protocolOf: async () => ({
       serve: () => ({ acceptMember: each => accepted.push(each), stop: async () => undefined }),
@@ -48,7 +61,11 @@ function createReceiver(over: Partial<PeerState> = {}, second = 'notYet') {
     const [transport, other] = createTransportPair()
     incoming.add(peer, other)
     const className = `Counter${version}`
-    const label = encodeLabel({ endpoint, className, contractId: contractIdOf(log, { className, version })! })
+    const label = encodeConnectionLabel({
+      endpoint,
+      className,
+      contractId: findCalledContractId(log, { className, version })!
+    })
     return new Promise<TunnelSocket | string>(resolve =>
       new Tunnel({ transport }).open(label, answer => resolve(answer instanceof TunnelSocket ? answer : answer.code))
     )

@@ -1,9 +1,9 @@
-import { defaultPace, learnBaseline, replayReads, type ReplayTarget } from '@instar/driver'
-import { toEnvelope } from '@instar/host'
+import { defaultReplayTiming, recordReplayBaselines, replayReads, type ReplayTarget } from '@instar/driver'
+import { toRequestEnvelope } from '@instar/host'
 import { Failed, type ObjectContext } from '@instar/simulator-runtime'
 import { encodeValue } from '@instar/simulator-runtime/codec'
 import { expect, it } from 'vitest'
-import { callHeader } from '../../src/http/route-request.js'
+import { createCallHeader } from '../../src/http/route-request.js'
 import { QuerySample } from '../../src/replay/query-sample.js'
 import { startWebClass } from '../web-class.js'
 
@@ -31,15 +31,15 @@ async function replay(running: Page, next: Page, credential = 'cookie') {
     () => 0,
     () => undefined
   )
-  const header = { ...callHeader({ version: 1, className: 'Site' }, 'look'), revision: 1 }
+  const header = { ...createCallHeader({ version: 1, className: 'Site' }, 'look'), revision: 1 }
   sample.add(
     { ...header, caller: 'http:(public)' },
-    toEnvelope('GET', [credential, 'id=ada'], encodeValue([])),
+    toRequestEnvelope('GET', [credential, 'id=ada'], encodeValue([])),
     before.facades
   )
   sample.add({ ...header, caller: 'member' }, encodeValue([]), before.facades)
-  const pace = { ...defaultPace, settleMs: 0, signal: new AbortController().signal }
-  const baselines = await learnBaseline(sample.reads(), work => work(toTarget(before)), pace)
+  const pace = { ...defaultReplayTiming, settleMs: 0, signal: new AbortController().signal }
+  const baselines = await recordReplayBaselines(sample.reads(), work => work(toTarget(before)), pace)
   return (await replayReads(baselines, toTarget(after), pace, false)).differences
 }
 

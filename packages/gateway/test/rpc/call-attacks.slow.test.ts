@@ -1,19 +1,19 @@
 import { CallError } from '@instar/core'
-import { Refusals } from '@instar/network'
-import { Channel, defaultChannelLimits, encodeHello, Libp2pTransport, rpcProtocol, type Hello } from '@instar/rpc'
+import { RejectionCounter } from '@instar/network'
+import { Channel, defaultChannelLimits, encodeHello, Libp2pTransport, rpcProtocol, type RpcHello } from '@instar/rpc'
 import type { Stream } from '@libp2p/interface'
 import { multiaddr } from '@multiformats/multiaddr'
 import { pino } from 'pino'
 import { afterEach, expect, test, vi } from 'vitest'
-import { call, network, startCaller, stopCallers, type Caller } from '../callers.js'
+import { createOutgoingCall, network, startCaller, stopCallers, type Caller } from '../callers.js'
 
 afterEach(stopCallers)
 
-const hello: Hello = { format: { min: 1, max: 1 }, network, role: 'client', versions: [], instar: '0.0.0' }
+const hello: RpcHello = { format: { min: 1, max: 1 }, network, role: 'client', versions: [], instar: '0.0.0' }
 const header = { version: 1, className: 'set', method: 'insert', seq: 0, doneBelow: 0, remainingMs: 60_000 }
 
 async function startVictim(init: Parameters<typeof startCaller>[0] = {}) {
-  const refusals = new Refusals({ log: pino({ level: 'silent' }) })
+  const refusals = new RejectionCounter({ log: pino({ level: 'silent' }) })
   const victim = await startCaller({ refusals, ...init })
   const counts = () => Object.fromEntries(refusals.all().map(({ reason, count }) => [reason, count]))
   return { victim, counts }
@@ -39,7 +39,7 @@ async function openChannel(attacker: Caller, victim: Caller): Promise<{ channel:
 }
 
 const answers = async (peer: Caller, by: Caller) =>
-  expect(Buffer.from(await by.rpc.call(call(peer.id))).toString()).toBe('x')
+  expect(Buffer.from(await by.rpc.call(createOutgoingCall(peer.id))).toString()).toBe('x')
 
 test('a caller that reads large answers too slowly is disconnected at its limit, and other callers are answered meanwhile', async () => {
   const callerLimits = { bytesMax: 8 * 1024 * 1024 }
@@ -83,7 +83,7 @@ test('a caller with many channels gets no more concurrent calls than with one, a
 test('a peer that never answers makes calls fail at their deadline, and does not delay calls to others', async () => {
   const { victim } = await startVictim({ host: { call: () => new Promise(() => undefined) } })
   const [caller, friend] = [await startCaller(), await startCaller()]
-  const stuck = Array.from({ length: 100 }, () => caller.rpc.call(call(victim.id, Buffer.from('x'), 700)))
+  const stuck = Array.from({ length: 100 }, () => caller.rpc.call(createOutgoingCall(victim.id, Buffer.from('x'), 700)))
   const outcomes = Promise.allSettled(stuck)
   for (let i = 0; i < 20; i++) await answers(friend, caller)
   for (const outcome of await outcomes)
@@ -95,7 +95,7 @@ test('a peer that accepts the connection but never sends a hello is dropped, and
   await mute.node.unhandle(rpcProtocol)
   await mute.node.handle(rpcProtocol, () => undefined)
   const [caller, friend] = [await startCaller(), await startCaller()]
-  const stuck = caller.rpc.call(call(mute.id, Buffer.from('x'), 500)).catch((error: unknown) => error)
+  const stuck = caller.rpc.call(createOutgoingCall(mute.id, Buffer.from('x'), 500)).catch((error: unknown) => error)
   for (let i = 0; i < 20; i++) await answers(friend, caller)
   expect(await stuck).toMatchObject({ code: expect.stringMatching(/DeadlineExceeded|Unreachable/) as string })
 })

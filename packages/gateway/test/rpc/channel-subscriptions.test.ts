@@ -1,23 +1,23 @@
 import { CallError } from '@instar/core'
-import { Channel, createTransportPair, Watcher, type EncodedEvent, type WatchedCall } from '@instar/rpc'
+import { Channel, createTransportPair, QueryWatcher, type EncodedWatchEvent, type WatchedCall } from '@instar/rpc'
 import { expect, onTestFinished, test } from 'vitest'
-import type { Identified } from '../../src/access/access.js'
+import type { AuthenticatedCaller } from '../../src/access/access.js'
 import { ChannelSubscriptions } from '../../src/rpc/channel-subscriptions.js'
-import type { Delivery, Subscribe, WatchRequest } from '../../src/rpc/watch/subscription.js'
+import type { Subscribe, SubscriptionDelivery, WatchRequest } from '../../src/rpc/watch/subscription.js'
 
 /** A watcher and a peer with a real channel between them. The test sets the results of the peer's query. */
 class Link {
-  readonly open = new Map<WatchRequest, (delivery: Delivery | CallError) => void>()
+  readonly open = new Map<WatchRequest, (delivery: SubscriptionDelivery | CallError) => void>()
   readonly requests: WatchRequest[] = []
-  readonly watcher = new Watcher({
+  readonly watcher = new QueryWatcher({
     reach: async () => ({
       channel: this.channel.open ? this.channel : (this.channel = this.#connect()),
       hello: { instar: this.instar }
     }),
     chainIdAt: () => undefined
   })
-  current: Delivery | CallError = result('a')
-  who: Identified = { caller: 'ann', kind: 'member' }
+  current: SubscriptionDelivery | CallError = result('a')
+  who: AuthenticatedCaller = { caller: 'ann', kind: 'member' }
   instar = '0.5.0'
   takes = 0
   channel = this.#connect()
@@ -26,7 +26,7 @@ class Link {
     onTestFinished(() => this.watcher.close())
   }
 
-  watch(query: Partial<WatchedCall> = {}): AsyncGenerator<EncodedEvent, undefined> {
+  watch(query: Partial<WatchedCall> = {}): AsyncGenerator<EncodedWatchEvent, undefined> {
     return this.watcher.watch({
       peers: () => ['peer'],
       at: () => ({ className: 'set', version: 1 }),
@@ -40,7 +40,7 @@ class Link {
   }
 
   /** Resolves when the peer has sent the delivery to all subscribers. */
-  async publish(delivery: Delivery | CallError): Promise<void> {
+  async publish(delivery: SubscriptionDelivery | CallError): Promise<void> {
     const takes = this.takes + this.open.size
     this.current = delivery
     for (const offer of this.open.values()) offer(delivery)
@@ -62,15 +62,15 @@ class Link {
     )
     const peer = new Channel({
       transport: far,
-      onCall: (header, body, { cancellation }) => served.answer(this.who, header, body, cancellation)
+      onCall: (header, body, { cancellation }) => served.handle(this.who, header, body, cancellation)
     })
     void peer.closed.then(() => served.close())
     return new Channel({ transport: near })
   }
 
   #subscribe(request: WatchRequest, onReady: () => void): ReturnType<Subscribe> {
-    const unread: Array<Delivery | CallError> = []
-    const offer = (delivery: Delivery | CallError): void => {
+    const unread: Array<SubscriptionDelivery | CallError> = []
+    const offer = (delivery: SubscriptionDelivery | CallError): void => {
       if (unread.push(delivery) === 1) onReady()
     }
     this.requests.push(request)
@@ -86,11 +86,11 @@ class Link {
   }
 }
 
-function result(text: string, id = 'first', isReset = false): Delivery {
+function result(text: string, id = 'first', isReset = false): SubscriptionDelivery {
   return { result: { id, bytes: Buffer.from(text) }, isReset }
 }
 
-async function next(events: AsyncIterator<EncodedEvent, undefined>): Promise<string | undefined> {
+async function next(events: AsyncIterator<EncodedWatchEvent, undefined>): Promise<string | undefined> {
   const { value } = await events.next()
   return value && `${value.isReset ? 'reset ' : ''}${Buffer.from(value.bytes).toString()}`
 }

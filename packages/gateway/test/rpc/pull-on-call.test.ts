@@ -1,4 +1,4 @@
-import type { Routes } from '@instar/core'
+import type { RoutingTable } from '@instar/core'
 import { pino } from 'pino'
 import { afterEach, expect, test } from 'vitest'
 import { makeNetwork } from '../../../network/test/authors.js'
@@ -15,7 +15,7 @@ afterEach(async () => {
 /** Starts a peer that serves every version that it trusts. It answers each call with the call's version number. */
 async function startRpc(peer: TestPeer, network: string): Promise<Rpc> {
   const log = pino({ level: 'silent' })
-  const routes = (): Routes => {
+  const routes = (): RoutingTable => {
     const { version: newest } = peer.trust.newest()
     const known = peer.trust.state().named.run
     return {
@@ -31,7 +31,7 @@ async function startRpc(peer: TestPeer, network: string): Promise<Rpc> {
     }
   }
   const rpc = new Rpc({
-    access: { guard: caller => () => ({ caller, kind: 'member' }) },
+    access: { createChannelGuard: caller => () => ({ caller, kind: 'member' }) },
     versionLog: () => [],
     overlay: peer.overlay,
     hello: () => ({ format: { min: 1, max: 1 }, network, role: 'peer', versions: [], instar: '0.0.0' }),

@@ -1,4 +1,4 @@
-import type { VersionRoute, Routes } from '@instar/core'
+import type { RoutingTable, VersionRoute } from '@instar/core'
 import { describe, expect, it } from 'vitest'
 import { routeCall } from '../../src/rpc/router.js'
 
@@ -12,7 +12,7 @@ const route = (version: number, rest: Partial<VersionRoute>): VersionRoute => ({
 })
 
 /** The routes of a peer that joined at version 2. Versions 4 and 5 share a contract revision, and version 6 has the next revision. */
-const routes: Routes = {
+const routes: RoutingTable = {
   entries: [
     route(2, { state: 'retired' }),
     route(3, { state: 'retired' }),

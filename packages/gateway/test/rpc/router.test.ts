@@ -1,10 +1,10 @@
-import { CallError, callErrorCodes, type CallErrorCode, type Routes } from '@instar/core'
+import { CallError, callErrorCodes, type CallErrorCode, type RoutingTable } from '@instar/core'
 import type { HostCallHeader } from '@instar/driver'
 import { describe, expect, it } from 'vitest'
-import { CallRecord } from '../../src/rpc/call-record.js'
+import { CallStatistics } from '../../src/rpc/call-record.js'
 import { createRouter, type Router } from '../../src/rpc/router.js'
 
-const routes: Routes = {
+const routes: RoutingTable = {
   entries: [{ version: 1, chainId: 'c'.repeat(16), className: 'set', state: 'served', revision: 1 }],
   served: [1, 1],
   newest: 1
@@ -17,13 +17,13 @@ function setUp(answer: (header: HostCallHeader) => Promise<Uint8Array> = async (
   const uses: number[] = []
   const pulls: unknown[] = []
   let time = 0
-  const record = new CallRecord({
+  const record = new CallStatistics({
     newest: () => 1,
     onUse: version => uses.push(version),
     monoMs: () => time,
     wallMs: () => time
   })
-  const callsOfAlice = () => record.callersOf(1)[0]?.calls ?? 0
+  const callsOfAlice = () => record.listRecentCallers(1)[0]?.calls ?? 0
   const router: Router = createRouter({
     routes: () => routes,
     host: { call: answer },
@@ -76,7 +76,7 @@ describe('the router', () => {
       const router = createRouter({
         routes: () => ({ ...routes, entries }),
         host: { call: () => Promise.reject(new CallError(code, { message: 'refused' })) },
-        record: new CallRecord({ newest: () => 1, monoMs: () => 0, wallMs: () => 0 }),
+        record: new CallStatistics({ newest: () => 1, monoMs: () => 0, wallMs: () => 0 }),
         now: () => 0
       })
       const error = (await router('alice', { ...header, hops }, noBytes, call).catch(
@@ -91,7 +91,7 @@ describe('the router', () => {
     for (let version = 2; version < 1000; version++)
       await router('stranger', { ...header, version }, noBytes, call).catch(() => undefined)
     await router('alice', header, noBytes, call)
-    expect(record.perVersion()).toEqual({ 1: { calls: 1, disallowed: 0, errors: 0 } })
+    expect(record.countPerVersion()).toEqual({ 1: { calls: 1, disallowed: 0, errors: 0 } })
   })
 
   it('reports used and unknown versions at most once a second', async () => {
@@ -154,7 +154,7 @@ describe('the router', () => {
       return noBytes
     })
     for (const _ of outcomes) await router('alice', header, noBytes, call).catch((error: unknown) => error)
-    expect(record.perVersion()).toEqual({ 1: { calls: 4, disallowed: 1, errors: 1 } })
+    expect(record.countPerVersion()).toEqual({ 1: { calls: 4, disallowed: 1, errors: 1 } })
   })
 
   it('turns other errors into call errors', async () => {

@@ -1,24 +1,24 @@
 import { CallError } from '@instar/core'
-import { Channel, Libp2pTransport, rpcProtocol, type CallHandler, type Hello } from '@instar/rpc'
+import { Channel, Libp2pTransport, rpcProtocol, type CallHandler, type RpcHello } from '@instar/rpc'
 import { afterEach, describe, expect, it, vi } from 'vitest'
-import { call, chainId, network, startCaller as start, stopCallers } from '../callers.js'
+import { chainId, createOutgoingCall, network, startCaller as start, stopCallers } from '../callers.js'
 
 afterEach(stopCallers)
 
 describe('calls between peers', () => {
   it('pass the version and the authenticated caller to the host of the other peer', async () => {
     const [a, b] = [await start(), await start()]
-    expect(Buffer.from(await a.rpc.call(call(b.id))).toString()).toBe('x')
+    expect(Buffer.from(await a.rpc.call(createOutgoingCall(b.id))).toString()).toBe('x')
     expect(b.seen).toMatchObject([{ version: 1, chainId, revision: 1, className: 'set', caller: a.id, seq: 1 }])
     expect(b.seen).toMatchObject([{ hops: 1, trail: `set.ask at …${a.id.slice(-8)}` }])
     // Two calls are counted, because the first call also opened a session.
-    expect(b.rpc.received.perVersion()).toEqual({ 1: { calls: 2, disallowed: 0, errors: 0 } })
+    expect(b.rpc.received.countPerVersion()).toEqual({ 1: { calls: 2, disallowed: 0, errors: 0 } })
   })
 
   it('use one stream for each pair of peers, in both directions', async () => {
     const [a, b] = [await start(), await start()]
-    await a.rpc.call(call(b.id))
-    await b.rpc.call(call(a.id))
+    await a.rpc.call(createOutgoingCall(b.id))
+    await b.rpc.call(createOutgoingCall(a.id))
     const streams = a.node
       .getConnections()
       .flatMap(({ streams }) => streams.filter(({ protocol }) => protocol === rpcProtocol))
@@ -27,13 +27,16 @@ describe('calls between peers', () => {
 
   it('work if both peers connect at the same time', async () => {
     const [a, b] = [await start(), await start()]
-    const both = Array.from({ length: 20 }, () => [a.rpc.call(call(b.id)), b.rpc.call(call(a.id))]).flat()
+    const both = Array.from({ length: 20 }, () => [
+      a.rpc.call(createOutgoingCall(b.id)),
+      b.rpc.call(createOutgoingCall(a.id))
+    ]).flat()
     expect(await Promise.all(both)).toHaveLength(40)
   })
 
   it('do not use the network if a peer calls itself', async () => {
     const a = await start()
-    await a.rpc.call(call(a.id))
+    await a.rpc.call(createOutgoingCall(a.id))
     expect(a.seen).toMatchObject([{ caller: a.id, revision: 1 }])
     expect(a.node.getConnections()).toEqual([])
   })
@@ -44,7 +47,7 @@ describe('calls between peers', () => {
     })
     const [a, b] = [await start(), await start({ onHigherVersion, notYetRetryAfterMs: 10 })]
     b.routes = { entries: [], served: undefined, newest: 0 }
-    await a.rpc.call(call(b.id))
+    await a.rpc.call(createOutgoingCall(b.id))
     expect(onHigherVersion).toHaveBeenCalledExactlyOnceWith(a.id, 1)
     expect(a.rpc.counters).toMatchObject({ retries: 1, byCode: { NotYet: 1 } })
   })
@@ -52,14 +55,14 @@ describe('calls between peers', () => {
   it('are not retried if they open a session, because the outbox has its own pace', async () => {
     const [a, b] = [await start(), await start({ notYetRetryAfterMs: 10 })]
     b.routes = { entries: [], served: undefined, newest: 0 }
-    const opening = a.rpc.call({ ...call(b.id), method: '$open', kind: 'query' })
+    const opening = a.rpc.call({ ...createOutgoingCall(b.id), method: '$open', kind: 'query' })
     await expect(opening).rejects.toMatchObject({ code: 'NotYet' })
     expect(a.rpc.counters.retries).toBe(0)
   })
 
   it('send a new hello after the served versions have changed', async () => {
     const [a, b] = [await start(), await start()]
-    expect(await a.rpc.helloOf(b.id)).toMatchObject({ served: [1, 1] })
+    expect(await a.rpc.fetchHello(b.id)).toMatchObject({ served: [1, 1] })
     b.routes = { ...b.routes, served: [1, 2] }
     b.rpc.helloChanged()
     b.rpc.helloChanged()
@@ -69,11 +72,11 @@ describe('calls between peers', () => {
         [b.id, [1, 2]]
       ])
     )
-    expect(await a.rpc.helloOf(b.id)).toMatchObject({ served: [1, 2] })
+    expect(await a.rpc.fetchHello(b.id)).toMatchObject({ served: [1, 2] })
   })
 
   it('send no new hello if its content has not changed', async () => {
-    const hello = vi.fn((): Hello => ({
+    const hello = vi.fn((): RpcHello => ({
       format: { min: 1, max: 1 },
       network,
       role: 'peer',
@@ -82,21 +85,21 @@ describe('calls between peers', () => {
     }))
     let release = 'one'
     const [a, b] = [await start(), await start({ hello })]
-    await a.rpc.helloOf(b.id)
-    await vi.waitFor(() => expect(b.rpc.connected()).toEqual([a.id]))
+    await a.rpc.fetchHello(b.id)
+    await vi.waitFor(() => expect(b.rpc.connectedPeers()).toEqual([a.id]))
     for (const word of ['two', 'two', 'two', 'three']) {
       release = word
       hello.mockClear()
       b.rpc.helloChanged()
       await vi.waitFor(() => expect(hello).toHaveBeenCalled())
     }
-    await vi.waitFor(async () => expect(await a.rpc.helloOf(b.id)).toMatchObject({ instar: 'three' }))
+    await vi.waitFor(async () => expect(await a.rpc.fetchHello(b.id)).toMatchObject({ instar: 'three' }))
     expect(a.hellos).toHaveLength(3)
   })
 
   it('are refused between peers of different networks', async () => {
     const [a, b] = [await start(), await start({ network: 'cd'.repeat(32) })]
-    await expect(a.rpc.call(call(b.id, Buffer.alloc(1), 300))).rejects.toMatchObject({
+    await expect(a.rpc.call(createOutgoingCall(b.id, Buffer.alloc(1), 300))).rejects.toMatchObject({
       code: 'Unreachable',
       detail: { executed: 'no' },
       message: expect.stringContaining('network') as string
@@ -109,7 +112,10 @@ describe('calls between peers', () => {
       call: vi.fn(async () => Promise.reject(new CallError('Disallowed', { message: 'no', reason: 'red' })))
     }
     const [a, b] = [await start(), await start({ host })]
-    await expect(a.rpc.call(call(b.id))).rejects.toMatchObject({ code: 'Disallowed', detail: { reason: 'red' } })
+    await expect(a.rpc.call(createOutgoingCall(b.id))).rejects.toMatchObject({
+      code: 'Disallowed',
+      detail: { reason: 'red' }
+    })
     expect(host.call).toHaveBeenCalledOnce()
   })
 })

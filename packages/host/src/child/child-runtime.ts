@@ -2,37 +2,40 @@ import { rm } from 'node:fs/promises'
 import { pathToFileURL } from 'node:url'
 import { messageOf, type CodeRef, createThrottle } from '@instar/core'
 import {
+  type CompletedOutgoingCall,
+  createDamagedStateFileError,
   HostRuntime,
-  damagedState,
-  type EndedCall,
   type HostRuntimeInit,
-  type StateProgress
+  type StateOpenProgress
 } from '@instar/simulator-runtime/host'
-import { readManifest } from '@instar/disk/level'
+import { readLevelManifest } from '@instar/disk/level'
 import {
-  breakpointMsMax,
+  debugCallTimeoutMs,
   moduleKey,
   type HostEvents,
-  type LoadRequest,
-  type StageReport
+  type HostLoadRequest,
+  type SwitchStageReport
 } from '../protocol/host-protocol.js'
-import type { OutgoingTally } from '@instar/driver'
-import { toFailure } from '../protocol/host-requests.js'
+import type { OutgoingCallCounts } from '@instar/driver'
+import { toHostFailure } from '../protocol/host-requests.js'
 
 export interface RuntimeHooks {
   readonly outgoing: HostRuntimeInit['outgoing']
-  readonly onStage: (report: StageReport) => void
+  readonly onStage: (report: SwitchStageReport) => void
   readonly emit: <Event extends keyof HostEvents>(event: Event, value: HostEvents[Event]) => void
 }
 
 /** Limits progress reports to four a second for each kind of progress. */
-export function progressThrottle(): (what: string) => boolean {
+export function createProgressThrottle(): (what: string) => boolean {
   return createThrottle({ spanMs: 250, now: () => performance.now() })
 }
 
-/** The options that `createRuntime` and `TransformRehearsal` share. */
-export function codeAndState({ plan, network, peer, modules, stateDirectory }: LoadRequest, { onStage }: RuntimeHooks) {
-  const isDue = progressThrottle()
+/** The options that `createHostRuntime` and `TransformRehearsal` share. */
+export function buildRuntimeOptions(
+  { plan, network, peer, modules, stateDirectory }: HostLoadRequest,
+  { onStage }: RuntimeHooks
+) {
+  const isDue = createProgressThrottle()
   return {
     plan,
     network,
@@ -44,7 +47,7 @@ export function codeAndState({ plan, network, peer, modules, stateDirectory }: L
       return ((await import(pathToFileURL(path).href)) as { default?: unknown }).default
     },
     random: Math.random,
-    onProgress: (progress: StateProgress) => {
+    onProgress: (progress: StateOpenProgress) => {
       const { stage } = progress
       if (!isDue(stage === 'opened' ? stage : `${stage} ${progress.to}`)) return
       onStage({ stage, detail: stage === 'opened' ? {} : { transform: progress } })
@@ -52,16 +55,16 @@ export function codeAndState({ plan, network, peer, modules, stateDirectory }: L
   }
 }
 
-export function createRuntime(request: LoadRequest, hooks: RuntimeHooks, members?: string): HostRuntime {
+export function createHostRuntime(request: HostLoadRequest, hooks: RuntimeHooks, members?: string): HostRuntime {
   const { outgoing, emit } = hooks
-  const isDue = progressThrottle()
+  const isDue = createProgressThrottle()
   return new HostRuntime({
-    ...codeAndState(request, hooks),
+    ...buildRuntimeOptions(request, hooks),
     config: request.config,
     limits:
       request.inspectPort === undefined
         ? {}
-        : { simulationMsMax: breakpointMsMax, futureCommandMsMax: breakpointMsMax },
+        : { simulationMsMax: debugCallTimeoutMs, futureCommandMsMax: debugCallTimeoutMs },
     members,
     outgoing,
     now: () => request.replayAtMs ?? Date.now(),
@@ -71,28 +74,28 @@ export function createRuntime(request: LoadRequest, hooks: RuntimeHooks, members
     },
     onSimulationFailed: failed => emit('simulationFailed', failed),
     onUnreadable: cause => emit('unreadable', cause),
-    onCallEnded: tallyCalls(tally => emit('callsEnded', tally)),
+    onCallEnded: createCallTallier(tally => emit('callsEnded', tally)),
     onTimers: revisions => emit('timers', revisions),
     onStale: ids => emit('stale', ids),
     onBuilt: revision => emit('built', revision),
     onBuilding: progress => {
       if (isDue('building')) emit('building', progress)
     },
-    onBroken: error => emit('broken', toFailure(error))
+    onBroken: error => emit('broken', toHostFailure(error))
   })
 }
 
-const tallyMs = 50
+const tallyIntervalMs = 50
 
 /** Batches the counts of each version's outgoing calls, because one message to the peer per call would cost more than the call itself. */
-function tallyCalls(report: (tally: OutgoingTally) => void): (call: EndedCall) => void {
-  const tallies = new Map<number, OutgoingTally>()
+function createCallTallier(report: (tally: OutgoingCallCounts) => void): (call: CompletedOutgoingCall) => void {
+  const tallies = new Map<number, OutgoingCallCounts>()
   const flush = (): void => {
     for (const tally of tallies.values()) report(tally)
     tallies.clear()
   }
   return ({ version, peer, method, outcome }) => {
-    if (tallies.size === 0) setTimeout(flush, tallyMs).unref()
+    if (tallies.size === 0) setTimeout(flush, tallyIntervalMs).unref()
     const { calls = 0, errors = 0, lastError } = tallies.get(version) ?? {}
     // The author's code may have passed any value as the peer.
     const receiver = typeof peer === 'string' ? peer : 'no peer'
@@ -105,20 +108,24 @@ function tallyCalls(report: (tally: OutgoingTally) => void): (call: EndedCall) =
  * Warms up the storage code by opening an empty state twice and listing the real state's files. This makes the pause during a host switch
  * two to five times shorter. Errors are only logged, because opening the real state may still succeed.
  */
-export async function warmUp(request: LoadRequest, aside: string, outgoing: RuntimeHooks['outgoing']): Promise<void> {
+export async function warmUpStorage(
+  request: HostLoadRequest,
+  warmUpFolder: string,
+  outgoing: RuntimeHooks['outgoing']
+): Promise<void> {
   const silent: RuntimeHooks = { outgoing, onStage: () => undefined, emit: () => undefined }
   try {
-    await rm(aside, { recursive: true, force: true })
+    await rm(warmUpFolder, { recursive: true, force: true })
     for (let i = 0; i < 2; i++) {
-      const trial = createRuntime({ ...request, stateDirectory: aside }, silent)
+      const trial = createHostRuntime({ ...request, stateDirectory: warmUpFolder }, silent)
       await trial.load()
       await trial.open(new AbortController().signal)
       await trial.close()
     }
-    await readManifest(request.stateDirectory, damagedState)
+    await readLevelManifest(request.stateDirectory, createDamagedStateFileError)
   } catch (thrown) {
     process.stderr.write(`the host could not be warmed up: ${messageOf(thrown)}\n`)
   } finally {
-    await rm(aside, { recursive: true, force: true }).catch(() => undefined)
+    await rm(warmUpFolder, { recursive: true, force: true }).catch(() => undefined)
   }
 }

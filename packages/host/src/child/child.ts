@@ -1,50 +1,56 @@
 import { Socket } from 'node:net'
 import {
   CallError,
-  defined,
   InstarError,
   invariant,
+  isHttpCaller,
   messageOf,
   type OldState,
-  type StateMeta,
-  isHttpCaller,
-  parseTraceparent
+  omitUndefined,
+  parseTraceparent,
+  type StateMeta
 } from '@instar/core'
-import { Channel, enableBufferCollection, SocketTransport, type CallHandler } from '@instar/rpc/channel'
-import { refuseNetwork, traceSources } from '@instar/simulator-runtime/confinement'
+import { Channel, enableBufferGc, SocketTransport, type CallHandler } from '@instar/rpc/channel'
+import { disableNetworkAccess, installSourceMappedTraces } from '@instar/simulator-runtime/confinement'
 import {
   type CopiedState,
-  type CopyProgress,
-  exceptions,
+  exceptionChannel,
   type FacadeDescription,
   type HostRuntime,
-  isErrorOfIgnoredCall,
+  isUnawaitedCallError,
   type OutgoingCall,
-  type SimulationFailed,
+  type SimulationObjectFailure,
+  type StateCopyProgress,
   TransformRehearsal
 } from '@instar/simulator-runtime/host'
-import { answerInEnvelope } from '../protocol/envelope.js'
-import { createRedaction, type Redact, killHostAndHelpers } from '@instar/sandbox'
-import { codeAndState, createRuntime, progressThrottle, warmUp, type RuntimeHooks } from './child-runtime.js'
+import { serveEnvelopedCall } from '../protocol/envelope.js'
+import { createRedactor, killHostAndHelpers, type Redact } from '@instar/sandbox'
 import {
-  dataDescriptor,
+  buildRuntimeOptions,
+  createHostRuntime,
+  createProgressThrottle,
+  warmUpStorage,
+  type RuntimeHooks
+} from './child-runtime.js'
+import {
+  callSocketFd,
   hostChannelLimits,
+  type HostLoadRequest,
+  type HostMetrics,
   type HostRequests,
-  type HostMeasures,
-  type LoadRequest,
-  type StageReport
+  type SwitchStageReport
 } from '../protocol/host-protocol.js'
-import { createHostEnd, type FromHost } from '../protocol/host-requests.js'
+import { createHostRequestHandler, type MessageFromHost } from '../protocol/host-requests.js'
 import { listenForDebugger } from './debugger.js'
-import { ownMemory } from '../watchdog/own-memory.js'
-import { serveCall } from '../protocol/watch-report.js'
-import { Watch } from '../watchdog/watch.js'
+import { measureOwnMemoryBytes } from '../watchdog/own-memory.js'
+import { runInCallContext } from '../protocol/watch-report.js'
+import { Watchdog } from '../watchdog/watch.js'
 
 /**
  * The main module of a host process, which runs the service's code (§10). The process loads the code, opens the state, and then serves
  * calls. The peer pauses calls only after the code is loaded, so the pause lasts only as long as opening the state.
  */
-let loaded: LoadRequest | undefined
+let loaded: HostLoadRequest | undefined
 let runtime: HostRuntime | undefined
 let rehearsal: TransformRehearsal | undefined
 let members: string | undefined
@@ -52,8 +58,8 @@ let channel: Channel | undefined
 /** Resolves when this process has freed all resources of the most recently closed state. */
 let released: Promise<void> = Promise.resolve()
 let preparing = new AbortController()
-let onStage: (report: StageReport) => void = () => undefined
-let simulationFailed: SimulationFailed | undefined
+let onStage: (report: SwitchStageReport) => void = () => undefined
+let simulationFailed: SimulationObjectFailure | undefined
 let commands = 0
 let closeDebugger: (() => void) | undefined
 /** Removes configuration values from text. Undefined if the operator has set no values. */
@@ -61,11 +67,11 @@ let redact: Redact | undefined
 
 const crashExitCode = 70
 
-enableBufferCollection()
+enableBufferGc()
 const [stallMs = 0, memoryMiB = 0, heapMiB = 0] = process.argv.slice(2).map(Number)
-const watch = new Watch({ stallMs, memoryMiB, heapMiB }, () => (channel?.counters().serving ?? 0) > 0)
+const watchdog = new Watchdog({ stallMs, memoryMiB, heapMiB }, () => (channel?.counters().serving ?? 0) > 0)
 
-function send(message: FromHost, then?: () => void): void {
+function send(message: MessageFromHost, then?: () => void): void {
   if (process.connected) process.send?.(message, undefined, {}, () => then?.())
   else then?.()
 }
@@ -73,46 +79,46 @@ function send(message: FromHost, then?: () => void): void {
 const hooks: RuntimeHooks = {
   outgoing,
   onStage: report => {
-    watch.wake()
+    watchdog.wake()
     onStage(report)
   },
   emit: (event, value) => {
-    watch.wake()
-    if (event === 'simulationFailed') simulationFailed = value as SimulationFailed
+    watchdog.wake()
+    if (event === 'simulationFailed') simulationFailed = value as SimulationObjectFailure
     send({ event, value })
   }
 }
 
-async function load(request: LoadRequest): Promise<readonly FacadeDescription[]> {
+async function load(request: HostLoadRequest): Promise<readonly FacadeDescription[]> {
   const { scratch, back, running } = request
   const hasNetwork = scratch === false || request.plan.object.port !== undefined
-  if (!hasNetwork) refuseNetwork()
+  if (!hasNetwork) disableNetworkAccess()
   loaded = request
-  if (Object.keys(request.config).length > 0) redact = createRedaction(request.config)
+  if (Object.keys(request.config).length > 0) redact = createRedactor(request.config)
   if (scratch === 'copy') {
     // The signal never aborts, because the peer kills this process to end a rehearsal.
     rehearsal = new TransformRehearsal({
       signal: new AbortController().signal,
-      ...codeAndState(request, hooks),
-      ...defined({ back, running })
+      ...buildRuntimeOptions(request, hooks),
+      ...omitUndefined({ back, running })
     })
     await rehearsal.load()
     return []
   }
-  runtime = createRuntime(request, hooks, members)
+  runtime = createHostRuntime(request, hooks, members)
   await runtime.load()
-  if (request.warmUpIn !== undefined) await warmUp(request, request.warmUpIn, outgoing)
+  if (request.warmUpIn !== undefined) await warmUpStorage(request, request.warmUpIn, outgoing)
   return runtime.describe()
 }
 
 async function open(signal: AbortSignal): Promise<StateMeta> {
   try {
-    const opened = await freshRuntime()
+    const opened = await ensureUnopenedRuntime()
     const meta = await opened.open(signal)
     if (loaded?.scratch === true) await rehearseBuilds(opened)
-    serve()
+    openCallChannel()
     // The watchdog stays off under a debugger, because it would mistake a breakpoint for an endless loop.
-    if (loaded?.inspectPort === undefined) watch.serving(loaded?.scratch !== true)
+    if (loaded?.inspectPort === undefined) watchdog.setServing(loaded?.scratch !== true)
     else closeDebugger = listenForDebugger(loaded.inspectPort)
     for (const revision of opened.stats().building) hooks.emit('building', { revision, entries: 0, bytes: 0, dirty: 0 })
     return meta
@@ -134,16 +140,16 @@ async function rehearseBuilds(opened: HostRuntime): Promise<void> {
 }
 
 /** Returns a runtime that has not opened a state yet. After a close or a failure, creates a new runtime from the modules already imported. */
-async function freshRuntime(): Promise<HostRuntime> {
+async function ensureUnopenedRuntime(): Promise<HostRuntime> {
   if (runtime !== undefined) return runtime
   invariant(loaded !== undefined, 'a host loads its code before it opens its state')
-  runtime = createRuntime(loaded, hooks, members)
+  runtime = createHostRuntime(loaded, hooks, members)
   await runtime.load()
   return runtime
 }
 
 const onCall: CallHandler = (header, body, { cancellation: signal }) => {
-  watch.wake()
+  watchdog.wake()
   const { version, className, method, session, seq, doneBelow, remainingMs, revision = 0, caller = '' } = header
   const { hops = 0, trail = '', isRepeat } = header
   const request = {
@@ -170,22 +176,22 @@ const onCall: CallHandler = (header, body, { cancellation: signal }) => {
   const served = { caller, revision, method }
   const answer = (): Promise<Uint8Array> =>
     isHttpCaller(caller)
-      ? answerInEnvelope(body, (args, http) =>
+      ? serveEnvelopedCall(body, (args, http) =>
           serving.call({ ...request, args, http, traceparent: parseTraceparent(http.headers['traceparent']) })
         )
       : serving.call(request)
-  const answered = withoutSecrets(serveCall(served, answer))
+  const answered = redactCallError(runInCallContext(served, answer))
   return session === undefined || loaded?.dieAfterCommand === undefined
     ? answered
-    : dieAfter(loaded.dieAfterCommand, answered)
+    : crashAfterCommands(loaded.dieAfterCommand, answered)
 }
 
-function measure(): HostMeasures {
+function collectMetrics(): HostMetrics {
   const [outbox, timers] = [runtime?.stats().outbox, runtime?.timers()]
   return {
-    memory: { used: ownMemory(), heapUsed: process.memoryUsage().heapUsed },
-    ...defined({
-      outbox: outbox && { ...outbox, ...defined({ stalled: outbox.stalled?.map(redactReason) }) },
+    memory: { used: measureOwnMemoryBytes(), heapUsed: process.memoryUsage().heapUsed },
+    ...omitUndefined({
+      outbox: outbox && { ...outbox, ...omitUndefined({ stalled: outbox.stalled?.map(redactReason) }) },
       deadLetters: runtime?.deadLetters()?.stats,
       timers: timers?.count,
       failingTimers: timers?.failing
@@ -195,11 +201,11 @@ function measure(): HostMeasures {
 
 /** Redacts the failure reason of a queued call. The receiver's error can quote an argument, which may contain a configuration value of this peer. */
 function redactReason<Call extends { readonly reason?: string }>(call: Call): Call {
-  return { ...call, ...defined({ reason: redact?.(call.reason) }) }
+  return { ...call, ...omitUndefined({ reason: redact?.(call.reason) }) }
 }
 
 /** Redacts configuration values from a call's error. `Failed` errors are left unchanged, because they are deliberate responses from the service. */
-function withoutSecrets(answer: Promise<Uint8Array>): Promise<Uint8Array> {
+function redactCallError(answer: Promise<Uint8Array>): Promise<Uint8Array> {
   const hide = redact
   if (hide === undefined) return answer
   return answer.catch((error: unknown) => {
@@ -211,15 +217,15 @@ function withoutSecrets(answer: Promise<Uint8Array>): Promise<Uint8Array> {
  * For tests: kills the process after it has stored a command and before it responds. When the caller retries the command, it must not run a
  * second time (R12).
  */
-async function dieAfter(count: number, answered: Promise<Uint8Array>): Promise<Uint8Array> {
+async function crashAfterCommands(count: number, answered: Promise<Uint8Array>): Promise<Uint8Array> {
   const answer = await answered
   if (++commands === count) process.kill(process.pid, 'SIGKILL')
   return answer
 }
 
-function serve(): void {
+function openCallChannel(): void {
   channel ??= new Channel({
-    transport: new SocketTransport(new Socket({ fd: dataDescriptor, readable: true, writable: true })),
+    transport: new SocketTransport(new Socket({ fd: callSocketFd, readable: true, writable: true })),
     name: 'the peer',
     onCall,
     limits: hostChannelLimits,
@@ -242,7 +248,7 @@ function outgoing({ args, signal, request, contractId, ...call }: OutgoingCall):
  * memory and files.
  */
 async function close(): Promise<void> {
-  watch.serving(false)
+  watchdog.setServing(false)
   closeDebugger?.()
   const closing = runtime
   if (closing !== undefined)
@@ -265,40 +271,40 @@ async function keepStates(stay: readonly number[] | 'all'): Promise<readonly Old
 async function copyState(
   { to, sample }: HostRequests['copyState']['argument'],
   signal: AbortSignal,
-  report: (progress: CopyProgress) => void
+  report: (progress: StateCopyProgress) => void
 ): Promise<CopiedState> {
   if (runtime === undefined) throw new InstarError('Stopped', 'The host has no open state that it could copy.')
-  const isDue = progressThrottle()
-  const onProgress = (progress: CopyProgress): void => {
+  const isDue = createProgressThrottle()
+  const onProgress = (progress: StateCopyProgress): void => {
     if (isDue('copy')) report(progress)
   }
   return runtime.copyState(to, { signal, sample, onProgress })
 }
 
 /** Returns the given part of the runtime, such as its timers. Throws `Stopped` if the part is missing, because the host accepts no calls. */
-function served<T>(part: T | undefined): T {
+function requireServing<T>(part: T | undefined): T {
   if (part === undefined) throw new InstarError('Stopped', 'The host is being replaced: try again.')
   return part
 }
 
 /** Extracts the bundle id from a module's URL. The folder of a bundle is named after that id. */
-function bundleOf(url: string): string | undefined {
+function extractBundleId(url: string): string | undefined {
   return /\/([0-9a-f]{64})\/files\//.exec(url)?.[1]
 }
 
-const traceOf = traceSources(url => bundleOf(url) !== undefined)
-exceptions.subscribe(reportException)
+const traceOf = installSourceMappedTraces(url => extractBundleId(url) !== undefined)
+exceptionChannel.subscribe(reportException)
 
 /** Sends an error's stack trace to the peer, if the trace includes the author's code. */
 function reportException(thrown: unknown): void {
   const trace = traceOf(thrown)
   if (trace === undefined) return
   const { url, message, stack } = trace
-  send({ event: 'exception', value: { bundle: bundleOf(url), message, stack } })
+  send({ event: 'exception', value: { bundle: extractBundleId(url), message, stack } })
 }
 
 function reportCrash(thrown: unknown): void {
-  watch.ending()
+  watchdog.reportExit()
   reportException(thrown)
   const message = thrown instanceof Error ? `${thrown.name}: ${thrown.message}` : messageOf(thrown)
   send({ event: 'crashed', value: message.slice(0, 2000) }, () => process.exit(crashExitCode))
@@ -311,7 +317,7 @@ process.on('SIGINT', () => undefined)
 process.on('SIGTERM', () => undefined)
 process.on('uncaughtException', reportCrash)
 process.on('unhandledRejection', reason => {
-  if (!isErrorOfIgnoredCall(reason)) reportCrash(reason)
+  if (!isUnawaitedCallError(reason)) reportCrash(reason)
 })
 process.once('disconnect', () => {
   killHostAndHelpers(process.pid)
@@ -319,7 +325,7 @@ process.once('disconnect', () => {
 })
 process.on(
   'message',
-  createHostEnd(
+  createHostRequestHandler(
     {
       load,
       open: (_, { signal, report }) => {
@@ -331,7 +337,7 @@ process.on(
         return taken && { ...taken, facades: runtime?.describe() ?? [] }
       },
       prepare: (plan, { signal }) => {
-        watch.wake()
+        watchdog.wake()
         const begun = new AbortController()
         preparing = begun
         signal.addEventListener('abort', () => begun.abort(signal.reason), { once: true })
@@ -359,18 +365,18 @@ process.on(
         runtime?.setMembers(encoded)
       },
       forgetRuns: ids => runtime?.forgetRuns(ids),
-      takeDueTimers: asked => served(runtime?.timers()).takeDue(...asked),
-      listTimers: countMax => served(runtime?.timers()).list(countMax),
-      clearTimers: selection => served(runtime?.timers()).clear(selection),
-      listOutbox: query => served(runtime?.outbox()).list(query),
-      clearOutbox: selection => served(runtime?.outbox()).clear(selection),
-      listDeadLetters: query => served(runtime?.deadLetters()).list(query).map(redactReason),
+      takeDueTimers: asked => requireServing(runtime?.timers()).takeDue(...asked),
+      listTimers: countMax => requireServing(runtime?.timers()).list(countMax),
+      clearTimers: selection => requireServing(runtime?.timers()).clear(selection),
+      listOutbox: query => requireServing(runtime?.outbox()).list(query),
+      clearOutbox: selection => requireServing(runtime?.outbox()).clear(selection),
+      listDeadLetters: query => requireServing(runtime?.deadLetters()).list(query).map(redactReason),
       retryDeadLetters: async request => {
-        const { retried, skipped } = await served(runtime?.deadLetters()).retry(request)
+        const { retried, skipped } = await requireServing(runtime?.deadLetters()).retry(request)
         return { retried: retried.map(redactReason), skipped }
       },
-      dropDeadLetters: async target => (await served(runtime?.deadLetters()).drop(target)).map(redactReason),
-      stats: measure,
+      dropDeadLetters: async target => (await requireServing(runtime?.deadLetters()).drop(target)).map(redactReason),
+      stats: collectMetrics,
       exit: async () => {
         await runtime?.close()
         await released.catch(() => undefined)

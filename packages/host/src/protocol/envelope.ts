@@ -1,6 +1,6 @@
 import { CallError } from '@instar/core'
 import { decodeValue, encodeValue } from '@instar/simulator-runtime/codec'
-import type { EncodedAnswer, HttpExchange } from '@instar/simulator-runtime/host'
+import type { EncodedCallResult, HttpExchange } from '@instar/simulator-runtime/host'
 import { withCacheHeaders } from './cache-headers.js'
 
 // When the peer passes an HTTP call to its host process, it wraps the call in an envelope that carries the HTTP headers. The arguments are
@@ -10,16 +10,16 @@ import { withCacheHeaders } from './cache-headers.js'
 type Request = readonly [verb: string, headers: readonly string[], args: Uint8Array, isForeign?: boolean | undefined]
 type Result = readonly [status: number | undefined, headers: readonly string[], result: Uint8Array]
 
-export function toEnvelope(...request: Request): Uint8Array {
+export function toRequestEnvelope(...request: Request): Uint8Array {
   return encodeValue(request)
 }
 
-/** The reverse of {@link toEnvelope}. */
+/** The reverse of {@link toRequestEnvelope}. */
 export function fromRequestEnvelope(bytes: Uint8Array): Request {
   return decodeValue(bytes) as Request
 }
 
-export function fromEnvelope(bytes: Uint8Array): Result {
+export function fromResultEnvelope(bytes: Uint8Array): Result {
   return decodeValue(bytes) as Result
 }
 
@@ -28,9 +28,9 @@ export function fromEnvelope(bytes: Uint8Array): Result {
  * carries the cookies from all responses. The status and other headers come from the last request that used the same HTTP verb as the
  * caller. A class sets its status and headers itself.
  */
-export async function answerInEnvelope(
+export async function serveEnvelopedCall(
   envelope: Uint8Array,
-  call: (args: Uint8Array, http: HttpExchange) => Promise<EncodedAnswer>
+  call: (args: Uint8Array, http: HttpExchange) => Promise<EncodedCallResult>
 ): Promise<Uint8Array> {
   const [callerVerb, list, args, isForeign] = fromRequestEnvelope(envelope)
   const headers: Record<string, string> = {}
@@ -45,8 +45,8 @@ export async function answerInEnvelope(
       if (!read.includes(name)) read.push(name)
     },
     answered(verb, status, { 'set-cookie': setCookie, ...others }) {
-      cookies.push(...toList({ 'set-cookie': setCookie }))
-      if (verb === callerVerb) last = { status, headers: toList(others) }
+      cookies.push(...flattenHeaders({ 'set-cookie': setCookie }))
+      if (verb === callerVerb) last = { status, headers: flattenHeaders(others) }
     }
   }
   try {
@@ -58,11 +58,11 @@ export async function answerInEnvelope(
   } catch (thrown) {
     if (read.length === 0 || !(thrown instanceof CallError) || thrown.detail.http === undefined) throw thrown
     // Proxies also cache some error responses, such as 404, so these need cache headers too.
-    const refusal = { ...thrown.detail.http, headers: withCacheHeaders(thrown.detail.http.headers, read) }
-    throw new CallError(thrown.code, { ...thrown.detail, http: refusal })
+    const rejection = { ...thrown.detail.http, headers: withCacheHeaders(thrown.detail.http.headers, read) }
+    throw new CallError(thrown.code, { ...thrown.detail, http: rejection })
   }
 }
 
-function toList(headers: Parameters<HttpExchange['answered']>[2]): string[] {
+function flattenHeaders(headers: Parameters<HttpExchange['answered']>[2]): string[] {
   return Object.entries(headers).flatMap(([name, values]) => [values ?? []].flat().flatMap(value => [name, value]))
 }

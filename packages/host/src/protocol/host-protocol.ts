@@ -1,32 +1,32 @@
-import type { CountOrder, ErrorDetail, HostPlan, OldState, StateMeta, SwitchStage } from '@instar/core'
+import type { DataCountRequest, ErrorDetail, HostPlan, OldState, StateMeta, SwitchStage } from '@instar/core'
 import type { ChannelLimits } from '@instar/rpc'
 import type { ConfigValues } from '@instar/simulator-runtime'
 import type {
-  BuildProgress,
   CopiedState,
-  CopyProgress,
   DeadLetter,
-  DeadLetterRetry,
+  DeadLetterRetryRequest,
+  DeadLetterRetryResult,
   DeadLetterSelection,
   DeadLetterStats,
   DueTimers,
+  EntryReplayResult,
   FacadeDescription,
+  HostRuntimeInit,
+  InPlaceSwitchResult,
   OutboxStats,
   QueuedCall,
   QueuedCallQuery,
   QueuedCallSelection,
-  RetriedLetters,
-  RehearsalRun,
-  ReplayedEntries,
-  SampleLimits,
-  SimulationFailed,
-  TakenOver,
+  SimulationObjectFailure,
+  StateCopyProgress,
+  StateSampleLimits,
   TimerControl,
   TimerInfo,
   TimerSelection,
-  HostRuntimeInit
+  TransformRehearsalResult,
+  TwinBuildProgress
 } from '@instar/simulator-runtime/host'
-import type { OutgoingTally, StageDetail } from '@instar/driver'
+import type { OutgoingCallCounts, SwitchStageDetail } from '@instar/driver'
 
 // A peer and its host process use two connections: Node's IPC channel for the requests and events below, and a socket for calls.
 
@@ -40,14 +40,14 @@ interface Request<Argument, Answer, Progress = never> {
 /** The requests that a peer sends to its host process. Requests can run concurrently, and each can be cancelled. */
 export interface HostRequests {
   /** Imports all modules and native code. None of the service's code runs before this request. */
-  load: Request<LoadRequest, readonly FacadeDescription[]>
+  load: Request<HostLoadRequest, readonly FacadeDescription[]>
   /**
    * Opens the state, runs the transforms that are due, and then serves calls. Cancelling makes the request fail, unless the state has
    * already been upgraded.
    */
-  open: Request<void, StateMeta, StageReport>
+  open: Request<void, StateMeta, SwitchStageReport>
   /** Changes the served versions without restarting the process. The response is undefined if the change needs a new process. */
-  takeOver: Request<HostPlan, (TakenOver & { readonly facades: readonly FacadeDescription[] }) | undefined>
+  takeOver: Request<HostPlan, (InPlaceSwitchResult & { readonly facades: readonly FacadeDescription[] }) | undefined>
   /** Builds the new state for the next host process, while the current host keeps serving calls. */
   prepare: Request<HostPlan, void>
   /** Returns a message listing the configuration values that are missing or invalid for the loaded code. */
@@ -57,11 +57,11 @@ export interface HostRequests {
   giveUp: Request<void, void>
   /** Moves entries from the log of the database into its tables, so that the next process can open the state faster. */
   settle: Request<void, void>
-  copyState: Request<{ readonly to: string; readonly sample?: SampleLimits }, CopiedState, CopyProgress>
+  copyState: Request<{ readonly to: string; readonly sample?: StateSampleLimits }, CopiedState, StateCopyProgress>
   /** Runs all transforms on a copy of the state. */
-  rehearse: Request<CountOrder | undefined, RehearsalRun, StageReport>
+  rehearse: Request<DataCountRequest | undefined, TransformRehearsalResult, SwitchStageReport>
   /** Passes the entries of a copy to the new `readEntry`, for at most this many milliseconds. */
-  replayEntries: Request<number, ReplayedEntries>
+  replayEntries: Request<number, EntryReplayResult>
   /** Refuses new calls and waits for running calls. Interrupts calls that are still running after the given number of milliseconds. */
   drain: Request<number, { readonly cut: number }>
   /** Closes the state, so that another process can open it. The same process can also open it again. */
@@ -82,9 +82,9 @@ export interface HostRequests {
   listOutbox: Request<QueuedCallQuery, readonly QueuedCall[]>
   clearOutbox: Request<QueuedCallSelection, readonly QueuedCall[]>
   listDeadLetters: Request<QueuedCallQuery, readonly DeadLetter[]>
-  retryDeadLetters: Request<DeadLetterRetry, RetriedLetters>
+  retryDeadLetters: Request<DeadLetterRetryRequest, DeadLetterRetryResult>
   dropDeadLetters: Request<DeadLetterSelection, readonly DeadLetter[]>
-  stats: Request<void, HostMeasures>
+  stats: Request<void, HostMetrics>
   exit: Request<void, void>
 }
 
@@ -95,17 +95,17 @@ export interface HostEvents {
   /** A simulation object has finished building its state. The value is its class revision. */
   built: number
   /** The progress of a simulation object that is building its own state. The host reports every unfinished build before it responds to `open`. */
-  building: BuildProgress
+  building: TwinBuildProgress
   /** The host can no longer write its state. It refuses commands and still serves queries. */
   broken: HostFailure
   /** A simulation object failed. Either the host stops serving that object's version, or the peer has to roll back (§7). */
-  simulationFailed: SimulationFailed
+  simulationFailed: SimulationObjectFailure
   /** The version on trial has written an entry that the old class cannot read (§8). The value identifies the entry. */
   unreadable: string
   /** The ids of the runs of watched queries whose results a write has made stale. */
   stale: readonly number[]
   /** The counts of recently completed outgoing calls and of their errors (§15). */
-  callsEnded: OutgoingTally
+  callsEnded: OutgoingCallCounts
   /** The revisions (versions of the contract) that have pending timers; see `HostRuntimeInit.onTimers`. */
   timers: readonly number[]
   /** The code of this bundle has thrown an unexpected error. The frames name the author's files. */
@@ -114,7 +114,7 @@ export interface HostEvents {
   crashed: string
 }
 
-export interface LoadRequest extends Pick<HostRuntimeInit, 'plan' | 'network' | 'peer' | 'stateDirectory'> {
+export interface HostLoadRequest extends Pick<HostRuntimeInit, 'plan' | 'network' | 'peer' | 'stateDirectory'> {
   readonly config: ConfigValues
   /** The path of each module. The key is the result of {@link moduleKey}. */
   readonly modules: Readonly<Record<string, string>>
@@ -140,12 +140,12 @@ export interface LoadRequest extends Pick<HostRuntimeInit, 'plan' | 'network' | 
   readonly dieAfterCommand?: number
 }
 
-export interface StageReport {
+export interface SwitchStageReport {
   readonly stage: SwitchStage
-  readonly detail: StageDetail
+  readonly detail: SwitchStageDetail
 }
 
-export interface HostMeasures {
+export interface HostMetrics {
   readonly memory: HostMemory
   /** Statistics on the service's queued outgoing calls. Absent if the state is not open. */
   readonly outbox?: OutboxStats
@@ -157,7 +157,7 @@ export interface HostMeasures {
 
 /** The memory of a host process, in bytes. */
 interface HostMemory {
-  /** The memory of the whole process; see `ownMemory`. */
+  /** The memory of the whole process; see `measureOwnMemoryBytes`. */
   readonly used: number
   readonly heapUsed: number
 }
@@ -170,7 +170,7 @@ export interface HostFailure {
 }
 
 /** The file descriptor of the socket for calls. The socket has no address, so no other process can connect to it. */
-export const dataDescriptor = 4
+export const callSocketFd = 4
 
 /**
  * The limits at both ends of the call socket. They are high because the peer sends all queued calls in one burst after a host switch.
@@ -195,4 +195,4 @@ export function moduleKey(ref: { readonly bundle: string; readonly entry: string
 }
 
 /** The timeout of calls at a peer with a debugger. It replaces shorter timeouts, so that a call survives a stop at a breakpoint. */
-export const breakpointMsMax = 3_600_000
+export const debugCallTimeoutMs = 3_600_000

@@ -1,27 +1,34 @@
-import { errorCodes, InstarError, messageOf, raiseWords, type ErrorCode, type ErrorDetail } from '@instar/core'
+import {
+  errorCodes,
+  formatRaiseTimeoutHint,
+  InstarError,
+  messageOf,
+  type ErrorCode,
+  type ErrorDetail
+} from '@instar/core'
 import type { HostEvents, HostFailure, HostRequests } from './host-protocol.js'
 
 // The requests between a peer and its host process. This file contains both ends. Each response repeats the id of its request.
 
 type Name = keyof HostRequests
 type Argument<N extends Name> = HostRequests[N]['argument']
-type Answer<N extends Name> = HostRequests[N]['answer']
+type HostResponse<N extends Name> = HostRequests[N]['answer']
 type Progress<N extends Name> = HostRequests[N]['progress']
 
-interface Ask {
+interface RequestMessage {
   readonly id: number
   readonly ask: Name
   readonly argument: unknown
 }
-export type ToHost = Ask | { readonly id: number; readonly cancel: true }
+export type MessageToHost = RequestMessage | { readonly id: number; readonly cancel: true }
 type Reply = { readonly id: number } & (
   | { readonly progress: unknown }
   | { readonly answer: unknown }
   | { readonly failure: HostFailure }
 )
-export type FromHost = Reply | { readonly event: keyof HostEvents; readonly value: unknown }
+export type MessageFromHost = Reply | { readonly event: keyof HostEvents; readonly value: unknown }
 
-interface AskOptions<N extends Name> {
+interface HostRequestOptions<N extends Name> {
   /** A verb phrase that describes the request in error messages, such as "load its code" in "did not load its code". */
   readonly task: string
   readonly timeoutMs: number
@@ -35,36 +42,36 @@ interface AskOptions<N extends Name> {
   readonly onProgress?: ((progress: Progress<N>) => void) | undefined
 }
 
-const adviceOnLimit: Partial<Record<ErrorCode, string>> = {
-  HostStartTimeout: ` ${raiseWords('loadMs')}`,
-  TransformTimeout: ` ${raiseWords('transformMs')}`
+const timeoutHints: Partial<Record<ErrorCode, string>> = {
+  HostStartTimeout: ` ${formatRaiseTimeoutHint('loadMs')}`,
+  TransformTimeout: ` ${formatRaiseTimeoutHint('transformMs')}`
 }
 
-interface Pending {
+interface PendingRequest {
   readonly resolve: (answer: unknown) => void
   readonly reject: (error: InstarError) => void
   readonly onProgress: ((progress: never) => void) | undefined
   readonly ended: (how: string) => void
 }
 
-interface PeerEndInit {
+interface HostRequestClientInit {
   readonly name: string
-  readonly send: (message: ToHost) => void
+  readonly send: (message: MessageToHost) => void
   readonly events: { readonly [Event in keyof HostEvents]: (value: HostEvents[Event]) => void }
 }
 
-export class PeerEnd {
-  readonly #init: PeerEndInit
-  readonly #pending = new Map<number, Pending>()
+export class HostRequestClient {
+  readonly #init: HostRequestClientInit
+  readonly #pending = new Map<number, PendingRequest>()
   #lastId = 0
-  #ending: string | undefined
+  #exitDescription: string | undefined
 
   /**
    * Creates the peer's end of the request channel to a host.
    *
    * @param init.name - the class and version of the host, for error messages
    */
-  constructor(init: PeerEndInit) {
+  constructor(init: HostRequestClientInit) {
     this.#init = init
   }
 
@@ -72,14 +79,18 @@ export class PeerEnd {
    * Sends a request to the host process, and returns its response.
    * @throws InstarError - the host's own error, Stopped if cancelled, or the code in the option `late` (timeout) or `ended` (exit)
    */
-  async ask<N extends Name>(request: N, argument: Argument<N>, options: AskOptions<N>): Promise<Answer<N>> {
+  async request<N extends Name>(
+    request: N,
+    argument: Argument<N>,
+    options: HostRequestOptions<N>
+  ): Promise<HostResponse<N>> {
     const { name, send } = this.#init
     const { task, timeoutMs, late = 'HostFailed', ended = 'HostFailed', signal, graceMs = 0, onProgress } = options
     const { promise, resolve, reject } = Promise.withResolvers<unknown>()
     const id = ++this.#lastId
     const fail = (code: ErrorCode, what: string, detail: ErrorDetail = {}): void =>
       reject(new InstarError(code, `The host of ${name} ${what}.`, { detail }))
-    const advice = adviceOnLimit[late] ?? ''
+    const advice = timeoutHints[late] ?? ''
     const timer = setTimeout(
       () => fail(late, `did not ${task} within ${timeoutMs} ms${advice}`, { timeoutMs }),
       timeoutMs
@@ -91,12 +102,12 @@ export class PeerEnd {
     }
     const onEnd = (how: string): void => fail(ended, `ended before it could ${task}: ${how}`, { how })
     this.#pending.set(id, { resolve, reject, onProgress, ended: onEnd })
-    if (this.#ending === undefined) send({ id, ask: request, argument })
-    else onEnd(this.#ending)
+    if (this.#exitDescription === undefined) send({ id, ask: request, argument })
+    else onEnd(this.#exitDescription)
     if (signal?.aborted === true) cancel()
     else signal?.addEventListener('abort', cancel, { once: true })
     try {
-      return (await promise) as Answer<N>
+      return (await promise) as HostResponse<N>
     } finally {
       this.#pending.delete(id)
       clearTimeout(timer)
@@ -105,7 +116,7 @@ export class PeerEnd {
     }
   }
 
-  receive(message: FromHost): void {
+  receive(message: MessageFromHost): void {
     if ('event' in message) {
       this.#init.events[message.event](message.value as never)
       return
@@ -114,12 +125,12 @@ export class PeerEnd {
     const request = this.#pending.get(message.id)
     if ('progress' in message) request?.onProgress?.(message.progress as never)
     else if ('answer' in message) request?.resolve(message.answer)
-    else request?.reject(toError(message.failure))
+    else request?.reject(fromHostFailure(message.failure))
   }
 
   /** Rejects all open requests, because the process has ended. */
-  ended(how: string): void {
-    this.#ending = how
+  handleExit(how: string): void {
+    this.#exitDescription = how
     for (const request of this.#pending.values()) request.ended(how)
   }
 }
@@ -130,11 +141,11 @@ const codes: ReadonlySet<string> = new Set(errorCodes)
  * Converts a failure report from the host process to an error. The host may run a later Instar release and use error codes that are unknown
  * here.
  */
-export function toError({ code, message, detail }: HostFailure): InstarError {
+export function fromHostFailure({ code, message, detail }: HostFailure): InstarError {
   return new InstarError(codes.has(code) ? (code as ErrorCode) : 'HostFailed', message, { detail })
 }
 
-export function toFailure(thrown: unknown): HostFailure {
+export function toHostFailure(thrown: unknown): HostFailure {
   if (!(thrown instanceof InstarError)) return { code: 'HostFailed', message: messageOf(thrown), detail: {} }
   return { code: thrown.code, message: thrown.message, detail: thrown.detail }
 }
@@ -143,18 +154,18 @@ type HostHandlers = {
   readonly [N in Name]: (
     argument: Argument<N>,
     request: { readonly signal: AbortSignal; readonly report: (progress: Progress<N>) => void }
-  ) => Answer<N> | Promise<Answer<N>>
+  ) => HostResponse<N> | Promise<HostResponse<N>>
 }
 
 /** Creates the host's end of the request channel. The returned function handles messages from the peer. */
-export function createHostEnd(
+export function createHostRequestHandler(
   handlers: HostHandlers,
-  send: (message: FromHost) => void,
+  send: (message: MessageFromHost) => void,
   onFailed?: (thrown: unknown) => void
-): (message: ToHost) => void {
+): (message: MessageToHost) => void {
   const running = new Map<number, AbortController>()
 
-  async function answer({ id, ask, argument }: Ask): Promise<void> {
+  async function handleRequest({ id, ask, argument }: RequestMessage): Promise<void> {
     const cancel = new AbortController()
     running.set(id, cancel)
     const report = (progress: unknown): void => send({ id, progress })
@@ -162,14 +173,14 @@ export function createHostEnd(
       send({ id, answer: await handlers[ask](argument as never, { signal: cancel.signal, report }) })
     } catch (thrown) {
       onFailed?.(thrown)
-      send({ id, failure: toFailure(thrown) })
+      send({ id, failure: toHostFailure(thrown) })
     } finally {
       running.delete(id)
     }
   }
 
   return message => {
-    if ('ask' in message) void answer(message)
+    if ('ask' in message) void handleRequest(message)
     else running.get(message.id)?.abort(new InstarError('Stopped', 'The peer has cancelled the request.'))
   }
 }

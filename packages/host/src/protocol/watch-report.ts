@@ -1,6 +1,6 @@
 import { AsyncLocalStorage } from 'node:async_hooks'
 import { writeSync } from 'node:fs'
-import { defined, maybeParseJson, raiseWords, type FailedCall } from '@instar/core'
+import { formatRaiseTimeoutHint, maybeParseJson, omitUndefined, type FailedCall } from '@instar/core'
 import { describeProcessExit, type ProcessExit } from '@instar/sandbox'
 
 /** One function on the stack of the host's main thread. `of` is the class of its `this`, if there is one. */
@@ -24,21 +24,21 @@ export interface StackSnapshot {
  * - `seen`: memory use has grown past the heap limit, so V8 may end the process soon.
  * - `ending`: code running in the host is terminating the process.
  */
-export type WatchReport =
+export type WatchdogReport =
   | (StackSnapshot & { readonly type: 'stalled'; readonly silentMs: number })
   | (StackSnapshot & { readonly type: 'memory'; readonly usedMiB: number; readonly limitMiB: number })
   | (StackSnapshot & { readonly type: 'seen' })
   | (StackSnapshot & { readonly type: 'ending' })
 
 /** The limits that the watchdog thread enforces on a host process. */
-export interface WatchLimits {
+export interface WatchdogLimits {
   /** How long the event loop is allowed to be blocked while the host serves calls. */
   readonly stallMs: number
   /** The memory limit for the whole process, including buffers outside the heap. */
   readonly memoryMiB: number
 }
 
-export interface WatchInit extends WatchLimits {
+export interface WatchdogInit extends WatchdogLimits {
   /** The process id of the peer. The host ends when the peer has ended. */
   readonly parent: number
   readonly heapMiB: number
@@ -46,36 +46,36 @@ export interface WatchInit extends WatchLimits {
 }
 
 /** Indexes into the array that the main thread shares with the watchdog thread. */
-export const watchIndex = { beats: 0, serving: 1, length: 2 } as const
+export const watchdogArrayIndex = { beats: 0, serving: 1, length: 2 } as const
 
 /** How often the watchdog checks a busy host. */
-export const busyCheckMs = 100
+export const busyCheckIntervalMs = 100
 
 /** The file descriptor of the pipe for reports. The watchdog thread can write to it even if the main thread is blocked. */
-export const reportDescriptor = 5
+export const reportPipeFd = 5
 
-/** The name of the global function that returns `servedCall`. The watchdog thread calls it while the main thread is paused. */
-export const servedCallName = 'instar.servedCall'
+/** The name of the global function that returns `currentServedCall`. The watchdog thread calls it while the main thread is paused. */
+export const servedCallGlobalName = 'instar.servedCall'
 
-export function writeReport(report: WatchReport): void {
+export function writeWatchdogReport(report: WatchdogReport): void {
   try {
-    writeSync(reportDescriptor, `${JSON.stringify(report)}\n`)
+    writeSync(reportPipeFd, `${JSON.stringify(report)}\n`)
   } catch {
     // The peer has exited. The watchdog thread will soon detect the exit and stop this host.
   }
 }
 
 const lineCharactersMax = 16 * 1024
-export const framesMax = 24
+export const stackFramesMax = 24
 const nameCharactersMax = 120
 
 /** Parses a report line from a host process. The service's code can write to the same pipe, so the line can contain anything. */
-export function parseReport(line: string): WatchReport | undefined {
+export function parseWatchdogReport(line: string): WatchdogReport | undefined {
   if (line.length > lineCharactersMax) return undefined
   const value = maybeParseJson(line)
   const { type, frames, call, silentMs, usedMiB, limitMiB } = (value ?? {}) as Record<string, unknown>
   const served = toServedCall(call)
-  const snapshot = { frames: toFrames(frames), ...defined({ call: served }) }
+  const snapshot = { frames: toStackFrames(frames), ...omitUndefined({ call: served }) }
   if (type === 'seen' || type === 'ending') return { type, ...snapshot }
   if (type === 'stalled' && isCount(silentMs)) return { type, silentMs, ...snapshot }
   if (type === 'memory' && isCount(usedMiB) && isCount(limitMiB)) return { type, usedMiB, limitMiB, ...snapshot }
@@ -98,9 +98,9 @@ export function toServedCall(value: unknown): ServedCall | null | undefined {
   return isAnswered === true ? { ...call, isAnswered } : call
 }
 
-export function toFrames(value: unknown): readonly StackFrame[] {
+export function toStackFrames(value: unknown): readonly StackFrame[] {
   if (!Array.isArray(value)) return []
-  return value.slice(0, framesMax).flatMap((each: unknown) => {
+  return value.slice(0, stackFramesMax).flatMap((each: unknown) => {
     const { function: name, of } = (each ?? {}) as Record<string, unknown>
     if (typeof name !== 'string') return []
     const frame = { function: name.slice(0, nameCharactersMax) }
@@ -113,7 +113,7 @@ function isCount(value: unknown): value is number {
 }
 
 /** A method that was running when its host process ended. */
-export interface Running {
+export interface RunningMethod {
   readonly className: string
   readonly revision: number
   readonly method: string
@@ -131,11 +131,11 @@ export interface ServedCall extends FailedCall {
 const calls = new AsyncLocalStorage<ServedCall>()
 
 /**
- * Runs the given function in the async context of a call. Within that context, `servedCall` returns the call, even after an `await` or in a
+ * Runs the given function in the async context of a call. Within that context, `currentServedCall` returns the call, even after an `await` or in a
  * timer.
  */
-export function serveCall<T>(call: ServedCall, answer: () => Promise<T>): Promise<T> {
-  const answered = calls.run(call, answer)
+export function runInCallContext<T>(call: ServedCall, handle: () => Promise<T>): Promise<T> {
+  const answered = calls.run(call, handle)
   const mark = (): void => {
     call.isAnswered = true
   }
@@ -144,20 +144,20 @@ export function serveCall<T>(call: ServedCall, answer: () => Promise<T>): Promis
 }
 
 /** Returns the call that the current code is serving. Returns null outside any call, for example in a timer started at import time. */
-export function servedCall(): ServedCall | null {
+export function currentServedCall(): ServedCall | null {
   return calls.getStore() ?? null
 }
 
 /** How a host process ended. */
 export interface HostProcessExit extends ProcessExit {
-  readonly watch?: WatchReport
+  readonly watch?: WatchdogReport
 }
 
 /** Like `describeProcessExit`, but names the limit if the watchdog has ended the host. */
 export function describeHostExit(exit: HostProcessExit): string {
   if (exit.watch?.type === 'memory') return `it used more than ${exit.watch.limitMiB} MiB of memory`
   if (exit.watch?.type === 'stalled')
-    return `its event loop was blocked for ${exit.watch.silentMs} ms ${raiseWords('stallMs')}`
+    return `its event loop was blocked for ${exit.watch.silentMs} ms ${formatRaiseTimeoutHint('stallMs')}`
   return describeProcessExit(exit)
 }
 

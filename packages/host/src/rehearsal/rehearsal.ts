@@ -1,23 +1,36 @@
 import { join, dirname } from 'node:path'
 import { getPriority, setPriority } from 'node:os'
-import { codeOfPlan, messageOf, type HostPlan, defined, type Replay, toClause, unmeasured } from '@instar/core'
-import { type ScratchFolder, sizeOfFolder } from '@instar/disk'
 import {
-  type Visited,
-  isVerdict,
-  NotTried,
+  type HostPlan,
+  listPlanModules,
+  messageOf,
+  omitUndefined,
+  type ReplayResult,
+  sampleRehearsalDefaults,
+  stripFullStop
+} from '@instar/core'
+import { measureFolderBytes, type ScratchFolder } from '@instar/disk'
+import {
+  type IsolatedHost,
+  isUpgradeAtFault,
+  RehearsalNotRunError,
   rehearseOnCopy,
-  type StateRehearsal,
+  type StateRehearsalRequest,
   type StateRehearsalResult
 } from '@instar/driver'
-import type { Namespaces } from '@instar/sandbox'
-import type { CopiedState, CopyOptions, ReplayedEntries, SampleLimits } from '@instar/simulator-runtime/host'
-import { confinement } from '../supervisor/confinement.js'
+import type { SharedNamespaces } from '@instar/sandbox'
+import type {
+  CopiedState,
+  EntryReplayResult,
+  StateCopyOptions,
+  StateSampleLimits
+} from '@instar/simulator-runtime/host'
+import { buildNodePermissionArguments } from '../supervisor/confinement.js'
 import type { HostProcessInit } from '../supervisor/host-child.js'
 import { moduleKey } from '../protocol/host-protocol.js'
 import { HostProcess } from '../supervisor/host-process.js'
 
-export type RehearsalInit = Omit<HostProcessInit, 'plan' | 'stateDirectory' | 'scratch' | 'reach'> & {
+export type HostRehearsalInit = Omit<HostProcessInit, 'plan' | 'stateDirectory' | 'scratch' | 'reach'> & {
   readonly scratch: ScratchFolder
   readonly signal: AbortSignal
 }
@@ -31,11 +44,11 @@ export type RehearsalInit = Omit<HostProcessInit, 'plan' | 'stateDirectory' | 's
  * @param network a private network in which the port of the plans leads to a rehearsed program
  * @throws InstarError
  */
-export async function rehearse<T>(
-  { scratch, ...init }: RehearsalInit,
+export async function rehearseOnEmptyState<T>(
+  { scratch, ...init }: HostRehearsalInit,
   plans: readonly HostPlan[],
-  work: (code: Visited) => T | Promise<T>,
-  network?: Namespaces
+  work: (code: IsolatedHost) => T | Promise<T>,
+  network?: SharedNamespaces
 ): Promise<T[]> {
   const results: T[] = []
   const folder = await scratch.make('rehearsal-')
@@ -45,7 +58,7 @@ export async function rehearse<T>(
       try {
         await host.load(init.signal)
         await host.open({ signal: init.signal })
-        results.push(await work(toVisited(host)))
+        results.push(await work(toCallableHost(host)))
         await host.drain()
         await host.close()
       } finally {
@@ -60,7 +73,7 @@ export async function rehearse<T>(
 }
 
 /** Returns a narrow view of an open host: its plan, its façades and a function that calls it. */
-export function toVisited({ plan, facades, channel }: HostProcess): Visited {
+export function toCallableHost({ plan, facades, channel }: HostProcess): IsolatedHost {
   return { plan, facades, call: (header, body, signal) => channel.request(header, body, { signal }) }
 }
 
@@ -71,11 +84,11 @@ async function startRehearsalHost(
   init: Omit<HostProcessInit, 'stateDirectory' | 'scratch' | 'reach'>,
   folder: string,
   kind: RehearsalKind = {},
-  namespaces?: Namespaces
+  namespaces?: SharedNamespaces
 ): Promise<HostProcess> {
   const modules = new Map<string, string>()
   const plans = [init.plan, kind.back, kind.running].filter(each => each !== undefined)
-  for (const ref of plans.flatMap(codeOfPlan)) modules.set(moduleKey(ref), await init.modulePath(ref))
+  for (const ref of plans.flatMap(listPlanModules)) modules.set(moduleKey(ref), await init.modulePath(ref))
   const readable = [...modules.values()].map(path => dirname(path))
   return new HostProcess({
     ...init,
@@ -88,17 +101,17 @@ async function startRehearsalHost(
       isRehearsal: true,
       namespaces
     },
-    scratch: { ...kind, execArgv: confinement(readable, [folder]) }
+    scratch: { ...kind, execArgv: buildNodePermissionArguments(readable, [folder]) }
   })
 }
 
 /** A request to rehearse on a copy of the state, together with the function that makes the copy. */
-export interface StateRehearsalInit extends RehearsalInit, StateRehearsal {
+export interface StateRehearsalInit extends HostRehearsalInit, StateRehearsalRequest {
   /** The directory of the real state. The rehearsal only measures its size. */
   readonly stateDirectory: string
   /** The plan of the serving host, if the upgrade keeps the state as it is. */
   readonly running: HostPlan | undefined
-  readonly copyState: (to: string, options: CopyOptions) => Promise<CopiedState>
+  readonly copyState: (to: string, options: StateCopyOptions) => Promise<CopiedState>
 }
 
 /**
@@ -108,66 +121,78 @@ export interface StateRehearsalInit extends RehearsalInit, StateRehearsal {
  * The serving host makes the copy while it keeps serving calls. The transform runs in a separate low-priority process that can access only
  * the copy. The copy is deleted afterwards. This function never throws.
  */
-export function rehearseState(init: StateRehearsalInit): Promise<StateRehearsalResult> {
+export function rehearseOnStateCopy(init: StateRehearsalInit): Promise<StateRehearsalResult> {
   const { scratch, stateDirectory, log, now, onProgress } = init
-  const place = { scratch: () => scratch, measure: () => sizeOfFolder(stateDirectory), log }
+  const place = { scratch: () => scratch, measure: () => measureFolderBytes(stateDirectory), log }
   return rehearseOnCopy(place, init, async (folder, signal) => {
     const begun = now()
-    const copied = await copyInto(folder, { ...init, signal })
+    const copied = await copyStateToFolder(folder, { ...init, signal })
     const copyMs = now() - begun
-    const before = await sizeOfFolder(folder)
+    const before = await measureFolderBytes(folder)
     const report = (done?: number): void =>
-      onProgress({ stage: 'rehearsing', ...defined({ done }), total: copied.entries })
+      onProgress({ stage: 'rehearsing', ...omitUndefined({ done }), total: copied.entries })
     report()
-    const result = await runOnCopy({ ...init, signal }, folder, host =>
+    const result = await withHostOnCopy({ ...init, signal }, folder, host =>
       host.rehearse({ signal, onStage: (_, { transform }) => report(transform?.done) }, init.counts)
     )
     const { entries: entriesAfter, bytes: bytesAfter, replayed, ...run } = result
     const replay = replayed !== undefined && replayed.readCount > 0 ? toReplay(replayed, init) : undefined
-    const diskBytes = Math.max(0, (await sizeOfFolder(folder)) - before)
+    const diskBytes = Math.max(0, (await measureFolderBytes(folder)) - before)
     const sizes = { entries: copied.entries, files: 0, bytesBefore: copied.bytes, entriesAfter, bytesAfter, diskBytes }
-    return { stateVersion: copied.meta.current, ...sizes, ...run, ...defined({ replay }), copyMs }
+    return { stateVersion: copied.meta.current, ...sizes, ...run, ...omitUndefined({ replay }), copyMs }
   })
 }
 
 /** These limits keep a large state from delaying an urgent patch. The time limit applies once to the copy, and once to `readEntry`. */
-const sampleLimits: SampleLimits = { entriesMax: 20_000, bytesMax: 16 * 1024 * 1024, durationMsMax: 5000 }
+const sampleLimits: StateSampleLimits = { entriesMax: 20_000, bytesMax: 16 * 1024 * 1024, durationMsMax: 5000 }
 
 /** Passes a sample of the real entries to the new `readEntry`, in a separate process. It runs and measures no upgrade. Never rejects. */
-export function replaySample(init: StateRehearsalInit): Promise<StateRehearsalResult> {
+export function replaySampledEntries(init: StateRehearsalInit): Promise<StateRehearsalResult> {
   const { scratch, log, now, onProgress } = init
   return rehearseOnCopy({ scratch: () => scratch, log }, init, async (folder, signal) => {
     const begun = now()
-    const { entries, meta } = await copyInto(folder, { ...init, signal }, sampleLimits)
+    const { entries, meta } = await copyStateToFolder(folder, { ...init, signal }, sampleLimits)
     const copyMs = now() - begun
     onProgress({ stage: 'rehearsing' })
-    const replay = await runOnCopy({ ...init, signal }, folder, async host =>
+    const replay = await withHostOnCopy({ ...init, signal }, folder, async host =>
       toReplay(await host.replayEntries(sampleLimits.durationMsMax, signal), init)
-    ).catch((thrown: unknown): Replay => {
-      if (!isVerdict(thrown, signal)) throw thrown
+    ).catch((thrown: unknown): ReplayResult => {
+      if (!isUpgradeAtFault(thrown, signal)) throw thrown
       // The version that runs now may have caused the hang or the crash. So the new version does not fail, and the operator can accept it
       // with a resume.
-      const words = `did not finish: ${toClause(messageOf(thrown))}`
+      const words = `did not finish: ${stripFullStop(messageOf(thrown))}`
       return {
         isOfEntries: true,
         reads: 0,
         differences: [{ kind: 'error', route: 'readEntry', words, isCaught: true }]
       }
     })
-    return { ...unmeasured, stateVersion: meta.current, entries, entriesAfter: entries, copyMs, unread: [], replay }
+    return {
+      ...sampleRehearsalDefaults,
+      stateVersion: meta.current,
+      entries,
+      entriesAfter: entries,
+      copyMs,
+      unread: [],
+      replay
+    }
   })
 }
 
-function toReplay({ readCount, refused }: ReplayedEntries, { replays }: StateRehearsal): Replay {
+function toReplay({ readCount, refused }: EntryReplayResult, { replays }: StateRehearsalRequest): ReplayResult {
   const replay = { isOfEntries: true, reads: readCount, differences: [] } as const
   if (refused === undefined) return replay
   const more = refused.count > 1 ? ` and ${refused.count - 1} more` : ''
-  const words = `refuses the entry ${messageOf(refused.key, 100)}${more}: ${toClause(messageOf(refused.error, 300))}`
+  const words = `refuses the entry ${messageOf(refused.key, 100)}${more}: ${stripFullStop(messageOf(refused.error, 300))}`
   return { ...replay, differences: [{ kind: 'error', route: 'the new readEntry', words, isCaught: replays === true }] }
 }
 
-/** Makes the serving host copy its state into `folder`. @throws NotTried */
-export function copyInto(folder: string, init: StateRehearsalInit, sample?: SampleLimits): Promise<CopiedState> {
+/** Makes the serving host copy its state into `folder`. @throws RehearsalNotRunError */
+export function copyStateToFolder(
+  folder: string,
+  init: StateRehearsalInit,
+  sample?: StateSampleLimits
+): Promise<CopiedState> {
   const { signal, onProgress } = init
   onProgress({ stage: 'copying' })
   return init
@@ -176,15 +201,15 @@ export function copyInto(folder: string, init: StateRehearsalInit, sample?: Samp
       sample,
       onProgress: ({ bytes }) => onProgress({ stage: 'copying', done: bytes })
     })
-    .catch((thrown: unknown) => Promise.reject(new NotTried(thrown)))
+    .catch((thrown: unknown) => Promise.reject(new RehearsalNotRunError(thrown)))
 }
 
-/** Runs `work` with a loaded process that can access only the copy in `folder`. @throws InstarError, NotTried */
-export async function runOnCopy<T>(
+/** Runs `work` with a loaded process that can access only the copy in `folder`. @throws InstarError, RehearsalNotRunError */
+export async function withHostOnCopy<T>(
   init: StateRehearsalInit,
   folder: string,
   work: (host: HostProcess) => Promise<T>,
-  kind: RehearsalKind = { isCopy: true, ...defined({ back: init.back, running: init.running }) }
+  kind: RehearsalKind = { isCopy: true, ...omitUndefined({ back: init.back, running: init.running }) }
 ): Promise<T> {
   const { signal, log } = init
   const host = await startRehearsalHost(init, folder, kind)
@@ -200,7 +225,7 @@ export async function runOnCopy<T>(
     return await work(host)
   } catch (thrown) {
     signal.throwIfAborted()
-    if (await wasKilledFromOutside(host)) throw new NotTried(thrown)
+    if (await wasKilledFromOutside(host)) throw new RehearsalNotRunError(thrown)
     throw thrown
   } finally {
     await host.kill()

@@ -7,15 +7,15 @@
 
 import { rm } from 'node:fs/promises'
 import { join } from 'node:path'
-import { caughtBy, type HostPlan, type LeftOutCause, type Replay } from '@instar/core'
-import { sizeOfFolder } from '@instar/disk'
+import { findReplayBlocker, type HostPlan, type ReplayResult, type RouteOmissionCause } from '@instar/core'
+import { measureFolderBytes } from '@instar/disk'
 import {
-  defaultPace,
-  learnBaseline,
+  addLeftOutRoutes,
+  createSkippedReplay,
+  defaultReplayTiming,
+  recordReplayBaselines,
   rehearseOnCopy,
   replayReads,
-  skippedReplay,
-  withLeftOut,
   type ReplayTarget,
   type SampledRead,
   type StateRehearsalReport,
@@ -23,7 +23,13 @@ import {
 } from '@instar/driver'
 import type { FacadeDescription } from '@instar/simulator-runtime/host'
 import type { HostProcess } from '../supervisor/host-process.js'
-import { copyInto, runOnCopy, toVisited, wasKilledFromOutside, type StateRehearsalInit } from './rehearsal.js'
+import {
+  copyStateToFolder,
+  toCallableHost,
+  wasKilledFromOutside,
+  withHostOnCopy,
+  type StateRehearsalInit
+} from './rehearsal.js'
 
 interface QueryReplayInit extends StateRehearsalInit {
   /** The plan of the serving host. */
@@ -33,7 +39,7 @@ interface QueryReplayInit extends StateRehearsalInit {
 
 /** These limits keep a large state from delaying an upgrade that needs no other copy, such as an urgent patch. */
 const copyLimits = { bytesMax: 256 * 1024 * 1024, durationMsMax: 10_000 }
-const tooLarge = 'the state is too large for a quick copy (`instar peer rehearse` has no limit)'
+const stateTooLargeReason = 'the state is too large for a quick copy (`instar peer rehearse` has no limit)'
 
 /**
  * How long the replay waits for a host to settle. A host has its data as soon as it is open, so the wait only covers a short load spike on
@@ -42,10 +48,10 @@ const tooLarge = 'the state is too large for a quick copy (`instar peer rehearse
 const settleMs = 1000
 
 /** Thrown to skip a replay that cannot compare anything. The message is the reason, and is shown after the word "because". */
-class Skipped extends Error {}
+class ReplaySkippedError extends Error {}
 
 /** Whether a host with these façades serves the named method as a query. */
-export function offersQuery(facades: readonly FacadeDescription[], revision: number, name: string): boolean {
+export function isQueryOffered(facades: readonly FacadeDescription[], revision: number, name: string): boolean {
   const method = facades.find(each => each.revision === revision)?.methods.find(each => each.name === name)
   return method?.kind === 'query' && method.disallowed === undefined
 }
@@ -56,14 +62,14 @@ export async function addQueryReplay(
   report: StateRehearsalReport
 ): Promise<StateRehearsalResult> {
   const { scratch, stateDirectory, log, queries } = init
-  if (queries.length === 0 || caughtBy(report.replay) !== undefined) return { ok: true, report }
-  const withReplay = (replay: Replay): StateRehearsalReport => ({
+  if (queries.length === 0 || findReplayBlocker(report.replay) !== undefined) return { ok: true, report }
+  const withReplay = (replay: ReplayResult): StateRehearsalReport => ({
     ...report,
     replay: { ...replay, sampled: queries.length, ...(report.replay && { entries: report.replay.reads }) }
   })
   const measure = async (): Promise<number> => {
-    const bytes = await sizeOfFolder(stateDirectory)
-    if (init.isSample && bytes > copyLimits.bytesMax) throw new Skipped(tooLarge)
+    const bytes = await measureFolderBytes(stateDirectory)
+    if (init.isSample && bytes > copyLimits.bytesMax) throw new ReplaySkippedError(stateTooLargeReason)
     return bytes
   }
   const result = await rehearseOnCopy({ scratch: () => scratch, measure, log }, init, async (folder, signal) =>
@@ -72,31 +78,38 @@ export async function addQueryReplay(
   if (result.ok)
     return { ok: true, report: { ...result.report, elapsedMs: report.elapsedMs + result.report.elapsedMs } }
   const { code, cause } = result.error
-  if (cause instanceof Skipped) return { ok: true, report: withReplay(skippedReplay(cause.message)) }
-  if (code === 'DiskFull') return { ok: true, report: withReplay(skippedReplay('the disk has no room for a copy')) }
+  if (cause instanceof ReplaySkippedError) return { ok: true, report: withReplay(createSkippedReplay(cause.message)) }
+  if (code === 'DiskFull')
+    return { ok: true, report: withReplay(createSkippedReplay('the disk has no room for a copy')) }
   return { ...result, transient: true }
 }
 
-async function replayOnCopy(init: QueryReplayInit, folder: string): Promise<Replay> {
+async function replayOnCopy(init: QueryReplayInit, folder: string): Promise<ReplayResult> {
   const { serving, plan, queries, signal } = init
-  const pace = { ...defaultPace, settleMs, signal }
+  const pace = { ...defaultReplayTiming, settleMs, signal }
   const copy = { folder, replayAtMs: Date.now() }
   const onFreshCopy = async <T>(work: (target: ReplayTarget) => Promise<T>): Promise<T> => {
     await makeCopy(init, folder)
     init.onProgress({ stage: 'replaying recent requests' })
-    return withMutedHost({ ...init, plan: serving }, copy, 'the running release', host => work(toTarget(host)))
+    return withMutedHost({ ...init, plan: serving }, copy, 'the running release', host => work(toReplayTarget(host)))
   }
-  const causes = new Map<SampledRead, LeftOutCause>()
-  const baselines = await learnBaseline(queries, onFreshCopy, pace, (read, cause) => causes.set(read, cause))
-  if (baselines.length === 0) throw new Skipped('the running release answers no recent query well on the copy')
+  const causes = new Map<SampledRead, RouteOmissionCause>()
+  const baselines = await recordReplayBaselines(queries, onFreshCopy, pace, (read, cause) => causes.set(read, cause))
+  if (baselines.length === 0)
+    throw new ReplaySkippedError('the running release answers no recent query well on the copy')
   return withMutedHost(init, copy, 'the new release', async host => {
     // Skip the queries that the new release does not offer. An upgrade may disallow a method or stop serving a version, and its signers
     // have approved that.
-    const offered = baselines.filter(({ read }) => offersQuery(host.facades, read.revision, read.route))
-    if (offered.length === 0) return skippedReplay('the new release offers none of the recent queries')
+    const offered = baselines.filter(({ read }) => isQueryOffered(host.facades, read.revision, read.route))
+    if (offered.length === 0) return createSkippedReplay('the new release offers none of the recent queries')
     for (const each of baselines) if (!offered.includes(each)) causes.set(each.read, 'unshared')
-    const replay = await replayReads(offered, toTarget(host), pace, plan.object.revision !== serving.object.revision)
-    return withLeftOut(replay, queries, causes)
+    const replay = await replayReads(
+      offered,
+      toReplayTarget(host),
+      pace,
+      plan.object.revision !== serving.object.revision
+    )
+    return addLeftOutRoutes(replay, queries, causes)
   })
 }
 
@@ -104,9 +117,9 @@ async function makeCopy(init: QueryReplayInit, folder: string): Promise<void> {
   await rm(join(folder, 'state'), { recursive: true, force: true })
   const late = init.isSample && AbortSignal.timeout(copyLimits.durationMsMax)
   try {
-    await copyInto(folder, late ? { ...init, signal: AbortSignal.any([init.signal, late]) } : init)
+    await copyStateToFolder(folder, late ? { ...init, signal: AbortSignal.any([init.signal, late]) } : init)
   } catch (thrown) {
-    throw late?.aborted ? new Skipped(tooLarge) : thrown
+    throw late?.aborted ? new ReplaySkippedError(stateTooLargeReason) : thrown
   }
 }
 
@@ -126,14 +139,14 @@ async function withMutedHost<T>(
     await host.open({ signal })
     return { result: await work(host), wasKilled: await wasKilledFromOutside(host) }
   }
-  const { result, wasKilled } = await runOnCopy(muted, folder, openAndWork, { replayAtMs }).catch(() => {
+  const { result, wasKilled } = await withHostOnCopy(muted, folder, openAndWork, { replayAtMs }).catch(() => {
     signal.throwIfAborted()
-    throw new Skipped(`${subject} does not start on the copy`)
+    throw new ReplaySkippedError(`${subject} does not start on the copy`)
   })
-  if (wasKilled) throw new Skipped(`${subject} was killed on the copy`)
+  if (wasKilled) throw new ReplaySkippedError(`${subject} was killed on the copy`)
   return result
 }
 
-function toTarget(host: HostProcess): ReplayTarget {
-  return { connect: () => undefined, host: toVisited(host) }
+function toReplayTarget(host: HostProcess): ReplayTarget {
+  return { connect: () => undefined, host: toCallableHost(host) }
 }

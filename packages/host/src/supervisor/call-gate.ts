@@ -1,19 +1,19 @@
-import { CallError, defined, toCallError } from '@instar/core'
+import { CallError, omitUndefined, toCallError } from '@instar/core'
 import type { Cancellation, Channel } from '@instar/rpc'
-import type { HealthWatch, HostCallHeader } from '@instar/driver'
-import { CallQueue, type HoldLimits, type PendingCall, type Expiry } from './call-queue.js'
+import type { CallHealthMonitor, HostCallHeader } from '@instar/driver'
+import { type CallExpiryReason, CallQueue, type CallQueueLimits, type PendingCall } from './call-queue.js'
 
 export type HostChannel = Pick<Channel, 'request'>
 
 export interface CallGateInit {
-  readonly limits: HoldLimits
+  readonly limits: CallQueueLimits
   readonly now: () => number
   /** Refused callers are asked to retry after this time. */
   readonly retryAfterMs: number
   readonly onSucceeded?: (header: HostCallHeader, body: Uint8Array) => void
   readonly onFailed?: (header: HostCallHeader, error: CallError, elapsedMs: number) => void
   /** Counts the results and errors of each version. The peer uses these counts to evaluate a version's health (§15). */
-  readonly health?: Pick<HealthWatch, 'windowOf' | 'answered'> | undefined
+  readonly health?: Pick<CallHealthMonitor, 'selectWindow' | 'recordResponse'> | undefined
 }
 
 const sendsMax = 2
@@ -54,7 +54,7 @@ export class CallGate {
 
   constructor(init: CallGateInit) {
     this.#init = init
-    this.#queue = new CallQueue(init.limits, init.now, (call, why) => this.#expired(call, why))
+    this.#queue = new CallQueue(init.limits, init.now, (call, why) => this.#rejectExpired(call, why))
   }
 
   get state(): 'open' | 'holding' | 'down' | 'closed' {
@@ -91,7 +91,7 @@ export class CallGate {
   }
 
   /** Refuses new calls, because no host is running or starting. Calls in the queue stay there until they expire. */
-  down(): void {
+  markDown(): void {
     if (this.#state === 'closed') return
     this.#state = 'down'
     this.#host = undefined
@@ -101,7 +101,7 @@ export class CallGate {
    * Decides the outcome of the calls that were running when `host` exited. Calls that caused the exit fail. Other calls are resent if
    * resending is safe.
    */
-  ended(host: HostChannel, didCrashHost: (call: HostCallHeader) => boolean, words: string): void {
+  handleHostExit(host: HostChannel, didCrashHost: (call: HostCallHeader) => boolean, words: string): void {
     const unsettled = this.#unsettledOf(host)
     unsettled.ending = { didCrashHost, words }
     for (const { call, error } of unsettled.interrupted.splice(0)) this.#settle(call, host, error, unsettled.ending)
@@ -111,7 +111,7 @@ export class CallGate {
    * Returns the calls that may have been running when `host` exited, one per caller and method. Timed-out calls are included, unless the
    * host has responded to any call since the timeout.
    */
-  underWay(host: HostChannel): readonly HostCallHeader[] {
+  listInFlightCalls(host: HostChannel): readonly HostCallHeader[] {
     const { interrupted, overrun } = this.#unsettledOf(host)
     const each = new Map<string, HostCallHeader>()
     for (const header of [...interrupted.map(({ call }) => call.header), ...overrun])
@@ -121,9 +121,9 @@ export class CallGate {
 
   /** Refuses all calls from now on. The gate cannot be opened again. */
   close(): void {
-    this.down()
+    this.markDown()
     this.#state = 'closed'
-    for (const call of this.#queue.clear()) call.reject(this.#upgrading(call, 'the peer is stopping'))
+    for (const call of this.#queue.clear()) call.reject(this.#createUpgradingError(call, 'the peer is stopping'))
   }
 
   counters() {
@@ -140,15 +140,18 @@ export class CallGate {
     return unsettled
   }
 
-  #upgrading(call: PendingCall, message: string): CallError {
+  #createUpgradingError(call: PendingCall, message: string): CallError {
     return new CallError('Upgrading', { message, executed: call.executed, retryAfterMs: this.#init.retryAfterMs })
   }
 
-  #expired(call: PendingCall, why: Expiry): void {
+  #rejectExpired(call: PendingCall, why: CallExpiryReason): void {
     const { executed, header } = call
     if (why === 'age')
       call.reject(
-        this.#upgrading(call, `${header.className}.${header.method} was held for ${this.#init.limits.ageMaxMs} ms`)
+        this.#createUpgradingError(
+          call,
+          `${header.className}.${header.method} was held for ${this.#init.limits.ageMaxMs} ms`
+        )
       )
     else
       call.reject(
@@ -161,12 +164,14 @@ export class CallGate {
 
   #holdOrRefuse(call: PendingCall): void {
     if (call.signal.aborted) {
-      this.#expired(call, 'cancelled')
+      this.#rejectExpired(call, 'cancelled')
     } else if (this.#queue.hold(call)) {
       this.#count.heldTotal++
     } else {
       this.#count.refused++
-      call.reject(this.#upgrading(call, 'the peer is switching versions, and its queue of waiting calls is full'))
+      call.reject(
+        this.#createUpgradingError(call, 'the peer is switching versions, and its queue of waiting calls is full')
+      )
     }
   }
 
@@ -177,7 +182,7 @@ export class CallGate {
       this.#holdOrRefuse(call)
     } else {
       this.#count.refused++
-      call.reject(this.#upgrading(call, 'no host process is serving calls at this peer'))
+      call.reject(this.#createUpgradingError(call, 'no host process is serving calls at this peer'))
     }
   }
 
@@ -186,7 +191,7 @@ export class CallGate {
     const delayMs = now() - call.arrivedAt
     const remainingMs = call.header.remainingMs - delayMs
     if (remainingMs < 1) {
-      this.#expired(call, 'deadline')
+      this.#rejectExpired(call, 'deadline')
       return
     }
     this.#running++
@@ -198,13 +203,13 @@ export class CallGate {
     const header =
       delayMs < 1 && !isRepeat
         ? call.header
-        : { ...call.header, remainingMs, ...defined({ isRepeat: isRepeat || undefined }) }
-    const window = health?.windowOf(header)
+        : { ...call.header, remainingMs, ...omitUndefined({ isRepeat: isRepeat || undefined }) }
+    const window = health?.selectWindow(header)
     to.request(header, call.body, { signal: call.signal }).then(
       result => {
         this.#running--
         if (unsettled.overrun.length > 0) unsettled.overrun.length = 0
-        health?.answered(window, header, now() - sentAt)
+        health?.recordResponse(window, header, now() - sentAt)
         call.resolve(result)
         this.#init.onSucceeded?.(header, call.body)
       },
@@ -214,16 +219,17 @@ export class CallGate {
         const elapsedMs = now() - sentAt
         const { isStored, http } = error.detail
         // A stored error is the response to a duplicate call. The original call was already counted, so do not count it again.
-        if (isStored !== true) health?.answered(window, header, elapsedMs, { code: error.code, status: http?.status })
-        this.#failed(call, to, error, elapsedMs)
+        if (isStored !== true)
+          health?.recordResponse(window, header, elapsedMs, { code: error.code, status: http?.status })
+        this.#handleFailure(call, to, error, elapsedMs)
       }
     )
   }
 
-  #failed(call: PendingCall, from: HostChannel, error: CallError, elapsedMs: number): void {
+  #handleFailure(call: PendingCall, from: HostChannel, error: CallError, elapsedMs: number): void {
     if (error.code === 'Unreachable') {
       // The host's socket closed, so its exit event will follow. Stop sending calls to this host now.
-      if (this.#state === 'open' && this.#host === from) this.down()
+      if (this.#state === 'open' && this.#host === from) this.markDown()
       const { interrupted, ending } = this.#unsettledOf(from)
       if (ending === undefined) interrupted.push({ call, error })
       else this.#settle(call, from, error, ending)
@@ -238,7 +244,7 @@ export class CallGate {
       const { overrun } = this.#unsettledOf(from)
       if (overrun.length < overrunMax) overrun.push(call.header)
     }
-    call.reject(this.#combineSends(call, error))
+    call.reject(this.#withExecutionStatus(call, error))
   }
 
   #settle(call: PendingCall, from: HostChannel, error: CallError, ending: NonNullable<UnsettledCalls['ending']>): void {
@@ -267,14 +273,14 @@ export class CallGate {
     } else {
       call.reject(
         hostEnded
-          ? this.#upgrading(call, 'the host ended while the call was running')
-          : this.#withRetryTime(this.#combineSends(call, error))
+          ? this.#createUpgradingError(call, 'the host ended while the call was running')
+          : this.#withRetryTime(this.#withExecutionStatus(call, error))
       )
     }
   }
 
   /** If an earlier host may have run the call, the final error must not say that the call was not executed. */
-  #combineSends(call: PendingCall, error: CallError): CallError {
+  #withExecutionStatus(call: PendingCall, error: CallError): CallError {
     if (call.executed === 'no' || error.detail.executed === 'unknown' || error.detail.isStored === true) return error
     return new CallError(error.code, { ...error.detail, executed: 'unknown' })
   }

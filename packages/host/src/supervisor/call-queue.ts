@@ -6,10 +6,10 @@ import type { HostCallHeader } from '@instar/driver'
  * Limits for calls that wait while the peer replaces its host process. A call that exceeds a limit fails with `Upgrading` and a retry
  * delay.
  */
-export type HoldLimits = Readonly<Record<keyof typeof defaultHoldLimits, number>>
+export type CallQueueLimits = Readonly<Record<keyof typeof defaultCallQueueLimits, number>>
 
 /** The default limits are high enough for any normal host switch, and low enough to protect the peer from overload. */
-export const defaultHoldLimits = Object.freeze({
+export const defaultCallQueueLimits = Object.freeze({
   /** The maximum number of waiting calls. */
   callsMax: 10_000,
   /** The maximum total size of the bodies of all waiting calls, in bytes. */
@@ -33,13 +33,13 @@ export interface PendingCall {
   readonly reject: (error: CallError) => void
 }
 
-export type Expiry = 'age' | 'deadline' | 'cancelled'
+export type CallExpiryReason = 'age' | 'deadline' | 'cancelled'
 
 /** The calls that wait for a host, oldest first. */
 export class CallQueue {
-  readonly #limits: HoldLimits
+  readonly #limits: CallQueueLimits
   readonly #now: () => number
-  readonly #onExpired: (call: PendingCall, why: Expiry) => void
+  readonly #onExpired: (call: PendingCall, why: CallExpiryReason) => void
   readonly #held: PendingCall[] = []
   readonly #release = new Map<PendingCall, () => void>()
   #bytes = 0
@@ -48,7 +48,11 @@ export class CallQueue {
    * @param onExpired - runs when a call leaves the queue without being sent: it waited too long, its deadline passed, or its caller cancelled
    * it
    */
-  constructor(limits: HoldLimits, now: () => number, onExpired: (call: PendingCall, why: Expiry) => void) {
+  constructor(
+    limits: CallQueueLimits,
+    now: () => number,
+    onExpired: (call: PendingCall, why: CallExpiryReason) => void
+  ) {
     this.#limits = limits
     this.#now = now
     this.#onExpired = onExpired
@@ -63,7 +67,7 @@ export class CallQueue {
     while (at > 0 && (this.#held[at - 1] as PendingCall).order > call.order) at--
     this.#held.splice(at, 0, call)
     this.#bytes += call.body.byteLength
-    this.#watch(call)
+    this.#scheduleExpiry(call)
     return true
   }
 
@@ -77,22 +81,22 @@ export class CallQueue {
 
   clear(): readonly PendingCall[] {
     const all = this.#held.splice(0)
-    all.forEach(this.#forget)
+    all.forEach(this.#releaseCall)
     return all
   }
 
-  readonly #forget = (call: PendingCall): void => {
+  readonly #releaseCall = (call: PendingCall): void => {
     this.#bytes -= call.body.byteLength
     this.#release.get(call)?.()
     this.#release.delete(call)
   }
 
-  #watch(call: PendingCall): void {
+  #scheduleExpiry(call: PendingCall): void {
     const untilDeadlineMs = call.arrivedAt + call.header.remainingMs - this.#now()
-    const expire = (why: Expiry) => (): void => {
+    const expire = (why: CallExpiryReason) => (): void => {
       const at = this.#held.indexOf(call)
       if (at >= 0) this.#held.splice(at, 1)
-      this.#forget(call)
+      this.#releaseCall(call)
       this.#onExpired(call, why)
     }
     const timer =

@@ -2,9 +2,9 @@ import { fileURLToPath } from 'node:url'
 import { dirname } from 'node:path'
 import { createRequire } from 'node:module'
 import { realpathSync, existsSync } from 'node:fs'
-import { dependenciesAbove } from '@instar/simulator-runtime/confinement'
-import { memoryReport } from '../watchdog/own-memory.js'
-import type { Reach } from '@instar/sandbox'
+import { listModuleLookupPaths } from '@instar/simulator-runtime/confinement'
+import { procStatusPath } from '../watchdog/own-memory.js'
+import type { SandboxAccess } from '@instar/sandbox'
 
 /**
  * Returns the Node arguments that confine the host of a rehearsal with Node's permission model, even without a sandbox. The process:
@@ -17,10 +17,12 @@ import type { Reach } from '@instar/sandbox'
  *
  * All given folders must exist.
  */
-export function confinement(read: readonly string[], write: readonly string[]): readonly string[] {
+export function buildNodePermissionArguments(read: readonly string[], write: readonly string[]): readonly string[] {
   // Node loads modules by their real paths. So also allow the folders that symbolic links lead to.
   const folders = read.flatMap(folder => [folder, realpathSync(folder)])
-  const readable = [...new Set([...folders, ...installedPaths(), ...write, '/etc/alpine-release', memoryReport])]
+  const readable = [
+    ...new Set([...folders, ...listInstallationPaths(), ...write, '/etc/alpine-release', procStatusPath])
+  ]
   return [
     '--permission',
     '--allow-addons',
@@ -39,7 +41,7 @@ export interface HostFolders {
 }
 
 /** Returns the folders that a serving host may read and write in its sandbox. A missing folder is left out, and the host reports it itself. */
-export function reachOfHost(stateDirectory: string, folders: HostFolders | undefined): Reach {
+export function buildHostSandboxAccess(stateDirectory: string, folders: HostFolders | undefined): SandboxAccess {
   if (folders === undefined) return {}
   return {
     read: [folders.bundles].filter(path => existsSync(path)),
@@ -47,18 +49,20 @@ export function reachOfHost(stateDirectory: string, folders: HostFolders | undef
   }
 }
 
-let found: readonly string[] | undefined
+let cachedInstallationPaths: readonly string[] | undefined
 
 /**
  * Lists the folders of this package, of the Instar packages that it uses, and of their dependencies. The rest of a cloned repository is
  * left out, because it may hold keys. The first result is cached, because the installation may be moved while the peer runs.
  */
-export function installedPaths(): readonly string[] {
-  if (found !== undefined) return found
+export function listInstallationPaths(): readonly string[] {
+  if (cachedInstallationPaths !== undefined) return cachedInstallationPaths
   const resolver = createRequire(import.meta.url)
   const own = dirname(dirname(dirname(fileURLToPath(import.meta.url))))
   const siblings = ['@instar/core', '@instar/disk', '@instar/rpc', '@instar/sandbox', '@instar/simulator-runtime'].map(
     name => dirname(realpathSync(resolver.resolve(`${name}/package.json`)))
   )
-  return (found = [...new Set([own, ...siblings].flatMap(root => [root, ...dependenciesAbove(dirname(root))]))])
+  return (cachedInstallationPaths = [
+    ...new Set([own, ...siblings].flatMap(root => [root, ...listModuleLookupPaths(dirname(root))]))
+  ])
 }

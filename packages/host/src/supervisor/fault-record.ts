@@ -1,11 +1,11 @@
-import { setNewest, defined, type CallError, type CallErrorCode } from '@instar/core'
-import type { FacadeDescription, SimulationFailed } from '@instar/simulator-runtime/host'
-import { versionShown, type HostEnding } from './host-ending.js'
+import { type CallError, type CallErrorCode, omitUndefined, setAndEvictOldest } from '@instar/core'
+import type { FacadeDescription, SimulationObjectFailure } from '@instar/simulator-runtime/host'
+import { toDisplayedVersion, type HostExitDiagnosis } from './host-ending.js'
 import type { HostCallHeader } from '@instar/driver'
 import type { HostProcess } from './host-process.js'
 
 /** A failure of one method at one version, for `instar why`. Repeated failures of the same kind are counted. */
-export interface Fault {
+export interface MethodFault {
   readonly className: string
   readonly version: number
   readonly role: FacadeDescription['role'] | undefined
@@ -25,20 +25,20 @@ const faultsMax = 50
 /** Records the failures since the peer started. The record survives restarts of the host process. */
 export class FaultRecord {
   readonly #wallMs: () => number
-  readonly #faults = new Map<string, Fault>()
+  readonly #faults = new Map<string, MethodFault>()
 
   constructor(wallMs: () => number) {
     this.#wallMs = wallMs
   }
 
-  add(fault: Omit<Fault, 'count' | 'lastWallMs'>): void {
+  add(fault: Omit<MethodFault, 'count' | 'lastWallMs'>): void {
     const key = `${fault.version} ${fault.method} ${fault.kind}`
     const count = (this.#faults.get(key)?.count ?? 0) + 1
-    setNewest(this.#faults, key, { ...fault, count, lastWallMs: this.#wallMs() }, faultsMax)
+    setAndEvictOldest(this.#faults, key, { ...fault, count, lastWallMs: this.#wallMs() }, faultsMax)
   }
 
   /** Returns the newest failure first. */
-  list(): readonly Fault[] {
+  list(): readonly MethodFault[] {
     return [...this.#faults.values()].reverse()
   }
 }
@@ -47,36 +47,43 @@ export class FaultRecord {
  * A timeout is blamed on the service if the call ran for at least this fraction of its time limit. The fraction is below 1 because the
  * caller's timer starts, and so expires, before this peer's timer.
  */
-const lateShare = 0.75
+const timeoutBlameFraction = 0.75
 const reportedMax = 100
 const faultCodes: ReadonlySet<CallErrorCode> = new Set(['OutOfContract', 'OutgoingCallInCommand', 'TooManyHops'])
 const faultKinds = { stalled: 'HostStalled', memory: 'OutOfMemory', crashed: 'HostCrashed' } as const
 
 /** Reports failures of the service's code, with class, version and method. */
 export class FaultReporter {
-  readonly #report: (fault: Omit<Fault, 'count' | 'lastWallMs'>) => void
+  readonly #report: (fault: Omit<MethodFault, 'count' | 'lastWallMs'>) => void
   readonly #reported = new Set<string>()
 
-  constructor(report: (fault: Omit<Fault, 'count' | 'lastWallMs'>) => void) {
+  constructor(report: (fault: Omit<MethodFault, 'count' | 'lastWallMs'>) => void) {
     this.#report = report
   }
 
   /** Reports a call's error if the service's code is at fault (§15), or if the call missed its deadline. */
-  callFailed(
+  reportCallFailure(
     { className, revision, method, remainingMs }: HostCallHeader,
     error: CallError,
     elapsedMs: number,
     host: HostProcess | undefined
   ): void {
-    const isLate = error.code === 'DeadlineExceeded' && elapsedMs >= remainingMs * lateShare
+    const isLate = error.code === 'DeadlineExceeded' && elapsedMs >= remainingMs * timeoutBlameFraction
     if (!isLate && !faultCodes.has(error.code)) return
     const role = host?.facades.find(each => each.revision === revision)?.role
     const cause = isLate ? `it did not answer within ${Math.round(remainingMs)} ms` : error.detail.message
-    this.#report({ className, version: versionShown(revision, host?.plan), role, method, kind: error.code, cause })
+    this.#report({
+      className,
+      version: toDisplayedVersion(revision, host?.plan),
+      role,
+      method,
+      kind: error.code,
+      cause
+    })
   }
 
   /** Reports that a simulation object has failed. A withdrawal counts once, because every restarted host repeats its report. */
-  simulationFailed(host: HostProcess, { revision, role, cause, by }: SimulationFailed): void {
+  reportSimulationFailure(host: HostProcess, { revision, role, cause, by }: SimulationObjectFailure): void {
     const className = host.facades.find(each => each.revision === revision)?.className ?? host.plan.className
     if (role === 'past' && by !== undefined)
       return this.#report({ className, version: revision, role, method: by.method, kind: 'SimulationFailed', cause })
@@ -87,17 +94,17 @@ export class FaultReporter {
     this.#report({ className, version: revision, role, method: '', kind: 'Withdrawn', cause })
   }
 
-  hostEnded({ blame, kind, cause, by }: HostEnding, { plan }: HostProcess): void {
+  reportHostExit({ blame, kind, cause, by }: HostExitDiagnosis, { plan }: HostProcess): void {
     if (kind === undefined || blame === undefined) return
     const { className, revision, role, method } = blame
     this.#report({
       className,
-      version: versionShown(revision, plan),
+      version: toDisplayedVersion(revision, plan),
       role,
       method,
       kind: faultKinds[kind],
       cause,
-      ...defined({ caller: by?.caller })
+      ...omitUndefined({ caller: by?.caller })
     })
   }
 }

@@ -1,5 +1,5 @@
-import { type ErrorCode, type InstarError, backoffMs } from '@instar/core'
-import { freeBytes, spareBytes } from '@instar/disk'
+import { computeBackoffMs, type ErrorCode, type InstarError } from '@instar/core'
+import { computeDiskReserveBytes, measureFreeDiskBytes } from '@instar/disk'
 
 export interface FullDiskRecoveryInit {
   /** A directory on the same disk as the state. */
@@ -14,7 +14,7 @@ export interface FullDiskRecoveryInit {
   readonly hasRoom?: (directory: string) => Promise<boolean>
 }
 
-const retries = { retryMinMs: 2000, retryMaxMs: 60_000 }
+const retryBackoff = { retryMinMs: 2000, retryMaxMs: 60_000 }
 
 /**
  * Replaces a host process whose disk was full. After a failed write, LevelDB refuses all writes until another process opens the state.
@@ -26,45 +26,45 @@ export class FullDiskRecovery {
   readonly #init: FullDiskRecoveryInit
   #attempt = 1
   #triedAt = -Infinity
-  #looking: NodeJS.Timeout | undefined
+  #pollTimer: NodeJS.Timeout | undefined
 
   constructor(init: FullDiskRecoveryInit) {
     this.#init = init
   }
 
-  broke(): void {
-    if (this.#init.now() - this.#triedAt > retries.retryMaxMs) this.#attempt = 1
-    if (this.#looking === undefined) this.#lookLater()
+  handleWriteFailure(): void {
+    if (this.#init.now() - this.#triedAt > retryBackoff.retryMaxMs) this.#attempt = 1
+    if (this.#pollTimer === undefined) this.#schedulePoll()
   }
 
   stop(): void {
-    clearTimeout(this.#looking)
-    this.#looking = undefined
+    clearTimeout(this.#pollTimer)
+    this.#pollTimer = undefined
   }
 
-  #lookLater(): void {
-    this.#looking = setTimeout(() => void this.#look(), backoffMs(retries, this.#attempt)).unref()
+  #schedulePoll(): void {
+    this.#pollTimer = setTimeout(() => void this.#poll(), computeBackoffMs(retryBackoff, this.#attempt)).unref()
   }
 
   // Whether it is worth starting a new host process. After `DiskFull`, the disk must have free space. After `ProcessNotStarted` (too many
   // open files), always try: there is no other way to find out.
-  async #mayHelp(code: ErrorCode | undefined): Promise<boolean> {
-    const { hasRoom = hasRoomDefault, directory } = this.#init
+  async #shouldRestartHost(code: ErrorCode | undefined): Promise<boolean> {
+    const { hasRoom = hasFreeSpace, directory } = this.#init
     return code === 'ProcessNotStarted' || (code === 'DiskFull' && (await hasRoom(directory).catch(() => false)))
   }
 
-  async #look(): Promise<void> {
-    if (await this.#mayHelp(this.#init.broken()?.code)) {
+  async #poll(): Promise<void> {
+    if (await this.#shouldRestartHost(this.#init.broken()?.code)) {
       this.#triedAt = this.#init.now()
       this.#attempt++
       this.#init.onRoom()
     }
     // Keep checking, because the old host stays in place if the new host fails to start.
-    if (this.#looking !== undefined) this.#lookLater()
+    if (this.#pollTimer !== undefined) this.#schedulePoll()
   }
 }
 
-async function hasRoomDefault(directory: string): Promise<boolean> {
-  const [free, spare] = await Promise.all([freeBytes(directory), spareBytes(directory)])
+async function hasFreeSpace(directory: string): Promise<boolean> {
+  const [free, spare] = await Promise.all([measureFreeDiskBytes(directory), computeDiskReserveBytes(directory)])
   return free >= spare
 }

@@ -2,28 +2,28 @@ import type { Socket } from 'node:net'
 import { join } from 'node:path'
 import { setTimeout as delay } from 'node:timers/promises'
 import { fileURLToPath } from 'node:url'
-import { defined, InstarError, type CodeRef, type HostPlan, messageOf } from '@instar/core'
+import { type CodeRef, type HostPlan, InstarError, messageOf, omitUndefined } from '@instar/core'
 import { Channel, SocketTransport, type CallHandler } from '@instar/rpc'
 import type { HostRuntimeInit } from '@instar/simulator-runtime/host'
 import type { Logger } from 'pino'
 import {
-  followLines,
+  forEachStreamLine,
   HostOutput,
   killHostAndHelpers,
-  startService,
-  type Reach,
-  type Sandbox,
+  startServiceProcess,
+  type SandboxAccess,
+  type SandboxConfig,
   type ServiceProcess
 } from '@instar/sandbox'
-import { dataDescriptor, hostChannelLimits } from '../protocol/host-protocol.js'
-import type { OutgoingTally } from '@instar/driver'
-import type { FromHost, ToHost } from '../protocol/host-requests.js'
+import { callSocketFd, hostChannelLimits } from '../protocol/host-protocol.js'
+import type { OutgoingCallCounts } from '@instar/driver'
+import type { MessageFromHost, MessageToHost } from '../protocol/host-requests.js'
 import {
   type HostProcessExit,
-  parseReport,
-  reportDescriptor,
-  type WatchReport,
-  type WatchLimits
+  parseWatchdogReport,
+  reportPipeFd,
+  type WatchdogLimits,
+  type WatchdogReport
 } from '../protocol/watch-report.js'
 import type { HostRecord } from './host-record.js'
 
@@ -44,10 +44,10 @@ export interface SharedHostInit extends Pick<
   /** Receives the host's `exception` event, with secrets redacted. The shape of the report has not been validated. */
   readonly onException?: ((report: unknown, plan: HostPlan) => void) | undefined
   /** How long a host's event loop may be blocked, and how much memory the process may use. Default: 10 s and 1.5 GiB. */
-  readonly watch?: WatchLimits
+  readonly watch?: WatchdogLimits
   /** How long a process is allowed to take to open its state, not counting transforms. Default 30 s. */
   readonly openMs?: number
-  readonly sandbox?: Sandbox | undefined
+  readonly sandbox?: SandboxConfig | undefined
   /** Records the host process on disk, so that the peer can find and kill an orphaned host after a crash. */
   readonly record?: HostRecord
   /** For tests: kills one host after this many commands; see `parseFaults`. */
@@ -57,13 +57,13 @@ export interface SharedHostInit extends Pick<
 export interface HostProcessInit
   extends SharedHostInit, Pick<HostRuntimeInit, 'plan' | 'config' | 'onSimulationFailed' | 'onUnreadable' | 'onBuilt'> {
   readonly onCall?: CallHandler
-  readonly onCallsEnded?: (tally: OutgoingTally) => void
+  readonly onCallsEnded?: (tally: OutgoingCallCounts) => void
   /** Whether the host runs `warmUp` while it loads. This helps only if another host serves calls meanwhile. Default: false. */
   readonly warmsUp?: boolean
   /** The port on which a debugger can attach. Default: none. */
   readonly inspectPort?: number | undefined
   /** The folders and namespaces that the process may access in the sandbox. */
-  readonly reach: Reach
+  readonly reach: SandboxAccess
   /** If set, the process is a rehearsal: it has no network and can access only some folders. */
   readonly scratch?: {
     readonly execArgv: readonly string[]
@@ -78,14 +78,14 @@ interface HostChildInit extends HostProcessInit {
   readonly name: string
   /** Removes secrets from the output of the process. */
   readonly redact: (text: string) => string
-  readonly onMessage: (message: FromHost) => void
+  readonly onMessage: (message: MessageFromHost) => void
   readonly onEnded: (exit: HostProcessExit) => void
 }
 
 /** How long a process may take to close its state or exit before it is killed. */
-export const closeMs = 5_000
+export const hostCloseTimeoutMs = 5_000
 /** How long to wait for the last output of an ended process. */
-const lastOutputMs = 100
+const lastOutputTimeoutMs = 100
 
 /** Manages the operating-system process of a `HostProcess`: its start, its pipes and output, and its exit. */
 export class HostChild {
@@ -97,10 +97,10 @@ export class HostChild {
   crashMessage: string | undefined
   readonly #started: ServiceProcess
   readonly #output: HostOutput
-  readonly #gone = new AbortController()
+  readonly #exitController = new AbortController()
   /** Aborts when the process has ended. */
-  readonly gone: AbortSignal = this.#gone.signal
-  #watchReport: WatchReport | undefined
+  readonly gone: AbortSignal = this.#exitController.signal
+  #watchReport: WatchdogReport | undefined
 
   /** @throws InstarError ProcessNotStarted */
   constructor(init: HostChildInit) {
@@ -109,25 +109,25 @@ export class HostChild {
     this.#started = startHost(init)
     const { child } = this.#started
     this.pid = child.pid ?? 0
-    init.record?.started(this.pid)
+    init.record?.recordStart(this.pid)
     this.#output = new HostOutput(this.#started, init.log, init.now, init.redact)
     // Node's types know only five file descriptors, but the process has six.
     const pipes = child.stdio as readonly unknown[]
-    followLines(pipes[reportDescriptor] as Socket, line => {
-      this.#watchReport = parseReport(line) ?? this.#watchReport
+    forEachStreamLine(pipes[reportPipeFd] as Socket, line => {
+      this.#watchReport = parseWatchdogReport(line) ?? this.#watchReport
     })
     this.channel = new Channel({
-      transport: new SocketTransport(pipes[dataDescriptor] as Socket),
+      transport: new SocketTransport(pipes[callSocketFd] as Socket),
       name: `host ${plan.plan}`,
       limits: hostChannelLimits,
       isLocal: true,
-      ...defined({ onCall: init.onCall })
+      ...omitUndefined({ onCall: init.onCall })
     })
     this.exited = this.#waitForExit(init, startedAt)
     // A host whose data socket is closed cannot serve calls. It is about to end, or it sent an invalid frame.
-    void this.channel.closed.then(() => void setTimeout(() => void this.kill(), closeMs).unref())
+    void this.channel.closed.then(() => void setTimeout(() => void this.kill(), hostCloseTimeoutMs).unref())
     child.once('message', () => (this.pid = this.#started.pid()))
-    child.on('message', (message: FromHost) => {
+    child.on('message', (message: MessageFromHost) => {
       try {
         init.onMessage(message)
       } catch (err) {
@@ -140,10 +140,10 @@ export class HostChild {
   /** Passes the message of an exception report to `HostOutput.maybeHint`. The report comes from the host, and may have any shape. */
   maybeHint(report: unknown): void {
     const { message } = (report ?? {}) as { message?: unknown }
-    if (typeof message === 'string') this.#output.maybeHint(message)
+    if (typeof message === 'string') this.#output.maybeLogHint(message)
   }
 
-  send(message: ToHost): void {
+  send(message: MessageToHost): void {
     // Ignore errors of `send`. They occur only when the process ends, and its exit is reported anyway.
     if (this.#started.child.connected) this.#started.child.send(message, () => undefined)
   }
@@ -161,15 +161,15 @@ export class HostChild {
     killHostAndHelpers(pid)
     await this.#started.kill()
     // Node emits `close` once all output has been read. That may never happen if a child of the host keeps the output open.
-    await Promise.race([closed, delay(lastOutputMs)])
-    this.#gone.abort(new InstarError('Stopped', `The host of ${init.name} has ended.`))
-    init.record?.ended(pid)
+    await Promise.race([closed, delay(lastOutputTimeoutMs)])
+    this.#exitController.abort(new InstarError('Stopped', `The host of ${init.name} has ended.`))
+    init.record?.recordExit(pid)
     this.channel.abort('the host process ended')
     const exit: HostProcessExit = {
       ...ending,
       lastStderr: this.#output.lastStderr(),
       uptimeMs: init.now() - startedAt,
-      ...defined({ watch: this.#watchReport, reported: this.crashMessage })
+      ...omitUndefined({ watch: this.#watchReport, reported: this.crashMessage })
     }
     // Call `onEnded` only after `exited` has resolved, so that the code that awaits `exited` sees the exit before the pending requests fail.
     void this.exited.then(init.onEnded)
@@ -178,7 +178,7 @@ export class HostChild {
 }
 
 /** The main script of a host process: `child.ts` with all its imports, bundled by `scripts/bundle.mjs`. */
-export const childModule = fileURLToPath(new URL('../../dist/bundled/child.js', import.meta.url))
+export const hostScriptPath = fileURLToPath(new URL('../../dist/bundled/child.js', import.meta.url))
 
 /** Whether a command line belongs to a host process, in any installation of Instar. */
 export function isHostCommand(commandLine: readonly string[]): boolean {
@@ -187,21 +187,28 @@ export function isHostCommand(commandLine: readonly string[]): boolean {
 
 const stdio = ['ignore', 'pipe', 'pipe', 'ipc', 'pipe', 'pipe'] as const
 
-const defaultWatch: WatchLimits = { stallMs: 10_000, memoryMiB: 1536 }
+const defaultWatchdogLimits: WatchdogLimits = { stallMs: 10_000, memoryMiB: 1536 }
 
 /**
  * Starts a host process, which then waits for its first message.
  *
  * @throws InstarError ProcessNotStarted
  */
-function startHost({ name, plan, watch = defaultWatch, scratch, reach, sandbox }: HostChildInit): ServiceProcess {
+function startHost({
+  name,
+  plan,
+  watch = defaultWatchdogLimits,
+  scratch,
+  reach,
+  sandbox
+}: HostChildInit): ServiceProcess {
   const { heapMiB } = plan.limits
   // Do not pass on the peer's arguments and environment, which can contain secrets. The host receives all that it needs in messages.
   const node = [process.execPath, `--max-old-space-size=${heapMiB}`, ...(scratch?.execArgv ?? [])]
   const env = { NODE_ENV: process.env['NODE_ENV'], TZ: process.env['TZ'], TMPDIR: process.env['TMPDIR'] }
-  const argv = [...node, childModule, ...[watch.stallMs, watch.memoryMiB, heapMiB].map(String)]
+  const argv = [...node, hostScriptPath, ...[watch.stallMs, watch.memoryMiB, heapMiB].map(String)]
   try {
-    return startService({ argv, env, stdio, reach }, sandbox)
+    return startServiceProcess({ argv, env, stdio, reach }, sandbox)
   } catch (cause) {
     const what = `No process could be started for the host of ${name}: ${messageOf(cause)}.`
     throw new InstarError('ProcessNotStarted', what, { cause })

@@ -1,26 +1,26 @@
 import {
-  backoffMs,
-  type HostPlan,
   CallError,
-  originalCaller,
-  setNewest,
+  computeBackoffMs,
   type FailedCall,
-  isAnonymousCaller
+  type HostPlan,
+  isAnonymousCaller,
+  originalCaller,
+  setAndEvictOldest
 } from '@instar/core'
 import type { CallGate } from './call-gate.js'
 import type { FaultReporter } from './fault-record.js'
-import { didCrashHost, judge, type HostEnding } from './host-ending.js'
+import { diagnoseHostExit, didCrashHost, type HostExitDiagnosis } from './host-ending.js'
 import type { HostProcess } from './host-process.js'
 import { moduleKey } from '../protocol/host-protocol.js'
 import type { HostProcessExit } from '../protocol/watch-report.js'
 import type { HostCallHeader } from '@instar/driver'
 
 /** Handles the exits of host processes. It determines which code or call was at fault, settles the in-flight calls, and may ban a caller. */
-export class HostExits {
+export class HostExitHandler {
   readonly bans: MethodBans
   readonly #gate: CallGate
   readonly #faults: FaultReporter
-  readonly #endings = new WeakMap<HostProcess, HostEnding>()
+  readonly #diagnoses = new WeakMap<HostProcess, HostExitDiagnosis>()
   #servingCode = ''
 
   constructor(gate: CallGate, faults: FaultReporter, bans: MethodBans) {
@@ -30,31 +30,31 @@ export class HostExits {
   }
 
   /** Lifts the bans if the new host runs different code, because the methods were banned for bugs in the old code. */
-  serving({ object, past, future }: HostPlan): void {
+  recordServingPlan({ object, past, future }: HostPlan): void {
     const code = [object, ...past, ...future].map(moduleKey).join(' ')
     if (code !== this.#servingCode) this.bans.clear()
     this.#servingCode = code
   }
 
-  endingOf(host: HostProcess): HostEnding | undefined {
-    return this.#endings.get(host)
+  diagnosisOf(host: HostProcess): HostExitDiagnosis | undefined {
+    return this.#diagnoses.get(host)
   }
 
   /**
    * Determines why a host process exited, and fails or resends its in-flight calls. If a call crashed the host, its caller may be banned
    * from that method.
    */
-  handle(host: HostProcess, exit: HostProcessExit, wasServing: boolean): HostEnding {
+  handle(host: HostProcess, exit: HostProcessExit, wasServing: boolean): HostExitDiagnosis {
     const { plan, facades, channel } = host
-    const ending = judge(exit, plan, facades, this.#gate.underWay(channel))
+    const diagnosis = diagnoseHostExit(exit, plan, facades, this.#gate.listInFlightCalls(channel))
     // Ignore the exit of a host that was not serving calls. The peer stopped that host, so the service's code is not at fault.
     if (wasServing) {
-      this.#faults.hostEnded(ending, host)
-      if (ending.culprit !== undefined) this.bans.add(ending.culprit, ending.words)
+      this.#faults.reportHostExit(diagnosis, host)
+      if (diagnosis.culprit !== undefined) this.bans.add(diagnosis.culprit, diagnosis.words)
     }
-    this.#gate.ended(channel, call => didCrashHost(ending, call), ending.words)
-    this.#endings.set(host, ending)
-    return ending
+    this.#gate.handleHostExit(channel, call => didCrashHost(diagnosis, call), diagnosis.words)
+    this.#diagnoses.set(host, diagnosis)
+    return diagnosis
   }
 }
 
@@ -65,9 +65,9 @@ interface MethodBansInit {
   readonly now: () => number
 }
 
-const firstMs = 30_000
+const firstBanMs = 30_000
 /** The longest ban. Detecting a crash loop takes three crashes in ten minutes, so a longer ban would hide one. */
-const longestMs = 4 * 60_000
+const banMsMax = 4 * 60_000
 const bansMax = 1024
 
 interface Ban {
@@ -90,7 +90,7 @@ export class MethodBans {
     this.#init = init
   }
 
-  refuse(call: HostCallHeader): CallError | undefined {
+  checkCall(call: HostCallHeader): CallError | undefined {
     // Return early in the usual case of no bans, because building the key would slow down every call.
     if (this.#bans.size === 0 || call.isProbe === true) return undefined
     const ban = this.#bans.get(keyOf(call))
@@ -105,8 +105,8 @@ export class MethodBans {
   add(call: FailedCall, cause: string): void {
     if (!this.#init.isCommitted(call.revision) || isAnonymousCaller(originalCaller(call.caller))) return
     const count = (this.#bans.get(keyOf(call))?.count ?? 0) + 1
-    const until = this.#init.now() + backoffMs({ retryMinMs: firstMs, retryMaxMs: longestMs }, count)
-    setNewest(this.#bans, keyOf(call), { cause, count, until }, bansMax)
+    const until = this.#init.now() + computeBackoffMs({ retryMinMs: firstBanMs, retryMaxMs: banMsMax }, count)
+    setAndEvictOldest(this.#bans, keyOf(call), { cause, count, until }, bansMax)
   }
 
   /** Lifts all bans. Call it when the host switches to different code. */

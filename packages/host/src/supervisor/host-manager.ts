@@ -8,28 +8,38 @@ import {
   type HostPlan,
   type OldState
 } from '@instar/core'
-import type { HostCallHeader, Served, SwitchOptions, SwitchResult } from '@instar/driver'
+import type { HostCallHeader, ServedPlan, SwitchOptions, SwitchResult } from '@instar/driver'
 import type { Cancellation } from '@instar/rpc'
 import type { ConfigValues } from '@instar/simulator-runtime'
-import { contractMethod, encodeValue, openSessionMethod, outboxArguments } from '@instar/simulator-runtime/codec'
-import type { CopiedState, CopyOptions, BuildProgress, FacadeDescription } from '@instar/simulator-runtime/host'
-import { toEnvelope } from '../protocol/envelope.js'
+import {
+  contractMethodName,
+  encodeValue,
+  openSessionMethodName,
+  outboxSessionArguments
+} from '@instar/simulator-runtime/codec'
+import type {
+  CopiedState,
+  FacadeDescription,
+  StateCopyOptions,
+  TwinBuildProgress
+} from '@instar/simulator-runtime/host'
+import { toRequestEnvelope } from '../protocol/envelope.js'
 import { CallGate } from './call-gate.js'
-import { defaultHoldLimits } from './call-queue.js'
+import { defaultCallQueueLimits } from './call-queue.js'
 import { FaultReporter } from './fault-record.js'
-import { isUnrelatedToBuild } from './host-ending.js'
-import { HostExits, MethodBans } from './host-exits.js'
+import { isExitUnrelatedToBuild } from './host-ending.js'
+import { HostExitHandler, MethodBans } from './host-exits.js'
 import { HostProcess } from './host-process.js'
-import { quiet, runSwitch, type Serving } from './run-switch.js'
-import { hostOptions, type HostManagerInit } from './host-options.js'
-import type { HostMeasures } from '../protocol/host-protocol.js'
+import { drainAndCloseHost, runHostSwitch, type ServingHost } from './run-switch.js'
+import { buildHostProcessInit, type HostManagerInit } from './host-options.js'
+import type { HostMetrics } from '../protocol/host-protocol.js'
 
 /** Statistics on a peer's host process and its calls, for the status and the metrics. */
-export interface HostStats extends Partial<HostMeasures> {
+export interface HostProcessStats extends Partial<HostMetrics> {
   readonly plan?: number
   readonly pid?: number
   readonly facades: readonly FacadeDescription[]
-  readonly building?: readonly BuildProgress[]
+  readonly building?: readonly TwinBuildProgress[]
   readonly serving: boolean
   readonly switching: boolean
   readonly uptimeMs?: number
@@ -45,13 +55,13 @@ export class HostManager {
   readonly #gate: CallGate
   readonly #broken = new WeakMap<HostProcess, InstarError>()
   readonly #faults: FaultReporter
-  readonly #exits: HostExits
-  #serving: Serving | undefined
+  readonly #exits: HostExitHandler
+  #serving: ServingHost | undefined
   #runningSwitch: { readonly cancel: AbortController; readonly done: Promise<SwitchResult> } | undefined
   readonly #exiting = new Set<Promise<void>>()
-  #lastServed: Serving | undefined
+  #lastServed: ServingHost | undefined
   /** Settles when a switch ends that this manager started itself, without an order from the engine. Never rejects. */
-  #ownSwitch: Promise<unknown> | undefined
+  #internalSwitch: Promise<unknown> | undefined
   #stopped = false
   #dieAfterCommand: number | undefined
 
@@ -60,7 +70,7 @@ export class HostManager {
     this.#init = init
     const { now, isCommitted = () => true } = init
     this.#gate = new CallGate({
-      limits: Object.freeze({ ...defaultHoldLimits, ...init.queue }),
+      limits: Object.freeze({ ...defaultCallQueueLimits, ...init.queue }),
       now,
       retryAfterMs: init.retryAfterMs ?? retryAfterMsDefault,
       health: init.health,
@@ -69,10 +79,11 @@ export class HostManager {
         // Sample only the calls of a class, because the gateway samples the reads of a program.
         if (host !== undefined && host.plan.object.program === undefined) init.sample?.add(header, body, host.facades)
       },
-      onFailed: (header, error, elapsedMs) => this.#faults.callFailed(header, error, elapsedMs, this.#serving?.host)
+      onFailed: (header, error, elapsedMs) =>
+        this.#faults.reportCallFailure(header, error, elapsedMs, this.#serving?.host)
     })
     this.#faults = new FaultReporter(fault => init.onFault?.(fault))
-    this.#exits = new HostExits(this.#gate, this.#faults, new MethodBans({ now, isCommitted }))
+    this.#exits = new HostExitHandler(this.#gate, this.#faults, new MethodBans({ now, isCommitted }))
     this.#dieAfterCommand = init.dieAfterCommand
   }
 
@@ -81,26 +92,26 @@ export class HostManager {
   }
 
   call(header: HostCallHeader, body: Uint8Array, signal: Cancellation): Promise<Uint8Array> {
-    const refusal = this.#exits.bans.refuse(header) ?? this.#refuseCommand(header)
-    if (refusal !== undefined) return Promise.reject(refusal)
-    if (header.method !== openSessionMethod) return this.#gate.call(header, body, signal)
-    const isOutbox = Buffer.compare(body, encodeValue(outboxArguments)) === 0
+    const rejection = this.#exits.bans.checkCall(header) ?? this.#refuseCommand(header)
+    if (rejection !== undefined) return Promise.reject(rejection)
+    if (header.method !== openSessionMethodName) return this.#gate.call(header, body, signal)
+    const isOutbox = Buffer.compare(body, encodeValue(outboxSessionArguments)) === 0
     // Replace the arguments of `$open`, so that a caller cannot claim to be trusted.
     const args = encodeValue([this.#init.isAdmitted?.(header.caller), isOutbox])
-    return this.#gate.call(header, isHttpCaller(header.caller) ? toEnvelope('POST', [], args) : args, signal)
+    return this.#gate.call(header, isHttpCaller(header.caller) ? toRequestEnvelope('POST', [], args) : args, signal)
   }
 
   /**
    * Changes the versions that the host serves. Only one switch may run at a time.
    *
-   * Normally a new process replaces the running one; see `runSwitch`. Some changes, such as the end of a trial, reuse the running process
+   * Normally a new process replaces the running one; see `runHostSwitch`. Some changes, such as the end of a trial, reuse the running process
    * and pause no calls (§8). If the switch fails, the previous versions are served again (P2).
    *
    * `signal` can cancel the switch before calls are paused, or during a transform. It has no effect once the state has the new version.
    */
   async switchTo(plan: HostPlan, options: SwitchOptions = {}): Promise<SwitchResult> {
-    while (this.#ownSwitch !== undefined) {
-      await this.#ownSwitch
+    while (this.#internalSwitch !== undefined) {
+      await this.#internalSwitch
       if (!this.#stopped) continue
       const error = new InstarError('Stopped', 'The peer has stopped before the switch.')
       return { ok: false, error, restored: false, timings: { stagesMs: {}, pauseMs: 0 } }
@@ -115,13 +126,13 @@ export class HostManager {
    * @throws InstarError Stopped if no host is running, and the errors of `work` and of the switch
    */
   async whileClosed<T>(work: () => Promise<T>): Promise<{ readonly result: T; readonly pauseMs: number }> {
-    while (this.#runningSwitch !== undefined || this.#ownSwitch !== undefined) {
-      await Promise.allSettled([this.#runningSwitch?.done, this.#ownSwitch])
+    while (this.#runningSwitch !== undefined || this.#internalSwitch !== undefined) {
+      await Promise.allSettled([this.#runningSwitch?.done, this.#internalSwitch])
       await nextTurn()
     }
     const host = this.#runningHost()
     let working: Promise<T> | undefined
-    const switched = await this.#replace(host, async () => {
+    const switched = await this.#restartHost(host, async () => {
       working = work()
       // The service must start again even if the work fails.
       await Promise.allSettled([working])
@@ -132,9 +143,9 @@ export class HostManager {
   }
 
   /** Starts another host with the same plan. */
-  async #replace({ plan }: HostProcess, whileClosed?: () => Promise<void>): Promise<SwitchResult> {
+  async #restartHost({ plan }: HostProcess, whileClosed?: () => Promise<void>): Promise<SwitchResult> {
     const switching = this.#switch(plan, {}, whileClosed)
-    this.#ownSwitch = Promise.allSettled([switching]).then(() => (this.#ownSwitch = undefined))
+    this.#internalSwitch = Promise.allSettled([switching]).then(() => (this.#internalSwitch = undefined))
     const switched = await switching
     // The engine did not order this switch, so notify it of the failure. Otherwise it would not start a new host.
     if (!switched.ok && !switched.restored && !this.#stopped) this.#init.onExit({ plan, cause: switched.error.message })
@@ -154,7 +165,7 @@ export class HostManager {
     const cancel = new AbortController()
     const signal = options.signal === undefined ? cancel.signal : AbortSignal.any([options.signal, cancel.signal])
     const inAnotherProcess = (): Promise<SwitchResult> =>
-      runSwitch({
+      runHostSwitch({
         plan,
         whileClosed,
         // The switch takes over the old host by clearing `serving`. From then on, that host's exit is not reported as unexpected.
@@ -165,16 +176,16 @@ export class HostManager {
           return taken
         },
         start: plan => this.#start(plan),
-        look: async restFactor => this.#init.checkTables?.(signal, restFactor),
+        checkTables: async restFactor => this.#init.checkTables?.(signal, restFactor),
         dataProblem: this.#init.dataProblem,
-        endedByCall: host => isUnrelatedToBuild(this.#exits.endingOf(host)),
+        endedByCall: host => isExitUnrelatedToBuild(this.#exits.diagnosisOf(host)),
         gate: this.#gate,
         now,
         log,
         signal,
         onServing: next => {
-          this.#exits.serving(next.host.plan)
-          this.#watch(next)
+          this.#exits.recordServingPlan(next.host.plan)
+          this.#adoptServingHost(next)
         },
         onEnding: host => this.#end(host),
         onStage: (stage, detail) => {
@@ -186,7 +197,7 @@ export class HostManager {
         }
       })
     const needsProcess = this.#serving === undefined || whileClosed !== undefined
-    // If no host is serving yet, `runSwitch` holds calls for the entire switch.
+    // If no host is serving yet, `runHostSwitch` holds calls for the entire switch.
     const done = needsProcess ? inAnotherProcess() : this.#takeOver(plan).then(taken => taken ?? inAnotherProcess())
     this.#runningSwitch = { cancel, done }
     try {
@@ -204,13 +215,13 @@ export class HostManager {
    *
    * @throws InstarError Stopped, DiskFull, StateDamaged, HostFailed
    */
-  async copyState(to: string, options: CopyOptions): Promise<CopiedState> {
+  async copyState(to: string, options: StateCopyOptions): Promise<CopiedState> {
     if (this.#serving === undefined)
       throw new InstarError('Stopped', 'The state cannot be copied, because no host process is running.')
     return this.#serving.host.copyState(to, options)
   }
 
-  lastServed(): Served | undefined {
+  lastServed(): ServedPlan | undefined {
     const last = this.#lastServed
     return last && { plan: last.host.plan, facades: last.host.facades, meta: last.meta }
   }
@@ -271,7 +282,7 @@ export class HostManager {
     return this.#gate.counters().total
   }
 
-  async stats(): Promise<HostStats> {
+  async stats(): Promise<HostProcessStats> {
     const current = this.#serving
     const { running, total, cut, resent, held, heldBytes, heldTotal, refused } = this.#gate.counters()
     const measured = await current?.host.stats()
@@ -299,7 +310,7 @@ export class HostManager {
     const host = this.#serving?.host
     if (host === undefined || this.#runningSwitch !== undefined) return
     this.#serving = undefined
-    this.#gate.down()
+    this.#gate.markDown()
     this.#init.onExit({ plan: host.plan, cause })
     await host.kill()
   }
@@ -315,7 +326,7 @@ export class HostManager {
     if (host !== undefined) {
       this.#serving = undefined
       this.#gate.hold()
-      await quiet(host, this.#init.log)
+      await drainAndCloseHost(host, this.#init.log)
       this.#end(host)
     }
     await Promise.all(this.#exiting)
@@ -339,7 +350,7 @@ export class HostManager {
 
   #start(plan: HostPlan): HostProcess {
     const host: HostProcess = new HostProcess({
-      ...hostOptions(this.#init, plan, () => host.plan),
+      ...buildHostProcessInit(this.#init, plan, () => host.plan),
       warmsUp: this.#serving !== undefined && this.#init.dev === undefined,
       onBroken: error => {
         this.#init.log.error({ plan: plan.plan, code: error.code }, error.message)
@@ -347,12 +358,12 @@ export class HostManager {
         this.#init.onBroken?.(error)
       },
       onSimulationFailed: failed => {
-        if (failed.machine === undefined) this.#faults.simulationFailed(host, failed)
+        if (failed.machine === undefined) this.#faults.reportSimulationFailure(host, failed)
         this.#init.onSimulationFailed?.(host.plan, failed)
       },
       dieAfterCommand: this.#dieAfterCommand
     })
-    // Skip the serving host, because `#watch` handles its exit.
+    // Skip the serving host, because `#adoptServingHost` handles its exit.
     void host.exited.then(exit => {
       if (this.#serving?.host !== host) this.#exits.handle(host, exit, false)
     })
@@ -383,7 +394,7 @@ export class HostManager {
     }
   }
 
-  #watch(next: Serving): void {
+  #adoptServingHost(next: ServingHost): void {
     this.#serving = next
     const { host } = next
     host.sendMembers()
@@ -393,14 +404,14 @@ export class HostManager {
       this.#dieAfterCommand = undefined
       // During a switch, hold calls until the switch has succeeded or failed.
       if (this.#runningSwitch !== undefined) this.#gate.hold()
-      else this.#gate.down()
-      const ending = this.#exits.handle(host, exit, true)
+      else this.#gate.markDown()
+      const diagnosis = this.#exits.handle(host, exit, true)
       this.#serving = undefined
       this.#init.log.warn(
-        { plan: host.plan.plan, code: exit.code, signal: exit.signal, cause: ending.cause },
+        { plan: host.plan.plan, code: exit.code, signal: exit.signal, cause: diagnosis.cause },
         'the host process ended unexpectedly'
       )
-      const { cause, kind, blame, by } = ending
+      const { cause, kind, blame, by } = diagnosis
       this.#init.onExit({ plan: host.plan, cause, crash: kind && { suspect: blame?.revision, by } })
     })
   }
@@ -410,10 +421,10 @@ export class HostManager {
    * only a host knows which methods are queries.
    */
   #refuseCommand({ revision, method }: HostCallHeader): CallError | undefined {
-    const refusal = this.#init.refuseCommands?.()
+    const rejection = this.#init.refuseCommands?.()
     // Always allow reading the contract and opening a session, because a client may need both before it sends a query.
-    if (refusal === undefined || method === contractMethod || method === openSessionMethod) return undefined
+    if (rejection === undefined || method === contractMethodName || method === openSessionMethodName) return undefined
     const facade = this.#serving?.host.facades.find(each => each.revision === revision)
-    return facade?.methods.find(each => each.name === method)?.kind === 'query' ? undefined : refusal
+    return facade?.methods.find(each => each.name === method)?.kind === 'query' ? undefined : rejection
   }
 }

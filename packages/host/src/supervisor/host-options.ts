@@ -1,19 +1,19 @@
-import { defined, type CallError, type HostPlan } from '@instar/core'
+import { omitUndefined, type CallError, type HostPlan } from '@instar/core'
 import type { ScratchFolder } from '@instar/disk'
-import type { ServiceExit, HealthWatch, HostCallHeader, SampledRead } from '@instar/driver'
+import type { CallHealthMonitor, HostCallHeader, SampledRead, ServiceExit } from '@instar/driver'
 import type { CallHeader } from '@instar/rpc'
 import type { ConfigValues } from '@instar/simulator-runtime'
-import type { FacadeDescription, OutgoingCall, SimulationFailed } from '@instar/simulator-runtime/host'
-import type { HoldLimits } from './call-queue.js'
-import { reachOfHost, type HostFolders } from './confinement.js'
-import type { Fault } from './fault-record.js'
+import type { FacadeDescription, OutgoingCall, SimulationObjectFailure } from '@instar/simulator-runtime/host'
+import type { CallQueueLimits } from './call-queue.js'
+import { buildHostSandboxAccess, type HostFolders } from './confinement.js'
+import type { MethodFault } from './fault-record.js'
 import type { HostProcessInit, SharedHostInit } from './host-child.js'
 
 /** The options that a peer passes to its `HostManager`. */
 export interface HostManagerInit extends SharedHostInit {
   /** Returns the operator's configuration values for a new host. Default: none. */
   readonly config?: () => ConfigValues
-  /** Checks the table files of the state for damage; see `StateTables.look`. Default: no check. @throws InstarError StateDamaged */
+  /** Checks the table files of the state for damage; see `StateTableChecker.look`. Default: no check. @throws InstarError StateDamaged */
   readonly checkTables?: (signal: AbortSignal, restFactor: number) => Promise<void>
   /** Returns the reason why no host may open the current data, or undefined if a host may. Default: no check. */
   readonly dataProblem?: () => string | undefined
@@ -28,11 +28,11 @@ export interface HostManagerInit extends SharedHostInit {
    * Runs when a simulation object has failed (§7). The host then stops serving that object's version. During a trial, the peer may have to
    * roll back instead.
    */
-  readonly onSimulationFailed?: (plan: HostPlan, failed: SimulationFailed) => void
+  readonly onSimulationFailed?: (plan: HostPlan, failed: SimulationObjectFailure) => void
   /** Runs when the version on trial has written an entry that the old class cannot read; see `HostRuntimeInit`. */
   readonly onUnreadable?: (plan: HostPlan, cause: string) => void
   /** Runs when a method has violated its contract or crashed the host. */
-  readonly onFault?: (fault: Omit<Fault, 'count' | 'lastWallMs'>) => void
+  readonly onFault?: (fault: Omit<MethodFault, 'count' | 'lastWallMs'>) => void
   /** Runs when a simulation object has finished building its state and starts serving its version. */
   readonly onBuilt?: (plan: HostPlan, revision: number) => void
   /** Whether a caller is admitted. Strangers cannot evict an admitted caller's sessions. Default: false. */
@@ -50,8 +50,8 @@ export interface HostManagerInit extends SharedHostInit {
         reads(): readonly SampledRead[]
       }
     | undefined
-  readonly queue?: Partial<HoldLimits>
-  readonly health?: Pick<HealthWatch, 'windowOf' | 'answered' | 'callsEnded'>
+  readonly queue?: Partial<CallQueueLimits>
+  readonly health?: Pick<CallHealthMonitor, 'selectWindow' | 'recordResponse' | 'recordOutgoingCalls'>
   /** Callers are asked to retry after this time if no host is running. */
   readonly retryAfterMs?: number
   /** Returns the folders that the host of a plan may access in the sandbox, besides its state. */
@@ -65,7 +65,11 @@ export interface HostManagerInit extends SharedHostInit {
  *
  * @param currentPlan differs from `plan` once the process has taken over another plan
  */
-export function hostOptions(init: HostManagerInit, plan: HostPlan, currentPlan: () => HostPlan): HostProcessInit {
+export function buildHostProcessInit(
+  init: HostManagerInit,
+  plan: HostPlan,
+  currentPlan: () => HostPlan
+): HostProcessInit {
   const { network, peer, stateDirectory, modulePath, sandbox, openMs, watch, record, log, now } = init
   return {
     plan,
@@ -74,18 +78,18 @@ export function hostOptions(init: HostManagerInit, plan: HostPlan, currentPlan: 
     stateDirectory,
     modulePath,
     now,
-    reach: reachOfHost(stateDirectory, init.folders?.(plan)),
+    reach: buildHostSandboxAccess(stateDirectory, init.folders?.(plan)),
     members: init.members,
     inspectPort: init.dev?.inspectPort,
     onCall: (header, body, { signal }) => init.outgoing(toOutgoingCall(header, body, signal)),
     onStale: init.onStale,
     onException: init.onException,
     onUnreadable: cause => init.onUnreadable?.(currentPlan(), cause),
-    onCallsEnded: tally => init.health?.callsEnded(currentPlan().plan, tally),
+    onCallsEnded: tally => init.health?.recordOutgoingCalls(currentPlan().plan, tally),
     onTimers: revisions => init.onTimers?.(revisions),
     onBuilt: revision => init.onBuilt?.(currentPlan(), revision),
     log: log.child({ host: plan.plan }),
-    ...defined({ openMs, watch, record, sandbox, config: init.config?.() })
+    ...omitUndefined({ openMs, watch, record, sandbox, config: init.config?.() })
   }
 }
 
@@ -104,7 +108,7 @@ function toOutgoingCall(header: CallHeader, body: Uint8Array, signal: AbortSigna
     trail,
     signal,
     args: body,
-    ...defined({
+    ...omitUndefined({
       contractId,
       traceparent,
       request: session === undefined ? undefined : { session, seq, doneBelow, isRepeat }

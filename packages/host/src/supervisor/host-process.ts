@@ -1,33 +1,33 @@
 import {
-  defined,
-  codeOfPlan,
-  InstarError,
-  messageOf,
-  type CountOrder,
+  type DataCountRequest,
   type HostPlan,
+  InstarError,
+  listPlanModules,
+  messageOf,
   type OldState,
+  omitUndefined,
   type StateMeta
 } from '@instar/core'
 import type { Channel } from '@instar/rpc'
 import type { ConfigValues } from '@instar/simulator-runtime'
 import type {
-  BuildProgress,
   CopiedState,
-  DeadLetterRetry,
+  DeadLetterRetryRequest,
   DeadLetterSelection,
+  EntryReplayResult,
   FacadeDescription,
+  InPlaceSwitchResult,
   QueuedCallQuery,
   QueuedCallSelection,
-  RehearsalRun,
-  ReplayedEntries,
-  TakenOver,
+  StateCopyOptions,
   TimerControl,
-  CopyOptions
+  TransformRehearsalResult,
+  TwinBuildProgress
 } from '@instar/simulator-runtime/host'
-import { createRedaction, type Redact } from '@instar/sandbox'
-import { closeMs, HostChild, type HostProcessInit } from './host-child.js'
-import { moduleKey, type HostMeasures } from '../protocol/host-protocol.js'
-import { PeerEnd, toError } from '../protocol/host-requests.js'
+import { createRedactor, type Redact } from '@instar/sandbox'
+import { HostChild, hostCloseTimeoutMs, type HostProcessInit } from './host-child.js'
+import { moduleKey, type HostMetrics } from '../protocol/host-protocol.js'
+import { fromHostFailure, HostRequestClient } from '../protocol/host-requests.js'
 import { describeHostExit, type HostProcessExit } from '../protocol/watch-report.js'
 import type { SwitchOptions } from '@instar/driver'
 
@@ -35,17 +35,17 @@ import type { SwitchOptions } from '@instar/driver'
  * The time limit for opening a state without a transform. LevelDB may have to recover its log, or wait for the old process to release the
  * lock.
  */
-const openMsDefault = 30_000
+const openTimeoutMsDefault = 30_000
 /** Effectively no timeout: the longest delay that a timer accepts. Used for requests that run while the host keeps serving calls. */
-const anyMs = 2 ** 31 - 1
+const noTimeoutMs = 2 ** 31 - 1
 /** How long to wait for the response to a cancelled request before killing the process. Killing cannot damage the state (R13). */
-const cancelMs = 2_000
+const cancelGraceMs = 2_000
 /** The timeout for the `settle` request, which flushes the state. After a timeout, the host switch proceeds but takes longer. */
-const settleMs = 2_000
+const settleTimeoutMs = 2_000
 /** The host enforces a deadline on running calls. The peer waits for the host's response until this long after that deadline. */
-const answerMs = 1_000
+const responseTimeoutMs = 1_000
 /** How long to wait for `keepStates`, which makes one durable write and measures the size of the remaining states. */
-const keepMs = 30_000
+const keepStatesTimeoutMs = 30_000
 
 /** Controls one host process, which runs the code of the service. All requests fail when the process ends. */
 export class HostProcess {
@@ -54,30 +54,33 @@ export class HostProcess {
    * The progress of each state that the host is building, keyed by class revision. Each state is for a simulation object or for the next
    * host process.
    */
-  readonly building = new Map<number, BuildProgress>()
+  readonly building = new Map<number, TwinBuildProgress>()
   readonly exited: Promise<HostProcessExit>
   /** The timers of the object. All methods can throw InstarError Stopped or HostFailed. */
   readonly timers: Omit<TimerControl, 'count' | 'failing'> = {
     // These requests have no timeout, because they wait for earlier commands, which have their own deadlines.
-    takeDue: (...asked) => this.#control.ask('takeDueTimers', asked, { task: 'find due timers', timeoutMs: anyMs }),
-    list: countMax => this.#control.ask('listTimers', countMax, { task: 'list its timers', timeoutMs: anyMs }),
-    clear: selection => this.#control.ask('clearTimers', selection, { task: 'clear timers', timeoutMs: anyMs })
+    takeDue: (...asked) =>
+      this.#control.request('takeDueTimers', asked, { task: 'find due timers', timeoutMs: noTimeoutMs }),
+    list: countMax =>
+      this.#control.request('listTimers', countMax, { task: 'list its timers', timeoutMs: noTimeoutMs }),
+    clear: selection =>
+      this.#control.request('clearTimers', selection, { task: 'clear timers', timeoutMs: noTimeoutMs })
   }
   /** The outbox of the object. All methods can throw InstarError Stopped or HostFailed. */
   readonly outbox = {
     list: (query: QueuedCallQuery) =>
-      this.#control.ask('listOutbox', query, { task: 'list its queued calls', timeoutMs: anyMs }),
+      this.#control.request('listOutbox', query, { task: 'list its queued calls', timeoutMs: noTimeoutMs }),
     clear: (selection: QueuedCallSelection) =>
-      this.#control.ask('clearOutbox', selection, { task: 'remove queued calls', timeoutMs: anyMs })
+      this.#control.request('clearOutbox', selection, { task: 'remove queued calls', timeoutMs: noTimeoutMs })
   }
   /** The queued calls that the outbox has stopped retrying. All methods can throw InstarError Stopped or HostFailed. */
   readonly deadLetters = {
     list: (query: QueuedCallQuery) =>
-      this.#control.ask('listDeadLetters', query, { task: 'list its dead letters', timeoutMs: anyMs }),
-    retry: (request: DeadLetterRetry) =>
-      this.#control.ask('retryDeadLetters', request, { task: 'retry dead letters', timeoutMs: anyMs }),
+      this.#control.request('listDeadLetters', query, { task: 'list its dead letters', timeoutMs: noTimeoutMs }),
+    retry: (request: DeadLetterRetryRequest) =>
+      this.#control.request('retryDeadLetters', request, { task: 'retry dead letters', timeoutMs: noTimeoutMs }),
     drop: (target: DeadLetterSelection) =>
-      this.#control.ask('dropDeadLetters', target, { task: 'drop dead letters', timeoutMs: anyMs })
+      this.#control.request('dropDeadLetters', target, { task: 'drop dead letters', timeoutMs: noTimeoutMs })
   }
   readonly #init: HostProcessInit
   readonly #name: string
@@ -90,7 +93,7 @@ export class HostProcess {
   #sentMembers: string | undefined
   #hasStarted = false
   #facades: readonly FacadeDescription[] = []
-  readonly #control: PeerEnd
+  readonly #control: HostRequestClient
   #preparedRevision: number | undefined
 
   /**
@@ -99,24 +102,24 @@ export class HostProcess {
    * @throws InstarError ProcessNotStarted
    */
   constructor(init: HostProcessInit) {
-    const { plan, scratch, openMs = Math.max(openMsDefault, plan.limits.loadMs), config = {} } = init
+    const { plan, scratch, openMs = Math.max(openTimeoutMsDefault, plan.limits.loadMs), config = {} } = init
     this.#init = init
     this.#name = `${plan.className} ${plan.object.version}`
     this.#openMs = openMs
     this.#config = config
     this.#plan = plan
     this.#plans = [plan, scratch?.back, scratch?.running].filter(each => each !== undefined)
-    this.#redact = createRedaction(config)
+    this.#redact = createRedactor(config)
     this.#child = new HostChild({
       ...init,
       name: this.#name,
       redact: this.#redact,
       onMessage: message => this.#control.receive('failure' in message ? this.#redact(message) : message),
-      onEnded: exit => this.#control.ended(describeHostExit(exit))
+      onEnded: exit => this.#control.handleExit(describeHostExit(exit))
     })
     this.channel = this.#child.channel
     this.exited = this.#child.exited
-    this.#control = this.#connect()
+    this.#control = this.#createRequestClient()
   }
 
   get pid(): number {
@@ -143,7 +146,7 @@ export class HostProcess {
   async load(signal?: AbortSignal): Promise<void> {
     const { network, peer, stateDirectory, scratch, sandbox, dieAfterCommand } = this.#init
     const modules: Record<string, string> = {}
-    for (const ref of this.#plans.flatMap(codeOfPlan)) modules[moduleKey(ref)] ??= await this.#init.modulePath(ref)
+    for (const ref of this.#plans.flatMap(listPlanModules)) modules[moduleKey(ref)] ??= await this.#init.modulePath(ref)
     const request = {
       plan: this.#plan,
       network,
@@ -156,11 +159,16 @@ export class HostProcess {
       warmUpIn:
         this.#init.warmsUp === true ? `${sandbox === undefined ? stateDirectory : '/tmp/state'}.warm-up` : undefined,
       scratch: scratch?.isCopy === true ? 'copy' : scratch !== undefined,
-      ...defined({ back: scratch?.back, running: scratch?.running, replayAtMs: scratch?.replayAtMs, dieAfterCommand })
+      ...omitUndefined({
+        back: scratch?.back,
+        running: scratch?.running,
+        replayAtMs: scratch?.replayAtMs,
+        dieAfterCommand
+      })
     } as const
     this.sendMembers()
     try {
-      this.#facades = await this.#control.ask('load', request, {
+      this.#facades = await this.#control.request('load', request, {
         task: 'load its code',
         timeoutMs: this.#plan.limits.loadMs,
         late: 'HostStartTimeout',
@@ -187,13 +195,13 @@ export class HostProcess {
     const transforming = transforms > 0
     this.building.clear()
     this.sendMembers()
-    return this.#control.ask('open', undefined, {
+    return this.#control.request('open', undefined, {
       task: transforming ? 'transform its state' : 'open its state',
-      timeoutMs: Math.min(anyMs, this.#openMs + transforms * limits.transformMs),
+      timeoutMs: Math.min(noTimeoutMs, this.#openMs + transforms * limits.transformMs),
       late: transforming ? 'TransformTimeout' : 'HostStartTimeout',
       ended: transforming ? 'TransformFailed' : 'HostFailed',
       signal,
-      graceMs: cancelMs,
+      graceMs: cancelGraceMs,
       onProgress: ({ stage, detail }) => onStage?.(stage, detail)
     })
   }
@@ -203,8 +211,11 @@ export class HostProcess {
    *
    * @throws InstarError HostFailed
    */
-  async takeOver(next: HostPlan): Promise<TakenOver | undefined> {
-    const taken = await this.#control.ask('takeOver', next, { task: 'take over its new plan', timeoutMs: this.#openMs })
+  async takeOver(next: HostPlan): Promise<InPlaceSwitchResult | undefined> {
+    const taken = await this.#control.request('takeOver', next, {
+      task: 'take over its new plan',
+      timeoutMs: this.#openMs
+    })
     if (taken === undefined) return undefined
     this.#plan = next
     this.#facades = taken.facades
@@ -219,11 +230,11 @@ export class HostProcess {
   async prepare(next: HostPlan, signal: AbortSignal): Promise<void> {
     this.#preparedRevision = next.steps.find(each => each.transform === 'entries')?.toRevision
     // This request needs no timeout, because the host limits the duration of each call to the upgrade's code (§8).
-    await this.#control.ask('prepare', next, {
+    await this.#control.request('prepare', next, {
       task: 'build the new state',
-      timeoutMs: anyMs,
+      timeoutMs: noTimeoutMs,
       signal,
-      graceMs: cancelMs
+      graceMs: cancelGraceMs
     })
   }
 
@@ -233,28 +244,32 @@ export class HostProcess {
     if (members === undefined || members === this.#sentMembers) return
     this.#sentMembers = members
     // The request fails only if the process has ended, and the next process gets the members at its start.
-    this.#control.ask('setMembers', members, { task: 'take the members', timeoutMs: anyMs }).catch(() => undefined)
+    this.#control
+      .request('setMembers', members, { task: 'take the members', timeoutMs: noTimeoutMs })
+      .catch(() => undefined)
   }
 
   forgetRuns(ids: readonly number[]): void {
     // Ignore errors. The request fails only if the process has exited, and then its runs of watched queries no longer exist.
-    this.#control.ask('forgetRuns', ids, { task: 'forget queries', timeoutMs: anyMs }).catch(() => undefined)
+    this.#control.request('forgetRuns', ids, { task: 'forget queries', timeoutMs: noTimeoutMs }).catch(() => undefined)
   }
 
   giveUp(): void {
     if (this.#preparedRevision !== undefined) this.building.delete(this.#preparedRevision)
     // Ignore errors. If the process has exited, the new state that it was building is already lost.
-    this.#control.ask('giveUp', undefined, { task: 'delete the new state', timeoutMs: closeMs }).catch(() => undefined)
+    this.#control
+      .request('giveUp', undefined, { task: 'delete the new state', timeoutMs: hostCloseTimeoutMs })
+      .catch(() => undefined)
   }
 
   /** See `HostRuntime.checkConfig`. @throws InstarError HostFailed */
   checkConfig(values: ConfigValues): Promise<string | undefined> {
-    return this.#control.ask('checkConfig', values, { task: 'check the configuration', timeoutMs: this.#openMs })
+    return this.#control.request('checkConfig', values, { task: 'check the configuration', timeoutMs: this.#openMs })
   }
 
   /** See `HostRuntime.unreadConfig`. @throws InstarError HostFailed */
   unreadConfig(values: ConfigValues): Promise<readonly string[]> {
-    return this.#control.ask('unreadConfig', values, { task: 'check the configuration', timeoutMs: this.#openMs })
+    return this.#control.request('unreadConfig', values, { task: 'check the configuration', timeoutMs: this.#openMs })
   }
 
   /**
@@ -263,7 +278,7 @@ export class HostProcess {
   async settle(): Promise<void> {
     // Ignore errors. The next process opens the state anyway, but takes longer.
     await this.#control
-      .ask('settle', undefined, { task: 'settle its state', timeoutMs: settleMs })
+      .request('settle', undefined, { task: 'settle its state', timeoutMs: settleTimeoutMs })
       .catch(() => undefined)
   }
 
@@ -272,22 +287,22 @@ export class HostProcess {
    *
    * @throws InstarError Stopped, DiskFull, StateDamaged, HostFailed
    */
-  copyState(to: string, { signal, sample, onProgress }: CopyOptions): Promise<CopiedState> {
-    const request = { to, ...defined({ sample }) }
-    return this.#control.ask('copyState', request, {
+  copyState(to: string, { signal, sample, onProgress }: StateCopyOptions): Promise<CopiedState> {
+    const request = { to, ...omitUndefined({ sample }) }
+    return this.#control.request('copyState', request, {
       task: 'copy its state',
-      timeoutMs: anyMs,
+      timeoutMs: noTimeoutMs,
       signal,
-      graceMs: anyMs,
+      graceMs: noTimeoutMs,
       onProgress
     })
   }
 
   /** Passes the entries of a copy to the new code; see `TransformRehearsal.replay`. @throws InstarError */
-  replayEntries(durationMsMax: number, signal: AbortSignal): Promise<ReplayedEntries> {
-    return this.#control.ask('replayEntries', durationMsMax, {
+  replayEntries(durationMsMax: number, signal: AbortSignal): Promise<EntryReplayResult> {
+    return this.#control.request('replayEntries', durationMsMax, {
       task: 'read the stored entries',
-      timeoutMs: Math.min(anyMs, this.#openMs + durationMsMax),
+      timeoutMs: Math.min(noTimeoutMs, this.#openMs + durationMsMax),
       signal
     })
   }
@@ -297,12 +312,12 @@ export class HostProcess {
    *
    * @throws InstarError TransformFailed, TransformTimeout, DiskFull, StateDamaged, Stopped
    */
-  rehearse({ signal, onStage }: SwitchOptions, counts?: CountOrder): Promise<RehearsalRun> {
+  rehearse({ signal, onStage }: SwitchOptions, counts?: DataCountRequest): Promise<TransformRehearsalResult> {
     const { steps, limits } = this.#plan
     // The host enforces each transform's time limit itself. Allow twice that time here, to cover the author's checks and reading all
     // entries.
-    const timeoutMs = Math.min(anyMs, this.#openMs + (2 * steps.length + 1) * limits.transformMs)
-    return this.#control.ask('rehearse', counts, {
+    const timeoutMs = Math.min(noTimeoutMs, this.#openMs + (2 * steps.length + 1) * limits.transformMs)
+    return this.#control.request('rehearse', counts, {
       task: 'rehearse the transform',
       timeoutMs,
       late: 'TransformTimeout',
@@ -315,35 +330,39 @@ export class HostProcess {
   /** Refuses new calls and waits for the running ones. @throws InstarError DrainTimeout if the host does not respond */
   drain(): Promise<{ readonly cut: number }> {
     const { drainMs } = this.#plan.limits
-    return this.#control.ask('drain', drainMs, {
+    return this.#control.request('drain', drainMs, {
       task: 'end its calls',
-      timeoutMs: drainMs + answerMs,
+      timeoutMs: drainMs + responseTimeoutMs,
       late: 'DrainTimeout'
     })
   }
 
   /** Makes the host close the state, so that another process can open it. @throws InstarError HostFailed */
   close(): Promise<void> {
-    return this.#control.ask('close', undefined, { task: 'close its state', timeoutMs: closeMs })
+    return this.#control.request('close', undefined, { task: 'close its state', timeoutMs: hostCloseTimeoutMs })
   }
 
-  stats(): Promise<HostMeasures | undefined> {
+  stats(): Promise<HostMetrics | undefined> {
     // Ignore errors. If the host is too busy to respond, the status shows no measurements.
-    return this.#control.ask('stats', undefined, { task: 'measure itself', timeoutMs: answerMs }).catch(() => undefined)
+    return this.#control
+      .request('stats', undefined, { task: 'measure itself', timeoutMs: responseTimeoutMs })
+      .catch(() => undefined)
   }
 
   /** Deletes old states; see `HostRuntime.keepStates`. Resolves with undefined if the host does not respond. */
   keepStates(stay: readonly number[] | 'all'): Promise<readonly OldState[] | undefined> {
     // Ignore errors, because the next cleanup deletes any remaining old states.
     return this.#control
-      .ask('keepStates', stay, { task: 'delete old states', timeoutMs: keepMs })
+      .request('keepStates', stay, { task: 'delete old states', timeoutMs: keepStatesTimeoutMs })
       .catch(() => undefined)
   }
 
   /** Asks the process to exit, and kills it after a timeout. Resolves when the process has exited. */
   async end(): Promise<void> {
     // If the request fails, the process has already ended, or `kill` ends it.
-    await this.#control.ask('exit', undefined, { task: 'end', timeoutMs: closeMs }).catch(() => undefined)
+    await this.#control
+      .request('exit', undefined, { task: 'end', timeoutMs: hostCloseTimeoutMs })
+      .catch(() => undefined)
     await this.kill()
   }
 
@@ -352,9 +371,9 @@ export class HostProcess {
     return this.#child.kill()
   }
 
-  #connect(): PeerEnd {
+  #createRequestClient(): HostRequestClient {
     const [init, child, redact] = [this.#init, this.#child, this.#redact]
-    return new PeerEnd({
+    return new HostRequestClient({
       name: this.#name,
       send: message => child.send(message),
       events: {
@@ -364,7 +383,7 @@ export class HostProcess {
           init.onBuilt?.(revision)
         },
         building: progress => void this.building.set(progress.revision, progress),
-        broken: failure => init.onBroken?.(toError(redact(failure))),
+        broken: failure => init.onBroken?.(fromHostFailure(redact(failure))),
         simulationFailed: failed => init.onSimulationFailed?.({ ...failed, cause: redact(failed.cause) }),
         unreadable: cause => init.onUnreadable?.(redact(cause)),
         callsEnded: tally => init.onCallsEnded?.(redact(tally)),

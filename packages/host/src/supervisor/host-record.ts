@@ -4,9 +4,9 @@ import { join } from 'node:path'
 import { setTimeout } from 'node:timers/promises'
 import { errorCodeOf, messageOf } from '@instar/core'
 import type { Logger } from 'pino'
-import { killHostAndHelpers, readProc, statFields } from '@instar/sandbox'
+import { killHostAndHelpers, readProc, splitProcStatFields } from '@instar/sandbox'
 
-interface Entry {
+interface ProcessIdentity {
   readonly boot: string
   /** The time from the boot of the machine to the start of the process, in clock ticks. */
   readonly startTicks: string
@@ -30,8 +30,8 @@ export class HostRecord {
   }
 
   /** Records a new process. Call it before the process opens the state. */
-  started(pid: number): void {
-    const entry = entryOf(pid)
+  recordStart(pid: number): void {
+    const entry = loadProcessIdentity(pid)
     if (entry === undefined) return
     try {
       mkdirSync(this.#directory, { recursive: true, mode: 0o700 })
@@ -43,7 +43,7 @@ export class HostRecord {
     }
   }
 
-  ended(pid: number): void {
+  recordExit(pid: number): void {
     try {
       rmSync(join(this.#directory, String(pid)), { force: true })
     } catch (thrown) {
@@ -53,8 +53,8 @@ export class HostRecord {
 }
 
 /** How long to wait for a killed process to exit. Slow disk I/O can delay the exit. */
-const goneMs = 10_000
-const checkEveryMs = 20
+const exitTimeoutMs = 10_000
+const pollIntervalMs = 20
 
 /**
  * Kills host processes left over from an earlier run of the peer, and waits for them to exit. Call it before the peer starts a host.
@@ -62,7 +62,7 @@ const checkEveryMs = 20
  * @param isHost - whether a process with this command line is a host
  * @returns the ids of the killed processes
  */
-export async function endOrphans(
+export async function killOrphanedHosts(
   directory: string,
   isHost: (commandLine: readonly string[]) => boolean,
   log: Logger
@@ -73,9 +73,13 @@ export async function endOrphans(
     const path = join(directory, name)
     const pid = /^[1-9]\d*$/.test(name) ? Number(name) : undefined
     const recorded = await readFile(path, 'utf8')
-    if (pid !== undefined && entryOf(pid) === recorded && isHost(readProc(`${pid}/cmdline`, 'utf8').split('\0'))) {
+    if (
+      pid !== undefined &&
+      loadProcessIdentity(pid) === recorded &&
+      isHost(readProc(`${pid}/cmdline`, 'utf8').split('\0'))
+    ) {
       log.warn({ pid }, 'stopping a host process that is left over from an earlier start')
-      await end(pid, recorded)
+      await killAndWait(pid, recorded)
       ended.push(pid)
     }
     await rm(path, { force: true })
@@ -83,26 +87,26 @@ export async function endOrphans(
   return ended
 }
 
-async function end(pid: number, recorded: string): Promise<void> {
+async function killAndWait(pid: number, recorded: string): Promise<void> {
   killHostAndHelpers(pid)
   try {
     process.kill(pid, 'SIGKILL')
   } catch (thrown) {
     if (errorCodeOf(thrown) !== 'ESRCH') throw thrown
   }
-  for (let waitedMs = 0; waitedMs < goneMs && entryOf(pid) === recorded; waitedMs += checkEveryMs)
-    await setTimeout(checkEveryMs)
+  for (let waitedMs = 0; waitedMs < exitTimeoutMs && loadProcessIdentity(pid) === recorded; waitedMs += pollIntervalMs)
+    await setTimeout(pollIntervalMs)
 }
 
 /** Reads a process's identifying data from /proc. Undefined if the process does not exist or is a zombie. */
-function entryOf(pid: number): string | undefined {
+function loadProcessIdentity(pid: number): string | undefined {
   try {
     const stat = readFileSync(`/proc/${pid}/stat`, 'utf8')
-    const fields = statFields(stat)
+    const fields = splitProcStatFields(stat)
     const [state, startTicks] = [fields[0], fields[19]]
     if (startTicks === undefined || state === 'Z' || state === 'X') return undefined
     const boot = readFileSync('/proc/sys/kernel/random/boot_id', 'utf8').trim()
-    return JSON.stringify({ boot, startTicks } satisfies Entry)
+    return JSON.stringify({ boot, startTicks } satisfies ProcessIdentity)
   } catch {
     // There is no such process, or the system has no /proc.
     return undefined

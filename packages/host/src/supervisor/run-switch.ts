@@ -1,6 +1,6 @@
-import { defined, InstarError, messageOf, type HostPlan, type StateMeta, type SwitchStage } from '@instar/core'
-import { SwitchClock, toDriverError, type SwitchOptions, type SwitchResult } from '@instar/driver'
-import { restFactor } from '@instar/simulator-runtime/host'
+import { InstarError, messageOf, omitUndefined, type HostPlan, type StateMeta, type SwitchStage } from '@instar/core'
+import { SwitchStageTimer, toDriverError, type SwitchOptions, type SwitchResult } from '@instar/driver'
+import { backgroundPauseFactorMax } from '@instar/simulator-runtime/host'
 import type { Logger } from 'pino'
 import type { CallGate } from './call-gate.js'
 import type { HostProcess } from './host-process.js'
@@ -12,23 +12,23 @@ import { describeHostExit } from '../protocol/watch-report.js'
  */
 const settleRoundsMax = 20
 /** Flushing stops once a round takes less than this time, because only little new data can have been written during such a round. */
-const briefMs = 50
+const quickRoundMs = 50
 
 /** The host process that is currently serving calls. */
-export interface Serving {
+export interface ServingHost {
   readonly host: HostProcess
   readonly meta: StateMeta
   readonly since: number
 }
 
-export interface SwitchInit {
+export interface HostSwitchInit {
   readonly plan: HostPlan
-  readonly serving: () => Serving | undefined
+  readonly serving: () => ServingHost | undefined
   /** Gives the switch control of the serving host process. The host manager then no longer reports that process's exit as unexpected. */
-  readonly take: () => Serving | undefined
+  readonly take: () => ServingHost | undefined
   readonly start: (plan: HostPlan) => HostProcess
-  /** Checks new table files of the state for damage; see `StateTables.look`. @throws InstarError StateDamaged */
-  readonly look: (restFactor: number) => Promise<void>
+  /** Checks new table files of the state for damage; see `StateTableChecker.look`. @throws InstarError StateDamaged */
+  readonly checkTables: (restFactor: number) => Promise<void>
   readonly dataProblem: (() => string | undefined) | undefined
   /** Whether the process was killed by a call or from outside. If so, the new code is not at fault. */
   readonly endedByCall: (host: HostProcess) => boolean
@@ -37,7 +37,7 @@ export interface SwitchInit {
   readonly log: Logger
   readonly signal: AbortSignal
   /** Runs before the new host gets the waiting calls. */
-  readonly onServing: (serving: Serving) => void
+  readonly onServing: (serving: ServingHost) => void
   /** Runs after the old host has closed the state, and before the new host opens it. */
   readonly whileClosed?: (() => Promise<void>) | undefined
   readonly onEnding: (host: HostProcess) => void
@@ -55,15 +55,15 @@ export interface SwitchInit {
  * If a stage after `hold` fails, the new process is killed, and the old one opens the state again. If the old process is no longer alive,
  * another process takes its place and serves the old version.
  */
-export async function runSwitch(init: SwitchInit): Promise<SwitchResult> {
+export async function runHostSwitch(init: HostSwitchInit): Promise<SwitchResult> {
   const { plan, gate, now, log, signal } = init
-  const clock = new SwitchClock(init.onStage)
+  const clock = new SwitchStageTimer(init.onStage)
   const { reached } = clock
   let stateVersion: number | undefined
 
   function hold(): void {
     gate.hold()
-    clock.hold()
+    clock.markPauseStart()
   }
 
   // If no host is serving, queue calls for the whole switch, so that callers need not retry.
@@ -81,8 +81,8 @@ export async function runSwitch(init: SwitchInit): Promise<SwitchResult> {
       if (serves === undefined || signal.aborted) return
       await serves.host.settle()
       const begun = now()
-      await init.look(Math.max(0, restFactor - round))
-      if (now() - begun <= briefMs) return
+      await init.checkTables(Math.max(0, backgroundPauseFactorMax - round))
+      if (now() - begun <= quickRoundMs) return
     }
   }
 
@@ -103,21 +103,21 @@ export async function runSwitch(init: SwitchInit): Promise<SwitchResult> {
 
   let next: HostProcess | undefined
   try {
-    assertData(init)
+    assertDataUsable(init)
     next = init.start(plan)
     reached('spawned')
     await next.load(signal)
     reached('loaded')
     // Build the new state as late as possible, so that few changes remain to be applied while calls are paused (§8).
     if (plan.steps.some(each => each.transform === 'entries')) await prepare()
-    await init.look(init.serving() === undefined ? 0 : restFactor)
+    await init.checkTables(init.serving() === undefined ? 0 : backgroundPauseFactorMax)
     await settle()
     if (signal.aborted) throw new InstarError('Stopped', 'The switch was cancelled before calls were held.')
 
     hold()
     const old = init.take()
     reached('holding')
-    if (old !== undefined) await quiet(old.host, log, reached)
+    if (old !== undefined) await drainAndCloseHost(old.host, log, reached)
     await init.whileClosed?.()
 
     const serving = await open(next, { signal, onStage: reached })
@@ -153,25 +153,25 @@ export async function runSwitch(init: SwitchInit): Promise<SwitchResult> {
         return { ok: true, meta: again.meta, building: again.host.building, timings: clock.timings() }
       }
     }
-    if (restored === undefined) gate.down()
+    if (restored === undefined) gate.markDown()
     else if (restored !== untouched) serve(restored)
     return {
       ok: false,
       error,
-      ...defined({ stage: clock.stage }),
+      ...omitUndefined({ stage: clock.stage }),
       restored: restored !== undefined,
-      ...defined({ meta: restored?.meta, stateVersion }),
+      ...omitUndefined({ meta: restored?.meta, stateVersion }),
       timings: clock.timings()
     }
   }
 
-  function serve(host: Serving): void {
+  function serve(host: ServingHost): void {
     init.onServing(host)
     gate.open(host.host.channel)
   }
 
   /** Puts the old process back into service. If that process has exited, starts a replacement with the same version. */
-  async function restore({ host }: Serving): Promise<Serving | undefined> {
+  async function restore({ host }: ServingHost): Promise<ServingHost | undefined> {
     if (host.alive) {
       try {
         return await open(host)
@@ -183,7 +183,7 @@ export async function runSwitch(init: SwitchInit): Promise<SwitchResult> {
     return stateVersion === undefined || stateVersion === host.plan.object.version ? startAgain(host.plan) : undefined
   }
 
-  async function startAgain(last: HostPlan): Promise<Serving | undefined> {
+  async function startAgain(last: HostPlan): Promise<ServingHost | undefined> {
     let host: HostProcess | undefined
     try {
       host = init.start(last)
@@ -196,9 +196,9 @@ export async function runSwitch(init: SwitchInit): Promise<SwitchResult> {
     }
   }
 
-  async function open(host: HostProcess, options: SwitchOptions = {}): Promise<Serving> {
+  async function open(host: HostProcess, options: SwitchOptions = {}): Promise<ServingHost> {
     try {
-      assertData(init)
+      assertDataUsable(init)
       const meta = await host.open(options)
       stateVersion = meta.current
       return { host, meta, since: now() }
@@ -212,7 +212,7 @@ export async function runSwitch(init: SwitchInit): Promise<SwitchResult> {
 }
 
 /** Checks that the data may be opened. @throws InstarError StateDamaged if the data is not as the peer left it */
-function assertData({ dataProblem }: SwitchInit): void {
+function assertDataUsable({ dataProblem }: HostSwitchInit): void {
   const problem = dataProblem?.()
   if (problem !== undefined) throw new InstarError('StateDamaged', problem)
 }
@@ -221,7 +221,11 @@ function assertData({ dataProblem }: SwitchInit): void {
  * Asks a host to finish its calls and close the state, and kills an unresponsive host. Killing cannot damage the state (R13). Interrupted
  * calls fail with an error saying that they may have run.
  */
-export async function quiet(host: HostProcess, log: Logger, reached?: (stage: SwitchStage) => void): Promise<void> {
+export async function drainAndCloseHost(
+  host: HostProcess,
+  log: Logger,
+  reached?: (stage: SwitchStage) => void
+): Promise<void> {
   try {
     await host.drain()
     reached?.('drained')

@@ -1,19 +1,19 @@
-import { defined } from '@instar/core'
+import { omitUndefined } from '@instar/core'
 import { Session, type Runtime } from 'node:inspector'
 import { parentPort, workerData } from 'node:worker_threads'
 import { killHostAndHelpers } from '@instar/sandbox'
-import { ownMemory } from './own-memory.js'
+import { measureOwnMemoryBytes } from './own-memory.js'
 import {
-  busyCheckMs,
-  framesMax,
-  servedCallName,
-  toFrames,
+  busyCheckIntervalMs,
+  servedCallGlobalName,
+  stackFramesMax,
   toServedCall,
-  watchIndex,
-  writeReport,
+  toStackFrames,
+  watchdogArrayIndex,
+  writeWatchdogReport,
   type StackSnapshot,
-  type WatchInit,
-  type WatchReport
+  type WatchdogInit,
+  type WatchdogReport
 } from '../protocol/watch-report.js'
 
 /**
@@ -26,19 +26,19 @@ import {
  *
  * In the last two cases, the watchdog first pauses the main thread through V8 and reports its stack.
  */
-const init = workerData as WatchInit
+const init = workerData as WatchdogInit
 const { shared, parent, stallMs, memoryMiB, heapMiB } = init
 
 /** How long to wait for the main thread to pause. Pausing is slow only if native code is running or the machine is busy. */
-const stackMs = { stalled: 5000, memory: 500 }
+const stackTimeoutsMs = { stalled: 5000, memory: 500 }
 /** The time limit for evaluating one expression in the paused thread. It is generous, because the machine may be busy. */
-const evaluationMs = 2000
+const evaluationTimeoutMs = 2000
 /** How much memory use must grow before the watchdog sends another memory warning (a `seen` report). */
 const seenStepMiB = 32
 const bytesPerMiB = 1024 * 1024
 
 let beats = -1
-let checkEveryMs = busyCheckMs
+let checkEveryMs = busyCheckIntervalMs
 let silentMs = 0
 let seenMiB = heapMiB - seenStepMiB
 let busy = false
@@ -53,11 +53,11 @@ parentPort?.on('message', (everyMs: number) => {
 function check(): void {
   if (process.ppid !== parent) kill()
   if (busy) return
-  const usedMiB = ownMemory() / bytesPerMiB
-  if (isSilent()) {
-    end(stackMs.stalled, snapshot => ({ type: 'stalled', silentMs, ...snapshot }))
+  const usedMiB = measureOwnMemoryBytes() / bytesPerMiB
+  if (isEventLoopStalled()) {
+    reportAndKill(stackTimeoutsMs.stalled, snapshot => ({ type: 'stalled', silentMs, ...snapshot }))
   } else if (usedMiB > memoryMiB) {
-    end(stackMs.memory, snapshot => ({
+    reportAndKill(stackTimeoutsMs.memory, snapshot => ({
       type: 'memory',
       usedMiB: Math.round(usedMiB),
       limitMiB: memoryMiB,
@@ -66,16 +66,16 @@ function check(): void {
   } else if (usedMiB > seenMiB + seenStepMiB) {
     seenMiB = usedMiB
     busy = true
-    takeSnapshot(stackMs.memory, snapshot => {
-      writeReport({ type: 'seen', ...snapshot })
+    takeSnapshot(stackTimeoutsMs.memory, snapshot => {
+      writeWatchdogReport({ type: 'seen', ...snapshot })
       busy = false
     })
   }
 }
 
-function isSilent(): boolean {
-  const now = Atomics.load(shared, watchIndex.beats)
-  const isServing = Atomics.load(shared, watchIndex.serving) === 1
+function isEventLoopStalled(): boolean {
+  const now = Atomics.load(shared, watchdogArrayIndex.beats)
+  const isServing = Atomics.load(shared, watchdogArrayIndex.serving) === 1
   // Add up timer intervals instead of reading a clock. A clock keeps running while the machine is suspended, which would make the host look
   // blocked.
   silentMs = isServing && now === beats ? silentMs + checkEveryMs : 0
@@ -83,10 +83,10 @@ function isSilent(): boolean {
   return silentMs >= stallMs
 }
 
-function end(waitMs: number, toReport: (snapshot: StackSnapshot) => WatchReport): void {
+function reportAndKill(waitMs: number, toReport: (snapshot: StackSnapshot) => WatchdogReport): void {
   busy = true
   takeSnapshot(waitMs, snapshot => {
-    writeReport(toReport(snapshot))
+    writeWatchdogReport(toReport(snapshot))
     kill()
   })
 }
@@ -95,20 +95,20 @@ function end(waitMs: number, toReport: (snapshot: StackSnapshot) => WatchReport)
  * The expression that reads a class's `name` property, because the identifier that V8 reports may be minified. The options stop the
  * service's code from causing side effects.
  */
-const className = {
+const classNameExpression = {
   expression: 'this?.constructor?.name',
   returnByValue: true,
   silent: true,
   throwOnSideEffect: true,
-  timeout: evaluationMs
+  timeout: evaluationTimeoutMs
 } as const
 
 /** The expression that asks the main thread which call it is serving, through a global function that `Watch` defines. */
-const call = {
-  expression: `globalThis[Symbol.for('${servedCallName}')]()`,
+const servedCallExpression = {
+  expression: `globalThis[Symbol.for('${servedCallGlobalName}')]()`,
   returnByValue: true,
   silent: true,
-  timeout: evaluationMs
+  timeout: evaluationTimeoutMs
 } as const
 
 /** Briefly pauses the main thread to read its stack and the call that it is serving. Calls `onSnapshot` exactly once. */
@@ -123,23 +123,27 @@ function takeSnapshot(waitMs: number, onSnapshot: (snapshot: StackSnapshot) => v
     clearTimeout(timer)
     // The main thread continues when the session is disconnected.
     session.disconnect()
-    onSnapshot({ frames: toFrames(frames), ...defined({ call: served }) })
+    onSnapshot({ frames: toStackFrames(frames), ...omitUndefined({ call: served }) })
   }
   const timer = setTimeout(over, waitMs)
   try {
     session.connectToMainThread()
     session.once('Debugger.paused', ({ params: { callFrames } }) => {
-      const innermost = callFrames.slice(0, framesMax)
+      const innermost = callFrames.slice(0, stackFramesMax)
       frames = innermost.map(frame => ({ function: frame.functionName, of: frame.this.className ?? undefined }))
       let asked = innermost.length + 1
       // Evaluate in the global scope. With `evaluateOnCallFrame` on the innermost frame, the watchdog often failed to name the call.
-      session.post('Runtime.evaluate', call, (error: Error | null, answer: Runtime.EvaluateReturnType) => {
-        if (error === null && answer.exceptionDetails === undefined) served = toServedCall(answer.result.value)
-        if (--asked === 0) over()
-      })
+      session.post(
+        'Runtime.evaluate',
+        servedCallExpression,
+        (error: Error | null, response: Runtime.EvaluateReturnType) => {
+          if (error === null && response.exceptionDetails === undefined) served = toServedCall(response.result.value)
+          if (--asked === 0) over()
+        }
+      )
       for (const [i, { callFrameId }] of innermost.entries()) {
-        session.post('Debugger.evaluateOnCallFrame', { callFrameId, ...className }, (error, answer) => {
-          const name: unknown = error === null ? answer.result.value : undefined
+        session.post('Debugger.evaluateOnCallFrame', { callFrameId, ...classNameExpression }, (error, response) => {
+          const name: unknown = error === null ? response.result.value : undefined
           if (typeof name === 'string' && frames[i] !== undefined) frames[i].of = name
           if (--asked === 0) over()
         })

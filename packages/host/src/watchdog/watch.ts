@@ -1,12 +1,12 @@
 import { Worker } from 'node:worker_threads'
 import {
-  servedCall,
-  busyCheckMs,
-  servedCallName,
-  watchIndex,
-  writeReport,
-  type WatchInit,
-  type WatchLimits
+  busyCheckIntervalMs,
+  currentServedCall,
+  servedCallGlobalName,
+  watchdogArrayIndex,
+  type WatchdogInit,
+  type WatchdogLimits,
+  writeWatchdogReport
 } from '../protocol/watch-report.js'
 
 /** A host counts as idle after this many consecutive checks have found no work. */
@@ -14,9 +14,9 @@ const idleAfterChecks = 30
 const idleCheckMsMax = 1000
 
 /** The main thread's handle on the watchdog thread, which enforces the limits of the process. */
-export class Watch {
+export class Watchdog {
   readonly #hasWork: () => boolean
-  readonly #shared = new Int32Array(new SharedArrayBuffer(watchIndex.length * Int32Array.BYTES_PER_ELEMENT))
+  readonly #shared = new Int32Array(new SharedArrayBuffer(watchdogArrayIndex.length * Int32Array.BYTES_PER_ELEMENT))
   #isEnding = false
   readonly #worker: Worker
   readonly #idleCheckMs: number
@@ -28,53 +28,53 @@ export class Watch {
    *
    * @param hasWork returns whether earlier work, such as a call, is still running
    */
-  constructor(limits: WatchLimits & { readonly heapMiB: number }, hasWork: () => boolean) {
+  constructor(limits: WatchdogLimits & { readonly heapMiB: number }, hasWork: () => boolean) {
     this.#hasWork = hasWork
-    const workerData: WatchInit = { ...limits, parent: process.ppid, shared: this.#shared }
-    Object.defineProperty(globalThis, Symbol.for(servedCallName), { value: servedCall })
+    const workerData: WatchdogInit = { ...limits, parent: process.ppid, shared: this.#shared }
+    Object.defineProperty(globalThis, Symbol.for(servedCallGlobalName), { value: currentServedCall })
     // The service's code can end the process with `exit` or `abort`. Node emits no event for `abort`, so replace that function.
-    process.on('exit', () => this.ending())
+    process.on('exit', () => this.reportExit())
     const abort = process.abort.bind(process)
     process.abort = () => {
-      this.ending()
+      this.reportExit()
       return abort()
     }
     this.#worker = new Worker(new URL('../bundled/watch-worker.js', import.meta.url), { workerData })
     this.#worker.unref()
     // Check even an idle host ten times per `stallMs`, so that one late heartbeat never looks like a blocked event loop.
-    this.#idleCheckMs = Math.min(idleCheckMsMax, Math.max(busyCheckMs, limits.stallMs / 10))
-    this.#timer = setInterval(() => this.#beat(), busyCheckMs).unref()
+    this.#idleCheckMs = Math.min(idleCheckMsMax, Math.max(busyCheckIntervalMs, limits.stallMs / 10))
+    this.#timer = setInterval(() => this.#sendHeartbeat(), busyCheckIntervalMs).unref()
   }
 
   /**
    * Sets whether the host is serving calls. The watchdog checks for a blocked event loop only while calls are served. Transforms have their
    * own time limit.
    */
-  serving(isServing: boolean): void {
-    Atomics.store(this.#shared, watchIndex.serving, isServing ? 1 : 0)
+  setServing(isServing: boolean): void {
+    Atomics.store(this.#shared, watchdogArrayIndex.serving, isServing ? 1 : 0)
   }
 
   /** Restores the watchdog's full checking rate, which drops while the host is idle. Call this before work begins. */
   wake(): void {
-    if (this.#idleBeats >= idleAfterChecks) this.#beatEvery(busyCheckMs)
+    if (this.#idleBeats >= idleAfterChecks) this.#setHeartbeatInterval(busyCheckIntervalMs)
     this.#idleBeats = 0
   }
 
   /** Reports which call the current code is serving. Call it before the process exits because of an uncaught error. */
-  ending(): void {
-    if (!this.#isEnding) writeReport({ type: 'ending', frames: [], call: servedCall() })
+  reportExit(): void {
+    if (!this.#isEnding) writeWatchdogReport({ type: 'ending', frames: [], call: currentServedCall() })
     this.#isEnding = true
   }
 
-  #beat(): void {
-    Atomics.add(this.#shared, watchIndex.beats, 1)
-    if (Atomics.load(this.#shared, watchIndex.serving) === 0 || this.#hasWork()) this.wake()
-    else if (++this.#idleBeats === idleAfterChecks) this.#beatEvery(this.#idleCheckMs)
+  #sendHeartbeat(): void {
+    Atomics.add(this.#shared, watchdogArrayIndex.beats, 1)
+    if (Atomics.load(this.#shared, watchdogArrayIndex.serving) === 0 || this.#hasWork()) this.wake()
+    else if (++this.#idleBeats === idleAfterChecks) this.#setHeartbeatInterval(this.#idleCheckMs)
   }
 
-  #beatEvery(ms: number): void {
+  #setHeartbeatInterval(ms: number): void {
     clearInterval(this.#timer)
-    this.#timer = setInterval(() => this.#beat(), ms).unref()
+    this.#timer = setInterval(() => this.#sendHeartbeat(), ms).unref()
     this.#worker.postMessage(ms)
   }
 }

@@ -1,8 +1,8 @@
 import { InstarError } from '@instar/core'
 import { afterEach, beforeEach, describe, expect, it, vi } from 'vitest'
-import { createHostEnd, PeerEnd, type FromHost } from '../../src/protocol/host-requests.js'
+import { createHostRequestHandler, HostRequestClient, type MessageFromHost } from '../../src/protocol/host-requests.js'
 
-type Handlers = Parameters<typeof createHostEnd>[0]
+type Handlers = Parameters<typeof createHostRequestHandler>[0]
 
 const events: unknown[] = []
 const note = (value: unknown): void => void events.push(value)
@@ -16,8 +16,8 @@ afterEach(() => {
 
 /** Connects the peer's end and the host's end within one process. `emit` sends an event of the host. */
 function connect(handlers: Partial<Handlers>) {
-  const hear = createHostEnd(handlers as Handlers, message => peer.receive(message))
-  const peer = new PeerEnd({
+  const hear = createHostRequestHandler(handlers as Handlers, message => peer.receive(message))
+  const peer = new HostRequestClient({
     name: 'Set 1',
     send: message => hear(message),
     events: {
@@ -34,7 +34,7 @@ function connect(handlers: Partial<Handlers>) {
       crashed: note
     }
   })
-  return { peer, emit: (message: FromHost) => peer.receive(message) }
+  return { peer, emit: (message: MessageFromHost) => peer.receive(message) }
 }
 
 const never = (): Promise<never> => new Promise(() => undefined)
@@ -45,8 +45,8 @@ describe('requests to a host process', () => {
     const { peer } = connect({
       drain: ms => (ms === 1 ? first.promise : { cut: ms })
     })
-    const slow = peer.ask('drain', 1, task)
-    expect(await peer.ask('drain', 2, task)).toEqual({ cut: 2 })
+    const slow = peer.request('drain', 1, task)
+    expect(await peer.request('drain', 2, task)).toEqual({ cut: 2 })
     first.resolve({ cut: 1 })
     expect(await slow).toEqual({ cut: 1 })
   })
@@ -58,8 +58,8 @@ describe('requests to a host process', () => {
         return { entries: 1 } as never
       }
     })
-    await peer.ask('copyState', { to: 'here' }, { ...task, onProgress: note })
-    await peer.ask('copyState', { to: 'there' }, task)
+    await peer.request('copyState', { to: 'here' }, { ...task, onProgress: note })
+    await peer.request('copyState', { to: 'there' }, task)
     expect(events).toEqual([{ entries: 1, bytes: 4 }])
   })
 
@@ -74,7 +74,7 @@ describe('requests to a host process', () => {
         throw failures.shift() as Error
       }
     })
-    const close = () => peer.ask('close', undefined, task)
+    const close = () => peer.request('close', undefined, task)
     await expect(close()).rejects.toMatchObject({ code: 'DiskFull', message: 'No room.', detail: { freeBytes: 0 } })
     await expect(close()).rejects.toMatchObject({ code: 'HostFailed', message: 'Something new.' })
     await expect(close()).rejects.toMatchObject({ code: 'HostFailed', message: 'a mistake' })
@@ -83,7 +83,7 @@ describe('requests to a host process', () => {
   it('fail after their timeout, and ignore a late answer', async () => {
     const late = Promise.withResolvers<never[]>()
     const { peer } = connect({ load: () => late.promise })
-    const load = peer.ask('load', {} as never, { task: 'load its code', timeoutMs: 50, late: 'HostStartTimeout' })
+    const load = peer.request('load', {} as never, { task: 'load its code', timeoutMs: 50, late: 'HostStartTimeout' })
     const failed = expect(load).rejects.toMatchObject({
       code: 'HostStartTimeout',
       message: 'The host of Set 1 did not load its code within 50 ms (to allow more, raise timing.loadMs at the peer).'
@@ -97,10 +97,10 @@ describe('requests to a host process', () => {
   it('fail when the process has ended, also if they are sent later', async () => {
     const { peer } = connect({ close: never })
     const ended = { code: 'HostFailed', message: 'The host of Set 1 ended before it could do it: exit code 7.' }
-    const close = expect(peer.ask('close', undefined, task)).rejects.toMatchObject(ended)
-    peer.ended('exit code 7')
+    const close = expect(peer.request('close', undefined, task)).rejects.toMatchObject(ended)
+    peer.handleExit('exit code 7')
     await close
-    await expect(peer.ask('settle', undefined, task)).rejects.toMatchObject(ended)
+    await expect(peer.request('settle', undefined, task)).rejects.toMatchObject(ended)
   })
 
   it('can be cancelled, but succeed if the host finishes them anyway', async () => {
@@ -109,14 +109,14 @@ describe('requests to a host process', () => {
         new Promise(resolve => signal.addEventListener('abort', () => resolve({ current: 2 } as never)))
     })
     const cancel = new AbortController()
-    const open = peer.ask('open', undefined, { ...task, signal: cancel.signal, graceMs: 100 })
+    const open = peer.request('open', undefined, { ...task, signal: cancel.signal, graceMs: 100 })
     cancel.abort()
     expect(await open).toEqual({ current: 2 })
   })
 
   it('fail if the host does not answer soon after a cancellation', async () => {
     const { peer } = connect({ open: never })
-    const open = peer.ask('open', undefined, { ...task, signal: AbortSignal.abort(), graceMs: 100 })
+    const open = peer.request('open', undefined, { ...task, signal: AbortSignal.abort(), graceMs: 100 })
     const stopped = expect(open).rejects.toMatchObject({ code: 'Stopped' })
     await vi.advanceTimersByTimeAsync(100)
     await stopped

@@ -1,7 +1,7 @@
 import { CallError } from '@instar/core'
 import { afterEach, beforeEach, describe, expect, it, vi } from 'vitest'
 import { CallGate, type HostChannel } from '../../src/supervisor/call-gate.js'
-import { defaultHoldLimits, type HoldLimits } from '../../src/supervisor/call-queue.js'
+import { type CallQueueLimits, defaultCallQueueLimits } from '../../src/supervisor/call-queue.js'
 import type { HostCallHeader } from '@instar/driver'
 
 interface Request {
@@ -37,7 +37,7 @@ const gone = (): CallError => new CallError('Unreachable', { message: 'the socke
 /** Tells the gate that a host has exited. `guilty` is the method that caused the exit. */
 async function reportEnd(host: HostChannel, guilty?: string): Promise<void> {
   await vi.advanceTimersByTimeAsync(0)
-  gate.ended(host, ({ method }) => method === guilty, 'it stood still')
+  gate.handleHostExit(host, ({ method }) => method === guilty, 'it stood still')
 }
 
 let gate: CallGate
@@ -50,8 +50,8 @@ afterEach(() => {
   vi.useRealTimers()
 })
 
-function gateOf(limits: Partial<HoldLimits>): CallGate {
-  return new CallGate({ limits: { ...defaultHoldLimits, ...limits }, now: () => Date.now(), retryAfterMs: 100 })
+function gateOf(limits: Partial<CallQueueLimits>): CallGate {
+  return new CallGate({ limits: { ...defaultCallQueueLimits, ...limits }, now: () => Date.now(), retryAfterMs: 100 })
 }
 
 function call(method: string, change?: Partial<HostCallHeader>, signal = new AbortController().signal, bytes = 1) {
@@ -184,7 +184,7 @@ describe('the call gate', () => {
     const innocent = call('add', { session, seq: 2, doneBelow: 1 })
     for (const { reject } of old.requests) reject(gone())
     await vi.advanceTimersByTimeAsync(0)
-    expect(gate.underWay(old).map(({ method }) => method)).toEqual(['spin', 'add'])
+    expect(gate.listInFlightCalls(old).map(({ method }) => method)).toEqual(['spin', 'add'])
     await reportEnd(old, 'spin')
     for (const each of guilty)
       expect(await each.settled).toMatchObject({
@@ -206,10 +206,10 @@ describe('the call gate', () => {
     const fine = call('add')
     host.requests[0]!.reject(new CallError('DeadlineExceeded', { message: 'late', executed: 'unknown' }))
     expect(await late.settled).toMatchObject({ code: 'DeadlineExceeded' })
-    expect(gate.underWay(host).map(({ method }) => method)).toEqual(['spin'])
+    expect(gate.listInFlightCalls(host).map(({ method }) => method)).toEqual(['spin'])
     host.requests[1]!.resolve(answer)
     await fine.settled
-    expect(gate.underWay(host)).toEqual([])
+    expect(gate.listInFlightCalls(host)).toEqual([])
   })
 
   it('passes on the results and errors of the object', async () => {
@@ -223,8 +223,8 @@ describe('the call gate', () => {
 
   it("passes a program's HTTP status to the health check", async () => {
     const [host, answered] = [fakeHost(), vi.fn()]
-    const health = { windowOf: () => undefined, answered }
-    gate = new CallGate({ limits: defaultHoldLimits, now: () => Date.now(), retryAfterMs: 100, health })
+    const health = { selectWindow: () => undefined, recordResponse: answered }
+    gate = new CallGate({ limits: defaultCallQueueLimits, now: () => Date.now(), retryAfterMs: 100, health })
     gate.open(host)
     const refused = call('a')
     host.requests[0]!.reject(new CallError('Failed', { message: 'busy', http: { status: 503, headers: [] } }))
@@ -239,8 +239,8 @@ describe('the call gate', () => {
 
   it('does not count the stored error of a repeated call in the health check', async () => {
     const [host, answered] = [fakeHost(), vi.fn()]
-    const health = { windowOf: () => undefined, answered }
-    gate = new CallGate({ limits: defaultHoldLimits, now: () => Date.now(), retryAfterMs: 100, health })
+    const health = { selectWindow: () => undefined, recordResponse: answered }
+    gate = new CallGate({ limits: defaultCallQueueLimits, now: () => Date.now(), retryAfterMs: 100, health })
     gate.open(host)
     const repeat = call('a')
     host.requests[0]!.reject(new CallError('OutOfContract', { message: 'a bug', isStored: true }))

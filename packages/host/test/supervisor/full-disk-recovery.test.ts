@@ -20,7 +20,7 @@ function watched() {
 
 test('a host that failed because of a full disk is replaced once there is free space', async () => {
   const { world, spent, pass } = watched()
-  spent.broke()
+  spent.handleWriteFailure()
   await pass(60_000)
   expect(world.calls).toEqual([])
   world.room = true
@@ -36,7 +36,7 @@ test('a host that failed because of a full disk is replaced once there is free s
 test('retries less and less often if writing fails although there is free space', async () => {
   const { world, spent, pass } = watched()
   world.room = true
-  spent.broke()
+  spent.handleWriteFailure()
   await pass(300_000)
   const pauses = world.calls.slice(1).map((at, i) => at - world.calls[i]!)
   expect(pauses.slice(0, 4)).toEqual([4000, 8000, 16_000, 32_000])
@@ -50,7 +50,7 @@ test('retries less and less often if writing fails although there is free space'
 test('a host that failed because of too many open files is replaced too', async () => {
   const { world, spent, pass } = watched()
   world.error = new InstarError('ProcessNotStarted', 'No room for more open files.')
-  spent.broke()
+  spent.handleWriteFailure()
   await pass(2000)
   expect(world.calls).toHaveLength(1)
   spent.stop()
@@ -60,7 +60,7 @@ test('a host that failed because of too many open files is replaced too', async 
 test('a host that failed for another reason is not replaced', async () => {
   const { world, spent, pass } = watched()
   Object.assign(world, { room: true, error: damaged })
-  spent.broke()
+  spent.handleWriteFailure()
   await pass(60_000)
   expect(world.calls).toEqual([])
   spent.stop()

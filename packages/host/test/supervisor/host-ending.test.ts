@@ -1,7 +1,7 @@
 import type { HostPlan, SimulationPlan } from '@instar/core'
 import type { FacadeDescription } from '@instar/simulator-runtime/host'
 import { describe, expect, it } from 'vitest'
-import { didCrashHost, isUnrelatedToBuild, judge } from '../../src/supervisor/host-ending.js'
+import { diagnoseHostExit, didCrashHost, isExitUnrelatedToBuild } from '../../src/supervisor/host-ending.js'
 import type { HostProcessExit, ServedCall, StackSnapshot } from '../../src/protocol/watch-report.js'
 
 const code = { bundle: 'b'.repeat(64), entry: 'code.mjs' }
@@ -48,7 +48,7 @@ describe('a process that exited and reported which call it was running', () => {
   const both = [facade(1, 'object'), facade(2, 'future')]
 
   it('causes a ban of that call, and of no other running call', () => {
-    const ending = judge(endedFor(served(1)), planOf(1), [facade(1, 'object')], [...running(1), ...others])
+    const ending = diagnoseHostExit(endedFor(served(1)), planOf(1), [facade(1, 'object')], [...running(1), ...others])
     expect(ending).toMatchObject({
       cause: 'it exited with code 9, while Counter version 1, add ran',
       blame: { revision: 1, role: 'object' },
@@ -60,13 +60,13 @@ describe('a process that exited and reported which call it was running', () => {
 
   it('blames a newer simulation object that has a shadow, and bans no call of the older version (P2)', () => {
     const plan = planOf(1, { future: [{ ...simulation(2), model: 'shadowed' }] })
-    const ending = judge(endedFor(served(1)), plan, both, [...running(1), ...others])
+    const ending = diagnoseHostExit(endedFor(served(1)), plan, both, [...running(1), ...others])
     expect(ending).toMatchObject({ blame: { revision: 2, role: 'future' }, by: { revision: 1 }, culprit: undefined })
     expect(didCrashHost(ending, running(1)[0]!)).toBe(false)
   })
 
   it('names no caller if the code ran outside any call', () => {
-    const ownEnding = judge(endedFor(null), planOf(1), both, others)
+    const ownEnding = diagnoseHostExit(endedFor(null), planOf(1), both, others)
     expect(ownEnding).toMatchObject({ kind: 'crashed', blame: undefined, by: undefined, culprit: undefined })
     expect(ownEnding.cause).toBe('it exited with code 9')
   })
@@ -80,49 +80,56 @@ it('names no cause if memory runs out outside any call, because earlier calls ma
   for (const snapshot of snapshots)
     for (const underWay of [[], running(1)]) {
       const full: HostProcessExit = { ...stalled, watch: { type: 'memory', usedMiB: 2, limitMiB: 1, ...snapshot } }
-      const ending = judge(full, planOf(1), [facade(1, 'object')], underWay)
+      const ending = diagnoseHostExit(full, planOf(1), [facade(1, 'object')], underWay)
       expect(ending).toMatchObject({ blame: undefined, by: undefined, culprit: undefined })
     }
 })
 
 it('fails no waiting call if an answered call of the same caller has started the work', () => {
-  const ending = judge(endedFor({ ...served(1), isAnswered: true }), planOf(1), [facade(1, 'object')], running(1))
+  const ending = diagnoseHostExit(
+    endedFor({ ...served(1), isAnswered: true }),
+    planOf(1),
+    [facade(1, 'object')],
+    running(1)
+  )
   expect(didCrashHost(ending, running(1)[0]!)).toBe(false)
 })
 
 it('does not fail a queued call with its host, so that its sender keeps it', () => {
   const queued = { ...running(1)[0]!, hops: 1, session: 's' }
-  expect(didCrashHost(judge(endedFor(served(1)), planOf(1), [facade(1, 'object')], [queued]), queued)).toBe(false)
+  expect(didCrashHost(diagnoseHostExit(endedFor(served(1)), planOf(1), [facade(1, 'object')], [queued]), queued)).toBe(
+    false
+  )
 })
 
 describe('a process that exited without a report', () => {
   const before = [facade(1, 'object'), facade(2, 'future')]
 
   it('is blamed on its only running call', () => {
-    expect(judge(exited, planOf(1), [facade(1, 'object')], running(1))).toMatchObject({
+    expect(diagnoseHostExit(exited, planOf(1), [facade(1, 'object')], running(1))).toMatchObject({
       blame: { revision: 1 },
       by: { caller: 'me' }
     })
     const plan = planOf(1, { future: [simulation(2)] })
-    expect(judge(exited, plan, before, running(2)).blame).toMatchObject({ revision: 2, role: 'future' })
+    expect(diagnoseHostExit(exited, plan, before, running(2)).blame).toMatchObject({ revision: 2, role: 'future' })
   })
 
   it('has an unknown cause if several callers had running calls', () => {
-    const ending = judge(exited, planOf(1), before, [...running(1), ...running(1, 'other')])
+    const ending = diagnoseHostExit(exited, planOf(1), before, [...running(1), ...running(1, 'other')])
     expect(ending).toMatchObject({ by: undefined, culprit: undefined })
     expect(didCrashHost(ending, running(1)[0]!)).toBe(false)
   })
 
   it('is blamed on the call in an earlier memory report only if it ran out of memory', () => {
     const seen: HostProcessExit = { ...exited, watch: { type: 'seen', frames: [], call: served(1) } }
-    expect(judge(seen, planOf(1), before, running(1, 'other')).by).toMatchObject({ caller: 'other' })
+    expect(diagnoseHostExit(seen, planOf(1), before, running(1, 'other')).by).toMatchObject({ caller: 'other' })
     const full = { ...seen, lastStderr: 'FATAL ERROR: Reached heap limit' }
-    expect(judge(full, planOf(1), before, running(1, 'other')).by).toMatchObject({ caller: 'me' })
+    expect(diagnoseHostExit(full, planOf(1), before, running(1, 'other')).by).toMatchObject({ caller: 'me' })
   })
 
   it('is not blamed on its code if it was killed from outside', () => {
     const killed: HostProcessExit = { ...exited, code: null, signal: 'SIGKILL' }
-    expect(judge(killed, planOf(1), before, running(1))).toMatchObject({
+    expect(diagnoseHostExit(killed, planOf(1), before, running(1))).toMatchObject({
       kind: undefined,
       by: undefined,
       culprit: undefined
@@ -133,12 +140,12 @@ describe('a process that exited without a report', () => {
 it('a blocked event loop is blamed on the only method that was running', () => {
   const plan = planOf(1, { future: [simulation(2)] })
   const facades = [facade(1, 'object'), facade(2, 'future')]
-  expect(judge(stalled, plan, facades, running(1)).blame).toMatchObject({ revision: 1, role: 'object' })
+  expect(diagnoseHostExit(stalled, plan, facades, running(1)).blame).toMatchObject({ revision: 1, role: 'object' })
 })
 
 describe('the end of a host that builds a new state', () => {
   const isUnrelated = (exit: HostProcessExit) =>
-    isUnrelatedToBuild(judge(exit, planOf(1), [facade(1, 'object')], running(1)))
+    isExitUnrelatedToBuild(diagnoseHostExit(exit, planOf(1), [facade(1, 'object')], running(1)))
 
   it('counts against the upgrade if the memory filled up outside any call', () => {
     const watch = { type: 'seen', frames: [], call: null } as const

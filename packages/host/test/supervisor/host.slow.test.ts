@@ -5,7 +5,7 @@ import { join } from 'node:path'
 import { pathToFileURL } from 'node:url'
 import { CallError, type CodeRef, type HostPlan, type SwitchStage } from '@instar/core'
 import { ScratchFolder } from '@instar/disk'
-import { Caller, type Channel } from '@instar/rpc'
+import { type Channel, RpcCaller } from '@instar/rpc'
 import { encodeValue, openSession } from '@instar/simulator-runtime/codec'
 import { pino } from 'pino'
 import { afterEach, beforeEach, describe, expect, it, vi } from 'vitest'
@@ -13,7 +13,7 @@ import { hostModules } from '../host-modules.js'
 import type { ServiceExit } from '@instar/driver'
 import { HostManager } from '../../src/supervisor/host-manager.js'
 import type { HostManagerInit } from '../../src/supervisor/host-options.js'
-import { rehearse } from '../../src/rehearsal/rehearsal.js'
+import { rehearseOnEmptyState } from '../../src/rehearsal/rehearsal.js'
 import { budget } from '../../../../test/property-budget.js'
 
 const network = 'ab'.repeat(32)
@@ -419,7 +419,7 @@ describe('clients whose calls are refused because too many are held', () => {
     manager = managerOf({ queue: { callsMax: 2, bytesMax: 10, ageMaxMs: 50 }, retryAfterMs: 20 })
     const request: Channel['request'] = (header, args) =>
       manager.call({ ...header, revision: 1, caller: 'me' }, args, never)
-    const caller = new Caller({
+    const caller = new RpcCaller({
       reach: () => Promise.resolve({ channel: { request } }),
       chainIdAt: () => undefined,
       openSession
@@ -487,7 +487,7 @@ describe('a simulation object that fails', () => {
 
 describe('a rehearsal', () => {
   const tried = (...plans: HostPlan[]) =>
-    rehearse(
+    rehearseOnEmptyState(
       {
         modulePath,
         network,

@@ -21,20 +21,20 @@ function createBans() {
 it('bans one caller from one method, however many callers have crashed it', () => {
   const { bans } = createBans()
   for (const caller of ['ada', 'ben', 'cleo', 'dan']) bans.add({ ...call, caller }, 'it exited')
-  expect(bans.refuse(call)?.code).toBe('MethodBanned')
+  expect(bans.checkCall(call)?.code).toBe('MethodBanned')
   for (const other of [{ caller: 'eve' }, { method: 'size' }, { revision: 2 }, { isProbe: true } as const])
-    expect(bans.refuse({ ...call, ...other })).toBeUndefined()
+    expect(bans.checkCall({ ...call, ...other })).toBeUndefined()
   bans.clear()
-  expect(bans.refuse(call)).toBeUndefined()
+  expect(bans.checkCall(call)).toBeUndefined()
 })
 
 it('doubles each ban, up to four minutes', () => {
   const { peer, bans } = createBans()
   for (const seconds of [30, 60, 120, 240, 240]) {
     bans.add(call, 'it exited')
-    expect(bans.refuse(call)?.detail.retryAfterMs).toBe(seconds * 1000)
+    expect(bans.checkCall(call)?.detail.retryAfterMs).toBe(seconds * 1000)
     peer.nowMs += seconds * 1000
-    expect(bans.refuse(call)).toBeUndefined()
+    expect(bans.checkCall(call)).toBeUndefined()
   }
 })
 
@@ -45,7 +45,7 @@ it.each([
 ])('bans %s: %s', (caller, isBanned) => {
   const { bans } = createBans()
   bans.add({ ...call, caller }, 'it exited')
-  expect(bans.refuse({ ...call, caller }) !== undefined).toBe(isBanned)
+  expect(bans.checkCall({ ...call, caller }) !== undefined).toBe(isBanned)
 })
 
 it.each([true, false])('protects no uncommitted code (committed at the crash: %s)', wasCommitted => {
@@ -53,5 +53,5 @@ it.each([true, false])('protects no uncommitted code (committed at the crash: %s
   peer.isCommitted = wasCommitted
   bans.add(call, 'it exited')
   peer.isCommitted = !wasCommitted
-  expect(bans.refuse(call)).toBeUndefined()
+  expect(bans.checkCall(call)).toBeUndefined()
 })

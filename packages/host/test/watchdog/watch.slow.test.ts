@@ -1,12 +1,22 @@
-import { decodeValue, encodeValue, outboxArguments } from '@instar/simulator-runtime/codec'
+import { decodeValue, encodeValue, outboxSessionArguments } from '@instar/simulator-runtime/codec'
 import { describe, expect, it } from 'vitest'
-import { call, exits, faults, manager, never, planOf, refOf, start, useWatchedHost } from '../watched-host.js'
+import {
+  call,
+  createCodeRef,
+  createHostPlan,
+  exits,
+  faults,
+  manager,
+  neverAbortedSignal,
+  startHost,
+  useWatchedHost
+} from '../watched-host.js'
 
 useWatchedHost()
 
 describe('a host whose code blocks the main thread', () => {
   it.each(['spin', 'spinLater', 'spinCommand'])('is killed, and callers of %s get an error', async method => {
-    await start()
+    await startHost()
     await call('add', [1])
     const waiting = call('wait', [], 30_000, 'cd'.repeat(16))
     const looping = call(method)
@@ -23,7 +33,7 @@ describe('a host whose code blocks the main thread', () => {
     expect(faults).toContainEqual(expect.objectContaining({ kind: 'HostStalled', role: 'object', method }))
     expect(faults).toMatchObject([{ className: 'Counter', version: 1, method, kind: 'HostStalled' }])
 
-    expect(await manager.switchTo(planOf())).toMatchObject({ ok: true })
+    expect(await manager.switchTo(createHostPlan())).toMatchObject({ ok: true })
     expect(await call('add', [1])).toBe('answered')
     // This caller is now banned from the method, so it cannot crash the next host.
     expect(await call(method)).toMatchObject({
@@ -39,7 +49,7 @@ describe('a host whose code blocks the main thread', () => {
   })
 
   it('is killed also if the caller has stopped waiting', async () => {
-    await start()
+    await startHost()
     expect(await call('spin', [], 50)).toMatchObject({ code: 'DeadlineExceeded', detail: { executed: 'unknown' } })
     await expect.poll(() => exits, { timeout: 10_000 }).toHaveLength(1)
     expect(faults).toMatchObject([
@@ -49,7 +59,7 @@ describe('a host whose code blocks the main thread', () => {
   })
 
   it('is blamed on the shadow that looped, and not on the called method', async () => {
-    await start({ future: [{ ...refOf('upgrade'), revision: 2, model: 'shadowed' }] })
+    await startHost({ future: [{ ...createCodeRef('upgrade'), revision: 2, model: 'shadowed' }] })
     expect(await call('add', [1])).toMatchObject({ code: 'Upgrading', detail: { executed: 'unknown' } })
     expect(exits).toMatchObject([{ crash: { suspect: 2 } }])
     expect(faults).toContainEqual(expect.objectContaining({ kind: 'HostStalled', role: 'future', method: '$add' }))
@@ -57,20 +67,19 @@ describe('a host whose code blocks the main thread', () => {
   })
 
   it("gives an admitted peer's outbox a session quota of its own, and ignores that claim of a stranger", async () => {
-    await start()
+    await startHost()
     const header = { version: 1, revision: 1, className: 'Counter', seq: 0, doneBelow: 0, remainingMs: 30_000 }
     // The first 18 digits of a session's name identify its quota.
     const quotaOf = async (caller: string, args: readonly unknown[]) =>
-      String(decodeValue(await manager.call({ ...header, method: '$open', caller }, encodeValue(args), never))).slice(
-        0,
-        18
-      )
-    expect(await quotaOf('member', outboxArguments)).not.toBe(await quotaOf('member', []))
-    expect(await quotaOf('stranger', outboxArguments)).toBe(await quotaOf('stranger', []))
+      String(
+        decodeValue(await manager.call({ ...header, method: '$open', caller }, encodeValue(args), neverAbortedSignal))
+      ).slice(0, 18)
+    expect(await quotaOf('member', outboxSessionArguments)).not.toBe(await quotaOf('member', []))
+    expect(await quotaOf('stranger', outboxSessionArguments)).toBe(await quotaOf('stranger', []))
   })
 
   it('is not killed while a call only waits', async () => {
-    await start({}, { stallMs: 300, memoryMiB: 400 })
+    await startHost({}, { stallMs: 300, memoryMiB: 400 })
     expect(await call('wait', [], 1000)).toMatchObject({ code: 'DeadlineExceeded' })
     expect(exits).toEqual([])
     expect(faults).toMatchObject([{ method: 'wait', kind: 'DeadlineExceeded' }])
@@ -86,13 +95,13 @@ describe('a host whose code fills the memory', () => {
     ]
   ])('ends, and callers of %s get the reason', async (method, sentence) => {
     // Use a high stall limit, because filling the memory can block the event loop for a long time on a busy machine.
-    await start({}, { stallMs: 120_000, memoryMiB: 400 })
+    await startHost({}, { stallMs: 120_000, memoryMiB: 400 })
     expect(await call(method)).toMatchObject({
       code: 'OutOfContract',
       message: expect.stringMatching(sentence) as string
     })
     expect(faults).toMatchObject([{ className: 'Counter', version: 1, method, kind: 'OutOfMemory' }])
-    expect(await manager.switchTo(planOf())).toMatchObject({ ok: true })
+    expect(await manager.switchTo(createHostPlan())).toMatchObject({ ok: true })
     expect(await call('get')).toBe('answered')
   })
 })
@@ -106,18 +115,18 @@ describe('a host that one of many callers crashes', () => {
     ['spinFor', /was blocked/],
     ['exit', /exited with code 7, while Counter version 1, exit ran$/]
   ])('fails only the call that caused the crash: %s', async (method, cause) => {
-    await start()
+    await startHost()
     const answers = callAll(method, 'c')
     expect(await answers[2]).toMatchObject({ code: 'OutOfContract', message: expect.stringMatching(cause) as string })
     expect(exits).toMatchObject([{ crash: { by: { caller: 'c', revision: 1, method } } }])
-    expect(await manager.switchTo(planOf())).toMatchObject({ ok: true })
+    expect(await manager.switchTo(createHostPlan())).toMatchObject({ ok: true })
     expect(await call(method, ['c'], 30_000, undefined, 'c')).toMatchObject({ code: 'MethodBanned' })
     expect(await call('get', [], 30_000, undefined, 'c')).toBe('answered')
     expect(await call('exit', ['nobody'], 30_000, undefined, 'a')).toBe('answered')
   })
 
   it('identifies the caller even if the method fails after its deadline', async () => {
-    await start()
+    await startHost()
     // All calls share one deadline timer. If that timer triggers a crash, the crash must still be blamed on the right caller.
     const others = callAll('wait')
     expect(await call('throwWhenTold', [], 300)).toMatchObject({ code: 'DeadlineExceeded' })
@@ -126,7 +135,7 @@ describe('a host that one of many callers crashes', () => {
   })
 
   it.each(['abort', 'throwLater', 'rejectUnheard'])('also identifies the caller for %s', async method => {
-    await start()
+    await startHost()
     const others = callAll('wait')
     expect(await call(method)).toMatchObject({ code: 'OutOfContract' })
     expect(exits).toMatchObject([{ crash: { by: { caller: 'me' } } }])
@@ -134,10 +143,10 @@ describe('a host that one of many callers crashes', () => {
   })
 
   it('blames a shadow of newer code first, and bans no call of the running version (P2)', async () => {
-    await start({ future: [{ ...refOf('upgrade'), revision: 2, model: 'shadowed' }] })
+    await startHost({ future: [{ ...createCodeRef('upgrade'), revision: 2, model: 'shadowed' }] })
     expect(await call('exit', ['nobody'])).toMatchObject({ code: 'Upgrading' })
     expect(exits).toMatchObject([{ crash: { suspect: 2, by: { caller: 'me', revision: 1 } } }])
-    expect(await manager.switchTo(planOf())).toMatchObject({ ok: true })
+    expect(await manager.switchTo(createHostPlan())).toMatchObject({ ok: true })
     expect(await call('exit', ['nobody'])).toBe('answered')
   })
 })

@@ -1,34 +1,34 @@
 import { hash } from 'node:crypto'
-import { defined, finite, instarVersion, type Admission, type Announcement } from '@instar/core'
+import { finiteOrUndefined, instarVersion, omitUndefined, type Announcement, type PeerAdmission } from '@instar/core'
 import {
-  admissionOf,
-  authorizedKeys,
+  authorizedKeyIds,
+  effectiveAdmissionRules,
+  isCertificateRevoked,
   isPeerRevoked,
-  isRevoked,
   restoreCertificate,
-  thresholdOf,
+  signatureThresholdOf,
   verifyCertificate,
   type Certificate,
-  type Exclusion,
+  type PeerExclusion,
   type TrustState
 } from '@instar/signer'
 
 /** The announcement fields that this peer uses to decide whether the sender is admitted. */
-export interface Announcer extends Pick<Announcement, 'peer' | 'epoch'> {
+export interface AdmissionSubject extends Pick<Announcement, 'peer' | 'epoch'> {
   /**
    * The certificate in base64, or a function that returns it. With `verification`, the function runs only if the cached result is missing
    * or outdated.
    */
   readonly certificate?: string | (() => string | undefined) | undefined
   /** The cache for this certificate of this peer. Without it, the checker uses a cache of its own. */
-  readonly verification?: Verification | undefined
+  readonly verification?: CachedVerification | undefined
 }
 
 /** The cached result of verifying one certificate of one peer. It depends on neither revocations nor time. Only the checker changes it. */
-export class Verification {
+export class CachedVerification {
   /** The fingerprint of the admission keys with which the cached result was computed. */
   keys: string | undefined
-  admission: Admission | undefined
+  admission: PeerAdmission | undefined
   /** The expiry that applies to a confirmed certificate if the witness that confirmed it is revoked. */
   provisionalUntilMs: number | undefined
 
@@ -44,12 +44,12 @@ export class Verification {
 }
 
 /** The maximum number of cached verifications for callers and neighbours. Peers in the roster each have a separate cache. */
-const cachedMax = 10_000
+const cachedVerificationsMax = 10_000
 
 /** Checks a peer against the network's admission documents (R21). Only announcements from admitted peers influence decisions. */
 export class AdmissionChecker {
   readonly #trusted: () => TrustState
-  readonly #cached = new Map<string, Verification>()
+  readonly #cached = new Map<string, CachedVerification>()
   #last: { readonly state: TrustState; readonly keys: string } | undefined
 
   constructor(trusted: () => TrustState) {
@@ -57,16 +57,16 @@ export class AdmissionChecker {
   }
 
   /** Decides whether one peer is admitted. Verifies signatures once for each set of admission keys, and checks revocations each time. */
-  judge(announcer: Announcer): Admission {
+  evaluateAdmission(announcer: AdmissionSubject): PeerAdmission {
     const state = this.#trusted()
     const { peer, epoch } = announcer
-    const { excluded } = admissionOf(state)
+    const { excluded } = effectiveAdmissionRules(state)
     const exclusion = excluded.get(peer)
-    if (exclusion !== undefined && epoch <= (exclusion.upToEpoch ?? Infinity)) return excludedBy(exclusion)
+    if (exclusion !== undefined && epoch <= (exclusion.upToEpoch ?? Infinity)) return exclusionToAdmission(exclusion)
     const verification = announcer.verification ?? this.#findVerification(announcer)
     const admission = this.#verify(state, announcer, verification)
     if (admission.by === 'nothing') return admission
-    if (isRevoked(state, admission)) return notAdmitted('CertificateRevoked', 'its certificate was revoked')
+    if (isCertificateRevoked(state, admission)) return notAdmitted('CertificateRevoked', 'its certificate was revoked')
     if (admission.witness === undefined || !isPeerRevoked(state, admission.witness)) return admission
     // The witness is revoked, so the certificate counts as unconfirmed. Otherwise a thief of the witness's key could use expired
     // invitations for ever.
@@ -74,23 +74,23 @@ export class AdmissionChecker {
     return { ...provisional, untilMs: verification.provisionalUntilMs ?? 0 }
   }
 
-  #findVerification(announcer: Announcer): Verification {
+  #findVerification(announcer: AdmissionSubject): CachedVerification {
     const text = certificateOf(announcer)
-    if (text === undefined) return new Verification()
+    if (text === undefined) return new CachedVerification()
     const digest = hash('sha256', `${announcer.peer} ${text}`, 'base64')
-    const verification = this.#cached.get(digest) ?? new Verification()
-    if (this.#cached.size >= cachedMax) this.#cached.clear()
+    const verification = this.#cached.get(digest) ?? new CachedVerification()
+    if (this.#cached.size >= cachedVerificationsMax) this.#cached.clear()
     this.#cached.set(digest, verification)
     return verification
   }
 
   /** Brings `verification` up to date, and returns its result. */
-  #verify(state: TrustState, announcer: Announcer, verification: Verification): Admission {
+  #verify(state: TrustState, announcer: AdmissionSubject, verification: CachedVerification): PeerAdmission {
     if (this.#last?.state !== state) this.#last = { state, keys: fingerprintKeys(state) }
     const { keys } = this.#last
     const isCurrent = verification.keys === keys
     if (isCurrent && verification.admission !== undefined) return verification.admission
-    const keep = (admission: Admission, provisionalUntilMs?: number): Admission =>
+    const keep = (admission: PeerAdmission, provisionalUntilMs?: number): PeerAdmission =>
       Object.assign(verification, { keys, admission, provisionalUntilMs }).admission
     const text = certificateOf(announcer)
     if (text === undefined) return keep(notAdmitted('NotAdmitted', 'it has presented no certificate'))
@@ -104,7 +104,7 @@ export class AdmissionChecker {
   }
 }
 
-function certificateOf({ certificate }: Announcer): string | undefined {
+function certificateOf({ certificate }: AdmissionSubject): string | undefined {
   return typeof certificate === 'function' ? certificate() : certificate
 }
 
@@ -113,22 +113,22 @@ function certificateOf({ certificate }: Announcer): string | undefined {
  * release of Instar, because another release may verify more strictly.
  */
 function fingerprintKeys(state: TrustState): string {
-  const rules = [instarVersion, authorizedKeys(state, 'admission'), thresholdOf(state, 'admission')]
+  const rules = [instarVersion, authorizedKeyIds(state, 'admission'), signatureThresholdOf(state, 'admission')]
   return hash('sha256', JSON.stringify(rules), 'base64url')
 }
 
-function excludedBy({ upToEpoch }: Exclusion): Admission {
+function exclusionToAdmission({ upToEpoch }: PeerExclusion): PeerAdmission {
   return upToEpoch === undefined
     ? notAdmitted('PeerRevoked', 'it was revoked')
     : notAdmitted('PeerGone', 'it was declared gone, and is ignored until it restarts')
 }
 
-function notAdmitted(code: string, reason: string): Admission {
+function notAdmitted(code: string, reason: string): PeerAdmission {
   return { by: 'nothing', code, reason }
 }
 
 /** Converts a verified certificate to the form that the core uses. */
-export function toAdmission(certificate: Certificate): Extract<Admission, { by: 'certificate' }> {
+export function toAdmission(certificate: Certificate): Extract<PeerAdmission, { by: 'certificate' }> {
   const { notBeforeMs, expiresMs, class: className, groups, serial, invitation, memberMs, confirmed } = certificate
   return {
     by: 'certificate',
@@ -137,12 +137,12 @@ export function toAdmission(certificate: Certificate): Extract<Admission, { by: 
     class: className,
     groups,
     serial,
-    ...defined({ invitation, witness: confirmed?.by, memberMs: finite(memberMs) })
+    ...omitUndefined({ invitation, witness: confirmed?.by, memberMs: finiteOrUndefined(memberMs) })
   }
 }
 
 /** Whether an admission is valid at the given time. Does not check the peer's class, which would require the list of versions. */
-export function countsAt(admission: Admission, wallMs: number): boolean {
+export function isAdmissionValid(admission: PeerAdmission, wallMs: number): boolean {
   return admission.by === 'certificate' && admission.fromMs <= wallMs && wallMs < admission.untilMs
 }
 
@@ -152,7 +152,11 @@ export function countsAt(admission: Admission, wallMs: number): boolean {
  * to renew.
  * @param before the admission that this peer has recorded for that peer so far
  */
-export function unlessBackdated(admission: Admission, before: Admission | undefined, wallMs: number): Admission {
+export function rejectBackdatedAdmission(
+  admission: PeerAdmission,
+  before: PeerAdmission | undefined,
+  wallMs: number
+): PeerAdmission {
   if (admission.by === 'nothing' || before?.by === 'certificate' || wallMs < admission.untilMs) return admission
   const isProvisional = admission.invitation !== undefined && admission.witness === undefined
   return isProvisional ? notAdmitted('CertificateExpired', 'its invitation has expired') : admission

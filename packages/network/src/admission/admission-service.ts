@@ -1,21 +1,21 @@
 import {
   InstarError,
   invariant,
-  toIsoEnd,
+  toIsoExpiry,
   toIsoTime,
-  type Admission,
   type Announcement,
+  type PeerAdmission,
   type Verdict
 } from '@instar/core'
 import {
   acceptInvitation,
-  admissionOf,
   confirmCertificate,
+  effectiveAdmissionRules,
+  hasSameAdmissionRules,
   isPeerRevoked,
-  missingPages,
+  missingAdmissionPages,
   parseCertificate,
   parseInvitation,
-  sameAdmission,
   verifyCertificate,
   withoutRevokedWitness,
   type BearerInvitation,
@@ -25,9 +25,9 @@ import {
 import type { PrivateKey } from '@libp2p/interface'
 import pLimit from 'p-limit'
 import type { TrustService } from '../trust/trust-service.js'
-import { Mailbox } from './mailbox.js'
+import { CertificateQueue } from './mailbox.js'
 import { OwnCertificates, type OwnCertificate, type OwnCertificatesInit } from './own-certificates.js'
-import { AdmissionChecker, type Announcer } from './admission-checker.js'
+import { AdmissionChecker, type AdmissionSubject } from './admission-checker.js'
 
 export interface AdmissionServiceInit extends Omit<OwnCertificatesInit, 'trusted'> {
   readonly trust: Pick<TrustService, 'state' | 'onChange'>
@@ -77,13 +77,13 @@ const checkEveryMs = 60_000
  */
 export class AdmissionService {
   readonly #init: AdmissionServiceInit
-  readonly #peers: AdmissionChecker
+  readonly #checker: AdmissionChecker
   readonly #certificates: OwnCertificates
-  readonly #mailbox: Mailbox
+  readonly #deliveryQueue: CertificateQueue
   #callbacks: AdmissionCallbacks | undefined
   #trusted: TrustState
-  #shown: string | undefined
-  readonly #inTurn = pLimit(1)
+  #announcedCertificate: string | undefined
+  readonly #serialize = pLimit(1)
   #unsubscribe: (() => void) | undefined
   #timer: NodeJS.Timeout | undefined
   #dialled = 0
@@ -93,49 +93,53 @@ export class AdmissionService {
     this.#init = init
     const trusted = (): TrustState => init.trust.state()
     this.#trusted = trusted()
-    this.#peers = new AdmissionChecker(trusted)
+    this.#checker = new AdmissionChecker(trusted)
     this.#certificates = new OwnCertificates({ ...init, trusted })
-    this.#mailbox = new Mailbox({ ...init, trusted })
+    this.#deliveryQueue = new CertificateQueue({ ...init, trusted })
   }
 
   /** Sets the callbacks into the other services. Call this once, before `start`. */
-  connect(callbacks: AdmissionCallbacks): void {
+  setCallbacks(callbacks: AdmissionCallbacks): void {
     this.#callbacks = callbacks
   }
 
   /** Starts the service. Call it after the trust service has started and before any announcement is read. */
   async start(): Promise<void> {
     await this.#certificates.start()
-    await this.#mailbox.start()
+    await this.#deliveryQueue.start()
     this.#trusted = this.#init.trust.state()
-    this.#shown = this.own()?.text
-    this.#checkOwn()
-    this.#unsubscribe = this.#init.trust.onChange(() => this.#trustChanged())
-    this.#timer = setInterval(() => this.#check(), checkEveryMs).unref()
+    this.#announcedCertificate = this.ownCertificate()?.text
+    this.#checkOwnCertificate()
+    this.#unsubscribe = this.#init.trust.onChange(() => this.#handleTrustChange())
+    this.#timer = setInterval(() => this.#runPeriodicCheck(), checkEveryMs).unref()
   }
 
   async stop(): Promise<void> {
     this.#unsubscribe?.()
     clearInterval(this.#timer)
-    await this.settled()
+    await this.waitForRechecks()
   }
 
-  judge(announcer: Announcer): Admission {
-    return this.#peers.judge(announcer)
+  evaluateAdmission(announcer: AdmissionSubject): PeerAdmission {
+    return this.#checker.evaluateAdmission(announcer)
   }
 
   /** Resolves once all peers have been checked against the current admission rules. A new peer makes no decisions until then. */
-  settled(): Promise<void> {
-    return this.#inTurn(() => undefined)
+  waitForRechecks(): Promise<void> {
+    return this.#serialize(() => undefined)
   }
 
-  own(): OwnCertificate | undefined {
+  ownCertificate(): OwnCertificate | undefined {
     return this.#certificates.current()
   }
 
   /** Returns whether other peers admit this peer, and why. */
-  ownAdmission(): Admission {
-    return this.#peers.judge({ peer: this.#init.peer, epoch: this.#connected.epoch(), certificate: this.own()?.text })
+  ownAdmission(): PeerAdmission {
+    return this.#checker.evaluateAdmission({
+      peer: this.#init.peer,
+      epoch: this.#requiredCallbacks.epoch(),
+      certificate: this.ownCertificate()?.text
+    })
   }
 
   /**
@@ -143,40 +147,42 @@ export class AdmissionService {
    * is ignored.
    * @throws InstarError BadTicket
    */
-  async accept(invitation: BearerInvitation): Promise<void> {
+  async redeemInvitation(invitation: BearerInvitation): Promise<void> {
     const { network, peer, now, log } = this.#init
-    const has = this.own()
-    const terms = parseInvitation(invitation.document, network)
+    const has = this.ownCertificate()
+    const parsed = parseInvitation(invitation.document, network)
     const isNew =
-      terms.verdict === 'accept' && now() < terms.value.expiresMs && !this.#certificates.hasUsed(terms.value.serial)
+      parsed.verdict === 'accept' &&
+      now() < parsed.value.expiresMs &&
+      !this.#certificates.hasUsedInvitation(parsed.value.serial)
     if (has !== undefined && !isNew) return
     await this.#certificates.adopt(await acceptInvitation(invitation, { network, peer, nowMs: now() }))
-    log.info({ invitation: terms.verdict === 'accept' ? terms.value.serial : undefined }, 'admitted by an invitation')
-    this.#checkOwn()
+    log.info({ invitation: parsed.verdict === 'accept' ? parsed.value.serial : undefined }, 'admitted by an invitation')
+    this.#checkOwnCertificate()
   }
 
   /**
    * Returns the certificates to send to the given peer: any certificate queued for it, and this peer's unconfirmed certificate if that peer
    * is a witness.
    */
-  waitingFor(peer: string): readonly Uint8Array[] {
-    const own = this.#witnesses().includes(peer) ? this.#certificates.unconfirmed()?.bytes : undefined
-    return [this.#mailbox.of(peer), own].filter(each => each !== undefined)
+  listCertificatesToSend(peer: string): readonly Uint8Array[] {
+    const own = this.#listPendingWitnesses().includes(peer) ? this.#certificates.findUnconfirmed()?.bytes : undefined
+    return [this.#deliveryQueue.findCertificate(peer), own].filter(each => each !== undefined)
   }
 
   /** Confirms a neighbour's provisional certificate, if this peer is its witness and the invitation is still valid. */
-  async confirm(bytes: Uint8Array): Promise<Uint8Array | undefined> {
+  async confirmAsWitness(bytes: Uint8Array): Promise<Uint8Array | undefined> {
     const { trust, peer, identity, now } = this.#init
     return confirmCertificate(trust.state(), bytes, { peer, sign: body => identity.sign(body) }, now())
   }
 
   /** Verifies a certificate that a neighbour sent. Accepts it only if it is for this peer. */
-  async offer(bytes: Uint8Array): Promise<Verdict<Certificate>> {
+  async receiveCertificate(bytes: Uint8Array): Promise<Verdict<Certificate>> {
     const verdict = await this.#certificates.offer(bytes)
     if (verdict.verdict !== 'accept') return verdict
     const { serial, expiresMs } = verdict.value
-    this.#init.log.info({ serial, expires: toIsoEnd(expiresMs) }, 'this peer received a certificate')
-    this.#checkOwn()
+    this.#init.log.info({ serial, expires: toIsoExpiry(expiresMs) }, 'this peer received a certificate')
+    this.#checkOwnCertificate()
     return verdict
   }
 
@@ -185,7 +191,7 @@ export class AdmissionService {
    *
    * @throws InstarError BadInput, NotTrusted, WrongNetwork
    */
-  async submit(bytes: Uint8Array): Promise<SubmittedCertificate> {
+  async submitCertificate(bytes: Uint8Array): Promise<SubmittedCertificate> {
     const { peer, network, now, log } = this.#init
     const certificate = parseCertificate(bytes, network)
     if (now() >= certificate.expiresMs)
@@ -201,14 +207,14 @@ export class AdmissionService {
       )
     }
     if (certificate.peer === peer) {
-      const taken = await this.offer(bytes)
+      const taken = await this.receiveCertificate(bytes)
       if (taken.verdict !== 'accept' && taken.code !== 'Known')
         throw new InstarError('BadInput', `The certificate cannot be used: ${taken.detail}.`)
       return { certificate, outcome: 'kept' }
     }
-    await this.#mailbox.put(certificate, bytes)
+    await this.#deliveryQueue.put(certificate, bytes)
     try {
-      await this.#connected.reach(certificate.peer)
+      await this.#requiredCallbacks.reach(certificate.peer)
       return { certificate, outcome: 'handedOver' }
     } catch (thrown) {
       log.info({ err: thrown, peer: certificate.peer }, 'a certificate is stored until its peer can be reached')
@@ -220,68 +226,70 @@ export class AdmissionService {
    * Handles another peer's announcement. If the peer announces a certificate that is at least as good as the one queued for it, the
    * queued certificate is dropped.
    */
-  heard({ peer, certificate }: Announcement): void {
-    if (certificate === undefined || this.#mailbox.of(peer) === undefined) return
+  handleAnnouncement({ peer, certificate }: Announcement): void {
+    if (certificate === undefined || this.#deliveryQueue.findCertificate(peer) === undefined) return
     const verified = verifyCertificate(this.#init.trust.state(), new Uint8Array(Buffer.from(certificate, 'base64')))
     if (verified.verdict === 'accept' && verified.value.peer === peer)
-      this.#mailbox.seen(withoutRevokedWitness(this.#init.trust.state(), verified.value))
+      this.#deliveryQueue.removeIfDelivered(withoutRevokedWitness(this.#init.trust.state(), verified.value))
   }
 
-  get #connected(): AdmissionCallbacks {
+  get #requiredCallbacks(): AdmissionCallbacks {
     invariant(this.#callbacks !== undefined, 'the admission service is connected before it starts')
     return this.#callbacks
   }
 
   /** Returns the witnesses that can still confirm this peer's provisional certificate. */
-  #witnesses(): readonly string[] {
+  #listPendingWitnesses(): readonly string[] {
     const { peer: self, trust } = this.#init
-    const named = this.#certificates.unconfirmed()?.certificate.awaits ?? []
+    const named = this.#certificates.findUnconfirmed()?.certificate.awaits ?? []
     return named.filter(peer => peer !== self && !isPeerRevoked(trust.state(), peer))
   }
 
-  #trustChanged(): void {
+  #handleTrustChange(): void {
     const state = this.#init.trust.state()
-    const same = sameAdmission(this.#trusted, state)
+    const same = hasSameAdmissionRules(this.#trusted, state)
     this.#trusted = state
     if (same) return
-    const { revoked, excluded, groups } = admissionOf(state)
+    const { revoked, excluded, groups } = effectiveAdmissionRules(state)
     this.#init.log.info(
       { revoked: revoked.size, excluded: excluded.size, groups: groups.size },
       'the admission document has changed'
     )
-    const judge = async (): Promise<void> => {
-      await this.#certificates.retry()
-      this.#checkOwn()
-      await this.#connected.onChange()
+    const evaluateAdmission = async (): Promise<void> => {
+      await this.#certificates.retryUnverified()
+      this.#checkOwnCertificate()
+      await this.#requiredCallbacks.onChange()
     }
-    this.#inTurn(judge).catch((thrown: unknown) => {
+    this.#serialize(evaluateAdmission).catch((thrown: unknown) => {
       this.#init.log.error({ err: thrown }, 'could not check every peer against the new admission document')
     })
   }
 
-  #check(): void {
-    this.#checkOwn()
-    const waiting = [...this.#mailbox.peers(), ...this.#witnesses()]
-    const source = missingPages(this.#trusted).length > 0 ? this.#connected.pickPageSource?.() : undefined
+  #runPeriodicCheck(): void {
+    this.#checkOwnCertificate()
+    const waiting = [...this.#deliveryQueue.listRecipients(), ...this.#listPendingWitnesses()]
+    const source =
+      missingAdmissionPages(this.#trusted).length > 0 ? this.#requiredCallbacks.pickPageSource?.() : undefined
     if (source !== undefined) waiting.push(source)
     const peer = waiting[this.#dialled++ % Math.max(1, waiting.length)]
     if (peer === undefined) return
-    this.#connected
+    this.#requiredCallbacks
       .reach(peer)
       .catch((thrown: unknown) =>
         this.#init.log.debug({ err: thrown, peer }, 'a peer still cannot be reached for a certificate or a page')
       )
   }
 
-  #checkOwn(): void {
-    const text = this.own()?.text
-    const judged = this.#peers.judge({ peer: this.#init.peer, epoch: Infinity, certificate: text })
+  #checkOwnCertificate(): void {
+    const text = this.ownCertificate()?.text
+    const admission = this.#checker.evaluateAdmission({ peer: this.#init.peer, epoch: Infinity, certificate: text })
     // For a stranger or a revoked peer, the lapse time is Infinity, because such a peer has no renewed certificate to wait for.
-    const lapsesAtMs = judged.by === 'certificate' ? judged.untilMs : judged.code === 'NeedsNewerTrust' ? 0 : Infinity
-    if (lapsesAtMs !== this.#lapsesAtMs) this.#connected.onLapseChange?.(lapsesAtMs)
+    const lapsesAtMs =
+      admission.by === 'certificate' ? admission.untilMs : admission.code === 'NeedsNewerTrust' ? 0 : Infinity
+    if (lapsesAtMs !== this.#lapsesAtMs) this.#requiredCallbacks.onLapseChange?.(lapsesAtMs)
     this.#lapsesAtMs = lapsesAtMs
-    if (text === this.#shown) return
-    this.#shown = text
-    this.#connected.onOwnChange()
+    if (text === this.#announcedCertificate) return
+    this.#announcedCertificate = text
+    this.#requiredCallbacks.onOwnChange()
   }
 }

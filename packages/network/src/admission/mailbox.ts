@@ -1,30 +1,36 @@
-import { messageOf, setNewest } from '@instar/core'
-import { compareCertificates, isRevoked, verifyCertificate, type Certificate, type TrustState } from '@instar/signer'
+import { messageOf, setAndEvictOldest } from '@instar/core'
+import {
+  compareCertificates,
+  isCertificateRevoked,
+  verifyCertificate,
+  type Certificate,
+  type TrustState
+} from '@instar/signer'
 import type { Logger } from 'pino'
-import type { Store } from '../store/store.js'
+import type { PeerDatabase } from '../store/store.js'
 
-export interface MailboxInit {
+export interface CertificateQueueInit {
   readonly trusted: () => TrustState
-  readonly store: Pick<Store, 'readValue' | 'writeValue'>
+  readonly store: Pick<PeerDatabase, 'readValue' | 'writeValue'>
   readonly now: () => number
   readonly log: Logger
 }
 
 const storeKey = 'certificates-to-hand-on'
-const waitingMax = 256
+const queuedCertificatesMax = 256
 
 /** Queues certificates on disk until they can be sent to their peers. Keeps only the best certificate for each peer. */
-export class Mailbox {
-  readonly #init: MailboxInit
+export class CertificateQueue {
+  readonly #init: CertificateQueueInit
   #waiting = new Map<string, { readonly certificate: Certificate; readonly bytes: Uint8Array }>()
 
-  constructor(init: MailboxInit) {
+  constructor(init: CertificateQueueInit) {
     this.#init = init
   }
 
   async start(): Promise<void> {
     try {
-      for (const bytes of await readCertificates(this.#init, storeKey)) {
+      for (const bytes of await readStoredCertificates(this.#init, storeKey)) {
         const verified = verifyCertificate(this.#init.trusted(), bytes)
         if (verified.verdict === 'accept')
           this.#waiting.set(verified.value.peer, { certificate: verified.value, bytes })
@@ -37,33 +43,33 @@ export class Mailbox {
   /** Stores a verified certificate. Resolves when it is on disk. */
   async put(certificate: Certificate, bytes: Uint8Array): Promise<void> {
     const known = this.#waiting.get(certificate.peer)
-    if (known !== undefined && compareCertificates(known.certificate, certificate) < 0 && this.#counts(known)) return
+    if (known !== undefined && compareCertificates(known.certificate, certificate) < 0 && this.#isValid(known)) return
     this.#waiting = new Map(
-      [...this.#waiting].filter(([peer, each]) => peer !== certificate.peer && this.#counts(each))
+      [...this.#waiting].filter(([peer, each]) => peer !== certificate.peer && this.#isValid(each))
     )
-    setNewest(this.#waiting, certificate.peer, { certificate, bytes }, waitingMax)
+    setAndEvictOldest(this.#waiting, certificate.peer, { certificate, bytes }, queuedCertificatesMax)
     await this.#save()
   }
 
   /** Returns the certificate queued for the given peer, unless the certificate has expired or been revoked. */
-  of(peer: string): Uint8Array | undefined {
+  findCertificate(peer: string): Uint8Array | undefined {
     const found = this.#waiting.get(peer)
-    return found !== undefined && this.#counts(found) ? found.bytes : undefined
+    return found !== undefined && this.#isValid(found) ? found.bytes : undefined
   }
 
   /** Records that a peer has announced a certificate. Deletes the certificate queued for that peer if it is the same one, or a worse one. */
-  seen(announced: Certificate): void {
+  removeIfDelivered(announced: Certificate): void {
     const queued = this.#waiting.get(announced.peer)?.certificate
-    if (queued === undefined || !this.#counts({ certificate: announced })) return
-    if (queued.serial === announced.serial || compareCertificates(announced, queued) < 0) this.#forget(announced.peer)
+    if (queued === undefined || !this.#isValid({ certificate: announced })) return
+    if (queued.serial === announced.serial || compareCertificates(announced, queued) < 0) this.#remove(announced.peer)
   }
 
-  peers(): readonly string[] {
-    return [...this.#waiting].filter(([, each]) => this.#counts(each)).map(([peer]) => peer)
+  listRecipients(): readonly string[] {
+    return [...this.#waiting].filter(([, each]) => this.#isValid(each)).map(([peer]) => peer)
   }
 
-  #counts({ certificate }: { readonly certificate: Certificate }): boolean {
-    return this.#init.now() < certificate.expiresMs && !isRevoked(this.#init.trusted(), certificate)
+  #isValid({ certificate }: { readonly certificate: Certificate }): boolean {
+    return this.#init.now() < certificate.expiresMs && !isCertificateRevoked(this.#init.trusted(), certificate)
   }
 
   async #save(): Promise<void> {
@@ -71,7 +77,7 @@ export class Mailbox {
     await this.#init.store.writeValue(storeKey, Buffer.from(JSON.stringify(texts)))
   }
 
-  #forget(peer: string): void {
+  #remove(peer: string): void {
     if (!this.#waiting.delete(peer)) return
     this.#save().catch((thrown: unknown) => {
       // A failed deletion is harmless: the certificate is only sent again after a restart.
@@ -81,7 +87,7 @@ export class Mailbox {
 }
 
 /** Reads a list of certificates from the store, without verifying them. */
-export async function readCertificates({ store }: MailboxInit, key: string): Promise<Uint8Array[]> {
+export async function readStoredCertificates({ store }: CertificateQueueInit, key: string): Promise<Uint8Array[]> {
   const stored = await store.readValue(key)
   const texts: unknown = stored === undefined ? [] : JSON.parse(Buffer.from(stored).toString('utf8'))
   return Array.isArray(texts) ? texts.map(text => new Uint8Array(Buffer.from(String(text), 'base64'))) : []

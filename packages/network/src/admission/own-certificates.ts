@@ -1,7 +1,7 @@
 import { InstarError, ignore, messageOf, reject, type Verdict } from '@instar/core'
 import {
   compareCertificates,
-  isRevoked,
+  isCertificateRevoked,
   parseCertificate,
   verifyCertificate,
   withoutRevokedWitness,
@@ -9,7 +9,7 @@ import {
   type TrustState
 } from '@instar/signer'
 import { ownCertificatesKey } from '../store/data-directory.js'
-import { readCertificates, type MailboxInit } from './mailbox.js'
+import { readStoredCertificates, type CertificateQueueInit } from './mailbox.js'
 
 /** A certificate for this peer. */
 export interface OwnCertificate {
@@ -21,23 +21,23 @@ export interface OwnCertificate {
   readonly counts: boolean
 }
 
-export interface OwnCertificatesInit extends MailboxInit {
+export interface OwnCertificatesInit extends CertificateQueueInit {
   readonly peer: string
   readonly network: string
 }
 
 /** The maximum number of certificates kept: the current one, its successor, and two that cannot be verified yet. */
-const keptMax = 4
+const storedCertificatesMax = 4
 
 /** Stores this peer's certificates, and selects which certificate to announce. */
 export class OwnCertificates {
   readonly #init: OwnCertificatesInit
-  #kept: readonly Uint8Array[] = []
+  #stored: readonly Uint8Array[] = []
   /**
    * Certificates that cannot be verified yet. They stay in memory, because on disk they could displace valid certificates. After a restart,
    * the sender sends them again.
    */
-  #waiting: Uint8Array[] = []
+  #unverified: Uint8Array[] = []
   /** Caches the parsed certificates. Each status request reads them, and parsing them again would take a third of the request's time. */
   readonly #parsed = new WeakMap<Uint8Array, Certificate>()
   #verified: { readonly under: TrustState | undefined; readonly texts: Map<string, boolean> } = {
@@ -51,7 +51,7 @@ export class OwnCertificates {
 
   async start(): Promise<void> {
     try {
-      this.#kept = await readCertificates(this.#init, ownCertificatesKey)
+      this.#stored = await readStoredCertificates(this.#init, ownCertificatesKey)
     } catch (thrown) {
       // Continue without the stored certificates. The peer can receive them again.
       this.#init.log.error({ cause: messageOf(thrown) }, 'the stored certificates of this peer cannot be read')
@@ -60,18 +60,18 @@ export class OwnCertificates {
 
   /**
    * Verifies and stores a certificate. The result `accept` means that the certificate is on disk. If the keys that signed the certificate
-   * are not known yet, it stays in memory for {@link retry}.
+   * are not known yet, it stays in memory for {@link retryUnverified}.
    */
   async offer(bytes: Uint8Array): Promise<Verdict<Certificate>> {
     const { trusted, peer, now } = this.#init
     const verified = verifyCertificate(trusted(), bytes)
-    if (verified.verdict === 'ignore') this.#wait(bytes)
+    if (verified.verdict === 'ignore') this.#queueUnverified(bytes)
     if (verified.verdict !== 'accept') return verified
     if (verified.value.peer !== peer) return reject('NotAdmitted', 'it is for another peer')
     if (now() >= verified.value.expiresMs) return ignore('CertificateExpired', 'it has expired')
-    if (isRevoked(trusted(), verified.value)) return ignore('CertificateRevoked', 'it was revoked')
-    if (this.#kept.some(each => Buffer.from(each).equals(bytes))) return ignore('Known', 'this peer has it already')
-    await this.#keep(bytes)
+    if (isCertificateRevoked(trusted(), verified.value)) return ignore('CertificateRevoked', 'it was revoked')
+    if (this.#stored.some(each => Buffer.from(each).equals(bytes))) return ignore('Known', 'this peer has it already')
+    await this.#persist(bytes)
     return verified
   }
 
@@ -80,12 +80,12 @@ export class OwnCertificates {
    * yet.
    */
   async adopt(bytes: Uint8Array): Promise<void> {
-    if (!this.#kept.some(each => Buffer.from(each).equals(bytes))) await this.#keep(bytes)
+    if (!this.#stored.some(each => Buffer.from(each).equals(bytes))) await this.#persist(bytes)
   }
 
   /** Retries the certificates that could not be verified earlier. Call it after the trust documents have changed. */
-  async retry(): Promise<void> {
-    for (const bytes of this.#waiting.splice(0)) await this.offer(bytes)
+  async retryUnverified(): Promise<void> {
+    for (const bytes of this.#unverified.splice(0)) await this.offer(bytes)
   }
 
   /**
@@ -93,40 +93,40 @@ export class OwnCertificates {
    * and not as a stranger.
    */
   current(): OwnCertificate | undefined {
-    return this.#ranked(this.#kept)[0]
+    return this.#rank(this.#stored)[0]
   }
 
   /** Whether this peer has used the invitation with this serial number. */
-  hasUsed(invitation: string): boolean {
-    return this.#ranked(this.#kept).some(({ certificate }) => certificate.invitation === invitation)
+  hasUsedInvitation(invitation: string): boolean {
+    return this.#rank(this.#stored).some(({ certificate }) => certificate.invitation === invitation)
   }
 
   /** Returns a provisional certificate that a witness can still confirm. */
-  unconfirmed(): OwnCertificate | undefined {
-    const all = this.#ranked(this.#kept)
+  findUnconfirmed(): OwnCertificate | undefined {
+    const all = this.#rank(this.#stored)
     const confirmed = all.flatMap(({ certificate }) => (certificate.confirmed === undefined ? [] : certificate.serial))
     return all.find(
       ({ certificate, bytes }) =>
         this.#parsed.get(bytes)?.awaits !== undefined &&
         !confirmed.includes(certificate.serial) &&
-        !isRevoked(this.#init.trusted(), certificate) &&
+        !isCertificateRevoked(this.#init.trusted(), certificate) &&
         this.#init.now() < certificate.expiresMs
     )
   }
 
-  async #keep(bytes: Uint8Array): Promise<void> {
-    const best = this.#ranked([bytes, ...this.#kept]).slice(0, keptMax)
+  async #persist(bytes: Uint8Array): Promise<void> {
+    const best = this.#rank([bytes, ...this.#stored]).slice(0, storedCertificatesMax)
     const texts = best.map(each => each.text)
     await this.#init.store.writeValue(ownCertificatesKey, Buffer.from(JSON.stringify(texts)))
-    this.#kept = best.map(each => each.bytes)
+    this.#stored = best.map(each => each.bytes)
   }
 
-  #wait(bytes: Uint8Array): void {
-    const others = this.#waiting.filter(each => !Buffer.from(each).equals(bytes))
-    this.#waiting = [...others, bytes].slice(-keptMax)
+  #queueUnverified(bytes: Uint8Array): void {
+    const others = this.#unverified.filter(each => !Buffer.from(each).equals(bytes))
+    this.#unverified = [...others, bytes].slice(-storedCertificatesMax)
   }
 
-  #ranked(list: readonly Uint8Array[]): readonly OwnCertificate[] {
+  #rank(list: readonly Uint8Array[]): readonly OwnCertificate[] {
     const nowMs = this.#init.now()
     return list
       .flatMap(bytes => this.#read(bytes, nowMs))
@@ -134,7 +134,7 @@ export class OwnCertificates {
   }
 
   /** Whether a certificate can be verified. The result is cached until the trust documents change, because each status request needs it. */
-  #verifies(text: string, bytes: Uint8Array): boolean {
+  #isVerifiable(text: string, bytes: Uint8Array): boolean {
     const state = this.#init.trusted()
     if (this.#verified.under !== state) this.#verified = { under: state, texts: new Map() }
     const known = this.#verified.texts.get(text) ?? verifyCertificate(state, bytes).verdict === 'accept'
@@ -150,8 +150,8 @@ export class OwnCertificates {
       const certificate = withoutRevokedWitness(trusted(), parsed)
       const text = Buffer.from(bytes).toString('base64')
       const counts =
-        this.#verifies(text, bytes) &&
-        !isRevoked(trusted(), certificate) &&
+        this.#isVerifiable(text, bytes) &&
+        !isCertificateRevoked(trusted(), certificate) &&
         certificate.notBeforeMs <= nowMs &&
         nowMs < certificate.expiresMs
       return [{ bytes, text, certificate, counts }]

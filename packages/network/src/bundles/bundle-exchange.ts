@@ -1,15 +1,21 @@
-import { defined, InstarError, messageOf } from '@instar/core'
+import { InstarError, messageOf, omitUndefined } from '@instar/core'
 import pLimit from 'p-limit'
 import { bundleLimits } from '../overlay/limits.js'
 import type { Overlay } from '../overlay/overlay.js'
-import type { Refusals } from '../overlay/refusals.js'
-import { RateLimit } from '../overlay/slow-lines.js'
-import { bundleProtocol, type Copy } from './bundle-messages.js'
+import type { RejectionCounter } from '../overlay/refusals.js'
+import { BandwidthLimiter } from '../overlay/slow-lines.js'
+import { type BundleCopyStatus, bundleProtocol } from './bundle-messages.js'
 import { BundleServer } from './bundle-server.js'
 import type { BundleStore } from './bundle-store.js'
-import { defaultFetchLimits, Download, type FetchLimits, type FetchOptions, type FetchProgress } from './download.js'
-import { Provider } from './provider.js'
-import { ProviderRecord } from './provider-record.js'
+import {
+  BundleDownload,
+  type BundleFetchLimits,
+  type BundleFetchOptions,
+  type BundleFetchProgress,
+  defaultBundleFetchLimits
+} from './download.js'
+import { BundleProvider } from './provider.js'
+import { ProviderRanking } from './provider-record.js'
 
 export interface BundleExchangeInit {
   readonly store: BundleStore
@@ -27,38 +33,38 @@ export interface BundleExchangeInit {
   readonly onProgress?: () => void
   /** Runs when a peer has sent wrong bytes. For some time, no more bundles are requested from that peer. */
   readonly onLiar?: (peer: string, bundle: string, detail: string) => void
-  readonly limits?: Partial<FetchLimits>
-  readonly refusals?: Refusals
+  readonly limits?: Partial<BundleFetchLimits>
+  readonly refusals?: RejectionCounter
   readonly now?: () => number
   readonly random?: () => number
 }
 
 /** A download that `keep` has started stops if the request is not repeated within this time. */
-const requestLastsMs = 60_000
+const copyRequestTtlMs = 60_000
 
 /** Fetches bundles, which contain the code of upgrades, from other peers. Also sends complete and unfinished bundles to others. */
 export class BundleExchange {
   readonly #init: BundleExchangeInit
-  readonly #limits: FetchLimits
+  readonly #limits: BundleFetchLimits
   readonly #server: BundleServer
-  readonly #record: ProviderRecord
-  readonly #rate: RateLimit | undefined
-  readonly #inTurn = pLimit(1)
-  readonly #downloads = new Map<string, { readonly download: Download; readonly ended: Promise<void> }>()
+  readonly #providerRanking: ProviderRanking
+  readonly #rate: BandwidthLimiter | undefined
+  readonly #serialize = pLimit(1)
+  readonly #downloads = new Map<string, { readonly download: BundleDownload; readonly ended: Promise<void> }>()
   readonly #requested = new Map<string, { timer: NodeJS.Timeout; from: readonly string[]; failure?: string }>()
   readonly #stopping = new AbortController()
 
   constructor(init: BundleExchangeInit) {
     const { up, down } = init.mbits ?? {}
     this.#init = init
-    this.#limits = Object.freeze({ ...defaultFetchLimits, ...init.limits })
-    this.#record = new ProviderRecord(init.now ?? Date.now, init.random ?? Math.random)
-    this.#rate = down === undefined ? undefined : new RateLimit(down)
+    this.#limits = Object.freeze({ ...defaultBundleFetchLimits, ...init.limits })
+    this.#providerRanking = new ProviderRanking(init.now ?? Date.now, init.random ?? Math.random)
+    this.#rate = down === undefined ? undefined : new BandwidthLimiter(down)
     this.#server = new BundleServer({
       ...init,
-      rate: up === undefined ? undefined : new RateLimit(up),
+      rate: up === undefined ? undefined : new BandwidthLimiter(up),
       offerWaitMs: this.#limits.slowMs,
-      copy: (bundle, from) => (from === undefined ? this.#copy(bundle) : this.keep(bundle, [from]))
+      copy: (bundle, from) => (from === undefined ? this.#buildCopyStatus(bundle) : this.replicate(bundle, [from]))
     })
   }
 
@@ -76,7 +82,7 @@ export class BundleExchange {
   }
 
   /** Returns the progress of each running download, by bundle. */
-  progress(): ReadonlyMap<string, FetchProgress> {
+  progress(): ReadonlyMap<string, BundleFetchProgress> {
     return new Map([...this.#downloads].map(([bundle, { download }]) => [bundle, download.progress()]))
   }
 
@@ -86,9 +92,9 @@ export class BundleExchange {
    *
    * @throws InstarError DiskFull, BundleInvalid (the manifest is inconsistent), Stopped
    */
-  async fetch(bundle: string, options: FetchOptions): Promise<void> {
+  async fetch(bundle: string, options: BundleFetchOptions): Promise<void> {
     const signal = AbortSignal.any([options.signal, this.#stopping.signal])
-    const { download, ended } = this.#downloads.get(bundle) ?? this.#begin(bundle)
+    const { download, ended } = this.#downloads.get(bundle) ?? this.#startDownload(bundle)
     const leave = (): void => {
       download.callers.delete(options)
       if (download.callers.size === 0)
@@ -101,7 +107,7 @@ export class BundleExchange {
   }
 
   /** Downloads a published bundle that this peer may never run, and returns the progress. Repeat the call until the copy is complete. */
-  keep(bundle: string, from: readonly string[]): Copy {
+  replicate(bundle: string, from: readonly string[]): BundleCopyStatus {
     const { store, isPublished } = this.#init
     const known = this.#requested.get(bundle)
     if (known !== undefined) {
@@ -114,46 +120,46 @@ export class BundleExchange {
         if (this.#requested.get(bundle) === request) this.#requested.delete(bundle)
         expired.abort()
       }
-      const request = { from, timer: setTimeout(end, requestLastsMs).unref() }
+      const request = { from, timer: setTimeout(end, copyRequestTtlMs).unref() }
       this.#requested.set(bundle, request)
       this.fetch(bundle, { providers: () => request.from, signal: expired.signal }).then(end, (thrown: unknown) =>
         Object.assign(request, { failure: messageOf(thrown).slice(0, 500) })
       )
     }
-    return this.#copy(bundle)
+    return this.#buildCopyStatus(bundle)
   }
 
   /**
    * Queries a peer for how much of a bundle it has. If the last argument is true, that peer downloads the rest from this peer. Returns
    * undefined if the peer does not respond.
    */
-  async copyAt(peer: string, bundle: string, keep: boolean): Promise<Copy | undefined> {
+  async requestCopyStatus(peer: string, bundle: string, keep: boolean): Promise<BundleCopyStatus | undefined> {
     const provider = this.#connect(peer)
-    return provider.copy(bundle, keep).finally(() => provider.close())
+    return provider.requestCopyStatus(bundle, keep).finally(() => provider.close())
   }
 
-  #copy(bundle: string): Copy {
-    const failure = defined({ reason: this.#requested.get(bundle)?.failure })
+  #buildCopyStatus(bundle: string): BundleCopyStatus {
+    const failure = omitUndefined({ reason: this.#requested.get(bundle)?.failure })
     const download = this.#downloads.get(bundle)?.download
     const { isStalled: _, ...progress } = download?.progress() ?? { done: 0, isStalled: false }
     return { complete: this.#init.store.has(bundle), ...progress, ...failure }
   }
 
-  #connect(peer: string, onBytes?: (bytes: number) => void): Provider {
+  #connect(peer: string, onBytes?: (bytes: number) => void): BundleProvider {
     const { overlay, pass } = this.#init
-    return new Provider({ overlay, peer, stallMs: this.#limits.stallMs, pass: pass?.(), onBytes })
+    return new BundleProvider({ overlay, peer, stallMs: this.#limits.stallMs, pass: pass?.(), onBytes })
   }
 
-  #begin(bundle: string) {
+  #startDownload(bundle: string) {
     const { store, isAdmitted, refusals, onLiar, onProgress } = this.#init
-    const download = new Download({
+    const download = new BundleDownload({
       bundle,
       store,
       isAdmitted,
       limits: this.#limits,
-      record: this.#record,
+      record: this.#providerRanking,
       rate: this.#rate,
-      inTurn: this.#inTurn,
+      inTurn: this.#serialize,
       connect: (peer, onBytes) => this.#connect(peer, onBytes),
       onProgress: () => onProgress?.(),
       onLiar: (peer, detail) => {

@@ -15,7 +15,14 @@ import { open, readlink } from 'node:fs/promises'
 import { posix } from 'node:path'
 import { setImmediate } from 'node:timers/promises'
 import { promisify } from 'node:util'
-import { chunkBytes, closing, invariant, unlessMissing, type Manifest, type ManifestFile } from '@instar/core'
+import {
+  bundleChunkBytes,
+  ignoreMissingFile,
+  invariant,
+  useAndClose,
+  type BundleManifest,
+  type ManifestFile
+} from '@instar/core'
 
 /** One part of a file, as the manifest lists it. Each such part (chunk) has its own hash. */
 export interface ChunkRef {
@@ -29,19 +36,19 @@ export interface ChunkRef {
 /** Consecutive bytes of a file. */
 export type FileRange = Pick<ChunkRef, 'path' | 'offset' | 'bytes'>
 
-type Stamp = Pick<Stats, 'ctimeMs' | 'mtimeMs' | 'ino' | 'nlink'>
+type FileFingerprint = Pick<Stats, 'ctimeMs' | 'mtimeMs' | 'ino' | 'nlink'>
 
 /** Caches the metadata of each file at the time of its verification, so that an unchanged file need not be read again. */
 export class VerifiedFiles {
-  readonly #stamps = new Map<string, Stamp>()
+  readonly #fingerprints = new Map<string, FileFingerprint>()
 
-  add(path: string, { ctimeMs, mtimeMs, ino, nlink }: Stamp): void {
-    this.#stamps.set(path, { ctimeMs, mtimeMs, ino, nlink })
+  add(path: string, { ctimeMs, mtimeMs, ino, nlink }: FileFingerprint): void {
+    this.#fingerprints.set(path, { ctimeMs, mtimeMs, ino, nlink })
   }
 
   /** Whether the file was verified, and has not changed since. */
-  has(path: string, found: Stamp): boolean {
-    const known = this.#stamps.get(path)
+  has(path: string, found: FileFingerprint): boolean {
+    const known = this.#fingerprints.get(path)
     if (known === undefined) return false
     if (known.ctimeMs === found.ctimeMs) return true
     // Adding or removing a hard link changes the ctime, so files with several links are compared by inode and mtime. A program could forge
@@ -53,50 +60,50 @@ export class VerifiedFiles {
   }
 }
 
-export function chunksOf({ path, bytes, chunks }: ManifestFile): ChunkRef[] {
+export function listFileChunks({ path, bytes, chunks }: ManifestFile): ChunkRef[] {
   return chunks.map((sha256, chunk) => {
-    const offset = chunk * chunkBytes
-    return { path, chunk, offset, bytes: Math.min(chunkBytes, bytes - offset), sha256 }
+    const offset = chunk * bundleChunkBytes
+    return { path, chunk, offset, bytes: Math.min(bundleChunkBytes, bytes - offset), sha256 }
   })
 }
 
-export function bytesOf(refs: readonly ChunkRef[]): number {
+export function sumChunkBytes(refs: readonly ChunkRef[]): number {
   return refs.reduce((sum, ref) => sum + ref.bytes, 0)
 }
 
 /** Returns the permissions of a stored file. */
-export function modeOf(file: ManifestFile | undefined): number {
+export function fileModeOf(file: ManifestFile | undefined): number {
   return file?.executable === true ? 0o700 : 0o600
 }
 
 /** Returns the target to write into a symbolic link. It is relative, so that the bundle's folder can be moved. */
-export function linkText({ path, target }: { readonly path: string; readonly target: string }): string {
+export function toRelativeLinkTarget({ path, target }: { readonly path: string; readonly target: string }): string {
   return posix.relative(posix.dirname(`/${path}`), `/${target}`) || '.'
 }
 
 /** Reads and writes up to this size are synchronous. For thousands of small files, the overhead of Node's thread pool would take most of the time. */
-export const smallBytesMax = 64 * 1024
-const sliceMs = 4
+export const syncIoBytesMax = 64 * 1024
+const yieldIntervalMs = 4
 let yieldedMs = 0
 
 /**
  * Yields to the event loop if bundle I/O has not yielded for a few milliseconds, so that the peer keeps serving calls. Call it before each
  * synchronous file operation.
  */
-export function maybeYield(): Promise<void> | undefined {
-  if (performance.now() - yieldedMs < sliceMs) return undefined
+export function maybeYieldToEventLoop(): Promise<void> | undefined {
+  if (performance.now() - yieldedMs < yieldIntervalMs) return undefined
   return setImmediate().then(() => void (yieldedMs = performance.now()))
 }
 
 const escapingPath = /(^|[/\\])\.{0,2}([/\\]|$)/
 
 /** Returns the path of a file in a bundle's folder. Rejects paths that escape the folder, as a second check after the manifest parser (R19). */
-export function pathInside(folder: string, path: string): string {
+export function resolveBundleFilePath(folder: string, path: string): string {
   invariant(!escapingPath.test(path), `the path ${path} leaves the folder of its bundle`)
   return `${folder}/files/${path}`
 }
 
-export function sha256(bytes: Uint8Array): string {
+export function hashBundleBytes(bytes: Uint8Array): string {
   return hash('sha256', bytes)
 }
 
@@ -104,22 +111,22 @@ const readInThread = promisify(read)
 const writeInThread = promisify(write)
 
 /** Reads chunks from disk without verifying them. Undefined if the file is missing or too short. */
-export async function readChunkAt(
+export async function readBundleChunk(
   folder: string,
   { path, offset, bytes }: FileRange,
   into: Uint8Array = Buffer.allocUnsafe(bytes)
 ): Promise<Uint8Array | undefined> {
-  await maybeYield()
+  await maybeYieldToEventLoop()
   let file: number | undefined
   try {
-    file = openSync(pathInside(folder, path), constants.O_RDONLY)
+    file = openSync(resolveBundleFilePath(folder, path), constants.O_RDONLY)
     const bytesRead =
-      bytes <= smallBytesMax
+      bytes <= syncIoBytesMax
         ? readSync(file, into, 0, bytes, offset)
         : (await readInThread(file, into, 0, bytes, offset)).bytesRead
     return bytesRead === bytes ? into : undefined
   } catch (thrown) {
-    unlessMissing(thrown)
+    ignoreMissingFile(thrown)
     return undefined
   } finally {
     if (file !== undefined) closeSync(file)
@@ -127,19 +134,19 @@ export async function readChunkAt(
 }
 
 /** Writes a chunk, and creates its file if necessary. Returns the file's new stats. */
-export async function writeChunkAt(
+export async function writeBundleChunk(
   folder: string,
   { path, offset }: ChunkRef,
   bytes: Uint8Array,
   mode: number
 ): Promise<Stats> {
-  await maybeYield()
-  const file = openSync(pathInside(folder, path), constants.O_WRONLY | constants.O_CREAT, mode)
+  await maybeYieldToEventLoop()
+  const file = openSync(resolveBundleFilePath(folder, path), constants.O_WRONLY | constants.O_CREAT, mode)
   try {
     for (let at = 0; at < bytes.byteLength;) {
       const rest = bytes.byteLength - at
       at +=
-        rest <= smallBytesMax
+        rest <= syncIoBytesMax
           ? writeSync(file, bytes, at, rest, offset + at)
           : (await writeInThread(file, bytes, at, rest, offset + at)).bytesWritten
     }
@@ -150,8 +157,8 @@ export async function writeChunkAt(
 }
 
 /** Returns the stats of a file, or undefined if they cannot be read. Does not follow a symbolic link. */
-export async function statOf(path: string): Promise<Stats | undefined> {
-  await maybeYield()
+export async function lstatOrUndefined(path: string): Promise<Stats | undefined> {
+  await maybeYieldToEventLoop()
   try {
     return lstatSync(path, { throwIfNoEntry: false })
   } catch {
@@ -161,58 +168,59 @@ export async function statOf(path: string): Promise<Stats | undefined> {
 }
 
 /** Reads up to `bytesMax` bytes of a file. Undefined if the file is missing. */
-export async function readRange(path: string, offset: number, bytesMax: number): Promise<Uint8Array | undefined> {
-  const file = await open(path, 'r').catch(unlessMissing)
+export async function readFileRange(path: string, offset: number, bytesMax: number): Promise<Uint8Array | undefined> {
+  const file = await open(path, 'r').catch(ignoreMissingFile)
   if (file === undefined) return undefined
-  return closing(file, async () => {
+  return useAndClose(file, async () => {
     const { bytesRead, buffer } = await file.read(Buffer.allocUnsafe(bytesMax), 0, bytesMax, offset)
     return bytesRead === bytesMax ? buffer : Buffer.from(buffer.subarray(0, bytesRead))
   })
 }
 
 /** Verifies every byte of a bundle. Describes the first defect found, or returns undefined if the bundle is intact. */
-export function firstFlaw(folder: string, manifest: Manifest): Promise<string | undefined> {
-  return firstFlawOfFiles(folder, manifest, file => flawOfBytes(folder, file))
+export function validateBundleFolder(folder: string, manifest: BundleManifest): Promise<string | undefined> {
+  return validateFiles(folder, manifest, file => validateFileHash(folder, file))
 }
 
 /** Verifies the bytes, links and executable bits of a bundle. Skips files in `verified` unless they have changed. */
-export async function firstFlawOfProgram(
+export async function validateProgramFolder(
   folder: string,
-  manifest: Manifest,
+  manifest: BundleManifest,
   verified: VerifiedFiles
 ): Promise<string | undefined> {
   for (const path of manifest.folders ?? [])
-    if ((await statOf(pathInside(folder, path)))?.isDirectory() !== true) return `the folder ${path} is missing`
+    if ((await lstatOrUndefined(resolveBundleFilePath(folder, path)))?.isDirectory() !== true)
+      return `the folder ${path} is missing`
   for (const link of manifest.links ?? []) {
-    const text = await readlink(pathInside(folder, link.path)).catch(() => undefined)
-    if (text !== linkText(link)) return `the link ${link.path} is missing or has changed`
+    const text = await readlink(resolveBundleFilePath(folder, link.path)).catch(() => undefined)
+    if (text !== toRelativeLinkTarget(link)) return `the link ${link.path} is missing or has changed`
   }
-  return firstFlawOfFiles(folder, manifest, async (file, found) => {
+  return validateFiles(folder, manifest, async (file, found) => {
     if (file.executable === true && (found.mode & 0o100) === 0) return `${file.path} is not executable`
     if (verified.has(file.path, found)) return undefined
-    const flaw = await flawOfBytes(folder, file)
-    if (flaw === undefined) verified.add(file.path, found)
-    return flaw
+    const problem = await validateFileHash(folder, file)
+    if (problem === undefined) verified.add(file.path, found)
+    return problem
   })
 }
 
-async function firstFlawOfFiles(
+async function validateFiles(
   folder: string,
-  { files }: Manifest,
+  { files }: BundleManifest,
   check: (file: ManifestFile, found: Stats) => Promise<string | undefined>
 ): Promise<string | undefined> {
   for (const file of files) {
-    const found = await statOf(pathInside(folder, file.path))
+    const found = await lstatOrUndefined(resolveBundleFilePath(folder, file.path))
     if (found === undefined) return `${file.path} is missing`
     if (found.size !== file.bytes) return `${file.path} has ${found.size} bytes instead of ${file.bytes}`
-    const flaw = await check(file, found)
-    if (flaw !== undefined) return flaw
+    const problem = await check(file, found)
+    if (problem !== undefined) return problem
   }
   return undefined
 }
 
 /** Whether a file consists of this one chunk, so that verifying the chunk's hash also verifies the file. */
-export function isWholeFile(ref: ChunkRef, file: ManifestFile | undefined): boolean {
+export function isSingleChunkFile(ref: ChunkRef, file: ManifestFile | undefined): boolean {
   return ref.bytes === file?.bytes && ref.sha256 === file.sha256
 }
 
@@ -220,11 +228,11 @@ export function isWholeFile(ref: ChunkRef, file: ManifestFile | undefined): bool
  * Compares a file with its hash, and describes a mismatch. That hash covers every byte, and the chunks' own hashes were checked when the
  * chunks arrived.
  */
-async function flawOfBytes(folder: string, file: ManifestFile): Promise<string | undefined> {
+async function validateFileHash(folder: string, file: ManifestFile): Promise<string | undefined> {
   const whole = createHash('sha256')
-  const buffer = Buffer.allocUnsafe(Math.min(file.bytes, chunkBytes))
-  for (const ref of chunksOf(file)) {
-    const bytes = await readChunkAt(folder, ref, buffer.subarray(0, ref.bytes))
+  const buffer = Buffer.allocUnsafe(Math.min(file.bytes, bundleChunkBytes))
+  for (const ref of listFileChunks(file)) {
+    const bytes = await readBundleChunk(folder, ref, buffer.subarray(0, ref.bytes))
     if (bytes === undefined) break
     whole.update(bytes)
   }

@@ -3,36 +3,41 @@ import type { Connection, Stream } from '@libp2p/interface'
 import { CallerQuotas, Channel } from '@instar/rpc'
 import pLimit from 'p-limit'
 import { bundleLimits } from '../overlay/limits.js'
-import type { Refusals } from '../overlay/refusals.js'
-import { BulkTransport, type RateLimit } from '../overlay/slow-lines.js'
-import { bundleFrameBytesMax, encodeBundleMessage, requestSchema, type Copy } from './bundle-messages.js'
+import type { RejectionCounter } from '../overlay/refusals.js'
+import { type BandwidthLimiter, BulkTransport } from '../overlay/slow-lines.js'
+import {
+  bundleFrameBytesMax,
+  bundleRequestSchema,
+  encodeBundleMessage,
+  type BundleCopyStatus
+} from './bundle-messages.js'
 import type { BundleStore } from './bundle-store.js'
-import type { HeldBundle } from './deltas.js'
-import { Offers } from './offers.js'
-import { compress, decodeBundleMessage, messageBytesMax, toRuns } from './piece.js'
+import type { ServableBundle } from './deltas.js'
+import { OfferSelector } from './offers.js'
+import { bundleMessageBytesMax, compressZstd, decodeBundleMessage, encodeChunkRuns } from './piece.js'
 
 export interface BundleServerInit {
-  readonly store: Pick<BundleStore, 'manifestBytes' | 'held'>
+  readonly store: Pick<BundleStore, 'readManifestPart' | 'findServableBundle'>
   readonly mayDownload: (peer: string, pass: string | undefined) => boolean
   /** Returns how much of a bundle this peer has. If `from` names a peer, this peer also downloads the rest from that peer. */
-  readonly copy: (bundle: string, from: string | undefined) => Copy
+  readonly copy: (bundle: string, from: string | undefined) => BundleCopyStatus
   /** How long a request for an offer may wait until this peer's own download delivers one of the requested chunks. */
   readonly offerWaitMs: number
-  readonly rate: RateLimit | undefined
-  readonly refusals?: Refusals
+  readonly rate: BandwidthLimiter | undefined
+  readonly refusals?: RejectionCounter
 }
 
 const { streamsPerPeerMax, servingPerPeerMax, servingMax, waitingBytesPerPeerMax, waitingBytesMax } = bundleLimits
 const notFound = new Uint8Array()
-const servingBytesMax = 2 * messageBytesMax
-const lookEveryMs = 100
+const servingBytesMax = 2 * bundleMessageBytesMax
+const pollIntervalMs = 100
 const queuedBytesMax = 4 * 1024 * 1024
 /**
- * A download above this size stays on quick compression for `staysQuickMs` after each backlog. One piece at the high compression level
+ * A download above this size stays on quick compression for `quickCompressionHoldMs` after each backlog. One piece at the high compression level
  * takes as long as five quick ones.
  */
-const thoroughBytesMax = 32 * 1024 * 1024
-const staysQuickMs = 500
+const largeDownloadBytes = 32 * 1024 * 1024
+const quickCompressionHoldMs = 500
 
 /** The state of one stream through which another peer downloads from this peer. */
 interface Receiver {
@@ -44,9 +49,9 @@ interface Receiver {
 /** Serves complete and unfinished bundles to other peers. If a peer opens more streams than its limit allows, its oldest stream is closed. */
 export class BundleServer {
   readonly #init: BundleServerInit
-  readonly #offers = new WeakMap<HeldBundle, Offers>()
+  readonly #offers = new WeakMap<ServableBundle, OfferSelector>()
   /** Runs compressions sequentially, so that they use one thread of Node's pool and leave the others to the service and the journal. */
-  readonly #inTurn = pLimit(1)
+  readonly #serialize = pLimit(1)
   /** The requesting peer of each piece that still waits for its compression, oldest first. */
   readonly #packingFor: string[] = []
   readonly #quotas: CallerQuotas
@@ -74,7 +79,7 @@ export class BundleServer {
       transport: new BulkTransport(stream, connection, this.#init.rate),
       name: peer,
       quotas: this.#quotas,
-      onCall: async (_header, body, { signal }) => (await this.#answer(receiver, body, signal)) ?? notFound,
+      onCall: async (_header, body, { signal }) => (await this.#handleRequest(receiver, body, signal)) ?? notFound,
       limits: {
         servingMax: servingPerPeerMax,
         frameBytesMax: bundleFrameBytesMax,
@@ -96,25 +101,25 @@ export class BundleServer {
     for (const ofPeer of this.#channels.values()) for (const channel of ofPeer) channel.abort('the peer stops')
   }
 
-  async #answer(receiver: Receiver, body: Uint8Array, signal: AbortSignal): Promise<Uint8Array | undefined> {
+  async #handleRequest(receiver: Receiver, body: Uint8Array, signal: AbortSignal): Promise<Uint8Array | undefined> {
     const { peer } = receiver
     const { store, mayDownload, copy } = this.#init
-    const request = decodeBundleMessage(requestSchema, body)
+    const request = decodeBundleMessage(bundleRequestSchema, body)
     if (request === undefined || !mayDownload(peer, request.pass)) return undefined
     const { bundle } = request
     switch (request.ask) {
       case 'manifest':
-        return this.#inTurn(() =>
+        return this.#serialize(() =>
           store
-            .manifestBytes(bundle, request.part)
-            .then(part => (part?.byteLength ? compress(part, undefined, true) : undefined))
+            .readManifestPart(bundle, request.part)
+            .then(part => (part?.byteLength ? compressZstd(part, undefined, true) : undefined))
         )
       case 'offer':
-        return this.#offer(receiver, bundle, request.chunks, request.takesDelta, signal)
+        return this.#serveOffer(receiver, bundle, request.chunks, request.takesDelta, signal)
       case 'piece':
-        return this.#piece(receiver, bundle, request.chunks, signal)
+        return this.#servePiece(receiver, bundle, request.chunks, signal)
       case 'delta':
-        return (await store.held(bundle))?.deltas.read(request.first)
+        return (await store.findServableBundle(bundle))?.deltas.read(request.first)
       case 'copy':
         return encodeBundleMessage(copy(bundle, request.keep ? peer : undefined))
     }
@@ -124,7 +129,7 @@ export class BundleServer {
    * Compresses the requested chunks into a piece. If a peer's requests queue up, its link is faster than the compression, so a quicker
    * compression level delivers them sooner.
    */
-  #piece(
+  #servePiece(
     receiver: Receiver,
     bundle: string,
     chunks: readonly number[],
@@ -133,35 +138,35 @@ export class BundleServer {
     const { peer, isLarge } = receiver
     const nowMs = performance.now()
     if (this.#packingFor.includes(peer) && this.#init.rate === undefined)
-      receiver.quickUntilMs = nowMs + (isLarge ? staysQuickMs : 0)
+      receiver.quickUntilMs = nowMs + (isLarge ? quickCompressionHoldMs : 0)
     const isQuick = nowMs <= receiver.quickUntilMs
     this.#packingFor.push(peer)
-    return this.#inTurn(async () =>
-      signal.aborted ? undefined : (await this.#offersOf(bundle))?.pack(chunks, isQuick)
+    return this.#serialize(async () =>
+      signal.aborted ? undefined : (await this.#findOfferSelector(bundle))?.pack(chunks, isQuick)
     ).finally(() => this.#packingFor.shift())
   }
 
-  async #offer(
+  async #serveOffer(
     receiver: Receiver,
     bundle: string,
     wanted: readonly number[],
     takesDelta: boolean,
     signal: AbortSignal
   ) {
-    for (let waitedMs = 0; waitedMs <= this.#init.offerWaitMs && !signal.aborted; waitedMs += lookEveryMs) {
-      const offers = await this.#offersOf(bundle)
+    for (let waitedMs = 0; waitedMs <= this.#init.offerWaitMs && !signal.aborted; waitedMs += pollIntervalMs) {
+      const offers = await this.#findOfferSelector(bundle)
       if (offers === undefined) break
-      receiver.isLarge ||= offers.bytesOf(wanted) > thoroughBytesMax
-      const offer = await offers.next(wanted, takesDelta)
-      if (offer !== undefined) return encodeBundleMessage({ ...offer, chunks: toRuns(offer.chunks) })
-      await wait(lookEveryMs)
+      receiver.isLarge ||= offers.sumChunkBytes(wanted) > largeDownloadBytes
+      const offer = await offers.selectOffer(wanted, takesDelta)
+      if (offer !== undefined) return encodeBundleMessage({ ...offer, chunks: encodeChunkRuns(offer.chunks) })
+      await wait(pollIntervalMs)
     }
     return undefined
   }
 
-  async #offersOf(bundle: string): Promise<Offers | undefined> {
-    const held = await this.#init.store.held(bundle)
-    if (held !== undefined && !this.#offers.has(held)) this.#offers.set(held, new Offers(held))
+  async #findOfferSelector(bundle: string): Promise<OfferSelector | undefined> {
+    const held = await this.#init.store.findServableBundle(bundle)
+    if (held !== undefined && !this.#offers.has(held)) this.#offers.set(held, new OfferSelector(held))
     return held && this.#offers.get(held)
   }
 }

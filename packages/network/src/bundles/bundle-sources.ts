@@ -1,12 +1,12 @@
 import {
-  bundlesOfUpgrade,
   comparePhases,
+  extractUpdateProgress,
+  findAnnouncedPhase,
   isAdmitted,
-  phaseAt,
+  listUpgradeBundles,
+  listVersionBundles,
   type Now,
-  type PeerState,
-  bundlesOfVersion,
-  updateProgressIn
+  type PeerState
 } from '@instar/core'
 
 /**
@@ -16,14 +16,14 @@ import {
  * Otherwise strangers could deliver a new version, and withhold all announcements and halts. This peer would consider the other peers
  * silent, and would run the version ahead of the schedule (docs/internals/protocol/claims.md).
  */
-export function bundleSources(
+export function listBundleSources(
   state: Readonly<PeerState>,
   neighbours: readonly string[],
   bundle: string,
   now: Now
 ): readonly string[] {
   const reached = state.log.slice(0, state.running).flatMap(({ descriptor }) => descriptor.classes)
-  if (reached.flatMap(bundlesOfUpgrade).includes(bundle)) return neighbours
+  if (reached.flatMap(listUpgradeBundles).includes(bundle)) return neighbours
   const entries = neighbours.filter(peer => state.asked.has(peer)).flatMap(peer => state.roster.get(peer) ?? [])
   return entries.some(entry => isAdmitted(state, entry, now)) ? neighbours : []
 }
@@ -33,20 +33,22 @@ export function bundleSources(
  * search for other sources would only slow it down. Each new connection costs both ends a handshake and a sync, and all waiting peers would
  * search at the same time.
  */
-export function isStillSpreading(
+export function isBundleStillPropagating(
   state: Readonly<PeerState>,
   neighbours: readonly string[],
   bundle: string,
   now: Now
 ): boolean {
-  const user = state.log.find(({ descriptor }) => bundlesOfVersion(descriptor).includes(bundle))
+  const user = state.log.find(({ descriptor }) => listVersionBundles(descriptor).includes(bundle))
   if (user === undefined) return false
   const members = neighbours
     .flatMap(peer => state.roster.get(peer) ?? [])
     .filter(entry => isAdmitted(state, entry, now))
   const { version, instar } = user.descriptor
   const waiting = members.filter(({ announcement }) => {
-    const phase = instar ? updateProgressIn(announcement, { ...instar, version }).phase : phaseAt(announcement, version)
+    const phase = instar
+      ? extractUpdateProgress(announcement, { ...instar, version }).phase
+      : findAnnouncedPhase(announcement, version)
     return comparePhases(phase ?? 'known', 'fetching') <= 0
   })
   return 2 * waiting.length > members.length

@@ -1,21 +1,21 @@
 import { mkdir, readdir, rename, rm } from 'node:fs/promises'
 import { join } from 'node:path'
 import {
+  ignoreErrorCode,
+  ignoreMissingFile,
   InstarError,
   messageOf,
-  parseManifest,
-  unlessCode,
-  unlessMissing,
+  parseBundleManifest,
+  type BundleManifest,
   type CodeRef,
-  type Manifest,
   type ManifestFile
 } from '@instar/core'
-import { onDisk, syncPath } from '@instar/disk'
-import { pathInside, readRange, sha256 } from './bundle-folder.js'
-import { makeDeltas, type HeldBundle } from './deltas.js'
+import { syncPath, withDiskErrors } from '@instar/disk'
+import { hashBundleBytes, readFileRange, resolveBundleFilePath } from './bundle-folder.js'
+import { createBundleDeltas, type ServableBundle } from './deltas.js'
 import { findSimilarFiles, type LocalCopies, type LocalCopy } from './lay-out-files.js'
 import { PartialBundle } from './partial-bundle.js'
-import { readIfThere, StoredBundle } from './stored-bundle.js'
+import { readFileIfExists, StoredBundle } from './stored-bundle.js'
 
 /** A manifest is sent in parts of this size. Only the last part is shorter. */
 export const manifestPartBytes = 1024 * 1024
@@ -29,7 +29,7 @@ export interface BundleStoreInit {
   readonly similarFolderOf?: (bundle: string) => string | undefined
 }
 
-type Use = 'readOnly' | 'writable'
+type BundleAccess = 'readOnly' | 'writable'
 
 const bundlePattern = /^[0-9a-f]{64}$/
 
@@ -54,12 +54,12 @@ export class BundleStore {
   /** Creates the folder if necessary, and finds the bundles in it. @throws InstarError DiskFull, DataDirectoryDamaged */
   async start(): Promise<void> {
     const { directory } = this.#init
-    await onDisk(directory, async () => {
+    await withDiskErrors(directory, async () => {
       await mkdir(this.#partials, { recursive: true, mode: 0o700 })
       for (const name of await readdir(directory)) {
         if (!bundlePattern.test(name)) continue
         const found = new StoredBundle(directory, name)
-        if ((await found.manifestBytes()) === undefined) await this.#setAside(name, 'its manifest is damaged')
+        if ((await found.readManifestBytes()) === undefined) await this.#setAside(name, 'its manifest is damaged')
         else this.#stored.set(name, found)
       }
     })
@@ -77,11 +77,11 @@ export class BundleStore {
    * Like {@link has}, but also checks the disk, and so finds a bundle whose missing folder has been restored. Its files are verified before
    * they run.
    */
-  async find(bundle: string): Promise<boolean> {
+  async rediscover(bundle: string): Promise<boolean> {
     if (this.has(bundle) || this.#removing.has(bundle)) return this.has(bundle)
     const found = new StoredBundle(this.#init.directory, bundle)
     // Treat an unreadable folder like a missing one.
-    const manifest = await found.manifestBytes().catch(() => undefined)
+    const manifest = await found.readManifestBytes().catch(() => undefined)
     if (manifest !== undefined && !this.has(bundle)) this.#stored.set(bundle, found)
     return this.has(bundle)
   }
@@ -93,12 +93,12 @@ export class BundleStore {
    * @throws InstarError BundleUnavailable if the bundle is missing, damaged or unreadable
    */
   async modulePath({ bundle, entry }: CodeRef): Promise<string> {
-    const found = await this.#verified(bundle, 'writable')
+    const found = await this.#verifyBundle(bundle, 'writable')
     if ((await found.file(entry)) === undefined)
       throw new InstarError('BundleInvalid', `The bundle ${bundle} has no file ${entry}.`, {
         detail: { bundle, entry }
       })
-    return pathInside(found.folder, entry)
+    return resolveBundleFilePath(found.folder, entry)
   }
 
   /**
@@ -108,47 +108,50 @@ export class BundleStore {
    * @param use with `readOnly`, the caller ensures that nothing writes to the files. They then stay shared with other bundles
    * @throws InstarError BundleUnavailable if the bundle is missing, damaged or unreadable
    */
-  async programFolder(bundle: string, use: Use = 'writable'): Promise<string> {
-    return (await this.#verified(bundle, use)).programFolder().catch(unreadable(bundle))
+  async programFolder(bundle: string, use: BundleAccess = 'writable'): Promise<string> {
+    return (await this.#verifyBundle(bundle, use)).programFolder().catch(rethrowAsUnavailable(bundle))
   }
 
   /** Verifies the files of a bundle, if it is stored. A damaged bundle reverts to an unfinished download. */
   async setAsideIfDamaged(bundle: string): Promise<void> {
     // An unreadable bundle stays, and its next use reports the error.
-    if (this.has(bundle)) await this.#verified(bundle, 'readOnly').catch(unlessCode('BundleUnavailable'))
+    if (this.has(bundle)) await this.#verifyBundle(bundle, 'readOnly').catch(ignoreErrorCode('BundleUnavailable'))
   }
 
   /** Reads one part of a manifest for another peer. The default is the first part. */
-  async manifestBytes(bundle: string, part = 0): Promise<Uint8Array | undefined> {
+  async readManifestPart(bundle: string, part = 0): Promise<Uint8Array | undefined> {
     if (!this.#stored.has(bundle) && !this.#opened.has(bundle)) return undefined
-    return readRange(join(this.folderOf(bundle), 'manifest.json'), part * manifestPartBytes, manifestPartBytes)
+    return readFileRange(join(this.folderOf(bundle), 'manifest.json'), part * manifestPartBytes, manifestPartBytes)
   }
 
   /**
    * Returns a complete bundle or a running download, from which this peer can serve chunks to other peers. It is not verified here, because
    * each receiver verifies the chunks.
    */
-  async held(bundle: string): Promise<HeldBundle | undefined> {
-    return this.#stored.get(bundle)?.held() ?? this.#opened.get(bundle)
+  async findServableBundle(bundle: string): Promise<ServableBundle | undefined> {
+    return this.#stored.get(bundle)?.toServableBundle() ?? this.#opened.get(bundle)
   }
 
   /**
    * Creates the deltas from the stored bundle `base` to the stored bundle `bundle`, and returns their size in bytes. Creates none if either
    * bundle is missing.
    */
-  async makeDeltas(bundle: string, base: string, signal: AbortSignal): Promise<number> {
-    const [target, source] = [await this.#stored.get(bundle)?.held(), await this.#stored.get(base)?.held()]
+  async createDeltas(bundle: string, base: string, signal: AbortSignal): Promise<number> {
+    const [target, source] = [
+      await this.#stored.get(bundle)?.toServableBundle(),
+      await this.#stored.get(base)?.toServableBundle()
+    ]
     if (target === undefined || source === undefined) return 0
-    await makeDeltas(target, source, signal)
+    await createBundleDeltas(target, source, signal)
     return (await target.deltas.list()).reduce((sum, delta) => sum + delta.bytes, 0)
   }
 
   /** Stores a complete bundle, which was imported or comes from its author. @throws InstarError BundleInvalid, DiskFull */
   async put(manifestBytes: Uint8Array, files: ReadonlyMap<string, Uint8Array>): Promise<string> {
-    const bundle = sha256(manifestBytes)
+    const bundle = hashBundleBytes(manifestBytes)
     if (this.#stored.has(bundle)) return bundle
     const partial = await this.openPartial(manifestBytes)
-    for (const ref of partial.missing()) {
+    for (const ref of partial.listMissingChunks()) {
       const bytes = files.get(ref.path)?.subarray(ref.offset, ref.offset + ref.bytes)
       if (bytes === undefined || !(await partial.write(ref, bytes)))
         throw new InstarError('BundleInvalid', `The file ${ref.path} does not match the manifest of the bundle.`)
@@ -164,7 +167,7 @@ export class BundleStore {
    * @throws InstarError BundleInvalid, DiskFull
    */
   openPartial(manifestBytes: Uint8Array, copies?: LocalCopies): Promise<PartialBundle> {
-    const bundle = sha256(manifestBytes)
+    const bundle = hashBundleBytes(manifestBytes)
     // A concurrent fetch and import of the same bundle must share one object, because they write the same files.
     const known = this.#opened.get(bundle)
     if (known !== undefined) return known
@@ -180,13 +183,13 @@ export class BundleStore {
   }
 
   /** Returns the manifest of an unfinished download, so that it need not be fetched again. */
-  async partialManifest(bundle: string): Promise<Uint8Array | undefined> {
-    return bundlePattern.test(bundle) ? readIfThere(join(this.#partials, bundle, 'manifest.json')) : undefined
+  async readPartialManifest(bundle: string): Promise<Uint8Array | undefined> {
+    return bundlePattern.test(bundle) ? readFileIfExists(join(this.#partials, bundle, 'manifest.json')) : undefined
   }
 
   /** Returns the ids of all bundles on disk, including unfinished downloads. */
-  async onDisk(): Promise<readonly string[]> {
-    const partial = await onDisk(this.#partials, () => readdir(this.#partials))
+  async listIncludingPartial(): Promise<readonly string[]> {
+    const partial = await withDiskErrors(this.#partials, () => readdir(this.#partials))
     return [...new Set([...this.#stored.keys(), ...partial.filter(name => bundlePattern.test(name))])]
   }
 
@@ -200,7 +203,7 @@ export class BundleStore {
     // Remove the bundle from the list before deleting its files, so that later callers know that the bundle must be fetched again.
     const isComplete = this.#stored.delete(bundle)
     this.#opened.delete(bundle)
-    const removal = onDisk(this.#init.directory, () => this.#removeFiles(bundle, isComplete))
+    const removal = withDiskErrors(this.#init.directory, () => this.#removeFiles(bundle, isComplete))
     this.#removing.set(bundle, removal)
     await removal.finally(() => this.#removing.delete(bundle))
   }
@@ -212,28 +215,28 @@ export class BundleStore {
   async #setAside(bundle: string, detail: string): Promise<void> {
     this.#stored.delete(bundle)
     const partial = join(this.#partials, bundle)
-    await onDisk(partial, async () => {
+    await withDiskErrors(partial, async () => {
       await rm(partial, { recursive: true, force: true })
       // The bundle's folder may no longer exist.
-      await rename(this.#finalFolderOf(bundle), partial).catch(unlessMissing)
-      await syncPath(this.#init.directory).catch(unlessMissing)
+      await rename(this.#finalFolderOf(bundle), partial).catch(ignoreMissingFile)
+      await syncPath(this.#init.directory).catch(ignoreMissingFile)
     })
     this.#init.onDamaged?.(bundle, detail)
   }
 
-  async #verified(bundle: string, use: Use): Promise<StoredBundle> {
+  async #verifyBundle(bundle: string, use: BundleAccess): Promise<StoredBundle> {
     const found = this.#stored.get(bundle)
     if (found === undefined)
       throw new InstarError('BundleUnavailable', `The bundle ${bundle} is not on this peer.`, { detail: { bundle } })
     if (use === 'writable') {
       this.#writable.add(bundle)
-      await found.unshare().catch(unreadable(bundle))
+      await found.breakHardLinks().catch(rethrowAsUnavailable(bundle))
     }
-    const flaw = await found.flaw().catch(unreadable(bundle))
-    if (flaw === undefined) return found
+    const problem = await found.validate().catch(rethrowAsUnavailable(bundle))
+    if (problem === undefined) return found
     // A concurrent check may have found the damage first.
-    if (this.#stored.get(bundle) === found) await this.#setAside(bundle, flaw)
-    const message = `The bundle ${bundle} was damaged on disk (${flaw}): it is fetched again.`
+    if (this.#stored.get(bundle) === found) await this.#setAside(bundle, problem)
+    const message = `The bundle ${bundle} was damaged on disk (${problem}): it is fetched again.`
     throw new InstarError('BundleUnavailable', message, { detail: { bundle } })
   }
 
@@ -248,16 +251,16 @@ export class BundleStore {
 
   async #openNew(manifestBytes: Uint8Array, copies?: LocalCopies): Promise<PartialBundle> {
     const { directory } = this.#init
-    const parsed = parseManifest(manifestBytes)
+    const parsed = parseBundleManifest(manifestBytes)
     if (parsed.verdict !== 'accept')
       throw new InstarError('BundleInvalid', `The manifest is invalid: ${parsed.detail}.`)
-    await this.#removing.get(sha256(manifestBytes))
+    await this.#removing.get(hashBundleBytes(manifestBytes))
     return PartialBundle.open({
       manifest: parsed.value,
       manifestBytes,
       partials: this.#partials,
       directory,
-      copies: copies ?? (await this.#findCopies(parsed.value, sha256(manifestBytes))),
+      copies: copies ?? (await this.#findCopies(parsed.value, hashBundleBytes(manifestBytes))),
       onFinished: (bundle, verified) => {
         this.#opened.delete(bundle)
         if (verified !== undefined) this.#stored.set(bundle, new StoredBundle(directory, bundle, verified))
@@ -266,18 +269,20 @@ export class BundleStore {
   }
 
   /** Finds local copies of a program's files: first in the stored bundles, under any name, and then in the folder that `similarFolderOf` returns. */
-  async #findCopies({ format, files }: Manifest, bundle: string): Promise<LocalCopies> {
+  async #findCopies({ format, files }: BundleManifest, bundle: string): Promise<LocalCopies> {
     const copies = new Map<string, LocalCopy>()
     if (format === 1) return copies
-    const lacking = (): readonly ManifestFile[] => files.filter(file => !copies.has(file.path))
+    const listMissingFiles = (): readonly ManifestFile[] => files.filter(file => !copies.has(file.path))
     // The newest bundle probably has most of the files.
     for (const [id, other] of [...this.#stored].reverse()) {
-      const wanted = lacking()
+      const wanted = listMissingFiles()
       if (wanted.length > 0)
         await other.findCopies(wanted, copies, () => !this.#writable.has(id) && !this.#writable.has(bundle))
     }
     const similar = this.#init.similarFolderOf?.(bundle)
-    return similar === undefined ? copies : new Map([...copies, ...(await findSimilarFiles(similar, lacking()))])
+    return similar === undefined
+      ? copies
+      : new Map([...copies, ...(await findSimilarFiles(similar, listMissingFiles()))])
   }
 }
 
@@ -285,7 +290,7 @@ export class BundleStore {
  * Returns an error handler that rethrows a disk error as BundleUnavailable. With another code, the rehearsal or the switch would count the
  * error as a failure of the version.
  */
-function unreadable(bundle: string): (thrown: unknown) => never {
+function rethrowAsUnavailable(bundle: string): (thrown: unknown) => never {
   return thrown => {
     if (thrown instanceof InstarError && thrown.code === 'BundleInvalid') throw thrown
     const message = `The bundle ${bundle} cannot be read now: ${messageOf(thrown)}.`

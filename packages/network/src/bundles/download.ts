@@ -4,17 +4,17 @@
 // pieces in transit.
 
 import { setTimeout as wait } from 'node:timers/promises'
-import { defined } from '@instar/core'
-import type { RateLimit } from '../overlay/slow-lines.js'
-import { bytesOf, sha256 } from './bundle-folder.js'
-import type { Copy, Offer } from './bundle-messages.js'
+import { omitUndefined } from '@instar/core'
+import type { BandwidthLimiter } from '../overlay/slow-lines.js'
+import { hashBundleBytes, sumChunkBytes } from './bundle-folder.js'
+import type { BundleCopyStatus, PieceOffer } from './bundle-messages.js'
 import type { BundleStore } from './bundle-store.js'
 import type { PartialBundle } from './partial-bundle.js'
-import { decodePiece, free, hasDictionaries, unpackPiece } from './piece.js'
-import type { Provider } from './provider.js'
-import type { ProviderRecord } from './provider-record.js'
+import { decodePiece, freeLargeBuffer, supportsZstdDictionaries, unpackPiece } from './piece.js'
+import type { BundleProvider } from './provider.js'
+import type { ProviderRanking } from './provider-record.js'
 
-export interface FetchOptions {
+export interface BundleFetchOptions {
   /** Returns the ids of peers that may have the bundle. */
   readonly providers: () => readonly string[]
   /** Looks for more peers that may have the bundle. It runs regularly while no data arrives. */
@@ -23,7 +23,7 @@ export interface FetchOptions {
 }
 
 /** The limits of each download, unless a test lowers them. */
-export const defaultFetchLimits = {
+export const defaultBundleFetchLimits = {
   providersMax: 6,
   /** If a provider sends almost nothing for this long, the download replaces it with another peer. */
   stallMs: 20_000,
@@ -32,51 +32,51 @@ export const defaultFetchLimits = {
   backoffMs: [200, 5_000] as readonly [first: number, last: number]
 }
 
-export type FetchLimits = Readonly<typeof defaultFetchLimits>
+export type BundleFetchLimits = Readonly<typeof defaultBundleFetchLimits>
 
 /** The progress of a download. `isStalled` means that no data has arrived for so long that an operator should investigate. */
-export type FetchProgress = Omit<Copy, 'complete'> & { readonly isStalled: boolean }
+export type BundleFetchProgress = Omit<BundleCopyStatus, 'complete'> & { readonly isStalled: boolean }
 
-export interface DownloadInit {
+export interface BundleDownloadInit {
   readonly bundle: string
   readonly store: BundleStore
-  readonly limits: FetchLimits
-  readonly record: ProviderRecord
-  readonly rate: RateLimit | undefined
+  readonly limits: BundleFetchLimits
+  readonly record: ProviderRanking
+  readonly rate: BandwidthLimiter | undefined
   /** Runs tasks sequentially. All downloads unpack their pieces through it, which bounds their memory use. */
   readonly inTurn: <T>(task: () => Promise<T>) => Promise<T>
-  readonly connect: (peer: string, onBytes: (bytes: number) => void) => Provider
+  readonly connect: (peer: string, onBytes: (bytes: number) => void) => BundleProvider
   readonly isAdmitted: (peer: string) => boolean
   readonly onLiar: (peer: string, detail: string) => void
   readonly onProgress: () => void
 }
 
 /** The chunks that the download has assigned to one provider, so that it does not also request them from others. */
-interface Claim {
-  readonly provider: Provider
+interface ChunkClaim {
+  readonly provider: BundleProvider
   readonly chunks: readonly number[]
   askedMs: number
 }
 
 /** The rate and the remaining time are averages over this period. */
-const averageMs = 60_000
-const idleMs = 50
-const piecesAtOnceMax = 3
+const averagingWindowMs = 60_000
+const pollIntervalMs = 50
+const concurrentPiecesMax = 3
 
 /** The download of one bundle. */
-export class Download {
+export class BundleDownload {
   /** The callers that wait for the bundle. The download uses the providers of all of them. */
-  readonly callers = new Set<FetchOptions>()
-  readonly #init: DownloadInit
+  readonly callers = new Set<BundleFetchOptions>()
+  readonly #init: BundleDownloadInit
   readonly #ended = new AbortController()
-  readonly #working = new Map<Provider, Promise<void>>()
-  readonly #claims = new Set<Claim>()
+  readonly #working = new Map<BundleProvider, Promise<void>>()
+  readonly #claims = new Set<ChunkClaim>()
   /**
    * The providers that may still send a delta, each with a deadline. Ordinary pieces are not fetched until then, because a delta would be
    * far smaller.
    */
-  readonly #awaited = new Map<Provider, number>()
-  readonly #liars = new Set<string>()
+  readonly #deltaDeadlines = new Map<BundleProvider, number>()
+  readonly #dishonestPeers = new Set<string>()
   #partial: PartialBundle | undefined
   /** The providers whose deltas this peer could not apply. */
   readonly #withoutDeltas = new Set<string>()
@@ -88,7 +88,7 @@ export class Download {
   #reachedMs = -Infinity
   #reason: string | undefined
 
-  constructor(init: DownloadInit) {
+  constructor(init: BundleDownloadInit) {
     this.#init = init
   }
 
@@ -97,17 +97,17 @@ export class Download {
     const { bundle, store, limits, onProgress } = this.#init
     const { signal } = this.#ended
     const [firstMs, lastMs] = limits.backoffMs
-    const manifest = await store.partialManifest(bundle)
+    const manifest = await store.readPartialManifest(bundle)
     // If the manifest of an interrupted download is damaged, it is fetched again.
-    if (manifest !== undefined && sha256(manifest) === bundle) await this.#open(manifest)
+    if (manifest !== undefined && hashBundleBytes(manifest) === bundle) await this.#open(manifest)
     for (let backoffMs = firstMs; !signal.aborted && !store.has(bundle);) {
       const known = [...new Set([...this.callers].flatMap(each => each.providers()))]
       const beganMs = performance.now()
-      this.#fillPlaces(known)
+      this.#addProviders(known)
       // Ignore the rejection after an abort, because the loop's condition checks the signal.
       await wait(backoffMs, undefined, { signal }).catch(() => undefined)
       const isAdvancing = this.#ended.signal.aborted || this.#claims.size > 0 || this.#advancedMs > beganMs
-      this.#reason = isAdvancing ? undefined : this.#whyIdle(known.length)
+      this.#reason = isAdvancing ? undefined : this.#describeStall(known.length)
       this.#sample()
       onProgress()
       // Search for more providers. If all neighbours run on another platform, none of them will ever have this bundle.
@@ -127,14 +127,14 @@ export class Download {
     for (const provider of this.#working.keys()) provider.close()
   }
 
-  progress(): FetchProgress {
+  progress(): BundleFetchProgress {
     const nowMs = performance.now()
     const isStalled = this.#reason !== undefined && nowMs - this.#advancedMs > this.#init.limits.stallMs
-    const waiting = { isStalled, ...defined({ reason: this.#reason }) }
+    const waiting = { isStalled, ...omitUndefined({ reason: this.#reason }) }
     const [first] = this.#samples
     if (this.#partial === undefined || first === undefined) return { done: 0, bytesPerSecond: 0, ...waiting }
     const [total, missing, spanMs] = [this.#partial.bytesTotal, this.#partial.missingBytes(), nowMs - first.atMs + 1]
-    const speed = defined({
+    const speed = omitUndefined({
       bytesPerSecond: Math.round((1000 * (this.#receivedBytes - first.received)) / spanMs),
       leftMs:
         missing < first.missing ? 1000 * Math.ceil((missing * spanMs) / (first.missing - missing) / 1000) : undefined
@@ -145,31 +145,32 @@ export class Download {
   #sample(): void {
     if (this.#partial === undefined) return
     const atMs = performance.now()
-    this.#samples = this.#samples.filter(each => this.#reason === undefined && atMs - each.atMs < averageMs)
+    this.#samples = this.#samples.filter(each => this.#reason === undefined && atMs - each.atMs < averagingWindowMs)
     this.#samples.push({ atMs, received: this.#receivedBytes, missing: this.#partial.missingBytes() })
   }
 
-  #whyIdle(known: number): string {
-    const lied = this.#liars.size === 0 ? '' : `; ${this.#liars.size} sent bytes that do not belong to it`
+  #describeStall(known: number): string {
+    const lied =
+      this.#dishonestPeers.size === 0 ? '' : `; ${this.#dishonestPeers.size} sent bytes that do not belong to it`
     if (known === 0) return `this peer waits for a connection to an admitted peer that has the bundle${lied}`
     return performance.now() - this.#reachedMs > this.#init.limits.stallMs
       ? `none of the ${known} peers that may have the bundle can be reached${lied}`
       : `none of the ${known} peers that were asked sent the complete bundle${lied}`
   }
 
-  #fillPlaces(known: readonly string[]): void {
+  #addProviders(known: readonly string[]): void {
     const { record, limits, connect, isAdmitted } = this.#init
     const busy = new Set([...this.#working.keys()].map(each => each.peer))
     const unused = known.filter(peer => !busy.has(peer))
-    for (const peer of record.choose(unused, limits.providersMax - busy.size, isAdmitted)) {
+    for (const peer of record.selectProviders(unused, limits.providersMax - busy.size, isAdmitted)) {
       const provider = connect(peer, bytes => (this.#receivedBytes += bytes))
-      const work = this.#use(provider).catch((thrown: unknown) => this.stop(thrown))
+      const work = this.#downloadFrom(provider).catch((thrown: unknown) => this.stop(thrown))
       this.#working.set(provider, work)
       void work.then(() => {
         provider.close()
-        if (!provider.hasDelivered) record.gaveNothing(peer)
+        if (!provider.hasDelivered) record.recordFailure(peer)
         this.#working.delete(provider)
-        this.#awaited.delete(provider)
+        this.#deltaDeadlines.delete(provider)
       })
     }
   }
@@ -178,21 +179,21 @@ export class Download {
    * Downloads from one provider until it has no more missing chunks. Rejects after a local error, such as a full disk, which another
    * provider would not fix.
    */
-  async #use(provider: Provider): Promise<void> {
-    if (!(await provider.reached())) return
+  async #downloadFrom(provider: BundleProvider): Promise<void> {
+    if (!(await provider.awaitConnection())) return
     this.#reachedMs = performance.now()
     const partial = await this.#fetchManifest(provider)
     if (partial === undefined) return
     const lanes = new Set<Promise<void>>()
     const addLane = (): void => {
-      const lane = this.#fetchPieces(provider, partial, goesOn).catch((thrown: unknown) => this.stop(thrown))
+      const lane = this.#fetchPieces(provider, partial, shouldContinue).catch((thrown: unknown) => this.stop(thrown))
       lanes.add(lane)
       void lane.then(() => lanes.delete(lane))
     }
     // Run parallel requests (lanes) only to a fast provider, which then packs the next pieces while one is in transit. At a busy provider,
     // requests would queue although other providers could serve them.
-    const goesOn = (): boolean => {
-      const lanesMax = provider.pieceMs < this.#init.limits.slowMs / 2 ? piecesAtOnceMax : 1
+    const shouldContinue = (): boolean => {
+      const lanesMax = provider.pieceMs < this.#init.limits.slowMs / 2 ? concurrentPiecesMax : 1
       if (lanes.size < lanesMax) addLane()
       return lanes.size <= lanesMax
     }
@@ -200,20 +201,20 @@ export class Download {
     for (const lane of lanes) await lane
   }
 
-  async #fetchManifest(provider: Provider): Promise<PartialBundle | undefined> {
+  async #fetchManifest(provider: BundleProvider): Promise<PartialBundle | undefined> {
     const { bundle, limits } = this.#init
     // Request the manifest from only one provider at a time, because it can be larger than a whole delta.
     const isTaken = (): boolean => [...this.#claims].some(claim => !isSlow(claim, limits.slowMs / 4))
-    while (this.#partial === undefined && provider.isOpen && isTaken()) await wait(idleMs / 10)
+    while (this.#partial === undefined && provider.isOpen && isTaken()) await wait(pollIntervalMs / 10)
     if (this.#partial !== undefined) return this.#partial
     const claim = { provider, chunks: [], askedMs: performance.now() }
     this.#claims.add(claim)
     try {
-      const bytes = await provider.manifest(bundle)
+      const bytes = await provider.fetchManifest(bundle)
       claim.askedMs = Infinity
       if (bytes === undefined) return undefined
-      if (sha256(bytes) === bundle) return await this.#open(bytes)
-      this.#dropLiar(provider, 'its manifest does not match the bundle id')
+      if (hashBundleBytes(bytes) === bundle) return await this.#open(bytes)
+      this.#dropDishonestProvider(provider, 'its manifest does not match the bundle id')
       return undefined
     } finally {
       this.#claims.delete(claim)
@@ -224,42 +225,44 @@ export class Download {
     const { store, bundle, limits } = this.#init
     if (this.#partial !== undefined || store.has(bundle)) return this.#partial
     this.#partial = await store.openPartial(manifest)
-    for (const provider of this.#working.keys()) this.#awaited.set(provider, performance.now() + limits.slowMs / 4)
+    for (const provider of this.#working.keys())
+      this.#deltaDeadlines.set(provider, performance.now() + limits.slowMs / 4)
     this.#sample()
-    this.#advance()
+    this.#recordProgress()
     return this.#partial
   }
 
-  #advance(): void {
+  #recordProgress(): void {
     this.#advancedMs = performance.now()
     this.#reason = undefined
     if (this.#partial?.missingBytes() === 0) this.stop()
     this.#init.onProgress()
   }
 
-  async #fetchPieces(provider: Provider, partial: PartialBundle, goesOn: () => boolean): Promise<void> {
+  async #fetchPieces(provider: BundleProvider, partial: PartialBundle, shouldContinue: () => boolean): Promise<void> {
     const { bundle, store, isAdmitted } = this.#init
     while (provider.isOpen) {
-      const wanted = this.#wantedFrom(provider, partial)
+      const wanted = this.#selectChunksToRequest(provider, partial)
       if (wanted.length === 0) {
-        this.#awaited.delete(provider)
-        await wait(4 * idleMs, undefined, { signal: this.#ended.signal }).catch(() => undefined)
+        this.#deltaDeadlines.delete(provider)
+        await wait(4 * pollIntervalMs, undefined, { signal: this.#ended.signal }).catch(() => undefined)
         continue
       }
-      const takesDelta = this.#takesDeltas(provider)
-      const offer = await provider.offer(bundle, wanted, takesDelta)
-      this.#awaited.delete(provider)
+      const takesDelta = this.#acceptsDeltasFrom(provider)
+      const offer = await provider.requestOffer(bundle, wanted, takesDelta)
+      this.#deltaDeadlines.delete(provider)
       const offered = new Set(offer?.chunks)
       if (offer === undefined || !wanted.some(chunk => offered.has(chunk)) || (offer.base !== undefined && !takesDelta))
         return
       if (offer.base === undefined) await this.#awaitDeltas(provider)
-      else if (!store.has(offer.base) || !(await hasDictionaries())) this.#withoutDeltas.add(provider.peer)
+      else if (!store.has(offer.base) || !(await supportsZstdDictionaries())) this.#withoutDeltas.add(provider.peer)
       // Wait only for an admitted peer's deltas. A stranger could block all other providers by sending its deltas very slowly.
-      else if (isAdmitted(provider.peer)) this.#awaited.set(provider, Infinity)
-      if (offer.base === undefined || this.#takesDeltas(provider)) await this.#accept(offer, provider, partial)
-      if (goesOn()) continue
+      else if (isAdmitted(provider.peer)) this.#deltaDeadlines.set(provider, Infinity)
+      if (offer.base === undefined || this.#acceptsDeltasFrom(provider))
+        await this.#fetchOfferedPiece(offer, provider, partial)
+      if (shouldContinue()) continue
       // This lane ends, so stop waiting for a delta from this provider. Otherwise the provider's other lanes could wait for that delta for ever.
-      this.#awaited.delete(provider)
+      this.#deltaDeadlines.delete(provider)
       return
     }
   }
@@ -268,20 +271,20 @@ export class Download {
    * Whether this peer still accepts deltas from a provider. After a member's delta has failed, it accepts none, because the local base
    * bundle is probably missing or damaged. A stranger's failed delta excludes only that stranger.
    */
-  #takesDeltas({ peer }: Provider): boolean {
+  #acceptsDeltasFrom({ peer }: BundleProvider): boolean {
     return ![...this.#withoutDeltas].some(each => each === peer || this.#init.isAdmitted(each))
   }
 
-  async #awaitDeltas(provider: Provider): Promise<void> {
-    const isAwaited = (): boolean => [...this.#awaited.values()].some(untilMs => untilMs > performance.now())
-    while (provider.isOpen && isAwaited()) await wait(idleMs)
+  async #awaitDeltas(provider: BundleProvider): Promise<void> {
+    const isAwaited = (): boolean => [...this.#deltaDeadlines.values()].some(untilMs => untilMs > performance.now())
+    while (provider.isOpen && isAwaited()) await wait(pollIntervalMs)
   }
 
   /** Returns the missing chunks without a claim. If there are none, returns those that only slow peers or strangers have claimed. */
-  #wantedFrom(provider: Provider, partial: PartialBundle): readonly number[] {
-    const missing = (this.#missing ?? [...partial.chunks.keys()]).filter(chunk => !partial.holds(chunk))
+  #selectChunksToRequest(provider: BundleProvider, partial: PartialBundle): readonly number[] {
+    const missing = (this.#missing ?? [...partial.chunks.keys()]).filter(chunk => !partial.hasChunk(chunk))
     this.#missing = missing
-    const without = (claims: readonly Claim[]): number[] => {
+    const without = (claims: readonly ChunkClaim[]): number[] => {
       const claimed = new Set(claims.flatMap(each => each.chunks))
       return missing.filter(chunk => !claimed.has(chunk))
     }
@@ -289,16 +292,16 @@ export class Download {
     if (unclaimed.length > 0) return unclaimed
     // A member may request chunks that a stranger has claimed. Otherwise several strangers could alternate to keep all chunks claimed.
     const { isAdmitted, limits } = this.#init
-    const isRespected = (claim: Claim): boolean =>
+    const isRespected = (claim: ChunkClaim): boolean =>
       !isSlow(claim, limits.slowMs) && (isAdmitted(claim.provider.peer) || !isAdmitted(provider.peer))
     return without([...this.#claims].filter(each => each.provider === provider || isRespected(each)))
   }
 
-  async #accept(offer: Offer, provider: Provider, partial: PartialBundle): Promise<void> {
+  async #fetchOfferedPiece(offer: PieceOffer, provider: BundleProvider, partial: PartialBundle): Promise<void> {
     const { bundle, rate, record, inTurn } = this.#init
     // Another peer may have offered the same chunks in the meantime.
     const offered = new Set(offer.chunks)
-    const chunks = this.#wantedFrom(provider, partial).filter(chunk => offered.has(chunk))
+    const chunks = this.#selectChunksToRequest(provider, partial).filter(chunk => offered.has(chunk))
     const claim = { provider, chunks, askedMs: Infinity }
     if (claim.chunks.length === 0) return
     this.#claims.add(claim)
@@ -306,46 +309,46 @@ export class Download {
       if (rate !== undefined) await wait(rate.reserve(offer.bytes), undefined, { signal: this.#ended.signal })
       claim.askedMs = performance.now()
       const isDelta = offer.base !== undefined
-      const bytes = await (isDelta ? provider.delta(bundle, offer) : provider.piece(bundle, claim.chunks))
+      const bytes = await (isDelta ? provider.fetchDelta(bundle, offer) : provider.fetchPiece(bundle, claim.chunks))
       provider.pieceMs = performance.now() - claim.askedMs
       claim.askedMs = Infinity
       rate?.reserve((bytes?.byteLength ?? 0) - offer.bytes)
       const isWritten = bytes !== undefined && (await inTurn(() => this.#write(bytes, claim, partial)))
-      free(bytes)
+      freeLargeBuffer(bytes)
       if (isWritten) {
         provider.hasDelivered = true
-        record.gave(provider.peer)
-        this.#advance()
+        record.recordDelivery(provider.peer)
+        this.#recordProgress()
       } else if (isDelta && provider.isOpen) {
         // Do not ban the provider for a failed delta, because this peer's base bundle may be the damaged part.
         this.#withoutDeltas.add(provider.peer)
       } else if (bytes === undefined) provider.close()
-      else if (!isDelta) this.#dropLiar(provider, 'its piece does not match the manifest')
+      else if (!isDelta) this.#dropDishonestProvider(provider, 'its piece does not match the manifest')
     } finally {
       this.#claims.delete(claim)
     }
   }
 
   /** Verifies a piece, and then writes it (R19). Returns false if it is wrong, or if it lacks the first chunk of its claim. */
-  async #write(bytes: Uint8Array, { chunks: [first = 0] }: Claim, partial: PartialBundle): Promise<boolean> {
+  async #write(bytes: Uint8Array, { chunks: [first = 0] }: ChunkClaim, partial: PartialBundle): Promise<boolean> {
     const piece = decodePiece(bytes)
     if (piece?.chunks.includes(first) !== true) return false
-    const base = piece.base && (await this.#init.store.held(piece.base.bundle).catch(() => undefined))
+    const base = piece.base && (await this.#init.store.findServableBundle(piece.base.bundle).catch(() => undefined))
     const chunks = await unpackPiece(piece, partial, base)
     if (chunks === undefined) return false
     // Store the delta before its chunks, so that this peer never offers those chunks as a larger, ordinary piece.
-    if (base !== undefined && bytes.byteLength < bytesOf([...chunks.keys()])) await partial.deltas.add(bytes)
+    if (base !== undefined && bytes.byteLength < sumChunkBytes([...chunks.keys()])) await partial.deltas.add(bytes)
     for (const [ref, plain] of chunks) await partial.writeVerified(ref, plain)
     const [plain] = chunks.values()
-    free(plain && new Uint8Array(plain.buffer))
+    freeLargeBuffer(plain && new Uint8Array(plain.buffer))
     return true
   }
 
-  #dropLiar(provider: Provider, detail: string): void {
+  #dropDishonestProvider(provider: BundleProvider, detail: string): void {
     if (!provider.isOpen) return
     provider.close()
-    this.#liars.add(provider.peer)
-    this.#init.record.lied(provider.peer)
+    this.#dishonestPeers.add(provider.peer)
+    this.#init.record.recordInvalidData(provider.peer)
     this.#init.onLiar(provider.peer, detail)
   }
 }
@@ -354,7 +357,7 @@ export class Download {
  * Whether a claim is overdue, so that another provider may be asked for its chunks. A provider that keeps sending gets much more time,
  * because a second request would only compete for this peer's slow link.
  */
-function isSlow({ provider, askedMs }: Claim, slowMs: number): boolean {
+function isSlow({ provider, askedMs }: ChunkClaim, slowMs: number): boolean {
   const nowMs = performance.now()
   return nowMs - Math.max(askedMs, provider.heardMs) > slowMs || nowMs - askedMs > 30 * slowMs
 }

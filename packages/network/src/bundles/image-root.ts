@@ -21,25 +21,31 @@ import {
 } from 'node:fs'
 import { join } from 'node:path'
 import {
-  chunkBytes,
-  imageEntriesOf,
+  bundleChunkBytes,
   imageTreeBytesMax,
   imageTreePath,
   InstarError,
   invariant,
+  iterateImageEntries,
   parseImageTree,
-  type ImageEntry,
-  type Manifest
+  type BundleManifest,
+  type ImageEntry
 } from '@instar/core'
 import { removeDirectory } from '@instar/disk'
-import { maybeYield, pathInside, readChunkAt, readRange, type VerifiedFiles } from './bundle-folder.js'
-import { unshareFiles } from './lay-out-files.js'
-import { free } from './piece.js'
+import {
+  maybeYieldToEventLoop,
+  readBundleChunk,
+  readFileRange,
+  resolveBundleFilePath,
+  type VerifiedFiles
+} from './bundle-folder.js'
+import { breakHardLinks } from './lay-out-files.js'
+import { freeLargeBuffer } from './piece.js'
 
 type FileEntry = Extract<ImageEntry, { kind: 'file' }>
 
 /** Returns the path of an image's root file system inside the folder of its bundle. */
-export function imageRootOf(folder: string): string {
+export function imageRootPath(folder: string): string {
   return join(folder, 'root')
 }
 
@@ -49,60 +55,61 @@ export function imageRootOf(folder: string): string {
  * @param verified is updated with the new timestamps of the files
  * @throws InstarError BundleInvalid if the tree is not valid
  */
-export async function buildImageRoot(folder: string, manifest: Manifest, verified: VerifiedFiles): Promise<void> {
+export async function buildImageRoot(folder: string, manifest: BundleManifest, verified: VerifiedFiles): Promise<void> {
   const size = manifest.files.find(each => each.path === imageTreePath)?.bytes ?? 0
   const bytes =
-    (await readRange(pathInside(folder, imageTreePath), 0, Math.min(size, imageTreeBytesMax + 1))) ?? new Uint8Array()
+    (await readFileRange(resolveBundleFilePath(folder, imageTreePath), 0, Math.min(size, imageTreeBytesMax + 1))) ??
+    new Uint8Array()
   const tree = parseImageTree(bytes, manifest)
   if (tree.verdict !== 'accept')
     throw new InstarError('BundleInvalid', `The image's list of files is invalid (${tree.detail}): release it again.`)
-  await fitFiles(folder, manifest, imageEntriesOf(bytes), verified)
-  const [root, buffer] = [imageRootOf(folder), Buffer.allocUnsafe(chunkBytes)]
+  await applyModesAndTimes(folder, manifest, iterateImageEntries(bytes), verified)
+  const [root, buffer] = [imageRootPath(folder), Buffer.allocUnsafe(bundleChunkBytes)]
   const isListed = (path: string): boolean => tree.value.has(path.slice(root.length + 1))
-  await putFolder(root, 0o755, isListed)
-  for (const entry of imageEntriesOf(bytes)) {
+  await ensureFolder(root, 0o755, isListed)
+  for (const entry of iterateImageEntries(bytes)) {
     const path = `${root}/${entry.path}`
-    if (entry.kind === 'folder') await putFolder(path, entry.mode, isListed)
-    else if (entry.kind === 'symlink') await putSymlink(path, entry.target)
-    else if (entry.kind === 'hardlink') await putHardLink(path, join(root, entry.target))
-    else if (entry.packed === undefined) await putHardLink(path, pathInside(folder, entry.path))
-    else await putPackedFile(path, entry, entry.packed, folder, buffer)
+    if (entry.kind === 'folder') await ensureFolder(path, entry.mode, isListed)
+    else if (entry.kind === 'symlink') await ensureSymlink(path, entry.target)
+    else if (entry.kind === 'hardlink') await ensureHardLink(path, join(root, entry.target))
+    else if (entry.packed === undefined) await ensureHardLink(path, resolveBundleFilePath(folder, entry.path))
+    else await ensurePackedFile(path, entry, entry.packed, folder, buffer)
   }
-  free(bytes)
+  freeLargeBuffer(bytes)
 }
 
 /** Sets the mode and mtime of each file of the bundle to the values in the image's file tree. */
-async function fitFiles(
+async function applyModesAndTimes(
   folder: string,
-  { files }: Manifest,
+  { files }: BundleManifest,
   tree: Iterable<ImageEntry>,
   verified: VerifiedFiles
 ): Promise<void> {
   const shared = new Map<string, FileEntry>()
   for (const entry of tree) {
     if (entry.kind !== 'file' || entry.packed !== undefined) continue
-    await maybeYield()
-    const path = pathInside(folder, entry.path)
+    await maybeYieldToEventLoop()
+    const path = resolveBundleFilePath(folder, entry.path)
     const found = lstatSync(path)
-    if (fits(found, entry)) continue
+    if (hasModeAndTime(found, entry)) continue
     if (found.nlink > 1) shared.set(entry.path, entry)
     else setModeAndTime(path, entry, found)
     // Record the changed timestamps. Otherwise the next start would read and verify all files again.
     if (found.nlink === 1 && verified.has(entry.path, found)) verified.add(entry.path, lstatSync(path))
   }
   // Copy hard-linked files before changing them, because another release may be running with the old mode or mtime.
-  await unshareFiles(
+  await breakHardLinks(
     folder,
     files.filter(each => shared.has(each.path))
   )
   for (const entry of shared.values()) {
-    await maybeYield()
-    const path = pathInside(folder, entry.path)
+    await maybeYieldToEventLoop()
+    const path = resolveBundleFilePath(folder, entry.path)
     setModeAndTime(path, entry, lstatSync(path))
   }
 }
 
-function fits({ mode, mtimeMs }: Stats, entry: FileEntry): boolean {
+function hasModeAndTime({ mode, mtimeMs }: Stats, entry: FileEntry): boolean {
   return (mode & 0o7777) === entry.mode && (entry.mtime === undefined || mtimeMs === entry.mtime * 1000)
 }
 
@@ -114,8 +121,8 @@ function setModeAndTime(path: string, entry: FileEntry, found: Stats): void {
 }
 
 /** Returns whether a correct entry is at the path. Removes any other entry. */
-async function keepIf(path: string, isCorrect: (found: Stats) => boolean): Promise<boolean> {
-  await maybeYield()
+async function keepOrRemoveEntry(path: string, isCorrect: (found: Stats) => boolean): Promise<boolean> {
+  await maybeYieldToEventLoop()
   const found = lstatSync(path, { throwIfNoEntry: false })
   if (found === undefined) return false
   if (isCorrect(found)) return true
@@ -123,21 +130,23 @@ async function keepIf(path: string, isCorrect: (found: Stats) => boolean): Promi
   return false
 }
 
-async function putFolder(path: string, mode: number, isListed: (path: string) => boolean): Promise<void> {
-  if (!(await keepIf(path, found => found.isDirectory()))) mkdirSync(path)
+async function ensureFolder(path: string, mode: number, isListed: (path: string) => boolean): Promise<void> {
+  if (!(await keepOrRemoveEntry(path, found => found.isDirectory()))) mkdirSync(path)
   chmodSync(path, mode)
   for (const name of readdirSync(path)) if (!isListed(`${path}/${name}`)) await removeDirectory(join(path, name))
 }
 
-async function putSymlink(path: string, target: string): Promise<void> {
-  if (!(await keepIf(path, found => found.isSymbolicLink() && readlinkSync(path) === target))) symlinkSync(target, path)
+async function ensureSymlink(path: string, target: string): Promise<void> {
+  if (!(await keepOrRemoveEntry(path, found => found.isSymbolicLink() && readlinkSync(path) === target)))
+    symlinkSync(target, path)
 }
 
-async function putHardLink(path: string, file: string): Promise<void> {
-  if (!(await keepIf(path, found => found.isFile() && found.ino === lstatSync(file).ino))) linkSync(file, path)
+async function ensureHardLink(path: string, file: string): Promise<void> {
+  if (!(await keepOrRemoveEntry(path, found => found.isFile() && found.ino === lstatSync(file).ino)))
+    linkSync(file, path)
 }
 
-async function putPackedFile(
+async function ensurePackedFile(
   path: string,
   entry: FileEntry,
   [pack, offset, bytes]: NonNullable<FileEntry['packed']>,
@@ -145,10 +154,10 @@ async function putPackedFile(
   buffer: Buffer
 ): Promise<void> {
   const into = bytes <= buffer.length ? buffer.subarray(0, bytes) : undefined
-  const content = await readChunkAt(folder, { path: pack, offset, bytes }, into)
+  const content = await readBundleChunk(folder, { path: pack, offset, bytes }, into)
   invariant(content !== undefined, `the verified file ${pack} has its whole length`)
   const isSame = (found: Stats) => found.isFile() && found.size === bytes && readFileSync(path).equals(content)
-  if (!(await keepIf(path, isSame))) writeFileSync(path, content, { flag: 'wx', mode: 0o600 })
+  if (!(await keepOrRemoveEntry(path, isSame))) writeFileSync(path, content, { flag: 'wx', mode: 0o600 })
   const found = lstatSync(path)
-  if (!fits(found, entry)) setModeAndTime(path, entry, found)
+  if (!hasModeAndTime(found, entry)) setModeAndTime(path, entry, found)
 }

@@ -15,27 +15,27 @@ import {
 import { copyFile, rm, statfs, symlink, truncate } from 'node:fs/promises'
 import { dirname, join } from 'node:path'
 import {
-  bundleBytes,
-  chunkBytes,
+  bundleChunkBytes,
+  type BundleManifest,
   errorCodeOf,
+  formatSize,
   imageTreePath,
   InstarError,
-  type Manifest,
   type ManifestFile,
-  sizeWords
+  totalBundleBytes
 } from '@instar/core'
-import { syncTree } from '@instar/disk'
+import { syncFolderTree } from '@instar/disk'
 import {
-  chunksOf,
-  isWholeFile,
-  linkText,
-  maybeYield,
-  modeOf,
-  smallBytesMax,
-  statOf,
-  pathInside,
-  readChunkAt,
-  sha256,
+  fileModeOf,
+  hashBundleBytes,
+  isSingleChunkFile,
+  listFileChunks,
+  lstatOrUndefined,
+  maybeYieldToEventLoop,
+  readBundleChunk,
+  resolveBundleFilePath,
+  syncIoBytesMax,
+  toRelativeLinkTarget,
   VerifiedFiles
 } from './bundle-folder.js'
 
@@ -52,21 +52,21 @@ export interface LocalCopy {
 export type LocalCopies = ReadonlyMap<string, LocalCopy>
 
 /**
- * Finds the files in a folder that have the same path and size as a wanted file. Their content may still differ, so {@link layOutFiles}
+ * Finds the files in a folder that have the same path and size as a wanted file. Their content may still differ, so {@link prepareDownloadFolder}
  * copies and then verifies them. They are never hard-linked, because the folder's owner may overwrite them.
  */
 export async function findSimilarFiles(folder: string, wanted: readonly ManifestFile[]): Promise<LocalCopies> {
   const copies = new Map<string, LocalCopy>()
   for (const file of wanted) {
     const path = join(folder, file.path)
-    const found = await statOf(path)
+    const found = await lstatOrUndefined(path)
     if (found?.isFile() === true && found.size === file.bytes) copies.set(file.path, { path })
   }
   return copies
 }
 
 /** The state of a download's files on disk. When the download ends, a file in `verified` is read again only if it has changed. */
-export interface Layout {
+export interface DownloadLayout {
   /** One byte for each chunk, which is 1 if the chunk is on disk. */
   readonly held: Uint8Array
   readonly verified: VerifiedFiles
@@ -78,18 +78,21 @@ export interface Layout {
 }
 
 /** The disk space that must stay free for the running service while the peer downloads a program. */
-const spareBytes = 16 * 1024 ** 2
+const reservedDiskBytes = 16 * 1024 ** 2
 
 /** Refuses to start downloading a program if the download would fill the disk. @throws InstarError DiskFull */
-export async function assertRoom(folder: string, manifest: Manifest): Promise<void> {
+export async function assertDiskSpaceForBundle(folder: string, manifest: BundleManifest): Promise<void> {
   if (manifest.format === 1 || existsSync(join(folder, 'manifest.json'))) return
   const { bavail, bsize } = await statfs(dirname(folder))
   // Count the packed files twice, because an image's root file system holds a copy of each.
   const files = manifest.files.filter(({ path }) => dirname(path) === dirname(imageTreePath))
   const neededBytes =
-    bundleBytes(manifest) + bundleBytes({ ...manifest, files }) + manifest.files.length * bsize + spareBytes
+    totalBundleBytes(manifest) +
+    totalBundleBytes({ ...manifest, files }) +
+    manifest.files.length * bsize +
+    reservedDiskBytes
   if (bavail * bsize >= neededBytes) return
-  const needed = sizeWords(neededBytes)
+  const needed = formatSize(neededBytes)
   throw new InstarError(
     'DiskFull',
     `The program's files need ${needed} of free space in the data directory: free some disk space.`
@@ -97,26 +100,34 @@ export async function assertRoom(folder: string, manifest: Manifest): Promise<vo
 }
 
 /** Creates the folders and links of a download, and the files that need no download. Keeps the correct chunks that are already there. */
-export async function layOutFiles(folder: string, manifest: Manifest, copies: LocalCopies): Promise<Layout> {
+export async function prepareDownloadFolder(
+  folder: string,
+  manifest: BundleManifest,
+  copies: LocalCopies
+): Promise<DownloadLayout> {
   const { files, links = [], folders = [] } = manifest
   const isContinued = existsSync(join(folder, 'files'))
   const isImage = files.some(({ path }) => path === imageTreePath)
   const parents = new Set([...files, ...links].map(({ path }) => path.slice(0, Math.max(0, path.lastIndexOf('/')))))
   for (const parent of [...parents, ...folders]) {
-    await maybeYield()
-    mkdirSync(parent === '' ? join(folder, 'files') : pathInside(folder, parent), { recursive: true, mode: 0o700 })
+    await maybeYieldToEventLoop()
+    mkdirSync(parent === '' ? join(folder, 'files') : resolveBundleFilePath(folder, parent), {
+      recursive: true,
+      mode: 0o700
+    })
   }
   const held = new Uint8Array(files.reduce((sum, file) => sum + file.chunks.length, 0))
-  const layout = { held, verified: new VerifiedFiles(), ambiguous: ambiguousPaths(files) }
-  const buffer = Buffer.allocUnsafe(chunkBytes)
+  const layout = { held, verified: new VerifiedFiles(), ambiguous: findAmbiguousPaths(files) }
+  const buffer = Buffer.allocUnsafe(bundleChunkBytes)
   let next = 0
   for (const file of files) {
     const ofFile = held.subarray(next, (next += file.chunks.length))
     const copy = copies.get(file.path)
     if (!isContinued && copy === undefined && file.bytes > 0) continue
-    const [path, isAmbiguous] = [pathInside(folder, file.path), layout.ambiguous.has(file.path)]
-    const isKept = isContinued && (await keepFile(path, file, isImage))
-    const shared = isKept || isAmbiguous || copy === undefined ? undefined : await maybeShare(copy, path, file, isImage)
+    const [path, isAmbiguous] = [resolveBundleFilePath(folder, file.path), layout.ambiguous.has(file.path)]
+    const isKept = isContinued && (await keepResumableFile(path, file, isImage))
+    const shared =
+      isKept || isAmbiguous || copy === undefined ? undefined : await maybeHardLink(copy, path, file, isImage)
     if (shared !== undefined && copy?.isVerified?.(shared) === true) {
       shared.nlink++
       layout.verified.add(file.path, shared)
@@ -124,16 +135,18 @@ export async function layOutFiles(folder: string, manifest: Manifest, copies: Lo
       continue
     }
     const found =
-      isKept || shared !== undefined || (await maybeCreate(copy, path, file)) ? await statOf(path) : undefined
+      isKept || shared !== undefined || (await maybeCreateFile(copy, path, file))
+        ? await lstatOrUndefined(path)
+        : undefined
     if (found === undefined) continue
     // Truncate a file that is too long. Even a new copy can be too long, if its source was replaced during the copying.
     if (found.size > file.bytes) await truncate(path, file.bytes)
     try {
-      for (const ref of chunksOf(file)) {
-        const bytes = await readChunkAt(folder, ref, buffer.subarray(0, ref.bytes))
-        if (bytes === undefined || sha256(bytes) !== ref.sha256) continue
+      for (const ref of listFileChunks(file)) {
+        const bytes = await readBundleChunk(folder, ref, buffer.subarray(0, ref.bytes))
+        if (bytes === undefined || hashBundleBytes(bytes) !== ref.sha256) continue
         ofFile[ref.chunk] = 1
-        if (isWholeFile(ref, file) && !isAmbiguous) layout.verified.add(file.path, found)
+        if (isSingleChunkFile(ref, file) && !isAmbiguous) layout.verified.add(file.path, found)
       }
     } catch (thrown) {
       if (errorCodeOf(thrown) !== 'EIO') throw thrown
@@ -145,20 +158,20 @@ export async function layOutFiles(folder: string, manifest: Manifest, copies: Lo
   }
   // Create symbolic links last and never in place of a folder, so that nothing is written through a link.
   for (const link of links) {
-    await rm(pathInside(folder, link.path), { force: true })
-    await symlink(linkText(link), pathInside(folder, link.path))
+    await rm(resolveBundleFilePath(folder, link.path), { force: true })
+    await symlink(toRelativeLinkTarget(link), resolveBundleFilePath(folder, link.path))
   }
   return layout
 }
 
 /** Replaces each of these files that is hard-linked with a private copy. Call it before changing a file, or the change would affect other bundles. */
-export async function unshareFiles(folder: string, files: readonly ManifestFile[]): Promise<void> {
+export async function breakHardLinks(folder: string, files: readonly ManifestFile[]): Promise<void> {
   const temporary = join(folder, 'unshared')
   await rm(temporary, { recursive: true, force: true })
   const shared: string[] = []
   for (const file of files) {
-    const path = pathInside(folder, file.path)
-    const found = await statOf(path)
+    const path = resolveBundleFilePath(folder, file.path)
+    const found = await lstatOrUndefined(path)
     if (found?.isFile() !== true || found.nlink === 1) continue
     if (shared.length === 0) mkdirSync(temporary, { mode: 0o700 })
     await cloneFile(path, join(temporary, String(shared.length)), file)
@@ -166,15 +179,15 @@ export async function unshareFiles(folder: string, files: readonly ManifestFile[
   }
   if (shared.length === 0) return
   // A copy must be on disk before it replaces its file. Otherwise a power cut could damage a bundle that no other peer has.
-  await syncTree(temporary)
+  await syncFolderTree(temporary)
   for (const [index, path] of shared.entries()) {
-    await maybeYield()
+    await maybeYieldToEventLoop()
     renameSync(join(temporary, String(index)), path)
   }
-  await syncTree(folder)
+  await syncFolderTree(folder)
 }
 
-function ambiguousPaths(files: readonly ManifestFile[]): ReadonlySet<string> {
+function findAmbiguousPaths(files: readonly ManifestFile[]): ReadonlySet<string> {
   const firstPaths = new Map<string, string>()
   const ambiguous = new Set<string>()
   for (const { path } of files) {
@@ -187,12 +200,12 @@ function ambiguousPaths(files: readonly ManifestFile[]): ReadonlySet<string> {
 }
 
 /** Returns whether an interrupted download has left a regular file at the path. Removes any other kind of entry there. */
-async function keepFile(path: string, file: ManifestFile, isImage: boolean): Promise<boolean> {
-  const found = await statOf(path)
+async function keepResumableFile(path: string, file: ManifestFile, isImage: boolean): Promise<boolean> {
+  const found = await lstatOrUndefined(path)
   if (found === undefined) return false
   if (!found.isFile()) await rm(path, { recursive: true })
   // Do not change the mode of an image's hard-linked file, because a running image may depend on that mode.
-  else if (!isImage || found.nlink === 1) chmodSync(path, modeOf(file))
+  else if (!isImage || found.nlink === 1) chmodSync(path, fileModeOf(file))
   return found.isFile()
 }
 
@@ -200,15 +213,15 @@ async function keepFile(path: string, file: ManifestFile, isImage: boolean): Pro
  * Hard-links a local copy if that is allowed, and returns the file's stats from before the link. For an image, the mode need not match,
  * because the modes are set when its root is built.
  */
-async function maybeShare(
+async function maybeHardLink(
   copy: LocalCopy,
   to: string,
   file: ManifestFile,
   isImage: boolean
 ): Promise<Stats | undefined> {
-  const found = copy.mayShare === undefined || file.bytes === 0 ? undefined : await statOf(copy.path)
+  const found = copy.mayShare === undefined || file.bytes === 0 ? undefined : await lstatOrUndefined(copy.path)
   if (found?.isFile() !== true || found.size !== file.bytes || copy.mayShare?.() !== true) return undefined
-  if (!isImage && (found.mode & 0o777) !== modeOf(file)) return undefined
+  if (!isImage && (found.mode & 0o777) !== fileModeOf(file)) return undefined
   try {
     linkSync(copy.path, to)
     return found
@@ -219,13 +232,13 @@ async function maybeShare(
 }
 
 /** Creates an empty file or copies a local file, and returns whether the file exists now. If not, writing its first downloaded chunk creates it. */
-async function maybeCreate(copy: LocalCopy | undefined, to: string, file: ManifestFile): Promise<boolean> {
+async function maybeCreateFile(copy: LocalCopy | undefined, to: string, file: ManifestFile): Promise<boolean> {
   if (file.bytes === 0) {
-    await maybeYield()
-    writeFileSync(to, '', { mode: modeOf(file) })
+    await maybeYieldToEventLoop()
+    writeFileSync(to, '', { mode: fileModeOf(file) })
     return true
   }
-  if (copy === undefined || (await statOf(copy.path))?.size !== file.bytes) return false
+  if (copy === undefined || (await lstatOrUndefined(copy.path))?.size !== file.bytes) return false
   try {
     await cloneFile(copy.path, to, file)
     return true
@@ -238,7 +251,7 @@ async function maybeCreate(copy: LocalCopy | undefined, to: string, file: Manife
 
 /** Copies a file. Btrfs and XFS store its content only once, until one of the two files changes. */
 async function cloneFile(from: string, to: string, file: ManifestFile): Promise<void> {
-  if (file.bytes <= smallBytesMax) copyFileSync(from, to, constants.COPYFILE_FICLONE)
+  if (file.bytes <= syncIoBytesMax) copyFileSync(from, to, constants.COPYFILE_FICLONE)
   else await copyFile(from, to, constants.COPYFILE_FICLONE)
-  chmodSync(to, modeOf(file))
+  chmodSync(to, fileModeOf(file))
 }

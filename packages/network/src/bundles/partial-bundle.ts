@@ -1,23 +1,28 @@
 import { mkdir, rename, rm } from 'node:fs/promises'
 import { join } from 'node:path'
-import { bundleBytes, InstarError, invariant, type Manifest, type ManifestFile } from '@instar/core'
-import { onDisk, replaceFile, syncPath, syncTree, toDiskError } from '@instar/disk'
+import { type BundleManifest, InstarError, invariant, type ManifestFile, totalBundleBytes } from '@instar/core'
+import { replaceFileAtomically, syncFolderTree, syncPath, toDiskError, withDiskErrors } from '@instar/disk'
 import {
-  bytesOf,
-  firstFlawOfProgram,
-  chunksOf,
-  isWholeFile,
-  modeOf,
-  writeChunkAt,
-  sha256,
   type ChunkRef,
-  type VerifiedFiles
+  fileModeOf,
+  hashBundleBytes,
+  isSingleChunkFile,
+  listFileChunks,
+  sumChunkBytes,
+  validateProgramFolder,
+  type VerifiedFiles,
+  writeBundleChunk
 } from './bundle-folder.js'
-import { Deltas, type HeldBundle } from './deltas.js'
-import { assertRoom, layOutFiles, type Layout, type LocalCopies } from './lay-out-files.js'
+import { DeltaStore, type ServableBundle } from './deltas.js'
+import {
+  assertDiskSpaceForBundle,
+  prepareDownloadFolder,
+  type DownloadLayout,
+  type LocalCopies
+} from './lay-out-files.js'
 
 export interface PartialBundleInit {
-  readonly manifest: Manifest
+  readonly manifest: BundleManifest
   readonly manifestBytes: Uint8Array
   readonly partials: string
   readonly directory: string
@@ -36,47 +41,47 @@ export interface PartialBundleInit {
 const earlySyncs = { countMax: 8, bytesMin: 6 * 1024 * 1024 }
 
 /** An unfinished download of a bundle. It can continue after the process was killed, because the next start verifies the files on disk. */
-export class PartialBundle implements HeldBundle {
+export class PartialBundle implements ServableBundle {
   readonly bundle: string
   readonly bytesTotal: number
   readonly folder: string
   readonly chunks: readonly ChunkRef[]
-  readonly deltas: Deltas
+  readonly deltas: DeltaStore
   readonly #init: PartialBundleInit
   /** Each file by its path, with the number of its first chunk. */
   readonly #files = new Map<string, { readonly file: ManifestFile; readonly first: number }>()
-  readonly #layout: Layout
+  readonly #layout: DownloadLayout
   #missingBytes: number
   #unsyncedBytes = 0
   /** The running early fsync. It stays set after a failure, so that `finish` reports that error, which a later fsync might not report again. */
   #earlySync: Promise<void> | undefined
   #finishing: Promise<void> | undefined
 
-  private constructor(init: PartialBundleInit, bundle: string, layout: Layout) {
+  private constructor(init: PartialBundleInit, bundle: string, layout: DownloadLayout) {
     this.bundle = bundle
-    this.bytesTotal = bundleBytes(init.manifest)
+    this.bytesTotal = totalBundleBytes(init.manifest)
     this.#init = init
     this.folder = join(init.partials, bundle)
-    this.chunks = init.manifest.files.flatMap(chunksOf)
-    this.deltas = new Deltas(this.folder)
+    this.chunks = init.manifest.files.flatMap(listFileChunks)
+    this.deltas = new DeltaStore(this.folder)
     let first = 0
     for (const file of init.manifest.files) {
       this.#files.set(file.path, { file, first })
       first += file.chunks.length
     }
     this.#layout = layout
-    this.#missingBytes = bytesOf(this.missing())
+    this.#missingBytes = sumChunkBytes(this.listMissingChunks())
   }
 
   static async open(init: PartialBundleInit): Promise<PartialBundle> {
     const { manifest, manifestBytes, partials } = init
-    const bundle = sha256(manifestBytes)
+    const bundle = hashBundleBytes(manifestBytes)
     const folder = join(partials, bundle)
-    const layout = await onDisk(folder, async () => {
-      await assertRoom(folder, manifest)
+    const layout = await withDiskErrors(folder, async () => {
+      await assertDiskSpaceForBundle(folder, manifest)
       await mkdir(folder, { recursive: true, mode: 0o700 })
-      await replaceFile(join(folder, 'manifest.json'), manifestBytes, 0o600)
-      return layOutFiles(folder, manifest, init.copies)
+      await replaceFileAtomically(join(folder, 'manifest.json'), manifestBytes, 0o600)
+      return prepareDownloadFolder(folder, manifest, init.copies)
     })
     return new PartialBundle(init, bundle, layout)
   }
@@ -85,11 +90,11 @@ export class PartialBundle implements HeldBundle {
     return this.#files.get(path)?.file
   }
 
-  missing(): readonly ChunkRef[] {
-    return this.chunks.filter((_, number) => !this.holds(number))
+  listMissingChunks(): readonly ChunkRef[] {
+    return this.chunks.filter((_, number) => !this.hasChunk(number))
   }
 
-  holds(chunk: number): boolean {
+  hasChunk(chunk: number): boolean {
     return this.#layout.held[chunk] === 1
   }
 
@@ -98,7 +103,7 @@ export class PartialBundle implements HeldBundle {
   }
 
   /** Returns the paths of the first incomplete files. */
-  missingFiles(countMax = Infinity): string[] {
+  listMissingFiles(countMax = Infinity): string[] {
     const { held } = this.#layout
     const paths = new Set<string>()
     for (let at = held.indexOf(0); at >= 0 && paths.size < countMax; at = held.indexOf(0, at + 1))
@@ -112,7 +117,7 @@ export class PartialBundle implements HeldBundle {
    * @throws InstarError DiskFull
    */
   async write(ref: ChunkRef, bytes: Uint8Array): Promise<boolean> {
-    if (bytes.byteLength !== ref.bytes || sha256(bytes) !== ref.sha256) return false
+    if (bytes.byteLength !== ref.bytes || hashBundleBytes(bytes) !== ref.sha256) return false
     await this.writeVerified(ref, bytes)
     return true
   }
@@ -123,15 +128,15 @@ export class PartialBundle implements HeldBundle {
     const listed = this.#files.get(ref.path)
     invariant(listed !== undefined, `the manifest lists ${ref.path}`)
     const number = listed.first + ref.chunk
-    if (this.holds(number)) return
+    if (this.hasChunk(number)) return
     try {
-      const found = await writeChunkAt(this.folder, ref, bytes, modeOf(listed.file))
-      if (isWholeFile(ref, listed.file) && !ambiguous.has(ref.path)) verified.add(ref.path, found)
+      const found = await writeBundleChunk(this.folder, ref, bytes, fileModeOf(listed.file))
+      if (isSingleChunkFile(ref, listed.file) && !ambiguous.has(ref.path)) verified.add(ref.path, found)
     } catch (thrown) {
       throw toDiskError(this.folder, thrown)
     }
     // An upload and a download may have written the same chunk concurrently, so count it only once.
-    if (!this.holds(number)) this.#missingBytes -= ref.bytes
+    if (!this.hasChunk(number)) this.#missingBytes -= ref.bytes
     held[number] = 1
     this.#unsyncedBytes += ref.bytes
     this.#maybeSyncEarly()
@@ -141,7 +146,7 @@ export class PartialBundle implements HeldBundle {
     if (this.#earlySync !== undefined || this.#missingBytes === 0) return
     if (this.#unsyncedBytes < Math.max(earlySyncs.bytesMin, this.bytesTotal / earlySyncs.countMax)) return
     this.#unsyncedBytes = 0
-    this.#earlySync = syncTree(this.folder)
+    this.#earlySync = syncFolderTree(this.folder)
     this.#earlySync.then(
       () => (this.#earlySync = undefined),
       () => undefined
@@ -167,18 +172,18 @@ export class PartialBundle implements HeldBundle {
     const { bundle, folder } = this
     const { verified } = this.#layout
     // Run the fsync and the verification in parallel. Report a verification error first, because a missing file would also make the fsync fail.
-    const synced = Promise.all([syncTree(folder), this.#earlySync])
+    const synced = Promise.all([syncFolderTree(folder), this.#earlySync])
     this.#earlySync = undefined
-    const [flaw] = await Promise.all([
-      onDisk(folder, () => firstFlawOfProgram(folder, manifest, verified)),
+    const [problem] = await Promise.all([
+      withDiskErrors(folder, () => validateProgramFolder(folder, manifest, verified)),
       Promise.allSettled([synced])
     ])
-    if (flaw !== undefined) {
+    if (problem !== undefined) {
       await rm(folder, { recursive: true, force: true })
       onFinished(bundle)
-      throw new InstarError('BundleInvalid', `The bundle ${bundle} cannot be used: ${flaw}.`, { detail: { bundle } })
+      throw new InstarError('BundleInvalid', `The bundle ${bundle} cannot be used: ${problem}.`, { detail: { bundle } })
     }
-    await onDisk(folder, async () => {
+    await withDiskErrors(folder, async () => {
       await synced
       await rm(join(directory, bundle), { recursive: true, force: true })
       await rename(folder, join(directory, bundle))

@@ -5,24 +5,31 @@
 import { randomBytes } from 'node:crypto'
 import { promisify } from 'node:util'
 import zlib from 'node:zlib'
-import { bundleChunksMax, chunkBytes, parseBoundedJson } from '@instar/core'
+import { bundleChunkBytes, bundleChunksMax, parseBoundedJson } from '@instar/core'
 import * as z from 'zod'
 import { bundleLimits } from '../overlay/limits.js'
-import { bytesOf, maybeYield, readChunkAt, sha256, type ChunkRef, type FileRange } from './bundle-folder.js'
+import {
+  hashBundleBytes,
+  maybeYieldToEventLoop,
+  readBundleChunk,
+  sumChunkBytes,
+  type ChunkRef,
+  type FileRange
+} from './bundle-folder.js'
 
 /** A message names at most this many runs of consecutive chunks. */
-export const runsMax = 2000
+export const chunkRunsMax = 2000
 /** The size limit of a request for a bundle, of an offer, or of the first line of a piece. */
-export const messageBytesMax = 64 * 1024
+export const bundleMessageBytesMax = 64 * 1024
 const windowLog = 25
 
 export const bundleIdSchema = z.string().regex(/^[0-9a-f]{64}$/)
 
-/** Parses the run-length encoding of {@link toRuns} into ascending chunk numbers. */
+/** Parses the run-length encoding of {@link encodeChunkRuns} into ascending chunk numbers. */
 export const chunkNumbersSchema = z
   .array(z.tuple([z.int().min(0), z.int().min(1)]))
   .min(1)
-  .max(runsMax)
+  .max(chunkRunsMax)
   .refine(runs => runs.every(run => Math.min(...run) >= 0) && runs.flat().reduce((a, b) => a + b, 0) <= bundleChunksMax)
   .transform(runs => {
     const numbers: number[] = []
@@ -35,10 +42,10 @@ export const chunkNumbersSchema = z
   })
 
 /**
- * Run-length encodes ascending chunk numbers as pairs: how many chunks to skip, and how many to take. Only the first {@link runsMax} runs
+ * Run-length encodes ascending chunk numbers as pairs: how many chunks to skip, and how many to take. Only the first {@link chunkRunsMax} runs
  * are returned.
  */
-export function toRuns(numbers: readonly number[]): [skipped: number, taken: number][] {
+export function encodeChunkRuns(numbers: readonly number[]): [skipped: number, taken: number][] {
   const runs: [number, number][] = []
   let next = 0
   for (const number of numbers) {
@@ -47,7 +54,7 @@ export function toRuns(numbers: readonly number[]): [skipped: number, taken: num
     else runs.push([number - next, 1])
     next = number + 1
   }
-  return runs.slice(0, runsMax)
+  return runs.slice(0, chunkRunsMax)
 }
 
 const headerSchema = z.object({
@@ -56,7 +63,7 @@ const headerSchema = z.object({
 })
 
 /** A received batch of chunks that is still compressed. Only a delta has a `base`. */
-export type Piece = z.output<typeof headerSchema> & { readonly frame: Uint8Array }
+export type PackedPiece = z.output<typeof headerSchema> & { readonly frame: Uint8Array }
 
 /** The chunks of a bundle on this peer's disk. A chunk's number is its index in `chunks`. */
 export interface ChunkSource {
@@ -67,12 +74,12 @@ export interface ChunkSource {
 
 /** Reads JSON from another peer. Returns undefined if it does not match the schema. */
 export function decodeBundleMessage<T>(schema: z.ZodType<T>, bytes: Uint8Array): T | undefined {
-  const json = parseBoundedJson(bytes, { bytesMax: messageBytesMax, depthMax: 5, itemsMax: 7 * runsMax })
+  const json = parseBoundedJson(bytes, { bytesMax: bundleMessageBytesMax, depthMax: 5, itemsMax: 7 * chunkRunsMax })
   return json.verdict === 'accept' ? schema.safeParse(json.value).data : undefined
 }
 
 /** Reads a piece without unpacking it. Returns undefined if it is malformed or too large. */
-export function decodePiece(bytes: Uint8Array): Piece | undefined {
+export function decodePiece(bytes: Uint8Array): PackedPiece | undefined {
   const end = bytes.indexOf(0x0a)
   if (end < 0 || bytes.byteLength > bundleLimits.pieceBytesMax) return undefined
   const header = decodeBundleMessage(headerSchema, bytes.subarray(0, end))
@@ -80,7 +87,7 @@ export function decodePiece(bytes: Uint8Array): Piece | undefined {
 }
 
 /** The options for compressing a piece. Of these, only `base` is sent to the receiver. */
-interface Packing {
+interface PackOptions {
   readonly base?: { readonly source: ChunkSource; readonly chunks: readonly number[] }
   /** Uses a low compression level, which takes a fifth of the time. An ordinary piece grows by about a quarter, and a delta by a tenth or less. */
   readonly isQuick?: boolean
@@ -90,37 +97,40 @@ interface Packing {
 export async function packPiece(
   source: ChunkSource,
   chunks: readonly number[],
-  { base, isQuick }: Packing = {}
+  { base, isQuick }: PackOptions = {}
 ): Promise<Uint8Array | undefined> {
   const plain = await joinChunks(source, chunks, bundleLimits.unpackedBytesMax)
-  const dictionary = base && (await dictionaryOf(base.source, base.chunks))
+  const dictionary = base && (await buildDictionary(base.source, base.chunks))
   if (plain === undefined || (base !== undefined && dictionary === undefined)) return undefined
-  const header = { chunks: toRuns(chunks), base: base && { bundle: base.source.bundle, chunks: toRuns(base.chunks) } }
-  const frame = await compress(plain, dictionary, isQuick)
+  const header = {
+    chunks: encodeChunkRuns(chunks),
+    base: base && { bundle: base.source.bundle, chunks: encodeChunkRuns(base.chunks) }
+  }
+  const frame = await compressZstd(plain, dictionary, isQuick)
   const piece = Buffer.concat([Buffer.from(`${JSON.stringify(header)}\n`), frame])
-  for (const each of [plain, dictionary, frame]) free(each)
+  for (const each of [plain, dictionary, frame]) freeLargeBuffer(each)
   return piece
 }
 
 /** Unpacks a piece, and verifies its chunks. Returns undefined unless all of them match the manifest. The chunks share one buffer. */
 export async function unpackPiece(
-  piece: Piece,
+  piece: PackedPiece,
   target: Pick<ChunkSource, 'chunks'>,
   base?: ChunkSource
 ): Promise<ReadonlyMap<ChunkRef, Uint8Array> | undefined> {
-  const refs = refsOf(target, piece.chunks, bundleLimits.unpackedBytesMax)
+  const refs = resolveChunkRefs(target, piece.chunks, bundleLimits.unpackedBytesMax)
   if (refs === undefined) return undefined
-  const dictionary = base && piece.base && (await dictionaryOf(base, piece.base.chunks))
-  const unpacking = decompress(piece.frame, bytesOf(refs), dictionary)
+  const dictionary = base && piece.base && (await buildDictionary(base, piece.base.chunks))
+  const unpacking = decompressZstd(piece.frame, sumChunkBytes(refs), dictionary)
   // zstd has made its own copy by now.
-  free(dictionary)
+  freeLargeBuffer(dictionary)
   const plain = await unpacking
   if (plain === undefined) return undefined
   let at = 0
   const chunks = new Map(refs.map(ref => [ref, plain.subarray(at, (at += ref.bytes))]))
   for (const [ref, bytes] of chunks) {
-    await maybeYield()
-    if (sha256(bytes) !== ref.sha256) return undefined
+    await maybeYieldToEventLoop()
+    if (hashBundleBytes(bytes) !== ref.sha256) return undefined
   }
   return chunks
 }
@@ -130,12 +140,12 @@ export async function unpackPiece(
  * before it collects them. A small array is not freed, because it may share its buffer with others, in Node's pool or in a received
  * message.
  */
-export function free(bytes: Uint8Array | undefined): void {
-  if (bytes?.buffer instanceof ArrayBuffer && bytes.byteLength > chunkBytes / 2) bytes.buffer.transfer(0)
+export function freeLargeBuffer(bytes: Uint8Array | undefined): void {
+  if (bytes?.buffer instanceof ArrayBuffer && bytes.byteLength > bundleChunkBytes / 2) bytes.buffer.transfer(0)
 }
 
 /** Compresses bytes in a background thread. */
-export function compress(plain: Uint8Array, dictionary?: Uint8Array, isQuick = false): Promise<Uint8Array> {
+export function compressZstd(plain: Uint8Array, dictionary?: Uint8Array, isQuick = false): Promise<Uint8Array> {
   const { ZSTD_c_compressionLevel, ZSTD_c_windowLog, ZSTD_c_hashLog } = zlib.constants
   const params = {
     [ZSTD_c_compressionLevel]: isQuick ? 1 : 9,
@@ -144,42 +154,42 @@ export function compress(plain: Uint8Array, dictionary?: Uint8Array, isQuick = f
     // table is small.
     ...(dictionary && { [ZSTD_c_hashLog]: isQuick && dictionary.byteLength <= 4 * 1024 * 1024 ? 19 : 21 })
   }
-  const chunkSize = outputBytesFor(Math.min(plain.byteLength, bundleLimits.pieceBytesMax))
+  const chunkSize = computeOutputBufferBytes(Math.min(plain.byteLength, bundleLimits.pieceBytesMax))
   const options = { params, dictionary, pledgedSrcSize: plain.byteLength, chunkSize }
   return promisify(zlib.zstdCompress)(plain, options)
 }
 
 /** Decompresses bytes in a background thread. Returns undefined if they are damaged, or as soon as the result exceeds `bytesMax`. */
-export function decompress(
+export function decompressZstd(
   frame: Uint8Array,
   bytesMax: number,
   dictionary?: Uint8Array
 ): Promise<Uint8Array | undefined> {
   const params = { [zlib.constants.ZSTD_d_windowLogMax]: windowLog }
-  const options = { params, dictionary, maxOutputLength: bytesMax, chunkSize: outputBytesFor(bytesMax) }
+  const options = { params, dictionary, maxOutputLength: bytesMax, chunkSize: computeOutputBufferBytes(bytesMax) }
   return promisify(zlib.zstdDecompress)(frame, options).catch(() => undefined)
 }
 
 /** Returns an output buffer size that zstd will not fill completely. After each full buffer, zstd would wait for the main thread. */
-function outputBytesFor(bytes: number): number {
+function computeOutputBufferBytes(bytes: number): number {
   return bytes + 1024
 }
 
 /** Whether this Node can make and apply deltas. Node 23, and Node 24 before 24.6, ignore a dictionary without an error. */
-export async function hasDictionaries(): Promise<boolean> {
+export async function supportsZstdDictionaries(): Promise<boolean> {
   const sample = randomBytes(256)
-  return (await compress(sample, sample)).byteLength < sample.byteLength
+  return (await compressZstd(sample, sample)).byteLength < sample.byteLength
 }
 
-function refsOf({ chunks }: Pick<ChunkSource, 'chunks'>, numbers: readonly number[], bytesMax: number) {
+function resolveChunkRefs({ chunks }: Pick<ChunkSource, 'chunks'>, numbers: readonly number[], bytesMax: number) {
   const refs = numbers.flatMap(number => chunks[number] ?? [])
-  return refs.length === numbers.length && bytesOf(refs) <= bytesMax ? refs : undefined
+  return refs.length === numbers.length && sumChunkBytes(refs) <= bytesMax ? refs : undefined
 }
 
 async function joinChunks(source: ChunkSource, numbers: readonly number[], bytesMax: number) {
-  const refs = refsOf(source, numbers, bytesMax)
+  const refs = resolveChunkRefs(source, numbers, bytesMax)
   if (refs === undefined) return undefined
-  const joined = Buffer.allocUnsafe(bytesOf(refs))
+  const joined = Buffer.allocUnsafe(sumChunkBytes(refs))
   // Consecutive chunks of a file need only one read.
   const ranges: FileRange[] = []
   for (const ref of refs) {
@@ -189,12 +199,12 @@ async function joinChunks(source: ChunkSource, numbers: readonly number[], bytes
   }
   let at = 0
   for (const range of ranges)
-    if ((await readChunkAt(source.folder, range, joined.subarray(at, (at += range.bytes)))) === undefined)
+    if ((await readBundleChunk(source.folder, range, joined.subarray(at, (at += range.bytes)))) === undefined)
       return undefined
   return joined
 }
 
-async function dictionaryOf(base: ChunkSource, numbers: readonly number[]): Promise<Uint8Array | undefined> {
+async function buildDictionary(base: ChunkSource, numbers: readonly number[]): Promise<Uint8Array | undefined> {
   // Ignore an unreadable base bundle. The peer then downloads the chunks without a delta.
   const joined = await joinChunks(base, numbers, bundleLimits.dictionaryBytesMax).catch(() => undefined)
   // Zero the first byte. Otherwise zstd would parse a file that starts with the magic number of its trained dictionaries, instead of using

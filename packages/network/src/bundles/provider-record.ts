@@ -1,7 +1,7 @@
-import { setNewest } from '@instar/core'
+import { setAndEvictOldest } from '@instar/core'
 import { bundleLimits } from '../overlay/limits.js'
 
-interface Experience {
+interface ProviderStats {
   /** The number of attempts since the peer last sent a chunk. */
   readonly failures: number
   readonly liarUntilMs: number
@@ -11,10 +11,10 @@ interface Experience {
  * Ranks peers as download sources for bundles. Peers that recently delivered nothing are asked last, so false offers cannot crowd out real
  * sources. Peers that sent wrong bytes are skipped for a while.
  */
-export class ProviderRecord {
+export class ProviderRanking {
   readonly #now: () => number
   readonly #random: () => number
-  readonly #peers = new Map<string, Experience>()
+  readonly #peers = new Map<string, ProviderStats>()
 
   constructor(now: () => number, random: () => number) {
     this.#now = now
@@ -27,10 +27,14 @@ export class ProviderRecord {
    * Half of the selection is reserved for admitted peers. A new identity has no failed attempts, so strangers could otherwise fill the
    * whole selection.
    */
-  choose(known: readonly string[], countMax: number, isAdmitted?: (peer: string) => boolean): readonly string[] {
+  selectProviders(
+    known: readonly string[],
+    countMax: number,
+    isAdmitted?: (peer: string) => boolean
+  ): readonly string[] {
     const nowMs = this.#now()
     const ranked = known
-      .map(peer => ({ peer, ...this.#of(peer), at: this.#random() }))
+      .map(peer => ({ peer, ...this.#statsOf(peer), at: this.#random() }))
       .filter(({ liarUntilMs }) => liarUntilMs <= nowMs)
       .sort((a, b) => a.failures - b.failures || a.at - b.at)
       .map(({ peer }) => peer)
@@ -38,20 +42,25 @@ export class ProviderRecord {
     return [...new Set([...admitted, ...ranked])].slice(0, countMax)
   }
 
-  gave(peer: string): void {
-    setNewest(this.#peers, peer, { ...this.#of(peer), failures: 0 }, peersMax)
+  recordDelivery(peer: string): void {
+    setAndEvictOldest(this.#peers, peer, { ...this.#statsOf(peer), failures: 0 }, peersMax)
   }
 
-  gaveNothing(peer: string): void {
-    const { failures, liarUntilMs } = this.#of(peer)
-    setNewest(this.#peers, peer, { failures: failures + 1, liarUntilMs }, peersMax)
+  recordFailure(peer: string): void {
+    const { failures, liarUntilMs } = this.#statsOf(peer)
+    setAndEvictOldest(this.#peers, peer, { failures: failures + 1, liarUntilMs }, peersMax)
   }
 
-  lied(peer: string): void {
-    setNewest(this.#peers, peer, { ...this.#of(peer), liarUntilMs: this.#now() + bundleLimits.liarMs }, peersMax)
+  recordInvalidData(peer: string): void {
+    setAndEvictOldest(
+      this.#peers,
+      peer,
+      { ...this.#statsOf(peer), liarUntilMs: this.#now() + bundleLimits.liarMs },
+      peersMax
+    )
   }
 
-  #of(peer: string): Experience {
+  #statsOf(peer: string): ProviderStats {
     return this.#peers.get(peer) ?? { failures: 0, liarUntilMs: 0 }
   }
 }

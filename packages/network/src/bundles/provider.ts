@@ -2,22 +2,22 @@ import { CallError, manifestBytesMax } from '@instar/core'
 import { Channel, Libp2pTransport } from '@instar/rpc'
 import type { Stream } from '@libp2p/interface'
 import type { Overlay } from '../overlay/overlay.js'
-import { whileProgressing } from '../overlay/slow-lines.js'
-import { sha256 } from './bundle-folder.js'
+import { withStallTimeout } from '../overlay/slow-lines.js'
+import { hashBundleBytes } from './bundle-folder.js'
 import {
+  bundleCopyStatusSchema,
   bundleFrameBytesMax,
   bundleProtocol,
-  copySchema,
   encodeBundleMessage,
-  offerSchema,
+  pieceOfferSchema,
+  type BundleCopyStatus,
   type BundleRequest,
-  type Copy,
-  type Offer
+  type PieceOffer
 } from './bundle-messages.js'
 import { manifestPartBytes } from './bundle-store.js'
-import { decodeBundleMessage, decompress, toRuns } from './piece.js'
+import { decodeBundleMessage, decompressZstd, encodeChunkRuns } from './piece.js'
 
-export interface ProviderInit {
+export interface BundleProviderInit {
   readonly overlay: Pick<Overlay, 'openStream'>
   readonly peer: string
   readonly stallMs: number
@@ -26,22 +26,22 @@ export interface ProviderInit {
 }
 
 /** The overall timeout for one response, which applies even while its bytes keep arriving. */
-const answerMsMax = 30 * 60_000
+const responseMsMax = 30 * 60_000
 
 /** A peer that may have a bundle, and the stream to it. A request returns undefined if the peer has nothing, or if the stream has closed. */
-export class Provider {
+export class BundleProvider {
   readonly peer: string
   hasDelivered = false
   /** When the last bytes arrived, by `performance.now`. */
   heardMs = 0
   /** The time between requesting and receiving the last piece. */
   pieceMs = Infinity
-  readonly #init: ProviderInit
+  readonly #init: BundleProviderInit
   readonly #closed = new AbortController()
   readonly #connecting: Promise<{ stream: Stream; channel: Channel } | undefined>
 
   /** Starts connecting to a peer, and returns without waiting for the connection. */
-  constructor(init: ProviderInit) {
+  constructor(init: BundleProviderInit) {
     const { peer, stallMs } = init
     this.#init = init
     this.peer = peer
@@ -64,7 +64,7 @@ export class Provider {
       .finally(() => clearTimeout(timer))
   }
 
-  async reached(): Promise<boolean> {
+  async awaitConnection(): Promise<boolean> {
     return (await this.#connecting) !== undefined
   }
 
@@ -73,16 +73,16 @@ export class Provider {
   }
 
   /** Requests the parts of a manifest one after the other, up to the size limit of a manifest. */
-  async manifest(bundle: string): Promise<Uint8Array | undefined> {
+  async fetchManifest(bundle: string): Promise<Uint8Array | undefined> {
     const parts: Uint8Array[] = []
     while (parts.length * manifestPartBytes < manifestBytesMax) {
       const packed = await this.#request({ ask: 'manifest', bundle, part: parts.length })
-      const part = packed && (await decompress(packed, manifestPartBytes))
+      const part = packed && (await decompressZstd(packed, manifestPartBytes))
       if (part === undefined) {
         // No further part came: either the manifest is complete or the transfer was interrupted. If the hash is wrong, assume an interruption
         // and do not blame the sender.
         const bytes = Buffer.concat(parts)
-        return sha256(bytes) === bundle ? bytes : undefined
+        return hashBundleBytes(bytes) === bundle ? bytes : undefined
       }
       parts.push(part)
       if (part.byteLength !== manifestPartBytes) break
@@ -90,22 +90,22 @@ export class Provider {
     return Buffer.concat(parts)
   }
 
-  async offer(bundle: string, wanted: readonly number[], takesDelta: boolean): Promise<Offer | undefined> {
-    const answer = await this.#request({ ask: 'offer', bundle, chunks: toRuns(wanted), takesDelta })
-    return answer && decodeBundleMessage(offerSchema, answer)
+  async requestOffer(bundle: string, wanted: readonly number[], takesDelta: boolean): Promise<PieceOffer | undefined> {
+    const response = await this.#request({ ask: 'offer', bundle, chunks: encodeChunkRuns(wanted), takesDelta })
+    return response && decodeBundleMessage(pieceOfferSchema, response)
   }
 
-  piece(bundle: string, chunks: readonly number[]): Promise<Uint8Array | undefined> {
-    return this.#request({ ask: 'piece', bundle, chunks: toRuns(chunks) })
+  fetchPiece(bundle: string, chunks: readonly number[]): Promise<Uint8Array | undefined> {
+    return this.#request({ ask: 'piece', bundle, chunks: encodeChunkRuns(chunks) })
   }
 
-  delta(bundle: string, { chunks: [first = 0] }: Offer): Promise<Uint8Array | undefined> {
+  fetchDelta(bundle: string, { chunks: [first = 0] }: PieceOffer): Promise<Uint8Array | undefined> {
     return this.#request({ ask: 'delta', bundle, first })
   }
 
-  async copy(bundle: string, keep: boolean): Promise<Copy | undefined> {
-    const answer = await this.#request({ ask: 'copy', bundle, keep })
-    return answer && decodeBundleMessage(copySchema, answer)
+  async requestCopyStatus(bundle: string, keep: boolean): Promise<BundleCopyStatus | undefined> {
+    const response = await this.#request({ ask: 'copy', bundle, keep })
+    return response && decodeBundleMessage(bundleCopyStatusSchema, response)
   }
 
   /** Resets the stream, so that the peer also drops the pieces that it has queued. */
@@ -118,12 +118,12 @@ export class Provider {
     const { stallMs, pass } = this.#init
     const open = await this.#connecting
     if (open === undefined || !this.isOpen) return undefined
-    const header = { version: 1, className: 'bundle', method: 'ask', seq: 0, doneBelow: 0, remainingMs: answerMsMax }
+    const header = { version: 1, className: 'bundle', method: 'ask', seq: 0, doneBelow: 0, remainingMs: responseMsMax }
     try {
-      const answer = await whileProgressing(open.stream, stallMs, signal =>
+      const response = await withStallTimeout(open.stream, stallMs, signal =>
         open.channel.request(header, encodeBundleMessage({ ...request, pass }), { signal })
       )
-      if (answer.byteLength > 0) return answer
+      if (response.byteLength > 0) return response
     } catch (thrown) {
       if (!(thrown instanceof CallError)) throw thrown
       // The peer was too slow or busy, or has disconnected. Other peers will send its chunks.

@@ -1,15 +1,22 @@
 import { existsSync, type Stats } from 'node:fs'
 import { readFile } from 'node:fs/promises'
 import { join } from 'node:path'
-import { imageTreePath, unlessMissing, type Manifest, type ManifestFile } from '@instar/core'
+import { ignoreMissingFile, imageTreePath, type BundleManifest, type ManifestFile } from '@instar/core'
 import pLimit from 'p-limit'
-import { chunksOf, firstFlaw, firstFlawOfProgram, pathInside, sha256, VerifiedFiles } from './bundle-folder.js'
-import { Deltas, type HeldBundle } from './deltas.js'
-import { buildImageRoot, imageRootOf } from './image-root.js'
-import { unshareFiles, type LocalCopy } from './lay-out-files.js'
+import {
+  hashBundleBytes,
+  listFileChunks,
+  resolveBundleFilePath,
+  validateBundleFolder,
+  validateProgramFolder,
+  VerifiedFiles
+} from './bundle-folder.js'
+import { DeltaStore, type ServableBundle } from './deltas.js'
+import { buildImageRoot, imageRootPath } from './image-root.js'
+import { breakHardLinks, type LocalCopy } from './lay-out-files.js'
 
-interface Listing {
-  readonly manifest: Manifest
+interface ManifestIndex {
+  readonly manifest: BundleManifest
   readonly files: ReadonlyMap<string, ManifestFile>
 }
 
@@ -18,11 +25,11 @@ export class StoredBundle {
   readonly folder: string
   readonly #id: string
   readonly #verified: VerifiedFiles
-  #listing: Promise<Listing | undefined> | undefined
-  #held: HeldBundle | undefined
+  #index: Promise<ManifestIndex | undefined> | undefined
+  #held: ServableBundle | undefined
   #isUnshared = false
   #hasRoot = false
-  readonly #inTurn = pLimit(1)
+  readonly #serialize = pLimit(1)
 
   constructor(directory: string, id: string, verified = new VerifiedFiles()) {
     this.folder = join(directory, id)
@@ -31,9 +38,9 @@ export class StoredBundle {
   }
 
   /** Reads the bytes of the manifest from disk. Undefined if they are missing or damaged. */
-  async manifestBytes(): Promise<Buffer | undefined> {
-    const bytes = await readIfThere(join(this.folder, 'manifest.json'))
-    return bytes !== undefined && sha256(bytes) === this.#id ? bytes : undefined
+  async readManifestBytes(): Promise<Buffer | undefined> {
+    const bytes = await readFileIfExists(join(this.folder, 'manifest.json'))
+    return bytes !== undefined && hashBundleBytes(bytes) === this.#id ? bytes : undefined
   }
 
   /**
@@ -46,16 +53,16 @@ export class StoredBundle {
     isAllowed: () => boolean
   ): Promise<void> {
     // Do not cache a manifest that is loaded only for this search. Ignore an unreadable bundle: the files are then downloaded instead.
-    const listing = await (this.#listing ?? this.#readListing()).catch(() => undefined)
+    const listing = await (this.#index ?? this.#readIndex()).catch(() => undefined)
     if (listing === undefined) return
     // Do not hard-link while a task runs on this bundle, because building an image's root changes the modes of the files.
-    const mayShare = (): boolean => isAllowed() && this.#inTurn.activeCount === 0
+    const mayShare = (): boolean => isAllowed() && this.#serialize.activeCount === 0
     const taken = new Set<ManifestFile>()
     const take = (file: ManifestFile, own: ManifestFile | undefined): boolean => {
       // Compare the chunk hashes too. If a manifest listed other chunks for the same file hash, its download would write into the hard-linked file.
       if (own?.sha256 !== file.sha256 || own.bytes !== file.bytes || own.chunks.join() !== file.chunks.join())
         return false
-      const path = pathInside(this.folder, own.path)
+      const path = resolveBundleFilePath(this.folder, own.path)
       const isVerified = (found: Stats): boolean => this.#verified.has(own.path, found)
       copies.set(file.path, taken.has(own) ? { path } : { path, mayShare, isVerified })
       taken.add(own)
@@ -67,51 +74,51 @@ export class StoredBundle {
   }
 
   /** Reads and indexes the manifest without validating it again. The store validated these bytes when it received them. */
-  async #readListing(): Promise<Listing | undefined> {
-    const bytes = await this.manifestBytes()
-    const manifest = bytes && (JSON.parse(bytes.toString()) as Manifest)
+  async #readIndex(): Promise<ManifestIndex | undefined> {
+    const bytes = await this.readManifestBytes()
+    const manifest = bytes && (JSON.parse(bytes.toString()) as BundleManifest)
     return manifest && { manifest, files: new Map(manifest.files.map(file => [file.path, file])) }
   }
 
   async file(path: string): Promise<ManifestFile | undefined> {
-    return (await this.#list())?.files.get(path)
+    return (await this.#loadIndex())?.files.get(path)
   }
 
-  async held(): Promise<HeldBundle | undefined> {
-    const manifest = (await this.#list())?.manifest
+  async toServableBundle(): Promise<ServableBundle | undefined> {
+    const manifest = (await this.#loadIndex())?.manifest
     if (manifest === undefined || this.#held !== undefined) return this.#held
     const { folder } = this
-    const chunks = manifest.files.flatMap(chunksOf)
+    const chunks = manifest.files.flatMap(listFileChunks)
     const holds = (chunk: number): boolean => chunk < chunks.length
-    return (this.#held = { bundle: this.#id, folder, chunks, deltas: new Deltas(folder), holds })
+    return (this.#held = { bundle: this.#id, folder, chunks, deltas: new DeltaStore(folder), hasChunk: holds })
   }
 
   /** Replaces the files that are hard-linked with other bundles by private copies. Only the first call does any work. */
-  unshare(): Promise<void> {
-    return this.#inTurn(async () => {
-      const manifest = (await this.#list())?.manifest
+  breakHardLinks(): Promise<void> {
+    return this.#serialize(async () => {
+      const manifest = (await this.#loadIndex())?.manifest
       // Skip an image. Its files are hard-linked with its own root file system, which no program can write to.
-      this.#isUnshared ||= existsSync(imageRootOf(this.folder))
-      if (manifest !== undefined && !this.#isUnshared) await unshareFiles(this.folder, manifest.files)
+      this.#isUnshared ||= existsSync(imageRootPath(this.folder))
+      if (manifest !== undefined && !this.#isUnshared) await breakHardLinks(this.folder, manifest.files)
       this.#isUnshared = true
     })
   }
 
   /** Describes the first defect in the bundle's files. A program's file is hashed again only if the file system reports a change. */
-  async flaw(): Promise<string | undefined> {
-    const manifest = (await this.#list())?.manifest
+  async validate(): Promise<string | undefined> {
+    const manifest = (await this.#loadIndex())?.manifest
     if (manifest === undefined) return 'its manifest is damaged'
     return manifest.format === 1
-      ? firstFlaw(this.folder, manifest)
-      : firstFlawOfProgram(this.folder, manifest, this.#verified)
+      ? validateBundleFolder(this.folder, manifest)
+      : validateProgramFolder(this.folder, manifest, this.#verified)
   }
 
   /** Returns the folder that a program sees. Call it when the files are verified. The first call builds or checks the root of an image. */
   async programFolder(): Promise<string> {
-    const listing = await this.#list()
+    const listing = await this.#loadIndex()
     if (listing?.files.has(imageTreePath) !== true) return join(this.folder, 'files')
-    const root = imageRootOf(this.folder)
-    await this.#inTurn(async () => {
+    const root = imageRootPath(this.folder)
+    await this.#serialize(async () => {
       if (this.#hasRoot && existsSync(root)) return
       this.#hasRoot = false
       await buildImageRoot(this.folder, listing.manifest, this.#verified)
@@ -120,15 +127,15 @@ export class StoredBundle {
     return root
   }
 
-  #list(): Promise<Listing | undefined> {
-    this.#listing ??= this.#readListing().catch((thrown: unknown) => {
-      this.#listing = undefined
+  #loadIndex(): Promise<ManifestIndex | undefined> {
+    this.#index ??= this.#readIndex().catch((thrown: unknown) => {
+      this.#index = undefined
       throw thrown
     })
-    return this.#listing
+    return this.#index
   }
 }
 
-export async function readIfThere(path: string): Promise<Buffer | undefined> {
-  return readFile(path).catch(unlessMissing)
+export async function readFileIfExists(path: string): Promise<Buffer | undefined> {
+  return readFile(path).catch(ignoreMissingFile)
 }

@@ -4,7 +4,7 @@ import type { Overlay } from '../overlay/overlay.js'
 import { RollCallStreams } from './roll-call-streams.js'
 import { RollCall, rollCallTicks } from './roll-call.js'
 
-export interface LivenessInit {
+export interface LivenessTrackerInit {
   readonly overlay: Overlay
   readonly announcements: Announcements
   /** The time from a lost connection to the end of the roll call. */
@@ -15,8 +15,8 @@ export interface LivenessInit {
 const tickMsMin = 50
 
 /** Tracks in the roster which peers are live and which are silent (presumed down). It uses this peer's connections, roll calls and syncs (§13). */
-export class Liveness {
-  readonly #init: LivenessInit
+export class LivenessTracker {
+  readonly #init: LivenessTrackerInit
   readonly #streams: RollCallStreams
   readonly #rollCall: RollCall
   readonly #tickMs: number
@@ -27,7 +27,7 @@ export class Liveness {
   #justAbsent = { peers: new Set<string>(), untilMs: 0 }
   #timer: NodeJS.Timeout | undefined
 
-  constructor(init: LivenessInit) {
+  constructor(init: LivenessTrackerInit) {
     const { overlay, announcements, lostAfterMs, log } = init
     this.#init = init
     this.#tickMs = Math.max(tickMsMin, lostAfterMs / (rollCallTicks.patience + rollCallTicks.answers))
@@ -57,14 +57,14 @@ export class Liveness {
     const { overlay, announcements } = this.#init
     await this.#streams.start((from, message) => this.#rollCall.receive(from, message))
     overlay.on('neighbour', peer => announcements.setSilence([peer], undefined))
-    overlay.on('left', peer => this.#lose(peer))
-    announcements.onHeard(({ peer }, from) => {
+    overlay.on('left', peer => this.#handleLostPeer(peer))
+    announcements.onReceived(({ peer }, from) => {
       if (!announcements.isLive(peer)) return
       // A member's own signed announcement shows that it is live, so a running roll call must not find it absent.
-      this.#rollCall.excuse(peer)
+      this.#rollCall.exemptPeer(peer)
       // Neither the announcing peer nor the forwarder is connected: the announcement was imported from a file, or the forwarder has left.
       // So treat the peer as lost.
-      if (!overlay.neighbours().has(from) && !overlay.neighbours().has(peer)) this.#lose(peer)
+      if (!overlay.neighbours().has(from) && !overlay.neighbours().has(peer)) this.#handleLostPeer(peer)
     })
     this.#timer = setInterval(() => this.#rollCall.tick(), this.#tickMs).unref()
   }
@@ -79,15 +79,15 @@ export class Liveness {
    * Handles a member that disagrees with this peer about which peers are silent. This triggers a roll call, and until its result the peers
    * in `liveThere` count as live.
    */
-  dispute(liveThere: readonly string[]): void {
+  handleDisagreement(liveThere: readonly string[]): void {
     const { peers, untilMs } = this.#justAbsent
     const revived = liveThere.filter(peer => !peers.has(peer) || performance.now() >= untilMs)
-    for (const peer of revived) this.#rollCall.excuse(peer)
+    for (const peer of revived) this.#rollCall.exemptPeer(peer)
     this.#init.announcements.setSilence(revived, undefined)
     this.#rollCall.suspect()
   }
 
-  #lose(peer: string): void {
+  #handleLostPeer(peer: string): void {
     if (this.#timer === undefined) return
     // Even a clean stop needs a roll call, because the peer may have been the only link to others.
     if (this.#isCertified(peer)) this.#rollCall.suspect(peer)
@@ -96,12 +96,12 @@ export class Liveness {
 
   #listPeers(isCertified: boolean): string[] {
     return this.#init.announcements
-      .heard()
+      .listAll()
       .filter(({ admission }) => (admission.by === 'certificate') === isCertified)
       .map(({ statement }) => statement.peer)
   }
 
   #isCertified(peer: string): boolean {
-    return this.#init.announcements.heardOf(peer)?.admission.by === 'certificate'
+    return this.#init.announcements.findAnnouncement(peer)?.admission.by === 'certificate'
   }
 }

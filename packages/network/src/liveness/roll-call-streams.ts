@@ -1,9 +1,9 @@
-import { accept, defined, ignore, messageOf, TokenBuckets, type Verdict } from '@instar/core'
+import { accept, ignore, messageOf, omitUndefined, TokenBuckets, type Verdict } from '@instar/core'
 import type { Stream } from '@libp2p/interface'
 import { lpStream } from '@libp2p/utils'
 import type { Logger } from 'pino'
 import * as z from 'zod'
-import { decodeContainer, encodeContainer } from '../overlay/container.js'
+import { decodeMessageContainer, encodeMessageContainer } from '../overlay/container.js'
 import { rollCallLimits } from '../overlay/limits.js'
 import type { Overlay } from '../overlay/overlay.js'
 import { shortNameLength, type RollCallMessage } from './roll-call.js'
@@ -15,12 +15,14 @@ const headerSchema = z.object({ asks: z.boolean().default(false), ageMs: z.int()
 
 /** Encodes a roll call message as a container. Its single part holds the short names of the present members, without separators. */
 export function encodeRollCall({ asks, present, ageMs }: RollCallMessage): Uint8Array {
-  return encodeContainer(defined({ asks: asks || undefined, ageMs }), [Buffer.from(present.join(''), 'latin1')])
+  return encodeMessageContainer(omitUndefined({ asks: asks || undefined, ageMs }), [
+    Buffer.from(present.join(''), 'latin1')
+  ])
 }
 
 /** Decodes a message from another peer. Never throws. */
 export function decodeRollCall(bytes: Uint8Array): Verdict<RollCallMessage> {
-  const container = decodeContainer(bytes)
+  const container = decodeMessageContainer(bytes)
   if (container.verdict !== 'accept') return container
   const header = headerSchema.safeParse(container.value.header)
   if (!header.success) return ignore('NotARollCall', 'its header has a field of the wrong type')
@@ -31,7 +33,7 @@ export function decodeRollCall(bytes: Uint8Array): Verdict<RollCallMessage> {
   return accept({ ...header.data, present })
 }
 
-interface Outgoing {
+interface OutboundStream {
   readonly stream: Stream
   readonly frames: ReturnType<typeof lpStream>
 }
@@ -40,8 +42,8 @@ interface Outgoing {
 export class RollCallStreams {
   readonly #overlay: Overlay
   readonly #log: Logger
-  readonly #outgoing = new Map<string, Promise<Outgoing | undefined>>()
-  readonly #received = new TokenBuckets({
+  readonly #outgoing = new Map<string, Promise<OutboundStream | undefined>>()
+  readonly #rateLimiter = new TokenBuckets({
     perSecond: rollCallLimits.bytesPerSecond,
     atOnce: 2 * rollCallLimits.messageBytesMax,
     now: () => performance.now()
@@ -62,7 +64,7 @@ export class RollCallStreams {
         const message = decodeRollCall((await frames.read()).subarray())
         if (message.verdict !== 'accept') throw new Error(message.detail)
         const bytes = messageCostBytes + shortNameLength * message.value.present.length
-        if (this.#received.spend(peer, bytes) > 0) throw new Error('the peer sends too much')
+        if (this.#rateLimiter.spend(peer, bytes) > 0) throw new Error('the peer sends too much')
         onMessage(peer, message.value)
       }
     }
@@ -75,9 +77,9 @@ export class RollCallStreams {
    * member list. It never dials.
    */
   send(peer: string, message: RollCallMessage): void {
-    if (!this.#overlay.neighbours().has(peer) || !this.#overlay.privacy.mayKnow(peer)) return
+    if (!this.#overlay.neighbours().has(peer) || !this.#overlay.privacy.maySeeMembers(peer)) return
     const signal = AbortSignal.timeout(rollCallLimits.sendMs)
-    const write = async (open: Outgoing | undefined): Promise<Outgoing | undefined> => {
+    const write = async (open: OutboundStream | undefined): Promise<OutboundStream | undefined> => {
       try {
         if (!this.#overlay.neighbours().has(peer)) return open
         signal.throwIfAborted()

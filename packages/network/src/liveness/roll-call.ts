@@ -41,9 +41,9 @@ export interface RollCallInit {
  */
 export const rollCallTicks = { patience: 10, answers: 20 }
 /** The cooldown between two roll calls grows with the number of members, because the traffic of a roll call does too. */
-const restTicksPerMember = 0.03
+const cooldownTicksPerMember = 0.03
 /** The interval of routine roll calls, which run without a lost connection. They correct a wrong liveness status that all peers share. */
-export const routineRollCallMs = 6 * 3_600_000
+export const routineRollCallIntervalMs = 6 * 3_600_000
 /**
  * Roll calls identify a member by this many trailing characters of its peer id. If two members collide, a dead one can look alive, but a
  * live one never looks dead.
@@ -71,7 +71,7 @@ interface Round {
  * A neighbour that has requested the present members. It has been sent the first `sentCount` names. `skipped` holds the names that it has
  * itself sent to this peer.
  */
-interface Asker {
+interface Requester {
   sentCount: number
   ticksLeft: number
   readonly skipped: Set<string>
@@ -82,8 +82,8 @@ export class RollCall {
   readonly #init: RollCallInit
   /** The first and the latest time of each open suspicion, by the suspected peer. */
   readonly #suspicions = new Map<string, { readonly firstMs: number; readonly lastMs: number }>()
-  readonly #askers = new Map<string, Asker>()
-  readonly #askingStrangers = new Set<string>()
+  readonly #requesters = new Map<string, Requester>()
+  readonly #requestingStrangers = new Set<string>()
   #round: Round | undefined
   #notBeforeMs: number
 
@@ -102,28 +102,28 @@ export class RollCall {
   }
 
   /** Prevents the running roll call from marking a peer absent, because other evidence shows that the peer is up. */
-  excuse(peer: string): void {
+  exemptPeer(peer: string): void {
     if (this.#round?.missing.has(shortNameOf(peer)) === true) this.#round.excused.add(shortNameOf(peer))
   }
 
   /** Handles a neighbour's message. A stranger gets this peer's current view, but can neither begin a roll call nor contribute names to one. */
   receive(from: string, { asks, present, ageMs }: RollCallMessage): void {
     if (!this.#init.isMember(from)) {
-      if (asks) this.#askingStrangers.add(from)
+      if (asks) this.#requestingStrangers.add(from)
       return
     }
     const nowMs = this.#init.monoMs()
-    if (asks) this.#askers.set(from, { sentCount: 0, ticksLeft: rollCallTicks.answers, skipped: new Set() })
-    const begins = asks && nowMs >= Math.max(this.#restsUntilMs(), this.#notBeforeMs)
+    if (asks) this.#requesters.set(from, { sentCount: 0, ticksLeft: rollCallTicks.answers, skipped: new Set() })
+    const begins = asks && nowMs >= Math.max(this.#cooldownUntilMs(), this.#notBeforeMs)
     if (begins) this.#begin()
     const round = this.#round
     if (round !== undefined && round.ticksLeft > 0 && present.length > 0) {
       round.isAnswered = true
       // Cap the reported age, because this peer forwards it. A malicious peer could otherwise make it too large for a valid message.
-      round.sinceMs = Math.min(round.sinceMs, nowMs - Math.min(ageMs ?? 0, routineRollCallMs))
-      const skipped = this.#askers.get(from)?.skipped
+      round.sinceMs = Math.min(round.sinceMs, nowMs - Math.min(ageMs ?? 0, routineRollCallIntervalMs))
+      const skipped = this.#requesters.get(from)?.skipped
       for (const name of present) {
-        if (ageMs === undefined) this.excuse(name)
+        if (ageMs === undefined) this.exemptPeer(name)
         else if (round.missing.delete(name)) round.present.push(name)
         if (skipped !== undefined && skipped.size <= round.peers.length) skipped.add(name)
       }
@@ -138,30 +138,30 @@ export class RollCall {
       if (--round.ticksLeft === 0) this.#end(round)
     } else if (this.#isDue()) this.#begin()
     this.#send()
-    for (const [peer, asker] of this.#askers) if (--asker.ticksLeft < 0) this.#askers.delete(peer)
-    if (this.#askingStrangers.size === 0) return
+    for (const [peer, requester] of this.#requesters) if (--requester.ticksLeft < 0) this.#requesters.delete(peer)
+    if (this.#requestingStrangers.size === 0) return
     const { self, known, isLive, send } = this.#init
     const present = [self, ...known().filter(isLive)].map(shortNameOf)
-    for (const peer of this.#askingStrangers) send(peer, { asks: false, present })
-    this.#askingStrangers.clear()
+    for (const peer of this.#requestingStrangers) send(peer, { asks: false, present })
+    this.#requestingStrangers.clear()
   }
 
-  get #patienceMs(): number {
+  get #gracePeriodMs(): number {
     return rollCallTicks.patience * this.#init.tickMs
   }
 
-  #restsUntilMs(): number {
+  #cooldownUntilMs(): number {
     return this.#round === undefined ? -Infinity : this.#round.sinceMs + this.#round.restMs
   }
 
   #isDue(): boolean {
-    let firstMs = this.#notBeforeMs + routineRollCallMs
+    let firstMs = this.#notBeforeMs + routineRollCallIntervalMs
     for (const [peer, suspicion] of this.#suspicions) {
       if (this.#init.neighbours().has(peer)) this.#suspicions.delete(peer)
       else firstMs = Math.min(firstMs, suspicion.firstMs)
     }
     // Wait a little longer than the cooldown, so that it has ended at all other peers too.
-    const dueMs = Math.max(firstMs, this.#restsUntilMs()) + this.#patienceMs
+    const dueMs = Math.max(firstMs, this.#cooldownUntilMs()) + this.#gracePeriodMs
     return this.#init.monoMs() >= Math.max(dueMs, this.#notBeforeMs)
   }
 
@@ -170,7 +170,7 @@ export class RollCall {
     const peers = known()
     const missing = new Set(peers.map(shortNameOf))
     const present = [shortNameOf(self), ...[...neighbours()].map(shortNameOf).filter(name => missing.delete(name))]
-    const restMs = tickMs * Math.max(rollCallTicks.answers, restTicksPerMember * peers.length)
+    const restMs = tickMs * Math.max(rollCallTicks.answers, cooldownTicksPerMember * peers.length)
     this.#round = {
       peers,
       missing,
@@ -184,8 +184,8 @@ export class RollCall {
     }
     // A forged age would end the cooldown early, so `#notBeforeMs` also limits the average rate of roll calls. A peer that joined this one
     // late can still take part in the next.
-    this.#notBeforeMs = Math.max(this.#notBeforeMs + restMs, monoMs() + this.#patienceMs / 2)
-    for (const asker of this.#askers.values()) asker.sentCount = 0
+    this.#notBeforeMs = Math.max(this.#notBeforeMs + restMs, monoMs() + this.#gracePeriodMs / 2)
+    for (const requester of this.#requesters.values()) requester.sentCount = 0
   }
 
   #send(): void {
@@ -193,12 +193,12 @@ export class RollCall {
     if (round === undefined) return
     const { neighbours, isMember, send, monoMs } = this.#init
     // Send the request to new neighbours too, but not near the end of the cooldown. Their own requests would then begin another roll call.
-    const isEarly = round.asked.size === 0 || monoMs() < this.#restsUntilMs() - this.#patienceMs / 2
+    const isEarly = round.asked.size === 0 || monoMs() < this.#cooldownUntilMs() - this.#gracePeriodMs / 2
     const candidates = round.ticksLeft > rollCallTicks.patience / 2 && isEarly ? [...neighbours()] : []
     const unasked = new Set(candidates.filter(peer => !round.asked.has(peer) && isMember(peer)))
-    for (const peer of new Set([...unasked, ...this.#askers.keys()])) {
-      const asker = this.#askers.get(peer)
-      const present = asker === undefined ? [] : takeNews(round, asker)
+    for (const peer of new Set([...unasked, ...this.#requesters.keys()])) {
+      const requester = this.#requesters.get(peer)
+      const present = requester === undefined ? [] : takeUnsentNames(round, requester)
       const asks = unasked.has(peer)
       if (asks) round.asked.add(peer)
       if (asks || present.length > 0) send(peer, { asks, present, ageMs: Math.round(monoMs() - round.sinceMs) })
@@ -222,9 +222,9 @@ export class RollCall {
  * Returns the names that a neighbour has not received yet, and marks them as sent. This peer's own name is never skipped, so that each
  * request gets a response.
  */
-function takeNews({ present }: Round, asker: Asker): string[] {
-  const news = present.slice(asker.sentCount).filter(name => name === present[0] || !asker.skipped.has(name))
-  asker.sentCount = present.length
-  asker.skipped.clear()
-  return news
+function takeUnsentNames({ present }: Round, requester: Requester): string[] {
+  const unsent = present.slice(requester.sentCount).filter(name => name === present[0] || !requester.skipped.has(name))
+  requester.sentCount = present.length
+  requester.skipped.clear()
+  return unsent
 }

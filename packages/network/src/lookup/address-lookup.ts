@@ -8,7 +8,7 @@
 // Addresses are not signed. Only a successful handshake confirms an address, and the peer stores none before that.
 
 import { crc32 } from 'node:zlib'
-import { backoffMs, setNewest, TokenBucket, TokenBuckets } from '@instar/core'
+import { computeBackoffMs, setAndEvictOldest, TokenBucket, TokenBuckets } from '@instar/core'
 import { waitAtMost } from '@instar/rpc'
 import { lookupLimits } from '../overlay/limits.js'
 
@@ -38,11 +38,11 @@ export interface AddressLookupInit {
 }
 
 /** The number of requests in each round. The last two rounds run only if they cannot visit more peers than the network has. */
-const rounds = [2, 8, 32, 128]
+const requestsPerRound = [2, 8, 32, 128]
 /** The maximum number of requests per round that follow a trail. All trails to a member converge, so more such requests would find nothing new. */
 const trailRequestsMax = 4
 /** The next round begins after this time, even if responses or dials are pending. */
-const roundMs = 1500
+const roundTimeoutMs = 1500
 const failuresMax = 1000
 
 interface Search {
@@ -58,16 +58,16 @@ export class AddressLookup {
   readonly #init: AddressLookupInit
   readonly #running = new Map<string, Promise<boolean>>()
   readonly #failures = new Map<string, { readonly epoch: number; readonly count: number; readonly untilMs: number }>()
-  readonly #sent: TokenBucket
-  readonly #received: TokenBuckets
+  readonly #outboundLimiter: TokenBucket
+  readonly #inboundLimiter: TokenBuckets
   readonly #randomSteps: TokenBuckets
 
   constructor(init: AddressLookupInit) {
     const { requestsPerSecond, requestsAtOnce, randomStepsPerSecond, randomStepsAtOnce } = lookupLimits
     const now = init.monoMs
     this.#init = init
-    this.#sent = new TokenBucket(requestsPerSecond, requestsAtOnce, now())
-    this.#received = new TokenBuckets({ perSecond: requestsPerSecond, atOnce: requestsAtOnce, now })
+    this.#outboundLimiter = new TokenBucket(requestsPerSecond, requestsAtOnce, now())
+    this.#inboundLimiter = new TokenBuckets({ perSecond: requestsPerSecond, atOnce: requestsAtOnce, now })
     this.#randomSteps = new TokenBuckets({ perSecond: randomStepsPerSecond, atOnce: randomStepsAtOnce, now })
   }
 
@@ -84,15 +84,15 @@ export class AddressLookup {
   }
 
   /** Returns the response to a member's request. */
-  async answer(from: string, request: LookupRequest): Promise<readonly string[]> {
+  async handleRequest(from: string, request: LookupRequest): Promise<readonly string[]> {
     const { addressesOf, neighbours, send } = this.#init
-    if (!this.#received.take(from)) return []
+    if (!this.#inboundLimiter.take(from)) return []
     const untried = addressesOf(request.peer).filter(address => !request.tried.includes(crc32(address)))
     if (untried.length > 0 || request.hops === 0) return untried
     const others = neighbours().filter(each => each !== from && each !== request.peer)
     const onTrail = this.#findTrail(request, others)
     // Rate-limit random forwarding for each wanted peer, because all callers of a popular member search at the same time when it dies.
-    const next = onTrail ?? (this.#randomSteps.take(request.peer) ? this.#pick(others) : undefined)
+    const next = onTrail ?? (this.#randomSteps.take(request.peer) ? this.#pickRandom(others) : undefined)
     return next === undefined
       ? []
       : send(next, { ...request, hops: Math.min(request.hops, lookupLimits.hopsMax - 1) - 1 })
@@ -106,16 +106,16 @@ export class AddressLookup {
     const tried = new Set(addressesOf(peer))
     const search: Search = { peer, tried, dials: [], connected: Promise.withResolvers(), isConnected: false }
     const unlessConnected = (work: Promise<unknown>) => Promise.race([work, search.connected.promise])
-    for (const [index, requestCount] of rounds.entries()) {
+    for (const [index, requestCount] of requestsPerRound.entries()) {
       if (search.isConnected || (index >= 2 && requestCount * lookupLimits.hopsMax > memberCount())) break
-      if (this.#sent.take(requestCount, monoMs()))
-        await waitAtMost(roundMs, unlessConnected(this.#runRound(search, requestCount)))
+      if (this.#outboundLimiter.take(requestCount, monoMs()))
+        await waitAtMost(roundTimeoutMs, unlessConnected(this.#runRound(search, requestCount)))
       // A lookup that has sent nothing causes no backoff.
       else if (index === 0) return false
     }
     await unlessConnected(Promise.all(search.dials))
-    const failure = { epoch, count: count + 1, untilMs: monoMs() + backoffMs(lookupLimits, count + 1) }
-    if (!search.isConnected) setNewest(this.#failures, peer, failure, failuresMax)
+    const failure = { epoch, count: count + 1, untilMs: monoMs() + computeBackoffMs(lookupLimits, count + 1) }
+    if (!search.isConnected) setAndEvictOldest(this.#failures, peer, failure, failuresMax)
     return search.isConnected
   }
 
@@ -130,7 +130,7 @@ export class AddressLookup {
     const dialledFor = new Set<string>()
     const sendRequest = async (index: number): Promise<void> => {
       const request = { peer, hops, followsTrail: index < trailRequestsMax, tried }
-      const neighbour = (index === 0 ? this.#findTrail(request, candidates) : undefined) ?? this.#pick(candidates)
+      const neighbour = (index === 0 ? this.#findTrail(request, candidates) : undefined) ?? this.#pickRandom(candidates)
       if (neighbour === undefined) return
       const untried = (await send(neighbour, request)).filter(address => !search.tried.has(address))
       if (untried.length === 0 || search.isConnected || dialledFor.has(neighbour)) return
@@ -155,7 +155,7 @@ export class AddressLookup {
     return candidates.find(each => each === next)
   }
 
-  #pick(candidates: readonly string[]): string | undefined {
+  #pickRandom(candidates: readonly string[]): string | undefined {
     return candidates[Math.floor(this.#init.random() * candidates.length)]
   }
 }

@@ -3,7 +3,7 @@
 import { accept, ignore, type Verdict } from '@instar/core'
 import * as z from 'zod'
 import { addressesPerPeerMax } from '../overlay/address-book.js'
-import { decodeContainer, encodeContainer } from '../overlay/container.js'
+import { decodeMessageContainer, encodeMessageContainer } from '../overlay/container.js'
 import { lookupLimits } from '../overlay/limits.js'
 import type { LookupRequest } from './address-lookup.js'
 
@@ -22,7 +22,7 @@ const responseSchema = z
 
 /** Encodes a request for a neighbour. */
 export function encodeLookupRequest(request: LookupRequest): Uint8Array {
-  return encodeContainer({ ...request }, [])
+  return encodeMessageContainer({ ...request }, [])
 }
 
 /** Decodes a neighbour's request. Never throws. */
@@ -32,7 +32,7 @@ export function decodeLookupRequest(bytes: Uint8Array): Verdict<LookupRequest> {
 
 /** Encodes a lookup response with at most `addressesPerPeerMax` of the addresses. */
 export function encodeLookupResponse(addresses: readonly string[]): Uint8Array {
-  return encodeContainer({ addresses: addresses.slice(0, addressesPerPeerMax) }, [])
+  return encodeMessageContainer({ addresses: addresses.slice(0, addressesPerPeerMax) }, [])
 }
 
 /** Decodes the addresses in a response, without validating them. Never throws. */
@@ -41,7 +41,7 @@ export function decodeLookupResponse(bytes: Uint8Array): Verdict<readonly string
 }
 
 function decodeWith<T>(schema: z.ZodType<T>, bytes: Uint8Array): Verdict<T> {
-  const container = decodeContainer(bytes)
+  const container = decodeMessageContainer(bytes)
   if (container.verdict !== 'accept') return container
   const header = schema.safeParse(container.value.header)
   return header.success ? accept(header.data) : ignore('NotALookup', 'its header has a missing or invalid field')

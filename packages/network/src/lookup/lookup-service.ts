@@ -1,9 +1,9 @@
-import { admittedMax, isLive, messageOf, setNewest, TokenBucket, type Roster } from '@instar/core'
+import { admittedPeersMax, isLive, messageOf, setAndEvictOldest, TokenBucket, type Roster } from '@instar/core'
 import type { Stream } from '@libp2p/interface'
 import { lpStream } from '@libp2p/utils'
 import type { Logger } from 'pino'
 import type { AdmissionService } from '../admission/admission-service.js'
-import { peerOf } from '../overlay/address-book.js'
+import { peerIdOfAddress } from '../overlay/address-book.js'
 import type { Announcements } from '../overlay/announcements.js'
 import { lookupLimits } from '../overlay/limits.js'
 import type { Overlay } from '../overlay/overlay.js'
@@ -19,8 +19,8 @@ import {
 export interface LookupServiceInit {
   readonly overlay: Overlay
   readonly roster: () => Pick<Roster, 'get' | 'size'>
-  readonly announcements: Pick<Announcements, 'isAdmitted' | 'isLive' | 'onHeard'>
-  readonly certificates: Pick<AdmissionService, 'waitingFor'>
+  readonly announcements: Pick<Announcements, 'isAdmitted' | 'isLive' | 'onReceived'>
+  readonly certificates: Pick<AdmissionService, 'listCertificatesToSend'>
   readonly log: Logger
 }
 
@@ -31,7 +31,7 @@ export class LookupService {
   readonly #init: LookupServiceInit
   readonly #lookup: AddressLookup
   readonly #trails = new Map<string, string>()
-  readonly #forClients = new TokenBucket(
+  readonly #clientLimiter = new TokenBucket(
     lookupLimits.forClientsPerSecond,
     lookupLimits.forClientsAtOnce,
     performance.now()
@@ -42,7 +42,7 @@ export class LookupService {
     this.#init = init
     this.#lookup = new AddressLookup({
       // A request reveals a member's id, so none is sent to strangers, or to revoked or lapsed members.
-      neighbours: () => overlay.neighboursWith(lookupProtocol).filter(peer => announcements.isAdmitted(peer)),
+      neighbours: () => overlay.listNeighboursSupporting(lookupProtocol).filter(peer => announcements.isAdmitted(peer)),
       trailTo: peer => this.#trails.get(peer),
       addressesOf: peer => overlay.addressesOf(peer),
       memberCount: () => roster().size,
@@ -58,11 +58,11 @@ export class LookupService {
     const { overlay, announcements, roster } = this.#init
     // Reuse the roster's string for each peer id, so that the trails need no memory for copies.
     const toShared = (peer: string): string => roster().get(peer)?.announcement.peer ?? peer
-    announcements.onHeard(({ peer }, from, admission) => {
+    announcements.onReceived(({ peer }, from, admission) => {
       if (admission.by === 'nothing') return
       // Update an existing entry in place. Moving it to the end for each announcement would make the map rebuild its hash table.
       if (this.#trails.has(peer)) this.#trails.set(peer, toShared(from))
-      else setNewest(this.#trails, toShared(peer), toShared(from), admittedMax)
+      else setAndEvictOldest(this.#trails, toShared(peer), toShared(from), admittedPeersMax)
     })
     overlay.dialler.lookUp = peer => this.#maybeLookUp(peer)
     await overlay.handle(lookupProtocol, (stream, peer) => this.#serve(stream, peer), { maxInboundStreams: 64 })
@@ -72,7 +72,7 @@ export class LookupService {
   async locate(peer: string): Promise<readonly string[]> {
     const { overlay, announcements, log } = this.#init
     if (!announcements.isLive(peer) || !announcements.isAdmitted(peer)) return []
-    if (!overlay.neighbours().has(peer) && !this.#forClients.take(1, performance.now())) return []
+    if (!overlay.neighbours().has(peer) && !this.#clientLimiter.take(1, performance.now())) return []
     try {
       const { direction, remoteAddr } = await overlay.dialler.connect(peer)
       // Add the dialled address, because the member reports its own addresses only some time after the handshake.
@@ -90,7 +90,8 @@ export class LookupService {
   async #maybeLookUp(peer: string): Promise<boolean> {
     const { roster, certificates } = this.#init
     const entry = roster().get(peer)
-    const isSought = entry?.admission.by === 'certificate' ? isLive(entry) : certificates.waitingFor(peer).length > 0
+    const isSought =
+      entry?.admission.by === 'certificate' ? isLive(entry) : certificates.listCertificatesToSend(peer).length > 0
     return isSought && this.#lookup.connect(peer, entry?.announcement.epoch ?? 0)
   }
 
@@ -98,13 +99,14 @@ export class LookupService {
   async #serve(stream: Stream, from: string): Promise<void> {
     const { overlay, announcements } = this.#init
     // In a private network, a credential also admits an author, and a member whose announcement has not arrived yet.
-    const mayAsk = overlay.privacy.mayKnow(from) && (overlay.privacy.isPrivate() || announcements.isAdmitted(from))
+    const mayAsk =
+      overlay.privacy.maySeeMembers(from) && (overlay.privacy.isPrivate() || announcements.isAdmitted(from))
     if (!mayAsk) throw new Error('not a member')
     const signal = AbortSignal.timeout(lookupLimits.requestMs)
     const frames = lpStream(stream, frameLimits)
     const request = decodeLookupRequest((await frames.read({ signal })).subarray())
     if (request.verdict !== 'accept') throw new Error(request.detail)
-    await frames.write(encodeLookupResponse(await this.#lookup.answer(from, request.value)), { signal })
+    await frames.write(encodeLookupResponse(await this.#lookup.handleRequest(from, request.value)), { signal })
     await stream.close({ signal })
   }
 
@@ -119,7 +121,9 @@ export class LookupService {
       await stream.close({ signal })
       // Drop addresses with another peer id. The handshake verifies only the id in the address, so the caller could otherwise be connected
       // to an attacker.
-      return response.verdict === 'accept' ? response.value.filter(address => peerOf(address) === request.peer) : []
+      return response.verdict === 'accept'
+        ? response.value.filter(address => peerIdOfAddress(address) === request.peer)
+        : []
     } catch (thrown) {
       // One failed request is harmless, because the lookup's other requests take other paths.
       this.#init.log.debug({ peer: neighbour, cause: messageOf(thrown) }, 'a request got no response')

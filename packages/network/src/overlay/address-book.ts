@@ -1,7 +1,7 @@
-import { backoffMs } from '@instar/core'
+import { computeBackoffMs } from '@instar/core'
 import type { AddressFailure } from '@instar/rpc'
 import { multiaddr } from '@multiformats/multiaddr'
-import type { KnownPeer } from '../store/store.js'
+import type { KnownPeerAddresses } from '../store/store.js'
 
 const peersMax = 1000
 /** The maximum number of addresses of one peer that are stored per source, or sent to other peers. */
@@ -20,7 +20,7 @@ const backoffMaxMs = 60_000
 const memberBackoffMaxMs = 1000
 
 /** A known peer. Its `addresses` are those that it has reported itself. */
-interface Entry extends KnownPeer {
+interface Entry extends KnownPeerAddresses {
   /** Addresses from the ticket or the configuration. They are kept, because a peer may not know its own DNS name. */
   readonly configured: readonly string[]
   /** Addresses from third parties. Once this peer has connected to the listed peer, they are used only after a failed dial. */
@@ -38,7 +38,7 @@ interface Entry extends KnownPeer {
  * The known addresses of other peers, with the results of earlier dials. The number of entries is limited. A wrong address does no harm
  * beyond a failed dial.
  */
-export class AddressBook {
+export class PeerAddressBook {
   readonly #self: string
   readonly #now: () => number
   readonly #random: () => number
@@ -58,31 +58,34 @@ export class AddressBook {
    * @param source - where the addresses come from. The value `'addresses'` means that they were stored before a restart
    * @returns whether an unknown peer was added
    */
-  hear(peers: readonly KnownPeer[], source: 'heard' | 'configured' | 'addresses' = 'heard'): boolean {
+  addUnconfirmed(
+    peers: readonly KnownPeerAddresses[],
+    source: 'heard' | 'configured' | 'addresses' = 'heard'
+  ): boolean {
     let added = false
     for (const { peer, addresses, lastSeenMs } of peers) {
       const known = this.#entries.get(peer)
-      const fresh = addresses.filter(each => known?.[source].includes(each) !== true && peerOf(each) === peer)
+      const fresh = addresses.filter(each => known?.[source].includes(each) !== true && peerIdOfAddress(each) === peer)
       if (peer === this.#self || fresh.length === 0) continue
-      const entry = known ?? newEntry(peer, Math.min(lastSeenMs, this.#now()))
+      const entry = known ?? createEntry(peer, Math.min(lastSeenMs, this.#now()))
       // Keep earlier addresses too, because it is unknown which ones are current.
       this.#entries.set(peer, { ...entry, [source]: [...fresh, ...entry[source]].slice(0, addressesPerPeerMax) })
       added ||= known === undefined
     }
-    this.#forgetSurplus()
+    this.#evictExcess()
     return added
   }
 
   /** Stores the addresses that a connected peer reports for itself. @returns whether they have changed */
-  meet(peer: string, reported: readonly string[]): boolean {
+  setSelfReported(peer: string, reported: readonly string[]): boolean {
     const addresses = reported
       .map(address => (address.endsWith(`/p2p/${peer}`) ? address : `${address}/p2p/${peer}`))
-      .filter(address => peerOf(address) === peer)
+      .filter(address => peerIdOfAddress(address) === peer)
       .slice(0, addressesPerPeerMax)
     if (peer === this.#self || addresses.length === 0) return false
     const { configured = [], addresses: before = [] } = this.#entries.get(peer) ?? {}
-    this.#entries.set(peer, { ...newEntry(peer, this.#now()), addresses, configured, met: true })
-    this.#forgetSurplus()
+    this.#entries.set(peer, { ...createEntry(peer, this.#now()), addresses, configured, met: true })
+    this.#evictExcess()
     return addresses.join() !== before.join()
   }
 
@@ -91,17 +94,17 @@ export class AddressBook {
     const entry = this.#entries.get(peer)
     if (entry === undefined) return []
     const isSure = entry.met && entry.addresses.length > 0 && entry.errors.length === 0
-    return [...new Set([...this.vettedAddressesOf(peer), ...(isSure ? [] : entry.heard)])]
+    return [...new Set([...this.listTrustedAddresses(peer), ...(isSure ? [] : entry.heard)])]
   }
 
   /** Returns the addresses that come from the operator or from the peer itself. */
-  vettedAddressesOf(peer: string): readonly string[] {
+  listTrustedAddresses(peer: string): readonly string[] {
     const { configured = [], addresses = [] } = this.#entries.get(peer) ?? {}
     return [...configured, ...addresses]
   }
 
   /** Records why the last dial has failed. @returns whether the errors have changed */
-  noteErrors(peer: string, errors: readonly AddressFailure[]): boolean {
+  recordDialErrors(peer: string, errors: readonly AddressFailure[]): boolean {
     const entry = this.#entries.get(peer)
     if (entry === undefined) return false
     this.#entries.set(peer, { ...entry, errors })
@@ -109,14 +112,14 @@ export class AddressBook {
   }
 
   /** Returns the errors of each member whose last dial has failed. */
-  errors(): ReadonlyArray<readonly AddressFailure[]> {
+  listDialErrors(): ReadonlyArray<readonly AddressFailure[]> {
     return [...this.#entries.values()]
       .filter(({ peer, errors }) => errors.length > 0 && this.#isMember(peer))
       .map(({ errors }) => errors)
   }
 
   /** Whether this peer has ever connected to the other peer. */
-  hasMet(peer: string): boolean {
+  hasEverConnected(peer: string): boolean {
     return this.#entries.get(peer)?.met === true
   }
 
@@ -125,15 +128,15 @@ export class AddressBook {
     return (this.#entries.get(peer)?.failures ?? 0) > 0
   }
 
-  failed(peer: string): void {
+  recordDialFailure(peer: string): void {
     const entry = this.#entries.get(peer)
     if (entry === undefined) return
     const retryMaxMs = this.#isMember(peer) ? memberBackoffMaxMs : backoffMaxMs
-    const pauseMs = backoffMs({ retryMinMs, retryMaxMs }, entry.failures + 1) * (0.75 + this.#random() / 2)
-    this.#entries.set(peer, { ...entry, failures: entry.failures + 1, notBeforeMs: this.#now() + pauseMs })
+    const delayMs = computeBackoffMs({ retryMinMs, retryMaxMs }, entry.failures + 1) * (0.75 + this.#random() / 2)
+    this.#entries.set(peer, { ...entry, failures: entry.failures + 1, notBeforeMs: this.#now() + delayMs })
   }
 
-  reached(peer: string): void {
+  recordConnection(peer: string): void {
     const entry = this.#entries.get(peer)
     if (entry !== undefined)
       this.#entries.set(peer, {
@@ -147,13 +150,13 @@ export class AddressBook {
       })
   }
 
-  left(peer: string): void {
+  recordDisconnect(peer: string): void {
     const entry = this.#entries.get(peer)
     if (entry !== undefined) this.#entries.set(peer, { ...entry, leftMs: this.#now() })
   }
 
   /** Returns a disconnected peer that has not been redialled yet, and so may still be running. */
-  unsure(): KnownPeer | undefined {
+  findPeerToRedial(): KnownPeerAddresses | undefined {
     const nowMs = this.#now()
     for (const { peer, addresses, lastSeenMs, leftMs, failures, notBeforeMs } of this.#entries.values())
       if (leftMs !== undefined && failures === 0 && notBeforeMs <= nowMs) return { peer, addresses, lastSeenMs }
@@ -161,7 +164,7 @@ export class AddressBook {
   }
 
   /** Returns the peers that can be dialled now, in random order so that connections spread evenly across the network. */
-  candidates(connected: ReadonlySet<string>): readonly KnownPeer[] {
+  listDialCandidates(connected: ReadonlySet<string>): readonly KnownPeerAddresses[] {
     const nowMs = this.#now()
     return this.#shuffled(
       [...this.#entries.values()].filter(each => !connected.has(each.peer) && each.notBeforeMs <= nowMs)
@@ -169,17 +172,17 @@ export class AddressBook {
   }
 
   /** Returns random peers whose addresses are confirmed, so that this peer can tell others about them. */
-  sample(countMax: number): readonly KnownPeer[] {
+  sample(countMax: number): readonly KnownPeerAddresses[] {
     return this.#shuffled([...this.#entries.values()].filter(each => each.met && each.failures < 3)).slice(0, countMax)
   }
 
-  all(): readonly KnownPeer[] {
+  all(): readonly KnownPeerAddresses[] {
     return [...this.#entries.values()]
       .filter(each => each.addresses.length > 0)
       .map(({ peer, addresses, lastSeenMs }) => ({ peer, addresses, lastSeenMs }))
   }
 
-  #forgetSurplus(): void {
+  #evictExcess(): void {
     const surplus = this.#entries.size - peersMax
     if (surplus <= 0) return
     const byWorth = [...this.#entries.values()].sort(
@@ -191,7 +194,7 @@ export class AddressBook {
     for (const { peer } of [...others, ...members].slice(0, surplus)) this.#entries.delete(peer)
   }
 
-  #shuffled(entries: readonly Entry[]): readonly KnownPeer[] {
+  #shuffled(entries: readonly Entry[]): readonly KnownPeerAddresses[] {
     return entries
       .map(entry => ({ entry, at: this.#random() }))
       .sort((a, b) => a.at - b.at)
@@ -200,7 +203,7 @@ export class AddressBook {
 }
 
 /** Returns the peer id in an address. Undefined if the address cannot be dialled or names no peer. */
-export function peerOf(address: string): string | undefined {
+export function peerIdOfAddress(address: string): string | undefined {
   if (Buffer.byteLength(JSON.stringify(address)) > addressBytesMax) return undefined
   try {
     const components = multiaddr(address).getComponents()
@@ -212,7 +215,7 @@ export function peerOf(address: string): string | undefined {
   }
 }
 
-function newEntry(peer: string, lastSeenMs: number): Entry {
+function createEntry(peer: string, lastSeenMs: number): Entry {
   return {
     peer,
     lastSeenMs,

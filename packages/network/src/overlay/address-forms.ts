@@ -1,15 +1,15 @@
 import { InstarError } from '@instar/core'
-import { relayAddressOf, relayedAddress } from '@instar/rpc'
+import { buildRelayedAddress, relayAddressOf } from '@instar/rpc'
 import { multiaddr } from '@multiformats/multiaddr'
 
 /** The options that take addresses, with an example of each. */
-const forms = {
+const addressOptions = {
   listen: { verb: 'listen on', example: '/ip4/0.0.0.0/tcp/4001' },
   announce: { verb: 'announce', example: '/dns4/peer.example.org/tcp/4001' },
   bootstrap: { verb: 'join the network through', example: '/ip4/192.0.2.7/tcp/4001/p2p/12D3Koo…' }
 } as const
 
-type AddressUse = keyof typeof forms
+type AddressUse = keyof typeof addressOptions
 
 const hosts = new Set(['ip4', 'ip6', 'dns', 'dns4', 'dns6'])
 
@@ -18,29 +18,30 @@ const hosts = new Set(['ip4', 'ip6', 'dns', 'dns4', 'dns6'])
  *
  * @throws InstarError BadConfig
  */
-export function assertAddresses(use: AddressUse, addresses: readonly string[]): void {
+export function assertUsableAddresses(use: AddressUse, addresses: readonly string[]): void {
   for (const address of addresses) {
-    const flaw = flawOf(use, address)
-    if (flaw === undefined) continue
-    const { verb, example } = forms[use]
+    const problem = validateAddress(use, address)
+    if (problem === undefined) continue
+    const { verb, example } = addressOptions[use]
     throw new InstarError(
       'BadConfig',
-      `The peer cannot ${verb} ${address}, because ${flaw}: give ${use === 'bootstrap' ? '--set ' : '--'}${use} an address such as ${example}, or correct ${use} in config.json.`,
+      `The peer cannot ${verb} ${address}, because ${problem}: give ${use === 'bootstrap' ? '--set ' : '--'}${use} an address such as ${example}, or correct ${use} in config.json.`,
       { detail: { address } }
     )
   }
 }
 
 /** Whether this release can connect to an address from a ticket. */
-export function isBootstrapAddress(address: string): boolean {
-  return flawOf('bootstrap', address) === undefined
+export function isValidBootstrapAddress(address: string): boolean {
+  return validateAddress('bootstrap', address) === undefined
 }
 
-function flawOf(use: AddressUse, address: string): string | undefined {
-  const parts = partsOf(address)
+function validateAddress(use: AddressUse, address: string): string | undefined {
+  const parts = parseComponents(address)
   if (parts === undefined) return 'it is not a multiaddr'
   const relay = use === 'bootstrap' ? relayAddressOf(address) : undefined
-  if (relay !== undefined && address === relayedAddress(relay, parts.at(-1)?.value ?? '')) return flawOf(use, relay)
+  if (relay !== undefined && address === buildRelayedAddress(relay, parts.at(-1)?.value ?? ''))
+    return validateAddress(use, relay)
   const [host, tcp, peer, more] = parts.filter(({ name }) => name !== 'ip6zone')
   if (host === undefined || !hosts.has(host.name)) return 'it does not begin with an IP address or a DNS name'
   if (tcp?.name !== 'tcp') return 'peers speak TCP, and it names no TCP port'
@@ -54,7 +55,7 @@ function flawOf(use: AddressUse, address: string): string | undefined {
     : undefined
 }
 
-function partsOf(address: string): ReturnType<ReturnType<typeof multiaddr>['getComponents']> | undefined {
+function parseComponents(address: string): ReturnType<ReturnType<typeof multiaddr>['getComponents']> | undefined {
   try {
     return multiaddr(address).getComponents()
   } catch {

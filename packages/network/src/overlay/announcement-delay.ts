@@ -5,9 +5,9 @@
 
 import {
   comparePhases,
-  decisivePartOf,
-  listTrouble,
-  occupiesLimit,
+  isSwitchingOrOnTrial,
+  listFailedOrInconclusive,
+  selectDecisionFields,
   type AnnouncementContent,
   type Phase
 } from '@instar/core'
@@ -15,21 +15,29 @@ import {
 type Progress = AnnouncementContent['versions'][number]
 
 /** For each kind of change, a function that selects the relevant fields of an announcement. A change has the first kind whose fields differ. */
-const parts = {
+const fieldsByChangeKind = {
   /** The member begins or ends an upgrade, fails, loses its service, or is in a group with a limit. */
   urgent: content => [
     [content.floor, content.updates?.committed, content.served === undefined, content.slot],
-    listTrouble(content).map(({ version, phase, afterResume, isExcused }) => [version, phase, afterResume, isExcused]),
-    listStandings(content, ({ phase }) => occupiesLimit(phase) || phase === 'committed' || content.slot !== undefined),
+    listFailedOrInconclusive(content).map(({ version, phase, afterResume, isExcused }) => [
+      version,
+      phase,
+      afterResume,
+      isExcused
+    ]),
+    listCoarseStatuses(
+      content,
+      ({ phase }) => isSwitchingOrOnTrial(phase) || phase === 'committed' || content.slot !== undefined
+    ),
     content.slot && [content.running, content.served]
   ],
   /** All members make this change at about the same time: a version is ready, blocked, paused, stopped or retired. */
-  shared: content => [content.served, listStandings(content, () => true)],
+  shared: content => [content.served, listCoarseStatuses(content, () => true)],
   /**
    * Progress before a version is ready. That includes becoming blocked, because a slow download blocks many peers at the same time, and
    * usually ends soon.
    */
-  step: content => listProgress(content).flatMap(each => (isReady(each) ? [] : [decisivePartOf(each)])),
+  step: content => listProgress(content).flatMap(each => (isReady(each) ? [] : [selectDecisionFields(each)])),
   /** A change of any field that no other kind names, such as the labels. */
   slow: ({ versions, updates: _, ...content }) => [
     Object.entries(content).filter(([key]) => !detailFields.has(key)),
@@ -52,7 +60,7 @@ const parts = {
 } satisfies Record<string, (content: AnnouncementContent) => unknown>
 
 /** The kind of a change in this peer's announcement. It determines how long the announcement may be delayed. */
-export type Change = keyof typeof parts
+export type AnnouncementChangeKind = keyof typeof fieldsByChangeKind
 
 const detailFields: ReadonlySet<string> = new Set<keyof AnnouncementContent>([
   'running',
@@ -64,27 +72,29 @@ const detailFields: ReadonlySet<string> = new Set<keyof AnnouncementContent>([
 ])
 
 /** Returns the kind of a change, or undefined if both contents are equal. */
-export function classifyChange(
+export function classifyAnnouncementChange(
   before: AnnouncementContent | undefined,
   after: AnnouncementContent
-): Change | undefined {
-  return (Object.keys(parts) as Change[]).find(change => differsIn(parts[change], before, after))
+): AnnouncementChangeKind | undefined {
+  return (Object.keys(fieldsByChangeKind) as AnnouncementChangeKind[]).find(change =>
+    differsIn(fieldsByChangeKind[change], before, after)
+  )
 }
 
 /**
  * Whether a phase, or another field that upgrade gates read, differs between two announcements. Such a change may be announced at the
  * higher rate.
  */
-export function isDecisiveChange(before: AnnouncementContent | undefined, after: AnnouncementContent): boolean {
+export function isGateRelevantChange(before: AnnouncementContent | undefined, after: AnnouncementContent): boolean {
   return differsIn(
-    each => [each.running, each.served, each.channel, listProgress(each).map(decisivePartOf)],
+    each => [each.running, each.served, each.channel, listProgress(each).map(selectDecisionFields)],
     before,
     after
   )
 }
 
 /** With at most this many other peers, announcements are so cheap that none is delayed. */
-const fewPeers = 4
+const smallNetworkPeersMax = 4
 /**
  * Staggers a change that all members make, to 500 announcements a second. The longest delay stays below `patienceMs`, after which a wave
  * skips a peer that is not ready.
@@ -98,17 +108,21 @@ const explanationMsPerPeer = 3000
  * Returns how many milliseconds to delay the announcement of a change, so that a later change can replace it.
  * @param position the member's position in the roll-out, from 0 to 1
  */
-export function delayOfChange(change: Change, livePeers: number, place: number): number {
-  const peers = Math.max(0, livePeers - fewPeers)
+export function computeAnnouncementDelayMs(
+  change: AnnouncementChangeKind,
+  livePeers: number,
+  position: number
+): number {
+  const peers = Math.max(0, livePeers - smallNetworkPeersMax)
   const stepMs = Math.min(stepDelay.msMax, peers * stepDelay.msPerPeer)
   const explanationMs = peers * explanationMsPerPeer
-  const byRankMs = Math.max(stepMs, Math.round(place * peers * detailDelay.msPerRank))
+  const byRankMs = Math.max(stepMs, Math.round(position * peers * detailDelay.msPerRank))
   switch (change) {
     case 'urgent':
     case 'slow':
       return 0
     case 'shared':
-      return Math.round(place * Math.min(sharedDelay.msMax, peers * sharedDelay.msPerPeer))
+      return Math.round(position * Math.min(sharedDelay.msMax, peers * sharedDelay.msPerPeer))
     case 'step':
       return stepMs
     case 'detail':
@@ -127,7 +141,7 @@ function differsIn(
 }
 
 /** Schedules of other peers treat each of these phases like the one that it maps to. */
-const sameStanding: Partial<Record<Phase, Phase>> = {
+const equivalentPhases: Partial<Record<Phase, Phase>> = {
   waiting: 'introduced',
   draining: 'preparing',
   transforming: 'preparing',
@@ -136,10 +150,10 @@ const sameStanding: Partial<Record<Phase, Phase>> = {
 }
 
 /** Returns a coarse status for each selected version: only whether it is ready, upgrading, committed, failed, stopped or blocked. */
-function listStandings(content: AnnouncementContent, isSelected: (progress: Progress) => boolean): unknown[] {
+function listCoarseStatuses(content: AnnouncementContent, isSelected: (progress: Progress) => boolean): unknown[] {
   return listProgress(content)
     .filter(each => isReady(each) && isSelected(each))
-    .map(each => decisivePartOf({ ...each, phase: sameStanding[each.phase] ?? each.phase }))
+    .map(each => selectDecisionFields({ ...each, phase: equivalentPhases[each.phase] ?? each.phase }))
 }
 
 function listProgress({ versions, updates }: AnnouncementContent): Progress[] {

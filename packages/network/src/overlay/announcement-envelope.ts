@@ -21,7 +21,7 @@ import { verifyEd25519 } from '@instar/signer'
 import type { PrivateKey } from '@libp2p/interface'
 import { RecordEnvelope } from '@libp2p/peer-record'
 import { toString } from 'uint8arrays'
-import { decodeContainer, encodeContainer, type Container } from './container.js'
+import { decodeMessageContainer, encodeMessageContainer, type MessageContainer } from './container.js'
 
 /** The domain of the signature (libp2p RFC 0002). It makes the signature valid only for announcements. */
 const domain = 'instar-announcement'
@@ -52,7 +52,7 @@ interface SignedRecord {
  * An announcement's envelope, short or complete, that is parsed but not yet verified. Its content may select a validation queue, but must
  * not influence a decision.
  */
-export interface Claim {
+export interface UnverifiedEnvelope {
   readonly bytes: Uint8Array
   readonly record: SignedRecord
   /** The peer whose key the record names. */
@@ -68,7 +68,7 @@ export const envelopeBytesMax = announcementBytesMax + 512
  * A verified envelope in a compact form, because a peer stores thousands of them. Its parts are Latin-1 strings, because byte arrays cost
  * more memory and garbage collection. All envelopes of one signer share one copy of the credentials.
  */
-export class KeptEnvelope {
+export class CompactEnvelope {
   readonly #record: string
   readonly #credentials: { readonly text: string; readonly hash: string }
 
@@ -76,11 +76,11 @@ export class KeptEnvelope {
    * @param withCredentials a stored envelope whose credentials this one shares. It is required if `bytes` is a short envelope, which has no
    *   credentials
    */
-  constructor(bytes: Uint8Array, withCredentials?: KeptEnvelope) {
-    this.#record = toText(bytes.subarray(0, recordEndOf(bytes)))
+  constructor(bytes: Uint8Array, withCredentials?: CompactEnvelope) {
+    this.#record = toLatin1(bytes.subarray(0, recordEndOf(bytes)))
     this.#credentials = withCredentials
       ? withCredentials.#credentials
-      : { text: toText(credentialsOf(bytes)), hash: parseRecord(bytes)?.credentialsHash ?? '' }
+      : { text: toLatin1(credentialsOf(bytes)), hash: parseRecord(bytes)?.credentialsHash ?? '' }
   }
 
   get credentialsLength(): number {
@@ -88,13 +88,13 @@ export class KeptEnvelope {
   }
 
   /** Whether the given record has the hash of this envelope's credentials. */
-  hasCredentialsOf({ record }: Pick<Claim, 'record'>): boolean {
+  hasCredentialsOf({ record }: Pick<UnverifiedEnvelope, 'record'>): boolean {
     return record.credentialsHash === this.#credentials.hash
   }
 
   /** Whether the received bytes equal this envelope, with or without its credentials. */
-  equals({ bytes }: Claim): boolean {
-    return toText(bytes) === (isShort(bytes) ? this.#record : this.#record + this.#credentials.text)
+  equals({ bytes }: UnverifiedEnvelope): boolean {
+    return toLatin1(bytes) === (isShort(bytes) ? this.#record : this.#record + this.#credentials.text)
   }
 
   toBytes(): Uint8Array {
@@ -106,7 +106,7 @@ export class KeptEnvelope {
 /** Signs an announcement with the key of its peer. Returns the envelope that sync and `POST /v1/announcements` carry. */
 export async function sealAnnouncement(statement: Announcement, identity: PrivateKey): Promise<Uint8Array> {
   const { network, peer, certificate, ...fields } = statement
-  const credentials = encodeContainer(
+  const credentials = encodeMessageContainer(
     { network, peer },
     certificate === undefined ? [] : [Buffer.from(certificate, 'base64')]
   )
@@ -140,8 +140,8 @@ export function completeEnvelope(
   const record = parseRecord(bytes)
   if (record === undefined || !isShort(bytes)) return bytes
   const known = envelopeOf(toPeerId(record.key))
-  const kept = known && new KeptEnvelope(known)
-  return kept?.hasCredentialsOf({ record }) === true ? new KeptEnvelope(bytes, kept).toBytes() : undefined
+  const kept = known && new CompactEnvelope(known)
+  return kept?.hasCredentialsOf({ record }) === true ? new CompactEnvelope(bytes, kept).toBytes() : undefined
 }
 
 /** Returns the id of the peer whose key is in an envelope, without verifying the signature. */
@@ -151,7 +151,7 @@ export function claimedSignerOf(bytes: Uint8Array): string | undefined {
 }
 
 /** Parses an announcement's envelope, with or without credentials. Verifies no signature, and never throws. */
-export function parseClaim(bytes: Uint8Array, network: string): Verdict<Claim> {
+export function parseAnnouncementEnvelope(bytes: Uint8Array, network: string): Verdict<UnverifiedEnvelope> {
   if (bytes.length > envelopeBytesMax)
     return reject('TooLarge', `${bytes.length} bytes, but the limit is ${envelopeBytesMax}`)
   const record = parseRecord(bytes)
@@ -162,8 +162,8 @@ export function parseClaim(bytes: Uint8Array, network: string): Verdict<Claim> {
 }
 
 /** Whether an envelope contains its credentials, or can take them from `known`, the newest envelope of the same signer. */
-export function canComplete(claim: Claim, known: KeptEnvelope | undefined): boolean {
-  return !isShort(claim.bytes) || known?.hasCredentialsOf(claim) === true
+export function canCompleteEnvelope(unverified: UnverifiedEnvelope, known: CompactEnvelope | undefined): boolean {
+  return !isShort(unverified.bytes) || known?.hasCredentialsOf(unverified) === true
 }
 
 /**
@@ -171,10 +171,13 @@ export function canComplete(claim: Claim, known: KeptEnvelope | undefined): bool
  * release of Instar may be able to read is ignored (§16).
  * @param known the signer's newest envelope, which supplies the credentials for a short envelope. The result then has no certificate
  */
-export function verifyClaim(claim: Claim, known?: KeptEnvelope): Verdict<Announcement> {
-  const { bytes: envelope, record, signer, statement } = claim
-  if (!isSigned(record)) return reject('BadSignature', 'the signature is not valid')
-  if (isShort(envelope) && known?.hasCredentialsOf(claim) === true) {
+export function verifyAnnouncementEnvelope(
+  unverified: UnverifiedEnvelope,
+  known?: CompactEnvelope
+): Verdict<Announcement> {
+  const { bytes: envelope, record, signer, statement } = unverified
+  if (!isSignatureValid(record)) return reject('BadSignature', 'the signature is not valid')
+  if (isShort(envelope) && known?.hasCredentialsOf(unverified) === true) {
     if (envelope.length + known.credentialsLength > envelopeBytesMax)
       return reject('TooLarge', `with its credentials, it exceeds ${envelopeBytesMax} bytes`)
     return statement.verdict === 'accept' ? withCertificate(statement.value, undefined) : statement
@@ -190,10 +193,10 @@ export function verifyClaim(claim: Claim, known?: KeptEnvelope): Verdict<Announc
   return withCertificate(statement.value, parts[0])
 }
 
-/** Parses and verifies an envelope that includes its credentials. See {@link verifyClaim}. */
+/** Parses and verifies an envelope that includes its credentials. See {@link verifyAnnouncementEnvelope}. */
 export function openAnnouncement(envelope: Uint8Array, network: string): Verdict<Announcement> {
-  const claim = parseClaim(envelope, network)
-  return claim.verdict === 'accept' ? verifyClaim(claim.value) : claim
+  const unverified = parseAnnouncementEnvelope(envelope, network)
+  return unverified.verdict === 'accept' ? verifyAnnouncementEnvelope(unverified.value) : unverified
 }
 
 /** Reads a stored announcement without verifying it again. */
@@ -217,10 +220,10 @@ export function toSilentSinceMs(ageMs: number, nowMs: number): number {
   return nowMs - Math.min(Math.max(0, ageMs), ageMsMax)
 }
 
-function parseCredentials({ payload }: SignedRecord, envelope: Uint8Array): Verdict<Container> {
+function parseCredentials({ payload }: SignedRecord, envelope: Uint8Array): Verdict<MessageContainer> {
   const credentials = credentialsOf(envelope)
-  return hasAt(payload, 0, hashOf(credentials))
-    ? decodeContainer(credentials)
+  return hasBytesAt(payload, 0, hashOf(credentials))
+    ? decodeMessageContainer(credentials)
     : reject('BadSignature', 'the signature does not cover the credentials')
 }
 
@@ -250,7 +253,7 @@ function credentialsOf(envelope: Uint8Array): Uint8Array {
   return envelope.subarray(recordEndOf(envelope))
 }
 
-function toText({ buffer, byteOffset, length }: Uint8Array): string {
+function toLatin1({ buffer, byteOffset, length }: Uint8Array): string {
   return Buffer.from(buffer, byteOffset, length).toString('latin1')
 }
 
@@ -268,21 +271,21 @@ function parseRecord(envelope: Uint8Array): SignedRecord | undefined {
   const payload = lengthAndPayload.subarray(lengthAndPayload.findIndex(byte => byte < 0x80) + 1)
   const isCanonical =
     payload.length > 0 &&
-    hasAt(envelope, lengthBytes, beforeKey) &&
-    hasAt(envelope, keyAt + keyBytes, afterKey) &&
-    hasAt(envelope, lengthAt, toVarint(payload.length)) &&
-    hasAt(envelope, payloadEnd, beforeSignature)
+    hasBytesAt(envelope, lengthBytes, beforeKey) &&
+    hasBytesAt(envelope, keyAt + keyBytes, afterKey) &&
+    hasBytesAt(envelope, lengthAt, toVarint(payload.length)) &&
+    hasBytesAt(envelope, payloadEnd, beforeSignature)
   if (!isCanonical) return undefined
   const key = envelope.subarray(keyAt, keyAt + keyBytes)
   const signature = envelope.subarray(end - signatureBytes, end)
-  return { key, payload, lengthAndPayload, signature, credentialsHash: toText(payload.subarray(0, hashBytes)) }
+  return { key, payload, lengthAndPayload, signature, credentialsHash: toLatin1(payload.subarray(0, hashBytes)) }
 }
 
 function toVarint(value: number): number[] {
   return value < 0x80 ? [value] : [0x80 | (value & 0x7f), ...toVarint(value >> 7)]
 }
 
-function hasAt(bytes: Uint8Array, at: number, part: ArrayLike<number>): boolean {
+function hasBytesAt(bytes: Uint8Array, at: number, part: ArrayLike<number>): boolean {
   for (let i = 0; i < part.length; i++) if (bytes[at + i] !== part[i]) return false
   return true
 }
@@ -297,7 +300,7 @@ const peerIdsMax = 50_000
  * record, except that the first byte is the multihash code 0.
  */
 function toPeerId(key: Uint8Array): string {
-  const keyText = toText(key)
+  const keyText = toLatin1(key)
   const known = peerIds.get(keyText)
   if (known !== undefined) return known
   const peer = toString(Buffer.concat([beforeKey, key]).fill(0, 0, 1), 'base58btc')
@@ -306,6 +309,6 @@ function toPeerId(key: Uint8Array): string {
   return peer
 }
 
-function isSigned({ key, lengthAndPayload, signature }: SignedRecord): boolean {
+function isSignatureValid({ key, lengthAndPayload, signature }: SignedRecord): boolean {
   return verifyEd25519(key, Buffer.concat([signedPrefix, lengthAndPayload]), signature)
 }

@@ -8,7 +8,7 @@ export interface AnnouncementRates {
 export const defaultRates: AnnouncementRates = { urgentPerMinute: 12, coalesceMs: 10_000 }
 
 /** Limits how often a peer sends announcements. The caller supplies the current time. */
-export class AnnouncementPace {
+export class AnnouncementRateLimiter {
   readonly #rates: AnnouncementRates
   #tokens: number
   #filledAtMs: number
@@ -22,18 +22,18 @@ export class AnnouncementPace {
 
   /** Returns how long a change has to wait. 0 if it can be announced now. */
   waitMs(urgent: boolean, nowMs: number): number {
-    this.#fill(nowMs)
+    this.#refill(nowMs)
     if (!urgent) return Math.max(0, this.#sentAtMs + this.#rates.coalesceMs - nowMs)
     return this.#tokens >= 1 ? 0 : Math.ceil((1 - this.#tokens) * this.#msPerToken())
   }
 
-  sent(urgent: boolean, nowMs: number): void {
-    this.#fill(nowMs)
+  recordSent(urgent: boolean, nowMs: number): void {
+    this.#refill(nowMs)
     if (urgent) this.#tokens = Math.max(0, this.#tokens - 1)
     this.#sentAtMs = nowMs
   }
 
-  #fill(nowMs: number): void {
+  #refill(nowMs: number): void {
     const earned = Math.max(0, nowMs - this.#filledAtMs) / this.#msPerToken()
     this.#tokens = Math.min(this.#rates.urgentPerMinute, this.#tokens + earned)
     this.#filledAtMs = nowMs

@@ -1,8 +1,8 @@
 import {
-  defined,
   epochMax,
   ignore,
   messageOf,
+  omitUndefined,
   type Announcement,
   type AnnouncementContent,
   type Verdict
@@ -11,9 +11,9 @@ import type { PrivateKey } from '@libp2p/interface'
 import pLimit from 'p-limit'
 import type { Logger } from 'pino'
 import { sealAnnouncement, shortenEnvelope } from './announcement-envelope.js'
-import { classifyChange, delayOfChange, isDecisiveChange } from './announcement-delay.js'
-import { AnnouncementPace, type AnnouncementRates } from './announcement-pace.js'
-import type { RunRecord } from './own-run.js'
+import { classifyAnnouncementChange, computeAnnouncementDelayMs, isGateRelevantChange } from './announcement-delay.js'
+import { AnnouncementRateLimiter, type AnnouncementRates } from './announcement-pace.js'
+import type { DuplicatePeerGuard } from './own-run.js'
 
 export interface AnnouncementPublisherInit {
   readonly network: string
@@ -22,7 +22,7 @@ export interface AnnouncementPublisherInit {
   readonly bootEpoch: number
   /** Stores the epoch, a counter that puts this peer's runs in order. After a restart, the peer must use a higher epoch. */
   readonly keepEpoch: (epoch: number) => Promise<void>
-  readonly run: RunRecord
+  readonly run: DuplicatePeerGuard
   /**
    * Runs after this process has replied to an announcement from another running copy of this peer. The two copies exchange announcements
    * until they agree on which one accepts commands.
@@ -45,7 +45,7 @@ export interface AnnouncementPublisherInit {
  */
 export class AnnouncementPublisher {
   readonly #init: AnnouncementPublisherInit
-  readonly #pace: AnnouncementPace
+  readonly #rateLimiter: AnnouncementRateLimiter
   #content: AnnouncementContent | undefined
   #published: AnnouncementContent | undefined
   #publishedCertificate: string | undefined
@@ -56,15 +56,15 @@ export class AnnouncementPublisher {
   #seq = 0
   #timer: NodeJS.Timeout | undefined
   #running = false
-  #hasAnswered = false
+  #hasReplied = false
   #livePeers = 0
   /** When the next announcement is due. Later changes can only bring this time forward. */
   #dueAtMs = Infinity
-  readonly #inTurn = pLimit(1)
+  readonly #serialize = pLimit(1)
 
   constructor(init: AnnouncementPublisherInit) {
     this.#init = init
-    this.#pace = new AnnouncementPace(init.rates, init.now())
+    this.#rateLimiter = new AnnouncementRateLimiter(init.rates, init.now())
     this.#epoch = init.bootEpoch
     this.#newestEpoch = init.bootEpoch
   }
@@ -75,12 +75,12 @@ export class AnnouncementPublisher {
 
   /** The newest signed announcement. Undefined if the peer was duplicated and the operator has chosen the other copy. */
   get envelope(): Uint8Array | undefined {
-    return this.#isSilent() ? undefined : this.#newest
+    return this.#isDismissed() ? undefined : this.#newest
   }
 
   start(): void {
     this.#running = true
-    this.#plan()
+    this.#schedulePublish()
   }
 
   /** Announces that this peer is stopping. It announces nothing if another process with the same identity may still be running. */
@@ -88,16 +88,16 @@ export class AnnouncementPublisher {
     if (this.#init.run.standing === 'alone') this.#publish(true, true)
     this.#running = false
     clearTimeout(this.#timer)
-    await this.#inTurn(() => undefined)
+    await this.#serialize(() => undefined)
   }
 
   announce(content: AnnouncementContent): void {
     this.#content = content
-    this.#plan()
+    this.#schedulePublish()
   }
 
   certificateChanged(): void {
-    this.#plan()
+    this.#schedulePublish()
   }
 
   /**
@@ -108,70 +108,73 @@ export class AnnouncementPublisher {
    *
    * In both cases this process announces its state again with a higher epoch, because other peers ignore lower epochs.
    */
-  receiveOwn(statement: Announcement): Verdict<Announcement> {
+  handleOwnAnnouncement(statement: Announcement): Verdict<Announcement> {
     const { epoch, run: their } = statement
     const { run, log } = this.#init
     if (their?.id === run.id) return ignore('Known', 'this process made it')
     if (epoch >= epochMax) return ignore('Own', 'its epoch is the maximum, so this peer cannot replace it')
     this.#newestEpoch = Math.max(this.#newestEpoch, epoch)
-    const isNews = epoch >= this.#epoch || (their?.other === run.id && run.standing === 'alone')
-    if (!isNews) return ignore('Known', 'an earlier run of this peer made it')
-    const needsAnswer = their === undefined || run.meet(their)
-    if (!needsAnswer) return ignore('Own', 'another run of this peer made it')
-    if (!this.#hasAnswered)
+    const isNew = epoch >= this.#epoch || (their?.other === run.id && run.standing === 'alone')
+    if (!isNew) return ignore('Known', 'an earlier run of this peer made it')
+    const needsReply = their === undefined || run.handleDuplicate(their)
+    if (!needsReply) return ignore('Own', 'another run of this peer made it')
+    if (!this.#hasReplied)
       log.warn(
         { epoch: this.#epoch, heard: epoch },
         'another run of this peer has sent newer announcements than this run: its data directory was restored from a backup, or copied'
       )
-    this.#hasAnswered = true
-    this.announceAnew()
+    this.#hasReplied = true
+    this.announceWithNewEpoch()
     this.#init.onAnswer?.()
     return ignore('Own', 'another run of this peer made it')
   }
 
   /** Announces this peer's full state again. The new epoch is higher than any epoch seen so far with this peer's key. */
-  announceAnew(): void {
+  announceWithNewEpoch(): void {
     const epoch = this.#newestEpoch + 1
     this.#epoch = epoch
     this.#newestEpoch = epoch
     this.#seq = 0
     this.#published = undefined
     // Store the epoch before using it, because the peer must use a higher epoch after a restart.
-    this.#inTurn(() => this.#init.keepEpoch(epoch)).catch((thrown: unknown) =>
+    this.#serialize(() => this.#init.keepEpoch(epoch)).catch((thrown: unknown) =>
       this.#init.log.warn({ cause: messageOf(thrown) }, 'could not store the epoch')
     )
-    this.#plan()
+    this.#schedulePublish()
   }
 
-  #isSilent(): boolean {
+  #isDismissed(): boolean {
     return this.#init.run.standing === 'dismissed'
   }
 
   /** Publishes the current state if it has changed and the rate limit allows it. Otherwise sets a timer for the next announcement. */
-  #plan(): void {
+  #schedulePublish(): void {
     clearTimeout(this.#timer)
-    if (!this.#running || this.#content === undefined || this.#isSilent()) return
+    if (!this.#running || this.#content === undefined || this.#isDismissed()) return
     const hasSameCertificate = this.#publishedCertificate === this.#init.ownCertificate?.()
-    const change = hasSameCertificate ? classifyChange(this.#published, this.#content) : 'urgent'
+    const change = hasSameCertificate ? classifyAnnouncementChange(this.#published, this.#content) : 'urgent'
     const nowMs = this.#init.now()
-    const isDecisive = change === 'urgent' || isDecisiveChange(this.#published, this.#content)
+    const isDecisive = change === 'urgent' || isGateRelevantChange(this.#published, this.#content)
     if (change === undefined) {
       this.#dueAtMs = Infinity
       return
     }
     // Count the live peers only once per announcement, because counting scans the whole roster.
     if (this.#dueAtMs === Infinity) this.#livePeers = this.#init.livePeers()
-    this.#dueAtMs = Math.min(this.#dueAtMs, nowMs + delayOfChange(change, this.#livePeers, this.#init.place()))
-    const waitMs = Math.max(this.#dueAtMs - nowMs, this.#pace.waitMs(isDecisive, nowMs))
+    this.#dueAtMs = Math.min(
+      this.#dueAtMs,
+      nowMs + computeAnnouncementDelayMs(change, this.#livePeers, this.#init.place())
+    )
+    const waitMs = Math.max(this.#dueAtMs - nowMs, this.#rateLimiter.waitMs(isDecisive, nowMs))
     if (waitMs === 0) this.#publish(isDecisive)
     else this.#timer = setTimeout(() => this.#publish(isDecisive), waitMs)
   }
 
   #publish(urgent: boolean, hasStopped?: true): void {
     const content = this.#content
-    if (content === undefined || !this.#running || this.#isSilent()) return
+    if (content === undefined || !this.#running || this.#isDismissed()) return
     this.#published = content
-    this.#pace.sent(urgent, this.#init.now())
+    this.#rateLimiter.recordSent(urgent, this.#init.now())
     this.#dueAtMs = Infinity
     const { network, peer, identity } = this.#init
     const certificate = this.#init.ownCertificate?.()
@@ -184,9 +187,9 @@ export class AnnouncementPublisher {
       epoch: this.#epoch,
       seq: ++this.#seq,
       run: this.#init.run.describe(),
-      ...defined({ hasStopped, certificate })
+      ...omitUndefined({ hasStopped, certificate })
     }
-    void this.#inTurn(async () => {
+    void this.#serialize(async () => {
       try {
         const envelope = await sealAnnouncement(statement, identity)
         // Include the credentials if this peer is a stranger or starts a new epoch, because other peers may not have stored them.
@@ -198,6 +201,6 @@ export class AnnouncementPublisher {
         this.#init.log.warn({ cause: messageOf(thrown) }, 'could not announce')
       }
     })
-    this.#plan()
+    this.#schedulePublish()
   }
 }

@@ -1,16 +1,24 @@
-import { accept, ignore, isSameJson, listTrouble, messageOf, setNewest, type Verdict } from '@instar/core'
+import {
+  accept,
+  ignore,
+  isSameJson,
+  listFailedOrInconclusive,
+  messageOf,
+  setAndEvictOldest,
+  type Verdict
+} from '@instar/core'
 import type { Logger } from 'pino'
 import {
-  canComplete,
-  KeptEnvelope,
+  canCompleteEnvelope,
+  CompactEnvelope,
   envelopeBytesMax,
-  parseClaim,
+  parseAnnouncementEnvelope,
   shortenEnvelope,
-  type Claim
+  type UnverifiedEnvelope
 } from './announcement-envelope.js'
 import type { GossipPriority } from './gossip-link.js'
-import type { Received, Topic } from './gossip.js'
-import type { HeardAnnouncement } from './heard-announcement.js'
+import type { GossipTopic, ReceivedGossip } from './gossip.js'
+import type { ReceivedAnnouncement } from './heard-announcement.js'
 import type { Overlay } from './overlay.js'
 import { announcementTopicName } from './topics.js'
 
@@ -19,12 +27,12 @@ interface AnnouncementTopicInit {
   readonly network: string
   readonly log: Logger
   own(): Uint8Array | undefined
-  find(peer: string): HeardAnnouncement | undefined
+  find(peer: string): ReceivedAnnouncement | undefined
   /** Whether the neighbour `from` may gossip the announcements of the peer `about`. */
   mayGossip(about: string, from: string): boolean
   isLiveMember(peer: string): boolean
   /** Verifies an announcement, and puts it into the roster. */
-  validate(claim: Claim, known: KeptEnvelope | undefined, from: string): Verdict<unknown>
+  validate(unverified: UnverifiedEnvelope, known: CompactEnvelope | undefined, from: string): Verdict<unknown>
   /** Runs if this peer had to drop a gossiped announcement, because the signer's certificate is unknown or the validation queue is full. */
   onMissed(about: string, from: string): void
 }
@@ -37,11 +45,11 @@ const missedMax = 1000
  */
 export class AnnouncementTopic {
   readonly #init: AnnouncementTopicInit
-  readonly #topic: Topic
+  readonly #topic: GossipTopic
   /** The peers whose gossiped announcement this peer had to drop, and so has not relayed. */
   readonly #missed = new Map<string, true>()
   /** The envelopes that have arrived by a sync but not yet by gossip. This peer has not relayed them. */
-  readonly #unrelayed = new WeakSet<KeptEnvelope>()
+  readonly #unrelayed = new WeakSet<CompactEnvelope>()
 
   constructor(init: AnnouncementTopicInit) {
     this.#init = init
@@ -62,61 +70,67 @@ export class AnnouncementTopic {
   }
 
   /** Publishes an announcement from a sync on the gossip topic, if it is a new failure report or may not arrive by gossip any more. Never rejects. */
-  async maybeRelay(claim: Claim, before: HeardAnnouncement | undefined, from: string): Promise<void> {
-    const priority = choosePriority(claim, before)
+  async maybeRelay(
+    unverified: UnverifiedEnvelope,
+    before: ReceivedAnnouncement | undefined,
+    from: string
+  ): Promise<void> {
+    const priority = choosePriority(unverified, before)
     // A report counts as new only if an earlier announcement is known. Otherwise a newcomer would gossip the old reports of all members.
     const isNewReport = priority === 'report' && before !== undefined
-    if (!this.#missed.delete(claim.signer) && claim.signer !== from && !isNewReport) {
-      const kept = this.#findEnvelope(claim.signer)
+    if (!this.#missed.delete(unverified.signer) && unverified.signer !== from && !isNewReport) {
+      const kept = this.#findEnvelope(unverified.signer)
       if (kept !== undefined) this.#unrelayed.add(kept)
       return
     }
-    await this.#topic.publish(shortenEnvelope(claim.bytes, before?.envelope), priority).catch((thrown: unknown) => {
-      this.#init.log.debug({ cause: messageOf(thrown) }, 'could not relay an announcement')
-    })
+    await this.#topic
+      .publish(shortenEnvelope(unverified.bytes, before?.envelope), priority)
+      .catch((thrown: unknown) => {
+        this.#init.log.debug({ cause: messageOf(thrown) }, 'could not relay an announcement')
+      })
   }
 
-  #receive(data: Uint8Array, from: string): Received | undefined {
+  #receive(data: Uint8Array, from: string): ReceivedGossip | undefined {
     const { network, overlay } = this.#init
     // In a private network, drop gossip from strangers, so that they cannot enter the roster. A peer shows its certificate to all peers in
     // its roster.
-    if (overlay.privacy.isPrivate() && !overlay.privacy.mayKnow(from)) return undefined
-    const parsed = parseClaim(data, network)
+    if (overlay.privacy.isPrivate() && !overlay.privacy.maySeeMembers(from)) return undefined
+    const parsed = parseAnnouncementEnvelope(data, network)
     if (parsed.verdict !== 'accept') return { priority: 'routine', validate: () => parsed }
-    const claim = parsed.value
-    if (!this.#init.mayGossip(claim.signer, from)) return undefined
-    if (!canComplete(claim, this.#findEnvelope(claim.signer))) {
-      this.#noteMissed(claim, from)
+    const unverified = parsed.value
+    if (!this.#init.mayGossip(unverified.signer, from)) return undefined
+    if (!canCompleteEnvelope(unverified, this.#findEnvelope(unverified.signer))) {
+      this.#recordMissed(unverified, from)
       return undefined
     }
     return {
-      priority: choosePriority(claim, this.#init.find(claim.signer)),
-      validate: () => this.#validate(claim, from),
-      onOverflow: () => this.#noteMissed(claim, from)
+      priority: choosePriority(unverified, this.#init.find(unverified.signer)),
+      validate: () => this.#validate(unverified, from),
+      onOverflow: () => this.#recordMissed(unverified, from)
     }
   }
 
-  #validate(claim: Claim, from: string): Verdict<unknown> {
-    const known = this.#findEnvelope(claim.signer)
-    if (!canComplete(claim, known)) {
-      this.#noteMissed(claim, from)
+  #validate(unverified: UnverifiedEnvelope, from: string): Verdict<unknown> {
+    const known = this.#findEnvelope(unverified.signer)
+    if (!canCompleteEnvelope(unverified, known)) {
+      this.#recordMissed(unverified, from)
       return ignore('UnknownCertificate', 'its certificate has just changed')
     }
     // If a sync delivered this announcement first, accept the gossiped copy anyway. Ignoring it as a duplicate would stop its propagation.
-    const isSynced = known !== undefined && this.#unrelayed.has(known) && known.equals(claim)
-    if (!isSynced || !this.#init.isLiveMember(claim.signer)) return this.#init.validate(claim, known, from)
+    const isSynced = known !== undefined && this.#unrelayed.has(known) && known.equals(unverified)
+    if (!isSynced || !this.#init.isLiveMember(unverified.signer)) return this.#init.validate(unverified, known, from)
     this.#unrelayed.delete(known)
     return accept(undefined)
   }
 
-  #findEnvelope(peer: string): KeptEnvelope | undefined {
+  #findEnvelope(peer: string): CompactEnvelope | undefined {
     if (peer !== this.#init.overlay.peerId) return this.#init.find(peer)?.kept
     const own = this.#init.own()
-    return own && new KeptEnvelope(own)
+    return own && new CompactEnvelope(own)
   }
 
-  #noteMissed({ signer }: Claim, from: string): void {
-    setNewest(this.#missed, signer, true, missedMax)
+  #recordMissed({ signer }: UnverifiedEnvelope, from: string): void {
+    setAndEvictOldest(this.#missed, signer, true, missedMax)
     this.#init.onMissed(signer, from)
   }
 }
@@ -125,8 +139,8 @@ export class AnnouncementTopic {
  * Gives an announcement the priority `report` only if it reports a new failure. Old failures stay in a member's announcements for a long
  * time, and must not raise the priority of each one.
  */
-function choosePriority({ statement }: Claim, before: HeardAnnouncement | undefined): GossipPriority {
-  const trouble = statement.verdict === 'accept' ? listTrouble(statement.value) : []
-  const known = before === undefined || trouble.length === 0 ? [] : listTrouble(before.statement)
-  return trouble.some(each => !known.some(other => isSameJson(each, other))) ? 'report' : 'routine'
+function choosePriority({ statement }: UnverifiedEnvelope, before: ReceivedAnnouncement | undefined): GossipPriority {
+  const problems = statement.verdict === 'accept' ? listFailedOrInconclusive(statement.value) : []
+  const known = before === undefined || problems.length === 0 ? [] : listFailedOrInconclusive(before.statement)
+  return problems.some(each => !known.some(other => isSameJson(each, other))) ? 'report' : 'routine'
 }

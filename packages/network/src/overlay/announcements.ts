@@ -1,43 +1,48 @@
 import {
-  isAlone,
-  waitsForTicketPeer,
-  admittedMax,
-  defined,
-  ignore,
-  isAdmitted,
-  isNewer,
-  isLive,
-  placeOf,
-  messageOf,
-  shortPeer,
-  hasJoined,
-  type Admission,
+  admittedPeersMax,
   type Announcement,
   type AnnouncementContent,
+  computeRollOutPosition,
+  type CoreEvent,
+  hasJoined,
+  ignore,
+  isAdmitted,
+  isLive,
+  isNewerAnnouncement,
+  messageOf,
+  omitUndefined,
+  type PeerAdmission,
+  type PeerState,
   type RosterEntry,
+  runsStandalone,
+  shortenPeerId,
   type Verdict,
-  type Fact,
-  type PeerState
+  waitsForTicketPeer
 } from '@instar/core'
-import { countsAt, unlessBackdated, Verification, type Announcer } from '../admission/admission-checker.js'
-import type { Store, StoredAnnouncement } from '../store/store.js'
-import { WriteBehind } from '../store/write-behind.js'
 import {
-  KeptEnvelope,
-  parseClaim,
+  CachedVerification,
+  isAdmissionValid,
+  rejectBackdatedAdmission,
+  type AdmissionSubject
+} from '../admission/admission-checker.js'
+import type { PeerDatabase, StoredAnnouncement } from '../store/store.js'
+import { WriteBehindQueue } from '../store/write-behind.js'
+import {
+  CompactEnvelope,
+  parseAnnouncementEnvelope,
   readStoredAnnouncement,
   toSilentSinceMs,
-  verifyClaim,
-  type Claim
+  verifyAnnouncementEnvelope,
+  type UnverifiedEnvelope
 } from './announcement-envelope.js'
-import { AnnouncementPace, defaultRates, type AnnouncementRates } from './announcement-pace.js'
+import { AnnouncementRateLimiter, defaultRates, type AnnouncementRates } from './announcement-pace.js'
 import { AnnouncementTopic } from './announcement-topic.js'
-import { HeardAnnouncement } from './heard-announcement.js'
+import { ReceivedAnnouncement } from './heard-announcement.js'
 import type { Overlay } from './overlay.js'
 import { AnnouncementPublisher, type AnnouncementPublisherInit } from './announcement-publisher.js'
 import { loadStoredRoster } from './stored-roster.js'
 
-type HeardListener = (statement: Announcement, from: string, admission: Admission) => void
+type AnnouncementListener = (statement: Announcement, from: string, admission: PeerAdmission) => void
 
 export interface AnnouncementsInit extends Pick<
   AnnouncementPublisherInit,
@@ -45,7 +50,7 @@ export interface AnnouncementsInit extends Pick<
 > {
   readonly overlay: Overlay
   /** Gives access to the core, which decides which announcements to keep and which may influence decisions. */
-  readonly engine: { readonly state: Readonly<PeerState>; input(fact: Fact): void }
+  readonly engine: { readonly state: Readonly<PeerState>; input(fact: CoreEvent): void }
   /** Returns the engine's monotonic time in milliseconds. */
   readonly monoMs: () => number
   /**
@@ -53,11 +58,11 @@ export interface AnnouncementsInit extends Pick<
    * they relay the reply to that copy.
    */
   readonly onAnswer?: () => void
-  readonly store: Pick<Store, 'announcementSlices' | 'writeAnnouncements' | 'dropAnnouncement'>
+  readonly store: Pick<PeerDatabase, 'iterateAnnouncementSlices' | 'writeAnnouncements' | 'dropAnnouncement'>
   readonly rates?: Partial<AnnouncementRates>
   readonly now?: () => number
   /** Decides whether the author of an announcement is an admitted peer, and why (R21). */
-  readonly judge: (announcer: Announcer) => Admission
+  readonly judge: (announcer: AdmissionSubject) => PeerAdmission
   /** The peers in the operator's bootstrap list. */
   readonly namedPeers: ReadonlySet<string>
   /** Runs for each new announcement from a peer, and for each one restored at startup. Gossip may omit an unchanged certificate. */
@@ -68,25 +73,25 @@ export interface AnnouncementsInit extends Pick<
 
 const alreadyKnown = ignore('Known', 'the same or a newer announcement of this peer is known')
 
-/** `rejudge` yields to the event loop after checking this many announcements. */
-const judgedAtOnce = 64
+/** `recheckAdmissions` yields to the event loop after checking this many announcements. */
+const recheckBatchSize = 64
 /**
  * The rate limit for announcements received from one peer. A correct peer sends at most 12 urgent and 6 other announcements a minute (§13).
  */
 const acceptedRates: AnnouncementRates = { ...defaultRates, urgentPerMinute: 30 }
 
 /** Extra data about an announcement. It is kept here because the core does not need it. */
-interface Signed extends Pick<HeardAnnouncement, 'kept' | 'receivedAtMs'> {
+interface AnnouncementMetadata extends Pick<ReceivedAnnouncement, 'kept' | 'receivedAtMs'> {
   /** The cached result of verifying the certificate in the envelope `kept`. */
-  readonly verification: Verification
-  readonly paces: Paces
+  readonly verification: CachedVerification
+  readonly paces: RateLimiters
 }
 
 /**
  * The rate limits for the announcements of one peer. `direct` applies if that peer or an admitted neighbour sends them. Other neighbours have
  * a separate limit. Otherwise they could use up the limit with old announcements, and so block the newest one.
  */
-type Paces = Partial<Record<'direct' | 'hearsay', AnnouncementPace>>
+type RateLimiters = Partial<Record<'direct' | 'hearsay', AnnouncementRateLimiter>>
 
 /**
  * Publishes this peer's announcements, and keeps the signed originals of other peers' announcements. An announcement is a signed message
@@ -97,33 +102,33 @@ export class Announcements {
   /**
    * The signed form of each announcement that the core keeps. The keys are weak, so an entry is freed when the core drops its announcement.
    */
-  readonly #signed = new WeakMap<Announcement, Signed>()
-  readonly #listeners = new Set<HeardListener>()
+  readonly #metadata = new WeakMap<Announcement, AnnouncementMetadata>()
+  readonly #listeners = new Set<AnnouncementListener>()
   #onMissedGossip: ((peer: string, from: string) => void) | undefined
   readonly #topic: AnnouncementTopic
   readonly #publisher: AnnouncementPublisher
   readonly #now: () => number
   /** The peers whose newest announcement or liveness status has not been written to disk yet. */
-  readonly #unstored = new WriteBehind(peers => this.#store(peers))
+  readonly #unstored = new WriteBehindQueue(peers => this.#store(peers))
 
   constructor(init: AnnouncementsInit) {
     this.#init = init
     this.#now = init.now ?? Date.now
     this.#topic = new AnnouncementTopic({
       ...init,
-      own: () => this.own(),
-      find: peer => this.heardOf(peer),
+      own: () => this.ownEnvelope(),
+      find: peer => this.findAnnouncement(peer),
       mayGossip: (about, from) => this.#mayGossip(about, from),
-      isLiveMember: peer => this.isLive(peer) && this.isPassedOn(peer),
-      validate: (claim, known, from) => this.#validate(claim, from, { known }),
+      isLiveMember: peer => this.isLive(peer) && this.isRelayable(peer),
+      validate: (unverified, known, from) => this.#validate(unverified, from, { known }),
       onMissed: (about, from) => this.#onMissedGossip?.(about, from)
     })
     this.#publisher = new AnnouncementPublisher({
       ...init,
       peer: init.overlay.peerId,
       rates: Object.freeze({ ...defaultRates, ...init.rates }),
-      livePeers: () => [...this.#roster.values()].filter(entry => this.#counts(entry) && isLive(entry)).length,
-      place: () => placeOf(init.overlay.peerId, init.engine.state.log.at(-1)?.chainId ?? ''),
+      livePeers: () => [...this.#roster.values()].filter(entry => this.#isEntryAdmitted(entry) && isLive(entry)).length,
+      place: () => computeRollOutPosition(init.overlay.peerId, init.engine.state.log.at(-1)?.chainId ?? ''),
       now: this.#now,
       publish: envelope => this.#topic.publish(envelope)
     })
@@ -136,9 +141,9 @@ export class Announcements {
   async start(signal?: AbortSignal): Promise<void> {
     await loadStoredRoster({ ...this.#init, signal }, stored => {
       const { peer, statement, admission, envelope, receivedAtMs, verification, silentSinceMs = Infinity } = stored
-      const signed = { kept: new KeptEnvelope(envelope), receivedAtMs, verification, paces: {} }
+      const signed = { kept: new CompactEnvelope(envelope), receivedAtMs, verification, paces: {} }
       const silentMs = Math.max(1, this.#now() - silentSinceMs)
-      if (peer !== this.#init.overlay.peerId) this.#remember(statement, admission, silentMs, signed)
+      if (peer !== this.#init.overlay.peerId) this.#addToRoster(statement, admission, silentMs, signed)
     })
     this.#publisher.start()
   }
@@ -163,16 +168,16 @@ export class Announcements {
   }
 
   /** Rechecks whether each known peer is admitted. Call it when certificates or revocations have changed. */
-  async rejudge(): Promise<void> {
+  async recheckAdmissions(): Promise<void> {
     const peers = Array.from(this.#roster.values(), ({ announcement }) => announcement.peer)
-    for (let from = 0; from < peers.length; from += judgedAtOnce) {
+    for (let from = 0; from < peers.length; from += recheckBatchSize) {
       // There may be thousands of signatures to verify. Let other work run in between.
       if (from > 0) await new Promise(resolve => setImmediate(resolve))
-      const admissions = new Map<string, Admission>()
-      for (const peer of peers.slice(from, from + judgedAtOnce)) {
-        const verification = this.#signedOf(peer)?.verification
+      const admissions = new Map<string, PeerAdmission>()
+      for (const peer of peers.slice(from, from + recheckBatchSize)) {
+        const verification = this.#metadataOf(peer)?.verification
         const before = verification?.verifiedUnder
-        admissions.set(peer, this.#judge(peer))
+        admissions.set(peer, this.#evaluateAdmission(peer))
         // Also store the announcement of a former stranger, which was not stored before. It may be admitted now, for example after this
         // peer has first received the admission document.
         const wasStranger = this.#roster.get(peer)?.admission.by === 'nothing'
@@ -183,7 +188,7 @@ export class Announcements {
   }
 
   /** Returns the newest signed announcement of this peer, which is sent on a new connection. */
-  own(): Uint8Array | undefined {
+  ownEnvelope(): Uint8Array | undefined {
     return this.#publisher.envelope
   }
 
@@ -197,25 +202,25 @@ export class Announcements {
 
   /** Records that the operator has chosen this copy of a duplicated peer to accept commands. @returns false if no other copy is known */
   async chooseThisCopy(): Promise<boolean> {
-    if (!(await this.#init.run.choose())) return false
-    this.#publisher.announceAnew()
+    if (!(await this.#init.run.chooseThisCopy())) return false
+    this.#publisher.announceWithNewEpoch()
     this.#init.onAnswer?.()
     return true
   }
 
-  heard(): readonly HeardAnnouncement[] {
-    return this.#withEnvelopes(this.#roster.liveFirst())
+  listAll(): readonly ReceivedAnnouncement[] {
+    return this.#withEnvelopes(this.#roster.listLiveFirst())
   }
 
   /** Returns the announcements that this peer relays: those of admitted peers, live ones first. */
-  passedOn(): readonly HeardAnnouncement[] {
+  passedOn(): readonly ReceivedAnnouncement[] {
     const { state } = this.#init.engine
     const now = { wallMs: this.#now(), monoMs: this.#init.monoMs() }
-    return this.#withEnvelopes(this.#roster.liveFirst().filter(entry => isAdmitted(state, entry, now)))
+    return this.#withEnvelopes(this.#roster.listLiveFirst().filter(entry => isAdmitted(state, entry, now)))
   }
 
   /** Returns the size of the roster. */
-  heardCount(): number {
+  rosterSize(): number {
     return this.#roster.size
   }
 
@@ -225,18 +230,18 @@ export class Announcements {
   }
 
   /** Whether `passedOn` includes a peer. */
-  isPassedOn(peer: string): boolean {
+  isRelayable(peer: string): boolean {
     const entry = this.#roster.get(peer)
-    return entry !== undefined && this.#counts(entry)
+    return entry !== undefined && this.#isEntryAdmitted(entry)
   }
 
   /** Whether this peer has yet to choose its first version from the announcements of other peers (§14). */
   isJoining(): boolean {
     const { state } = this.#init.engine
-    return !hasJoined(state) && !isAlone(state)
+    return !hasJoined(state) && !runsStandalone(state)
   }
 
-  heardOf(peer: string): HeardAnnouncement | undefined {
+  findAnnouncement(peer: string): ReceivedAnnouncement | undefined {
     const entry = this.#roster.get(peer)
     return entry === undefined ? undefined : this.#withEnvelope(entry)
   }
@@ -255,7 +260,7 @@ export class Announcements {
     for (const peer of peers) this.#unstored.add(peer)
   }
 
-  followers(): readonly string[] {
+  listSubscribers(): readonly string[] {
     return this.#topic.subscribers()
   }
 
@@ -265,7 +270,7 @@ export class Announcements {
   }
 
   /** Deletes the stored announcements of peers that the core has evicted from the roster. Never rejects. */
-  async forget(peers: readonly string[]): Promise<void> {
+  async deleteStored(peers: readonly string[]): Promise<void> {
     try {
       // Skip peers that have reappeared since the core evicted them.
       for (const peer of peers) if (this.#roster.get(peer) === undefined) await this.#init.store.dropAnnouncement(peer)
@@ -276,7 +281,7 @@ export class Announcements {
   }
 
   /** Adds a listener for newer announcements. It also gets the id of the neighbour that sent the announcement. */
-  onHeard(listener: HeardListener): void {
+  onReceived(listener: AnnouncementListener): void {
     this.#listeners.add(listener)
   }
 
@@ -298,73 +303,77 @@ export class Announcements {
    * @param claimedSilentMs - how long the peer has been silent according to the sender, or 0 if it is live
    */
   async submit(envelope: Uint8Array, from: string, claimedSilentMs = 0): Promise<Verdict<Announcement>> {
-    const claim = parseClaim(envelope, this.#init.network)
-    if (claim.verdict !== 'accept') return claim
-    const verdict = this.#validate(claim.value, from, { claimedSilentMs })
+    const unverified = parseAnnouncementEnvelope(envelope, this.#init.network)
+    if (unverified.verdict !== 'accept') return unverified
+    const verdict = this.#validate(unverified.value, from, { claimedSilentMs })
     await this.#unstored.flush()
     return verdict
   }
 
   /** Like `submit`, but does not wait for the disk. */
   #validate(
-    claim: Claim,
+    unverified: UnverifiedEnvelope,
     from: string,
-    { known, claimedSilentMs = 0 }: { known?: KeptEnvelope | undefined; claimedSilentMs?: number }
+    { known, claimedSilentMs = 0 }: { known?: CompactEnvelope | undefined; claimedSilentMs?: number }
   ): Verdict<Announcement> {
-    const opened = verifyClaim(claim, known)
+    const opened = verifyAnnouncementEnvelope(unverified, known)
     const isFromNewer = opened.verdict === 'ignore' && opened.code === 'NeedsNewerInstar'
     if (isFromNewer && (this.namedPeers.has(from) || this.isAdmitted(from)))
-      this.#init.onUnreadable?.(`an announcement that ${shortPeer(from)} has sent`)
+      this.#init.onUnreadable?.(`an announcement that ${shortenPeerId(from)} has sent`)
     if (opened.verdict !== 'accept') return opened
     const statement = opened.value
     const nowMs = this.#now()
-    if (statement.peer === this.#init.overlay.peerId) return this.#publisher.receiveOwn(statement)
+    if (statement.peer === this.#init.overlay.peerId) return this.#publisher.handleOwnAnnouncement(statement)
     const before = this.#roster.get(statement.peer)
-    if (before !== undefined && !isNewer(statement, before.announcement)) return alreadyKnown
-    const signed = this.#signedOf(statement.peer)
+    if (before !== undefined && !isNewerAnnouncement(statement, before.announcement)) return alreadyKnown
+    const signed = this.#metadataOf(statement.peer)
     const paces = signed?.paces ?? {}
     const source = from === statement.peer || this.isAdmitted(from) ? 'direct' : 'hearsay'
-    const pace = (paces[source] ??= new AnnouncementPace(acceptedRates, nowMs))
-    if (pace.waitMs(true, nowMs) > 0) return ignore('TooOften', 'its peer announces too often')
-    pace.sent(true, nowMs)
-    const same = signed?.kept.hasCredentialsOf(claim) === true ? signed : undefined
-    const kept = new KeptEnvelope(claim.bytes, same?.kept)
-    const verification = same?.verification ?? new Verification()
+    const limiter = (paces[source] ??= new AnnouncementRateLimiter(acceptedRates, nowMs))
+    if (limiter.waitMs(true, nowMs) > 0) return ignore('TooOften', 'its peer announces too often')
+    limiter.recordSent(true, nowMs)
+    const same = signed?.kept.hasCredentialsOf(unverified) === true ? signed : undefined
+    const kept = new CompactEnvelope(unverified.bytes, same?.kept)
+    const verification = same?.verification ?? new CachedVerification()
     const { peer, epoch, certificate = () => extractCertificate(kept) } = statement
-    const admission = unlessBackdated(
+    const admission = rejectBackdatedAdmission(
       this.#init.judge({ peer, epoch, certificate, verification }),
       before?.admission,
       nowMs
     )
     const isConnected = this.#init.overlay.neighbours().has(statement.peer)
     const silentMs = isConnected ? 0 : nowMs - toSilentSinceMs(claimedSilentMs, nowMs)
-    const entry = this.#remember(statement, admission, silentMs, { kept, receivedAtMs: nowMs, verification, paces })
-    if (entry === undefined && admission.by !== 'nothing') return ignore('Full', `${admittedMax} peers are known`)
+    const entry = this.#addToRoster(statement, admission, silentMs, { kept, receivedAtMs: nowMs, verification, paces })
+    if (entry === undefined && admission.by !== 'nothing') return ignore('Full', `${admittedPeersMax} peers are known`)
     this.#unstored.add(statement.peer)
     for (const listener of this.#listeners) listener(statement, from, admission)
     if (admission.by === 'nothing') return ignore(admission.code, admission.reason)
-    return entry !== undefined && this.#counts(entry) ? opened : ignore('NotAdmitted', 'its peer is not admitted now')
+    return entry !== undefined && this.#isEntryAdmitted(entry)
+      ? opened
+      : ignore('NotAdmitted', 'its peer is not admitted now')
   }
 
   /**
    * Like `submit`, for an announcement received during a sync. A neighbour cannot forge other peers' announcements, but it can withhold
    * some, and lie about which peers are silent. So only admitted neighbours may forward them (§13).
    */
-  async hearFrom(neighbour: string, envelope: Uint8Array, silentMs: number): Promise<Verdict<Announcement>> {
+  async receiveFromSync(neighbour: string, envelope: Uint8Array, silentMs: number): Promise<Verdict<Announcement>> {
     const { overlay } = this.#init
-    const claim = parseClaim(envelope, this.#init.network)
-    if (claim.verdict !== 'accept') return claim
-    const { statement } = claim.value
+    const unverified = parseAnnouncementEnvelope(envelope, this.#init.network)
+    if (unverified.verdict !== 'accept') return unverified
+    const { statement } = unverified.value
     const claimed = statement.verdict === 'accept' ? statement.value : undefined
-    const known = claimed && this.heardOf(claimed.peer)
+    const known = claimed && this.findAnnouncement(claimed.peer)
     // Skip known announcements before verifying them. Several neighbours may send the same ones, and checking a signature is slow.
-    if (claimed !== undefined && known !== undefined && !isNewer(claimed, known.statement)) return alreadyKnown
+    if (claimed !== undefined && known !== undefined && !isNewerAnnouncement(claimed, known.statement))
+      return alreadyKnown
     const isOwn = claimed?.peer === overlay.peerId
-    if (!isOwn && !this.#listensTo(neighbour)) return ignore('Hearsay', 'this peer waits for a peer of its ticket')
+    if (!isOwn && !this.#acceptsAnnouncementsFrom(neighbour))
+      return ignore('Hearsay', 'this peer waits for a peer of its ticket')
     if (claimed !== undefined && !isOwn && claimed.peer !== neighbour && !this.isAdmitted(neighbour))
       return ignore('Hearsay', 'its sender is not admitted, so it cannot report about other peers')
-    const verdict = this.#validate(claim.value, neighbour, { claimedSilentMs: silentMs })
-    if (verdict.verdict === 'accept') await this.#topic.maybeRelay(claim.value, known, neighbour)
+    const verdict = this.#validate(unverified.value, neighbour, { claimedSilentMs: silentMs })
+    if (verdict.verdict === 'accept') await this.#topic.maybeRelay(unverified.value, known, neighbour)
     return verdict
   }
 
@@ -373,63 +382,68 @@ export class Announcements {
    * chooses its version from their random sample of the network (§14). Any other neighbour may be revoked, and could hide that by sending
    * old trust documents. A minority could also outvote the sample, if each of its peers connected and announced itself.
    */
-  #listensTo(neighbour: string): boolean {
+  #acceptsAnnouncementsFrom(neighbour: string): boolean {
     const { state } = this.#init.engine
     return hasJoined(state) || !waitsForTicketPeer(state) || state.config.namedPeers.has(neighbour)
   }
 
   /** Whether this peer accepts what a neighbour reports about other peers. */
-  believes(neighbour: string): boolean {
-    return this.#listensTo(neighbour) && this.isAdmitted(neighbour)
+  trustsReportsFrom(neighbour: string): boolean {
+    return this.#acceptsAnnouncementsFrom(neighbour) && this.isAdmitted(neighbour)
   }
 
   #mayGossip(about: string, from: string): boolean {
     const { engine, overlay } = this.#init
     // A newcomer that waits for its sample ignores relayed gossip, even from a peer in its ticket. Gossip is biased towards the peers that
     // announce most often.
-    const needsSample = !hasJoined(engine.state) && !isAlone(engine.state) && waitsForTicketPeer(engine.state)
+    const needsSample = !hasJoined(engine.state) && !runsStandalone(engine.state) && waitsForTicketPeer(engine.state)
     if (!needsSample && this.isAdmitted(from)) return true
-    return about === overlay.peerId || (about === from && this.#listensTo(from))
+    return about === overlay.peerId || (about === from && this.#acceptsAnnouncementsFrom(from))
   }
 
   get #roster() {
     return this.#init.engine.state.roster
   }
 
-  #counts(entry: RosterEntry): boolean {
+  #isEntryAdmitted(entry: RosterEntry): boolean {
     return isAdmitted(this.#init.engine.state, entry, { wallMs: this.#now(), monoMs: this.#init.monoMs() })
   }
 
   /** Whether a neighbour has announced a certificate that is valid now. The roster's cached result may be outdated, so this checks again. */
   isAdmitted(neighbour: string): boolean {
-    return countsAt(this.#judge(neighbour), this.#now())
+    return isAdmissionValid(this.#evaluateAdmission(neighbour), this.#now())
   }
 
-  #judge(peer: string): Admission {
+  #evaluateAdmission(peer: string): PeerAdmission {
     const entry = this.#roster.get(peer)
-    const signed = this.#signedOf(peer)
+    const signed = this.#metadataOf(peer)
     const certificate = () => signed && extractCertificate(signed.kept)
     const announcer = { peer, epoch: entry?.announcement.epoch ?? 1, certificate, verification: signed?.verification }
-    return unlessBackdated(this.#init.judge(announcer), entry?.admission, this.#now())
+    return rejectBackdatedAdmission(this.#init.judge(announcer), entry?.admission, this.#now())
   }
 
-  #signedOf(peer: string): Signed | undefined {
+  #metadataOf(peer: string): AnnouncementMetadata | undefined {
     const entry = this.#roster.get(peer)
-    return entry === undefined ? undefined : this.#signed.get(entry.announcement)
+    return entry === undefined ? undefined : this.#metadata.get(entry.announcement)
   }
 
-  #withEnvelopes(entries: readonly RosterEntry[]): HeardAnnouncement[] {
+  #withEnvelopes(entries: readonly RosterEntry[]): ReceivedAnnouncement[] {
     const monoMs = this.#init.monoMs()
     return entries.map(entry => this.#withEnvelope(entry, monoMs)).filter(each => each !== undefined)
   }
 
-  #withEnvelope(entry: RosterEntry, monoMs = this.#init.monoMs()): HeardAnnouncement | undefined {
-    const signed = this.#signed.get(entry.announcement)
-    return signed && new HeardAnnouncement(entry, signed, monoMs)
+  #withEnvelope(entry: RosterEntry, monoMs = this.#init.monoMs()): ReceivedAnnouncement | undefined {
+    const signed = this.#metadata.get(entry.announcement)
+    return signed && new ReceivedAnnouncement(entry, signed, monoMs)
   }
 
   /** Passes an announcement to the core. Returns the core's entry for that peer, or undefined if the core did not keep the announcement. */
-  #remember(statement: Announcement, admission: Admission, silentMs: number, signed: Signed): RosterEntry | undefined {
+  #addToRoster(
+    statement: Announcement,
+    admission: PeerAdmission,
+    silentMs: number,
+    signed: AnnouncementMetadata
+  ): RosterEntry | undefined {
     const before = this.#roster.get(statement.peer)
     this.#init.engine.input({
       fact: 'announcement',
@@ -439,22 +453,22 @@ export class Announcements {
       admission
     })
     const entry = this.#roster.get(statement.peer)
-    if (entry === undefined || this.#signed.has(entry.announcement)) return undefined
-    if (before !== undefined) this.#signed.delete(before.announcement)
-    this.#signed.set(entry.announcement, signed)
+    if (entry === undefined || this.#metadata.has(entry.announcement)) return undefined
+    if (before !== undefined) this.#metadata.delete(before.announcement)
+    this.#metadata.set(entry.announcement, signed)
     this.#init.onAnnouncement(statement)
     return entry
   }
 
   async #store(peers: readonly string[]): Promise<void> {
     const records = peers.flatMap((peer): StoredAnnouncement[] => {
-      const heard = this.heardOf(peer)
+      const heard = this.findAnnouncement(peer)
       // Store only announcements from admitted peers. Unadmitted peers could fill the disk, and they send theirs in each sync.
       if (heard === undefined || heard.admission.by === 'nothing') return []
       const { statement, receivedAtMs, silentMs, envelope } = heard
       const silence = silentMs > 0 && { silentSinceMs: Math.round(this.#now() - silentMs) }
       const { version, chainId } = statement.running
-      const verified = defined({ verifiedUnder: this.#signedOf(peer)?.verification.verifiedUnder })
+      const verified = omitUndefined({ verifiedUnder: this.#metadataOf(peer)?.verification.verifiedUnder })
       return [{ peer, envelope, version, chainId, receivedAtMs, ...silence, ...verified }]
     })
     try {
@@ -466,7 +480,7 @@ export class Announcements {
   }
 }
 
-function extractCertificate(kept: KeptEnvelope): string | undefined {
+function extractCertificate(kept: CompactEnvelope): string | undefined {
   return readStoredAnnouncement(kept.toBytes())?.certificate
 }
 

@@ -1,4 +1,4 @@
-import { backoffMs, setNewest } from '@instar/core'
+import { computeBackoffMs, setAndEvictOldest } from '@instar/core'
 import { banLimits } from './limits.js'
 
 export interface BannedPeer {
@@ -8,7 +8,7 @@ export interface BannedPeer {
   readonly untilMs: number
 }
 
-const growthMax = 16
+const banGrowthFactorMax = 16
 
 interface Ban extends BannedPeer {
   /** The number of times that the peer has been banned in close succession. */
@@ -32,9 +32,11 @@ export class BanList {
     const nowMs = this.#now()
     const before = this.#bans.get(peer)
     const count = before === undefined || before.untilMs + longestMs < nowMs ? 1 : before.count + 1
-    const untilMs = nowMs + backoffMs({ retryMinMs: forMs, retryMaxMs: Math.min(longestMs, forMs * growthMax) }, count)
+    const untilMs =
+      nowMs +
+      computeBackoffMs({ retryMinMs: forMs, retryMaxMs: Math.min(longestMs, forMs * banGrowthFactorMax) }, count)
     const ban = { peer, reason, sinceMs: nowMs, untilMs: Math.max(untilMs, before?.untilMs ?? 0), count }
-    setNewest(this.#bans, peer, ban, peersMax)
+    setAndEvictOldest(this.#bans, peer, ban, peersMax)
     return ban
   }
 

@@ -7,7 +7,7 @@ import { deflateRawSync, inflateRawSync } from 'node:zlib'
 const marker = 0xc1
 
 /** Decompression expands a message by at most this factor. Otherwise a few bytes could cause much work, and evade the rate limits. */
-const growthMax = 16
+const expansionRatioMax = 16
 
 /** A compressed message has at least this size, because each call of zlib has a fixed cost. */
 const packedBytesMin = 128
@@ -47,7 +47,7 @@ const dictionary = Buffer.from(
 export function compress(plain: Uint8Array, bytesMax: number): Uint8Array {
   if (plain.length > bytesMax) return plain
   const packed = Buffer.concat([Buffer.of(marker), deflateRawSync(plain, { dictionary })])
-  const isAllowed = packed.length >= packedBytesMin && plain.length <= packed.length * growthMax
+  const isAllowed = packed.length >= packedBytesMin && plain.length <= packed.length * expansionRatioMax
   return isAllowed && packed.length < plain.length ? packed : plain
 }
 
@@ -55,7 +55,7 @@ export function compress(plain: Uint8Array, bytesMax: number): Uint8Array {
 export function decompress(bytes: Uint8Array, bytesMax: number): Uint8Array {
   if (bytes[0] !== marker || bytes.length < packedBytesMin) return bytes
   try {
-    const maxOutputLength = Math.min(bytesMax, bytes.length * growthMax)
+    const maxOutputLength = Math.min(bytesMax, bytes.length * expansionRatioMax)
     const plain = inflateRawSync(bytes.subarray(1), { dictionary, maxOutputLength })
     // Refuse a padded message that is no smaller than its content, because gossip relays the bytes as they arrived. Copying the result
     // frees zlib's much larger buffer.
@@ -74,32 +74,32 @@ const historyBytes = 32 * 1024
  * The maximum expansion ratio and the minimum size of a compressed gossip frame, which keep a few bytes from causing much work. The sender
  * pads a frame with zeros until it meets both.
  */
-export const frameLimits = { growthMax: 8, bytesMin: 24 }
+export const gossipFrameLimits = { growthMax: 8, bytesMin: 24 }
 
 /** Returns a function that compresses the frames of one stream, in order. */
-export function createFrameEncoder(): (plain: Uint8Array) => Uint8Array {
-  const history = new History()
+export function createGossipFrameEncoder(): (plain: Uint8Array) => Uint8Array {
+  const history = new SlidingWindow()
   return plain => {
     const packed = deflateRawSync(plain, { dictionary: history.bytes })
     history.append(plain)
-    const bytesMin = Math.max(frameLimits.bytesMin, Math.ceil(plain.length / frameLimits.growthMax))
+    const bytesMin = Math.max(gossipFrameLimits.bytesMin, Math.ceil(plain.length / gossipFrameLimits.growthMax))
     return Buffer.concat([packed], Math.max(packed.length, bytesMin))
   }
 }
 
-/** Reverses {@link createFrameEncoder}. The function throws for a damaged or oversized frame, and the stream must then end. */
-export function createFrameDecoder(bytesMax: number): (bytes: Uint8Array) => Uint8Array {
-  const history = new History()
+/** Reverses {@link createGossipFrameEncoder}. The function throws for a damaged or oversized frame, and the stream must then end. */
+export function createGossipFrameDecoder(bytesMax: number): (bytes: Uint8Array) => Uint8Array {
+  const history = new SlidingWindow()
   return bytes => {
-    if (bytes.length < frameLimits.bytesMin) throw new RangeError('a gossip frame is too short')
-    const maxOutputLength = Math.min(bytesMax, bytes.length * frameLimits.growthMax)
+    if (bytes.length < gossipFrameLimits.bytesMin) throw new RangeError('a gossip frame is too short')
+    const maxOutputLength = Math.min(bytesMax, bytes.length * gossipFrameLimits.growthMax)
     const plain = new Uint8Array(inflateRawSync(bytes, { dictionary: history.bytes, maxOutputLength }))
     history.append(plain)
     return plain
   }
 }
 
-class History {
+class SlidingWindow {
   bytes = dictionary
 
   append(plain: Uint8Array): void {

@@ -4,9 +4,9 @@ import type { Connection, ConnectionGater, MultiaddrConnection } from '@libp2p/i
 import { getNetConfig, isNetworkAddress } from '@libp2p/utils'
 import type { Multiaddr } from '@multiformats/multiaddr'
 import { BanList } from './ban-list.js'
-import { excessConnections, Handshakes, type OpenConnection } from './excess-connections.js'
+import { HandshakeLimiter, type OpenConnection, selectConnectionsToClose } from './excess-connections.js'
 import { connectionLimits } from './limits.js'
-import type { Refusals } from './refusals.js'
+import type { RejectionCounter } from './refusals.js'
 
 export interface ConnectionLimiterInit {
   /** Whether all peers run on one machine. In that case, the per-machine limits would treat them all as a single source. */
@@ -14,7 +14,7 @@ export interface ConnectionLimiterInit {
   readonly limits?: Partial<typeof connectionLimits>
   readonly isNeighbour: (peer: string) => boolean
   readonly holdsReservation?: (peer: string) => boolean
-  readonly refusals: Refusals
+  readonly refusals: RejectionCounter
   readonly now: () => number
 }
 
@@ -26,7 +26,7 @@ export class ConnectionLimiter {
   readonly #init: ConnectionLimiterInit
   readonly limits: typeof connectionLimits
   readonly bans: BanList
-  readonly #handshakes: Handshakes
+  readonly #handshakes: HandshakeLimiter
   readonly #newPerMachine: TokenBuckets
   readonly #open = new Map<string, Connection>()
 
@@ -36,7 +36,7 @@ export class ConnectionLimiter {
     const { sameMachine, pendingPerMachineMax, perMachinePerSecond, perMachineAtOnce } = this.limits
     const perSecond = init.sameMachine ? sameMachine.perMachinePerSecond : perMachinePerSecond
     this.bans = new BanList(init.now)
-    this.#handshakes = new Handshakes(init.sameMachine ? sameMachine.pendingMax : pendingPerMachineMax)
+    this.#handshakes = new HandshakeLimiter(init.sameMachine ? sameMachine.pendingMax : pendingPerMachineMax)
     this.#newPerMachine = new TokenBuckets({
       perSecond,
       atOnce: init.sameMachine ? perSecond : perMachineAtOnce,
@@ -51,13 +51,13 @@ export class ConnectionLimiter {
     denyInboundConnection: connection => this.#isOverHostLimit(connection),
     denyInboundEncryptedConnection: peer => this.#isBanned(peer.toString()),
     denyInboundUpgradedConnection: (_peer, connection) => {
-      this.#handshakes.end(machineOf(connection.remoteAddr), connection)
+      this.#handshakes.end(identifyRemoteMachine(connection.remoteAddr), connection)
       return false
     }
   }
 
   /** Counts a new connection. If that exceeds a limit, closes either the new connection or other connections. */
-  opened(connection: Connection): void {
+  handleOpened(connection: Connection): void {
     this.#open.set(connection.id, connection)
     connection.addEventListener('close', () => void this.#open.delete(connection.id))
     if (connection.status !== 'open') this.#open.delete(connection.id)
@@ -65,14 +65,14 @@ export class ConnectionLimiter {
     const peer = connection.remotePeer.toString()
     const all = [...this.#open.values()].map(each => this.#describe(each))
     if (all.length <= openMax && all.filter(each => each.peer === peer).length <= perPeerMax) return
-    for (const { connection: excess, reason } of excessConnections(all, this.limits)) {
+    for (const { connection: excess, reason } of selectConnectionsToClose(all, this.limits)) {
       this.#init.refusals.count('connection', reason, excess.peer, excess.machine)
       this.#open.get(excess.id)?.abort(new Error(reason))
     }
   }
 
   #isOverHostLimit(connection: MultiaddrConnection): boolean {
-    const machine = machineOf(connection.remoteAddr)
+    const machine = identifyRemoteMachine(connection.remoteAddr)
     const reason = !this.#newPerMachine.take(machine)
       ? 'ConnectionRateExceeded'
       : this.#handshakes.begin(machine, connection)
@@ -94,7 +94,7 @@ export class ConnectionLimiter {
     return {
       id,
       peer,
-      machine: machineOf(remoteAddr),
+      machine: identifyRemoteMachine(remoteAddr),
       inbound: direction === 'inbound',
       openedAtMs: timeline.open,
       holdsReservation: this.#init.holdsReservation?.(peer) === true,
@@ -107,7 +107,7 @@ export class ConnectionLimiter {
  * Returns the key for per-machine limits: the IP address of the other end. All connections through one relay share one key, which differs
  * from that of the relay itself.
  */
-export function machineOf(address: Multiaddr): string {
+export function identifyRemoteMachine(address: Multiaddr): string {
   try {
     const machine = isNetworkAddress(address) ? getNetConfig(address).host : address.toString()
     return relayAddressOf(address.toString()) === undefined ? machine : `behind ${machine}`

@@ -1,4 +1,4 @@
-import { closeIfSilent, watchTraffic } from '@instar/rpc'
+import { closeIfSilent, createTrafficDetector } from '@instar/rpc'
 import type { Connection } from '@libp2p/interface'
 import { pingLimits } from './limits.js'
 
@@ -60,7 +60,7 @@ export class ConnectionMonitor {
   }
 
   #isBusy(connection: Connection): boolean {
-    const isBusy = this.#traffic.get(connection) ?? watchTraffic(connection)
+    const isBusy = this.#traffic.get(connection) ?? createTrafficDetector(connection)
     this.#traffic.set(connection, isBusy)
     return isBusy()
   }

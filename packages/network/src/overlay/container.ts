@@ -3,7 +3,7 @@
 
 import { accept, invariant, parseBoundedJson, reject, toCanonicalJson, type Json, type Verdict } from '@instar/core'
 
-export interface Container {
+export interface MessageContainer {
   readonly header: { readonly [key: string]: unknown }
   readonly parts: readonly Uint8Array[]
 }
@@ -11,7 +11,10 @@ export interface Container {
 const headerBytesMax = 256 * 1024
 const partsMax = 1024
 
-export function encodeContainer(header: { readonly [key: string]: Json }, parts: readonly Uint8Array[]): Uint8Array {
+export function encodeMessageContainer(
+  header: { readonly [key: string]: Json },
+  parts: readonly Uint8Array[]
+): Uint8Array {
   const encoded = toCanonicalJson({ ...header, parts: parts.map(part => part.length) })
   invariant(encoded.length <= headerBytesMax && parts.length <= partsMax, 'a container stays within its limits')
   const length = Buffer.alloc(4)
@@ -20,7 +23,7 @@ export function encodeContainer(header: { readonly [key: string]: Json }, parts:
 }
 
 /** Decodes a message. The caller has to limit its size. Never throws. */
-export function decodeContainer(bytes: Uint8Array): Verdict<Container> {
+export function decodeMessageContainer(bytes: Uint8Array): Verdict<MessageContainer> {
   const view = Buffer.from(bytes.buffer, bytes.byteOffset, bytes.byteLength)
   const headerEnd = view.length < 4 ? Infinity : 4 + view.readUInt32BE(0)
   if (headerEnd > view.length) return reject('NotAContainer', 'its header is longer than the whole message')

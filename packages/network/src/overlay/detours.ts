@@ -1,15 +1,15 @@
 import { messageOf } from '@instar/core'
-import { roundTrip, type Connector } from '@instar/rpc'
+import { awaitRoundTrip, type Connector } from '@instar/rpc'
 import type { Connection, Stream } from '@libp2p/interface'
 import type { Logger } from 'pino'
-import type { AddressBook } from './address-book.js'
-import { linkProtocol } from './gossip-link.js'
-import type { Node } from './libp2p-node.js'
+import type { PeerAddressBook } from './address-book.js'
+import { gossipLinkProtocol } from './gossip-link.js'
+import type { Libp2pNode } from './libp2p-node.js'
 
-export interface DetoursInit {
-  readonly node: Node
+export interface DirectConnectionUpgraderInit {
+  readonly node: Libp2pNode
   readonly connector: Connector
-  readonly book: AddressBook
+  readonly book: PeerAddressBook
   readonly neighbours: ReadonlySet<string>
   /** Runs when the gossip stream to a neighbour is reopened. Messages may have been lost in the meantime. */
   readonly onRepair: (peer: string) => void
@@ -17,20 +17,21 @@ export interface DetoursInit {
 }
 
 const retryMs = 5 * 60_000
-const answerMs = 10_000
-const isGossip = (protocol: string): boolean => protocol === linkProtocol || protocol.startsWith('/meshsub/')
-const sendsGossip = ({ direction, writeStatus, protocol }: Stream): boolean =>
-  direction === 'outbound' && writeStatus === 'writable' && isGossip(protocol)
+const pingTimeoutMs = 10_000
+const isGossipProtocol = (protocol: string): boolean =>
+  protocol === gossipLinkProtocol || protocol.startsWith('/meshsub/')
+const isOutboundGossipStream = ({ direction, writeStatus, protocol }: Stream): boolean =>
+  direction === 'outbound' && writeStatus === 'writable' && isGossipProtocol(protocol)
 
 /** Replaces relayed connections with direct ones where possible, and moves gossip to the connection that remains. */
-export class Detours {
-  readonly #init: DetoursInit
+export class DirectConnectionUpgrader {
+  readonly #init: DirectConnectionUpgraderInit
   /** For each relayed connection, the addresses and the best connection at the last attempt to replace it, and the time of that attempt. */
   readonly #tried = new WeakMap<Connection, { readonly ways: string; readonly atMs: number }>()
   /** For the best connection to each neighbour: in how many rounds in a row the gossip stream was missing. */
-  readonly #silentRounds = new WeakMap<Connection, number>()
+  readonly #roundsWithoutGossip = new WeakMap<Connection, number>()
 
-  constructor(init: DetoursInit) {
+  constructor(init: DirectConnectionUpgraderInit) {
     this.#init = init
   }
 
@@ -46,7 +47,7 @@ export class Detours {
     for (const relayed of connections.filter(({ direct }) => !direct)) {
       const peer = relayed.remotePeer.toString()
       if (!neighbours.has(peer)) continue
-      const ways = [connector.best(peer)?.id, ...book.addressesOf(peer)].join()
+      const ways = [connector.findBestConnection(peer)?.id, ...book.addressesOf(peer)].join()
       const last = this.#tried.get(relayed)
       if (last?.ways === ways && performance.now() < last.atMs + retryMs) continue
       this.#tried.set(relayed, { ways, atMs: performance.now() })
@@ -62,18 +63,18 @@ export class Detours {
    */
   #maybeRepairGossip(peer: string, connections: readonly Connection[]): void {
     const { node, connector, onRepair, log } = this.#init
-    if (connections.some(({ streams }) => streams.some(sendsGossip))) {
-      for (const each of connections) this.#silentRounds.delete(each)
+    if (connections.some(({ streams }) => streams.some(isOutboundGossipStream))) {
+      for (const each of connections) this.#roundsWithoutGossip.delete(each)
       return
     }
-    const best = connector.best(peer)
+    const best = connector.findBestConnection(peer)
     if (best === undefined) return
-    const rounds = (this.#silentRounds.get(best) ?? 0) + 1
-    this.#silentRounds.set(best, rounds)
+    const rounds = (this.#roundsWithoutGossip.get(best) ?? 0) + 1
+    this.#roundsWithoutGossip.set(best, rounds)
     // Try in the rounds 2, 4, 8 and so on. In the first round, the stream may just be opening.
     if (rounds < 2 || !Number.isInteger(Math.log2(rounds))) return
     node.services.identify.identify(best).then(
-      ({ protocols }) => (protocols.some(isGossip) ? onRepair(peer) : undefined),
+      ({ protocols }) => (protocols.some(isGossipProtocol) ? onRepair(peer) : undefined),
       (thrown: unknown) => log.debug({ peer, cause: messageOf(thrown) }, 'could not identify a neighbour again')
     )
   }
@@ -82,6 +83,6 @@ export class Detours {
     const { connector, book } = this.#init
     const direct = await connector.connectDirectly(peer, book.addressesOf(peer))
     // Ping the direct connection before closing the relayed one, because it may be an old connection that has died unnoticed.
-    if (await roundTrip(direct, answerMs)) await relayed.close()
+    if (await awaitRoundTrip(direct, pingTimeoutMs)) await relayed.close()
   }
 }

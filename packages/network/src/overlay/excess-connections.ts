@@ -27,7 +27,7 @@ export interface ExcessConnection {
  *
  * If all peers run on one machine, the newest connection is closed.
  */
-export function excessConnections(
+export function selectConnectionsToClose(
   open: readonly OpenConnection[],
   limits: Pick<typeof connectionLimits, 'openMax' | 'perPeerMax' | 'protectedMax'> = connectionLimits
 ): readonly ExcessConnection[] {
@@ -37,13 +37,13 @@ export function excessConnections(
   const surplus = new Set(ofPeers.flatMap(all => all.slice(0, Math.max(0, all.length - limits.perPeerMax))))
   const excess: ExcessConnection[] = [...surplus].map(connection => ({ connection, reason: 'TooManyOfOnePeer' }))
   const left = byAge.filter(each => !surplus.has(each))
-  const kept = protectedOf(left, limits.protectedMax)
+  const kept = selectProtected(left, limits.protectedMax)
   const machines = Map.groupBy(
     left.filter(each => !kept.has(each)),
     each => each.machine
   )
   for (let count = left.length; count > limits.openMax && machines.size > 0; count--) {
-    const [machine, ofMachine] = largest(machines)
+    const [machine, ofMachine] = findBusiestMachine(machines)
     const connection = ofMachine.pop()
     if (ofMachine.length === 0) machines.delete(machine)
     if (connection !== undefined) excess.push({ connection, reason: 'TooManyConnections' })
@@ -51,7 +51,7 @@ export function excessConnections(
   return excess
 }
 
-function protectedOf(byAge: readonly OpenConnection[], protectedMax: number): ReadonlySet<OpenConnection> {
+function selectProtected(byAge: readonly OpenConnection[], protectedMax: number): ReadonlySet<OpenConnection> {
   const peers = new Set<string>()
   for (const { peer, inbound, neighbour } of byAge)
     if (inbound && neighbour && peers.size < protectedMax) peers.add(peer)
@@ -60,14 +60,14 @@ function protectedOf(byAge: readonly OpenConnection[], protectedMax: number): Re
   return new Set([...byAge.filter(each => !each.inbound || peers.has(each.peer)), ...reserved.values()])
 }
 
-function largest(machines: ReadonlyMap<string, OpenConnection[]>): [string, OpenConnection[]] {
+function findBusiestMachine(machines: ReadonlyMap<string, OpenConnection[]>): [string, OpenConnection[]] {
   let most: [string, OpenConnection[]] = ['', []]
   for (const each of machines) if (each[1].length > most[1].length) most = each
   return most
 }
 
 /** Counts the unfinished handshakes of each machine, and limits them. */
-export class Handshakes {
+export class HandshakeLimiter {
   readonly #perMachineMax: number
   readonly #machines = new Map<string, Set<object>>()
 

@@ -4,16 +4,16 @@
 // - An idle link sends each message immediately. A busy link sends a batch at least four times a second, with failure reports first.
 // - The link leaves out messages and offers that the neighbour has itself sent or offered.
 // - If the neighbour reads slowly, the backlog queues here and not in the stream. So a halt or a failure report can overtake the backlog.
-// - Frames to a neighbour with `linkProtocol` are compressed as one stream. For Instar 0.4.0, each message is compressed separately.
+// - Frames to a neighbour with `gossipLinkProtocol` are compressed as one stream. For Instar 0.4.0, each message is compressed separately.
 
 import { hash } from 'node:crypto'
 import { TokenBucket } from '@instar/core'
-import { addGossipLayer, type GossipFrame, type GossipOutput } from '@instar/rpc'
-import { compress, createFrameDecoder, createFrameEncoder, decompress } from './compression.js'
+import { addGossipLayer, type GossipFrame, type GossipOutboundStream } from '@instar/rpc'
+import { compress, createGossipFrameDecoder, createGossipFrameEncoder, decompress } from './compression.js'
 import { gossipLimits } from './limits.js'
 
 /** The libp2p protocol id of Instar's variant of gossipsub, which compresses its frames. */
-export const linkProtocol = '/instar/gossip/1'
+export const gossipLinkProtocol = '/instar/gossip/1'
 
 /**
  * The priority with which a gossip message is sent and validated:
@@ -28,7 +28,7 @@ interface Message {
   readonly data: Uint8Array
 }
 
-interface MessageNotes {
+interface MessageMetadata {
   id?: string
   priority?: GossipPriority
   /** The separately compressed message, for neighbours that run Instar 0.4.0. */
@@ -42,7 +42,7 @@ interface MessageNotes {
 const messageIdBytes = 12
 const batchEveryMs = 250
 /** The number of frames that a link can send in a burst before it starts batching. A small network never exceeds it. */
-const framesAtOnce = 16
+const frameBurstMax = 16
 /** The size limit of a batch, which is sent as soon as it is full. The receiver parses all received bytes without yielding to other work. */
 const batchBytesMax = 64 * 1024
 /** A link tracks which message ids its neighbour already has. It keeps at least this many of the newest ids, and at most twice as many. */
@@ -52,55 +52,55 @@ const knownIdsMin = 2048
  * The key under which a message's byte array stores its metadata, which is faster than a `WeakMap`. This works because gossipsub passes the
  * same array to the validator and to each link.
  */
-const notes = Symbol('notes')
+const metadataKey = Symbol('notes')
 
 /** Makes gossipsub send to each neighbour through a {@link GossipLink}. Call it before gossipsub starts. */
-export function useLinks(pubsub: object): void {
+export function installGossipLinks(pubsub: object): void {
   addGossipLayer(pubsub, {
-    protocol: linkProtocol,
-    createEncoder: createFrameEncoder,
-    createDecoder: () => createFrameDecoder(gossipLimits.rpcBytesMax),
+    protocol: gossipLinkProtocol,
+    createEncoder: createGossipFrameEncoder,
+    createDecoder: () => createGossipFrameDecoder(gossipLimits.rpcBytesMax),
     createLink: (stream, send) => new GossipLink(stream, send),
-    identify: ({ topic, data = new Uint8Array() }) => toMessageId(topic, data),
-    convertReceived: toPlain
+    identify: ({ topic, data = new Uint8Array() }) => computeGossipMessageId(topic, data),
+    convertReceived: decompressReceived
   })
 }
 
 /** Sets the priority with which links send a message. The default is `routine`. */
-export function setPriority(data: Uint8Array, priority: GossipPriority): void {
-  notesOn(data).priority = priority
+export function setGossipPriority(data: Uint8Array, priority: GossipPriority): void {
+  metadataOf(data).priority = priority
 }
 
 /** Computes the gossipsub id of an uncompressed message, as a Latin-1 string. */
-export function toMessageId(topic: string, data: Uint8Array): string {
+export function computeGossipMessageId(topic: string, data: Uint8Array): string {
   const compute = () => hash('sha256', Buffer.concat([Buffer.from(`${topic}\0`), data]), 'binary')
-  return (notesOn(data).id ??= compute().slice(0, messageIdBytes))
+  return (metadataOf(data).id ??= compute().slice(0, messageIdBytes))
 }
 
 /**
  * Computes a message's gossipsub id as bytes. They get their own buffer, because gossipsub keeps ids for seconds, which would retain Node's
  * shared buffer pool.
  */
-export function toMessageIdBytes({ topic, data }: Message): Uint8Array {
-  return new Uint8Array(Buffer.from(toMessageId(topic, data), 'latin1'))
+export function computeGossipMessageIdBytes({ topic, data }: Message): Uint8Array {
+  return new Uint8Array(Buffer.from(computeGossipMessageId(topic, data), 'latin1'))
 }
 
-/** Converts a message id from an IHAVE or IWANT to the string form of {@link toMessageId}. */
-export function toIdText(id: Uint8Array): string {
+/** Converts a message id from an IHAVE or IWANT to the string form of {@link computeGossipMessageId}. */
+export function gossipMessageIdToString(id: Uint8Array): string {
   return Buffer.from(id).toString('latin1', 0, messageIdBytes)
 }
 
 /** Queues and batches the outgoing gossip for one neighbour. It lives as long as its stream. */
 export class GossipLink {
-  readonly #stream: GossipOutput['rawStream']
+  readonly #stream: GossipOutboundStream['rawStream']
   readonly #send: (frame: GossipFrame) => boolean
-  readonly #frames = new TokenBucket(1000 / batchEveryMs, framesAtOnce, performance.now())
+  readonly #frames = new TokenBucket(1000 / batchEveryMs, frameBurstMax, performance.now())
   readonly #queues = { report: [] as Message[], routine: [] as Message[] }
   #queuedBytes = 0
   #known = { newer: new Set<string>(), older: new Set<string>() }
   #timer: NodeJS.Timeout | undefined
 
-  constructor(stream: GossipOutput['rawStream'], send: (frame: GossipFrame) => boolean) {
+  constructor(stream: GossipOutboundStream['rawStream'], send: (frame: GossipFrame) => boolean) {
     this.#stream = stream
     this.#send = send
   }
@@ -112,7 +112,7 @@ export class GossipLink {
   send({ subscriptions, messages, control }: GossipFrame): boolean {
     const immediate: Message[] = []
     for (const { topic, data = new Uint8Array() } of messages) {
-      const { priority = 'routine' } = notesOn(data)
+      const { priority = 'routine' } = metadataOf(data)
       if (priority === 'immediate') immediate.push(this.#toWire({ topic, data }))
       else this.#enqueue({ topic, data }, priority)
     }
@@ -126,12 +126,13 @@ export class GossipLink {
 
   /** Records which messages the neighbour has, according to a frame from it. */
   noteReceived({ messages, control }: GossipFrame): void {
-    for (const { topic, data } of messages) if (data !== undefined) this.#addKnown(toMessageId(topic, data))
-    for (const { messageIDs } of control?.ihave ?? []) for (const id of messageIDs) this.#addKnown(toIdText(id))
+    for (const { topic, data } of messages) if (data !== undefined) this.#addKnown(computeGossipMessageId(topic, data))
+    for (const { messageIDs } of control?.ihave ?? [])
+      for (const id of messageIDs) this.#addKnown(gossipMessageIdToString(id))
   }
 
   #enqueue(message: Message, priority: 'report' | 'routine'): void {
-    if (this.#isKnown(toMessageId(message.topic, message.data))) return
+    if (this.#isKnown(computeGossipMessageId(message.topic, message.data))) return
     const { report, routine } = this.#queues
     this.#queues[priority].push(message)
     this.#queuedBytes += message.data.length
@@ -154,7 +155,7 @@ export class GossipLink {
       const message = report.shift() ?? routine.shift()
       if (message === undefined) break
       this.#queuedBytes -= message.data.length
-      if (!this.#isKnown(toMessageId(message.topic, message.data))) messages.push(this.#toWire(message))
+      if (!this.#isKnown(computeGossipMessageId(message.topic, message.data))) messages.push(this.#toWire(message))
     }
     if (messages.length > 0) this.#send({ subscriptions: [], messages })
   }
@@ -162,15 +163,18 @@ export class GossipLink {
   /** Removes the ids that the neighbour already has from the IHAVE offers. Returns undefined if no control message is left. */
   #withoutKnownOffers(control: NonNullable<GossipFrame['control']>): GossipFrame['control'] {
     const ihave = (control.ihave ?? [])
-      .map(offer => ({ ...offer, messageIDs: offer.messageIDs.filter(id => !this.#isKnown(toIdText(id))) }))
+      .map(offer => ({
+        ...offer,
+        messageIDs: offer.messageIDs.filter(id => !this.#isKnown(gossipMessageIdToString(id)))
+      }))
       .filter(offer => offer.messageIDs.length > 0)
     const needed = { ...control, ihave }
     return Object.values(needed).some(list => list.length > 0) ? needed : undefined
   }
 
   #toWire({ topic, data }: Message): Message {
-    if (this.#stream.protocol === linkProtocol) return { topic, data }
-    return { topic, data: (notesOn(data).compressed ??= compress(data, gossipLimits.messageBytesMax)) }
+    if (this.#stream.protocol === gossipLinkProtocol) return { topic, data }
+    return { topic, data: (metadataOf(data).compressed ??= compress(data, gossipLimits.messageBytesMax)) }
   }
 
   #isKnown(id: string): boolean {
@@ -183,14 +187,14 @@ export class GossipLink {
   }
 }
 
-function toPlain(message: GossipFrame['messages'][number]): GossipFrame['messages'][number] {
+function decompressReceived(message: GossipFrame['messages'][number]): GossipFrame['messages'][number] {
   const received = message.data ?? new Uint8Array()
   const data = decompress(received, gossipLimits.messageBytesMax)
   if (data === received) return message
-  notesOn(data).compressed = received
+  metadataOf(data).compressed = received
   return { ...message, data }
 }
 
-function notesOn(data: Uint8Array & { [notes]?: MessageNotes }): MessageNotes {
-  return (data[notes] ??= {})
+function metadataOf(data: Uint8Array & { [metadataKey]?: MessageMetadata }): MessageMetadata {
+  return (data[metadataKey] ??= {})
 }

@@ -2,23 +2,23 @@ import { TopicValidatorResult, type GossipSub } from '@chainsafe/libp2p-gossipsu
 import { ignore, invariant, messageOf, reject, type Verdict, TokenBuckets } from '@instar/core'
 import type { Logger } from 'pino'
 import { ValidationQueue } from './validation-queue.js'
-import { setPriority, type GossipPriority } from './gossip-link.js'
-import { forgetMessage } from './libp2p-node.js'
+import { setGossipPriority, type GossipPriority } from './gossip-link.js'
+import { markGossipUnseen } from './libp2p-node.js'
 import { gossipLimits } from './limits.js'
-import type { Refusals } from './refusals.js'
+import type { RejectionCounter } from './refusals.js'
 
-export interface TopicInit {
+export interface GossipTopicInit {
   readonly topic: string
   readonly bytesMax: number
   /**
    * Does a cheap first check of a message from the neighbour `from`. Returns undefined if this peer cannot accept the message from that
    * neighbour now. That copy is then ignored, but copies from other neighbours are still processed.
    */
-  receive(data: Uint8Array, from: string): Received | undefined
+  receive(data: Uint8Array, from: string): ReceivedGossip | undefined
 }
 
 /** A message that waits for its validation. */
-export interface Received {
+export interface ReceivedGossip {
   readonly priority: GossipPriority
   /** Checks the message, stores it and acts on it. Only accepted messages are relayed. */
   validate(): Verdict<unknown> | Promise<Verdict<unknown>>
@@ -26,7 +26,7 @@ export interface Received {
   onOverflow?(): void
 }
 
-export interface Topic {
+export interface GossipTopic {
   /** Resolves with the number of neighbours that received the message. Zero is not an error, because peers also sync regularly. */
   publish(data: Uint8Array, priority: GossipPriority): Promise<number>
   subscribers(): readonly string[]
@@ -35,7 +35,7 @@ export interface Topic {
 export interface GossipInit {
   readonly pubsub: GossipSub
   readonly isStarted: () => boolean
-  readonly refusals: Refusals
+  readonly refusals: RejectionCounter
   readonly onLiar: (peer: string, reason: string) => void
   readonly now: () => number
   readonly log: Logger
@@ -49,21 +49,25 @@ export interface GossipInit {
 export class Gossip {
   readonly #init: GossipInit
   readonly #validation = new ValidationQueue()
-  readonly #rejects: TokenBuckets
+  readonly #invalidMessageLimiter: TokenBuckets
   readonly #topics: string[] = []
 
   constructor(init: GossipInit) {
     this.#init = init
-    this.#rejects = new TokenBuckets({ perSecond: 1 / 60, atOnce: gossipLimits.rejectsMax, now: init.now })
+    this.#invalidMessageLimiter = new TokenBuckets({
+      perSecond: 1 / 60,
+      atOnce: gossipLimits.rejectsMax,
+      now: init.now
+    })
   }
 
-  topic(init: TopicInit): Topic {
+  topic(init: GossipTopicInit): GossipTopic {
     const { topic, bytesMax } = init
     const { pubsub, isStarted } = this.#init
     pubsub.topicValidators.set(topic, async (source, { data }) => {
       const from = source.toString()
-      const verdict = await this.#verdictOn(init, data, from)
-      if (verdict.verdict !== 'accept') this.#note(topic, from, verdict)
+      const verdict = await this.#validateMessage(init, data, from)
+      if (verdict.verdict !== 'accept') this.#recordRejection(topic, from, verdict)
       return validatorResults[verdict.verdict]
     })
     this.#topics.push(topic)
@@ -74,7 +78,7 @@ export class Gossip {
         if (!isStarted()) return 0
         // Publish a new view of the bytes, because the gossip links attach metadata to the array that they get.
         const message = data.subarray()
-        setPriority(message, priority)
+        setGossipPriority(message, priority)
         return (await pubsub.publish(topic, message)).recipients.length
       },
       subscribers: () => pubsub.getSubscribers(topic).map(String)
@@ -86,26 +90,28 @@ export class Gossip {
     for (const topic of this.#topics) this.#init.pubsub.subscribe(topic)
   }
 
-  async #verdictOn(init: TopicInit, data: Uint8Array, from: string): Promise<Verdict<unknown>> {
+  async #validateMessage(init: GossipTopicInit, data: Uint8Array, from: string): Promise<Verdict<unknown>> {
     // Check the size before anything reads the message (R19).
     if (data.length > init.bytesMax)
       return reject('TooLarge', `${data.length} bytes, but the limit is ${init.bytesMax}`)
     // Gossipsub drops all later copies of a message that it has seen. Evict an ignored copy from that cache, so that its sender cannot
     // suppress the message.
     const ignoreCopy = (code: string, detail: string): Verdict<unknown> => {
-      forgetMessage(this.#init.pubsub, init.topic, data)
+      markGossipUnseen(this.#init.pubsub, init.topic, data)
       return ignore(code, detail)
     }
     const received = init.receive(data, from)
     if (received === undefined) return ignoreCopy('Hearsay', 'this neighbour may not relay the message')
-    setPriority(data, received.priority)
-    const judged = this.#validation.judge(`${received.priority} ${from}`, data.length, async () => received.validate())
-    if (judged === undefined) {
+    setGossipPriority(data, received.priority)
+    const validation = this.#validation.enqueue(`${received.priority} ${from}`, data.length, async () =>
+      received.validate()
+    )
+    if (validation === undefined) {
       received.onOverflow?.()
       return ignoreCopy('Busy', 'too many messages of this neighbour wait for validation')
     }
     try {
-      return await judged
+      return await validation
     } catch (thrown) {
       // This peer itself failed, for example because its disk is full. Do not penalize the sender, and do not relay the message.
       this.#init.log.warn({ topic: init.topic, cause: messageOf(thrown) }, 'could not process a gossiped message')
@@ -113,20 +119,21 @@ export class Gossip {
     }
   }
 
-  #note(topic: string, from: string, verdict: Exclude<Verdict<unknown>, { verdict: 'accept' }>): void {
+  #recordRejection(topic: string, from: string, verdict: Exclude<Verdict<unknown>, { verdict: 'accept' }>): void {
     const { refusals, onLiar, log } = this.#init
     log.debug({ topic, from, ...verdict }, 'refused a gossiped message')
     if (verdict.verdict === 'ignore') {
-      if (overload.has(verdict.code)) refusals.count('gossip', verdict.code, from, verdict.detail)
+      if (overloadCodes.has(verdict.code)) refusals.count('gossip', verdict.code, from, verdict.detail)
       return
     }
     refusals.count('gossip', verdict.code, from, verdict.detail)
-    if (!this.#rejects.take(from)) onLiar(from, `it sent invalid gossip repeatedly, last: ${verdict.detail}`)
+    if (!this.#invalidMessageLimiter.take(from))
+      onLiar(from, `it sent invalid gossip repeatedly, last: ${verdict.detail}`)
   }
 }
 
 /** The codes for messages that were ignored because of overload, not because of their content. */
-const overload: ReadonlySet<string> = new Set(['Busy', 'TooManyHeld', 'TooOften', 'Full'])
+const overloadCodes: ReadonlySet<string> = new Set(['Busy', 'TooManyHeld', 'TooOften', 'Full'])
 
 const validatorResults = {
   accept: TopicValidatorResult.Accept,

@@ -1,15 +1,15 @@
 import { accept, reject, type Json, type Verdict, ignore } from '@instar/core'
 import {
-  documentsOf,
-  headsOf,
-  parseHeads,
+  listDocumentsToStore,
+  parseTrustHeads,
+  summariseTrustHeads,
   type DocumentRole,
-  type Heads,
   type TrustedDocument,
+  type TrustHeads,
   type TrustState
 } from '@instar/signer'
-import { isForMembersOnly } from '../trust/members-only.js'
-import { encodeContainer, type Container } from './container.js'
+import { isMembersOnlyDocument } from '../trust/members-only.js'
+import { encodeMessageContainer, type MessageContainer } from './container.js'
 
 export const headMessageBytesMax = 16 * 1024
 /** The bytes reserved in each message for signed halt orders and evidence of forks. */
@@ -20,7 +20,7 @@ const urgentBytesMax = 4 * 1024
  * important documents themselves, as far as space allows.
  */
 export interface HeadMessage {
-  readonly heads: Heads
+  readonly heads: TrustHeads
   /** The documents in the order in which they can be verified. */
   readonly documents: readonly Uint8Array[]
 }
@@ -39,14 +39,16 @@ export interface HeadMessage {
  *
  * The message also names all documents that did not fit, so that receivers can fetch them.
  */
-export function composeHeadMessage(state: TrustState): Uint8Array {
-  const heads = JSON.parse(JSON.stringify(headsOf(state))) as Json
+export function buildHeadMessage(state: TrustState): Uint8Array {
+  const heads = JSON.parse(JSON.stringify(summariseTrustHeads(state))) as Json
   const newest = state.named.run.at(-1)?.hash
-  const documents = documentsOf(state)
-  const urgent = new Set(urgentOf(documents))
+  const documents = listDocumentsToStore(state)
+  const urgent = new Set(selectUrgentDocuments(documents))
   const usual = documents.filter(({ info }) => info.as === 'trusted' && usualRoles.has(info.role))
   const tries = [
-    usual.filter(({ info, bytes }) => info.role !== 'descriptor' || (info.hash === newest && !isForMembersOnly(bytes))),
+    usual.filter(
+      ({ info, bytes }) => info.role !== 'descriptor' || (info.hash === newest && !isMembersOnlyDocument(bytes))
+    ),
     usual.filter(({ info }) => info.role !== 'descriptor'),
     usual.filter(({ info }) => info.role === 'timestamp')
   ]
@@ -54,10 +56,10 @@ export function composeHeadMessage(state: TrustState): Uint8Array {
     // Filter the complete list to keep the documents in verification order.
     const parts = documents.filter(each => urgent.has(each) || chosen.includes(each)).map(({ bytes }) => bytes)
     if (parts.reduce((sum, { length }) => sum + length, 0) > headMessageBytesMax) continue
-    const message = encodeContainer({ format: 1, heads }, parts)
+    const message = encodeMessageContainer({ format: 1, heads }, parts)
     if (message.length <= headMessageBytesMax) return message
   }
-  return encodeContainer(
+  return encodeMessageContainer(
     { format: 1, heads },
     [...urgent].map(({ bytes }) => bytes)
   )
@@ -66,7 +68,7 @@ export function composeHeadMessage(state: TrustState): Uint8Array {
 const usualRoles: ReadonlySet<DocumentRole> = new Set(['targets', 'snapshot', 'timestamp', 'descriptor'])
 
 /** Selects the halt orders and fork evidence that fit in the message. Halt orders that are still valid have priority. */
-function urgentOf(documents: readonly TrustedDocument[]): readonly TrustedDocument[] {
+function selectUrgentDocuments(documents: readonly TrustedDocument[]): readonly TrustedDocument[] {
   const isHalt = ({ info }: TrustedDocument) => info.role === 'halt'
   const evidence = documents.filter(({ info }) => info.as === 'evidence')
   const wanted = [
@@ -83,10 +85,10 @@ function urgentOf(documents: readonly TrustedDocument[]): readonly TrustedDocume
   return documents.filter(each => chosen.includes(each))
 }
 
-export function readHeadMessage({ header, parts }: Container): Verdict<HeadMessage> {
+export function readHeadMessage({ header, parts }: MessageContainer): Verdict<HeadMessage> {
   if (typeof header['format'] !== 'number') return reject('UnknownFormat', 'the message names no format')
   if (header['format'] !== 1) return ignore('NeedsNewerInstar', 'this release cannot read the format of the message')
   if (parts.length > 16) return reject('TooManyDocuments', `${parts.length} documents in one message`)
-  const heads = parseHeads(header['heads'])
+  const heads = parseTrustHeads(header['heads'])
   return heads.verdict === 'accept' ? accept({ heads: heads.value, documents: parts }) : heads
 }

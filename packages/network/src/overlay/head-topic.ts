@@ -2,9 +2,9 @@ import { accept, ignore, messageOf, sha256Hex, type Verdict, createThrottle } fr
 import type { Logger } from 'pino'
 import { waitAtMost } from '@instar/rpc'
 import type { TrustService } from '../trust/trust-service.js'
-import { decodeContainer } from './container.js'
-import { composeHeadMessage, headMessageBytesMax, readHeadMessage, type HeadMessage } from './head-message.js'
-import type { Topic } from './gossip.js'
+import { decodeMessageContainer } from './container.js'
+import { buildHeadMessage, headMessageBytesMax, readHeadMessage, type HeadMessage } from './head-message.js'
+import type { GossipTopic } from './gossip.js'
 import { gossipLimits } from './limits.js'
 import type { Overlay } from './overlay.js'
 import { headTopicName } from './topics.js'
@@ -22,17 +22,21 @@ const { heldMax, heldPerPeerMax, heldBytesMax, heldMs } = gossipLimits
 const batchMs = 25
 const batchMaxMs = 250
 /** The minimum interval between syncs that this peer starts in order to update an outdated neighbour. */
-const nudgeMs = 5000
+const catchUpSyncIntervalMs = 5000
 
 /** The gossip topic on which peers notify each other of new trust documents. Create it before the overlay starts. */
 export class HeadTopic {
   readonly #init: HeadTopicInit
-  readonly #topic: Topic
-  readonly #leave: () => void
+  readonly #topic: GossipTopic
+  readonly #unsubscribe: () => void
   #planned: NodeJS.Timeout | undefined
   #plannedAtMs: number | undefined
   readonly #held: { readonly from: string; readonly bytes: number }[] = []
-  readonly #isNudgeDue = createThrottle<string>({ spanMs: nudgeMs, now: () => Date.now(), keysMax: 1000 })
+  readonly #isCatchUpDue = createThrottle<string>({
+    spanMs: catchUpSyncIntervalMs,
+    now: () => Date.now(),
+    keysMax: 1000
+  })
 
   constructor(init: HeadTopicInit) {
     this.#init = init
@@ -41,25 +45,25 @@ export class HeadTopic {
       bytesMax: headMessageBytesMax,
       receive: (data, from) => ({ priority: 'immediate', validate: () => this.#validate(data, from) })
     })
-    this.#leave = init.trust.onChange(() => this.#plan())
+    this.#unsubscribe = init.trust.onChange(() => this.#schedulePublish())
   }
 
   /** Publishes the version numbers and hashes of the newest trusted documents. This also happens automatically after each change. */
   async publish(): Promise<number> {
-    return this.#topic.publish(composeHeadMessage(this.#init.trust.state()), 'immediate')
+    return this.#topic.publish(buildHeadMessage(this.#init.trust.state()), 'immediate')
   }
 
-  followers(): readonly string[] {
+  listSubscribers(): readonly string[] {
     return this.#topic.subscribers()
   }
 
   stop(): void {
-    this.#leave()
+    this.#unsubscribe()
     clearTimeout(this.#planned)
   }
 
   /** Schedules one message for a burst of new documents. If a neighbour has already published the same message, gossip drops the duplicate. */
-  #plan(): void {
+  #schedulePublish(): void {
     const nowMs = performance.now()
     this.#plannedAtMs ??= nowMs
     clearTimeout(this.#planned)
@@ -76,32 +80,32 @@ export class HeadTopic {
   }
 
   async #validate(data: Uint8Array, from: string): Promise<Verdict<unknown>> {
-    const container = decodeContainer(data)
+    const container = decodeMessageContainer(data)
     if (container.verdict !== 'accept') return container
     const message = readHeadMessage(container.value)
     if (message.verdict !== 'accept') return message
     let verdict = await this.#submit(message.value, from)
     const { trust, overlay } = this.#init
     if (verdict.verdict === 'ignore' && verdict.code === 'NeedsNewerTrust')
-      verdict = await this.#hold(message.value, data.length, from)
+      verdict = await this.#fetchMissingAndSubmit(message.value, data.length, from)
     // Fetch a descriptor that the message leaves out before relaying the message, because the next peers will request it from this peer.
     else if (
       verdict.verdict !== 'reject' &&
       trust.missingDescriptors().some(each => each.version <= message.value.heads.descriptors)
     )
-      await this.#hold(message.value, data.length, from)
+      await this.#fetchMissingAndSubmit(message.value, data.length, from)
     if (verdict.verdict !== 'reject' && overlay.neighbours().has(from) && trust.isBehind(message.value.heads)) {
       // The sender has further documents that did not fit into the message.
       this.#pullSoon(from)
     }
     if (verdict.verdict === 'ignore' && this.#equalsOwnMessage(data)) return accept(undefined)
-    if (verdict.verdict === 'ignore' && verdict.code === 'Older') this.#nudge(from)
+    if (verdict.verdict === 'ignore' && verdict.code === 'Older') this.#syncOutdatedNeighbour(from)
     return verdict
   }
 
   /** Handles a message that cannot be verified without further documents. Fetches them from the sender first (§5). */
-  async #hold(message: HeadMessage, bytes: number, from: string): Promise<Verdict<unknown>> {
-    if (!this.#hasRoom(bytes, from)) return ignore('TooManyHeld', 'too many messages wait for documents already')
+  async #fetchMissingAndSubmit(message: HeadMessage, bytes: number, from: string): Promise<Verdict<unknown>> {
+    if (!this.#canHoldMessage(bytes, from)) return ignore('TooManyHeld', 'too many messages wait for documents already')
     const held = { from, bytes }
     this.#held.push(held)
     try {
@@ -121,7 +125,7 @@ export class HeadTopic {
    * Whether the limits allow holding another message while its missing documents are fetched. A per-neighbour limit stops one sender from
    * using all the capacity.
    */
-  #hasRoom(bytes: number, from: string): boolean {
+  #canHoldMessage(bytes: number, from: string): boolean {
     const bytesHeld = this.#held.reduce((sum, each) => sum + each.bytes, 0)
     const ofPeer = this.#held.filter(each => each.from === from).length
     return this.#held.length < heldMax && ofPeer < heldPerPeerMax && bytesHeld + bytes <= heldBytesMax
@@ -144,12 +148,12 @@ export class HeadTopic {
    * peer.
    */
   #equalsOwnMessage(data: Uint8Array): boolean {
-    return sha256Hex(data) === sha256Hex(composeHeadMessage(this.#init.trust.state()))
+    return sha256Hex(data) === sha256Hex(buildHeadMessage(this.#init.trust.state()))
   }
 
   /** Syncs with a neighbour whose documents are outdated, to bring that neighbour up to date. */
-  #nudge(from: string): void {
-    if (this.#isNudgeDue(from)) this.#pullSoon(from)
+  #syncOutdatedNeighbour(from: string): void {
+    if (this.#isCatchUpDue(from)) this.#pullSoon(from)
   }
 
   #pullSoon(from: string): void {

@@ -1,21 +1,21 @@
-import { silentForMs, type Admission, type Announcement, type RosterEntry } from '@instar/core'
-import type { KeptEnvelope } from './announcement-envelope.js'
+import { silenceDurationMs, type Announcement, type PeerAdmission, type RosterEntry } from '@instar/core'
+import type { CompactEnvelope } from './announcement-envelope.js'
 
 /** A snapshot of another peer's roster entry, together with the signed envelope in which its announcement arrived. */
-export class HeardAnnouncement {
+export class ReceivedAnnouncement {
   /** The decoded announcement, without its certificate. */
   readonly statement: Announcement
-  readonly admission: Admission
+  readonly admission: PeerAdmission
   /** How long the peer has been silent, or 0 if it is live. */
   readonly silentMs: number
   /** When the announcement arrived, by this peer's clock. */
   readonly receivedAtMs: number
-  readonly kept: KeptEnvelope
+  readonly kept: CompactEnvelope
 
-  constructor(entry: RosterEntry, signed: Pick<HeardAnnouncement, 'kept' | 'receivedAtMs'>, monoMs: number) {
+  constructor(entry: RosterEntry, signed: Pick<ReceivedAnnouncement, 'kept' | 'receivedAtMs'>, monoMs: number) {
     this.statement = entry.announcement
     this.admission = entry.admission
-    this.silentMs = silentForMs(entry, monoMs)
+    this.silentMs = silenceDurationMs(entry, monoMs)
     this.receivedAtMs = signed.receivedAtMs
     this.kept = signed.kept
   }

@@ -1,5 +1,5 @@
 import { messageOf } from '@instar/core'
-import { scopeOf } from '@instar/rpc'
+import { classifyAddressScope } from '@instar/rpc'
 import createMdns from 'multicast-dns'
 import type { Logger } from 'pino'
 
@@ -12,7 +12,7 @@ export interface LanDiscoveryInit {
   readonly log: Logger
 }
 
-const everyMs = 5000
+const announceIntervalMs = 5000
 
 /**
  * Finds the peers of one network in the local network, from its creation until `stop`. Each peer repeats its address as a multicast DNS
@@ -22,7 +22,7 @@ export class LanDiscovery {
   readonly #init: LanDiscoveryInit
   readonly #name: string
   readonly #sockets = new Map<string, createMdns.MulticastDNS>()
-  readonly #timer = setInterval(() => this.#announce(), everyMs)
+  readonly #timer = setInterval(() => this.#announce(), announceIntervalMs)
 
   constructor(init: LanDiscoveryInit) {
     this.#init = init
@@ -36,7 +36,9 @@ export class LanDiscovery {
   }
 
   #announce(): void {
-    const local = this.#init.addresses().filter(each => each.startsWith('/ip4/') && scopeOf(each) === 'local')
+    const local = this.#init
+      .addresses()
+      .filter(each => each.startsWith('/ip4/') && classifyAddressScope(each) === 'local')
     for (const [address, socket] of this.#sockets) {
       if (local.includes(address)) continue
       socket.destroy()

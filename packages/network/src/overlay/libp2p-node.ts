@@ -2,13 +2,13 @@ import { messageOf } from '@instar/core'
 import { gossipsub, StrictNoSign, type GossipSub, type GossipSubComponents } from '@chainsafe/libp2p-gossipsub'
 import { createTopicScoreParams } from '@chainsafe/libp2p-gossipsub/score'
 import {
-  connectionParts,
+  createConnectionModules,
+  createListenAddressService,
   dialTimeoutMs,
-  forgetGossip,
-  gateGossip,
-  gateGossipOffers,
-  listeningService,
-  skipDeliveryRecords,
+  disableGossipDeliveryRecords,
+  evictSeenGossipMessage,
+  restrictGossipRecipients,
+  throttleGossipOffers,
   waitAtMost
 } from '@instar/rpc'
 import { identify, type Identify } from '@libp2p/identify'
@@ -18,11 +18,16 @@ import { multiaddr } from '@multiformats/multiaddr'
 import { createLibp2p } from 'libp2p'
 import type { Logger } from 'pino'
 import { compress, decompress } from './compression.js'
-import { toIdText, toMessageId, toMessageIdBytes, useLinks } from './gossip-link.js'
+import {
+  computeGossipMessageId,
+  computeGossipMessageIdBytes,
+  gossipMessageIdToString,
+  installGossipLinks
+} from './gossip-link.js'
 import { connectionLimits, gossipLimits } from './limits.js'
-import { withPacedStreams } from './paced-streams.js'
+import { withGossipRateLimit } from './paced-streams.js'
 
-export interface NodeInit {
+export interface Libp2pNodeInit {
   readonly identity: PrivateKey
   readonly listen: readonly string[]
   /** Returns the addresses that this node reports as its own. Default: those that libp2p has confirmed. */
@@ -32,7 +37,7 @@ export interface NodeInit {
   readonly getsGossip?: (peer: string) => boolean
   /** Selects the neighbours whose gossip is read at the full rate. Default: all. */
   readonly isAdmitted?: ((peer: string) => boolean) | undefined
-  /** Whether gossip is batched for each neighbour; see {@link useLinks}. Without it, the node gossips as Instar 0.4.0 does. */
+  /** Whether gossip is batched for each neighbour; see {@link installGossipLinks}. Without it, the node gossips as Instar 0.4.0 does. */
   readonly links?: boolean
   readonly topics: readonly string[]
   readonly sameMachine: boolean
@@ -41,10 +46,10 @@ export interface NodeInit {
   readonly now?: () => number
 }
 
-export type Node = Libp2p<{ pubsub: GossipSub; identify: Identify; listening: Listening }>
+export type Libp2pNode = Libp2p<{ pubsub: GossipSub; identify: Identify; listening: ListenAddressService }>
 
 /** Lists all addresses on which the node listens. `getMultiaddrs` leaves out the public ones. */
-interface Listening {
+interface ListenAddressService {
   addresses(): readonly string[]
 }
 
@@ -94,10 +99,10 @@ const dataTransform = {
 const stopTimeoutMs = 5000
 
 /** The delay before a disconnected peer's data is deleted. libp2p still uses the data briefly after the disconnection. */
-const forgetAfterMs = 10_000
+const peerRecordRetentionMs = 10_000
 
 /** Creates the libp2p node of a peer, but does not start it. */
-export async function createNode(init: NodeInit): Promise<Node> {
+export async function createNode(init: Libp2pNodeInit): Promise<Libp2pNode> {
   const { openMax, pendingMax, handshakeMs, sameMachine } = init.connections ?? connectionLimits
   const now = init.now ?? Date.now
   return createLibp2p({
@@ -108,7 +113,7 @@ export async function createNode(init: NodeInit): Promise<Node> {
       listen: [...init.listen],
       announceFilter: confirmed => init.addresses?.().map(address => multiaddr(address)) ?? confirmed
     },
-    ...connectionParts(init.isOwnRelay),
+    ...createConnectionModules(init.isOwnRelay),
     connectionGater: init.connectionGater,
     // `ConnectionMonitor` replaces libp2p's monitor.
     connectionMonitor: { enabled: false },
@@ -123,15 +128,15 @@ export async function createNode(init: NodeInit): Promise<Node> {
     services: {
       // Use a long timeout to allow for slow links. A peer whose identify request times out never becomes a neighbour.
       identify: identify({ timeout: 60_000 }),
-      listening: listeningService,
+      listening: createListenAddressService,
       ping: ping(),
-      pubsub: pacedGossipsub(init, now)
+      pubsub: createRateLimitedGossipsub(init, now)
     }
   })
 }
 
 /** Stops the node, but waits at most a few seconds. libp2p waits for the remote end of each connection, and that end may be dead. */
-export async function stopNode(node: Node, log: Logger): Promise<void> {
+export async function stopLibp2pNode(node: Libp2pNode, log: Logger): Promise<void> {
   if (!(await waitAtMost(stopTimeoutMs, Promise.resolve(node.stop()))))
     log.warn({ stopTimeoutMs }, 'libp2p did not stop in time; the process ends without waiting for it')
 }
@@ -140,23 +145,26 @@ export async function stopNode(node: Node, log: Logger): Promise<void> {
  * Deletes libp2p's records of a disconnected peer. libp2p would keep them forever, so an attacker could fill the memory by connecting with
  * new peer ids.
  */
-export function forgetPeerLater(node: Node, peer: PeerId, log: Logger): void {
+export function schedulePeerRecordDeletion(node: Libp2pNode, peer: PeerId, log: Logger): void {
   setTimeout(() => {
     if (node.status !== 'started' || node.getConnections(peer).length > 0) return
     node.peerStore.delete(peer).catch((thrown: unknown) => {
       log.debug({ peer: peer.toString(), cause: messageOf(thrown) }, 'could not remove a peer from the peer store')
     })
-  }, forgetAfterMs).unref()
+  }, peerRecordRetentionMs).unref()
 }
 
-/** Creates gossipsub with a rate limit on reading from each neighbour; see {@link withPacedStreams}. */
-function pacedGossipsub(init: NodeInit, now: () => number): (components: GossipSubComponents) => GossipSub {
+/** Creates gossipsub with a rate limit on reading from each neighbour; see {@link withGossipRateLimit}. */
+function createRateLimitedGossipsub(
+  init: Libp2pNodeInit,
+  now: () => number
+): (components: GossipSubComponents) => GossipSub {
   const create = gossipsub({
     // Do not let gossipsub sign messages. Their content is already signed, and a second signature would give identical messages different
     // ids.
     globalSignaturePolicy: StrictNoSign,
-    msgIdFn: toMessageIdBytes,
-    msgIdToStrFn: toIdText,
+    msgIdFn: computeGossipMessageIdBytes,
+    msgIdToStrFn: gossipMessageIdToString,
     ...(!init.links && { dataTransform }),
     allowedTopics: [...init.topics],
     maxTopicBytesPerPeer: 64 * 1024,
@@ -179,7 +187,7 @@ function pacedGossipsub(init: NodeInit, now: () => number): (components: GossipS
     mcacheGossip: heartbeatsPerOfferMax,
     mcacheLength: 2 * heartbeatsPerOfferMax,
     floodPublish: false,
-    // Gossipsub's batch publishing would bypass `gateGossip`.
+    // Gossipsub's batch publishing would bypass `restrictGossipRecipients`.
     batchPublish: false,
     fallbackToFloodsub: false,
     allowPublishToZeroTopicPeers: true,
@@ -192,11 +200,11 @@ function pacedGossipsub(init: NodeInit, now: () => number): (components: GossipS
     }
   })
   return components => {
-    const pubsub = withFewerOffers(create(withPacedStreams(components, now, init.isAdmitted)))
-    skipDeliveryRecords(pubsub)
-    if (init.getsGossip !== undefined) gateGossip(pubsub, init.getsGossip)
+    const pubsub = withFewerOffers(create(withGossipRateLimit(components, now, init.isAdmitted)))
+    disableGossipDeliveryRecords(pubsub)
+    if (init.getsGossip !== undefined) restrictGossipRecipients(pubsub, init.getsGossip)
     // Install the links after the recipient filter, so that queued messages still pass that filter. A revoked neighbour then gets no queued message.
-    if (init.links) useLinks(pubsub)
+    if (init.links) installGossipLinks(pubsub)
     return pubsub
   }
 }
@@ -214,7 +222,7 @@ const offersPerHeartbeat = 3
  */
 function withFewerOffers(pubsub: GossipSub): GossipSub {
   let heartbeats = 0
-  gateGossipOffers(pubsub, () => {
+  throttleGossipOffers(pubsub, () => {
     const isDue = ++heartbeats >= Math.min(heartbeatsPerOfferMax, pubsub.getPeers().length / offersPerHeartbeat)
     if (isDue) heartbeats = 0
     return isDue
@@ -223,6 +231,6 @@ function withFewerOffers(pubsub: GossipSub): GossipSub {
 }
 
 /** Removes a message from gossipsub's cache of seen messages, so that gossipsub validates the next copy again. */
-export function forgetMessage(pubsub: GossipSub, topic: string, data: Uint8Array): void {
-  forgetGossip(pubsub, toMessageId(topic, data))
+export function markGossipUnseen(pubsub: GossipSub, topic: string, data: Uint8Array): void {
+  evictSeenGossipMessage(pubsub, computeGossipMessageId(topic, data))
 }

@@ -1,25 +1,25 @@
 import { messageOf, TokenBuckets } from '@instar/core'
-import { scopeOf } from '@instar/rpc'
+import { classifyAddressScope } from '@instar/rpc'
 import type { Logger } from 'pino'
-import type { KnownPeer } from '../store/store.js'
-import { peerOf, type AddressBook } from './address-book.js'
+import type { KnownPeerAddresses } from '../store/store.js'
+import { peerIdOfAddress, type PeerAddressBook } from './address-book.js'
 
 const neighboursWanted = 8
 /** A peer that lacks a relay dials members with a public address until it has this many neighbours. */
 const neighboursForRelayMax = 32
 /** If all relays among its neighbours are full, a peer dials a few other possible relays at this interval. */
 const relaySearchMs = 15_000
-const dialsAtOnce = 4
+const concurrentDialsMax = 4
 const maintainMs = 2000
 /** How often a peer dials a random known peer even when it has enough neighbours. These dials reconnect a partitioned network. */
 const exploreMs = 60_000
 /** The maximum number of extra connections that `search` may open. */
-const searchedMax = 12
+const searchConnectionsMax = 12
 /** The rate limit for dialling peers whose last dial has failed. Without it, a stranger's invented addresses keep this peer busy forever. */
 const redialRate = { perSecond: 0.5, atOnce: 64 }
 
-export interface NeighboursInit {
-  readonly book: AddressBook
+export interface NeighbourManagerInit {
+  readonly book: PeerAddressBook
   readonly bootstrap: readonly string[]
   readonly log: Logger
   readonly now: () => number
@@ -32,13 +32,13 @@ export interface NeighboursInit {
   isTurnedAway?(): boolean
   connected(): ReadonlySet<string>
   neighbours(): ReadonlySet<string>
-  dial(peer: KnownPeer): Promise<unknown>
+  dial(peer: KnownPeerAddresses): Promise<unknown>
   hangUp(peer: string): void
 }
 
 /** Keeps a peer connected. When neighbours are scarce, dials the bootstrap addresses and known peers, backing off after failures. */
-export class Neighbours {
-  readonly #init: NeighboursInit
+export class NeighbourManager {
+  readonly #init: NeighbourManagerInit
   readonly #bootstrapPeers: ReadonlySet<string>
   readonly #redials: TokenBuckets
   #timer: NodeJS.Timeout | undefined
@@ -50,13 +50,13 @@ export class Neighbours {
   #searchAtMs = 0
   #relaySearchAtMs = 0
 
-  constructor(init: NeighboursInit) {
+  constructor(init: NeighbourManagerInit) {
     this.#init = init
     const bootstrap = init.bootstrap.flatMap(address => {
-      const peer = peerOf(address)
+      const peer = peerIdOfAddress(address)
       return peer === undefined ? [] : [{ peer, addresses: [address], lastSeenMs: init.now() }]
     })
-    init.book.hear(bootstrap.toReversed(), 'configured')
+    init.book.addUnconfirmed(bootstrap.toReversed(), 'configured')
     this.#bootstrapPeers = new Set(bootstrap.map(({ peer }) => peer))
     this.#redials = new TokenBuckets({ ...redialRate, now: init.now })
   }
@@ -80,7 +80,7 @@ export class Neighbours {
     this.#maybeSearchRelay()
     const wanted = neighboursWanted - this.#init.neighbours().size - this.#dialling.size
     // First dial a neighbour that has disconnected, to find out whether it is still running.
-    const left = this.#init.book.unsure()
+    const left = this.#init.book.findPeerToRedial()
     const isExploring = wanted <= 0 && this.#isTimeToExplore(left !== undefined)
     // Strangers must not isolate this peer by being its only neighbours. While no neighbour is admitted, keep dialling admitted peers and
     // bootstrap peers.
@@ -89,18 +89,18 @@ export class Neighbours {
     const seeksRelay = this.#init.wantsRelay?.() === true && this.#init.neighbours().size < neighboursForRelayMax
     const count = Math.min(
       Math.max(wanted, isExploring || isCutOff || seeksRelay ? 1 : 0),
-      dialsAtOnce - this.#dialling.size
+      concurrentDialsMax - this.#dialling.size
     )
     if (count <= 0) return
     const busy = new Set([...this.#init.connected(), ...this.#dialling])
-    const candidates = this.#init.book.candidates(busy)
+    const candidates = this.#init.book.listDialCandidates(busy)
     const first = candidates.filter(({ peer }) => peer === left?.peer)
     // Check only a sample of the candidates in each round, because in a network without public peers the search for a relay never ends.
     const relays = candidates.slice(0, seeksRelay ? 100 : 0).filter(({ peer }) => this.#mayBeRelay(peer))
     const members = [...relays.slice(0, 2), ...candidates.filter(({ peer }) => isCutOff && this.#isMember(peer))]
-    const chosen: KnownPeer[] = []
+    const chosen: KnownPeerAddresses[] = []
     for (const known of new Set([...members, ...(wanted > 0 || isExploring ? [...first, ...candidates] : [])]))
-      if (chosen.length < count && this.#takeDial(known.peer)) chosen.push(known)
+      if (chosen.length < count && this.#takeDialToken(known.peer)) chosen.push(known)
     for (const known of chosen) void this.#dial(known)
   }
 
@@ -109,12 +109,12 @@ export class Neighbours {
     if (!this.#running || this.#init.now() < this.#searchAtMs) return
     this.#searchAtMs = this.#init.now() + maintainMs
     const busy = new Set([...this.#init.connected(), ...this.#dialling])
-    const candidates = this.#init.book.candidates(busy).filter(({ peer }) => isWanted(peer))
-    for (const known of candidates.slice(0, dialsAtOnce - this.#dialling.size)) {
+    const candidates = this.#init.book.listDialCandidates(busy).filter(({ peer }) => isWanted(peer))
+    for (const known of candidates.slice(0, concurrentDialsMax - this.#dialling.size)) {
       if (!this.#searched.includes(known.peer)) this.#searched.push(known.peer)
       void this.#dial(known)
     }
-    for (const peer of this.#searched.splice(0, this.#searched.length - searchedMax)) this.#init.hangUp(peer)
+    for (const peer of this.#searched.splice(0, this.#searched.length - searchConnectionsMax)) this.#init.hangUp(peer)
   }
 
   #maybeSearchRelay(): void {
@@ -126,7 +126,9 @@ export class Neighbours {
   }
 
   #mayBeRelay(peer: string): boolean {
-    return this.#isMember(peer) && this.#init.book.addressesOf(peer).some(each => scopeOf(each) === 'public')
+    return (
+      this.#isMember(peer) && this.#init.book.addressesOf(peer).some(each => classifyAddressScope(each) === 'public')
+    )
   }
 
   #isMember(peer: string): boolean {
@@ -134,20 +136,20 @@ export class Neighbours {
   }
 
   /** Counts a dial against the rate limit, and returns whether the limit allows the dial. Bootstrap peers are exempt. */
-  #takeDial(peer: string): boolean {
+  #takeDialToken(peer: string): boolean {
     const { book } = this.#init
     if (!book.hasFailed(peer) || this.#bootstrapPeers.has(peer)) return true
     // Peers that were connected before have a separate rate limit, so that invented addresses cannot use it up.
-    return this.#redials.take(book.hasMet(peer) ? 'met' : 'unconfirmed')
+    return this.#redials.take(book.hasEverConnected(peer) ? 'met' : 'unconfirmed')
   }
 
-  async #dial(peer: KnownPeer): Promise<void> {
+  async #dial(peer: KnownPeerAddresses): Promise<void> {
     this.#dialling.add(peer.peer)
     try {
       await this.#init.dial(peer)
-      this.#init.book.reached(peer.peer)
+      this.#init.book.recordConnection(peer.peer)
     } catch (thrown) {
-      this.#init.book.failed(peer.peer)
+      this.#init.book.recordDialFailure(peer.peer)
       this.#init.log.debug({ peer: peer.peer, cause: messageOf(thrown) }, 'could not connect')
     } finally {
       this.#dialling.delete(peer.peer)

@@ -1,7 +1,7 @@
 import { InstarError, messageOf } from '@instar/core'
 
 /** The error for a peer or address that could not be reached. */
-export function unreachable(what: string, thrown: unknown): InstarError {
+export function createUnreachableError(what: string, thrown: unknown): InstarError {
   return new InstarError('Unreachable', `No connection to ${what}: ${messageOf(thrown)}.`, { cause: thrown })
 }
 
@@ -16,7 +16,7 @@ export function toListenError(listen: readonly string[], thrown: unknown): Insta
       { detail: { address }, cause: thrown }
     )
   }
-  const why = whyNotListening(text) ?? `${text}.`
+  const why = explainListenFailure(text) ?? `${text}.`
   return new InstarError('BadConfig', `The peer cannot listen on ${address}: ${why}`, {
     detail: { address },
     cause: thrown
@@ -24,7 +24,7 @@ export function toListenError(listen: readonly string[], thrown: unknown): Insta
 }
 
 /** Explains an error of the operating system, and says what to do about it. Undefined if the error is unknown. */
-function whyNotListening(text: string): string | undefined {
+function explainListenFailure(text: string): string | undefined {
   if (text.includes('EACCES'))
     return 'this user may not use a port below 1024. Give a higher port, or allow it (AmbientCapabilities=CAP_NET_BIND_SERVICE in a systemd unit).'
   if (text.includes('EADDRNOTAVAIL'))

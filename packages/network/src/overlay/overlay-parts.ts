@@ -1,11 +1,11 @@
-import { defined } from '@instar/core'
+import { omitUndefined } from '@instar/core'
 import type { PrivateKey } from '@libp2p/interface'
 import type { Logger } from 'pino'
-import type { Store } from '../store/store.js'
+import type { PeerDatabase } from '../store/store.js'
 import { ConnectionLimiter } from './connection-limiter.js'
-import { createNode, type Node, type NodeInit } from './libp2p-node.js'
+import { createNode, type Libp2pNode, type Libp2pNodeInit } from './libp2p-node.js'
 import type { connectionLimits, pingLimits, relayLimits } from './limits.js'
-import { Refusals } from './refusals.js'
+import { RejectionCounter } from './refusals.js'
 import { announcementTopicName, headTopicName } from './topics.js'
 
 export interface OverlayInit {
@@ -32,10 +32,10 @@ export interface OverlayInit {
   /** The interval and timeouts of the pings that detect dead connections. `false` turns them off. */
   readonly pings?: typeof pingLimits | false
   /** Stores the addresses of known peers, so that they survive a restart. */
-  readonly store?: Pick<Store, 'readKnownPeers' | 'writeKnownPeers'>
+  readonly store?: Pick<PeerDatabase, 'readKnownPeers' | 'writeKnownPeers'>
   readonly connections?: Partial<typeof connectionLimits>
   /** Counts refused connections and messages. Default: a new counter. */
-  readonly refusals?: Refusals
+  readonly refusals?: RejectionCounter
   readonly now?: () => number
   readonly random?: () => number
   readonly log: Logger
@@ -43,26 +43,26 @@ export interface OverlayInit {
 
 /** The libp2p node, and the parts that it shares with the overlay. */
 export interface OverlayParts {
-  readonly node: Node
+  readonly node: Libp2pNode
   readonly limiter: ConnectionLimiter
   /** The overlay keeps this set up to date, and the limiter reads it. */
   readonly neighbourIds: Set<string>
-  readonly refusals: Refusals
+  readonly refusals: RejectionCounter
   readonly now: () => number
 }
 
 /** Creates the libp2p node with its connection limits. The node is not started yet. */
 export async function createOverlayParts(
   init: OverlayInit,
-  own: Pick<NodeInit, 'addresses' | 'isOwnRelay' | 'getsGossip'> & { holdsReservation(peer: string): boolean }
+  own: Pick<Libp2pNodeInit, 'addresses' | 'isOwnRelay' | 'getsGossip'> & { holdsReservation(peer: string): boolean }
 ): Promise<OverlayParts> {
   const now = init.now ?? Date.now
   const neighbourIds = new Set<string>()
   const sameMachine = init.sameMachine ?? init.listen.every(address => /^\/(ip4\/127\.|ip6\/::1\/)/.test(address))
-  const refusals = init.refusals ?? new Refusals({ log: init.log, now })
+  const refusals = init.refusals ?? new RejectionCounter({ log: init.log, now })
   const limiter = new ConnectionLimiter({
     sameMachine,
-    ...defined({ limits: init.connections }),
+    ...omitUndefined({ limits: init.connections }),
     holdsReservation: peer => own.holdsReservation(peer),
     isNeighbour: peer => neighbourIds.has(peer),
     refusals,

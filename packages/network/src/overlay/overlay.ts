@@ -1,34 +1,34 @@
 import { EventEmitter } from 'node:events'
-import { defined, messageOf, shortPeer, unlessAborted } from '@instar/core'
+import { messageOf, omitUndefined, shortenPeerId, unlessAborted } from '@instar/core'
 import {
+  awaitRoundTrip,
+  classifyAddressScope,
   Connector,
   gossipScoreOf,
   relayAddressOf,
-  roundTrip,
-  scopeOf,
-  widestFirst,
-  withTimeout,
+  signalWithTimeout,
+  sortByReachability,
   type AddressFailure
 } from '@instar/rpc'
 import type { Connection, Stream } from '@libp2p/interface'
 import { peerIdFromString } from '@libp2p/peer-id'
 import { multiaddr } from '@multiformats/multiaddr'
-import type { KnownPeer } from '../store/store.js'
-import { AddressBook, addressesPerPeerMax, peerOf } from './address-book.js'
-import type { Contacts } from './contacts.js'
+import type { KnownPeerAddresses } from '../store/store.js'
+import { addressesPerPeerMax, PeerAddressBook, peerIdOfAddress } from './address-book.js'
+import type { PeerConnectivity } from './contacts.js'
 import type { ConnectionLimiter } from './connection-limiter.js'
 import { ConnectionMonitor } from './connection-monitor.js'
-import { Gossip, type Topic, type TopicInit } from './gossip.js'
-import { forgetPeerLater, stopNode, type Node } from './libp2p-node.js'
+import { Gossip, type GossipTopic, type GossipTopicInit } from './gossip.js'
+import { schedulePeerRecordDeletion, stopLibp2pNode, type Libp2pNode } from './libp2p-node.js'
 import { banLimits } from './limits.js'
-import { Neighbours } from './neighbours.js'
-import { toListenError, unreachable } from './network-errors.js'
+import { NeighbourManager } from './neighbours.js'
+import { createUnreachableError, toListenError } from './network-errors.js'
 import { createOverlayParts, type OverlayInit, type OverlayParts } from './overlay-parts.js'
-import { Detours } from './detours.js'
+import { DirectConnectionUpgrader } from './detours.js'
 import type { LanDiscovery } from './lan-discovery.js'
 import { PeerDialler } from './peer-dialler.js'
-import { noPrivacy, type Privacy } from './privacy.js'
-import { Reachability, type Reach } from './reachability.js'
+import { type MembershipPrivacy, openNetworkPrivacy } from './privacy.js'
+import { Reachability, type ReachabilityStatus } from './reachability.js'
 import type { BannedPeer } from './ban-list.js'
 
 type StreamHandler = (stream: Stream, peer: string, connection: Connection) => void | Promise<void>
@@ -51,14 +51,14 @@ const openTimeoutMs = 15_000
 const flushTimeoutMs = 1000
 const maintainEveryMs = 2000
 /** A ticket lists at most this many peers, and this many addresses for each. */
-const inTicket = { peers: 4, addresses: 4 }
+const ticketLimits = { peers: 4, addresses: 4 }
 const failuresShownMax = 16
 const saveEveryMs = 30_000
 /**
  * The address book is saved immediately while it has at most this many peers. After an early crash, this peer would otherwise know no
  * address to dial.
  */
-const savedAtOnceMax = 4
+const immediateSavePeersMax = 4
 
 /** The connections of this peer to others, with streams and gossip. Peer ids are strings. */
 export class Overlay {
@@ -66,9 +66,9 @@ export class Overlay {
    * Decides which peers may receive data about members. Set it before `start`. It is not a constructor argument, because it depends on
    * parts that need the overlay.
    */
-  privacy: Privacy = noPrivacy
+  privacy: MembershipPrivacy = openNetworkPrivacy
   readonly #init: OverlayInit
-  readonly #node: Node
+  readonly #node: Libp2pNode
   readonly #limiter: ConnectionLimiter
   readonly #neighbourIds: Set<string>
   readonly #now: () => number
@@ -76,14 +76,14 @@ export class Overlay {
   readonly dialler: PeerDialler
   /** The protocols of each connected peer of this network. */
   readonly #protocols = new WeakMap<Connection, readonly string[]>()
-  readonly #book: AddressBook
+  readonly #book: PeerAddressBook
   readonly #gossip: Gossip
-  readonly #neighbours: Neighbours
+  readonly #neighbours: NeighbourManager
   readonly #monitor: ConnectionMonitor
   readonly #events = new EventEmitter<Record<keyof OverlayEvents, [peer: string]>>().setMaxListeners(0)
   readonly #connector: Connector
   readonly #reachability: Reachability
-  readonly #detours: Detours
+  readonly #directUpgrader: DirectConnectionUpgrader
   #lan: LanDiscovery | undefined
   readonly #started = Promise.withResolvers<undefined>()
   #hasReadBook = false
@@ -100,8 +100,13 @@ export class Overlay {
     this.peerId = node.peerId.toString()
     this.#aloneSinceMs = now()
     const random = init.random ?? Math.random
-    const named = new Set(init.bootstrap.map(peerOf))
-    this.#book = new AddressBook(this.peerId, now, random, peer => named.has(peer) || init.isAdmitted?.(peer) === true)
+    const named = new Set(init.bootstrap.map(peerIdOfAddress))
+    this.#book = new PeerAddressBook(
+      this.peerId,
+      now,
+      random,
+      peer => named.has(peer) || init.isAdmitted?.(peer) === true
+    )
     this.#gossip = new Gossip({
       pubsub: node.services.pubsub,
       isStarted: () => node.status === 'started',
@@ -111,11 +116,11 @@ export class Overlay {
       log: init.log
     })
     this.#monitor = new ConnectionMonitor({
-      ...defined({ limits: init.pings || undefined }),
+      ...omitUndefined({ limits: init.pings || undefined }),
       connections: () => node.getConnections(),
       isPreferred: peer => neighbourIds.has(peer) && init.isAdmitted?.(peer) !== false
     })
-    this.#neighbours = new Neighbours({
+    this.#neighbours = new NeighbourManager({
       book: this.#book,
       bootstrap: init.bootstrap,
       isAdmitted: init.isAdmitted,
@@ -125,8 +130,8 @@ export class Overlay {
       connected: () => this.connected(),
       neighbours: () => this.#neighbourIds,
       hangUp: peer => (this.#reachability.holdsReservation(peer) ? undefined : this.#hangUp(peer)),
-      isTurnedAway: () => this.#reachability.reservations.isTurnedAway(),
-      wantsRelay: () => this.#reachability.reservations.wantsMore(),
+      isTurnedAway: () => this.#reachability.reservations.wasRefusedByFullRelay(),
+      wantsRelay: () => this.#reachability.reservations.needsMoreRelays(),
       dial: ({ peer }) => this.dialler.dialKnown(peer)
     })
     this.#connector = new Connector(node)
@@ -140,7 +145,7 @@ export class Overlay {
       onAddresses: () => this.#events.emit('moved', this.peerId)
     })
     this.dialler = this.#createDialler()
-    this.#detours = new Detours({
+    this.#directUpgrader = new DirectConnectionUpgrader({
       node,
       connector: this.#connector,
       book: this.#book,
@@ -156,7 +161,7 @@ export class Overlay {
       // In a private network, leave out relayed addresses. They reveal another member's id, and any stranger can request this list. Members
       // get all addresses in a sync.
       addresses: () => overlay.addresses().filter(each => !overlay.privacy.isPrivate() || !relayAddressOf(each)),
-      getsGossip: peer => overlay.privacy.mayKnow(peer),
+      getsGossip: peer => overlay.privacy.maySeeMembers(peer),
       holdsReservation: peer => overlay.#reachability.holdsReservation(peer),
       isOwnRelay: relay => overlay.#reachability.reservations.has(relay)
     })
@@ -171,18 +176,20 @@ export class Overlay {
 
   /** Returns the addresses for a ticket: those of this peer, and in an open network those of a few admitted neighbours, public ones first. */
   ticketAddresses(): readonly string[] {
-    if (this.privacy.isPrivate()) return this.addresses().slice(0, inTicket.addresses)
+    if (this.privacy.isPrivate()) return this.addresses().slice(0, ticketLimits.addresses)
     const members = this.admittedNeighbours()
     // Fall back to the bootstrap peers, because a peer prints a ticket at startup, before it has neighbours.
-    const peers = members.length > 0 ? members : this.#init.bootstrap.flatMap(address => peerOf(address) ?? [])
-    const others = widestFirst(peers.flatMap(peer => this.#book.vettedAddressesOf(peer))).filter(isBeyondMachine)
-    const byPeer = [...Map.groupBy([...this.addresses(), ...others], peerOf).values()]
-    return byPeer.slice(0, inTicket.peers).flatMap(addresses => addresses.slice(0, inTicket.addresses))
+    const peers = members.length > 0 ? members : this.#init.bootstrap.flatMap(address => peerIdOfAddress(address) ?? [])
+    const others = sortByReachability(peers.flatMap(peer => this.#book.listTrustedAddresses(peer))).filter(
+      isNonLoopback
+    )
+    const byPeer = [...Map.groupBy([...this.addresses(), ...others], peerIdOfAddress).values()]
+    return byPeer.slice(0, ticketLimits.peers).flatMap(addresses => addresses.slice(0, ticketLimits.addresses))
   }
 
-  /** See {@link Reachability.reach}. */
-  reach(): Reach | undefined {
-    return this.#reachability.reach()
+  /** See {@link Reachability.status}. */
+  reachabilityStatus(): ReachabilityStatus | undefined {
+    return this.#reachability.status()
   }
 
   connected(): ReadonlySet<string> {
@@ -204,7 +211,7 @@ export class Overlay {
   }
 
   /** Returns the connected peers of this network that support a protocol. */
-  neighboursWith(protocol: string): string[] {
+  listNeighboursSupporting(protocol: string): string[] {
     const connections = this.#node
       .getConnections()
       .filter(each => each.status === 'open' && this.#protocols.get(each)?.includes(protocol))
@@ -216,18 +223,22 @@ export class Overlay {
     return this.#book.addressesOf(peer)
   }
 
-  contacts(): Contacts {
+  connectivity(): PeerConnectivity {
     const aloneSinceMs = this.#neighbourIds.size === 0 ? this.#aloneSinceMs : undefined
-    const failures = this.#book.errors().slice(0, failuresShownMax).flatMap(worthShowing).slice(0, failuresShownMax)
+    const failures = this.#book
+      .listDialErrors()
+      .slice(0, failuresShownMax)
+      .flatMap(omitLoopbackFailures)
+      .slice(0, failuresShownMax)
     return {
       connected: this.connected(),
-      ...defined({ aloneSinceMs, failures: failures.length > 0 ? failures : undefined })
+      ...omitUndefined({ aloneSinceMs, failures: failures.length > 0 ? failures : undefined })
     }
   }
 
   /** Starts listening, and begins to dial other peers. @throws InstarError PortInUse */
   async start(): Promise<void> {
-    this.#book.hear((await this.#init.store?.readKnownPeers()) ?? [], 'addresses')
+    this.#book.addUnconfirmed((await this.#init.store?.readKnownPeers()) ?? [], 'addresses')
     this.#hasReadBook = true
     this.#listen()
     await this.#node.register(this.#init.peerProtocol, {
@@ -242,12 +253,12 @@ export class Overlay {
     }
     this.#started.resolve(undefined)
     await this.#reachability.start()
-    if (this.#init.mdns === true) await this.#searchLan()
+    if (this.#init.mdns === true) await this.#startLanDiscovery()
     this.#gossip.subscribe()
     this.#neighbours.start()
     if (this.#init.pings !== false) this.#monitor.start()
     this.#timers = [
-      setInterval(() => void this.#save(), saveEveryMs),
+      setInterval(() => void this.#saveAddressBook(), saveEveryMs),
       setInterval(() => this.#maintain(), maintainEveryMs)
     ]
     this.#init.log.info({ peer: this.peerId, addresses: this.addresses() }, 'listening')
@@ -256,7 +267,7 @@ export class Overlay {
   /** Waits up to a second until the neighbours have received all that was sent. Closing a connection can discard unsent data. */
   async flush(): Promise<void> {
     const connections = this.#node.getConnections().filter(each => this.#neighbourIds.has(each.remotePeer.toString()))
-    await Promise.all(connections.map(each => roundTrip(each, flushTimeoutMs)))
+    await Promise.all(connections.map(each => awaitRoundTrip(each, flushTimeoutMs)))
   }
 
   /** Disconnects from all peers. This takes at most a few seconds. */
@@ -267,30 +278,30 @@ export class Overlay {
     this.#lan?.stop()
     this.#lan = undefined
     await this.#reachability.stop()
-    await this.#save()
-    await stopNode(this.#node, this.#init.log)
+    await this.#saveAddressBook()
+    await stopLibp2pNode(this.#node, this.#init.log)
   }
 
   /** Connects to an address and returns the id of the peer there. @throws InstarError Unreachable */
   async connect(address: string, { signal }: { signal?: AbortSignal } = {}): Promise<string> {
     try {
-      const connection = await this.#node.dial(multiaddr(address), { signal: withTimeout(signal, openTimeoutMs) })
+      const connection = await this.#node.dial(multiaddr(address), { signal: signalWithTimeout(signal, openTimeoutMs) })
       return connection.remotePeer.toString()
     } catch (thrown) {
-      throw unreachable(address, thrown)
+      throw createUnreachableError(address, thrown)
     }
   }
 
   /** Opens a stream to a peer. Connects to it first if needed. @throws InstarError Unreachable */
   async openStream(peer: string, protocol: string, { signal }: { signal?: AbortSignal } = {}): Promise<Stream> {
-    const bounded = withTimeout(signal, openTimeoutMs)
+    const bounded = signalWithTimeout(signal, openTimeoutMs)
     try {
       // Wait for the overlay to start. The service can already make calls while the peer is still loading its roster.
       await unlessAborted(this.#started.promise, bounded)
       const connection = await unlessAborted(this.dialler.connect(peer), bounded)
       return await connection.newStream(protocol, { signal: bounded })
     } catch (thrown) {
-      throw unreachable(`peer ${shortPeer(peer)}`, thrown)
+      throw createUnreachableError(`peer ${shortenPeerId(peer)}`, thrown)
     }
   }
 
@@ -306,10 +317,10 @@ export class Overlay {
     try {
       const connections = this.#node.getConnections(peerIdFromString(peer)).filter(({ status }) => status === 'open')
       return await Promise.all(
-        connections.map(each => each.newStream(protocol, { signal: withTimeout(signal, openTimeoutMs) }))
+        connections.map(each => each.newStream(protocol, { signal: signalWithTimeout(signal, openTimeoutMs) }))
       )
     } catch (thrown) {
-      throw unreachable(`peer ${shortPeer(peer)}`, thrown)
+      throw createUnreachableError(`peer ${shortenPeerId(peer)}`, thrown)
     }
   }
 
@@ -327,24 +338,24 @@ export class Overlay {
   }
 
   /** Registers one of the topics in `topics.ts`. Call it before the start. */
-  topic(init: TopicInit): Topic {
+  topic(init: GossipTopicInit): GossipTopic {
     return this.#gossip.topic(init)
   }
 
   /** Stores addresses that the neighbour `from` has sent, which may include its own. This peer can dial them when it has few neighbours. */
-  learn(peers: readonly KnownPeer[], from?: string): void {
+  addKnownPeers(peers: readonly KnownPeerAddresses[], from?: string): void {
     const own = peers.find(({ peer }) => peer === from)
-    if (own !== undefined && this.#neighbourIds.has(own.peer)) this.#meet(own.peer, own.addresses)
-    if (this.#book.hear(peers)) this.#neighbours.maintain()
+    if (own !== undefined && this.#neighbourIds.has(own.peer)) this.#recordReportedAddresses(own.peer, own.addresses)
+    if (this.#book.addUnconfirmed(peers)) this.#neighbours.maintain()
   }
 
   /** Connects to a few more peers. Call it when the current neighbours lack something that this peer needs, such as a bundle. */
-  search(): void {
+  dialMorePeers(): void {
     this.#neighbours.search()
   }
 
   /** Returns this peer's id and addresses as an entry for its neighbours' address books. */
-  self(): KnownPeer {
+  self(): KnownPeerAddresses {
     return {
       peer: this.peerId,
       addresses: this.addresses().slice(0, addressesPerPeerMax),
@@ -353,7 +364,7 @@ export class Overlay {
   }
 
   /** Returns random peers whose addresses are confirmed, so that this peer can share them with others. */
-  knownPeers(countMax: number): readonly KnownPeer[] {
+  knownPeers(countMax: number): readonly KnownPeerAddresses[] {
     if (!this.privacy.isPrivate()) return this.#book.sample(countMax)
     // In a private network, share only admitted peers. Otherwise all members would dial a stranger that has connected to one of them.
     return this.#book
@@ -408,64 +419,64 @@ export class Overlay {
 
   #relayCandidates(): Connection[] {
     return this.admittedNeighbours()
-      .filter(peer => this.#book.addressesOf(peer).some(isBeyondMachine))
-      .flatMap(peer => this.#connector.best(peer) ?? [])
+      .filter(peer => this.#book.addressesOf(peer).some(isNonLoopback))
+      .flatMap(peer => this.#connector.findBestConnection(peer) ?? [])
       .filter(({ direct }) => direct)
   }
 
   #maintain(): void {
     this.#reachability.maintain()
-    this.#detours.maintain()
+    this.#directUpgrader.maintain()
   }
 
-  async #searchLan(): Promise<void> {
+  async #startLanDiscovery(): Promise<void> {
     const { LanDiscovery } = await import('./lan-discovery.js')
     const onAddress = (address: string): void =>
-      this.learn([{ peer: peerOf(address) ?? '', addresses: [address], lastSeenMs: this.#now() }])
+      this.addKnownPeers([{ peer: peerIdOfAddress(address) ?? '', addresses: [address], lastSeenMs: this.#now() }])
     // In a private network, give LAN discovery no address, so that it neither sends nor listens.
     const addresses = () => (this.privacy.isPrivate() ? [] : this.addresses())
     this.#lan = new LanDiscovery({ ...this.#init, addresses, onAddress })
   }
 
-  #meet(peer: string, addresses: readonly string[]): void {
-    if (!this.#book.meet(peer, addresses)) return
-    if (this.#book.all().length <= savedAtOnceMax) void this.#save()
+  #recordReportedAddresses(peer: string, addresses: readonly string[]): void {
+    if (!this.#book.setSelfReported(peer, addresses)) return
+    if (this.#book.all().length <= immediateSavePeersMax) void this.#saveAddressBook()
     this.#events.emit('moved', peer)
   }
 
   #listen(): void {
-    this.#node.addEventListener('connection:open', ({ detail }) => this.#limiter.opened(detail))
+    this.#node.addEventListener('connection:open', ({ detail }) => this.#limiter.handleOpened(detail))
     this.#node.addEventListener('peer:connect', ({ detail }) => this.#events.emit('connected', detail.toString()))
     this.#node.addEventListener('peer:disconnect', ({ detail }) => {
       this.#removeNeighbour(detail.toString())
       this.#events.emit('disconnected', detail.toString())
-      forgetPeerLater(this.#node, detail, this.#init.log)
+      schedulePeerRecordDeletion(this.#node, detail, this.#init.log)
       this.#neighbours.maintain()
     })
     this.#node.addEventListener('peer:identify', ({ detail }) => {
       // Other peers cannot dial a client, so do not store its addresses.
       if (!detail.protocols.includes(this.#init.peerProtocol)) return
       this.#protocols.set(detail.connection, detail.protocols)
-      this.#meet(detail.peerId.toString(), detail.listenAddrs.map(String))
+      this.#recordReportedAddresses(detail.peerId.toString(), detail.listenAddrs.map(String))
     })
   }
 
   #addNeighbour(peer: string): void {
     if (this.#neighbourIds.has(peer)) return
     this.#neighbourIds.add(peer)
-    this.#book.reached(peer)
+    this.#book.recordConnection(peer)
     this.#reachability.reservations.maintain()
     this.#events.emit('neighbour', peer)
   }
 
   #removeNeighbour(peer: string): void {
     if (!this.#neighbourIds.delete(peer)) return
-    this.#book.left(peer)
+    this.#book.recordDisconnect(peer)
     if (this.#neighbourIds.size === 0) this.#aloneSinceMs = this.#now()
     this.#events.emit('left', peer)
   }
 
-  async #save(): Promise<void> {
+  async #saveAddressBook(): Promise<void> {
     // If the overlay stops before it has read the address book, saving would overwrite the stored addresses with an empty list.
     if (!this.#hasReadBook) return
     try {
@@ -477,12 +488,12 @@ export class Overlay {
   }
 }
 
-function isBeyondMachine(address: string): boolean {
-  return scopeOf(address) !== 'loopback'
+function isNonLoopback(address: string): boolean {
+  return classifyAddressScope(address) !== 'loopback'
 }
 
 /** Leaves out a peer's loopback address if it has others. On another machine, that address always fails. */
-function worthShowing(errors: readonly AddressFailure[]): readonly AddressFailure[] {
-  const remote = errors.filter(({ address }) => isBeyondMachine(address))
+function omitLoopbackFailures(errors: readonly AddressFailure[]): readonly AddressFailure[] {
+  const remote = errors.filter(({ address }) => isNonLoopback(address))
   return remote.length > 0 ? remote : errors
 }

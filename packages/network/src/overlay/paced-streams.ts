@@ -1,12 +1,12 @@
 import type { GossipSubComponents } from '@chainsafe/libp2p-gossipsub'
 import { TokenBuckets } from '@instar/core'
-import { limitWindow, wrapHandlers } from '@instar/rpc'
+import { limitStreamWindow, wrapStreamHandlers } from '@instar/rpc'
 import type { Connection, Stream, StreamHandler } from '@libp2p/interface'
-import { frameLimits } from './compression.js'
-import { linkProtocol } from './gossip-link.js'
+import { gossipFrameLimits } from './compression.js'
+import { gossipLinkProtocol } from './gossip-link.js'
 import { gossipLimits } from './limits.js'
 
-/** The size of the read buffer. It holds the sender's whole flow-control window, in case `limitWindow` fails to shrink that window. */
+/** The size of the read buffer. It holds the sender's whole flow-control window, in case `limitStreamWindow` fails to shrink that window. */
 const readBufferBytes = 5 * 1024 * 1024
 
 /**
@@ -18,25 +18,25 @@ const readBufferBytes = 5 * 1024 * 1024
  *
  * A stranger's compressed frames count with the largest size that they can have after decompression.
  */
-export function withPacedStreams(
+export function withGossipRateLimit(
   components: GossipSubComponents,
   now: () => number,
   isAdmitted: (peer: string) => boolean = () => true
 ): GossipSubComponents {
   const { bytesPerSecond, bytesAtOnce } = gossipLimits
   const read = new TokenBuckets({ perSecond: bytesPerSecond, atOnce: bytesAtOnce, now })
-  const spend: Spend = (peer, { protocol }, bytes) =>
-    read.spend(peer, protocol === linkProtocol && !isAdmitted(peer) ? bytes * frameLimits.growthMax : bytes)
-  return wrapHandlers(components, handler => pacedBy(handler, spend))
+  const spend: ChargeBytes = (peer, { protocol }, bytes) =>
+    read.spend(peer, protocol === gossipLinkProtocol && !isAdmitted(peer) ? bytes * gossipFrameLimits.growthMax : bytes)
+  return wrapStreamHandlers(components, handler => rateLimitHandler(handler, spend))
 }
 
 /** Counts received bytes, and returns for how many milliseconds the stream must pause. */
-type Spend = (peer: string, stream: Stream, bytes: number) => number
+type ChargeBytes = (peer: string, stream: Stream, bytes: number) => number
 
-function pacedBy(handler: StreamHandler, spend: Spend): StreamHandler {
+function rateLimitHandler(handler: StreamHandler, spend: ChargeBytes): StreamHandler {
   return async (stream: Stream, connection: Connection) => {
     const peer = connection.remotePeer.toString()
-    limitWindow(stream, gossipLimits.windowBytesMax)
+    limitStreamWindow(stream, gossipLimits.windowBytesMax)
     await handler(stream, connection)
     // Add our listener only after gossipsub has added its own, because buffered data goes to the first listener.
     setImmediate(() => {

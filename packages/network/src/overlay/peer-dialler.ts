@@ -1,13 +1,20 @@
-import { DialFailure, relayAddressOf, relayedAddress, relayProtocols, waitAtMost, type Connector } from '@instar/rpc'
+import {
+  buildRelayedAddress,
+  DialFailure,
+  relayAddressOf,
+  relayProtocols,
+  waitAtMost,
+  type Connector
+} from '@instar/rpc'
 import type { Connection } from '@libp2p/interface'
-import { peerOf, type AddressBook } from './address-book.js'
-import type { Reservations } from './reservations.js'
+import { peerIdOfAddress, type PeerAddressBook } from './address-book.js'
+import type { RelayReservations } from './reservations.js'
 
 export interface PeerDiallerInit {
   readonly self: string
-  readonly connector: Pick<Connector, 'best' | 'connect'>
-  readonly book: AddressBook
-  readonly reservations: Pick<Reservations, 'relayAddresses'>
+  readonly connector: Pick<Connector, 'findBestConnection' | 'connect'>
+  readonly book: PeerAddressBook
+  readonly reservations: Pick<RelayReservations, 'relayAddresses'>
   readonly isAdmitted: (peer: string) => boolean
   readonly connections: () => readonly Connection[]
   readonly holdsReservation: (peer: string) => boolean
@@ -19,7 +26,7 @@ export interface PeerDiallerInit {
 /** The address lookup begins if the dial has not succeeded after this time. An outdated address often gives no error until its timeout. */
 const lookUpAfterMs = 1500
 /** This many of the oldest outbound connections are never closed as excess. They lead to the peer's long-term neighbours, and carry its gossip. */
-const keptCount = 16
+const protectedOldestCount = 16
 
 /** Connects to a peer by its id. */
 export class PeerDialler {
@@ -34,13 +41,13 @@ export class PeerDialler {
   /** Returns a connection to a peer. Looks the peer up if the known addresses fail. @throws DialFailure */
   async connect(peer: string): Promise<Connection> {
     const { connector } = this.#init
-    const open = connector.best(peer)
+    const open = connector.findBestConnection(peer)
     if (open !== undefined) return open
     const dialled = this.dialKnown(peer)
     await waitAtMost(lookUpAfterMs, Promise.allSettled([dialled]))
-    if (connector.best(peer) === undefined) await Promise.any([dialled, this.lookUp(peer)])
-    this.#closeSurplus()
-    return connector.best(peer) ?? dialled
+    if (connector.findBestConnection(peer) === undefined) await Promise.any([dialled, this.lookUp(peer)])
+    this.#closeExcessOutbound()
+    return connector.findBestConnection(peer) ?? dialled
   }
 
   /** Like {@link connect}, but without a lookup. */
@@ -49,12 +56,14 @@ export class PeerDialler {
     const known = this.#withoutOwnRelay(book.addressesOf(peer))
     // A member's addresses may be unknown or outdated here, but it often uses the same relays as this peer.
     const relays = isAdmitted(peer) ? reservations.relayAddresses() : []
-    const guessed = relays.filter(relay => peerOf(relay) !== peer).map(relay => relayedAddress(relay, peer))
+    const guessed = relays
+      .filter(relay => peerIdOfAddress(relay) !== peer)
+      .map(relay => buildRelayedAddress(relay, peer))
     try {
       return await connector.connect(peer, [...known, ...guessed])
     } catch (thrown) {
       const errors = thrown instanceof DialFailure ? thrown.failures.filter(each => known.includes(each.address)) : []
-      if (book.noteErrors(peer, errors)) onUnreachable(peer)
+      if (book.recordDialErrors(peer, errors)) onUnreachable(peer)
       throw thrown
     }
   }
@@ -63,7 +72,7 @@ export class PeerDialler {
   async tryAddresses(peer: string, addresses: readonly string[]): Promise<boolean> {
     const { connector } = this.#init
     await Promise.allSettled([connector.connect(peer, this.#withoutOwnRelay(addresses))])
-    return connector.best(peer) !== undefined
+    return connector.findBestConnection(peer) !== undefined
   }
 
   /**
@@ -78,7 +87,7 @@ export class PeerDialler {
    * Closes outbound connections above `outboundMax`. The general connection limit never closes outbound ones, so calls to many members
    * would otherwise block all new connections.
    */
-  #closeSurplus(): void {
+  #closeExcessOutbound(): void {
     const { connections, outboundMax, holdsReservation } = this.#init
     const outbound = connections().filter(({ direction }) => direction === 'outbound')
     const surplus = outbound.length - outboundMax
@@ -88,6 +97,7 @@ export class PeerDialler {
       // Closing the connection to a relay would end all connections through it.
       .filter(({ streams }) => !streams.some(({ protocol }) => protocol === relayProtocols.hop))
       .sort((a, b) => a.timeline.open - b.timeline.open)
-    for (const each of closable.slice(keptCount, keptCount + surplus)) each.abort(new Error('too many connections'))
+    for (const each of closable.slice(protectedOldestCount, protectedOldestCount + surplus))
+      each.abort(new Error('too many connections'))
   }
 }

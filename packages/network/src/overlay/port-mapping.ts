@@ -1,11 +1,11 @@
 import { setTimeout as wait } from 'node:timers/promises'
 import { upnpNat, type Gateway } from '@achingbrain/nat-port-mapper'
 import { messageOf } from '@instar/core'
-import { scopeOf } from '@instar/rpc'
+import { classifyAddressScope } from '@instar/rpc'
 
 /** How often the port mapping is renewed. A router loses the mapping when it restarts, and does not report a new external address. */
 const renewMs = 60_000
-const answerMs = 5000
+const upnpTimeoutMs = 5000
 
 /** Keeps a port of the router forwarded to this peer with UPnP, from its creation until `stop`. The mapping expires at the router an hour later. */
 export class PortMapping {
@@ -42,28 +42,32 @@ export class PortMapping {
   }
 
   async #map(listening: readonly string[]): Promise<string> {
-    const local = listening.filter(each => each.startsWith('/ip4/') && scopeOf(each) === 'local')
+    const local = listening.filter(each => each.startsWith('/ip4/') && classifyAddressScope(each) === 'local')
     if (local.length === 0) throw new Error('this peer listens on no IPv4 address of a local network')
     const router = await this.#findRouter()
     // A machine can be in several networks, such as that of its containers. Prefer the address in the router's subnet.
     const near = local.find(each => each.startsWith(`/ip4/${router.host.replace(/\d+$/, '')}`)) ?? local[0] ?? ''
     const [, , ip = '', , port] = near.split('/')
     const externalPort = Number(this.addresses[0]?.split('/')[4] ?? port)
-    const mapped = await router.map(Number(port), ip, { protocol: 'TCP', externalPort, signal: this.#limit() })
+    const mapped = await router.map(Number(port), ip, {
+      protocol: 'TCP',
+      externalPort,
+      signal: this.#createTimeoutSignal()
+    })
     const address = `/ip4/${mapped.externalHost}/tcp/${mapped.externalPort}`
-    if (!/^\/ip4\/[1-9][\d.]+\/tcp\/\d+$/.test(address) || scopeOf(address) !== 'public')
+    if (!/^\/ip4\/[1-9][\d.]+\/tcp\/\d+$/.test(address) || classifyAddressScope(address) !== 'public')
       throw new Error(`the router has no public address (${mapped.externalHost})`)
     return address
   }
 
   async #findRouter(): Promise<Gateway> {
     const client = upnpNat({ description: 'Instar', autoRefresh: false, ttl: 3_600_000 })
-    for await (const router of client.findGateways({ signal: this.#limit(), searchInterval: 1000 }))
+    for await (const router of client.findGateways({ signal: this.#createTimeoutSignal(), searchInterval: 1000 }))
       if (router.family === 'IPv4') return router
     throw new Error('no router responds to UPnP (IGD version 2)')
   }
 
-  #limit(): AbortSignal {
-    return AbortSignal.any([this.#stopping.signal, AbortSignal.timeout(answerMs)])
+  #createTimeoutSignal(): AbortSignal {
+    return AbortSignal.any([this.#stopping.signal, AbortSignal.timeout(upnpTimeoutMs)])
   }
 }

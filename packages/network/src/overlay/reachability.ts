@@ -1,16 +1,22 @@
-import { defined } from '@instar/core'
-import { relayedAddress, relayedPerConnectionMax, relayProtocols, scopeOf, widestFirst } from '@instar/rpc'
+import { omitUndefined } from '@instar/core'
+import {
+  buildRelayedAddress,
+  classifyAddressScope,
+  relayedPerConnectionMax,
+  relayProtocols,
+  sortByReachability
+} from '@instar/rpc'
 import type { Connection } from '@libp2p/interface'
 import { multiaddr } from '@multiformats/multiaddr'
-import { addressesPerPeerMax, peerOf } from './address-book.js'
+import { addressesPerPeerMax, peerIdOfAddress } from './address-book.js'
 import { relayLimits } from './limits.js'
 import type { OverlayInit, OverlayParts } from './overlay-parts.js'
 import type { PortMapping } from './port-mapping.js'
 import { Relay, type RelayLoad } from './relay.js'
-import { Reservations } from './reservations.js'
+import { RelayReservations } from './reservations.js'
 
 /** How other machines reach a peer. */
-export interface Reach {
+export interface ReachabilityStatus {
   /** The addresses that other networks may be able to dial: announced, mapped with UPnP, or public. */
   readonly direct: string[]
   /** Whether a direct connection from another network has arrived since these addresses last changed. */
@@ -33,7 +39,7 @@ export interface ReachabilityInit
 
 /** Makes this peer reachable, and keeps the list of its addresses. A peer that other networks reach directly also runs a relay. */
 export class Reachability {
-  readonly reservations: Reservations
+  readonly reservations: RelayReservations
   readonly #init: ReachabilityInit
   readonly #relay: Relay | undefined
   #mapping: PortMapping | undefined
@@ -43,7 +49,7 @@ export class Reachability {
 
   constructor(init: ReachabilityInit) {
     this.#init = init
-    this.reservations = new Reservations({ ...init, onChange: () => this.#update() })
+    this.reservations = new RelayReservations({ ...init, onChange: () => this.#update() })
     const limits = { ...relayLimits, ...(init.relay || {}) }
     this.#relay =
       init.relay === false ? undefined : new Relay({ ...init, limits, addresses: () => this.#relayAddresses() })
@@ -77,11 +83,12 @@ export class Reachability {
   }
 
   /** Returns how other machines reach this peer. Undefined if only programs on this machine can reach it. */
-  reach(): Reach | undefined {
-    if (this.#mapping === undefined && this.#addresses.every(each => scopeOf(each) === 'loopback')) return undefined
-    const relays = [...new Set(this.reservations.relayAddresses().flatMap(address => peerOf(address) ?? []))]
+  status(): ReachabilityStatus | undefined {
+    if (this.#mapping === undefined && this.#addresses.every(each => classifyAddressScope(each) === 'loopback'))
+      return undefined
+    const relays = [...new Set(this.reservations.relayAddresses().flatMap(address => peerIdOfAddress(address) ?? []))]
     const relaying = this.#relayAddresses().length === 0 ? undefined : this.#relay?.load()
-    const optional = defined({ relaying, upnpError: this.#mapping?.error })
+    const optional = omitUndefined({ relaying, upnpError: this.#mapping?.error })
     return { direct: [...this.#direct], isConfirmed: this.#isConfirmed, relays, ...optional }
   }
 
@@ -92,7 +99,7 @@ export class Reachability {
   maintain(): void {
     this.#update()
     this.reservations.maintain()
-    this.#relay?.sweep()
+    this.#relay?.pruneReservations()
   }
 
   #update(): void {
@@ -104,12 +111,13 @@ export class Reachability {
     const own = [...(this.#mapping?.addresses ?? []), ...node.services.listening.addresses()].map(named)
     const relayed = this.reservations
       .relayAddresses()
-      .map(relay => relayedAddress(relay, self))
-      .filter(address => peerOf(address) === self)
-    const all = [...new Set([...announced, ...widestFirst([...own, ...relayed])])]
+      .map(relay => buildRelayedAddress(relay, self))
+      .filter(address => peerIdOfAddress(address) === self)
+    const all = [...new Set([...announced, ...sortByReachability([...own, ...relayed])])]
     if (all.join() === this.#addresses.join()) return
     const direct = all.filter(
-      each => scopeOf(each) === 'public' || (scopeOf(each) === 'local' && announced.includes(each))
+      each =>
+        classifyAddressScope(each) === 'public' || (classifyAddressScope(each) === 'local' && announced.includes(each))
     )
     if (!direct.some(each => this.#direct.includes(each))) this.#isConfirmed = false
     this.#direct = direct.slice(0, addressesPerPeerMax)
@@ -126,14 +134,14 @@ export class Reachability {
   }
 
   #isFromOutside({ direction, remoteAddr }: Connection): boolean {
-    if (direction === 'outbound' || scopeOf(remoteAddr.toString()) !== 'public') return false
-    const network = networkOf(remoteAddr.toString())
-    return this.#direct.length > 0 && !this.#direct.some(own => networkOf(own) === network)
+    if (direction === 'outbound' || classifyAddressScope(remoteAddr.toString()) !== 'public') return false
+    const network = extractNetworkPrefix(remoteAddr.toString())
+    return this.#direct.length > 0 && !this.#direct.some(own => extractNetworkPrefix(own) === network)
   }
 }
 
 /** Returns the part of an address that all machines in one home network share: the whole IPv4 address, or the first 64 bits of an IPv6 address. */
-function networkOf(address: string): string {
+function extractNetworkPrefix(address: string): string {
   const bytesWithCode = address.startsWith('/ip6/') ? 9 : 5
   return multiaddr(address).bytes.subarray(0, bytesWithCode).join()
 }

@@ -6,25 +6,31 @@
 // limit, and its reservations outlast their connections.
 
 import { TokenBucket } from '@instar/core'
-import { Libp2pTransport, limitWindow, relayedPerConnectionMax, relayProtocols, type FrameTransport } from '@instar/rpc'
+import {
+  Libp2pTransport,
+  limitStreamWindow,
+  relayedPerConnectionMax,
+  relayProtocols,
+  type FrameTransport
+} from '@instar/rpc'
 import type { Connection, Stream } from '@libp2p/interface'
 import { multiaddr } from '@multiformats/multiaddr'
 import { toString } from 'uint8arrays'
-import { machineOf } from './connection-limiter.js'
+import { identifyRemoteMachine } from './connection-limiter.js'
 import type { relayLimits } from './limits.js'
-import type { Refusals } from './refusals.js'
+import type { RejectionCounter } from './refusals.js'
 import {
-  ask,
-  bytesOf,
-  decodeMessage,
-  encodeMessage,
-  fields,
-  has,
-  receive,
-  send,
-  statuses,
-  types,
-  type Message
+  decodeRelayMessage,
+  encodeRelayMessage,
+  hasRelayFieldValue,
+  listRelayFieldBytes,
+  receiveRelayMessage,
+  relayFields,
+  relayMessageTypes,
+  relayStatuses,
+  sendRelayMessage,
+  sendRelayRequest,
+  type RelayMessage
 } from './relay-messages.js'
 
 export interface RelayInit {
@@ -32,7 +38,7 @@ export interface RelayInit {
   readonly isAdmitted: (peer: string) => boolean
   /** The addresses at which other networks reach this peer. Without one, the relay takes no reservations. */
   readonly addresses: () => readonly string[]
-  readonly refusals: Refusals
+  readonly refusals: RejectionCounter
   readonly now: () => number
 }
 
@@ -58,7 +64,7 @@ const unreadBytesMax = 4096
  * The lifetime that the relay reports for a reservation, because the protocol requires one. In fact, a reservation lasts as long as its
  * connection.
  */
-const promisedSeconds = 3600
+const reservationTtlSeconds = 3600
 
 /** Forwards connections to the members that have a reservation. */
 export class Relay {
@@ -86,20 +92,24 @@ export class Relay {
   async serve(stream: Stream, connection: Connection): Promise<void> {
     // Keep the read buffer small: until a circuit exists, the other end should send only its request.
     stream.maxReadBufferLength = unreadBytesMax
-    const request = await receive(stream)
-    if (!connection.direct) answer(stream, statuses.refused)
-    else if (has(request, fields.hop.type, types.hop.reserve)) this.#reserve(stream, connection)
+    const request = await receiveRelayMessage(stream)
+    if (!connection.direct) sendStatus(stream, relayStatuses.refused)
+    else if (hasRelayFieldValue(request, relayFields.hop.type, relayMessageTypes.hop.reserve))
+      this.#reserve(stream, connection)
     else {
-      const [id = new Uint8Array()] = bytesOf(decodeMessage(bytesOf(request, fields.hop.peer)[0]), fields.peer.id)
+      const [id = new Uint8Array()] = listRelayFieldBytes(
+        decodeRelayMessage(listRelayFieldBytes(request, relayFields.hop.peer)[0]),
+        relayFields.peer.id
+      )
       const status = await this.#connect(stream, connection, toString(id, 'base58btc'))
-      if (status === statuses.ok) return
-      answer(stream, status)
+      if (status === relayStatuses.ok) return
+      sendStatus(stream, status)
     }
     await stream.close()
   }
 
   /** Removes the relay reservations of peers that have disconnected or are no longer admitted. */
-  sweep(): void {
+  pruneReservations(): void {
     for (const [peer, connection] of this.#reservations) {
       // Closing the connection notifies the peer that its relay reservation is revoked.
       if (!this.#init.isAdmitted(peer)) connection.abort(new Error('the peer is no longer admitted'))
@@ -111,59 +121,60 @@ export class Relay {
     const { limits, isAdmitted, refusals, now } = this.#init
     const peer = connection.remotePeer.toString()
     const addresses = this.#init.addresses()
-    if (addresses.length === 0) return answer(stream, statuses.refused)
-    if (!isAdmitted(peer)) return answer(stream, statuses.denied)
+    if (addresses.length === 0) return sendStatus(stream, relayStatuses.refused)
+    if (!isAdmitted(peer)) return sendStatus(stream, relayStatuses.denied)
     const before = this.#reservations.get(peer)
     if (before === undefined && this.#reservations.size >= limits.members) {
       refusals.count('connection', 'RelayFull', peer)
-      return answer(stream, statuses.full)
+      return sendStatus(stream, relayStatuses.full)
     }
     this.#reservations.set(peer, connection)
     // The member's earlier connection is dead. End its circuits now, so that their other ends reconnect.
     for (const each of this.#circuits)
       if (each.target === before && before !== connection) each.stream.abort(new Error('the peer has reconnected'))
-    const reservation = encodeMessage([
-      [fields.reservation.expire, Math.floor(now() / 1000) + promisedSeconds],
-      ...addresses.map(address => [fields.reservation.addresses, multiaddr(address).bytes] as const)
+    const reservation = encodeRelayMessage([
+      [relayFields.reservation.expire, Math.floor(now() / 1000) + reservationTtlSeconds],
+      ...addresses.map(address => [relayFields.reservation.addresses, multiaddr(address).bytes] as const)
     ])
-    answer(stream, statuses.ok, [[fields.hop.reservation, reservation]])
+    sendStatus(stream, relayStatuses.ok, [[relayFields.hop.reservation, reservation]])
   }
 
   /** Connects a stream to a member, and returns the status. The caller sends the response for any status other than `ok`. */
   async #connect(stream: Stream, { remotePeer, remoteAddr }: Connection, member: string): Promise<number> {
     const target = this.#reservations.get(member)
-    if (target?.status !== 'open' || stream.status !== 'open') return statuses.noReservation
-    const stranger = this.#init.isAdmitted(remotePeer.toString()) ? undefined : machineOf(remoteAddr)
+    if (target?.status !== 'open' || stream.status !== 'open') return relayStatuses.noReservation
+    const stranger = this.#init.isAdmitted(remotePeer.toString()) ? undefined : identifyRemoteMachine(remoteAddr)
     const circuit = { stream, target, stranger }
-    if (!this.#hasRoomFor(circuit)) {
+    if (!this.#hasCapacityFor(circuit)) {
       this.#init.refusals.count('connection', 'RelayFull', remotePeer.toString())
-      return statuses.full
+      return relayStatuses.full
     }
     this.#circuits.add(circuit)
     let far: Stream | undefined
     try {
-      const asked = await ask(target, relayProtocols.stop, [
-        [fields.stop.type, types.stop.connect],
-        [fields.stop.peer, encodeMessage([[fields.peer.id, remotePeer.toMultihash().bytes]])]
+      const asked = await sendRelayRequest(target, relayProtocols.stop, [
+        [relayFields.stop.type, relayMessageTypes.stop.connect],
+        [relayFields.stop.peer, encodeRelayMessage([[relayFields.peer.id, remotePeer.toMultihash().bytes]])]
       ])
       far = asked.stream
-      if (!has(asked.answer, fields.stop.status, statuses.ok)) throw new Error('the member refuses the connection')
-      answer(stream, statuses.ok)
+      if (!hasRelayFieldValue(asked.answer, relayFields.stop.status, relayStatuses.ok))
+        throw new Error('the member refuses the connection')
+      sendStatus(stream, relayStatuses.ok)
     } catch (thrown) {
       far?.abort(thrown as Error)
       this.#circuits.delete(circuit)
-      return statuses.failed
+      return relayStatuses.failed
     }
     stream.addEventListener('close', () => void this.#circuits.delete(circuit))
     this.#join(stream, far)
-    return statuses.ok
+    return relayStatuses.ok
   }
 
   /**
    * Whether the limits allow one more circuit. Clients and other strangers may use half of each limit, so that capacity remains for
    * members. One machine may use half of that share.
    */
-  #hasRoomFor({ target, stranger }: Circuit): boolean {
+  #hasCapacityFor({ target, stranger }: Circuit): boolean {
     const fits = (circuits: readonly Circuit[], limit: number): boolean => {
       const strangers = circuits.filter(each => each.stranger !== undefined)
       const ofMachine = strangers.filter(each => each.stranger === stranger)
@@ -194,7 +205,7 @@ class CircuitEnd {
 
   /** @param spend - counts forwarded bytes, and returns how many milliseconds to pause */
   constructor(stream: Stream, spend: (bytes: number) => number) {
-    limitWindow(stream, windowBytesMax)
+    limitStreamWindow(stream, windowBytesMax)
     this.#transport = new Libp2pTransport(stream)
     this.#spend = spend
   }
@@ -229,6 +240,10 @@ class CircuitEnd {
   }
 }
 
-function answer(stream: Stream, status: number, more: Message = []): void {
-  send(stream, [[fields.hop.type, types.hop.status], ...more, [fields.hop.status, status]])
+function sendStatus(stream: Stream, status: number, more: RelayMessage = []): void {
+  sendRelayMessage(stream, [
+    [relayFields.hop.type, relayMessageTypes.hop.status],
+    ...more,
+    [relayFields.hop.status, status]
+  ])
 }

@@ -3,8 +3,16 @@ import { relayProtocols } from '@instar/rpc'
 import type { Connection } from '@libp2p/interface'
 import { multiaddr } from '@multiformats/multiaddr'
 import type { Logger } from 'pino'
-import { peerOf } from './address-book.js'
-import { ask, bytesOf, decodeMessage, fields, has, statuses, types } from './relay-messages.js'
+import { peerIdOfAddress } from './address-book.js'
+import {
+  decodeRelayMessage,
+  hasRelayFieldValue,
+  listRelayFieldBytes,
+  relayFields,
+  relayMessageTypes,
+  relayStatuses,
+  sendRelayRequest
+} from './relay-messages.js'
 
 const relaysWanted = 2
 /** The maximum number of addresses stored for one relay, which is enough for IPv4 and IPv6. */
@@ -15,7 +23,7 @@ const addressesPerRelayMax = 2
  */
 const retryMs = { soon: 1500, late: 60_000, full: 60_000 }
 
-export interface ReservationsInit {
+export interface RelayReservationsInit {
   /** One direct connection to each admitted neighbour that may be a relay. */
   readonly candidates: () => readonly Connection[]
   readonly onChange: () => void
@@ -27,14 +35,14 @@ export interface ReservationsInit {
  * blocks some machines from dialling it. libp2p's own relay discovery would also use strangers as relays, and never retries after a
  * rejection.
  */
-export class Reservations {
-  readonly #init: ReservationsInit
+export class RelayReservations {
+  readonly #init: RelayReservationsInit
   /** The addresses of each relay, by its peer id. The list is empty while the request is under way. */
   readonly #relays = new Map<string, readonly string[]>()
   readonly #notBeforeMs = new WeakMap<Connection, number>()
   #fullAtMs = -Infinity
 
-  constructor(init: ReservationsInit) {
+  constructor(init: RelayReservationsInit) {
     this.#init = init
   }
 
@@ -47,21 +55,21 @@ export class Reservations {
     return this.#relays.has(relay)
   }
 
-  wantsMore(): boolean {
+  needsMoreRelays(): boolean {
     return this.#relays.size < relaysWanted
   }
 
   /** Whether this peer has no relay, and a full one has recently refused it. */
-  isTurnedAway(): boolean {
+  wasRefusedByFullRelay(): boolean {
     return this.relayAddresses().length === 0 && performance.now() < this.#fullAtMs + 2 * retryMs.full
   }
 
   /** Requests relay reservations from neighbours if this peer has too few. */
   maintain(): void {
-    if (!this.wantsMore()) return
+    if (!this.needsMoreRelays()) return
     for (const connection of this.#init.candidates()) {
       const isDue = performance.now() >= (this.#notBeforeMs.get(connection) ?? 0)
-      if (isDue && this.wantsMore() && !this.has(connection.remotePeer.toString())) void this.#reserve(connection)
+      if (isDue && this.needsMoreRelays() && !this.has(connection.remotePeer.toString())) void this.#reserve(connection)
     }
   }
 
@@ -69,7 +77,7 @@ export class Reservations {
     const { onChange, log } = this.#init
     const relay = connection.remotePeer.toString()
     this.#relays.set(relay, [])
-    const outcome = await request(connection).catch((thrown: unknown) => {
+    const outcome = await requestReservation(connection).catch((thrown: unknown) => {
       log.debug({ relay, cause: messageOf(thrown) }, 'could not get a reservation at a relay')
       return (thrown as Error).name === 'UnsupportedProtocolError' ? ('late' as const) : ('soon' as const)
     })
@@ -91,14 +99,16 @@ export class Reservations {
 }
 
 /** Requests a relay reservation. Returns the relay's addresses, or after a rejection the key of the retry delay in `retryMs`. */
-async function request(connection: Connection): Promise<readonly string[] | keyof typeof retryMs> {
-  const { stream, answer } = await ask(connection, relayProtocols.hop, [[fields.hop.type, types.hop.reserve]])
+async function requestReservation(connection: Connection): Promise<readonly string[] | keyof typeof retryMs> {
+  const { stream, answer } = await sendRelayRequest(connection, relayProtocols.hop, [
+    [relayFields.hop.type, relayMessageTypes.hop.reserve]
+  ])
   await stream.close()
-  if (has(answer, fields.hop.status, statuses.denied)) return 'soon'
-  if (has(answer, fields.hop.status, statuses.full)) return 'full'
-  const reservation = decodeMessage(bytesOf(answer, fields.hop.reservation)[0])
-  const addresses = bytesOf(reservation, fields.reservation.addresses)
+  if (hasRelayFieldValue(answer, relayFields.hop.status, relayStatuses.denied)) return 'soon'
+  if (hasRelayFieldValue(answer, relayFields.hop.status, relayStatuses.full)) return 'full'
+  const reservation = decodeRelayMessage(listRelayFieldBytes(answer, relayFields.hop.reservation)[0])
+  const addresses = listRelayFieldBytes(reservation, relayFields.reservation.addresses)
     .map(bytes => multiaddr(bytes).toString())
-    .filter(address => peerOf(address) === connection.remotePeer.toString())
+    .filter(address => peerIdOfAddress(address) === connection.remotePeer.toString())
   return addresses.length === 0 ? 'late' : addresses.slice(0, addressesPerRelayMax)
 }

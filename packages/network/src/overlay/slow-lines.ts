@@ -2,7 +2,7 @@
 // megabyte in that queue delays every call by 30 s at 256 kbit/s. So a sender of bulk data sends one portion, and then pings over the same
 // connection. The response proves that the portion has arrived. The size of the portions adapts, so that each takes one or two seconds.
 
-import { Libp2pTransport, roundTrip, type TransportEvents } from '@instar/rpc'
+import { awaitRoundTrip, Libp2pTransport, type TransportEvents } from '@instar/rpc'
 import type { Connection, Stream, StreamMessageEvent } from '@libp2p/interface'
 
 const portionMs = 1000
@@ -10,7 +10,7 @@ const portionBytes = { min: 4 * 1024, first: 32 * 1024, max: 16 * 1024 * 1024 }
 const roundTripMsMax = 60_000
 
 /** Enforces an operator's bandwidth limit, which several transfers share. */
-export class RateLimit {
+export class BandwidthLimiter {
   readonly bytesPerMs: number
   #freeAtMs = 0
 
@@ -31,7 +31,7 @@ export class RateLimit {
 }
 
 /** Under a bandwidth limit, each stream gets its bandwidth in time slices of this length, in round-robin order. */
-const turnMs = 50
+const timeSliceMs = 50
 
 /** A transport that paces large transfers, so that they do not starve the other streams of its connection. The receiver needs no special support. */
 export class BulkTransport extends Libp2pTransport {
@@ -42,14 +42,14 @@ export class BulkTransport extends Libp2pTransport {
   /** The bytes of the current portion that are not sent yet. */
   #left = portionBytes.first
   #isStreamFull = false
-  readonly #rate: RateLimit | undefined
+  readonly #rate: BandwidthLimiter | undefined
   /** The bytes that the rate limit has granted, and that are not sent yet. */
   #granted = 0
-  #turn: NodeJS.Timeout | undefined
+  #grantTimer: NodeJS.Timeout | undefined
   /** The shortest round-trip time so far, which estimates the link's base latency. Smaller portions would not reduce it. */
   #delayMs = portionMs
 
-  constructor(stream: Stream, connection: Connection, rate?: RateLimit) {
+  constructor(stream: Stream, connection: Connection, rate?: BandwidthLimiter) {
     super(stream)
     this.#rate = rate
     this.#connection = connection
@@ -85,7 +85,7 @@ export class BulkTransport extends Libp2pTransport {
     while (this.#left > 0 && !this.#isStreamFull) {
       const [piece] = this.#queue
       if (piece === undefined) return true
-      if (this.#granted === 0 && !this.#askForTurn(piece.length)) return false
+      if (this.#granted === 0 && !this.#requestBandwidth(piece.length)) return false
       const part = piece.subarray(0, Math.min(this.#left, this.#granted))
       if (part.length < piece.length) this.#queue[0] = piece.subarray(part.length)
       else this.#queue.shift()
@@ -98,12 +98,12 @@ export class BulkTransport extends Libp2pTransport {
   }
 
   /** Requests bandwidth from the rate limit, and returns whether bytes may be sent now. If not, sending resumes once the limit grants them. */
-  #askForTurn(wanted: number): boolean {
+  #requestBandwidth(wanted: number): boolean {
     if (this.#rate === undefined) this.#granted = Infinity
-    else if (this.#turn === undefined) {
-      const bytes = Math.ceil(Math.min(wanted + 1, this.#rate.bytesPerMs * turnMs))
-      this.#turn = setTimeout(() => {
-        this.#turn = undefined
+    else if (this.#grantTimer === undefined) {
+      const bytes = Math.ceil(Math.min(wanted + 1, this.#rate.bytesPerMs * timeSliceMs))
+      this.#grantTimer = setTimeout(() => {
+        this.#grantTimer = undefined
         this.#granted = bytes
         if (this.#queue.length > 0 && this.#flush()) this.#events?.drain()
       }, this.#rate.reserve(bytes)).unref()
@@ -113,7 +113,7 @@ export class BulkTransport extends Libp2pTransport {
 
   async #awaitArrival(): Promise<void> {
     const sentMs = performance.now()
-    await roundTrip(this.#connection, roundTripMsMax)
+    await awaitRoundTrip(this.#connection, roundTripMsMax)
     const tookMs = performance.now() - sentMs
     this.#delayMs = Math.min(this.#delayMs, tookMs)
     const fitting = Math.round(this.#portion * Math.min(2, (portionMs + this.#delayMs) / tookMs))
@@ -129,7 +129,7 @@ const progressBytesMin = 8 * 1024
  * Runs an operation that reads from a stream, and aborts its signal after a period in which almost no bytes have arrived. A fixed timeout
  * would fail on a slow link. The stream must already have its reader, because buffered bytes go to the first listener.
  */
-export async function whileProgressing<T>(
+export async function withStallTimeout<T>(
   stream: Stream,
   periodMs: number,
   operation: (stalled: AbortSignal) => Promise<T>

@@ -1,12 +1,12 @@
-import { defined, messageOf, type Admission, type Announcement } from '@instar/core'
+import { messageOf, omitUndefined, type Announcement, type PeerAdmission } from '@instar/core'
 import type { Logger } from 'pino'
-import { Verification, type Announcer } from '../admission/admission-checker.js'
-import type { Store, StoredAnnouncement } from '../store/store.js'
+import { CachedVerification, type AdmissionSubject } from '../admission/admission-checker.js'
+import type { PeerDatabase, StoredAnnouncement } from '../store/store.js'
 import { readStoredAnnouncement } from './announcement-envelope.js'
 
 interface StoredRosterInit {
-  readonly store: Pick<Store, 'announcementSlices' | 'writeAnnouncements'>
-  readonly judge: (announcer: Announcer) => Admission
+  readonly store: Pick<PeerDatabase, 'iterateAnnouncementSlices' | 'writeAnnouncements'>
+  readonly judge: (announcer: AdmissionSubject) => PeerAdmission
   readonly log: Pick<Logger, 'warn'>
   /** Ends the load early. The roster is then incomplete, so the peer must stop. */
   readonly signal: AbortSignal | undefined
@@ -14,8 +14,8 @@ interface StoredRosterInit {
 
 interface RestoredAnnouncement extends StoredAnnouncement {
   readonly statement: Announcement
-  readonly admission: Admission
-  readonly verification: Verification
+  readonly admission: PeerAdmission
+  readonly verification: CachedVerification
 }
 
 /**
@@ -27,15 +27,15 @@ export async function loadStoredRoster(
   restore: (announcement: RestoredAnnouncement) => void
 ): Promise<void> {
   const marked: StoredAnnouncement[][] = []
-  for await (const slice of store.announcementSlices()) {
+  for await (const slice of store.iterateAnnouncementSlices()) {
     if (signal?.aborted === true) return
     const changed = slice.flatMap(record => {
       const statement = readStoredAnnouncement(record.envelope)
       if (statement === undefined) return []
-      const verification = new Verification(record.verifiedUnder)
+      const verification = new CachedVerification(record.verifiedUnder)
       restore({ ...record, statement, verification, admission: judge({ ...statement, verification }) })
       const { verifiedUnder = record.verifiedUnder } = verification
-      return verifiedUnder === record.verifiedUnder ? [] : { ...record, ...defined({ verifiedUnder }) }
+      return verifiedUnder === record.verifiedUnder ? [] : { ...record, ...omitUndefined({ verifiedUnder }) }
     })
     if (changed.length > 0) marked.push(changed)
   }

@@ -5,19 +5,19 @@ type Limits = Pick<
   'judgingPerPeerMax' | 'judgingMax' | 'waitingPerPeerMax' | 'waitingBytesPerPeerMax'
 >
 
-interface Waiting {
+interface QueuedValidation {
   readonly bytes: number
   readonly begin: () => void
 }
 
-interface OfPeer {
+interface PeerQueue {
   running: number
   bytes: number
-  readonly waiting: Waiting[]
+  readonly waiting: QueuedValidation[]
 }
 
 /** The queue yields to the event loop after starting this many validations, which take a few milliseconds. So the peer keeps serving calls. */
-const begunPerTickMax = 8
+const startsPerTickMax = 8
 
 /**
  * Limits how many gossip messages are validated concurrently, per neighbour and in total. Neighbours are served round-robin, so a flood
@@ -25,7 +25,7 @@ const begunPerTickMax = 8
  */
 export class ValidationQueue {
   readonly #limits: Limits
-  readonly #peers = new Map<string, OfPeer>()
+  readonly #peers = new Map<string, PeerQueue>()
   #running = 0
   #begunInTick = 0
 
@@ -34,34 +34,34 @@ export class ValidationQueue {
   }
 
   /** Queues `work` in the neighbour's queue, and resolves with its result. @returns undefined, without waiting, if that queue is full */
-  judge<T>(peer: string, bytes: number, work: () => Promise<T>): Promise<T> | undefined {
-    const ofPeer = this.#peers.get(peer) ?? { running: 0, bytes: 0, waiting: [] }
+  enqueue<T>(peer: string, bytes: number, work: () => Promise<T>): Promise<T> | undefined {
+    const queue = this.#peers.get(peer) ?? { running: 0, bytes: 0, waiting: [] }
     const { waitingPerPeerMax, waitingBytesPerPeerMax } = this.#limits
-    if (ofPeer.waiting.length >= waitingPerPeerMax || ofPeer.bytes + bytes > waitingBytesPerPeerMax) return undefined
-    this.#peers.set(peer, ofPeer)
+    if (queue.waiting.length >= waitingPerPeerMax || queue.bytes + bytes > waitingBytesPerPeerMax) return undefined
+    this.#peers.set(peer, queue)
     return new Promise<T>((resolve, reject) => {
       const begin = (): void => {
         work()
           .then(resolve, reject)
-          .finally(() => this.#ended(peer, ofPeer))
+          .finally(() => this.#ended(peer, queue))
       }
-      ofPeer.waiting.push({ bytes, begin })
-      ofPeer.bytes += bytes
+      queue.waiting.push({ bytes, begin })
+      queue.bytes += bytes
       this.#next()
     })
   }
 
   #next(): void {
-    while (this.#running < this.#limits.judgingMax && this.#begunInTick < begunPerTickMax) {
+    while (this.#running < this.#limits.judgingMax && this.#begunInTick < startsPerTickMax) {
       const turn = this.#firstReady()
       if (turn === undefined) return
-      const [peer, ofPeer] = turn
+      const [peer, queue] = turn
       // Move this neighbour to the back of the round-robin queue.
       this.#peers.delete(peer)
-      this.#peers.set(peer, ofPeer)
-      const { bytes, begin } = ofPeer.waiting.shift() as Waiting
-      ofPeer.bytes -= bytes
-      ofPeer.running++
+      this.#peers.set(peer, queue)
+      const { bytes, begin } = queue.waiting.shift() as QueuedValidation
+      queue.bytes -= bytes
+      queue.running++
       this.#running++
       if (this.#begunInTick++ === 0) setImmediate(() => this.#endTick())
       begin()
@@ -73,16 +73,16 @@ export class ValidationQueue {
     this.#next()
   }
 
-  #firstReady(): [string, OfPeer] | undefined {
+  #firstReady(): [string, PeerQueue] | undefined {
     for (const each of this.#peers)
       if (each[1].waiting.length > 0 && each[1].running < this.#limits.judgingPerPeerMax) return each
     return undefined
   }
 
-  #ended(peer: string, ofPeer: OfPeer): void {
-    ofPeer.running--
+  #ended(peer: string, queue: PeerQueue): void {
+    queue.running--
     this.#running--
-    if (ofPeer.running === 0 && ofPeer.waiting.length === 0) this.#peers.delete(peer)
+    if (queue.running === 0 && queue.waiting.length === 0) this.#peers.delete(peer)
     this.#next()
   }
 }

@@ -1,7 +1,7 @@
 import { readdir, readFile } from 'node:fs/promises'
 import { join } from 'node:path'
-import { unlessMissing } from '@instar/core'
-import { claimedHash, noHash, readLine, type AuditLine } from './audit-line.js'
+import { ignoreMissingFile } from '@instar/core'
+import { extractClaimedLineHash, initialAuditHash, parseAuditLine, type AuditLine } from './audit-line.js'
 
 /** One file of the audit log. The file's name contains the number of its first line. */
 export interface AuditFile {
@@ -23,18 +23,18 @@ export interface AuditFileContents {
   readonly set: number
 }
 
-const pattern = /^(\d{12})\.jsonl$/
+const fileNamePattern = /^(\d{12})\.jsonl$/
 
 export function auditFileName(firstSeq: number): string {
   return `${String(firstSeq).padStart(12, '0')}.jsonl`
 }
 
 /** Returns the files of an audit log, oldest first. Empty if the directory does not exist. */
-export async function auditFiles(directory: string): Promise<readonly AuditFile[]> {
-  const names = (await readdir(directory).catch(unlessMissing)) ?? []
+export async function listAuditFiles(directory: string): Promise<readonly AuditFile[]> {
+  const names = (await readdir(directory).catch(ignoreMissingFile)) ?? []
   return names
     .flatMap(name => {
-      const digits = pattern.exec(name)?.[1]
+      const digits = fileNamePattern.exec(name)?.[1]
       return digits === undefined ? [] : [{ path: join(directory, name), firstSeq: Number(digits) }]
     })
     .sort((a, b) => a.firstSeq - b.firstSeq)
@@ -48,8 +48,8 @@ export async function auditFiles(directory: string): Promise<readonly AuditFile[
 export async function readAuditFile(file: AuditFile, before?: AuditLine): Promise<AuditFileContents> {
   const bytes = await readFile(file.path)
   const lines: AuditLine[] = []
-  let previous: Parameters<typeof readLine>[0] = before ?? {
-    hash: file.firstSeq === 1 ? noHash : (statedHashBefore(bytes) ?? noHash),
+  let previous: Parameters<typeof parseAuditLine>[0] = before ?? {
+    hash: file.firstSeq === 1 ? initialAuditHash : (extractPreviousFileHash(bytes) ?? initialAuditHash),
     seq: file.firstSeq - 1
   }
   let flaw: AuditFileContents['flaw']
@@ -60,10 +60,10 @@ export async function readAuditFile(file: AuditFile, before?: AuditLine): Promis
   for (let end = bytes.indexOf(0x0a); end !== -1; end = bytes.indexOf(0x0a, at)) {
     const text = bytes.subarray(at, end)
     texts.push(text.toString())
-    const line = readLine(previous, text)
+    const line = parseAuditLine(previous, text)
     if (typeof line === 'string') {
       flaw ??= { line: texts.length, text: line }
-      previous = { hash: claimedHash(text) ?? noHash }
+      previous = { hash: extractClaimedLineHash(text) ?? initialAuditHash }
     } else {
       if (typeof line.entry['set'] === 'number') set = Math.max(set, line.entry['set'])
       previous = line
@@ -86,6 +86,6 @@ export async function readAuditFile(file: AuditFile, before?: AuditLine): Promis
  * Returns the hash of the previous file's last line. Each file records that hash in its first line, so the file can be checked even after
  * older files have been archived.
  */
-function statedHashBefore(bytes: Buffer): string | undefined {
+function extractPreviousFileHash(bytes: Buffer): string | undefined {
   return /^[^\n]*?"before":"([0-9a-f]{64})"/.exec(bytes.toString('latin1', 0, 4096))?.[1]
 }

@@ -62,18 +62,23 @@ export interface AuditLine extends AuditHead {
 }
 
 /** The placeholder for the previous line's hash in the first line of a log. */
-export const noHash = '0'.repeat(64)
+export const initialAuditHash = '0'.repeat(64)
 const lineBytesMax = 16 * 1024
 
-const ending = /^,"hash":"([0-9a-f]{64})"\}$/
-const endingLength = ',"hash":""}'.length + 64
+const hashSuffixPattern = /^,"hash":"([0-9a-f]{64})"\}$/
+const hashSuffixLength = ',"hash":""}'.length + 64
 
 /** Encodes one line of the audit log, including its line break. `before` is the hash of the previous line. */
-export function encodeLine(before: string, seq: number, at: string, entry: AuditEntry): { text: string; hash: string } {
+export function encodeAuditLine(
+  before: string,
+  seq: number,
+  at: string,
+  entry: AuditEntry
+): { text: string; hash: string } {
   invariant(!['seq', 'at', 'hash'].some(name => name in entry), 'an entry has no field named seq, at or hash')
   // Escape control characters. People read this file in a terminal, and it contains text from other peers.
   const open = toPrintableJson(JSON.stringify({ seq, at, ...entry })).slice(0, -1)
-  const hash = hashOf(before, Buffer.from(open))
+  const hash = computeLineHash(before, Buffer.from(open))
   const text = `${open},"hash":"${hash}"}\n`
   invariant(Buffer.byteLength(text) <= lineBytesMax, 'a line of the audit log is not too long')
   return { text, hash }
@@ -86,14 +91,17 @@ export function encodeLine(before: string, seq: number, at: string, entry: Audit
  * @param bytes - the line without its line break
  * @returns the line, or a text that says what is wrong with it
  */
-export function readLine(before: Pick<AuditHead, 'hash'> & Partial<AuditHead>, bytes: Buffer): AuditLine | string {
+export function parseAuditLine(
+  before: Pick<AuditHead, 'hash'> & Partial<AuditHead>,
+  bytes: Buffer
+): AuditLine | string {
   if (bytes.length > lineBytesMax) return 'it is longer than any line that a peer writes'
-  const hash = claimedHash(bytes)
+  const hash = extractClaimedLineHash(bytes)
   if (hash === undefined) return 'it does not end with a hash'
-  if (hash !== hashOf(before.hash, bytes.subarray(0, bytes.length - endingLength)))
+  if (hash !== computeLineHash(before.hash, bytes.subarray(0, bytes.length - hashSuffixLength)))
     return 'its hash does not match its text and the line before'
   // A correct hash does not make the content trustworthy, because anyone can compute it.
-  const parsed = parse(bytes)
+  const parsed = parseEntry(bytes)
   if (parsed === undefined) return 'it is not a valid entry'
   const { seq, at: _at, hash: _hash, ...entry } = parsed
   if (before.seq !== undefined && seq !== before.seq + 1) return `it has number ${seq} after number ${before.seq}`
@@ -101,11 +109,11 @@ export function readLine(before: Pick<AuditHead, 'hash'> & Partial<AuditHead>, b
 }
 
 /** Returns the hash at the end of a line, unverified. It lets verification continue past a damaged line. */
-export function claimedHash(bytes: Buffer): string | undefined {
-  return ending.exec(bytes.toString('latin1', Math.max(0, bytes.length - endingLength)))?.[1]
+export function extractClaimedLineHash(bytes: Buffer): string | undefined {
+  return hashSuffixPattern.exec(bytes.toString('latin1', Math.max(0, bytes.length - hashSuffixLength)))?.[1]
 }
 
-function parse(bytes: Buffer): { readonly seq: number; readonly [field: string]: Json } | undefined {
+function parseEntry(bytes: Buffer): { readonly seq: number; readonly [field: string]: Json } | undefined {
   try {
     const value = JSON.parse(new TextDecoder('utf-8', { fatal: true }).decode(bytes)) as { seq?: Json; event?: Json }
     const isEntry = Number.isSafeInteger(value.seq) && typeof value.event === 'string'
@@ -115,6 +123,6 @@ function parse(bytes: Buffer): { readonly seq: number; readonly [field: string]:
   }
 }
 
-function hashOf(before: string, open: Buffer): string {
+function computeLineHash(before: string, open: Buffer): string {
   return createHash('sha256').update(before).update(open).digest('hex')
 }

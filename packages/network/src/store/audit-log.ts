@@ -1,23 +1,23 @@
 import { mkdir, open, rm } from 'node:fs/promises'
 import { basename, join } from 'node:path'
-import { defined } from '@instar/core'
-import { AppendOnlyFile, onDisk, syncPath, replaceFile } from '@instar/disk'
-import { auditFileName, auditFiles, readAuditFile, type AuditFile } from './audit-files.js'
-import { encodeLine, noHash, type AuditEntry, type AuditHead } from './audit-line.js'
-import { Refusals } from './audit-refusals.js'
-import type { Store } from './store.js'
+import { omitUndefined } from '@instar/core'
+import { AppendOnlyFile, replaceFileAtomically, syncPath, withDiskErrors } from '@instar/disk'
+import { auditFileName, listAuditFiles, readAuditFile, type AuditFile } from './audit-files.js'
+import { encodeAuditLine, initialAuditHash, type AuditEntry, type AuditHead } from './audit-line.js'
+import { AuditRejectionLimiter } from './audit-refusals.js'
+import type { PeerDatabase } from './store.js'
 
 export interface AuditLogInit {
   readonly directory: string
   /** Stores the number and hash of the newest line outside the log, so that the peer can detect a truncated log. */
-  readonly store: Pick<Store, 'readAuditHead' | 'writeAuditHead'>
+  readonly store: Pick<PeerDatabase, 'readAuditHead' | 'writeAuditHead'>
   readonly now: () => number
   /** When a file reaches this size, the log continues in a new one. Default 4 MiB. */
   readonly fileBytesMax?: number
 }
 
 /** The condition of the newest log file at startup, and the position at which writing continues. */
-interface Found {
+interface AuditLogStartState {
   readonly file: AuditFile | undefined
   /** The size of the valid part of the file. All bytes after it are cut off. */
   readonly bytes: number
@@ -28,21 +28,21 @@ interface Found {
   readonly problem: string | undefined
 }
 
-async function inspectNewestFile(directory: string, known: AuditHead | undefined): Promise<Found> {
-  const files = await auditFiles(directory)
+async function inspectNewestFile(directory: string, known: AuditHead | undefined): Promise<AuditLogStartState> {
+  const files = await listAuditFiles(directory)
   for (const { path } of files) await rm(`${path}.new`, { force: true })
   const file = files.at(-1)
   if (file === undefined) {
     const none = { file: undefined, bytes: 0, set: 0 }
     if (known === undefined)
-      return { ...none, head: { seq: 0, hash: noHash }, mark: { event: 'began' }, problem: undefined }
+      return { ...none, head: { seq: 0, hash: initialAuditHash }, mark: { event: 'began' }, problem: undefined }
     return {
       ...none,
-      ...damaged(known, 'the whole log', `it is gone, although the peer has written line ${known.seq}`)
+      ...buildDamageReport(known, 'the whole log', `it is gone, although the peer has written line ${known.seq}`)
     }
   }
   const { last, lines, wholeBytes, tornBytes, texts, flaw, set } = await readAuditFile(file)
-  const head = last ?? { seq: file.firstSeq - 1, hash: noHash }
+  const head = last ?? { seq: file.firstSeq - 1, hash: initialAuditHash }
   const missing = known !== undefined && known.seq > head.seq
   const other = lines.find(line => line.seq === known?.seq && line.hash !== known.hash)
   if (flaw !== undefined || missing || other !== undefined || last === undefined) {
@@ -56,13 +56,17 @@ async function inspectNewestFile(directory: string, known: AuditHead | undefined
     // Continue with a line number above all those in the damaged file. Files are named by line number, so reusing one could overwrite a
     // file.
     const beyond = { seq: Math.max(after.seq, file.firstSeq + texts.length), hash: after.hash }
-    return { file: undefined, bytes: 0, set, ...damaged(beyond, basename(file.path), text) }
+    return { file: undefined, bytes: 0, set, ...buildDamageReport(beyond, basename(file.path), text) }
   }
   const mark: AuditEntry | undefined = tornBytes > 0 ? { event: 'torn', bytes: tornBytes } : undefined
   return { file, bytes: wholeBytes, head: { seq: last.seq, hash: last.hash }, set, mark, problem: undefined }
 }
 
-function damaged(head: AuditHead, what: string, text: string): Pick<Found, 'head' | 'mark' | 'problem'> {
+function buildDamageReport(
+  head: AuditHead,
+  what: string,
+  text: string
+): Pick<AuditLogStartState, 'head' | 'mark' | 'problem'> {
   return {
     head,
     mark: { event: 'damaged', what, flaw: text },
@@ -71,7 +75,7 @@ function damaged(head: AuditHead, what: string, text: string): Pick<Found, 'head
 }
 
 const fileBytesDefault = 4 * 1024 * 1024
-const detailMax = 300
+const detailLengthMax = 300
 
 /** The permanent record of the documents that this peer trusted, rejected and signed, and of halts and forks (R19, R20). */
 export class AuditLog {
@@ -86,11 +90,11 @@ export class AuditLog {
   #newest: AuditHead
   readonly #file = new AppendOnlyFile('The audit log')
   #set: number
-  readonly #refusals: Refusals
+  readonly #rejections: AuditRejectionLimiter
 
-  private constructor(init: AuditLogInit, found: Found) {
+  private constructor(init: AuditLogInit, found: AuditLogStartState) {
     this.#init = init
-    this.#refusals = new Refusals(init.now)
+    this.#rejections = new AuditRejectionLimiter(init.now)
     this.#newest = found.head
     this.setAtStart = found.set
     this.#set = found.set
@@ -100,11 +104,11 @@ export class AuditLog {
   /**
    * Opens or creates the log. If a crash left an incomplete last line, removes that line and logs the removal.
    *
-   * Any other damage is reported in {@link AuditLog.problem} and stays in the file for `verifyAudit` to show.
+   * Any other damage is reported in {@link AuditLog.problem} and stays in the file for `verifyAuditHashChain` to show.
    */
   static async open(init: AuditLogInit): Promise<AuditLog> {
     const { directory, store } = init
-    const found = await onDisk(directory, async () => {
+    const found = await withDiskErrors(directory, async () => {
       await mkdir(directory, { recursive: true, mode: 0o700 })
       return inspectNewestFile(directory, await store.readAuditHead())
     })
@@ -113,12 +117,12 @@ export class AuditLog {
     return log
   }
 
-  async #begin({ file, bytes, mark }: Found): Promise<void> {
+  async #begin({ file, bytes, mark }: AuditLogStartState): Promise<void> {
     if (file === undefined) {
-      await this.#file.inOrder(() => this.#nextFile(mark ?? { event: 'continued' }))
+      await this.#file.enqueue(() => this.#startNextFile(mark ?? { event: 'continued' }))
       return
     }
-    await onDisk(file.path, async () => {
+    await withDiskErrors(file.path, async () => {
       const handle = await open(file.path, 'a', 0o600)
       if (mark !== undefined) await handle.truncate(bytes)
       // Flush the existing lines, because the previous process may have crashed before its fsync.
@@ -126,7 +130,7 @@ export class AuditLog {
       await this.#file.switchTo(file.path, handle, bytes)
     })
     if (mark !== undefined) await this.append(mark)
-    else await this.#remember()
+    else await this.#storeHead()
   }
 
   head(): AuditHead {
@@ -135,42 +139,42 @@ export class AuditLog {
 
   /** Appends entries, and resolves when they are on disk. Concurrent calls are written in call order. @throws InstarError DiskFull */
   append(...entries: readonly AuditEntry[]): Promise<void> {
-    return this.#file.inOrder(async () => {
+    return this.#file.enqueue(async () => {
       if (this.#file.bytes >= (this.#init.fileBytesMax ?? fileBytesDefault))
-        await this.#nextFile({ event: 'continued' })
+        await this.#startNextFile({ event: 'continued' })
       const { text, head } = this.#encode(entries)
       await this.#file.append(Buffer.from(text))
       this.#newest = head
       for (const { set } of entries) if (typeof set === 'number') this.#set = Math.max(this.#set, set)
-      await this.#remember()
+      await this.#storeHead()
     })
   }
 
   /** Logs the rejection of a document that can never become valid. Rejections above the rate limit are only counted. Never throws. */
-  refused(from: string, code: string, detail: string): void {
-    const entries = this.#refusals.note(from, code, detail.slice(0, detailMax))
+  logRejection(from: string, code: string, detail: string): void {
+    const entries = this.#rejections.record(from, code, detail.slice(0, detailLengthMax))
     // Ignore errors. If the disk is full, the log lacks this entry, but the document is still rejected.
     if (entries.length > 0) this.append(...entries).catch(() => undefined)
   }
 
   async close(): Promise<void> {
-    const counted = this.#refusals.counted()
+    const counted = this.#rejections.takeSuppressedSummary()
     if (counted.length > 0) await this.append(...counted).catch(() => undefined)
     await this.#file.close()
   }
 
   /** Starts a new log file. The file is written under a temporary name and then renamed, so its first line is always complete. */
-  async #nextFile(entry: AuditEntry): Promise<void> {
+  async #startNextFile(entry: AuditEntry): Promise<void> {
     const { seq, hash } = this.#newest
     const path = join(this.#init.directory, auditFileName(seq + 1))
-    const first = { ...entry, ...defined({ before: seq === 0 ? undefined : hash }), set: this.#set }
+    const first = { ...entry, ...omitUndefined({ before: seq === 0 ? undefined : hash }), set: this.#set }
     const { text, head } = this.#encode([first])
-    await onDisk(path, async () => {
-      await replaceFile(path, text, 0o600)
+    await withDiskErrors(path, async () => {
+      await replaceFileAtomically(path, text, 0o600)
       await this.#file.switchTo(path, await open(path, 'a', 0o600), Buffer.byteLength(text))
     })
     this.#newest = head
-    await this.#remember()
+    await this.#storeHead()
   }
 
   #encode(entries: readonly AuditEntry[]): { readonly text: string; readonly head: AuditHead } {
@@ -178,7 +182,7 @@ export class AuditLog {
     let { seq, hash } = this.#newest
     let text = ''
     for (const entry of entries) {
-      const line = encodeLine(hash, ++seq, at, entry)
+      const line = encodeAuditLine(hash, ++seq, at, entry)
       hash = line.hash
       text += line.text
     }
@@ -189,7 +193,7 @@ export class AuditLog {
    * Saves the number and hash of the newest log line in the peer's store. Flush the line to disk first: the store must never refer to a
    * line that is missing from the log.
    */
-  async #remember(): Promise<void> {
+  async #storeHead(): Promise<void> {
     // Ignore errors. After a failed write, the store still points to an older log line, which is harmless.
     await this.#init.store.writeAuditHead(this.#newest).catch(() => undefined)
   }

@@ -1,7 +1,7 @@
 import { basename } from 'node:path'
-import { closing, InstarError } from '@instar/core'
-import { dataPaths, isLocked, onDisk, toDiskError, isThere } from '@instar/disk'
-import { auditFiles, readAuditFile } from './audit-files.js'
+import { InstarError, useAndClose } from '@instar/core'
+import { dataPaths, isDatabaseLockedError, pathExists, toDiskError, withDiskErrors } from '@instar/disk'
+import { listAuditFiles, readAuditFile } from './audit-files.js'
 import type { AuditHead, AuditLine } from './audit-line.js'
 
 /**
@@ -10,43 +10,43 @@ import type { AuditHead, AuditLine } from './audit-line.js'
  * @param running - the newest line, as reported by the running peer. If omitted, the peer must be stopped so that its store can be read.
  * @throws InstarError BadInput if there is no log, DataDirectoryInUse
  */
-export async function checkAudit(dataDirectory: string, running?: AuditHead): Promise<AuditCheck> {
+export async function checkPeerAuditLog(dataDirectory: string, running?: AuditHead): Promise<AuditCheckResult> {
   const { audit, store } = dataPaths(dataDirectory)
-  const known = running ?? (await storedHead(store))
-  if (known === undefined && (await auditFiles(audit)).length === 0)
+  const known = running ?? (await loadStoredAuditHead(store))
+  if (known === undefined && (await listAuditFiles(audit)).length === 0)
     throw new InstarError(
       'BadInput',
       `${dataDirectory} holds no audit log: name the data directory of a peer with --data.`
     )
-  return onDisk(audit, () => verifyAudit(audit, known))
+  return withDiskErrors(audit, () => verifyAuditHashChain(audit, known))
 }
 
 /** Returns the last lines of the audit log, oldest first, without checking them. */
-export async function auditTail(dataDirectory: string, linesMax: number): Promise<readonly string[]> {
+export async function loadAuditLogTail(dataDirectory: string, linesMax: number): Promise<readonly string[]> {
   const { audit } = dataPaths(dataDirectory)
   const found: string[] = []
-  for (const file of (await auditFiles(audit)).toReversed()) {
-    const { texts } = await onDisk(file.path, () => readAuditFile(file))
+  for (const file of (await listAuditFiles(audit)).toReversed()) {
+    const { texts } = await withDiskErrors(file.path, () => readAuditFile(file))
     found.unshift(...texts.slice(-(linesMax - found.length)))
     if (found.length >= linesMax) break
   }
   return found
 }
 
-async function storedHead(path: string): Promise<AuditHead | undefined> {
-  if (!(await isThere(path))) return undefined
+async function loadStoredAuditHead(path: string): Promise<AuditHead | undefined> {
+  if (!(await pathExists(path))) return undefined
   // Import the database lazily. Commands for a running peer do not need it, and start faster without it.
-  const { Store } = await import('./store.js')
-  const store = await Store.open(path).catch((thrown: unknown) => {
-    if (!isLocked(thrown)) throw toDiskError(path, thrown)
+  const { PeerDatabase } = await import('./store.js')
+  const store = await PeerDatabase.open(path).catch((thrown: unknown) => {
+    if (!isDatabaseLockedError(thrown)) throw toDiskError(path, thrown)
     const message = `${path} is in use by a peer that is starting, stopping or not responding: try again when it runs or has ended.`
     throw new InstarError('DataDirectoryInUse', message, { detail: { path }, cause: thrown })
   })
-  return closing(store, () => store.readAuditHead())
+  return useAndClose(store, () => store.readAuditHead())
 }
 
 /** The result of verifying an audit log. */
-interface AuditCheck {
+interface AuditCheckResult {
   readonly files: number
   readonly lines: number
   /** The number of the first line that was found. It is above 1 if older files were moved elsewhere. */
@@ -64,13 +64,13 @@ interface AuditCheck {
  * @param known - the newest line according to the store or the running peer. Without it, the check cannot notice that lines were removed
  *   from the end.
  */
-export async function verifyAudit(directory: string, known: AuditHead | undefined): Promise<AuditCheck> {
-  const files = await auditFiles(directory)
+export async function verifyAuditHashChain(directory: string, known: AuditHead | undefined): Promise<AuditCheckResult> {
+  const files = await listAuditFiles(directory)
   let before: AuditLine | undefined
   let lines = 0
   let tornBytes = 0
   let isKnownFound = false
-  const result = (flaw?: AuditCheck['flaw']): AuditCheck => ({
+  const result = (flaw?: AuditCheckResult['flaw']): AuditCheckResult => ({
     files: files.length,
     lines,
     first: files[0]?.firstSeq,

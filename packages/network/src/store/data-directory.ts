@@ -1,21 +1,21 @@
 import { chmod, mkdir, readFile, rm, writeFile } from 'node:fs/promises'
 import { dirname, join } from 'node:path'
-import { closing, defined, InstarError } from '@instar/core'
+import { InstarError, omitUndefined, useAndClose } from '@instar/core'
 import {
+  assertNotRootInUserDirectory,
   dataPaths,
   type DataPaths,
-  isLocked,
-  isThere,
-  onDisk,
-  toDiskError,
+  isDatabaseLockedError,
+  pathExists,
   syncPath,
-  assertNotRootIn
+  toDiskError,
+  withDiskErrors
 } from '@instar/disk'
 import type { PrivateKey } from '@libp2p/interface'
 import { AuditLog } from './audit-log.js'
-import { readOrMakeIdentity } from './identity.js'
-import { assertKnownFormat, markRelease } from './release-mark.js'
-import { Store } from './store.js'
+import { readOrCreateIdentityKey } from './identity.js'
+import { assertSupportedDataFormat, writeReleaseMarker } from './release-mark.js'
+import { PeerDatabase } from './store.js'
 
 /** An open data directory, locked by this process. */
 export interface DataDirectory {
@@ -29,7 +29,7 @@ export interface DataDirectory {
   readonly bootEpoch: number
   /** Stores the epoch, so that the next startup uses a higher epoch. Resolves when the value is on disk. */
   keepEpoch(epoch: number): Promise<void>
-  readonly store: Store
+  readonly store: PeerDatabase
   readonly audit: AuditLog
   close(): Promise<void>
 }
@@ -51,20 +51,20 @@ export async function openDataDirectory(
   options: { readonly now?: () => number } = {}
 ): Promise<DataDirectory> {
   const paths = dataPaths(root)
-  await onDisk(root, () => makeDirectory(root))
+  await withDiskErrors(root, () => makeDirectory(root))
   // Refuse to run as root in another user's directory. Check the owner of both files, because that user could delete the key and leave a
   // command in the settings, which root would then run.
-  for (const owned of [paths.identityKey, paths.config]) assertNotRootIn(root, owned)
-  await assertKnownFormat(root)
+  for (const owned of [paths.identityKey, paths.config]) assertNotRootInUserDirectory(root, owned)
+  await assertSupportedDataFormat(root)
   await assertNotRestoring(root)
-  const store = await lockedStore(paths)
+  const store = await openLockedStore(paths)
   let opened: AuditLog | undefined
   try {
-    await onDisk(pidPath(paths), () => writeFile(pidPath(paths), `${process.pid}\n`, { mode: 0o600 }))
-    const identity = await readOrMakeIdentity(paths.identityKey)
+    await withDiskErrors(pidPath(paths), () => writeFile(pidPath(paths), `${process.pid}\n`, { mode: 0o600 }))
+    const identity = await readOrCreateIdentityKey(paths.identityKey)
     const audit = (opened = await AuditLog.open({ directory: paths.audit, store, now: options.now ?? Date.now }))
-    await markRelease(root)
-    const bootEpoch = await nextBootEpoch(store)
+    await writeReleaseMarker(root)
+    const bootEpoch = await incrementBootEpoch(store)
     return {
       paths,
       identity,
@@ -89,12 +89,12 @@ export async function openDataDirectory(
  */
 export async function loadTrustDocuments(root: string): Promise<Uint8Array[]> {
   const paths = dataPaths(root)
-  if (!(await isThere(paths.store))) return []
+  if (!(await pathExists(paths.store))) return []
   // Refuse to run as root in another user's directory, because the database creates files even for a read.
-  assertNotRootIn(root, paths.store)
-  await assertKnownFormat(root)
+  assertNotRootInUserDirectory(root, paths.store)
+  await assertSupportedDataFormat(root)
   await assertNotRestoring(root)
-  const stored = await closing(await lockedStore(paths), store => store.readTrust())
+  const stored = await useAndClose(await openLockedStore(paths), store => store.readTrust())
   return stored?.documents.map(each => each.bytes) ?? []
 }
 
@@ -104,7 +104,7 @@ export async function loadTrustDocuments(root: string): Promise<Uint8Array[]> {
  * @throws InstarError DataDirectoryDamaged if a restore has replaced only some of the files
  */
 export async function assertNotRestoring(root: string): Promise<void> {
-  if (!(await isThere(dataPaths(root).restoring))) return
+  if (!(await pathExists(dataPaths(root).restoring))) return
   throw new InstarError(
     'DataDirectoryDamaged',
     `The restore of a backup into ${root} has not finished: run \`instar peer restore <file>\` again.`
@@ -117,19 +117,20 @@ async function makeDirectory(root: string): Promise<void> {
   else await syncPath(dirname(made))
 }
 
-async function lockedStore(paths: DataPaths): Promise<Store> {
+async function openLockedStore(paths: DataPaths): Promise<PeerDatabase> {
   try {
-    return await Store.open(paths.store)
+    return await PeerDatabase.open(paths.store)
   } catch (thrown) {
     // If another process is writing to the database, files can disappear while this process reads them.
-    const isInUse = isLocked(thrown) || (thrown instanceof InstarError && thrown.code === 'DataDirectoryInUse')
+    const isInUse =
+      isDatabaseLockedError(thrown) || (thrown instanceof InstarError && thrown.code === 'DataDirectoryInUse')
     if (!isInUse) throw toDiskError(paths.store, thrown)
     const owner = (await readFile(pidPath(paths), 'utf8').catch(() => '')).trim()
     const who = /^\d+$/.test(owner) ? `process ${owner}` : 'another process'
     throw new InstarError(
       'DataDirectoryInUse',
       `The data directory ${paths.root} is in use by ${who}: stop that peer first, or give this one a directory of its own.`,
-      { detail: { path: paths.root, ...defined({ pid: owner === '' ? undefined : owner }) }, cause: thrown }
+      { detail: { path: paths.root, ...omitUndefined({ pid: owner === '' ? undefined : owner }) }, cause: thrown }
     )
   }
 }
@@ -138,18 +139,18 @@ async function lockedStore(paths: DataPaths): Promise<Store> {
  * Increments the epoch (the count of starts), and stores it before use. If two runs shared an epoch, other peers could not tell their
  * announcements apart.
  */
-async function nextBootEpoch(store: Store): Promise<number> {
+async function incrementBootEpoch(store: PeerDatabase): Promise<number> {
   const stored = await store.readValue(bootEpochKey)
   const epoch = (stored === undefined ? 0 : Number(Buffer.from(stored).toString('utf8'))) + 1
   await writeBootEpoch(store, epoch)
   return epoch
 }
 
-function writeBootEpoch(store: Store, epoch: number): Promise<void> {
+function writeBootEpoch(store: PeerDatabase, epoch: number): Promise<void> {
   return store.writeValue(bootEpochKey, Buffer.from(String(epoch)))
 }
 
-async function close(paths: DataPaths, store: Store, audit: AuditLog): Promise<void> {
+async function close(paths: DataPaths, store: PeerDatabase, audit: AuditLog): Promise<void> {
   await audit.close()
   // Delete the pid file before releasing the lock, because the next process may write its own pid file as soon as the lock is free.
   await rm(pidPath(paths), { force: true })

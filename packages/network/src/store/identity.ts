@@ -1,6 +1,6 @@
 import { readFile, stat } from 'node:fs/promises'
-import { InstarError, unlessMissing } from '@instar/core'
-import { onDisk, replaceFile } from '@instar/disk'
+import { ignoreMissingFile, InstarError } from '@instar/core'
+import { replaceFileAtomically, withDiskErrors } from '@instar/disk'
 import { generateKeyPair, privateKeyFromProtobuf, privateKeyToProtobuf } from '@libp2p/crypto/keys'
 import type { PrivateKey } from '@libp2p/interface'
 
@@ -9,11 +9,11 @@ import type { PrivateKey } from '@libp2p/interface'
  *
  * @throws InstarError KeyUnsafe, DataDirectoryDamaged, DiskFull
  */
-export async function readOrMakeIdentity(identityKey: string): Promise<PrivateKey> {
-  const found = await onDisk(identityKey, () => stat(identityKey).catch(unlessMissing))
+export async function readOrCreateIdentityKey(identityKey: string): Promise<PrivateKey> {
+  const found = await withDiskErrors(identityKey, () => stat(identityKey).catch(ignoreMissingFile))
   if (found === undefined) {
     const made = await generateKeyPair('Ed25519')
-    await onDisk(identityKey, () => replaceFile(identityKey, privateKeyToProtobuf(made), 0o600))
+    await withDiskErrors(identityKey, () => replaceFileAtomically(identityKey, privateKeyToProtobuf(made), 0o600))
     return made
   }
   if ((found.mode & 0o077) !== 0) {
@@ -23,10 +23,10 @@ export async function readOrMakeIdentity(identityKey: string): Promise<PrivateKe
       { detail: { path: identityKey } }
     )
   }
-  const bytes = await onDisk(identityKey, () => readFile(identityKey))
+  const bytes = await withDiskErrors(identityKey, () => readFile(identityKey))
   try {
     const identity = privateKeyFromProtobuf(bytes)
-    if (identity.type === 'Ed25519' && (await isPair(identity))) return identity
+    if (identity.type === 'Ed25519' && (await isMatchingKeyPair(identity))) return identity
   } catch {
     // An unreadable key falls through to the error below, like a key of the wrong type.
   }
@@ -41,7 +41,7 @@ export async function readOrMakeIdentity(identityKey: string): Promise<PrivateKe
  * Whether the public key matches the private key. Without this check, a damaged key file would go unnoticed, and all other peers would
  * refuse this peer's signatures.
  */
-async function isPair(identity: PrivateKey): Promise<boolean> {
+async function isMatchingKeyPair(identity: PrivateKey): Promise<boolean> {
   const message = new Uint8Array(1)
   return identity.publicKey.verify(message, await identity.sign(message))
 }

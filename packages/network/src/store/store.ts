@@ -1,8 +1,13 @@
-import { sha256Hex, defined } from '@instar/core'
-import { onDisk } from '@instar/disk'
-import { type Change, ReopeningDatabase } from '@instar/disk/level'
+import { omitUndefined, sha256Hex } from '@instar/core'
+import { withDiskErrors } from '@instar/disk'
+import { type KeyValueChange, ReopeningDatabase } from '@instar/disk/level'
 import type { AuditHead } from './audit-line.js'
-import { damaged, decodeRecord, encodeRecord, damagedFile } from './stored-record.js'
+import {
+  createDamagedFileError,
+  createDamagedRecordError,
+  decodeStoredRecord,
+  encodeStoredRecord
+} from './stored-record.js'
 
 /** One trusted document: TUF metadata, a descriptor, or a page of the admission document. */
 interface StoredDocument {
@@ -41,7 +46,7 @@ export interface StoredAnnouncement {
   readonly verifiedUnder?: string
 }
 
-export interface KnownPeer {
+export interface KnownPeerAddresses {
   readonly peer: string
   readonly addresses: readonly string[]
   readonly lastSeenMs: number
@@ -61,13 +66,13 @@ const auditHeadKey = 'audit-head'
 type Table = 'trust' | 'announcements' | 'values' | 'peers'
 
 /** Returns the full database key for a key in a table. Each table is a sublevel of the `level` database. */
-const keyIn = (table: Table, key: string): string => `!${table}!${key}`
+const toDatabaseKey = (table: Table, key: string): string => `!${table}!${key}`
 
-const announcementRange = { gt: keyIn('announcements', ''), lt: keyIn('announcements', '\u{10ffff}') }
+const announcementRange = { gt: toDatabaseKey('announcements', ''), lt: toDatabaseKey('announcements', '\u{10ffff}') }
 const announcementsPerSlice = 64
 
 /** The database of a peer. Every record has a format number and a checksum. If a record is damaged, the error names it. */
-export class Store {
+export class PeerDatabase {
   readonly #path: string
   readonly #db: ReopeningDatabase
 
@@ -81,8 +86,8 @@ export class Store {
    *
    * @throws InstarError DataDirectoryDamaged, DataDirectoryInUse; errors of Level pass through, and the data directory converts them
    */
-  static async open(path: string): Promise<Store> {
-    return new Store(path, await ReopeningDatabase.open(path, damagedFile))
+  static async open(path: string): Promise<PeerDatabase> {
+    return new PeerDatabase(path, await ReopeningDatabase.open(path, createDamagedFileError))
   }
 
   /** @throws InstarError DataDirectoryDamaged if a trust document is missing or damaged */
@@ -93,9 +98,9 @@ export class Store {
     const read = [...documents, ...(await this.#listPages())].map(async hash => {
       const document = await this.#get('trust', hash)
       // Check that every listed document exists, because LevelDB can silently lose records if its log is damaged.
-      if (document === undefined) throw damaged(this.#path, `trust document ${hash}`, 'it is missing')
+      if (document === undefined) throw createDamagedRecordError(this.#path, `trust document ${hash}`, 'it is missing')
       if (sha256Hex(document.body) !== hash)
-        throw damaged(this.#path, `trust document ${hash}`, 'its hash does not match')
+        throw createDamagedRecordError(this.#path, `trust document ${hash}`, 'its hash does not match')
       const { role, version } = document.fields as unknown as Pick<StoredDocument, 'role' | 'version'>
       return { hash, role, version, bytes: document.body }
     })
@@ -109,37 +114,37 @@ export class Store {
    * @returns the new value of `StoredTrust.set`
    */
   async writeTrust({ documents, version, chainId }: Omit<StoredTrust, 'set'>): Promise<number> {
-    await onDisk(this.#path, () => this.#db.recover())
+    await withDiskErrors(this.#path, () => this.#db.recover())
     const before = await this.#get('trust', trustedSetKey)
     const fieldsBefore = before?.fields as TrustedSet | undefined
     const pagesBefore = await this.#listPages()
     const leaving = new Set([...(fieldsBefore?.documents ?? []), ...pagesBefore])
-    const changes: Change[] = []
+    const changes: KeyValueChange[] = []
     for (const { hash, bytes, ...fields } of documents) {
-      if (!leaving.delete(hash)) changes.push([keyIn('trust', hash), encodeRecord(hash, fields, bytes)])
+      if (!leaving.delete(hash)) changes.push([toDatabaseKey('trust', hash), encodeStoredRecord(hash, fields, bytes)])
     }
-    for (const hash of leaving) changes.push([keyIn('trust', hash), undefined])
+    for (const hash of leaving) changes.push([toDatabaseKey('trust', hash), undefined])
     const set = (fieldsBefore?.set ?? 0) + 1
     const pages = documents.filter(each => each.role === 'admission-page').map(each => each.hash)
     if (pages.length + pagesBefore.length > 0)
-      changes.push([keyIn('trust', pagesKey), encodeRecord(pagesKey, { pages }, new Uint8Array())])
+      changes.push([toDatabaseKey('trust', pagesKey), encodeStoredRecord(pagesKey, { pages }, new Uint8Array())])
     const others = documents.map(each => each.hash).filter(hash => !pages.includes(hash))
     const trusted: TrustedSet = { documents: others, version, chainId, set }
-    const record = encodeRecord(trustedSetKey, { ...trusted }, new Uint8Array())
-    changes.push([keyIn('trust', trustedSetKey), record])
-    await onDisk(this.#path, () => this.#db.write(changes, { sync: true }))
+    const record = encodeStoredRecord(trustedSetKey, { ...trusted }, new Uint8Array())
+    changes.push([toDatabaseKey('trust', trustedSetKey), record])
+    await withDiskErrors(this.#path, () => this.#db.write(changes, { sync: true }))
     return set
   }
 
   /** Returns all stored announcements in one array. */
   async readAnnouncements(): Promise<readonly StoredAnnouncement[]> {
     const read: StoredAnnouncement[] = []
-    for await (const slice of this.announcementSlices()) read.push(...slice)
+    for await (const slice of this.iterateAnnouncementSlices()) read.push(...slice)
     return read
   }
 
   /** Yields the stored announcements, and lets other work run between slices. Skips damaged records, because a later sync fetches them again. */
-  async *announcementSlices(): AsyncGenerator<readonly StoredAnnouncement[]> {
+  async *iterateAnnouncementSlices(): AsyncGenerator<readonly StoredAnnouncement[]> {
     const iterator = this.#db.reader.iterator({ ...announcementRange, highWaterMarkBytes: 256 * 1024 })
     try {
       for (let slice; (slice = await iterator.nextv(announcementsPerSlice)).length > 0;)
@@ -151,8 +156,8 @@ export class Store {
 
   /** Returns the stored announcement of one peer, or undefined if it is missing or damaged. */
   async findAnnouncement(peer: string): Promise<StoredAnnouncement | undefined> {
-    const bytes = await onDisk<Uint8Array | undefined>(this.#path, () =>
-      this.#db.reader.get(keyIn('announcements', peer))
+    const bytes = await withDiskErrors<Uint8Array | undefined>(this.#path, () =>
+      this.#db.reader.get(toDatabaseKey('announcements', peer))
     )
     return bytes && toStoredAnnouncement(peer, bytes)
   }
@@ -165,26 +170,26 @@ export class Store {
 
   /** Stores announcements in one write, without flushing. */
   async writeAnnouncements(announcements: readonly StoredAnnouncement[]): Promise<void> {
-    const changes = announcements.map(({ peer, envelope, ...fields }): Change => [
-      keyIn('announcements', peer),
-      encodeRecord(peer, fields, envelope)
+    const changes = announcements.map(({ peer, envelope, ...fields }): KeyValueChange => [
+      toDatabaseKey('announcements', peer),
+      encodeStoredRecord(peer, fields, envelope)
     ])
-    await onDisk(this.#path, () => this.#db.write(changes, { sync: false }))
+    await withDiskErrors(this.#path, () => this.#db.write(changes, { sync: false }))
   }
 
   async dropAnnouncement(peer: string): Promise<void> {
     await this.#put('announcements', peer, undefined, false)
   }
 
-  async readKnownPeers(): Promise<readonly KnownPeer[]> {
+  async readKnownPeers(): Promise<readonly KnownPeerAddresses[]> {
     // Ignore a damaged list. The peer finds addresses in other ways too.
     const record = await this.#get('peers', knownPeersKey).catch(() => undefined)
-    return (record?.fields['peers'] as KnownPeer[] | undefined) ?? []
+    return (record?.fields['peers'] as KnownPeerAddresses[] | undefined) ?? []
   }
 
-  async writeKnownPeers(peers: readonly KnownPeer[]): Promise<void> {
+  async writeKnownPeers(peers: readonly KnownPeerAddresses[]): Promise<void> {
     const fields = { peers: peers.map(peer => ({ ...peer, addresses: [...peer.addresses] })) }
-    await this.#put('peers', knownPeersKey, encodeRecord(knownPeersKey, fields, new Uint8Array()), false)
+    await this.#put('peers', knownPeersKey, encodeStoredRecord(knownPeersKey, fields, new Uint8Array()), false)
   }
 
   async readValue(key: string): Promise<Uint8Array | undefined> {
@@ -201,12 +206,12 @@ export class Store {
    * log, but it is never ahead.
    */
   async writeAuditHead({ seq, hash }: AuditHead): Promise<void> {
-    await this.#put('values', auditHeadKey, encodeRecord(auditHeadKey, { seq, hash }, new Uint8Array()), false)
+    await this.#put('values', auditHeadKey, encodeStoredRecord(auditHeadKey, { seq, hash }, new Uint8Array()), false)
   }
 
   /** Stores a value under a key, and resolves when the value is on disk. */
   async writeValue(key: string, value: Uint8Array): Promise<void> {
-    await this.#put('values', key, encodeRecord(key, {}, value), true)
+    await this.#put('values', key, encodeStoredRecord(key, {}, value), true)
   }
 
   async close(): Promise<void> {
@@ -219,22 +224,31 @@ export class Store {
 
   async #get(table: Table, key: string) {
     // The types of `level` do not say that a missing key gives `undefined`.
-    const bytes = await onDisk<Uint8Array | undefined>(this.#path, () => this.#db.reader.get(keyIn(table, key)))
+    const bytes = await withDiskErrors<Uint8Array | undefined>(this.#path, () =>
+      this.#db.reader.get(toDatabaseKey(table, key))
+    )
     if (bytes === undefined) return undefined
-    const record = decodeRecord(key, bytes)
-    if (typeof record === 'string') throw damaged(this.#path, `${key} in ${table}`, record)
+    const record = decodeStoredRecord(key, bytes)
+    if (typeof record === 'string') throw createDamagedRecordError(this.#path, `${key} in ${table}`, record)
     return record
   }
 
   #put(table: Table, key: string, record: Uint8Array | undefined, sync: boolean): Promise<void> {
-    return onDisk(this.#path, () => this.#db.write([[keyIn(table, key), record]], { sync }))
+    return withDiskErrors(this.#path, () => this.#db.write([[toDatabaseKey(table, key), record]], { sync }))
   }
 }
 
 function toStoredAnnouncement(peer: string, bytes: Uint8Array): StoredAnnouncement | undefined {
-  const record = decodeRecord(peer, bytes)
+  const record = decodeStoredRecord(peer, bytes)
   if (typeof record === 'string') return undefined
   const { version, chainId, receivedAtMs, silentSinceMs, verifiedUnder } =
     record.fields as unknown as StoredAnnouncement
-  return { peer, envelope: record.body, version, chainId, receivedAtMs, ...defined({ silentSinceMs, verifiedUnder }) }
+  return {
+    peer,
+    envelope: record.body,
+    version,
+    chainId,
+    receivedAtMs,
+    ...omitUndefined({ silentSinceMs, verifiedUnder })
+  }
 }

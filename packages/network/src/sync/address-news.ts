@@ -1,27 +1,31 @@
 import { crc32 } from 'node:zlib'
-import type { KnownPeer } from '../store/store.js'
+import type { KnownPeerAddresses } from '../store/store.js'
 
-const rememberedMax = 2000
+const hashesPerNeighbourMax = 2000
 
 /** Tracks which addresses each neighbour has sent or received, so that a sync does not repeat them. */
-export class AddressNews {
+export class SharedAddressTracker {
   readonly #shared = new Map<string, Set<number>>()
 
   /**
    * Selects the peers whose addresses the neighbour lacks, and marks them as shared. The first peer of the list is always included, so that
    * lost addresses are eventually sent again.
    */
-  take(neighbour: string, peers: readonly KnownPeer[], countMax: number): readonly KnownPeer[] {
+  takeUnshared(
+    neighbour: string,
+    peers: readonly KnownPeerAddresses[],
+    countMax: number
+  ): readonly KnownPeerAddresses[] {
     const shared = this.#shared.get(neighbour)
-    const news = peers.filter((each, i) => i === 0 || shared?.has(hashOf(each)) !== true).slice(0, countMax)
-    this.note(neighbour, news)
-    return news
+    const unshared = peers.filter((each, i) => i === 0 || shared?.has(hashAddresses(each)) !== true).slice(0, countMax)
+    this.markShared(neighbour, unshared)
+    return unshared
   }
 
-  note(neighbour: string, peers: readonly KnownPeer[]): void {
+  markShared(neighbour: string, peers: readonly KnownPeerAddresses[]): void {
     const shared = this.#shared.get(neighbour) ?? new Set()
-    if (shared.size > rememberedMax) shared.clear()
-    for (const each of peers) shared.add(hashOf(each))
+    if (shared.size > hashesPerNeighbourMax) shared.clear()
+    for (const each of peers) shared.add(hashAddresses(each))
     this.#shared.set(neighbour, shared)
   }
 
@@ -31,6 +35,6 @@ export class AddressNews {
   }
 }
 
-function hashOf({ addresses }: KnownPeer): number {
+function hashAddresses({ addresses }: KnownPeerAddresses): number {
   return crc32(addresses.join())
 }

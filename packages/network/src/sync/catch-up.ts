@@ -1,7 +1,7 @@
 import { messageOf, unlessAborted } from '@instar/core'
-import type { Heads } from '@instar/signer'
+import type { TrustHeads } from '@instar/signer'
 import type { Overlay } from '../overlay/overlay.js'
-import type { Sync } from './sync.js'
+import type { SyncService } from './sync.js'
 
 /** The versions and hashes of a neighbour's newest trust documents, or why they are unknown. */
 interface NeighbourHeads {
@@ -10,9 +10,9 @@ interface NeighbourHeads {
   readonly failure?: string
 }
 
-export interface CatchUpInit {
+export interface PullFromNeighboursInit {
   readonly overlay: Pick<Overlay, 'neighbours' | 'privacy'>
-  readonly sync: Pick<Sync, 'pullFrom'>
+  readonly sync: Pick<SyncService, 'pullFrom'>
 }
 
 /**
@@ -22,26 +22,26 @@ export interface CatchUpInit {
  * @param timeoutMs how long to wait for each neighbour, so that a frozen neighbour cannot block the publishing of a halt. The exchange
  *   continues after the timeout
  */
-export async function catchUp(
-  { overlay, sync }: CatchUpInit,
+export async function pullFromAllNeighbours(
+  { overlay, sync }: PullFromNeighboursInit,
   signal: AbortSignal,
-  patienceMs = 10_000
+  timeoutMs = 10_000
 ): Promise<readonly NeighbourHeads[]> {
   signal.throwIfAborted()
-  const asked = [...overlay.neighbours()].map(async (peer): Promise<NeighbourHeads> => {
+  const pulls = [...overlay.neighbours()].map(async (peer): Promise<NeighbourHeads> => {
     try {
-      const heads = await unlessAborted(sync.pullFrom(peer, 'documents'), AbortSignal.timeout(patienceMs))
+      const heads = await unlessAborted(sync.pullFrom(peer, 'documents'), AbortSignal.timeout(timeoutMs))
       return { peer, heads: headsByRole(heads) }
     } catch (thrown) {
       // Report the error of this neighbour, and still return the results of the others.
       return { peer, failure: messageOf(thrown) }
     }
   })
-  const answers = await unlessAborted(Promise.all(asked), signal)
-  return answers.filter(({ peer }) => !overlay.privacy.isPrivate() || overlay.privacy.mayKnow(peer))
+  const results = await unlessAborted(Promise.all(pulls), signal)
+  return results.filter(({ peer }) => !overlay.privacy.isPrivate() || overlay.privacy.maySeeMembers(peer))
 }
 
-function headsByRole(heads: Heads): NonNullable<NeighbourHeads['heads']> {
+function headsByRole(heads: TrustHeads): NonNullable<NeighbourHeads['heads']> {
   const roles = Object.entries(heads).flatMap(([role, head]) =>
     typeof head === 'object' && 'version' in head ? [[role, head] as const] : []
   )

@@ -1,83 +1,102 @@
-import { defined, listTrouble, type Admission, type Announcement } from '@instar/core'
+import { listFailedOrInconclusive, omitUndefined, type Announcement, type PeerAdmission } from '@instar/core'
 import { envelopeBytesMax, readStoredAnnouncement } from '../overlay/announcement-envelope.js'
 import type { Announcements } from '../overlay/announcements.js'
-import { bucketOf, hashStamps, type Stamp } from './digest.js'
-import { knownStampsMax, pageBytesMax, reportsMax, type Compare, type Differences } from './messages.js'
+import { computeRosterBucketIndex, hashRosterStamps, type RosterStamp } from './digest.js'
+import {
+  reportsPerRequestMax,
+  stampsPerMessageMax,
+  syncPageBytesMax,
+  type RosterCompareRequest,
+  type RosterDifferences
+} from './messages.js'
 
-type Heard = ReturnType<Announcements['passedOn']>[number]
+type ReceivedAnnouncement = ReturnType<Announcements['passedOn']>[number]
 
 /** Returns the tuple that stands for an announcement when two rosters are compared. */
-export function stampOf({ statement: { peer, epoch, seq }, silentMs }: Pick<Heard, 'statement' | 'silentMs'>): Stamp {
+export function toRosterStamp({
+  statement: { peer, epoch, seq },
+  silentMs
+}: Pick<ReceivedAnnouncement, 'statement' | 'silentMs'>): RosterStamp {
   return [peer, epoch, seq, silentMs === 0]
 }
 
 /** Returns the stamps that two members compare in a sync: one for the announcement of each admitted peer, including this peer. */
-export function stampsOf(announcements: Announcements): Stamp[] {
-  return listOwnStamp(announcements).concat(announcements.passedOn().map(stampOf))
+export function listRosterStamps(announcements: Announcements): RosterStamp[] {
+  return listOwnStamp(announcements).concat(announcements.passedOn().map(toRosterStamp))
 }
 
-function listOwnStamp(announcements: Announcements): Stamp[] {
-  const own = announcements.own()
+function listOwnStamp(announcements: Announcements): RosterStamp[] {
+  const own = announcements.ownEnvelope()
   const statement = own && readStoredAnnouncement(own)
-  return statement === undefined ? [] : [stampOf({ statement, silentMs: 0 })]
+  return statement === undefined ? [] : [toRosterStamp({ statement, silentMs: 0 })]
 }
 
 /** A `compare` request, and the fraction of all roster buckets that it covers. Buckets whose hashes are already equal count as covered. */
 interface Comparison {
-  readonly request: Compare
+  readonly request: RosterCompareRequest
   readonly share: number
 }
 
 /** Builds a request for the roster buckets whose hashes differ from a neighbour's digest. Returns undefined if no bucket differs. */
-export function requestFor(announcements: Announcements, digest: readonly string[]): Comparison | undefined {
+export function buildCompareRequest(announcements: Announcements, digest: readonly string[]): Comparison | undefined {
   const bucketCount = digest.length
   if (bucketCount === 0) return undefined
-  const heard = announcements.heard()
-  const own = Map.groupBy(listOwnStamp(announcements), ([peer]) => bucketOf(peer, bucketCount))
+  const heard = announcements.listAll()
+  const own = Map.groupBy(listOwnStamp(announcements), ([peer]) => computeRosterBucketIndex(peer, bucketCount))
   // Also list the peers that only the neighbour considers admitted. Otherwise the neighbour would send their announcements in every exchange.
-  const byBucket = Map.groupBy(heard.filter(isNoStranger), ({ statement }) => bucketOf(statement.peer, bucketCount))
+  const byBucket = Map.groupBy(heard.filter(isKnownMember), ({ statement }) =>
+    computeRosterBucketIndex(statement.peer, bucketCount)
+  )
   // First list the ticket's peers whose announcements are still missing, so that other peers cannot crowd them out of the response.
-  const unheard = [...announcements.namedPeers].filter(peer => announcements.heardOf(peer) === undefined)
-  const known = unheard.map((peer): Stamp => [peer, 0, 0, false])
+  const unheard = [...announcements.namedPeers].filter(peer => announcements.findAnnouncement(peer) === undefined)
+  const known = unheard.map((peer): RosterStamp => [peer, 0, 0, false])
   // Shuffle the buckets. If not all stamps fit into one request, later exchanges then compare other buckets.
   const order = [...digest.keys()]
   shuffle(order)
   const buckets: number[] = []
   let coveredCount = 0
   for (const index of order) {
-    const stamps = (byBucket.get(index) ?? []).map(stampOf)
-    const passedOn = stamps.filter(([peer]) => announcements.isPassedOn(peer))
-    if (hashStamps(passedOn.concat(own.get(index) ?? [])) !== digest[index]) {
-      if (buckets.length > 0 && known.length + stamps.length > knownStampsMax) break
+    const stamps = (byBucket.get(index) ?? []).map(toRosterStamp)
+    const passedOn = stamps.filter(([peer]) => announcements.isRelayable(peer))
+    if (hashRosterStamps(passedOn.concat(own.get(index) ?? [])) !== digest[index]) {
+      if (buckets.length > 0 && known.length + stamps.length > stampsPerMessageMax) break
       buckets.push(index)
-      known.push(...stamps.slice(0, knownStampsMax))
+      known.push(...stamps.slice(0, stampsPerMessageMax))
     }
     coveredCount++
   }
   if (buckets.length === 0) return undefined
   return {
-    request: { ...requestReports(announcements, heard), bucketCount, buckets, known: known.slice(0, knownStampsMax) },
+    request: {
+      ...buildFailureReportsRequest(announcements, heard),
+      bucketCount,
+      buckets,
+      known: known.slice(0, stampsPerMessageMax)
+    },
     share: coveredCount / bucketCount
   }
 }
 
 /** Builds a `compare` request that names no bucket, so that the response has only the failure reports that this peer lacks. */
-export function requestReports(announcements: Announcements, heard: readonly Heard[] = announcements.heard()): Compare {
-  const held = heard.filter(isReport)
-  const reports = announcements.isJoining() || held.length > reportsMax ? undefined : held.map(hashReport)
-  return { type: 'compare', bucketCount: 1, buckets: [], known: [], ...defined({ reports }) }
+export function buildFailureReportsRequest(
+  announcements: Announcements,
+  heard: readonly ReceivedAnnouncement[] = announcements.listAll()
+): RosterCompareRequest {
+  const held = heard.filter(isFailureReport)
+  const reports = announcements.isJoining() || held.length > reportsPerRequestMax ? undefined : held.map(hashReport)
+  return { type: 'compare', bucketCount: 1, buckets: [], known: [], ...omitUndefined({ reports }) }
 }
 
-function isNoStranger({ admission }: Heard): boolean {
+function isKnownMember({ admission }: ReceivedAnnouncement): boolean {
   return admission.by !== 'nothing'
 }
 
-function isReport({ statement }: Heard): boolean {
-  return listTrouble(statement).length > 0
+function isFailureReport({ statement }: ReceivedAnnouncement): boolean {
+  return listFailedOrInconclusive(statement).length > 0
 }
 
-function hashReport({ statement }: Heard): string {
-  return hashStamps([stampOf({ statement, silentMs: 0 })])
+function hashReport({ statement }: ReceivedAnnouncement): string {
+  return hashRosterStamps([toRosterStamp({ statement, silentMs: 0 })])
 }
 
 /**
@@ -88,42 +107,43 @@ function hashReport({ statement }: Heard): string {
  * @param sent - the reports already sent to the requesting peer, used if the request has no list of reports. This function adds to the set.
  *   Without either list, reports get no priority, so that the response is a random sample.
  */
-export function differencesFor(
+export function buildDifferencesResponse(
   announcements: Pick<Announcements, 'passedOn'>,
-  request: Compare,
-  asking: string,
+  request: RosterCompareRequest,
+  requester: string,
   sent?: WeakSet<Announcement>
-): Differences {
+): RosterDifferences {
   const buckets = new Set(request.buckets)
   const known = new Map(request.known.map(stamp => [stamp[0], stamp]))
   const held = request.reports && new Set(request.reports)
-  const lacksReport = (heard: Heard): boolean => (held?.has(hashReport(heard)) ?? sent?.has(heard.statement)) === false
+  const lacksReport = (heard: ReceivedAnnouncement): boolean =>
+    (held?.has(hashReport(heard)) ?? sent?.has(heard.statement)) === false
   const groups = Object.groupBy(announcements.passedOn(), heard => {
     const { peer } = heard.statement
-    if (peer === asking) return 'skipped'
-    if (isReport(heard) && lacksReport(heard)) return 'reports'
-    if (!buckets.has(bucketOf(peer, request.bucketCount))) return 'skipped'
+    if (peer === requester) return 'skipped'
+    if (isFailureReport(heard) && lacksReport(heard)) return 'reports'
+    if (!buckets.has(computeRosterBucketIndex(peer, request.bucketCount))) return 'skipped'
     return known.has(peer) ? 'listed' : 'others'
   })
   const { reports = [], listed = [], others = [] } = groups
   // The requesting peer is most likely to lack the newest reports.
   reports.sort((a, b) => b.receivedAtMs - a.receivedAtMs)
-  const lacking: Heard[] = []
-  const disputed: Stamp[] = []
+  const lacking: ReceivedAnnouncement[] = []
+  const disputed: RosterStamp[] = []
   let bytes = 0
-  for (const heard of [...reports, ...listed, ...toSample(others, ({ silentMs }) => silentMs === 0)]) {
+  for (const heard of [...reports, ...listed, ...orderPeersForSampling(others, ({ silentMs }) => silentMs === 0)]) {
     const { statement, silentMs } = heard
     const [, epoch = 0, seq = 0, isLive] = known.get(statement.peer) ?? []
     const lead = statement.epoch - epoch || statement.seq - seq
     const isDisputed = epoch > 0 && isLive !== (silentMs === 0) && statement.hasStopped !== true
     // The two sides disagree on whether this peer is live. Do not report that if the peer is live here with a newer announcement, which
     // corrects the other side anyway.
-    if (isDisputed && (lead === 0 || (lead > 0 && silentMs > 0))) disputed.push(stampOf(heard))
-    if (lead <= 0 || bytes > pageBytesMax) continue
+    if (isDisputed && (lead === 0 || (lead > 0 && silentMs > 0))) disputed.push(toRosterStamp(heard))
+    if (lead <= 0 || bytes > syncPageBytesMax) continue
     bytes += heard.envelope.length
-    if (bytes <= pageBytesMax && lacking.length < knownStampsMax) lacking.push(heard)
+    if (bytes <= syncPageBytesMax && lacking.length < stampsPerMessageMax) lacking.push(heard)
   }
-  for (const { statement } of lacking.filter(isReport)) sent?.add(statement)
+  for (const { statement } of lacking.filter(isFailureReport)) sent?.add(statement)
   return {
     type: 'differences',
     announcements: lacking.map(({ envelope }) => envelope),
@@ -133,16 +153,16 @@ export function differencesFor(
 }
 
 /** Whether a response is so large that its sender may have left announcements out. */
-export function isFullPage({ announcements }: Differences): boolean {
+export function mayBeTruncatedResponse({ announcements }: RosterDifferences): boolean {
   const bytes = announcements.reduce((sum, { length }) => sum + length, 0)
-  return announcements.length >= knownStampsMax || bytes + envelopeBytesMax > pageBytesMax
+  return announcements.length >= stampsPerMessageMax || bytes + envelopeBytesMax > syncPageBytesMax
 }
 
 /** The sample of announcements for a new peer begins with this many certified peers of each class, so that no small class is missed. */
-const sampledOfEachClass = 20
+const sampleSizePerClass = 20
 
 /** Returns the peers in random order, but with some of each class first, and with live peers before silent ones. */
-export function toSample<Peer extends { readonly admission: Admission }>(
+export function orderPeersForSampling<Peer extends { readonly admission: PeerAdmission }>(
   peers: readonly Peer[],
   isLive: (peer: Peer) => boolean
 ): Peer[] {
@@ -153,7 +173,7 @@ export function toSample<Peer extends { readonly admission: Admission }>(
     admission.by === 'certificate' ? admission.class : undefined
   )
   // Take one peer from each class, round-robin, because only a few hundred announcements fit into a message.
-  const first = Array.from({ length: sampledOfEachClass }, (_, turn) =>
+  const first = Array.from({ length: sampleSizePerClass }, (_, turn) =>
     [...classes.values()].flatMap(members => members[turn] ?? [])
   ).flat()
   return [...new Set([...first, ...shuffled])]

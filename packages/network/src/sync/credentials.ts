@@ -3,31 +3,31 @@
 // peers in its roster, and to peers that have presented theirs. A newcomer therefore always knows a member before it identifies itself to
 // that member.
 
-import { setNewest } from '@instar/core'
-import { admissionOf, isAuthorPass, isPrivateNetwork, type TrustState } from '@instar/signer'
+import { setAndEvictOldest } from '@instar/core'
+import { effectiveAdmissionRules, isPrivateNetwork, isValidAuthorPass, type TrustState } from '@instar/signer'
 import type { Announcements } from '../overlay/announcements.js'
-import type { Privacy } from '../overlay/privacy.js'
-import { unlessBackdated } from '../admission/admission-checker.js'
+import type { MembershipPrivacy } from '../overlay/privacy.js'
+import { rejectBackdatedAdmission } from '../admission/admission-checker.js'
 import type { AdmissionService } from '../admission/admission-service.js'
 
 /** A member's certificate in base64, or the pass of an author's temporary peer. Both are valid only for the peer that they name. */
-export interface Credential {
+export interface SyncCredential {
   readonly certificate?: string | undefined
   readonly pass?: string | undefined
 }
 
-export interface CredentialsInit {
+export interface SyncCredentialsInit {
   readonly self: string
   readonly trusted: () => TrustState
-  readonly admission: Pick<AdmissionService, 'judge' | 'own'>
-  readonly announcements: Pick<Announcements, 'isAdmitted' | 'heardOf' | 'namedPeers'>
+  readonly admission: Pick<AdmissionService, 'evaluateAdmission' | 'ownCertificate'>
+  readonly announcements: Pick<Announcements, 'isAdmitted' | 'findAnnouncement' | 'namedPeers'>
   /** Returns the pass of this peer, if it is an author's temporary peer. */
   readonly pass?: (() => string | undefined) | undefined
   readonly wallMs: () => number
 }
 
-interface Shown {
-  readonly credential: Credential
+interface PresentedCredential {
+  readonly credential: SyncCredential
   /** The cached expiry time of the credential, or 0 if it is invalid. `by` holds the trust documents that it was verified against. */
   judged?: { readonly by: TrustState; readonly untilMs: number }
 }
@@ -36,14 +36,14 @@ interface Shown {
 const peersMax = 4096
 
 /** Selects the credential that this peer presents in a sync, and decides what the credentials of other peers allow. */
-export class Credentials implements Privacy {
-  readonly #init: CredentialsInit
+export class SyncCredentials implements MembershipPrivacy {
+  readonly #init: SyncCredentialsInit
   /** The credential from the latest hello message of each connected peer. */
-  readonly #shown = new Map<string, Shown>()
+  readonly #presented = new Map<string, PresentedCredential>()
   /** For each connected peer that has seen this peer's credential: whether its last response treated this peer as a stranger. */
-  readonly #refuses = new Map<string, boolean>()
+  readonly #treatsAsStranger = new Map<string, boolean>()
 
-  constructor(init: CredentialsInit) {
+  constructor(init: SyncCredentialsInit) {
     this.#init = init
   }
 
@@ -51,8 +51,12 @@ export class Credentials implements Privacy {
     return isPrivateNetwork(this.#init.trusted())
   }
 
-  mayKnow(peer: string): boolean {
-    return this.isOpen() || this.#hasShownValid(peer) || (this.isPrivate() && this.#init.announcements.isAdmitted(peer))
+  maySeeMembers(peer: string): boolean {
+    return (
+      this.isOpenNetwork() ||
+      this.#hasValidCredential(peer) ||
+      (this.isPrivate() && this.#init.announcements.isAdmitted(peer))
+    )
   }
 
   /**
@@ -61,44 +65,46 @@ export class Credentials implements Privacy {
    */
   isLapsed(peer: string): boolean {
     const { admission, announcements, wallMs } = this.#init
-    const certificate = this.#shown.get(peer)?.credential.certificate
-    const judged = admission.judge({ peer, epoch: Infinity, certificate })
-    const known = unlessBackdated(judged, announcements.heardOf(peer)?.admission, wallMs())
+    const certificate = this.#presented.get(peer)?.credential.certificate
+    const judged = admission.evaluateAdmission({ peer, epoch: Infinity, certificate })
+    const known = rejectBackdatedAdmission(judged, announcements.findAnnouncement(peer)?.admission, wallMs())
     return known.by === 'certificate' && wallMs() >= known.untilMs
   }
 
   /** Whether this peer knows that its network is not private. */
-  isOpen(): boolean {
+  isOpenNetwork(): boolean {
     return this.#init.trusted().roots.length > 0 && !this.isPrivate()
   }
 
   /** Returns this peer's credential, or an empty one if the other peer must not see it. */
-  ownFor(peer: string): Credential {
+  selectOwnCredential(peer: string): SyncCredential {
     const { announcements, admission, pass } = this.#init
     const mayShow =
-      this.mayKnow(peer) || announcements.namedPeers.has(peer) || announcements.heardOf(peer) !== undefined
-    return mayShow ? { certificate: admission.own()?.text, pass: pass?.() } : {}
+      this.maySeeMembers(peer) ||
+      announcements.namedPeers.has(peer) ||
+      announcements.findAnnouncement(peer) !== undefined
+    return mayShow ? { certificate: admission.ownCertificate()?.text, pass: pass?.() } : {}
   }
 
   /** Whether a credential proves that a peer is a member or an author. */
-  accepts(peer: string, credential: Credential): boolean {
+  isValid(peer: string, credential: SyncCredential): boolean {
     return this.#init.wallMs() < this.#validUntilMs(peer, credential)
   }
 
   /** Whether a credential proves that a peer is a support member or an author. */
-  acceptsForDetails(peer: string, credential: Credential): boolean {
-    const isSupport = admissionOf(this.#init.trusted()).support.has(peer)
-    return (isSupport || credential.pass !== undefined) && this.accepts(peer, credential)
+  allowsReadingDetails(peer: string, credential: SyncCredential): boolean {
+    const isSupport = effectiveAdmissionRules(this.#init.trusted()).support.has(peer)
+    return (isSupport || credential.pass !== undefined) && this.isValid(peer, credential)
   }
 
   /** Whether this peer may read the names and shared errors of other members. Only support members and authors may. */
   mayReadDetails(): boolean {
     const { self, trusted, pass } = this.#init
-    return admissionOf(trusted()).support.has(self) || pass?.() !== undefined
+    return effectiveAdmissionRules(trusted()).support.has(self) || pass?.() !== undefined
   }
 
   /** Whether this peer's status omits the problems of other peers. That is the case for an ordinary member of a private network. */
-  mindsOnlyItself(): boolean {
+  hidesOthersProblems(): boolean {
     return this.isPrivate() && !this.mayReadDetails()
   }
 
@@ -106,51 +112,52 @@ export class Credentials implements Privacy {
    * Stores the credential from a peer's hello message. It is verified only on use, because the trust documents needed to verify it may
    * arrive later.
    */
-  note(peer: string, credential: Credential | undefined): void {
-    if (credential !== undefined && !this.isOpen()) setNewest(this.#shown, peer, { credential }, peersMax)
+  recordCredential(peer: string, credential: SyncCredential | undefined): void {
+    if (credential !== undefined && !this.isOpenNetwork())
+      setAndEvictOldest(this.#presented, peer, { credential }, peersMax)
   }
 
   /** Records whether a peer's response has treated this peer as a stranger. */
-  noteAnswer(peer: string, isWithheld: boolean): void {
-    if (!this.isOpen()) setNewest(this.#refuses, peer, isWithheld, peersMax)
+  recordResponse(peer: string, isWithheld: boolean): void {
+    if (!this.isOpenNetwork()) setAndEvictOldest(this.#treatsAsStranger, peer, isWithheld, peersMax)
   }
 
   /** Whether a peer's last response has treated this peer as a stranger. */
   isRefusedBy(peer: string): boolean {
-    return this.isPrivate() && this.#refuses.get(peer) === true
+    return this.isPrivate() && this.#treatsAsStranger.get(peer) === true
   }
 
   /**
    * Whether all known peers that have responded treat this peer as a stranger. This peer then cannot get the trust documents that would
    * explain why.
    */
-  isRefused(): boolean {
+  isRefusedByAll(): boolean {
     const { announcements } = this.#init
-    const known = [...this.#refuses].filter(
-      ([peer]) => announcements.namedPeers.has(peer) || announcements.heardOf(peer)
+    const known = [...this.#treatsAsStranger].filter(
+      ([peer]) => announcements.namedPeers.has(peer) || announcements.findAnnouncement(peer)
     )
     return this.isPrivate() && known.length > 0 && known.every(([, refuses]) => refuses)
   }
 
   /** Deletes the records of a peer. Call it when the peer has disconnected. */
   forget(peer: string): void {
-    this.#shown.delete(peer)
-    this.#refuses.delete(peer)
+    this.#presented.delete(peer)
+    this.#treatsAsStranger.delete(peer)
   }
 
-  #hasShownValid(peer: string): boolean {
-    const shown = this.#shown.get(peer)
+  #hasValidCredential(peer: string): boolean {
+    const shown = this.#presented.get(peer)
     if (shown === undefined) return false
     const by = this.#init.trusted()
     if (shown.judged?.by !== by) shown.judged = { by, untilMs: this.#validUntilMs(peer, shown.credential) }
     return this.#init.wallMs() < shown.judged.untilMs
   }
 
-  #validUntilMs(peer: string, { certificate, pass }: Credential): number {
+  #validUntilMs(peer: string, { certificate, pass }: SyncCredential): number {
     const { trusted, admission } = this.#init
-    if (pass !== undefined) return isAuthorPass(trusted(), peer, pass) ? Infinity : 0
+    if (pass !== undefined) return isValidAuthorPass(trusted(), peer, pass) ? Infinity : 0
     // Use the same rule as for calls: a member is not locked out because a clock is behind, or because `member gone` was run for it.
-    const judged = admission.judge({ peer, epoch: Infinity, certificate })
+    const judged = admission.evaluateAdmission({ peer, epoch: Infinity, certificate })
     return judged.by === 'certificate' ? judged.untilMs : 0
   }
 }

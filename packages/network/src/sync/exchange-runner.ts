@@ -1,51 +1,58 @@
-import { InstarError, messageOf, shortPeer } from '@instar/core'
-import type { Heads } from '@instar/signer'
+import { InstarError, messageOf, shortenPeerId } from '@instar/core'
+import type { TrustHeads } from '@instar/signer'
 import type { Connection, Stream } from '@libp2p/interface'
 import pLimit, { type LimitFunction } from 'p-limit'
 import type { Logger } from 'pino'
-import { withTimeout } from '@instar/rpc'
-import type { Liveness } from '../liveness/liveness.js'
+import { signalWithTimeout } from '@instar/rpc'
+import type { LivenessTracker } from '../liveness/liveness.js'
 import { syncLimits } from '../overlay/limits.js'
-import type { Refusals } from '../overlay/refusals.js'
-import { AddressNews } from './address-news.js'
+import type { RejectionCounter } from '../overlay/refusals.js'
+import { SharedAddressTracker } from './address-news.js'
 import { FalseClaimBackoff } from './false-claim-backoff.js'
-import { askDetails, pull, serve, type ExchangeInit, type Pulled, type Scope } from './exchange.js'
-import { FollowUps } from './follow-ups.js'
-import { Frames, PeerIsNewer, PeerLied, PeerStalled } from './frames.js'
-import { syncProtocol, type Details } from './messages.js'
+import {
+  initiateSyncExchange,
+  requestPeerDetails,
+  serveSyncExchange,
+  type AnnouncementFetchScope,
+  type SyncExchangeInit,
+  type SyncPullResult
+} from './exchange.js'
+import { SyncFollowUpScheduler } from './follow-ups.js'
+import { PeerIsNewer, PeerLied, PeerStalled, SyncMessageStream } from './frames.js'
+import { syncProtocol, type PeerSupportDetails } from './messages.js'
 import { RosterExchange } from './roster-exchange.js'
-import { Serving } from './serving.js'
+import { InboundSyncLimiter } from './serving.js'
 
-export interface ExchangeRunnerInit extends Omit<
-  ExchangeInit,
+export interface SyncExchangeRunnerInit extends Omit<
+  SyncExchangeInit,
   'pulledBytesMax' | 'onAhead' | 'onAccepted' | 'addresses' | 'rosters'
 > {
-  readonly liveness: Pick<Liveness, 'dispute'>
+  readonly liveness: Pick<LivenessTracker, 'handleDisagreement'>
   readonly limits?: Partial<typeof syncLimits>
-  readonly refusals?: Refusals
+  readonly refusals?: RejectionCounter
   readonly random?: () => number
   readonly log: Logger
   /** Runs if this release cannot read the messages of a member. */
   onUnreadable?(what: string): void
-  /** Runs when a peer has no more documents for this peer. See `Pulled.isNewcomer`. */
+  /** Runs when a peer has no more documents for this peer. See `SyncPullResult.isNewcomer`. */
   onComplete(peer: string, isNewcomer: boolean): void
 }
 
 /** The timeout of a request for another peer's details. It is short, because an operator waits for the response. */
-const outputTimeoutMs = 4000
+const detailsTimeoutMs = 4000
 
 /** Why an exchange runs. Each purpose has its own queue, so that a halt does not wait behind the pages of a large roster. */
 type Purpose = 'all' | 'documents'
 
-interface Pulling {
-  readonly done: Promise<Heads>
-  again: Promise<Heads> | undefined
+interface PullInProgress {
+  readonly done: Promise<TrustHeads>
+  again: Promise<TrustHeads> | undefined
 }
 
-/** Runs sync exchanges in both directions, limits their number, and bans peers that misbehave in them. `Sync` decides when to start one. */
-export class ExchangeRunner {
-  readonly #init: ExchangeRunnerInit
-  readonly #pulling: Record<Purpose, Map<string, Pulling>> = { all: new Map(), documents: new Map() }
+/** Runs sync exchanges in both directions, limits their number, and bans peers that misbehave in them. `SyncService` decides when to start one. */
+export class SyncExchangeRunner {
+  readonly #init: SyncExchangeRunnerInit
+  readonly #pulling: Record<Purpose, Map<string, PullInProgress>> = { all: new Map(), documents: new Map() }
   /** The neighbours with which a sync has completed since they connected. */
   readonly #synced = new Set<string>()
   /**
@@ -55,40 +62,40 @@ export class ExchangeRunner {
    */
   readonly #slots: Record<'admitted' | 'others' | 'documents', LimitFunction>
   readonly #stopped = new AbortController()
-  readonly #exchange: ExchangeInit
+  readonly #exchange: SyncExchangeInit
   readonly #limits: typeof syncLimits
-  readonly #doubts: FalseClaimBackoff
-  readonly #serving: Serving
-  readonly #followUps: FollowUps
+  readonly #falseClaims: FalseClaimBackoff
+  readonly #inboundLimiter: InboundSyncLimiter
+  readonly #followUps: SyncFollowUpScheduler
 
-  constructor(init: ExchangeRunnerInit) {
+  constructor(init: SyncExchangeRunnerInit) {
     this.#init = init
     this.#limits = { ...syncLimits, ...init.limits }
     const limits = this.#limits
     const { pullsMax } = limits
     this.#slots = { admitted: pLimit(pullsMax), others: pLimit(pullsMax), documents: pLimit(pullsMax) }
-    this.#followUps = new FollowUps({
+    this.#followUps = new SyncFollowUpScheduler({
       limits,
-      rosterSize: () => init.announcements.heardCount(),
+      rosterSize: () => init.announcements.rosterSize(),
       pull: peer => this.pullFrom(peer)
     })
     this.#exchange = {
       ...init,
-      addresses: new AddressNews(),
+      addresses: new SharedAddressTracker(),
       pulledBytesMax: this.#limits.pulledBytesMax,
       rosters: new RosterExchange({ ...init, limits, followUps: this.#followUps }),
-      onAhead: peer => this.pullSoon(peer, 'documents'),
-      onAccepted: peer => this.pullSoon(peer)
+      onAhead: peer => this.pullInBackground(peer, 'documents'),
+      onAccepted: peer => this.pullInBackground(peer)
     }
     const now = init.now ?? Date.now
-    this.#doubts = new FalseClaimBackoff(now)
-    this.#serving = new Serving({ limits: this.#limits, refusals: init.refusals, now })
+    this.#falseClaims = new FalseClaimBackoff(now)
+    this.#inboundLimiter = new InboundSyncLimiter({ limits: this.#limits, refusals: init.refusals, now })
   }
 
   /** Begins to serve the sync requests of other peers. Call it before the overlay starts. */
   async start(): Promise<void> {
     const { overlay, trust } = this.#init
-    await overlay.handle(syncProtocol, (stream, peer, connection) => this.#answer(stream, peer, connection), {
+    await overlay.handle(syncProtocol, (stream, peer, connection) => this.#serveInbound(stream, peer, connection), {
       maxInboundStreams: this.#limits.servedPerPeerMax
     })
     overlay.on('disconnected', peer => {
@@ -99,14 +106,15 @@ export class ExchangeRunner {
     })
     overlay.on('left', peer => this.#synced.delete(peer))
     // A peer that has sent a new document is no longer suspected of false claims.
-    trust.onChange((_, from) => this.#doubts.clear(from))
+    trust.onChange((_, from) => this.#falseClaims.clear(from))
     // In a private network, gossip does not reach strangers or lapsed members, so sync with them directly. A member that new admission keys
     // have turned into a stranger needs those keys to rejoin. A lapsed member needs the halts.
     trust.onChange(({ role }) => {
       const isFor = (peer: string): boolean =>
         role === 'root' || role === 'targets' || (role === 'halt' && this.#init.credentials?.isLapsed(peer) === true)
       if (overlay.privacy.isPrivate())
-        for (const peer of overlay.neighbours()) if (!overlay.privacy.mayKnow(peer) && isFor(peer)) this.pullSoon(peer)
+        for (const peer of overlay.neighbours())
+          if (!overlay.privacy.maySeeMembers(peer) && isFor(peer)) this.pullInBackground(peer)
     })
   }
 
@@ -126,7 +134,7 @@ export class ExchangeRunner {
    *
    * @param wanted - with `documents`, an exchange in a large network fetches no announcements except failure reports
    */
-  pullFrom(peer: string, wanted: Purpose = 'all'): Promise<Heads> {
+  pullFrom(peer: string, wanted: Purpose = 'all'): Promise<TrustHeads> {
     const purpose = wanted === 'documents' && this.#maySkipRoster(peer) ? wanted : 'all'
     const now = this.#pulling[purpose].get(peer)
     if (now === undefined) return this.#begin(peer, purpose, new Set([peer]))
@@ -137,29 +145,30 @@ export class ExchangeRunner {
   }
 
   /** Like `pullFrom`, for a peer that claims to have new documents. Rejects immediately if the peer has recently made false claims. */
-  pullOnClaim(peer: string, purpose?: Purpose): Promise<Heads> {
-    if (!this.#doubts.has(peer)) return this.pullFrom(peer, purpose)
+  pullOnClaim(peer: string, purpose?: Purpose): Promise<TrustHeads> {
+    if (!this.#falseClaims.has(peer)) return this.pullFrom(peer, purpose)
     this.#init.refusals?.count('sync', 'EmptyClaim', peer)
     const message = `Peer ${peer} recently claimed to have new documents but sent none, so the next sync with it is delayed.`
     return Promise.reject(new InstarError('Unreachable', message))
   }
 
   /** Like `pullOnClaim`, but does not wait, and only logs a failure. */
-  pullSoon(peer: string, purpose?: Purpose): void {
+  pullInBackground(peer: string, purpose?: Purpose): void {
     this.pullOnClaim(peer, purpose).catch((thrown: unknown) => {
       this.#init.log.debug({ peer, cause: messageOf(thrown) }, 'an exchange failed')
     })
   }
 
-  /** See {@link FollowUps.noteMissedGossip}. */
+  /** See {@link SyncFollowUpScheduler.noteMissedGossip}. */
   noteMissedGossip(peer: string): void {
     this.#followUps.noteMissedGossip(peer)
   }
 
   /** Syncs over each open connection to a neighbour, so that two running copies of that neighbour discover each other (§13). */
   pullFromCopies(peer: string): void {
-    const limit = withTimeout(this.#stopped.signal, this.#limits.exchangeMs)
-    const exchange = (stream: Stream) => this.#converse(stream, limit, frames => pull(this.#exchange, frames, peer))
+    const limit = signalWithTimeout(this.#stopped.signal, this.#limits.exchangeMs)
+    const exchange = (stream: Stream) =>
+      this.#runOnStream(stream, limit, frames => initiateSyncExchange(this.#exchange, frames, peer))
     this.#init.overlay
       .openStreams(peer, syncProtocol, { signal: limit })
       .then(streams => Promise.all(streams.map(exchange)))
@@ -170,34 +179,34 @@ export class ExchangeRunner {
    * Requests a peer's name and the output of its failures, and connects to the peer first if needed. Rejects if the peer does not respond
    * in time.
    */
-  async askForDetails(peer: string): Promise<Details> {
-    const signal = withTimeout(this.#stopped.signal, outputTimeoutMs)
+  async requestDetails(peer: string): Promise<PeerSupportDetails> {
+    const signal = signalWithTimeout(this.#stopped.signal, detailsTimeoutMs)
     const stream = await this.#init.overlay.openStream(peer, syncProtocol, { signal })
-    return this.#converse(stream, signal, frames => askDetails(this.#exchange, frames, peer))
+    return this.#runOnStream(stream, signal, frames => requestPeerDetails(this.#exchange, frames, peer))
   }
 
   /** Returns a random neighbour that meets the condition, and has not made false claims recently. */
   pickNeighbour(condition: (peer: string) => boolean = () => true): string | undefined {
     const { overlay, random = Math.random } = this.#init
-    const peers = [...overlay.neighbours()].filter(each => !this.#doubts.has(each) && condition(each))
+    const peers = [...overlay.neighbours()].filter(each => !this.#falseClaims.has(each) && condition(each))
     return peers[Math.floor(random() * peers.length)]
   }
 
   #maySkipRoster(peer: string): boolean {
     const { announcements } = this.#init
-    const isLarge = announcements.heardCount() > this.#limits.smallRosterMax
+    const isLarge = announcements.rosterSize() > this.#limits.smallRosterMax
     return isLarge && this.#synced.has(peer) && !announcements.isJoining() && this.isAdmitted(peer)
   }
 
-  #begin(peer: string, purpose: Purpose, tried: Set<string>): Promise<Heads> {
+  #begin(peer: string, purpose: Purpose, tried: Set<string>): Promise<TrustHeads> {
     const inSlot = this.#slots[purpose === 'documents' ? purpose : this.isAdmitted(peer) ? 'admitted' : 'others']
     const done = inSlot(() => this.#run(peer, purpose)).finally(() => this.#pulling[purpose].delete(peer))
     this.#pulling[purpose].set(peer, { done, again: undefined })
-    done.catch(() => this.#askAnother(tried))
+    done.catch(() => this.#retryWithAnotherNeighbour(tried))
     return done
   }
 
-  #askAnother(tried: Set<string>): void {
+  #retryWithAnotherNeighbour(tried: Set<string>): void {
     if (this.#stopped.signal.aborted || tried.size > 3) return
     const next = this.pickNeighbour(each => !tried.has(each) && !this.#pulling.all.has(each))
     if (next === undefined) return
@@ -206,26 +215,33 @@ export class ExchangeRunner {
     })
   }
 
-  async #run(peer: string, purpose: Purpose): Promise<Heads> {
-    const scope: Scope = purpose === 'documents' ? 'reports' : this.#followUps.isFarBehind(peer) ? 'nextPage' : 'page'
-    const limit = withTimeout(this.#stopped.signal, this.#limits.exchangeMs)
-    let pulled: Pulled
+  async #run(peer: string, purpose: Purpose): Promise<TrustHeads> {
+    const scope: AnnouncementFetchScope =
+      purpose === 'documents' ? 'reports' : this.#followUps.isFarBehind(peer) ? 'nextPage' : 'page'
+    const limit = signalWithTimeout(this.#stopped.signal, this.#limits.exchangeMs)
+    let pulled: SyncPullResult
     try {
       limit.throwIfAborted()
       const stream = await this.#init.overlay.openStream(peer, syncProtocol, { signal: limit })
-      pulled = await this.#converse(stream, limit, frames => pull(this.#exchange, frames, peer, scope))
+      pulled = await this.#runOnStream(stream, limit, frames =>
+        initiateSyncExchange(this.#exchange, frames, peer, scope)
+      )
     } catch (thrown) {
       this.#exchange.addresses.forget(peer)
-      this.#judge(peer, thrown)
+      this.#handleFailure(peer, thrown)
       throw thrown
     }
-    this.#learnFrom(peer, pulled)
+    this.#handlePullResult(peer, pulled)
     return pulled.heads
   }
 
   /** Runs `talk` on a stream that this peer has opened. Then closes the stream, or aborts it if `talk` has failed. */
-  async #converse<T>(stream: Stream, signal: AbortSignal, talk: (frames: Frames) => Promise<T>): Promise<T> {
-    const frames = new Frames(stream, this.#limits.messageMs, signal)
+  async #runOnStream<T>(
+    stream: Stream,
+    signal: AbortSignal,
+    talk: (frames: SyncMessageStream) => Promise<T>
+  ): Promise<T> {
+    const frames = new SyncMessageStream(stream, this.#limits.messageMs, signal)
     const result = await talk(frames).catch((thrown: unknown) => {
       stream.abort(thrown as Error)
       throw thrown
@@ -234,15 +250,15 @@ export class ExchangeRunner {
     return result
   }
 
-  #learnFrom(peer: string, pulled: Pulled): void {
+  #handlePullResult(peer: string, pulled: SyncPullResult): void {
     if (pulled.outcome === 'nothing') {
-      this.#doubts.add(peer)
+      this.#falseClaims.add(peer)
       this.#init.refusals?.count('sync', 'NothingNew', peer, 'it claims to have new documents, but sent none')
     } else {
-      this.#doubts.clear(peer)
+      this.#falseClaims.clear(peer)
     }
     // Fetch the rest in a new exchange, so that exchanges with other peers can run in between.
-    if (pulled.outcome === 'more') this.pullSoon(peer)
+    if (pulled.outcome === 'more') this.pullInBackground(peer)
     else if (pulled.outcome === 'withheld') this.#synced.delete(peer)
     else {
       if (this.#init.overlay.neighbours().has(peer)) this.#synced.add(peer)
@@ -250,35 +266,35 @@ export class ExchangeRunner {
     }
   }
 
-  async #answer(stream: Stream, peer: string, connection: Connection): Promise<void> {
+  async #serveInbound(stream: Stream, peer: string, connection: Connection): Promise<void> {
     const isDialled = connection.direction === 'outbound'
-    const served = this.#serving.begin(peer, isDialled, cause => stream.abort(cause), this.isAdmitted(peer))
+    const served = this.#inboundLimiter.begin(peer, isDialled, cause => stream.abort(cause), this.isAdmitted(peer))
     if (served === undefined) {
       stream.abort(new Error('busy'))
       return
     }
-    const limit = withTimeout(this.#stopped.signal, this.#limits.exchangeMs)
+    const limit = signalWithTimeout(this.#stopped.signal, this.#limits.exchangeMs)
     try {
-      const frames = new Frames(stream, this.#limits.messageMs, limit, bytes => served.sent(bytes))
-      await serve(this.#exchange, frames, peer)
+      const frames = new SyncMessageStream(stream, this.#limits.messageMs, limit, bytes => served.countSentBytes(bytes))
+      await serveSyncExchange(this.#exchange, frames, peer)
       frames.close()
     } catch (thrown) {
       stream.abort(thrown as Error)
       this.#exchange.addresses.forget(peer)
       this.#exchange.rosters.forget(peer)
       // Ban only for invalid data. A slow peer does little harm here, because it can open only a few streams.
-      if (thrown instanceof PeerLied || thrown instanceof PeerIsNewer) this.#judge(peer, thrown)
+      if (thrown instanceof PeerLied || thrown instanceof PeerIsNewer) this.#handleFailure(peer, thrown)
     } finally {
       served.end()
     }
   }
 
-  #judge(peer: string, thrown: unknown): void {
+  #handleFailure(peer: string, thrown: unknown): void {
     if (thrown instanceof InstarError && thrown.code !== 'Unreachable')
       this.#init.log.warn({ peer, cause: thrown.message }, 'could not store the documents of an exchange')
     const { overlay, refusals } = this.#init
     if (thrown instanceof PeerIsNewer && this.isAdmitted(peer))
-      this.#init.onUnreadable?.(`the messages of ${shortPeer(peer)}`)
+      this.#init.onUnreadable?.(`the messages of ${shortenPeerId(peer)}`)
     if (thrown instanceof PeerLied) {
       refusals?.count('sync', 'Lied', peer, thrown.message)
       overlay.ban(peer, thrown.message)

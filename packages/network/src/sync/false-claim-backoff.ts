@@ -1,7 +1,7 @@
-import { backoffMs, setNewest } from '@instar/core'
+import { computeBackoffMs, setAndEvictOldest } from '@instar/core'
 import { syncLimits } from '../overlay/limits.js'
 
-interface Doubt {
+interface BackoffState {
   readonly times: number
   readonly untilMs: number
 }
@@ -12,24 +12,27 @@ interface Doubt {
  */
 export class FalseClaimBackoff {
   readonly #now: () => number
-  readonly #doubts = new Map<string, Doubt>()
+  readonly #backoffs = new Map<string, BackoffState>()
 
   constructor(now: () => number) {
     this.#now = now
   }
 
   add(peer: string): void {
-    const times = (this.#doubts.get(peer)?.times ?? 0) + 1
-    const waitMs = backoffMs({ retryMinMs: syncLimits.doubtFirstMs, retryMaxMs: syncLimits.doubtLongestMs }, times)
-    setNewest(this.#doubts, peer, { times, untilMs: this.#now() + waitMs }, peersMax)
+    const times = (this.#backoffs.get(peer)?.times ?? 0) + 1
+    const waitMs = computeBackoffMs(
+      { retryMinMs: syncLimits.doubtFirstMs, retryMaxMs: syncLimits.doubtLongestMs },
+      times
+    )
+    setAndEvictOldest(this.#backoffs, peer, { times, untilMs: this.#now() + waitMs }, peersMax)
   }
 
   clear(peer: string): void {
-    this.#doubts.delete(peer)
+    this.#backoffs.delete(peer)
   }
 
   has(peer: string): boolean {
-    return (this.#doubts.get(peer)?.untilMs ?? 0) > this.#now()
+    return (this.#backoffs.get(peer)?.untilMs ?? 0) > this.#now()
   }
 }
 

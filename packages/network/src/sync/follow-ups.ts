@@ -8,7 +8,7 @@ import { TokenBuckets } from '@instar/core'
 import { waitAtMost } from '@instar/rpc'
 import type { syncLimits } from '../overlay/limits.js'
 
-interface FollowUpsInit {
+interface SyncFollowUpSchedulerInit {
   readonly limits: typeof syncLimits
   readonly rosterSize: () => number
   /** Runs one exchange, which calls `notePage` if it compares the rosters. */
@@ -16,7 +16,7 @@ interface FollowUpsInit {
 }
 
 /** The result of one roster comparison with a neighbour. */
-interface Page {
+interface PageResult {
   /** The admitted members for which the comparison delivered an update. */
   readonly members: readonly string[]
   /**
@@ -27,25 +27,25 @@ interface Page {
 }
 
 /** The totals of an unfinished sync with one neighbour. */
-interface Progress {
+interface SyncProgress {
   readonly members: Set<string>
   readonly exchanges: number
   readonly gap: number
 }
 
 /** The time constant with which the count of recent gossip decays. Gossip is in flight for about a second. */
-const recentMs = 4000
+const gossipDecayMs = 4000
 const repairMsPerMember = 0.2
 const recheckMs = 100
 /** A slow exchange delays the next one by at most this time. */
-const patienceMs = 2000
+const slowExchangeWaitMs = 2000
 /** The fraction of a neighbour's rate limit that follow-up exchanges may use. The rest remains for fetching documents. */
 const rateShare = 0.75
 
 /** Schedules further sync exchanges with a neighbour while announcements are still missing. */
-export class FollowUps {
-  readonly #init: FollowUpsInit
-  readonly #unfinished = new Map<string, Progress>()
+export class SyncFollowUpScheduler {
+  readonly #init: SyncFollowUpSchedulerInit
+  readonly #unfinished = new Map<string, SyncProgress>()
   readonly #missed = new Set<string>()
   readonly #running = new Set<string>()
   readonly #rates: TokenBuckets
@@ -55,7 +55,7 @@ export class FollowUps {
   #isStopped = false
   #timer: NodeJS.Timeout | undefined
 
-  constructor(init: FollowUpsInit) {
+  constructor(init: SyncFollowUpSchedulerInit) {
     this.#init = init
     this.#rates = new TokenBuckets({
       perSecond: (rateShare * init.limits.servedPerMinute) / 60,
@@ -78,7 +78,7 @@ export class FollowUps {
    * Records the result of a roster comparison, and schedules a follow-up exchange if a gap remains and the neighbour has delivered enough
    * updates.
    */
-  notePage(peer: string, page: Page): void {
+  notePage(peer: string, page: PageResult): void {
     const { members = new Set<string>(), exchanges = 0 } = this.#unfinished.get(peer) ?? {}
     this.#unfinished.delete(peer)
     const countBefore = members.size
@@ -88,13 +88,13 @@ export class FollowUps {
     const hasEarned = members.size > Math.max(countBefore, exchanges * this.#init.limits.membersPerExchange)
     if (page.gap === 0 || !hasEarned) return
     this.#unfinished.set(peer, { members, exchanges: exchanges + 1, gap: page.gap })
-    this.#plan(0)
+    this.#schedule(0)
   }
 
   /** Requests an exchange with a neighbour whose gossip this peer has missed. All requests made before the exchange starts are merged into it. */
   noteMissedGossip(peer: string): void {
     this.#missed.add(peer)
-    this.#plan(0)
+    this.#schedule(0)
   }
 
   /** Whether the last comparison with a neighbour has left a gap that gossip will not close. */
@@ -109,10 +109,10 @@ export class FollowUps {
   }
 
   #recentGossip(): number {
-    return this.#gossip.count * Math.exp((this.#gossip.atMs - performance.now()) / recentMs)
+    return this.#gossip.count * Math.exp((this.#gossip.atMs - performance.now()) / gossipDecayMs)
   }
 
-  #plan(delayMs: number): void {
+  #schedule(delayMs: number): void {
     if (this.#isBusy || this.#isStopped || this.#unfinished.size + this.#missed.size === 0) return
     this.#isBusy = true
     this.#timer = setTimeout(() => void this.#runNext(), delayMs)
@@ -123,9 +123,9 @@ export class FollowUps {
     const missed = performance.now() >= this.#repairsFromMs ? this.#missed : []
     const ahead = [...this.#unfinished].flatMap(([peer, { gap }]) => (gap > gossipCount ? peer : []))
     const peer = [...missed, ...ahead].find(each => !this.#running.has(each) && this.#rates.take(each))
-    if (peer !== undefined) await waitAtMost(patienceMs, this.#run(peer))
+    if (peer !== undefined) await waitAtMost(slowExchangeWaitMs, this.#run(peer))
     this.#isBusy = false
-    this.#plan(peer === undefined ? recheckMs : 0)
+    this.#schedule(peer === undefined ? recheckMs : 0)
   }
 
   async #run(peer: string): Promise<void> {

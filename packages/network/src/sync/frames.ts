@@ -2,8 +2,8 @@ import { InstarError, messageOf } from '@instar/core'
 import type { Stream } from '@libp2p/interface'
 import { lpStream, type LengthPrefixedStream } from '@libp2p/utils'
 import { compress, decompress } from '../overlay/compression.js'
-import { whileProgressing } from '../overlay/slow-lines.js'
-import { decodeMessage, encodeMessage, frameBytesMax, type SyncMessage } from './messages.js'
+import { withStallTimeout } from '../overlay/slow-lines.js'
+import { decodeSyncMessage, encodeSyncMessage, type SyncMessage, syncMessageBytesMax } from './messages.js'
 
 /** The other peer sent data that a correct peer never sends. */
 export class PeerLied extends Error {
@@ -21,7 +21,7 @@ export class PeerStalled extends Error {
 }
 
 /** Sends and receives the messages of one sync exchange. Each message has a timeout and a size limit. All sizes count before compression. */
-export class Frames {
+export class SyncMessageStream {
   readonly #stream: Stream
   readonly #messageTimeoutMs: number
   readonly #signal: AbortSignal
@@ -43,13 +43,13 @@ export class Frames {
     this.#messageTimeoutMs = messageTimeoutMs
     this.#signal = signal
     this.#onSent = onSent
-    this.#frames = lpStream(stream, { maxDataLength: frameBytesMax, maxBufferSize: 2 * frameBytesMax })
+    this.#frames = lpStream(stream, { maxDataLength: syncMessageBytesMax, maxBufferSize: 2 * syncMessageBytesMax })
   }
 
   async send(message: SyncMessage): Promise<void> {
-    const bytes = encodeMessage(message)
+    const bytes = encodeSyncMessage(message)
     this.#onSent(bytes.length)
-    await this.#bounded(limit => this.#frames.write(compress(bytes, frameBytesMax), { signal: limit }))
+    await this.#runWithTimeout(limit => this.#frames.write(compress(bytes, syncMessageBytesMax), { signal: limit }))
   }
 
   /**
@@ -57,9 +57,9 @@ export class Frames {
    * PeerIsNewer, InstarError Unreachable
    */
   async receive(): Promise<SyncMessage | undefined> {
-    const bytes = await this.#bounded(async limit => {
+    const bytes = await this.#runWithTimeout(async limit => {
       try {
-        return decompress((await this.#frames.read({ signal: limit })).subarray(), frameBytesMax)
+        return decompress((await this.#frames.read({ signal: limit })).subarray(), syncMessageBytesMax)
       } catch (thrown) {
         if ((thrown as Error).name === 'UnexpectedEOFError') return undefined
         throw thrown
@@ -67,7 +67,7 @@ export class Frames {
     })
     if (bytes === undefined) return undefined
     this.#receivedBytes += bytes.length
-    const message = decodeMessage(bytes)
+    const message = decodeSyncMessage(bytes)
     if (message.verdict === 'ignore') throw new PeerIsNewer(message.detail)
     if (message.verdict !== 'accept') throw new PeerLied(`${message.code}: ${message.detail}`)
     return message.value
@@ -82,8 +82,8 @@ export class Frames {
     this.#stream.close().catch((thrown: unknown) => this.#stream.abort(thrown as Error))
   }
 
-  #bounded<T>(operation: (signal: AbortSignal) => Promise<T>): Promise<T> {
-    return whileProgressing(this.#stream, this.#messageTimeoutMs, async timeout => {
+  #runWithTimeout<T>(operation: (signal: AbortSignal) => Promise<T>): Promise<T> {
+    return withStallTimeout(this.#stream, this.#messageTimeoutMs, async timeout => {
       try {
         return await operation(AbortSignal.any([this.#signal, timeout]))
       } catch (thrown) {

@@ -4,38 +4,38 @@
 import {
   accept,
   certificateBytesMax,
-  coverageSchema,
-  peerNamePattern,
-  reject,
+  ignore,
   type Json,
-  type Verdict,
-  ignore
+  peerNamePattern,
+  rehearsalCoverageSchema,
+  reject,
+  type Verdict
 } from '@instar/core'
-import { parseHeads, type Heads } from '@instar/signer'
+import { parseTrustHeads, type TrustHeads } from '@instar/signer'
 import * as z from 'zod'
-import { decodeContainer, encodeContainer } from '../overlay/container.js'
-import type { KnownPeer } from '../store/store.js'
-import { bucketsMax, type Stamp } from './digest.js'
+import { decodeMessageContainer, encodeMessageContainer } from '../overlay/container.js'
+import type { KnownPeerAddresses } from '../store/store.js'
+import { rosterBucketsMax, type RosterStamp } from './digest.js'
 
 export const syncProtocol = '/instar/sync/2'
 
 /** The maximum message size, large enough for any single trust document. */
-export const frameBytesMax = 1024 * 1024
+export const syncMessageBytesMax = 1024 * 1024
 /** The maximum bytes of documents or announcements in one message. The remaining space is for the header. */
-export const pageBytesMax = 640 * 1024
-export const knownStampsMax = 1000
+export const syncPageBytesMax = 640 * 1024
+export const stampsPerMessageMax = 1000
 /** The maximum number of failure reports that a request lists. */
-export const reportsMax = 4000
-export const addressesMax = 32
+export const reportsPerRequestMax = 4000
+export const peersPerHelloMax = 32
 const certificatesMax = 4
 
 /** The lowest and highest version of the message format that this release supports (§16). */
-const formats = [1, 1] as const
+const supportedFormats = [1, 1] as const
 
 type Header<Type> = Readonly<Extract<z.infer<typeof headerSchema>, { type: Type }>>
 
-export interface Hello extends Omit<Header<'hello'>, 'formats' | 'certificates'> {
-  readonly heads: Heads
+export interface SyncHello extends Omit<Header<'hello'>, 'formats' | 'certificates'> {
+  readonly heads: TrustHeads
   /**
    * The sender's own signed announcement. The receiver's latest announcement follows if another process with the receiver's id may have
    * signed it.
@@ -45,37 +45,43 @@ export interface Hello extends Omit<Header<'hello'>, 'formats' | 'certificates'>
 }
 
 /** A request for the announcements that the sender lacks in the listed buckets of the roster. */
-export type Compare = Header<'compare'>
+export type RosterCompareRequest = Header<'compare'>
 
-export interface Differences extends Header<'differences'> {
+export interface RosterDifferences extends Header<'differences'> {
   readonly announcements: readonly Uint8Array[]
 }
 
 /** A request for newer documents. `heads` identifies the newest documents that the sender already has. */
-export interface Pull extends Header<'pull'> {
-  readonly heads: Heads
+export interface PullDocumentsRequest extends Header<'pull'> {
+  readonly heads: TrustHeads
 }
 
 /** A peer's name and failure output, which it sends only to support members and authors. All other peers get neither field. */
-export interface Details {
+export interface PeerSupportDetails {
   readonly name?: string | undefined
   /** Absent if the peer's operator does not share its output. */
-  readonly shared?: SharedOutput | undefined
+  readonly shared?: SharedFailureOutput | undefined
 }
 
-interface Documents extends Header<'documents'> {
+interface DocumentsResponse extends Header<'documents'> {
   readonly documents: readonly Uint8Array[]
 }
 
-export type SyncMessage = Hello | Compare | Differences | Pull | Documents | Header<'askOutput' | 'output'>
+export type SyncMessage =
+  | SyncHello
+  | RosterCompareRequest
+  | RosterDifferences
+  | PullDocumentsRequest
+  | DocumentsResponse
+  | Header<'askOutput' | 'output'>
 
 const certificateSchema = z.base64().max(Math.ceil(certificateBytesMax / 3) * 4)
 const credentialSchema = z.object({ certificate: certificateSchema.optional(), pass: z.string().max(512).optional() })
 
-const sharedOutputSchema = z.object({
+const sharedFailureOutputSchema = z.object({
   reasons: z.array(z.object({ version: z.int().min(1), text: z.string().max(300) })).max(16),
   differences: z.string().max(300).optional(),
-  coverage: coverageSchema.optional(),
+  coverage: rehearsalCoverageSchema.optional(),
   output: z
     .object({
       version: z.int().min(1),
@@ -93,16 +99,16 @@ const sharedOutputSchema = z.object({
 })
 
 /** The details of a peer's failures that its announcements omit: the full reasons, its program's last lines of output, and its class's exceptions. */
-export type SharedOutput = z.infer<typeof sharedOutputSchema>
+export type SharedFailureOutput = z.infer<typeof sharedFailureOutputSchema>
 
-const peerSchema: z.ZodType<KnownPeer> = z.object({
+const peerSchema: z.ZodType<KnownPeerAddresses> = z.object({
   peer: z.string().max(128),
   addresses: z.array(z.string().max(256)).max(8),
   lastSeenMs: z.number()
 })
 
-const stampSchema: z.ZodType<Stamp> = z.tuple([z.string().max(128), z.int(), z.int(), z.boolean()])
-const stampsSchema = z.array(stampSchema).max(knownStampsMax)
+const stampSchema: z.ZodType<RosterStamp> = z.tuple([z.string().max(128), z.int(), z.int(), z.boolean()])
+const stampsSchema = z.array(stampSchema).max(stampsPerMessageMax)
 
 const helloSchema = z.object({
   type: z.literal('hello'),
@@ -114,9 +120,9 @@ const helloSchema = z.object({
   /** The sender's wall clock, in milliseconds since 1970. Peers compare it with their own, in order to detect a wrong clock. */
   clockMs: z.int().min(0),
   heads: z.unknown(),
-  peers: z.array(peerSchema).max(addressesMax),
+  peers: z.array(peerSchema).max(peersPerHelloMax),
   /** The hashes of the sender's roster. A request has at most one. A response has one for each bucket, or none if the rosters are equal. */
-  digest: z.array(z.string().max(64)).max(bucketsMax),
+  digest: z.array(z.string().max(64)).max(rosterBucketsMax),
   /** In a request: the stamp of the receiver's announcement, if the sender already has one. The response then omits that announcement. */
   known: stampsSchema,
   certificates: z.array(certificateSchema).max(certificatesMax).default([]),
@@ -131,17 +137,17 @@ const headerSchema = z.discriminatedUnion('type', [
   helloSchema,
   z.object({
     type: z.literal('compare'),
-    bucketCount: z.int().min(1).max(bucketsMax),
-    buckets: z.array(z.int()).max(bucketsMax),
+    bucketCount: z.int().min(1).max(rosterBucketsMax),
+    buckets: z.array(z.int()).max(rosterBucketsMax),
     /** The stamps of the announcements that the sender already has in these buckets. */
     known: stampsSchema,
     /** A hash of each failure report that the sender has, in any bucket. Absent if the sender needs a random sample, or has too many reports. */
-    reports: z.array(z.string().max(64)).max(reportsMax).optional()
+    reports: z.array(z.string().max(64)).max(reportsPerRequestMax).optional()
   }),
   z.object({
     type: z.literal('differences'),
     /** For each announcement: how many seconds its peer has been silent, or 0 if it is live. */
-    silences: z.array(z.int().min(0)).max(knownStampsMax),
+    silences: z.array(z.int().min(0)).max(stampsPerMessageMax),
     /** The sender's stamps for the peers that one side considers live and the other side silent. */
     disputed: stampsSchema
   }),
@@ -151,41 +157,47 @@ const headerSchema = z.discriminatedUnion('type', [
   z.object({
     type: z.literal('output'),
     name: z.string().regex(peerNamePattern).optional(),
-    shared: sharedOutputSchema.optional()
+    shared: sharedFailureOutputSchema.optional()
   }),
   z.object({ type: z.literal('documents') })
 ])
 
-export function encodeMessage(message: SyncMessage): Uint8Array {
+export function encodeSyncMessage(message: SyncMessage): Uint8Array {
   switch (message.type) {
     case 'hello': {
       const { announcements, certificates, ...header } = message
       const texts = certificates.map(each => Buffer.from(each).toString('base64'))
-      return encodeContainer({ ...toJson(header), formats, certificates: texts }, announcements)
+      return encodeMessageContainer(
+        { ...toJson(header), formats: supportedFormats, certificates: texts },
+        announcements
+      )
     }
     case 'differences': {
       const { announcements, ...header } = message
-      return encodeContainer(header, announcements)
+      return encodeMessageContainer(header, announcements)
     }
     case 'compare':
     case 'pull':
     case 'askOutput':
     case 'output':
-      return encodeContainer(toJson(message), [])
+      return encodeMessageContainer(toJson(message), [])
     case 'documents':
-      return encodeContainer({ type: 'documents' }, message.documents)
+      return encodeMessageContainer({ type: 'documents' }, message.documents)
   }
 }
 
 /** Decodes a message from another peer. Never throws. */
-export function decodeMessage(bytes: Uint8Array): Verdict<SyncMessage> {
-  const container = decodeContainer(bytes)
+export function decodeSyncMessage(bytes: Uint8Array): Verdict<SyncMessage> {
+  const container = decodeMessageContainer(bytes)
   if (container.verdict !== 'accept') return container
   const { header, parts } = container.value
   // Check the format versions first, because a later format can change every other field.
   const [lowest = 0] = helloSchema.shape.formats.safeParse(header['formats']).data ?? []
-  if (lowest > formats[1])
-    return ignore('NeedsNewerInstar', `it needs format ${lowest}, and this peer supports ${formats.join(' to ')}`)
+  if (lowest > supportedFormats[1])
+    return ignore(
+      'NeedsNewerInstar',
+      `it needs format ${lowest}, and this peer supports ${supportedFormats.join(' to ')}`
+    )
   const { type } = header
   if (typeof type === 'string' && !headerSchema.options.some(({ shape }) => shape.type.value === type))
     return ignore('NeedsNewerInstar', 'this release does not know the kind of the message')
@@ -195,7 +207,7 @@ export function decodeMessage(bytes: Uint8Array): Verdict<SyncMessage> {
   if (message.type === 'documents') return accept({ type: 'documents', documents: parts })
   if (message.type === 'differences') return accept({ ...message, announcements: parts })
   if (message.type === 'compare' || message.type === 'askOutput' || message.type === 'output') return accept(message)
-  const heads = parseHeads(message.heads)
+  const heads = parseTrustHeads(message.heads)
   if (heads.verdict !== 'accept') return heads
   if (message.type === 'pull') return accept({ ...message, heads: heads.value })
   const certificates = message.certificates.map(each => new Uint8Array(Buffer.from(each, 'base64')))
@@ -203,9 +215,9 @@ export function decodeMessage(bytes: Uint8Array): Verdict<SyncMessage> {
 }
 
 /** Selects the first documents that fit into one message. Returns at least one, so that each exchange makes progress. */
-export function firstPage(documents: readonly Uint8Array[]): readonly Uint8Array[] {
+export function takeFirstDocumentPage(documents: readonly Uint8Array[]): readonly Uint8Array[] {
   let bytes = 0
-  const end = documents.findIndex((document, i) => (bytes += document.length) > pageBytesMax && i > 0)
+  const end = documents.findIndex((document, i) => (bytes += document.length) > syncPageBytesMax && i > 0)
   return documents.slice(0, Math.min(end === -1 ? documents.length : end, 1000))
 }
 

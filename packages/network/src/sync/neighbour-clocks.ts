@@ -1,4 +1,4 @@
-import { durationWords, namePeers, stoppingShare } from '@instar/core'
+import { blockingPeerShare, formatDuration, formatShortPeerIds } from '@instar/core'
 
 /** The difference between this peer's wall clock and the clocks of its neighbours. */
 export interface ClockDifference {
@@ -28,7 +28,7 @@ export class NeighbourClocks {
    * Each peer's wall clock, stored as an offset from the local monotonic clock. If the local wall clock is corrected, the comparison
    * reflects that immediately.
    */
-  readonly #origins = new Map<string, number>()
+  readonly #offsetsMs = new Map<string, number>()
 
   constructor(init: NeighbourClocksInit) {
     this.#init = init
@@ -39,13 +39,13 @@ export class NeighbourClocks {
    *
    * @param theirMs - the neighbour's wall clock, read a moment ago
    */
-  heard(peer: string, theirMs: number): void {
-    this.#origins.delete(peer)
-    this.#origins.set(peer, theirMs - this.#init.monoMs())
-    if (this.#origins.size <= neighboursMax) return
+  recordTime(peer: string, theirMs: number): void {
+    this.#offsetsMs.delete(peer)
+    this.#offsetsMs.set(peer, theirMs - this.#init.monoMs())
+    if (this.#offsetsMs.size <= neighboursMax) return
     // Evict unadmitted peers first, so that they cannot displace all admitted neighbours and hide a wrong local clock.
-    const peers = [...this.#origins.keys()]
-    this.#origins.delete(peers.find(each => !this.#init.counts(each)) ?? peers[0] ?? peer)
+    const peers = [...this.#offsetsMs.keys()]
+    this.#offsetsMs.delete(peers.find(each => !this.#init.counts(each)) ?? peers[0] ?? peer)
   }
 
   /**
@@ -53,9 +53,9 @@ export class NeighbourClocks {
    *
    * @param counts selects the neighbours to compare with
    */
-  difference(counts = this.#init.counts): ClockDifference | undefined {
+  findClockDifference(counts = this.#init.counts): ClockDifference | undefined {
     const own = this.#init.wallMs() - this.#init.monoMs()
-    const ahead = [...this.#origins]
+    const ahead = [...this.#offsetsMs]
       .filter(([peer]) => counts(peer))
       .map(([peer, theirs]) => ({ peer, ms: own - theirs }))
     const sooner = ahead.filter(({ ms }) => ms > toleranceMs)
@@ -72,21 +72,21 @@ export class NeighbourClocks {
    *
    * @param countLivePeers counts the admitted peers that are not silent. It is called only if the clocks differ
    */
-  stopsRenewal(countLivePeers: () => number): boolean {
-    const disagreeing = this.difference()?.peers.length
-    return disagreeing !== undefined && disagreeing >= stoppingShare * countLivePeers()
+  shouldStopRenewal(countLivePeers: () => number): boolean {
+    const disagreeing = this.findClockDifference()?.peers.length
+    return disagreeing !== undefined && disagreeing >= blockingPeerShare * countLivePeers()
   }
 }
 
 /** Describes the clock difference. The text appears in the status, and in errors when a wrong clock prevents signing. */
-export function clockProblem({ aheadMs, peers, asked }: ClockDifference): string {
+export function describeClockDifference({ aheadMs, peers, asked }: ClockDifference): string {
   const disagree = peers.length
-  const off = `${durationWords(Math.abs(aheadMs))} ${aheadMs > 0 ? 'ahead of' : 'behind'}`
+  const off = `${formatDuration(Math.abs(aheadMs))} ${aheadMs > 0 ? 'ahead of' : 'behind'}`
   const neighbours =
     disagree === asked
       ? asked === 1
         ? 'its only neighbour'
         : `all ${asked} neighbours`
       : `${disagree} of ${asked} neighbours`
-  return `The clock of this machine is ${off} ${neighbours} (${namePeers(peers)}): set it. Until then, commands on this machine sign nothing.`
+  return `The clock of this machine is ${off} ${neighbours} (${formatShortPeerIds(peers)}): set it. Until then, commands on this machine sign nothing.`
 }

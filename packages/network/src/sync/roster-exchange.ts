@@ -1,23 +1,29 @@
 import { setImmediate as nextTurn } from 'node:timers/promises'
 import type { Announcement } from '@instar/core'
 import { waitAtMost } from '@instar/rpc'
-import type { Liveness } from '../liveness/liveness.js'
+import type { LivenessTracker } from '../liveness/liveness.js'
 import type { Announcements } from '../overlay/announcements.js'
 import type { syncLimits } from '../overlay/limits.js'
-import { differencesFor, isFullPage, requestFor, requestReports, stampsOf } from './compare-rosters.js'
-import { bucketCountFor, Digests } from './digest.js'
-import type { FollowUps } from './follow-ups.js'
+import {
+  buildCompareRequest,
+  buildDifferencesResponse,
+  buildFailureReportsRequest,
+  listRosterStamps,
+  mayBeTruncatedResponse
+} from './compare-rosters.js'
+import { computeRosterBucketCount, RosterDigests } from './digest.js'
+import type { SyncFollowUpScheduler } from './follow-ups.js'
 import { PeerLied } from './frames.js'
-import type { Compare, Differences } from './messages.js'
+import type { RosterCompareRequest, RosterDifferences } from './messages.js'
 
 interface RosterExchangeInit {
   readonly announcements: Announcements
-  readonly liveness: Pick<Liveness, 'dispute'>
-  readonly followUps: Pick<FollowUps, 'notePage' | 'countGossip'>
+  readonly liveness: Pick<LivenessTracker, 'handleDisagreement'>
+  readonly followUps: Pick<SyncFollowUpScheduler, 'notePage' | 'countGossip'>
   readonly limits: typeof syncLimits
 }
 
-type Ask = (request: Compare) => Promise<Differences>
+type SendCompareRequest = (request: RosterCompareRequest) => Promise<RosterDifferences>
 
 /**
  * How often the verification of a page of announcements yields to the event loop. The interval is short, because serving one call takes
@@ -25,36 +31,46 @@ type Ask = (request: Compare) => Promise<Differences>
  */
 const yieldEveryMs = 4
 /** Digests are cached only briefly, because a certificate can expire without a change to the roster. */
-const cachedMs = 10_000
+const digestCacheTtlMs = 10_000
 
 /** The part of sync exchanges that compares rosters, in both directions. One instance serves all neighbours. */
 export class RosterExchange {
   readonly #init: RosterExchangeInit
-  #cached: { digests: Digests; revision: number; own: Uint8Array | undefined; untilMs: number } | undefined
+  #cached: { digests: RosterDigests; revision: number; own: Uint8Array | undefined; untilMs: number } | undefined
   #lastTurn: Promise<unknown> = Promise.resolve()
   /** The failure reports that each neighbour has received. Instar 0.4.0 does not list them in its requests. */
   readonly #sent = new Map<string, WeakSet<Announcement>>()
 
   constructor(init: RosterExchangeInit) {
     this.#init = init
-    init.announcements.onHeard((_statement, _from, { by }) => {
+    init.announcements.onReceived((_statement, _from, { by }) => {
       if (by !== 'nothing') init.followUps.countGossip(1)
     })
   }
 
   /** Returns the digests of the current roster. */
-  digests(): Digests {
+  digests(): RosterDigests {
     const { announcements } = this.#init
-    const [revision, own, nowMs] = [announcements.revision(), announcements.own(), performance.now()]
+    const [revision, own, nowMs] = [announcements.revision(), announcements.ownEnvelope(), performance.now()]
     if (this.#cached?.revision !== revision || this.#cached.own !== own || nowMs >= this.#cached.untilMs)
-      this.#cached = { digests: new Digests(stampsOf(announcements)), revision, own, untilMs: nowMs + cachedMs }
+      this.#cached = {
+        digests: new RosterDigests(listRosterStamps(announcements)),
+        revision,
+        own,
+        untilMs: nowMs + digestCacheTtlMs
+      }
     return this.#cached.digests
   }
 
   /** Returns the response to a neighbour's request. A neighbour that has not joined gets a random sample (§14). */
-  respond(peer: string, request: Compare, hasJoined: boolean): Differences {
+  respond(peer: string, request: RosterCompareRequest, hasJoined: boolean): RosterDifferences {
     if (hasJoined && !this.#sent.has(peer)) this.#sent.set(peer, new WeakSet())
-    return differencesFor(this.#init.announcements, request, peer, hasJoined ? this.#sent.get(peer) : undefined)
+    return buildDifferencesResponse(
+      this.#init.announcements,
+      request,
+      peer,
+      hasJoined ? this.#sent.get(peer) : undefined
+    )
   }
 
   /** Clears the record of the failure reports sent to a neighbour. Call it when a response may have been lost, or the neighbour has disconnected. */
@@ -63,9 +79,9 @@ export class RosterExchange {
   }
 
   /** Fetches one page of the announcements in which a neighbour's digest differs. */
-  async pullPage(peer: string, digest: readonly string[], ask: Ask): Promise<void> {
+  async pullPage(peer: string, digest: readonly string[], sendRequest: SendCompareRequest): Promise<void> {
     const { smallRosterMax, turnMs, turnWaitMs } = this.#init.limits
-    if (digest.length <= bucketCountFor(smallRosterMax)) return this.#compare(peer, digest, ask)
+    if (digest.length <= computeRosterBucketCount(smallRosterMax)) return this.#compare(peer, digest, sendRequest)
     // Query one neighbour at a time. In parallel, all neighbours would send the same announcements.
     const [previous, turn] = [this.#lastTurn, Promise.withResolvers<undefined>()]
     this.#lastTurn = turn.promise
@@ -73,7 +89,7 @@ export class RosterExchange {
     // If this neighbour responds slowly, let the next one start in parallel. The time for verifying the response does not count towards this timeout.
     const timer = setTimeout(turn.resolve, turnMs, undefined)
     try {
-      await this.#compare(peer, digest, request => ask(request).finally(() => clearTimeout(timer)))
+      await this.#compare(peer, digest, request => sendRequest(request).finally(() => clearTimeout(timer)))
     } finally {
       clearTimeout(timer)
       turn.resolve(undefined)
@@ -81,13 +97,17 @@ export class RosterExchange {
   }
 
   /** Fetches only the failure reports that this peer lacks. */
-  async pullReports(peer: string, ask: Ask): Promise<void> {
-    const { announcements, silences } = await ask(requestReports(this.#init.announcements))
-    await this.hear(peer, announcements, silences)
+  async pullReports(peer: string, sendRequest: SendCompareRequest): Promise<void> {
+    const { announcements, silences } = await sendRequest(buildFailureReportsRequest(this.#init.announcements))
+    await this.ingestAnnouncements(peer, announcements, silences)
   }
 
   /** Verifies and stores announcements from a neighbour. Returns the members whose announcements were new. @throws PeerLied */
-  async hear(peer: string, envelopes: readonly Uint8Array[], silences: readonly number[] = []): Promise<string[]> {
+  async ingestAnnouncements(
+    peer: string,
+    envelopes: readonly Uint8Array[],
+    silences: readonly number[] = []
+  ): Promise<string[]> {
     const { announcements, followUps } = this.#init
     const renewed: string[] = []
     let yieldedMs = performance.now()
@@ -96,7 +116,7 @@ export class RosterExchange {
         await nextTurn()
         yieldedMs = performance.now()
       }
-      const verdict = await announcements.hearFrom(peer, envelope, (silences[i] ?? 0) * 1000)
+      const verdict = await announcements.receiveFromSync(peer, envelope, (silences[i] ?? 0) * 1000)
       if (verdict.verdict === 'reject') throw new PeerLied(`${verdict.code}: ${verdict.detail}`)
       if (verdict.verdict !== 'accept') continue
       renewed.push(verdict.value.peer)
@@ -106,35 +126,35 @@ export class RosterExchange {
     return renewed
   }
 
-  async #compare(peer: string, digest: readonly string[], ask: Ask): Promise<void> {
+  async #compare(peer: string, digest: readonly string[], sendRequest: SendCompareRequest): Promise<void> {
     const { announcements, followUps } = this.#init
-    const comparison = requestFor(announcements, digest)
+    const comparison = buildCompareRequest(announcements, digest)
     if (comparison === undefined) {
       followUps.notePage(peer, { members: [], gap: 0 })
       return
     }
     const { request, share } = comparison
-    const page = await ask(request)
-    const renewed = await this.hear(peer, page.announcements, page.silences)
-    const members = [...renewed, ...this.#dispute(page)]
+    const page = await sendRequest(request)
+    const renewed = await this.ingestAnnouncements(peer, page.announcements, page.silences)
+    const members = [...renewed, ...this.#resolveLivenessDisputes(page)]
     const live = new Set(request.known.flatMap(([each, , , isLive]) => (isLive ? each : [])))
     // Gossip during a roll-out is about live members. If most updates in the page are about unknown or silent members, gossip in flight
     // cannot explain the gap.
     const mayBeGossip = 2 * members.filter(each => live.has(each)).length >= members.length
     const gap = mayBeGossip ? members.length / share : Infinity
-    followUps.notePage(peer, { members, gap: share < 1 || isFullPage(page) ? gap : 0 })
+    followUps.notePage(peer, { members, gap: share < 1 || mayBeTruncatedResponse(page) ? gap : 0 })
   }
 
   /**
    * Passes on to the liveness tracker the peers that only the neighbour considers live. Returns the members that were silent, and now count
    * as live.
    */
-  #dispute({ disputed }: Differences): string[] {
+  #resolveLivenessDisputes({ disputed }: RosterDifferences): string[] {
     if (disputed.length === 0) return []
     const { announcements, liveness } = this.#init
     const liveThere = disputed.flatMap(([each, , , isLive]) => (isLive ? each : []))
-    const silentHere = liveThere.filter(each => !announcements.isLive(each) && announcements.isPassedOn(each))
-    liveness.dispute(liveThere)
+    const silentHere = liveThere.filter(each => !announcements.isLive(each) && announcements.isRelayable(each))
+    liveness.handleDisagreement(liveThere)
     return silentHere.filter(each => announcements.isLive(each))
   }
 }

@@ -1,17 +1,17 @@
 import { TokenBuckets } from '@instar/core'
 import { syncLimits } from '../overlay/limits.js'
-import type { Refusals } from '../overlay/refusals.js'
+import type { RejectionCounter } from '../overlay/refusals.js'
 
-export interface ServingInit {
+export interface InboundSyncLimiterInit {
   readonly limits?: Partial<typeof syncLimits>
-  readonly refusals: Refusals | undefined
+  readonly refusals: RejectionCounter | undefined
   readonly now: () => number
 }
 
 /** A sync exchange that another peer has started and that this peer is serving. */
-export interface Served {
+export interface InboundSyncExchange {
   /** Counts the bytes sent to the other peer. @throws Error if they exceed the rate limit for that peer */
-  sent(bytes: number): void
+  countSentBytes(bytes: number): void
   end(): void
 }
 
@@ -29,14 +29,14 @@ interface Slot {
  * Some slots are reserved for connections that this peer dialled. An admitted peer evicts a stranger's exchange at once. Otherwise strangers
  * could hold all slots, and so hide the network's failures from a returning peer.
  */
-export class Serving {
-  readonly #init: ServingInit
+export class InboundSyncLimiter {
+  readonly #init: InboundSyncLimiterInit
   readonly #limits: typeof syncLimits
   readonly #slots = new Set<Slot>()
   readonly #exchanges: TokenBuckets
   readonly #bytes: TokenBuckets
 
-  constructor(init: ServingInit) {
+  constructor(init: InboundSyncLimiterInit) {
     this.#init = init
     this.#limits = { ...syncLimits, ...init.limits }
     const { servedPerMinute, servedAtOnce, servedBytesPerMinute, servedBytesAtOnce } = this.#limits
@@ -50,16 +50,21 @@ export class Serving {
    * @param cut - aborts the exchange if a new exchange needs its slot
    * @returns undefined if the exchange is refused
    */
-  begin(peer: string, dialled: boolean, cut: (cause: Error) => void, isAdmitted = false): Served | undefined {
-    const refusal = this.#refusalOf(peer, dialled, isAdmitted)
-    if (refusal !== undefined) {
-      this.#init.refusals?.count('sync', refusal, peer)
+  begin(
+    peer: string,
+    dialled: boolean,
+    cut: (cause: Error) => void,
+    isAdmitted = false
+  ): InboundSyncExchange | undefined {
+    const rejection = this.#findRejectionReason(peer, dialled, isAdmitted)
+    if (rejection !== undefined) {
+      this.#init.refusals?.count('sync', rejection, peer)
       return undefined
     }
     const slot = { peer, isAdmitted, beganMs: this.#init.now(), cut }
     this.#slots.add(slot)
     return {
-      sent: bytes => {
+      countSentBytes: bytes => {
         if (this.#bytes.spend(peer, bytes) === 0) return
         this.#init.refusals?.count('sync', 'TooMuch', peer)
         throw new Error('the peer has used up its download quota for now')
@@ -68,17 +73,17 @@ export class Serving {
     }
   }
 
-  #refusalOf(peer: string, dialled: boolean, isAdmitted: boolean): string | undefined {
+  #findRejectionReason(peer: string, dialled: boolean, isAdmitted: boolean): string | undefined {
     const { servedPerPeerMax, servedMax, servedDialledMax } = this.#limits
     const ofPeer = [...this.#slots].filter(each => each.peer === peer).length
     if (ofPeer >= servedPerPeerMax) return 'Busy'
     if (!this.#exchanges.take(peer)) return 'TooOften'
     const free = servedMax - this.#slots.size
     if (free > (dialled ? 0 : servedDialledMax)) return undefined
-    return this.#cutSlowest(isAdmitted) ? undefined : 'Busy'
+    return this.#evictSlowest(isAdmitted) ? undefined : 'Busy'
   }
 
-  #cutSlowest(isForAdmitted: boolean): boolean {
+  #evictSlowest(isForAdmitted: boolean): boolean {
     const isSlow = ({ beganMs }: Slot): boolean => this.#init.now() - beganMs >= this.#limits.servedLongMs
     const slowest = [...this.#slots].find(each => isSlow(each) || (isForAdmitted && !each.isAdmitted))
     if (slowest === undefined) return false

@@ -1,41 +1,41 @@
-import { setNewest, type Admission, type Announcement } from '@instar/core'
-import type { Heads } from '@instar/signer'
-import { ExchangeRunner, type ExchangeRunnerInit } from './exchange-runner.js'
-import type { Details } from './messages.js'
+import { setAndEvictOldest, type Announcement, type PeerAdmission } from '@instar/core'
+import type { TrustHeads } from '@instar/signer'
+import { SyncExchangeRunner, type SyncExchangeRunnerInit } from './exchange-runner.js'
+import type { PeerSupportDetails } from './messages.js'
 
-export interface SyncInit extends Omit<ExchangeRunnerInit, 'onComplete' | 'details'> {
+export interface SyncServiceInit extends Omit<SyncExchangeRunnerInit, 'onComplete' | 'details'> {
   /** The average time between exchanges with a random neighbour. Default 60 s. */
   readonly everyMs?: number
 }
 
-const everyDefaultMs = 60_000
+const syncIntervalDefaultMs = 60_000
 /** The retry interval until the first sync succeeds. It is short, because a new peer cannot start its service until it has synced. */
-const untilFirstMs = 2000
-const askAgainMs = 10_000
+const firstSyncRetryMs = 2000
+const claimThrottleMs = 10_000
 const claimantsMax = 1000
-const hurriedMs = 2000
-const hurryForMs = 120_000
+const fastSyncIntervalMs = 2000
+const fastSyncDurationMs = 120_000
 
 /**
  * Decides when to compare trust documents with a neighbour, and to fetch missing ones. These exchanges also carry announcements,
  * certificates and addresses (§5).
  */
-export class Sync {
-  readonly #init: SyncInit
-  readonly #runner: ExchangeRunner
-  readonly #askedAtMs = new Map<string, number>()
+export class SyncService {
+  readonly #init: SyncServiceInit
+  readonly #runner: SyncExchangeRunner
+  readonly #lastClaimPullAtMs = new Map<string, number>()
   /** The peers of the ticket that had not joined yet at the last sync with them. */
   readonly #notJoined = new Set<string>()
   readonly #listeners = new Set<(peer: string, isNewcomer: boolean) => void>()
-  #details: (() => Details) | undefined
+  #details: (() => PeerSupportDetails) | undefined
   #hasSynced = false
   #isStopped = false
-  #hurriesUntilMs = 0
+  #fastSyncUntilMs = 0
   #timer: NodeJS.Timeout | undefined
 
-  constructor(init: SyncInit) {
+  constructor(init: SyncServiceInit) {
     this.#init = init
-    this.#runner = new ExchangeRunner({
+    this.#runner = new SyncExchangeRunner({
       ...init,
       details: () => this.#details?.() ?? {},
       onComplete: (peer, isNewcomer) => this.#onComplete(peer, isNewcomer)
@@ -46,19 +46,19 @@ export class Sync {
   async start(): Promise<void> {
     await this.#runner.start()
     const { overlay } = this.#init
-    overlay.on('neighbour', peer => this.#runner.pullSoon(peer))
+    overlay.on('neighbour', peer => this.#runner.pullInBackground(peer))
     // If this peer's addresses have changed, sync with each neighbour to send it the new ones.
     overlay.on('moved', peer => {
-      if (peer === overlay.peerId) for (const each of overlay.neighbours()) this.#runner.pullSoon(each)
+      if (peer === overlay.peerId) for (const each of overlay.neighbours()) this.#runner.pullInBackground(each)
     })
-    this.#init.announcements.onHeard((statement, from, admission) => this.#onHeard(statement, from, admission))
+    this.#init.announcements.onReceived((statement, from, admission) => this.#onHeard(statement, from, admission))
     // Queue a follow-up for every admitted neighbour, so that one neighbour that withholds the certificate cannot hide the announcement.
     // Strangers get only a rate-limited sync, outside that queue.
     this.#init.announcements.onMissedGossip((_, from) => {
       if (this.#runner.isAdmitted(from)) this.#runner.noteMissedGossip(from)
-      else this.#askAgain(from, `the certificate of ${from}`)
+      else this.#pullThrottled(from, `the certificate of ${from}`)
     })
-    this.#plan()
+    this.#scheduleNextSync()
   }
 
   async stop(): Promise<void> {
@@ -67,32 +67,32 @@ export class Sync {
     await this.#runner.stop()
   }
 
-  /** See {@link ExchangeRunner.pullFrom}. */
-  pullFrom(peer: string, purpose?: 'documents'): Promise<Heads> {
+  /** See {@link SyncExchangeRunner.pullFrom}. */
+  pullFrom(peer: string, purpose?: 'documents'): Promise<TrustHeads> {
     return this.#runner.pullFrom(peer, purpose)
   }
 
-  /** See {@link ExchangeRunner.pullOnClaim}. */
-  pullOnClaim(peer: string): Promise<Heads> {
+  /** See {@link SyncExchangeRunner.pullOnClaim}. */
+  pullOnClaim(peer: string): Promise<TrustHeads> {
     return this.#runner.pullOnClaim(peer, 'documents')
   }
 
-  /** See {@link ExchangeRunner.askForDetails}. */
-  askForDetails(peer: string): Promise<Details> {
-    return this.#runner.askForDetails(peer)
+  /** See {@link SyncExchangeRunner.requestDetails}. */
+  requestDetails(peer: string): Promise<PeerSupportDetails> {
+    return this.#runner.requestDetails(peer)
   }
 
   /** Sets the function that provides this peer's name and failure output when a support member or an author requests them. */
-  offerDetails(details: () => Details): void {
+  setDetailsProvider(details: () => PeerSupportDetails): void {
     this.#details = details
   }
 
   /** Syncs every two seconds for the next two minutes, so that two running copies of this peer discover each other quickly (§13). */
-  hurry(): void {
+  startFastSync(): void {
     if (this.#isStopped) return
-    this.#hurriesUntilMs = this.#nowMs() + hurryForMs
+    this.#fastSyncUntilMs = this.#nowMs() + fastSyncDurationMs
     clearTimeout(this.#timer)
-    this.#plan()
+    this.#scheduleNextSync()
   }
 
   /** Adds a listener that runs after each completed sync. A new peer starts its service only after its first sync. */
@@ -100,46 +100,46 @@ export class Sync {
     this.#listeners.add(listener)
   }
 
-  #onHeard({ peer, newest, run }: Announcement, from: string, admission: Admission): void {
+  #onHeard({ peer, newest, run }: Announcement, from: string, admission: PeerAdmission): void {
     const { trust, overlay } = this.#init
     // This peer of the ticket has now joined, so sync with it again. A new peer waits for such a sync before it joins (§14).
-    if (this.#notJoined.delete(peer)) this.#runner.pullSoon(peer)
+    if (this.#notJoined.delete(peer)) this.#runner.pullInBackground(peer)
     // Sync if the announcement names a newer version than this peer knows (R3).
     // An honest neighbour relays false claims too, so limit the syncs for each peer that makes such a claim.
     if (newest > trust.newest().version) {
-      if (from === peer) this.#runner.pullSoon(from, 'documents')
-      else this.#askAgain(from, peer)
+      if (from === peer) this.#runner.pullInBackground(from, 'documents')
+      else this.#pullThrottled(from, peer)
     }
     // The announcement's certificate is signed with keys that this peer does not know. The relaying neighbour may have the trust
     // documents that list these keys (§13).
-    else if (admission.by === 'nothing' && admission.code === 'NeedsNewerTrust') this.#askAgain(from)
+    else if (admission.by === 'nothing' && admission.code === 'NeedsNewerTrust') this.#pullThrottled(from)
     if (run?.other !== undefined && overlay.neighbours().has(peer)) this.#runner.pullFromCopies(peer)
   }
 
   /** Fetches documents from a neighbour because of a claim that anyone can invent. Runs at most once in ten seconds for each claimant. */
-  #askAgain(from: string, claimant = from): void {
+  #pullThrottled(from: string, claimant = from): void {
     const nowMs = this.#nowMs()
-    if (nowMs - (this.#askedAtMs.get(claimant) ?? -Infinity) < askAgainMs) return
-    setNewest(this.#askedAtMs, claimant, nowMs, claimantsMax)
-    this.#runner.pullSoon(from, 'documents')
+    if (nowMs - (this.#lastClaimPullAtMs.get(claimant) ?? -Infinity) < claimThrottleMs) return
+    setAndEvictOldest(this.#lastClaimPullAtMs, claimant, nowMs, claimantsMax)
+    this.#runner.pullInBackground(from, 'documents')
   }
 
   #onComplete(peer: string, isNewcomer: boolean): void {
     if (isNewcomer) {
       // Sync again as soon as the peer has joined, which may have happened during this exchange.
-      if (this.#init.announcements.heardOf(peer) === undefined) this.#notJoined.add(peer)
-      else this.#runner.pullSoon(peer)
+      if (this.#init.announcements.findAnnouncement(peer) === undefined) this.#notJoined.add(peer)
+      else this.#runner.pullInBackground(peer)
     }
     this.#hasSynced = true
     for (const listener of this.#listeners) listener(peer, isNewcomer)
   }
 
-  #plan(): void {
-    const { everyMs = everyDefaultMs, random = Math.random } = this.#init
+  #scheduleNextSync(): void {
+    const { everyMs = syncIntervalDefaultMs, random = Math.random } = this.#init
     const averageMs = Math.min(
       everyMs,
-      this.#hasSynced ? Infinity : untilFirstMs,
-      this.#nowMs() < this.#hurriesUntilMs ? hurriedMs : Infinity
+      this.#hasSynced ? Infinity : firstSyncRetryMs,
+      this.#nowMs() < this.#fastSyncUntilMs ? fastSyncIntervalMs : Infinity
     )
     this.#timer = setTimeout(() => this.#syncRegularly(), averageMs * (0.75 + random() / 2))
   }
@@ -150,9 +150,9 @@ export class Sync {
     // Always sync with an admitted neighbour too, however many strangers are connected. Its response supplies any announcements that gossip
     // has missed.
     const admitted = runner.pickNeighbour(each => runner.isAdmitted(each))
-    if (peer !== undefined) runner.pullSoon(peer)
-    if (peer !== undefined && admitted !== undefined && !runner.isAdmitted(peer)) runner.pullSoon(admitted)
-    this.#plan()
+    if (peer !== undefined) runner.pullInBackground(peer)
+    if (peer !== undefined && admitted !== undefined && !runner.isAdmitted(peer)) runner.pullInBackground(admitted)
+    this.#scheduleNextSync()
   }
 
   #nowMs(): number {

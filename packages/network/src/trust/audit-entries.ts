@@ -1,27 +1,27 @@
-import { defined } from '@instar/core'
-import { trustedUpgrades, type TrustFact, type TrustState } from '@instar/signer'
+import { omitUndefined } from '@instar/core'
+import { listTrustedUpgrades, type TrustState, type TrustStateEvent } from '@instar/signer'
 import type { AuditEntry } from '../store/audit-line.js'
 
-const prefixLength = 16
+const chainIdPrefixLength = 16
 
 /** Returns the network's newest version and a prefix of its chain id, the hash of its history (R1). Empty before version 1. */
-export function newestOf(state: TrustState): { readonly version?: number; readonly chainId?: string } {
-  return versionOf(state, trustedUpgrades(state).length)
+export function buildNewestVersionFields(state: TrustState): { readonly version?: number; readonly chainId?: string } {
+  return buildVersionFields(state, listTrustedUpgrades(state).length)
 }
 
 /** Returns the audit entries for a change in trust. New versions and timestamps get no entry, because their documents are already logged. */
-export function auditOf(fact: TrustFact, state: TrustState): readonly AuditEntry[] {
+export function toAuditEntries(fact: TrustStateEvent, state: TrustState): readonly AuditEntry[] {
   switch (fact.fact) {
     case 'forked':
-      return [{ event: 'forked', ...versionOf(state, fact.version), hashes: [...fact.hashes] }]
+      return [{ event: 'forked', ...buildVersionFields(state, fact.version), hashes: [...fact.hashes] }]
     case 'rootRotated':
       return [{ event: 'rotated', root: fact.version }]
     case 'decided':
-      return [{ event: 'decided', ...versionOf(state, fact.version), keep: fact.keep }]
+      return [{ event: 'decided', ...buildVersionFields(state, fact.version), keep: fact.keep }]
     case 'halted':
-      return [{ event: 'halted', ...versionOf(state, fact.version), unload: fact.unload, reason: fact.reason }]
+      return [{ event: 'halted', ...buildVersionFields(state, fact.version), unload: fact.unload, reason: fact.reason }]
     case 'resumed':
-      return [{ event: 'resumed', ...versionOf(state, fact.version) }]
+      return [{ event: 'resumed', ...buildVersionFields(state, fact.version) }]
     case 'admissionChanged':
       return [{ event: 'admissionChanged' }]
     case 'versionTrusted':
@@ -30,8 +30,11 @@ export function auditOf(fact: TrustFact, state: TrustState): readonly AuditEntry
   }
 }
 
-function versionOf(state: TrustState, version: number): { readonly version?: number; readonly chainId?: string } {
+function buildVersionFields(
+  state: TrustState,
+  version: number
+): { readonly version?: number; readonly chainId?: string } {
   if (version === 0) return {}
   const chainId = state.named.run[version - 1]?.chainId
-  return { version, ...defined({ chainId: chainId?.slice(0, prefixLength) }) }
+  return { version, ...omitUndefined({ chainId: chainId?.slice(0, chainIdPrefixLength) }) }
 }

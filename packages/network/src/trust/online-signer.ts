@@ -1,8 +1,8 @@
 import { InstarError } from '@instar/core'
 import {
-  authorizedKeys,
+  authorizedKeyIds,
   loadKeystore,
-  thresholdOf,
+  signatureThresholdOf,
   type OnlineKeys,
   type PassphraseSource,
   type TrustState
@@ -26,7 +26,7 @@ export interface OnlineSigner {
   readonly index: number
   readonly signers: number
   /** Returns the keys that the newest root document allows. @throws InstarError KeyNotAuthorized */
-  keysFor(state: TrustState): OnlineKeys
+  selectKeys(state: TrustState): OnlineKeys
 }
 
 const onlineRoles = ['snapshot', 'timestamp'] as const
@@ -55,15 +55,15 @@ export async function openOnlineSigner(options: OnlineKeysOptions): Promise<Onli
   return {
     index,
     signers,
-    keysFor(state) {
+    selectKeys(state) {
       const find = (role: (typeof onlineRoles)[number]) => {
-        const threshold = thresholdOf(state, role)
+        const threshold = signatureThresholdOf(state, role)
         if (threshold > 1)
           throw new InstarError(
             'KeyNotAuthorized',
             `the newest root requires ${threshold} signatures on each ${role}, but a peer makes only one: sign a root with a threshold of 1 for snapshot and timestamp.`
           )
-        const authorized = authorizedKeys(state, role)
+        const authorized = authorizedKeyIds(state, role)
         const found = keystore.keysFor(role).find(({ key }) => authorized.includes(key.keyId))
         if (found !== undefined) return found
         throw new InstarError(

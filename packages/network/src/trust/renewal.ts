@@ -1,11 +1,11 @@
-import { backoffMs, InstarError, messageOf } from '@instar/core'
-import { refreshTimestamp, renewalDue, type RenewalDue } from '@instar/signer'
+import { computeBackoffMs, InstarError, messageOf } from '@instar/core'
+import { computeNextTimestampRenewal, refreshTimestamp, type TimestampRenewal } from '@instar/signer'
 import type { Logger } from 'pino'
 import type { AuditLog } from '../store/audit-log.js'
 import type { OnlineSigner } from './online-signer.js'
 import type { TrustService } from './trust-service.js'
 
-export interface RenewalInit {
+export interface TrustRenewalInit {
   readonly trust: Pick<TrustService, 'state' | 'submit' | 'onChange'>
   readonly signer: OnlineSigner
   readonly audit: Pick<AuditLog, 'append'>
@@ -22,7 +22,7 @@ export interface RenewalInit {
   onChange?(): void
 }
 
-export interface RenewalStatus {
+export interface TrustRenewalStatus {
   /** The wall-clock time of this peer's next planned renewal. The renewal is skipped if another peer signs first. */
   readonly nextMs: number | undefined
   readonly problem: string | undefined
@@ -32,9 +32,9 @@ export interface RenewalStatus {
  * How long to delay renewal after a new document arrives. Authors publish documents in batches, and the rest of the batch may make renewal
  * unnecessary.
  */
-const settleMs = 300
+const debounceMs = 300
 /** Each signer waits this much longer than the previous signer, so that normally only the first signer renews a document. */
-const turnMs = 2000
+const signerStaggerMs = 2000
 /**
  * The maximum random delay of a renewal, as a fraction of the document's lifetime. Renewal is due at half the lifetime. The delay keeps
  * peers that share a key from all signing together.
@@ -50,14 +50,14 @@ const catchUpMs = 60_000
 const clockJumpMs = 10 * 60_000
 const clockSettleMs = 2 * 60_000
 /** The shortest time between two signatures. */
-const pauseMs = 1000
+const signingIntervalMinMs = 1000
 const retries = { retryMinMs: 30_000, retryMaxMs: 3_600_000 }
 
 /**
  * Signs new snapshot and timestamp documents before the old ones expire. Only peers that have the keys for these documents do this (§5).
  */
-export class Renewal {
-  readonly #init: RenewalInit
+export class TrustRenewal {
+  readonly #init: TrustRenewalInit
   readonly #after
   readonly #random
   readonly #checkEveryMs
@@ -73,9 +73,9 @@ export class Renewal {
   #nextMs: number | undefined
   #problem: string | undefined
 
-  constructor(init: RenewalInit) {
+  constructor(init: TrustRenewalInit) {
     this.#init = init
-    this.#after = init.after ?? afterTimer
+    this.#after = init.after ?? startTimer
     this.#random = init.random ?? Math.random
     this.#checkEveryMs = init.checkEveryMs ?? checkEveryDefaultMs
     this.#delayShare = this.#random() * jitterShare
@@ -83,24 +83,24 @@ export class Renewal {
   }
 
   /**
-   * Starts the renewal. Nothing is signed until {@link caughtUp} is called or a minute has passed. This gives a peer that was offline time
+   * Starts the renewal. Nothing is signed until {@link markCaughtUp} is called or a minute has passed. This gives a peer that was offline time
    * to fetch the newest documents.
    */
   start(): void {
     if (!this.#isCaughtUp) this.#waitUntilMonoMs = this.#init.monoMs() + catchUpMs
-    this.#unsubscribe = this.#init.trust.onChange(() => this.#checkIn(this.#turnMs()))
-    this.#checkIn(this.#turnMs())
+    this.#unsubscribe = this.#init.trust.onChange(() => this.#scheduleCheck(this.#staggeredDelayMs()))
+    this.#scheduleCheck(this.#staggeredDelayMs())
   }
 
   /** Allows signing to begin. Call it when this peer has fetched all newer documents from a neighbour, or if there is no neighbour. */
-  caughtUp(): void {
+  markCaughtUp(): void {
     if (this.#isCaughtUp) return
     this.#isCaughtUp = true
     this.#waitUntilMonoMs = 0
-    this.#checkIn(this.#turnMs())
+    this.#scheduleCheck(this.#staggeredDelayMs())
   }
 
-  status(): RenewalStatus {
+  status(): TrustRenewalStatus {
     return { nextMs: this.#nextMs, problem: this.#problem }
   }
 
@@ -112,11 +112,11 @@ export class Renewal {
     await this.#signing
   }
 
-  #turnMs(): number {
-    return settleMs + this.#init.signer.index * turnMs
+  #staggeredDelayMs(): number {
+    return debounceMs + this.#init.signer.index * signerStaggerMs
   }
 
-  #checkIn(delayMs: number): void {
+  #scheduleCheck(delayMs: number): void {
     this.#cancel?.()
     if (this.#isStopped) return
     this.#cancel = this.#after(Math.min(delayMs, this.#checkEveryMs), () => {
@@ -126,53 +126,55 @@ export class Renewal {
   }
 
   async #check(): Promise<void> {
-    this.#watchClock()
+    this.#detectClockJump()
     // Do not report a wrong clock as a renewal problem, because the peer's status already reports the clock difference.
     const isClockWrong = this.#init.isClockWrong?.() === true
-    const due = isClockWrong ? undefined : renewalDue(this.#init.trust.state(), this.#init.wallMs())
+    const due = isClockWrong ? undefined : computeNextTimestampRenewal(this.#init.trust.state(), this.#init.wallMs())
     const atMs = due === undefined ? undefined : this.#dueMs(due)
-    this.#show(atMs, due === undefined ? undefined : this.#problem)
+    this.#setStatus(atMs, due === undefined ? undefined : this.#problem)
     if (due === undefined || atMs === undefined) {
-      this.#checkIn(this.#checkEveryMs)
+      this.#scheduleCheck(this.#checkEveryMs)
       return
     }
     const waitMs = Math.max(atMs - this.#init.wallMs(), this.#waitUntilMonoMs - this.#init.monoMs())
     if (waitMs > 0) {
-      this.#checkIn(Math.max(waitMs, settleMs))
+      this.#scheduleCheck(Math.max(waitMs, debounceMs))
       return
     }
     try {
       await this.#sign(due)
       this.#failures = 0
       this.#delayShare = this.#random() * jitterShare
-      this.#waitUntilMonoMs = this.#init.monoMs() + pauseMs
-      this.#show(this.#nextMs, undefined)
-      this.#checkIn(settleMs)
+      this.#waitUntilMonoMs = this.#init.monoMs() + signingIntervalMinMs
+      this.#setStatus(this.#nextMs, undefined)
+      this.#scheduleCheck(debounceMs)
     } catch (thrown) {
       if (this.#isStopped) return
-      const retryMs = backoffMs(retries, ++this.#failures)
+      const retryMs = computeBackoffMs(retries, ++this.#failures)
       this.#waitUntilMonoMs = this.#init.monoMs() + retryMs
       const problem = `The trust documents could not be renewed here: ${messageOf(thrown)}`
       if (problem !== this.#problem)
         this.#init.log.warn({ cause: messageOf(thrown) }, 'could not renew the trust documents')
-      this.#show(this.#nextMs, problem)
-      this.#checkIn(retryMs)
+      this.#setStatus(this.#nextMs, problem)
+      this.#scheduleCheck(retryMs)
     }
   }
 
-  #dueMs({ why, atMs }: RenewalDue): number {
+  #dueMs({ why, atMs }: TimestampRenewal): number {
     if (why === 'join') return atMs
     const { timestamp } = this.#init.trust.state()
     const leftMs = Math.max(0, (timestamp?.expiresMs ?? atMs) - atMs)
     return atMs + leftMs * 2 * this.#delayShare
   }
 
-  async #sign({ why }: RenewalDue): Promise<void> {
+  async #sign({ why }: TimestampRenewal): Promise<void> {
     const { trust, signer, audit } = this.#init
     const state = trust.state()
-    const { documents } = await refreshTimestamp(state, signer.keysFor(state), this.#init.wallMs())
+    const { documents } = await refreshTimestamp(state, signer.selectKeys(state), this.#init.wallMs())
     // Write to the audit log before other peers can see the document.
-    await audit.append(...documents.map(document => ({ event: 'signed' as const, why, ...summaryOf(document) })))
+    await audit.append(
+      ...documents.map(document => ({ event: 'signed' as const, why, ...summariseDocument(document) }))
+    )
     for (const document of documents) {
       const verdict = await trust.submit(document, 'renewal')
       if (verdict.verdict === 'accept') continue
@@ -184,7 +186,7 @@ export class Renewal {
   }
 
   /** Postpones signing after the wall clock has jumped. A document signed with a clock that is years ahead would stay valid for years. */
-  #watchClock(): void {
+  #detectClockJump(): void {
     const offsetMs = this.#init.wallMs() - this.#init.monoMs()
     const jumpMs = offsetMs - this.#offsetMs
     this.#offsetMs = offsetMs
@@ -193,7 +195,7 @@ export class Renewal {
     this.#waitUntilMonoMs = Math.max(this.#waitUntilMonoMs, this.#init.monoMs() + clockSettleMs)
   }
 
-  #show(nextMs: number | undefined, problem: string | undefined): void {
+  #setStatus(nextMs: number | undefined, problem: string | undefined): void {
     if (nextMs === this.#nextMs && problem === this.#problem) return
     this.#nextMs = nextMs
     this.#problem = problem
@@ -201,12 +203,12 @@ export class Renewal {
   }
 }
 
-function afterTimer(delayMs: number, callback: () => void): () => void {
+function startTimer(delayMs: number, callback: () => void): () => void {
   const timer = setTimeout(callback, delayMs)
   return () => clearTimeout(timer)
 }
 
-function summaryOf(document: Uint8Array): { role: string; number: number; keys: string[] } {
+function summariseDocument(document: Uint8Array): { role: string; number: number; keys: string[] } {
   const { signed, signatures } = JSON.parse(new TextDecoder().decode(document)) as {
     signed: { _type: string; version: number }
     signatures: { keyid: string }[]

@@ -1,12 +1,12 @@
 import { isDeepStrictEqual } from 'node:util'
-import { parseDescriptorOrOutline, type Descriptor, type Fact, type Group } from '@instar/core'
+import { parseDescriptorOrOutline, type CoreEvent, type Descriptor, type LimitedGroup } from '@instar/core'
 import {
-  admissionOf,
-  decisionsOf,
-  freshUntilMs,
-  haltsOf,
-  type NamedUpgrade,
-  type TrustFact as SignerFact,
+  effectiveAdmissionRules,
+  effectiveHaltOrders,
+  forkDecisionsOf,
+  type ListedUpgrade,
+  type TrustStateEvent as SignerFact,
+  trustFreshUntilMs,
   type TrustState
 } from '@instar/signer'
 import type { Logger } from 'pino'
@@ -15,25 +15,25 @@ import type { Logger } from 'pino'
  * A change in trust, as reported to the engine. After the peer starts, each version is reported once, in order from version 1. If a fork
  * decision replaces a descriptor, that version and all later versions are reported again.
  */
-export type TrustFact = Extract<
-  Fact,
+export type TrustChangeFact = Extract<
+  CoreEvent,
   { fact: 'versionTrusted' | 'freshUntil' | 'forked' | 'unforked' | 'decided' | 'halt' | 'resume' | 'groups' }
 >
 
-interface TrustNewsInit {
+interface TrustChangeReporterInit {
   readonly network: string
   readonly log: Logger
-  readonly onFact: (fact: TrustFact) => void
+  readonly onFact: (fact: TrustChangeFact) => void
 }
 
 /** Reports trusted versions, halts and forks to the engine: the full set at startup, then the changes that each new document causes. */
 export class TrustChangeReporter {
-  readonly #init: TrustNewsInit
+  readonly #init: TrustChangeReporterInit
   #reported: { readonly version: number; readonly chainId: string }[] = []
   #freshUntil = 0
-  #groups: readonly Group[] = []
+  #groups: readonly LimitedGroup[] = []
 
-  constructor(init: TrustNewsInit) {
+  constructor(init: TrustChangeReporterInit) {
     this.#init = init
   }
 
@@ -48,8 +48,8 @@ export class TrustChangeReporter {
   reportAll(state: TrustState): void {
     const init = this.#init
     for (const { version } of state.named.forks) init.onFact({ fact: 'forked', version })
-    for (const [version, keep] of decisionsOf(state)) init.onFact({ fact: 'decided', version, keep })
-    for (const { version, order, unload, reason, at } of haltsOf(state).values()) {
+    for (const [version, keep] of forkDecisionsOf(state)) init.onFact({ fact: 'decided', version, keep })
+    for (const { version, order, unload, reason, at } of effectiveHaltOrders(state).values()) {
       if (order === 'halt') init.onFact({ fact: 'halt', version, unload, reason })
       else init.onFact({ fact: 'resume', version, order: at })
     }
@@ -61,7 +61,7 @@ export class TrustChangeReporter {
   /** Reports the changes that one document causes, in this order: new halts, new versions, lifted halts. */
   report(facts: readonly SignerFact[], before: TrustState, state: TrustState): void {
     const init = this.#init
-    const late: TrustFact[] = []
+    const late: TrustChangeFact[] = []
     for (const fact of facts) {
       switch (fact.fact) {
         case 'forked':
@@ -74,7 +74,7 @@ export class TrustChangeReporter {
           init.onFact({ fact: 'halt', version: fact.version, unload: fact.unload, reason: fact.reason })
           break
         case 'resumed':
-          late.push({ fact: 'resume', version: fact.version, order: endOfHalt(state, fact.version) })
+          late.push({ fact: 'resume', version: fact.version, order: computeHaltEndId(state, fact.version) })
           break
         case 'admissionChanged':
         case 'rootRotated':
@@ -106,7 +106,7 @@ export class TrustChangeReporter {
       const bytes = state.descriptors.get(named.hash)?.bytes
       if (bytes === undefined) return
       const parsed = parseDescriptorOrOutline(bytes)
-      const flaw = parsed.verdict === 'accept' ? this.#flawOf(parsed.value, named) : parsed.detail
+      const flaw = parsed.verdict === 'accept' ? this.#validateDescriptor(parsed.value, named) : parsed.detail
       if (parsed.verdict !== 'accept' || flaw !== undefined) {
         // The authors signed a descriptor that this release cannot use. The peer does not upgrade to this version, and logs the error after
         // every change to the trust documents.
@@ -118,7 +118,7 @@ export class TrustChangeReporter {
     }
   }
 
-  #flawOf(descriptor: Descriptor, named: NamedUpgrade): string | undefined {
+  #validateDescriptor(descriptor: Descriptor, named: ListedUpgrade): string | undefined {
     if (descriptor.network !== this.#init.network) return 'it is for another network'
     if (descriptor.version !== named.version) return `it defines version ${descriptor.version}`
     if (descriptor.previous !== this.newest().chainId) return 'it does not follow the version before'
@@ -126,14 +126,14 @@ export class TrustChangeReporter {
   }
 
   #reportGroups(state: TrustState): void {
-    const groups = [...admissionOf(state).groups.values()]
+    const groups = [...effectiveAdmissionRules(state).groups.values()]
     if (isDeepStrictEqual(groups, this.#groups)) return
     this.#groups = groups
     this.#init.onFact({ fact: 'groups', groups })
   }
 
   #reportFreshness(state: TrustState): void {
-    const untilMs = freshUntilMs(state)
+    const untilMs = trustFreshUntilMs(state)
     if (untilMs === this.#freshUntil) return
     this.#freshUntil = untilMs
     this.#init.onFact({ fact: 'freshUntil', untilMs })
@@ -144,8 +144,8 @@ export class TrustChangeReporter {
  * Returns a stable id for the end of a halt. If a signed `resume` order ended the halt, the id is that order's time. Otherwise the id
  * consists of the numbers of the documents that invalidated the halt.
  */
-function endOfHalt(state: TrustState, version: number): string {
+function computeHaltEndId(state: TrustState, version: number): string {
   const { roots, targets, halt } = state
-  const order = haltsOf(state).get(version)
+  const order = effectiveHaltOrders(state).get(version)
   return order?.at ?? `root ${roots.length}, targets ${targets?.version ?? 0}, halt ${halt?.version ?? 0}`
 }

@@ -1,45 +1,45 @@
 import { setImmediate as nextTurn } from 'node:timers/promises'
 import {
-  canRun,
+  type Descriptor,
+  type ErrorDetail,
+  ignore,
   InstarError,
   messageOf,
   parseDescriptorOrOutline,
-  type Descriptor,
-  type ErrorDetail,
-  type Verdict,
-  ignore
+  satisfiesRuntime,
+  type Verdict
 } from '@instar/core'
 import {
-  documentsMissingFrom,
-  documentsOf,
-  emptyTrust,
-  freshUntilMs,
-  headsOf,
-  isBehind,
-  missingDescriptors,
+  createEmptyTrustState,
+  isTrustBehindPeer,
+  listDocumentsPeerLacks,
+  listDocumentsToStore,
+  listMissingDescriptors,
   restoreTrust,
-  trust,
+  summariseTrustHeads,
+  trustFreshUntilMs,
+  verifyTrustDocument,
   type DocumentInfo,
-  type Heads,
-  type NamedUpgrade,
+  type ListedUpgrade,
+  type TrustHeads,
   type TrustState
 } from '@instar/signer'
 import pLimit from 'p-limit'
 import type { Logger } from 'pino'
 import type { AuditLog } from '../store/audit-log.js'
-import { auditOf, newestOf } from './audit-entries.js'
-import type { StoredTrust, Store } from '../store/store.js'
-import { TrustChangeReporter, type TrustFact } from './trust-change-reporter.js'
+import { buildNewestVersionFields, toAuditEntries } from './audit-entries.js'
+import type { PeerDatabase, StoredTrust } from '../store/store.js'
+import { type TrustChangeFact, TrustChangeReporter } from './trust-change-reporter.js'
 
 export interface TrustServiceInit {
   readonly network: string
   /** The documents that `instar network create` wrote, in any order. Empty for a peer that gets its documents from other peers. */
   readonly documents?: readonly Uint8Array[]
-  readonly store: Pick<Store, 'readTrust' | 'writeTrust'>
-  readonly audit: Pick<AuditLog, 'append' | 'refused' | 'setAtStart'>
+  readonly store: Pick<PeerDatabase, 'readTrust' | 'writeTrust'>
+  readonly audit: Pick<AuditLog, 'append' | 'logRejection' | 'setAtStart'>
   readonly now?: () => number
   readonly log: Logger
-  onFact(fact: TrustFact): void
+  onFact(fact: TrustChangeFact): void
   /** Runs if this release cannot read a correctly signed document. */
   onUnreadable?(what: string): void
   /** While an update of Instar is on trial, returns the release of Instar to which the peer may roll back. */
@@ -47,7 +47,7 @@ export interface TrustServiceInit {
 }
 
 /** A document that was accepted, with the trust state after it. */
-interface Accepted extends Pick<ReturnType<typeof trust>, 'state' | 'facts'> {
+interface AcceptedDocument extends Pick<ReturnType<typeof verifyTrustDocument>, 'state' | 'facts'> {
   readonly info: DocumentInfo
 }
 
@@ -55,28 +55,28 @@ interface Accepted extends Pick<ReturnType<typeof trust>, 'state' | 'facts'> {
 export class TrustService {
   readonly #init: TrustServiceInit
   #trusted: TrustState
-  readonly #news: TrustChangeReporter
-  readonly #inTurn = pLimit(1)
+  readonly #reporter: TrustChangeReporter
+  readonly #serialize = pLimit(1)
   readonly #listeners = new Set<(info: DocumentInfo, from: string) => void>()
   readonly #now: () => number
   #problem: string | undefined
 
   constructor(init: TrustServiceInit) {
     this.#init = init
-    this.#trusted = emptyTrust(init.network)
-    this.#news = new TrustChangeReporter(init)
+    this.#trusted = createEmptyTrustState(init.network)
+    this.#reporter = new TrustChangeReporter(init)
     this.#now = init.now ?? Date.now
   }
 
   /** Reads the trust documents from disk and reports their content. @throws InstarError DataDirectoryDamaged, WrongNetwork */
   async start(): Promise<void> {
     const stored = await this.#init.store.readTrust()
-    this.#assertNewest(stored?.set ?? 0)
+    this.#assertNoRollback(stored?.set ?? 0)
     if (stored !== undefined) {
       this.#restore(stored)
       await this.#recover(stored.set)
     }
-    await this.#submitFirst(this.#init.documents ?? [])
+    await this.#submitInitialDocuments(this.#init.documents ?? [])
   }
 
   /**
@@ -94,18 +94,18 @@ export class TrustService {
    * half stored, with the missing documents only on the author's machine.
    */
   submitTogether(documents: readonly Uint8Array[], from: string): Promise<readonly Verdict<DocumentInfo>[]> {
-    return this.#inTurn(() => this.#judge(documents, from))
+    return this.#serialize(() => this.#verifyAndStore(documents, from))
   }
 
   /**
    * Whether a document must wait until this peer commits its update of Instar. That applies to a descriptor that the previous release
    * cannot run, because the peer may still roll back to that release (§16).
    */
-  awaitsCommit(document: Uint8Array): boolean {
+  mustAwaitUpdateCommit(document: Uint8Array): boolean {
     const previous = this.#init.previousRelease?.()
     if (previous === undefined) return false
     const parsed = parseDescriptorOrOutline(document)
-    return parsed.verdict === 'accept' && !canRun(parsed.value.runtime, previous)
+    return parsed.verdict === 'accept' && !satisfiesRuntime(parsed.value.runtime, previous)
   }
 
   /** Returns why the last valid documents could not be stored. The message is cleared when a later write succeeds. */
@@ -113,18 +113,18 @@ export class TrustService {
     return this.#problem
   }
 
-  /** Returns the trusted documents. Functions of the signer package such as `trustedUpgrades` and `propose` need them. */
+  /** Returns the trusted documents. Functions of the signer package such as `listTrustedUpgrades` and `propose` need them. */
   state(): TrustState {
     return this.#trusted
   }
 
   /** Returns the newest version n such that this peer has all descriptors from 1 to n. Before version 1, returns 0 and the network id. */
   newest(): { version: number; chainId: string } {
-    return this.#news.newest()
+    return this.#reporter.newest()
   }
 
-  missingDescriptors(): readonly NamedUpgrade[] {
-    return missingDescriptors(this.#trusted)
+  missingDescriptors(): readonly ListedUpgrade[] {
+    return listMissingDescriptors(this.#trusted)
   }
 
   /**
@@ -141,21 +141,21 @@ export class TrustService {
   }
 
   freshUntilMs(): number {
-    return freshUntilMs(this.#trusted)
+    return trustFreshUntilMs(this.#trusted)
   }
 
-  heads(): Heads {
-    return headsOf(this.#trusted)
+  heads(): TrustHeads {
+    return summariseTrustHeads(this.#trusted)
   }
 
   /** Whether another peer may have a document that this peer lacks. `theirs` identifies the other peer's newest documents. */
-  isBehind(theirs: Heads): boolean {
-    return isBehind(this.#trusted, theirs, this.#now())
+  isBehind(theirs: TrustHeads): boolean {
+    return isTrustBehindPeer(this.#trusted, theirs, this.#now())
   }
 
   /** Returns the documents that another peer does not have yet, in the order in which it can verify them. */
-  documentsMissingFrom(theirs: Heads): readonly Uint8Array[] {
-    return documentsMissingFrom(this.#trusted, theirs, this.#now())
+  documentsMissingFrom(theirs: TrustHeads): readonly Uint8Array[] {
+    return listDocumentsPeerLacks(this.#trusted, theirs, this.#now())
   }
 
   /** Calls the listener for each change, after `onFact` has been called. Returns a function that removes the listener. */
@@ -168,72 +168,81 @@ export class TrustService {
    * Refuses to start if the stored trust documents are older than this peer's earlier documents (R19). That can happen when a damaged
    * LevelDB silently loses records. The check compares the documents' sequence number (`set`) with the highest number in the audit log.
    */
-  #assertNewest(set: number): void {
+  #assertNoRollback(set: number): void {
     const { setAtStart } = this.#init.audit
     if (set >= setAtStart) return
     const detail = { stored: set, audited: setAtStart }
-    throw damagedTrust(`the audit log names trusted set ${setAtStart}, but the store has set ${set}`, detail)
+    throw createDamagedTrustError(`the audit log names trusted set ${setAtStart}, but the store has set ${set}`, detail)
   }
 
   /** Adds the missing audit entry if the peer crashed between storing new documents and logging them. */
   async #recover(set: number): Promise<void> {
     const { audit } = this.#init
     if (set === audit.setAtStart) return
-    const { root, targets, halt, admission, snapshot, timestamp } = headsOf(this.#trusted)
+    const { root, targets, halt, admission, snapshot, timestamp } = summariseTrustHeads(this.#trusted)
     const numbers = Object.entries({ root, targets, halt, admission, snapshot, timestamp }).flatMap(([role, head]) =>
       head === undefined ? [] : [[role, head.version] as const]
     )
-    await audit.append({ event: 'recovered', set, ...Object.fromEntries(numbers), ...newestOf(this.#trusted) })
+    await audit.append({
+      event: 'recovered',
+      set,
+      ...Object.fromEntries(numbers),
+      ...buildNewestVersionFields(this.#trusted)
+    })
   }
 
   #restore(stored: StoredTrust): void {
     // Verify all documents again, because the files may have been tampered with.
     const documents = stored.documents.map(each => each.bytes)
     this.#trusted = restoreTrust(this.#init.network, documents)
-    const kept = new Set(documentsOf(this.#trusted).map(({ info }) => info.hash))
+    const kept = new Set(listDocumentsToStore(this.#trusted).map(({ info }) => info.hash))
     // Ignore dropped admission pages. Instar 0.4.0 may have replaced the admission document since they were stored, without deleting them.
     const dropped = stored.documents.find(each => !kept.has(each.hash) && each.role !== 'admission-page')
     if (dropped !== undefined)
-      throw damagedTrust(`${dropped.role} ${dropped.version} does not verify any more`, {
+      throw createDamagedTrustError(`${dropped.role} ${dropped.version} does not verify any more`, {
         role: dropped.role,
         version: dropped.version
       })
-    this.#news.reportAll(this.#trusted)
+    this.#reporter.reportAll(this.#trusted)
   }
 
   /**
    * Submits the network's initial documents, in any order, until all are accepted. Runs at every startup, because the first startup may
    * have been interrupted.
    */
-  async #submitFirst(documents: readonly Uint8Array[]): Promise<void> {
+  async #submitInitialDocuments(documents: readonly Uint8Array[]): Promise<void> {
     let left = documents
     for (let before = Infinity; left.length < before;) {
       before = left.length
       const early: Uint8Array[] = []
       for (const document of left) {
         const verdict = await this.submit(document, 'the network file')
-        if (verdict.verdict === 'reject') throw wrongNetwork(this.#init.network, verdict.detail)
+        if (verdict.verdict === 'reject') throw createWrongNetworkError(this.#init.network, verdict.detail)
         if (verdict.verdict === 'ignore' && verdict.code === 'NeedsNewerTrust') early.push(document)
       }
       left = early
     }
     if (documents.length > 0 && this.#trusted.roots.length === 0)
-      throw wrongNetwork(this.#init.network, 'its first root is missing')
+      throw createWrongNetworkError(this.#init.network, 'its first root is missing')
   }
 
-  async #judge(documents: readonly Uint8Array[], from: string): Promise<Verdict<DocumentInfo>[]> {
+  async #verifyAndStore(documents: readonly Uint8Array[], from: string): Promise<Verdict<DocumentInfo>[]> {
     const verdicts: Verdict<DocumentInfo>[] = []
-    const accepted: Accepted[] = []
+    const accepted: AcceptedDocument[] = []
     for (const document of documents) {
       // Yield to the event loop between documents. An import can contain a long history, which must not block calls.
       if (verdicts.length > 0) await nextTurn()
-      if (this.awaitsCommit(document)) {
+      if (this.mustAwaitUpdateCommit(document)) {
         verdicts.push(ignore('NeedsNewerInstar', 'this peer takes it when it has committed its update of Instar'))
         continue
       }
-      const { verdict, state, facts } = trust(accepted.at(-1)?.state ?? this.#trusted, document, this.#now())
+      const { verdict, state, facts } = verifyTrustDocument(
+        accepted.at(-1)?.state ?? this.#trusted,
+        document,
+        this.#now()
+      )
       if (verdict.verdict === 'accept') accepted.push({ info: verdict.value, state, facts })
-      verdicts.push(verdict.verdict === 'accept' ? verdict : this.#refuse(verdict, from))
+      verdicts.push(verdict.verdict === 'accept' ? verdict : this.#handleNotAccepted(verdict, from))
     }
     // Store the documents before this peer acts on them or sends them on (R19).
     await this.#store(accepted, from)
@@ -241,7 +250,10 @@ export class TrustService {
     return verdicts
   }
 
-  #refuse(verdict: Exclude<Verdict<DocumentInfo>, { verdict: 'accept' }>, from: string): Verdict<DocumentInfo> {
+  #handleNotAccepted(
+    verdict: Exclude<Verdict<DocumentInfo>, { verdict: 'accept' }>,
+    from: string
+  ): Verdict<DocumentInfo> {
     const { code, detail } = verdict
     // The document is signed by the right keys but unreadable, so it probably needs a newer release of Instar. Do not blame the sender (§16).
     if (code === 'BadMetadata') {
@@ -251,19 +263,28 @@ export class TrustService {
     // A rejected document can never become valid, so log its sender. The overlay bans a peer that sends several rejected documents.
     if (verdict.verdict === 'reject') {
       this.#init.log.warn({ from, code, detail }, 'a trust document was refused')
-      this.#init.audit.refused(from, code, detail)
+      this.#init.audit.logRejection(from, code, detail)
     } else if (code !== 'Known') this.#init.log.debug({ from, code, detail }, 'a trust document was ignored')
     return verdict
   }
 
-  async #store(accepted: readonly Accepted[], from: string): Promise<void> {
+  async #store(accepted: readonly AcceptedDocument[], from: string): Promise<void> {
     const last = accepted.at(-1)
     if (last === undefined) return
     try {
       const set = await this.#init.store.writeTrust(toStored(last.state))
       const entries = accepted.flatMap(({ info: { role, version, hash, as }, state, facts }) => [
-        { event: 'trusted' as const, role, number: version, document: hash, as, from, set, ...newestOf(state) },
-        ...facts.flatMap(fact => auditOf(fact, state))
+        {
+          event: 'trusted' as const,
+          role,
+          number: version,
+          document: hash,
+          as,
+          from,
+          set,
+          ...buildNewestVersionFields(state)
+        },
+        ...facts.flatMap(fact => toAuditEntries(fact, state))
       ])
       await this.#init.audit.append(...entries)
       this.#problem = undefined
@@ -273,17 +294,17 @@ export class TrustService {
     }
   }
 
-  #adopt({ info, state, facts }: Accepted, from: string): void {
+  #adopt({ info, state, facts }: AcceptedDocument, from: string): void {
     const { role, version, hash, as } = info
     const before = this.#trusted
     this.#trusted = state
     this.#init.log.info({ role, version, hash, as, from }, 'a trust document was accepted')
-    this.#news.report(facts, before, state)
+    this.#reporter.report(facts, before, state)
     for (const listener of this.#listeners) listener(info, from)
   }
 }
 
-function wrongNetwork(network: string, detail: string): InstarError {
+function createWrongNetworkError(network: string, detail: string): InstarError {
   return new InstarError(
     'WrongNetwork',
     `The trust documents do not belong to the network ${network.slice(0, 16)}…: ${detail}. Use the documents that were created with it.`,
@@ -291,7 +312,7 @@ function wrongNetwork(network: string, detail: string): InstarError {
   )
 }
 
-function damagedTrust(flaw: string, detail: ErrorDetail): InstarError {
+function createDamagedTrustError(flaw: string, detail: ErrorDetail): InstarError {
   return new InstarError(
     'DataDirectoryDamaged',
     `The trust documents in the data directory are damaged or older than before (${flaw}): restore the whole directory from one backup, or start a new peer with an empty one.`,
@@ -300,16 +321,21 @@ function damagedTrust(flaw: string, detail: ErrorDetail): InstarError {
 }
 
 function toStored(state: TrustState): Omit<StoredTrust, 'set'> {
-  const newest = heldRun(state).at(-1)
+  const newest = listContiguousVersions(state).at(-1)
   return {
-    documents: documentsOf(state).map(({ info: { hash, role, version }, bytes }) => ({ hash, role, version, bytes })),
+    documents: listDocumentsToStore(state).map(({ info: { hash, role, version }, bytes }) => ({
+      hash,
+      role,
+      version,
+      bytes
+    })),
     version: newest?.version ?? 0,
     chainId: newest?.chainId ?? state.network
   }
 }
 
 /** Returns the consecutive versions from version 1, stopping at the first missing descriptor. */
-function heldRun({ named: { run }, descriptors }: TrustState): readonly NamedUpgrade[] {
+function listContiguousVersions({ named: { run }, descriptors }: TrustState): readonly ListedUpgrade[] {
   const firstMissing = run.findIndex(({ hash }) => !descriptors.has(hash))
   return firstMissing === -1 ? run : run.slice(0, firstMissing)
 }

@@ -10,9 +10,9 @@ import { parseCertificate } from '@instar/signer'
 import { afterEach, expect, test } from 'vitest'
 import { sealAnnouncement } from '../../src/overlay/announcement-envelope.js'
 import { announcementTopicName } from '../../src/overlay/topics.js'
-import { follow, startAttacker } from '../attackers.js'
+import { joinTopicMesh, startAttacker } from '../attackers.js'
 import { makeNetwork, type TestNetwork } from '../authors.js'
-import { contentAt, startPeer, stopPeers, temporaryDirectory, until, type TestPeer } from '../peers.js'
+import { createAnnouncementContent, startPeer, stopPeers, temporaryDirectory, until, type TestPeer } from '../peers.js'
 
 afterEach(stopPeers)
 
@@ -34,7 +34,10 @@ async function statementOf(
 ): Promise<Uint8Array> {
   const peer = peerIdFromPrivateKey(key).toString()
   const shown = certificate === undefined ? {} : { certificate: Buffer.from(certificate).toString('base64') }
-  return sealAnnouncement({ ...contentAt(1), format: 1, network, peer, epoch: 1, seq: 1, ...shown, ...more }, key)
+  return sealAnnouncement(
+    { ...createAnnouncementContent(1), format: 1, network, peer, epoch: 1, seq: 1, ...shown, ...more },
+    key
+  )
 }
 
 const submit = async (peer: TestPeer, envelope: Uint8Array): Promise<string> => {
@@ -46,7 +49,7 @@ test('a peer that is not admitted can connect and sync; its announcements are sh
   const network = await makeNetwork()
   const victim = await judging(network, network.documents)
   const stranger = await startPeer({ network: network.network, bootstrap: [victim.address] })
-  stranger.announcements.announce(contentAt(1))
+  stranger.announcements.announce(createAnnouncementContent(1))
   await until(() => stranger.versions().length === 1, 'the stranger learns the network')
   await until(() => groundOf(victim, stranger.id) === 'NotAdmitted', 'the victim hears it')
   expect(victim.announcements.passedOn()).toEqual([])
@@ -59,16 +62,16 @@ test('a certificate that is submitted to any peer reaches its owner, which is th
   const network = await makeNetwork()
   const first = await judging(network, network.documents)
   const second = await judging(network, network.documents, { bootstrap: [first.address] })
-  second.announcements.announce(contentAt(1))
+  second.announcements.announce(createAnnouncementContent(1))
   await until(() => groundOf(first, second.id) === 'NotAdmitted', 'it does not count yet')
-  const { outcome } = await first.admission.submit(await network.admit(second.id))
+  const { outcome } = await first.admission.submitCertificate(await network.admit(second.id))
   expect(outcome).toBe('handedOver')
   await until(() => groundOf(first, second.id) === 'certificate', 'it counts')
-  expect(first.admission.waitingFor(second.id)).toEqual([])
+  expect(first.admission.listCertificatesToSend(second.id)).toEqual([])
   const { root } = second.directory.paths
   await second.stop()
   const again = await judging(network, [], { root })
-  expect(again.admission.own()).toMatchObject({ counts: true, certificate: { peer: second.id } })
+  expect(again.admission.ownCertificate()).toMatchObject({ counts: true, certificate: { peer: second.id } })
 })
 
 test('the verification of a certificate is stored, and does not pass to the next certificate of its peer', async () => {
@@ -77,7 +80,14 @@ test('the verification of a certificate is stored, and does not pass to the next
   const key = await generateKeyPair('Ed25519')
   const peer = peerIdFromPrivateKey(key).toString()
   const submit = async (seq: number, text: string) => {
-    const statement = { ...contentAt(1), format: 1 as const, network: network.network, peer, epoch: 1, seq }
+    const statement = {
+      ...createAnnouncementContent(1),
+      format: 1 as const,
+      network: network.network,
+      peer,
+      epoch: 1,
+      seq
+    }
     return victim.announcements.submit(await sealAnnouncement({ ...statement, certificate: btoa(text) }, key), peer)
   }
   const valid = Buffer.from(await network.admit(peer)).toString()
@@ -92,9 +102,9 @@ test('a certificate for a disconnected peer waits until that peer returns', asyn
   const away = await judging(network, network.documents)
   const { root } = away.directory.paths
   await away.stop()
-  expect(await first.admission.submit(await network.admit(away.id))).toMatchObject({ outcome: 'waits' })
+  expect(await first.admission.submitCertificate(await network.admit(away.id))).toMatchObject({ outcome: 'waits' })
   const back = await judging(network, [], { root, bootstrap: [first.address] })
-  back.announcements.announce(contentAt(1))
+  back.announcements.announce(createAnnouncementContent(1))
   await until(() => groundOf(first, back.id) === 'certificate', 'it gets its certificate and counts')
 })
 
@@ -102,9 +112,9 @@ test('a revoked peer is ignored by every peer that knows of the revocation', asy
   const network = await makeNetwork()
   const first = await judging(network, network.documents)
   const second = await judging(network, network.documents, { bootstrap: [first.address] })
-  second.announcements.announce(contentAt(1))
+  second.announcements.announce(createAnnouncementContent(1))
   const certificate = await network.admit(second.id)
-  await second.admission.submit(certificate)
+  await second.admission.submitCertificate(certificate)
   await until(() => groundOf(first, second.id) === 'certificate', 'it counts')
   const { serial } = parseCertificate(certificate, network.network)
   const revocation = await network.admission({ revoke: [serial] })
@@ -118,9 +128,9 @@ test('a revoked peer is ignored until the revocation is undone, and a peer that 
   const network = await makeNetwork()
   const first = await judging(network, network.documents)
   const second = await judging(network, network.documents, { bootstrap: [first.address] })
-  const content = contentAt(1)
+  const content = createAnnouncementContent(1)
   second.announcements.announce(content)
-  await second.admission.submit(await network.admit(second.id))
+  await second.admission.submitCertificate(await network.admit(second.id))
   await until(() => groundOf(first, second.id) === 'certificate', 'it counts')
 
   await first.trust.submit(await network.admission({ exclude: [{ peer: second.id }] }), 'operator')
@@ -150,8 +160,8 @@ test('a peer that was declared gone and restored from an old copy learns from ot
   const root = await temporaryDirectory()
   await writeFile(join(root, 'identity.key'), privateKeyToProtobuf(key), { mode: 0o600 })
   const restored = await judging(network, network.documents, { root, bootstrap: [first.address] })
-  restored.announcements.announce(contentAt(1))
-  await restored.admission.submit(await network.admit(peer))
+  restored.announcements.announce(createAnnouncementContent(1))
+  await restored.admission.submitCertificate(await network.admit(peer))
   await until(() => groundOf(first, peer) === 'certificate', 'it counts again')
   expect(restored.announcements.ownEpoch()).toBe(10)
 })
@@ -159,12 +169,12 @@ test('a peer that was declared gone and restored from an old copy learns from ot
 test('a certificate that depends on newer trust documents is ignored and checked again later, without a ban', async () => {
   const network = await makeNetwork()
   const knows = await judging(network, network.documents)
-  await knows.admission.submit(await network.admit(knows.id))
-  knows.announcements.announce(contentAt(1))
-  await until(() => knows.announcements.own() !== undefined, 'it has announced itself')
+  await knows.admission.submitCertificate(await network.admit(knows.id))
+  knows.announcements.announce(createAnnouncementContent(1))
+  await until(() => knows.announcements.ownEnvelope() !== undefined, 'it has announced itself')
   // This peer knows only the id of the network. It learns the admission key after it has received the announcement.
   const behind = await judging(network, [])
-  expect(await submit(behind, knows.announcements.own()!)).toBe('ignore NeedsNewerTrust')
+  expect(await submit(behind, knows.announcements.ownEnvelope()!)).toBe('ignore NeedsNewerTrust')
   await behind.overlay.connect(knows.address)
   await until(() => groundOf(behind, knows.id) === 'certificate', 'it counts once trust has come')
   expect(behind.overlay.banned()).toEqual([])
@@ -208,9 +218,9 @@ test('a replayed announcement changes nothing, whichever peer forwards it and ho
   const old = await statementOf(network.network, key, certificate, { seq: 1 })
   const recent = await statementOf(network.network, key, certificate, { seq: 2, floor: 2 })
   expect(await submit(victim, recent)).toBe('accept')
-  const heardAtMs = victim.announcements.heardOf(peer)?.receivedAtMs
+  const heardAtMs = victim.announcements.findAnnouncement(peer)?.receivedAtMs
   for (const replayed of [old, recent, old]) expect(await submit(victim, replayed)).toBe('ignore Known')
-  expect(victim.announcements.heardOf(peer)).toMatchObject({ receivedAtMs: heardAtMs, statement: { seq: 2 } })
+  expect(victim.announcements.findAnnouncement(peer)).toMatchObject({ receivedAtMs: heardAtMs, statement: { seq: 2 } })
 })
 
 test('a silent peer does not appear active because others forward its announcement', async () => {
@@ -222,7 +232,7 @@ test('a silent peer does not appear active because others forward its announceme
   const ticket = { bootstrap: [teller.address], namedPeers: new Set([teller.id]) }
   const hearer = await startPeer({ network: network.network, ...ticket })
   await until(() => hearer.statements.has(peer), 'it knows the silent peer')
-  expect(hearer.announcements.heardOf(peer)?.silentMs).toBeGreaterThan(19 * day)
+  expect(hearer.announcements.findAnnouncement(peer)?.silentMs).toBeGreaterThan(19 * day)
 })
 
 test('a peer without a certificate can announce only itself, and an admitted peer can also relay announcements', async () => {
@@ -233,14 +243,14 @@ test('a peer without a certificate can announce only itself, and an admitted pee
   const statement = await statementOf(network.network, key, await network.admit(member))
   // This unadmitted peer claims that the member's announcement is a day old, so the member looks offline. The victim must ignore this.
   const teller = await startPeer({ network: network.network, documents: network.documents })
-  teller.announcements.announce(contentAt(1))
+  teller.announcements.announce(createAnnouncementContent(1))
   await teller.announcements.submit(statement, 'x', day)
   await victim.overlay.connect(teller.address)
   await victim.sync.pullFrom(teller.id)
   expect([...victim.admissions.keys()]).toEqual([teller.id])
   const friend = await judging(network, network.documents)
-  friend.announcements.announce(contentAt(1))
-  await friend.admission.submit(await network.admit(friend.id))
+  friend.announcements.announce(createAnnouncementContent(1))
+  await friend.admission.submitCertificate(await network.admit(friend.id))
   await friend.announcements.submit(statement, 'x')
   await victim.overlay.connect(friend.address)
   await until(() => victim.admissions.has(member), 'it knows the admitted peer')
@@ -252,7 +262,7 @@ test("a stranger's gossip about other peers is ignored, but the same message cou
   const key = await generateKeyPair('Ed25519')
   const neighbour = await startAttacker(network.network, victim, key)
   const topic = announcementTopicName(network.network)
-  await follow(neighbour, topic)
+  await joinTopicMesh(neighbour, topic)
   const raw = neighbour.services.pubsub as unknown as { sendRpc(to: string, frame: object): void }
   const gossip = (...all: Uint8Array[]) =>
     raw.sendRpc(victim.id, { subscriptions: [], messages: all.map(data => ({ topic, data })) })
@@ -279,10 +289,12 @@ test('a flood of peers that are not admitted displaces the oldest of them, and n
     strangers.push(peerIdFromPrivateKey(stranger).toString())
     await submit(victim, await statementOf(network.network, stranger))
   }
-  expect(victim.announcements.heard()).toHaveLength(1001)
+  expect(victim.announcements.listAll()).toHaveLength(1001)
   // Strangers of the same millisecond have the same age, so the displaced ten need not be exactly the first ten.
-  expect(strangers.slice(0, 50).filter(each => victim.announcements.heardOf(each) === undefined)).toHaveLength(10)
-  expect(victim.announcements.heardOf(id)).toBeDefined()
+  expect(strangers.slice(0, 50).filter(each => victim.announcements.findAnnouncement(each) === undefined)).toHaveLength(
+    10
+  )
+  expect(victim.announcements.findAnnouncement(id)).toBeDefined()
 })
 
 test('a peer uses the valid certificate that expires last, and never one that is not valid yet', async () => {
@@ -290,14 +302,14 @@ test('a peer uses the valid certificate that expires last, and never one that is
   let nowMs = Date.now()
   const peer = await judging(network, network.documents, { now: () => nowMs })
   const [now, later] = [await network.admit(peer.id), await network.admit(peer.id, { nowMs: nowMs + day })]
-  expect(await peer.admission.submit(later)).toMatchObject({ outcome: 'kept' })
-  expect(peer.admission.own()?.counts).toBe(false)
-  await peer.admission.submit(now)
-  expect(peer.admission.own()?.bytes).toEqual(now)
+  expect(await peer.admission.submitCertificate(later)).toMatchObject({ outcome: 'kept' })
+  expect(peer.admission.ownCertificate()?.counts).toBe(false)
+  await peer.admission.submitCertificate(now)
+  expect(peer.admission.ownCertificate()?.bytes).toEqual(now)
   nowMs += 2 * day
-  expect(peer.admission.own()?.bytes).toEqual(later)
+  expect(peer.admission.ownCertificate()?.bytes).toEqual(later)
   nowMs += 40 * day
-  expect(peer.admission.own()).toMatchObject({ bytes: later, counts: false })
+  expect(peer.admission.ownCertificate()).toMatchObject({ bytes: later, counts: false })
 })
 
 test('certificates that no peer would accept are refused when they are submitted', async () => {
@@ -317,6 +329,6 @@ test('certificates that no peer would accept are refused when they are submitted
       'BadInput'
     ]
   ]
-  for (const [bytes, code] of bad) await expect(peer.admission.submit(bytes)).rejects.toMatchObject({ code })
-  expect(peer.admission.own()).toBeUndefined()
+  for (const [bytes, code] of bad) await expect(peer.admission.submitCertificate(bytes)).rejects.toMatchObject({ code })
+  expect(peer.admission.ownCertificate()).toBeUndefined()
 })

@@ -1,13 +1,13 @@
 import { connect, type Socket } from 'node:net'
-import { connectionParts } from '@instar/rpc'
+import { createConnectionModules } from '@instar/rpc'
 import { generateKeyPair } from '@libp2p/crypto/keys'
 import type { PrivateKey } from '@libp2p/interface'
 import { multiaddr } from '@multiformats/multiaddr'
 import { createLibp2p } from 'libp2p'
 import { afterEach, expect, test, vi } from 'vitest'
-import { refusalsOf } from '../attackers.js'
+import { countRejectionsByReason } from '../attackers.js'
 import { makeNetwork } from '../authors.js'
-import { contentAt, startPeer, stopPeers, until, type TestPeer } from '../peers.js'
+import { createAnnouncementContent, startPeer, stopPeers, until, type TestPeer } from '../peers.js'
 import { needs } from '../../../../test/fixtures/needs.js'
 
 const stops: (() => unknown)[] = []
@@ -22,7 +22,7 @@ async function floodWith(victim: TestPeer, count: number, identity?: PrivateKey)
     Array.from({ length: count }, async () => {
       const node = await createLibp2p({
         ...(identity && { privateKey: identity }),
-        ...connectionParts(),
+        ...createConnectionModules(),
         connectionMonitor: { enabled: false }
       })
       stops.push(() => node.stop())
@@ -37,7 +37,7 @@ async function floodWith(victim: TestPeer, count: number, identity?: PrivateKey)
 async function expectUnharmed(victim: TestPeer, friend: TestPeer, next: () => Promise<readonly Uint8Array[]>) {
   expect(victim.overlay.neighbours()).toContain(friend.id)
   await friend.sync.pullFrom(victim.id)
-  victim.announcements.announce(contentAt(1, { groups: ['flooded'] }))
+  victim.announcements.announce(createAnnouncementContent(1, { groups: ['flooded'] }))
   const before = friend.trust.newest().version
   for (const document of await next()) await victim.trust.submit(document, 'the operator')
   await until(() => friend.trust.newest().version === before + 1, 'the friend learns a version')
@@ -52,7 +52,7 @@ test('a connection flood by many peers uses up the free connections, and takes n
   const held = await floodWith(victim, 30)
   await vi.waitFor(() => expect(victim.overlay.connected().size).toBeLessThanOrEqual(12))
   await vi.waitFor(() => expect(held()).toBeLessThanOrEqual(11))
-  expect(refusalsOf(victim, 'connection')['TooManyConnections']).toBeGreaterThanOrEqual(19)
+  expect(countRejectionsByReason(victim, 'connection')['TooManyConnections']).toBeGreaterThanOrEqual(19)
   await expectUnharmed(victim, friend, next)
   // The victim can still open connections itself.
   const wanted = await startPeer({ network })
@@ -67,7 +67,7 @@ test('a connection flood by one peer leaves that peer a few connections, and aff
   await until(() => victim.overlay.neighbours().has(friend.id), 'they are neighbours')
   const held = await floodWith(victim, 20, await generateKeyPair('Ed25519'))
   await vi.waitFor(() => expect(held()).toBeLessThanOrEqual(4))
-  expect(refusalsOf(victim, 'connection')['TooManyOfOnePeer']).toBeGreaterThanOrEqual(16)
+  expect(countRejectionsByReason(victim, 'connection')['TooManyOfOnePeer']).toBeGreaterThanOrEqual(16)
   await expectUnharmed(victim, friend, next)
 })
 
@@ -85,7 +85,7 @@ test('sockets without a handshake do not keep out other hosts', needs('Linux'), 
   }
   stops.push(() => sockets.forEach(socket => socket.destroy()))
   await until(() => refused === 90 - 32, 'all but a few of the sockets are refused')
-  expect(refusalsOf(victim, 'connection')).toEqual({ TooManyHandshakes: 90 - 32 })
+  expect(countRejectionsByReason(victim, 'connection')).toEqual({ TooManyHandshakes: 90 - 32 })
   const friend = await startPeer({ network, bootstrap: [victim.address] })
   await until(() => friend.versions().length === 1, 'another peer connects and learns')
 })

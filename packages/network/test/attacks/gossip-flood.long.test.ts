@@ -5,9 +5,9 @@ import { sealAnnouncement } from '../../src/overlay/announcement-envelope.js'
 import { compress } from '../../src/overlay/compression.js'
 import { gossipLimits } from '../../src/overlay/limits.js'
 import { announcementTopicName } from '../../src/overlay/topics.js'
-import { follow, refusalsOf, startAttacker } from '../attackers.js'
+import { countRejectionsByReason, joinTopicMesh, startAttacker } from '../attackers.js'
 import { makeNetwork } from '../authors.js'
-import { contentAt, startPeer, stopPeers, until } from '../peers.js'
+import { createAnnouncementContent, startPeer, stopPeers, until } from '../peers.js'
 
 afterEach(stopPeers)
 
@@ -16,10 +16,10 @@ test('a neighbour cannot hide an announcement by sending it first, behind a floo
   const victim = await startPeer({ network, documents })
   const topic = announcementTopicName(network)
   const relay = await startPeer({ network, documents, bootstrap: [victim.address] })
-  await until(() => victim.announcements.followers().includes(relay.id), 'the honest neighbour subscribes')
+  await until(() => victim.announcements.listSubscribers().includes(relay.id), 'the honest neighbour subscribes')
   await victim.sync.stop()
   const [attacker, honest] = [await startAttacker(network, victim), await startAttacker(network, relay)]
-  for (const node of [attacker, honest]) await follow(node, topic)
+  for (const node of [attacker, honest]) await joinTopicMesh(node, topic)
   const [own, member] = [await generateKeyPair('Ed25519'), await generateKeyPair('Ed25519')]
   // Long announcements fill the queue with one frame. By default, gossipsub also asks its neighbours not to relay long duplicates.
   const versions = Array.from({ length: 16 }, () => ({
@@ -29,7 +29,7 @@ test('a neighbour cannot hide an announcement by sending it first, behind a floo
     // A message that compresses too well would travel uncompressed.
     reason: randomBytes(80).toString('hex').padEnd(300, 'x')
   }))
-  const content = { ...contentAt(1, { versions }), format: 1 as const, network, epoch: 1 }
+  const content = { ...createAnnouncementContent(1, { versions }), format: 1 as const, network, epoch: 1 }
   const announce = (key: typeof own, seq: number) =>
     sealAnnouncement({ ...content, peer: key.publicKey.toString(), seq }, key)
   // The announcement has the priority of the flood, because a failure report would have its own queue.
@@ -40,7 +40,7 @@ test('a neighbour cannot hide an announcement by sending it first, behind a floo
   const raw = attacker.services.pubsub as unknown as { sendRpc(to: string, frame: object): void }
   raw.sendRpc(victim.id, { subscriptions: [], messages })
   await until(() => victim.statements.has(own.publicKey.toString()), 'the flood has arrived')
-  expect(refusalsOf(victim, 'gossip')['Busy']).toBeGreaterThan(0)
+  expect(countRejectionsByReason(victim, 'gossip')['Busy']).toBeGreaterThan(0)
   await new Promise(resolve => setTimeout(resolve, 500))
   expect(victim.statements.has(member.publicKey.toString())).toBe(false)
   await honest.services.pubsub.publish(topic, hidden)
@@ -52,15 +52,15 @@ test('strangers that fill the mesh of a peer hide no message from a later neighb
   const hub = await startPeer({ network, documents })
   const topic = announcementTopicName(network)
   for (let i = 0; i < 40; i++) (await startAttacker(network, hub)).services.pubsub.subscribe(topic)
-  await until(() => hub.announcements.followers().length === 40, 'the strangers follow')
+  await until(() => hub.announcements.listSubscribers().length === 40, 'the strangers follow')
   const late = await startAttacker(network, hub)
   let received = 0
   late.services.pubsub.addEventListener('message', () => received++)
   late.services.pubsub.subscribe(topic)
-  await until(() => hub.announcements.followers().length === 41, 'the neighbour follows')
+  await until(() => hub.announcements.listSubscribers().length === 41, 'the neighbour follows')
   // Each message is offered in three heartbeats, so wait for one message before the next is sent.
   for (let sent = 1; sent <= 10; sent++) {
-    hub.announcements.announce(contentAt(sent))
+    hub.announcements.announce(createAnnouncementContent(sent))
     await until(() => received === sent, `message ${sent} arrives`)
   }
 })

@@ -2,14 +2,14 @@ import { generateKeyPair } from '@libp2p/crypto/keys'
 import { peerIdFromPrivateKey } from '@libp2p/peer-id'
 import { multiaddr } from '@multiformats/multiaddr'
 import { afterEach, expect, test } from 'vitest'
-import { encodeContainer } from '../../src/overlay/container.js'
+import { encodeMessageContainer } from '../../src/overlay/container.js'
 import { sealAnnouncement } from '../../src/overlay/announcement-envelope.js'
 import { gossipLimits } from '../../src/overlay/limits.js'
 import { announcementTopicName, headTopicName } from '../../src/overlay/topics.js'
 import { syncProtocol } from '../../src/sync/messages.js'
-import { follow, plain, refusalsOf, scoreOf, startAttacker } from '../attackers.js'
+import { countRejectionsByReason, gossipScoreOf, joinTopicMesh, startAttacker, toPlainJson } from '../attackers.js'
 import { makeNetwork } from '../authors.js'
-import { contentAt, startPeer, stopPeers, until } from '../peers.js'
+import { createAnnouncementContent, startPeer, stopPeers, until } from '../peers.js'
 
 afterEach(stopPeers)
 
@@ -34,20 +34,20 @@ test('a peer that floods others with invalid gossip gets a low score and a ban, 
   const victim = await startPeer({ network, documents })
   const friend = await startPeer({ network, bootstrap: [victim.address] })
   await until(() => friend.versions().length === 1, 'the friend knows version 1')
-  await until(() => friend.heads.followers().length === 1, 'the friend follows')
+  await until(() => friend.heads.listSubscribers().length === 1, 'the friend follows')
   const attacker = await startAttacker(network, victim)
   const topic = headTopicName(network)
-  await follow(attacker, topic)
+  await joinTopicMesh(attacker, topic)
   const id = attacker.peerId.toString()
   const scores: number[] = []
   const flood = async () => {
     for (const [, bytes] of monsters) await attacker.services.pubsub.publish(topic, bytes)
     for (let i = 0; i < gossipLimits.rejectsMax; i++)
-      await attacker.services.pubsub.publish(topic, encodeContainer({ format: 1, heads: i }, []))
+      await attacker.services.pubsub.publish(topic, encodeMessageContainer({ format: 1, heads: i }, []))
   }
   await flood()
   await until(() => {
-    scores.push(scoreOf(victim, id))
+    scores.push(gossipScoreOf(victim, id))
     return victim.overlay.banned().some(({ peer }) => peer === id)
   }, 'the flooder is banned')
   expect(victim.overlay.banned()[0]?.reason).toMatch(/^it sent invalid gossip repeatedly, last: /)
@@ -55,16 +55,16 @@ test('a peer that floods others with invalid gossip gets a low score and a ban, 
   // gossipsub soon forgets bad scores. Without the ban, it would accept the attacker again.
   await until(() => attacker.getConnections().length === 0, 'and sees that it is')
   await attacker.dial(multiaddr(victim.address)).catch(() => undefined)
-  await until(() => refusalsOf(victim, 'connection')['Banned'] === 1, 'its new connection is refused')
-  const rejected = Object.values(refusalsOf(victim, 'gossip')).reduce((sum, count) => sum + count, 0)
+  await until(() => countRejectionsByReason(victim, 'connection')['Banned'] === 1, 'its new connection is refused')
+  const rejected = Object.values(countRejectionsByReason(victim, 'gossip')).reduce((sum, count) => sum + count, 0)
   expect(rejected).toBeGreaterThan(gossipLimits.rejectsMax)
   expect(victim.facts.filter(fact => fact.fact === 'versionTrusted')).toHaveLength(1)
 
-  victim.announcements.announce(contentAt(1, { groups: ['unharmed'] }))
+  victim.announcements.announce(createAnnouncementContent(1, { groups: ['unharmed'] }))
   for (const document of await next()) await victim.trust.submit(document, 'the operator')
   await until(() => friend.versions().length === 2, 'the friend learns version 2')
   await until(() => friend.statements.get(victim.id)?.groups[0] === 'unharmed', 'the friend hears a statement')
-  expect(scoreOf(friend, victim.id)).toBeGreaterThanOrEqual(0)
+  expect(gossipScoreOf(friend, victim.id)).toBeGreaterThanOrEqual(0)
 })
 
 test('oversized, deeply nested and many-keyed messages are refused without parsing, and each lowers the score of its sender', async () => {
@@ -72,30 +72,33 @@ test('oversized, deeply nested and many-keyed messages are refused without parsi
   const victim = await startPeer({ network, documents })
   const attacker = await startAttacker(network, victim)
   const topic = headTopicName(network)
-  await follow(attacker, topic)
-  const refused = () => Object.values(refusalsOf(victim, 'gossip')).reduce((sum, count) => sum + count, 0)
+  await joinTopicMesh(attacker, topic)
+  const refused = () => Object.values(countRejectionsByReason(victim, 'gossip')).reduce((sum, count) => sum + count, 0)
   for (const [i, [what, bytes]] of monsters.entries()) {
     await attacker.services.pubsub.publish(topic, bytes)
     await until(() => refused() === i + 1, `${what} is refused`)
   }
-  await until(() => scoreOf(victim, attacker.peerId.toString()) < 0, 'it costs score')
+  await until(() => gossipScoreOf(victim, attacker.peerId.toString()) < 0, 'it costs score')
 })
 
 test("a head message that depends on newer trust documents makes a peer fetch them, and does not lower the sender's score", async () => {
   const { network, documents, next, refresh } = await makeNetwork()
   const old = await startPeer({ network, documents })
   const ahead = await startPeer({ network, bootstrap: [old.address] })
-  await until(() => ahead.heads.followers().length === 1 && ahead.versions().length === 1, 'they follow each other')
+  await until(
+    () => ahead.heads.listSubscribers().length === 1 && ahead.versions().length === 1,
+    'they follow each other'
+  )
   // The outdated peer cannot verify this message yet. It must ignore the message and fetch the missing documents.
   for (let i = 0; i < 3; i++) {
     for (const document of await next()) await ahead.trust.submit(document, 'the operator')
     for (const document of await refresh()) await ahead.trust.submit(document, 'the operator')
   }
   await until(() => old.versions().length === 4, 'the older one has everything')
-  expect(scoreOf(old, ahead.id)).toBeGreaterThanOrEqual(0)
-  expect(scoreOf(ahead, old.id)).toBeGreaterThanOrEqual(0)
+  expect(gossipScoreOf(old, ahead.id)).toBeGreaterThanOrEqual(0)
+  expect(gossipScoreOf(ahead, old.id)).toBeGreaterThanOrEqual(0)
   expect(old.overlay.banned()).toEqual([])
-  expect(refusalsOf(old, 'gossip')).toEqual({})
+  expect(countRejectionsByReason(old, 'gossip')).toEqual({})
 })
 
 test('a head message that depends on documents that its sender cannot provide is ignored each time, and does not lower the score', async () => {
@@ -103,15 +106,15 @@ test('a head message that depends on documents that its sender cannot provide is
   const old = await startPeer({ network, documents: documents.slice(0, 1) })
   const attacker = await startAttacker(network, old)
   const topic = headTopicName(network)
-  await follow(attacker, topic)
+  await joinTopicMesh(attacker, topic)
   const later = await next()
   // The older peer cannot verify this document without newer trust documents.
-  const heads = plain(old.trust.heads())
+  const heads = toPlainJson(old.trust.heads())
   for (let i = 0; i < 2 * gossipLimits.rejectsMax; i++)
-    await attacker.services.pubsub.publish(topic, encodeContainer({ format: 1, heads, i }, [later.at(-1)!]))
+    await attacker.services.pubsub.publish(topic, encodeMessageContainer({ format: 1, heads, i }, [later.at(-1)!]))
   const friend = await startPeer({ network, documents, bootstrap: [old.address] })
   await until(() => old.versions().length === 1, 'an honest peer brings the rest')
-  expect(scoreOf(old, attacker.peerId.toString())).toBeGreaterThanOrEqual(0)
+  expect(gossipScoreOf(old, attacker.peerId.toString())).toBeGreaterThanOrEqual(0)
   expect(old.overlay.banned()).toEqual([])
   await friend.stop()
 })
@@ -120,18 +123,21 @@ test('only a few head messages may wait for a peer that never answers, and they 
   const { network, documents, next } = await makeNetwork()
   const victim = await startPeer({ network, documents })
   const friend = await startPeer({ network, documents, bootstrap: [victim.address] })
-  await until(() => friend.heads.followers().length === 1, 'the friend follows')
+  await until(() => friend.heads.listSubscribers().length === 1, 'the friend follows')
   const attacker = await startAttacker(network, victim)
   await attacker.handle(syncProtocol, () => new Promise(() => undefined))
   const topic = headTopicName(network)
-  await follow(attacker, topic)
+  await joinTopicMesh(attacker, topic)
   const second = await next()
   const unnamed = (await next()).at(-1)!
-  const heads = plain(victim.trust.heads())
+  const heads = toPlainJson(victim.trust.heads())
   const flood = 3 * gossipLimits.heldPerPeerMax
   for (let i = 0; i < flood; i++)
-    await attacker.services.pubsub.publish(topic, encodeContainer({ format: 1, heads, i }, [unnamed]))
-  await until(() => refusalsOf(victim, 'gossip')['TooManyHeld'] === flood - gossipLimits.heldPerPeerMax, 'few wait')
+    await attacker.services.pubsub.publish(topic, encodeMessageContainer({ format: 1, heads, i }, [unnamed]))
+  await until(
+    () => countRejectionsByReason(victim, 'gossip')['TooManyHeld'] === flood - gossipLimits.heldPerPeerMax,
+    'few wait'
+  )
   for (const document of second) await friend.trust.submit(document, 'the operator')
   await until(() => victim.versions().length === 2, 'an honest head is taken meanwhile')
   expect(victim.overlay.banned()).toEqual([])
@@ -141,17 +147,17 @@ test('a flood of announcements leaves room for an honest one', async () => {
   const { network, documents } = await makeNetwork()
   const victim = await startPeer({ network, documents })
   const friend = await startPeer({ network, bootstrap: [victim.address] })
-  await until(() => victim.heads.followers().length === 1, 'the friend follows')
+  await until(() => victim.heads.listSubscribers().length === 1, 'the friend follows')
   const attacker = await startAttacker(network, victim)
   const topic = announcementTopicName(network)
-  await follow(attacker, topic)
+  await joinTopicMesh(attacker, topic)
   const key = await generateKeyPair('Ed25519')
   const peer = peerIdFromPrivateKey(key).toString()
   for (let seq = 1; seq <= 200; seq++) {
-    const statement = { ...contentAt(1), format: 1 as const, network, peer, epoch: 1, seq }
+    const statement = { ...createAnnouncementContent(1), format: 1 as const, network, peer, epoch: 1, seq }
     await attacker.services.pubsub.publish(topic, await sealAnnouncement(statement, key))
   }
-  friend.announcements.announce(contentAt(1, { groups: ['honest'] }))
+  friend.announcements.announce(createAnnouncementContent(1, { groups: ['honest'] }))
   await until(() => victim.statements.get(friend.id)?.groups[0] === 'honest', 'the honest statement is heard')
   // A peer accepts only a limited number of announcements per minute from each author, whichever neighbour relays them (§13).
   await until(() => (victim.statements.get(peer)?.seq ?? 0) > 0, 'some of the flood is heard, too')

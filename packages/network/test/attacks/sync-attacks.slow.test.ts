@@ -2,9 +2,15 @@ import type { Stream } from '@libp2p/interface'
 import { lpStream } from '@libp2p/utils'
 import { afterEach, expect, test } from 'vitest'
 import { decompress } from '../../src/overlay/compression.js'
-import type { Node } from '../../src/overlay/libp2p-node.js'
-import { decodeMessage, encodeMessage, frameBytesMax, syncProtocol, type Hello } from '../../src/sync/messages.js'
-import { refusalsOf, startAttacker } from '../attackers.js'
+import type { Libp2pNode } from '../../src/overlay/libp2p-node.js'
+import {
+  decodeSyncMessage,
+  encodeSyncMessage,
+  syncMessageBytesMax,
+  syncProtocol,
+  type SyncHello
+} from '../../src/sync/messages.js'
+import { countRejectionsByReason, startAttacker } from '../attackers.js'
 import { makeNetwork } from '../authors.js'
 import { startPeer, stopPeers, until, type TestPeer } from '../peers.js'
 
@@ -16,7 +22,7 @@ const boast = {
   descriptors: 99
 }
 
-function helloOf(network: string, victim: TestPeer): Hello {
+function helloOf(network: string, victim: TestPeer): SyncHello {
   const heads = { ...victim.trust.heads(), ...boast }
   return {
     type: 'hello',
@@ -37,16 +43,20 @@ function helloOf(network: string, victim: TestPeer): Hello {
  * Makes the attacker answer sync exchanges. It sends `hello` as its first message, and answers each request for documents with `onPull`.
  * Returns a function that counts these requests.
  */
-async function serveSync(attacker: Node, hello: Hello, onPull: (frames: ReturnType<typeof lpStream>) => Promise<void>) {
+async function serveSync(
+  attacker: Libp2pNode,
+  hello: SyncHello,
+  onPull: (frames: ReturnType<typeof lpStream>) => Promise<void>
+) {
   let pulls = 0
   await attacker.handle(syncProtocol, async (stream: Stream) => {
     const frames = lpStream(stream)
     for (;;) {
       const read = await frames.read().catch(() => undefined)
       if (read === undefined) return
-      const message = decodeMessage(decompress(read.subarray(), Infinity))
+      const message = decodeSyncMessage(decompress(read.subarray(), Infinity))
       if (message.verdict !== 'accept') return
-      if (message.value.type === 'hello') await frames.write(encodeMessage(hello))
+      if (message.value.type === 'hello') await frames.write(encodeSyncMessage(hello))
       else {
         pulls++
         await onPull(frames)
@@ -57,11 +67,11 @@ async function serveSync(attacker: Node, hello: Hello, onPull: (frames: ReturnTy
 }
 
 /** Starts a sync with the victim, and sends a hello that makes false claims. Does nothing if the victim has closed the connection. */
-async function claim(attacker: Node, hello: Hello): Promise<void> {
+async function claim(attacker: Libp2pNode, hello: SyncHello): Promise<void> {
   try {
     const [connection] = attacker.getConnections()
     const frames = lpStream(await connection!.newStream(syncProtocol))
-    await frames.write(encodeMessage(hello))
+    await frames.write(encodeSyncMessage(hello))
     await frames.read()
     await frames.unwrap().close()
   } catch {
@@ -75,9 +85,9 @@ test('a peer that claims documents that it does not have is asked once, and not 
   const victim = await startPeer({ network, documents, now: () => nowMs })
   const attacker = await startAttacker(network, victim)
   const pulls = await serveSync(attacker, helloOf(network, victim), async frames =>
-    frames.write(encodeMessage({ type: 'documents', documents: [] }))
+    frames.write(encodeSyncMessage({ type: 'documents', documents: [] }))
   )
-  const passedOver = () => refusalsOf(victim, 'sync')['EmptyClaim'] ?? 0
+  const passedOver = () => countRejectionsByReason(victim, 'sync')['EmptyClaim'] ?? 0
   for (let i = 0; i < 50 && passedOver() < 10; i++) await claim(attacker, helloOf(network, victim))
   expect(passedOver()).toBe(10)
   expect(pulls()).toBeGreaterThan(0)
@@ -95,7 +105,7 @@ test('a peer cannot evade the limit on exchanges by sending many hellos in one e
   const { network, documents } = await makeNetwork()
   const victim = await startPeer({ network, documents })
   const attacker = await startAttacker(network, victim)
-  const hello = encodeMessage({ ...helloOf(network, victim), heads: victim.trust.heads() })
+  const hello = encodeSyncMessage({ ...helloOf(network, victim), heads: victim.trust.heads() })
   const frames = lpStream(await attacker.getConnections()[0]!.newStream(syncProtocol))
   await frames.write(hello)
   await frames.read()
@@ -144,7 +154,7 @@ test('a sync peer that announces a huge message is banned at its first bytes', a
   const stream = await connection!.newStream(syncProtocol)
   // A length of 2^31, without any data.
   stream.send(Uint8Array.of(0x80, 0x80, 0x80, 0x80, 0x08))
-  await until(() => refusalsOf(victim, 'sync')['Lied'] === 1, 'it has lied')
+  await until(() => countRejectionsByReason(victim, 'sync')['Lied'] === 1, 'it has lied')
   expect(victim.overlay.banned().map(({ peer }) => peer)).toEqual([attacker.peerId.toString()])
 })
 
@@ -160,9 +170,9 @@ test.each([
   const length = Buffer.alloc(4)
   length.writeUInt32BE(json.length)
   const bytes = Buffer.concat([length, Buffer.from(json)])
-  expect(bytes.length).toBeLessThan(frameBytesMax)
+  expect(bytes.length).toBeLessThan(syncMessageBytesMax)
   await frames.write(bytes)
-  await until(() => refusalsOf(victim, 'sync')['Lied'] === 1, 'it has lied')
+  await until(() => countRejectionsByReason(victim, 'sync')['Lied'] === 1, 'it has lied')
 })
 
 test('a forged document ends the sync, and its sender is refused', async () => {
@@ -171,10 +181,10 @@ test('a forged document ends the sync, and its sender is refused', async () => {
   const attacker = await startAttacker(network, victim)
   const forged = Buffer.from(`{"signed":{"_type":"root"},"signatures":[],"more":"${'x'.repeat(60 * 1024)}"}`)
   await serveSync(attacker, helloOf(network, victim), async frames =>
-    frames.write(encodeMessage({ type: 'documents', documents: Array.from({ length: 15 }, () => forged) }))
+    frames.write(encodeSyncMessage({ type: 'documents', documents: Array.from({ length: 15 }, () => forged) }))
   )
   await claim(attacker, helloOf(network, victim))
-  await until(() => refusalsOf(victim, 'sync')['Lied'] === 1, 'it has lied')
+  await until(() => countRejectionsByReason(victim, 'sync')['Lied'] === 1, 'it has lied')
   expect(victim.facts.filter(fact => fact.fact === 'versionTrusted')).toEqual([])
 })
 
@@ -189,7 +199,7 @@ test('many sync peers that never answer do not keep a peer from learning from ot
   const friend = await startPeer({ network, documents })
   await victim.overlay.connect(friend.address)
   await until(() => victim.versions().length === 1, 'the victim learns from the one that answers')
-  await until(() => (refusalsOf(victim, 'sync')['Stalled'] ?? 0) > 0, 'those that do not are noticed')
+  await until(() => (countRejectionsByReason(victim, 'sync')['Stalled'] ?? 0) > 0, 'those that do not are noticed')
 })
 
 test('strangers that never answer do not delay the sync with an admitted neighbour', async () => {
@@ -233,14 +243,14 @@ test('slow readers keep their slots in the sync server only until another peer n
         // The attacker requests everything and reads nothing.
         stream.pause()
         const frames = lpStream(stream)
-        await frames.write(encodeMessage(helloOf(network, victim)))
-        await frames.write(encodeMessage({ type: 'pull', heads: nothing }))
+        await frames.write(encodeSyncMessage(helloOf(network, victim)))
+        await frames.write(encodeSyncMessage({ type: 'pull', heads: nothing }))
       } catch {
         // The victim has given this sync slot to another attacker.
       }
     }
   }
-  await until(() => (refusalsOf(victim, 'sync')['Slow'] ?? 0) > 0, 'slow ones lose their places')
+  await until(() => (countRejectionsByReason(victim, 'sync')['Slow'] ?? 0) > 0, 'slow ones lose their places')
   const friend = await startPeer({ network, bootstrap: [victim.address] })
   await until(() => friend.versions().length === 1, 'an honest one is answered')
 })
@@ -252,7 +262,7 @@ test('strangers that hold all slots of the sync server do not keep an admitted p
   const server = await startPeer({ network, documents, syncLimits, isStranger: (peer: string) => peer !== friend.id })
   const [connection] = (await startAttacker(network, server)).getConnections()
   for (let i = 0; i < 2; i++) await connection!.newStream(syncProtocol).catch(() => undefined)
-  await until(() => refusalsOf(server, 'sync')['Busy'] === 1, 'all slots are taken')
+  await until(() => countRejectionsByReason(server, 'sync')['Busy'] === 1, 'all slots are taken')
   await friend.overlay.connect(server.address)
   await friend.sync.pullFrom(server.id)
   expect(friend.versions()).toEqual([1])

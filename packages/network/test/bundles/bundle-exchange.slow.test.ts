@@ -2,17 +2,17 @@ import { createHash, randomBytes } from 'node:crypto'
 import { appendFile, mkdtemp, rm, truncate, writeFile } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
-import { chunkBytes, encodeManifest } from '@instar/core'
-import { connectionParts, Channel, Libp2pTransport } from '@instar/rpc'
+import { bundleChunkBytes, encodeBundleManifest } from '@instar/core'
+import { Channel, createConnectionModules, Libp2pTransport } from '@instar/rpc'
 import { identify } from '@libp2p/identify'
 import { createLibp2p, type Libp2p } from 'libp2p'
 import { afterEach, describe, expect, it } from 'vitest'
 import { pino } from 'pino'
-import { Refusals } from '../../src/overlay/refusals.js'
+import { RejectionCounter } from '../../src/overlay/refusals.js'
 import { BundleExchange, type BundleExchangeInit } from '../../src/bundles/bundle-exchange.js'
-import { bundleProtocol, encodeBundleMessage, requestSchema } from '../../src/bundles/bundle-messages.js'
-import type { FetchLimits } from '../../src/bundles/download.js'
-import { compress, decodeBundleMessage, toRuns } from '../../src/bundles/piece.js'
+import { bundleProtocol, bundleRequestSchema, encodeBundleMessage } from '../../src/bundles/bundle-messages.js'
+import type { BundleFetchLimits } from '../../src/bundles/download.js'
+import { compressZstd, decodeBundleMessage, encodeChunkRuns } from '../../src/bundles/piece.js'
 import { BundleStore, manifestPartBytes } from '../../src/bundles/bundle-store.js'
 
 const cleanUp: (() => Promise<void>)[] = []
@@ -38,7 +38,7 @@ async function network(count: number): Promise<Peer[]> {
   while (nodes.length < count) {
     const node = await createLibp2p({
       addresses: { listen: ['/ip4/127.0.0.1/tcp/0'] },
-      ...connectionParts(),
+      ...createConnectionModules(),
       services: { identify: identify() },
       connectionMonitor: { enabled: false },
       connectionManager: { inboundConnectionThreshold: 1000 }
@@ -70,7 +70,7 @@ async function network(count: number): Promise<Peer[]> {
   }))
 }
 
-const quick: Partial<FetchLimits> = { stallMs: 5_000, slowMs: 200, backoffMs: [10, 50] }
+const quick: Partial<BundleFetchLimits> = { stallMs: 5_000, slowMs: 200, backoffMs: [10, 50] }
 
 async function member(
   peer: Peer,
@@ -100,13 +100,13 @@ async function impostor(
 ) {
   const asked: string[] = []
   const onCall = async (_header: unknown, body: Uint8Array): Promise<Uint8Array> => {
-    const request = decodeBundleMessage(requestSchema, body)!
+    const request = decodeBundleMessage(bundleRequestSchema, body)!
     asked.push(request.ask)
-    if (!('chunks' in request)) return compress(manifest)
-    const header = encodeBundleMessage({ chunks: toRuns(request.chunks.slice(0, 1)), bytes: 1 })
+    if (!('chunks' in request)) return compressZstd(manifest)
+    const header = encodeBundleMessage({ chunks: encodeChunkRuns(request.chunks.slice(0, 1)), bytes: 1 })
     if (request.ask === 'offer') return header
     const chunk = await chunkOf(request.chunks[0]!)
-    return Buffer.concat(chunk === undefined ? [] : [header, Buffer.from('\n'), await compress(chunk)])
+    return Buffer.concat(chunk === undefined ? [] : [header, Buffer.from('\n'), await compressZstd(chunk)])
   }
   await peer.streams.handle(bundleProtocol, stream => {
     new Channel({ transport: new Libp2pTransport(stream), onCall })
@@ -126,17 +126,17 @@ function programOf(contents: Record<string, Uint8Array>): [Uint8Array, Map<strin
     path,
     bytes: bytes.length,
     sha256: digest(bytes),
-    chunks: Array.from({ length: Math.ceil(bytes.length / chunkBytes) }, (_, i) =>
-      digest(bytes.subarray(i * chunkBytes, (i + 1) * chunkBytes))
+    chunks: Array.from({ length: Math.ceil(bytes.length / bundleChunkBytes) }, (_, i) =>
+      digest(bytes.subarray(i * bundleChunkBytes, (i + 1) * bundleChunkBytes))
     )
   }))
-  return [encodeManifest({ format: 2, files: listed }), new Map(Object.entries(contents))]
+  return [encodeBundleManifest({ format: 2, files: listed }), new Map(Object.entries(contents))]
 }
 
 const digest = (bytes: Uint8Array): string => createHash('sha256').update(bytes).digest('hex')
-const large = randomBytes(20 * chunkBytes + 11)
-const chunks = Array.from({ length: 21 }, (_, i) => large.subarray(i * chunkBytes, (i + 1) * chunkBytes))
-const manifestBytes = encodeManifest({
+const large = randomBytes(20 * bundleChunkBytes + 11)
+const chunks = Array.from({ length: 21 }, (_, i) => large.subarray(i * bundleChunkBytes, (i + 1) * bundleChunkBytes))
+const manifestBytes = encodeBundleManifest({
   format: 1,
   files: [{ path: 'a/code.mjs', bytes: large.byteLength, sha256: digest(large), chunks: chunks.map(digest) }]
 })
@@ -178,12 +178,12 @@ describe('fetching a bundle', () => {
 
   it.each([
     ['a wrong piece', manifestBytes],
-    ['the manifest of another bundle', encodeManifest({ format: 1, files: [] })]
+    ['the manifest of another bundle', encodeBundleManifest({ format: 1, files: [] })]
   ])('drops a peer that sends %s, and asks it for no other bundle', async (_what, manifest) => {
     const [honest, evil, me] = await network(3)
     const { store: theirs } = await member(honest!)
-    const asked = await impostor(evil!, async () => randomBytes(chunkBytes), manifest)
-    const refusals = new Refusals({ log: pino({ level: 'silent' }) })
+    const asked = await impostor(evil!, async () => randomBytes(bundleChunkBytes), manifest)
+    const refusals = new RejectionCounter({ log: pino({ level: 'silent' }) })
     const liar = Promise.withResolvers<string>()
     const mine = await member(me!, undefined, { refusals, onLiar: liar.resolve })
     const fetched = fetchFrom(mine, bundle, evil!, honest!)
@@ -222,9 +222,9 @@ describe('fetching a bundle', () => {
       mayDownload: (_peer, pass) => pass === 'right',
       isPublished: () => false
     })
-    expect(await (await member(stranger!)).exchange.copyAt(server!.id, bundle, true)).toBeUndefined()
+    expect(await (await member(stranger!)).exchange.requestCopyStatus(server!.id, bundle, true)).toBeUndefined()
     const { exchange } = await member(author!, undefined, { pass: () => 'right' })
-    expect(await exchange.copyAt(server!.id, bundle, true)).toEqual({ complete: false, done: 0 })
+    expect(await exchange.requestCopyStatus(server!.id, bundle, true)).toEqual({ complete: false, done: 0 })
     expect(theirs.exchange.progress().size).toBe(0)
   })
 
@@ -235,7 +235,7 @@ describe('fetching a bundle', () => {
     const [mine, beganMs] = [await member(b!, undefined, limited), performance.now()]
     const bytes = await fetchFrom(mine, bundle, a!)
     // The first piece needs no wait. A slow machine only makes this easier to pass.
-    expect(bytes - 3 * chunkBytes).toBeLessThan(2500 * (performance.now() - beganMs))
+    expect(bytes - 3 * bundleChunkBytes).toBeLessThan(2500 * (performance.now() - beganMs))
   })
 
   it('completes although one peer never sends its chunks', async () => {
@@ -256,12 +256,12 @@ describe('fetching a bundle', () => {
     const stopped = fetchFrom(first, bundle, half!).catch((thrown: unknown) => thrown)
     await expect
       .poll(() => first.exchange.progress().get(bundle)?.done, { timeout: 20_000 })
-      .toBeGreaterThan(8 * chunkBytes)
+      .toBeGreaterThan(8 * bundleChunkBytes)
     await first.exchange.stop()
     expect(await stopped).toMatchObject({ code: 'Stopped' })
     await (await member(honest!)).store.put(manifestBytes, files)
     await me!.node.unhandle(bundleProtocol)
-    expect(await fetchFrom(await member(me!, directory), bundle, honest!)).toBeLessThan(12 * chunkBytes)
+    expect(await fetchFrom(await member(me!, directory), bundle, honest!)).toBeLessThan(12 * bundleChunkBytes)
   })
 
   it('reports why it waits, and continues when a peer has the bundle', async () => {
@@ -313,7 +313,7 @@ describe('fetching a bundle', () => {
 
   it('serves other peers while one peer requests many chunks and reads none', async () => {
     const [server, slow, me] = await network(3)
-    const refusals = new Refusals({ log: pino({ level: 'silent' }) })
+    const refusals = new RejectionCounter({ log: pino({ level: 'silent' }) })
     const { store: theirs } = await member(server!, undefined, { refusals })
     await theirs.put(manifestBytes, files)
     // The slow peer requests more than the limits allow, on as many streams as possible, and reads no answer.
@@ -346,7 +346,7 @@ describe('a changed file', () => {
       [author!, second!, third!].map(({ store }) => store.put(...programOf({ 'app-1': old })))
     )
     const id = await author!.store.put(...programOf({ 'app-2': Buffer.concat([randomBytes(999), old]) }))
-    await author!.store.makeDeltas(id, base!, AbortSignal.timeout(30_000))
+    await author!.store.createDeltas(id, base!, AbortSignal.timeout(30_000))
     return {
       author: author!,
       second: second!,

@@ -1,9 +1,9 @@
 import { appendVersion, createPeerState, defaultPolicy, defaultTiming, step, type Announcement } from '@instar/core'
 import { expect, test } from 'vitest'
-import { contentAt } from '../peers.js'
-import { bundleSources, isStillSpreading } from '../../src/bundles/bundle-sources.js'
+import { createAnnouncementContent } from '../peers.js'
+import { isBundleStillPropagating, listBundleSources } from '../../src/bundles/bundle-sources.js'
 import { descriptor } from '../../../core/test/descriptors.js'
-import { certificate } from '../../../core/test/claims.js'
+import { certifiedAdmission } from '../../../core/test/claims.js'
 
 const now = { wallMs: Date.now(), monoMs: 0 }
 const createState = () =>
@@ -22,11 +22,18 @@ const createState = () =>
 
 test('new code is downloaded only after a sync with an admitted neighbour', () => {
   const state = createState()
-  const announcement: Announcement = { ...contentAt(1), format: 1, network: '', peer: 'member', epoch: 1, seq: 1 }
-  step(state, { fact: 'announcement', announcement, ageMs: 0, admission: certificate, now })
+  const announcement: Announcement = {
+    ...createAnnouncementContent(1),
+    format: 1,
+    network: '',
+    peer: 'member',
+    epoch: 1,
+    seq: 1
+  }
+  step(state, { fact: 'announcement', announcement, ageMs: 0, admission: certifiedAdmission, now })
   const sourcesAfterSyncWith = (peer: string) => {
     step(state, { fact: 'synced', peer, now })
-    return bundleSources(state, ['member', 'stranger'], 'new', now)
+    return listBundleSources(state, ['member', 'stranger'], 'new', now)
   }
   expect(sourcesAfterSyncWith('stranger')).toEqual([])
   expect(sourcesAfterSyncWith('member')).toEqual(['member', 'stranger'])
@@ -37,10 +44,17 @@ test('a bundle counts as spreading until half of the admitted neighbours have th
   const first = appendVersion([], descriptor([]))
   const second = descriptor(first)
   const isSpreadingAfter = (peer: string, version: number) => {
-    const announcement: Announcement = { ...contentAt(version), format: 1, network: '', peer, epoch: 1, seq: version }
-    step(state, { fact: 'announcement', announcement, ageMs: 0, admission: certificate, now })
+    const announcement: Announcement = {
+      ...createAnnouncementContent(version),
+      format: 1,
+      network: '',
+      peer,
+      epoch: 1,
+      seq: version
+    }
+    step(state, { fact: 'announcement', announcement, ageMs: 0, admission: certifiedAdmission, now })
     const log = appendVersion(first, second)
-    return isStillSpreading({ ...state, log }, ['a', 'b', 'stranger'], second.classes[0]!.bundle, now)
+    return isBundleStillPropagating({ ...state, log }, ['a', 'b', 'stranger'], second.classes[0]!.bundle, now)
   }
   expect([isSpreadingAfter('a', 1), isSpreadingAfter('b', 1), isSpreadingAfter('a', 2)]).toEqual([true, true, false])
 })

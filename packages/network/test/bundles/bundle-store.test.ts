@@ -2,7 +2,7 @@ import { createHash, randomBytes } from 'node:crypto'
 import { mkdir, mkdtemp, readFile, rm, writeFile } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
-import { chunkBytes, encodeManifest, type Manifest } from '@instar/core'
+import { bundleChunkBytes, type BundleManifest, encodeBundleManifest } from '@instar/core'
 import { afterEach, beforeEach, describe, expect, it } from 'vitest'
 import { BundleStore } from '../../src/bundles/bundle-store.js'
 
@@ -27,27 +27,27 @@ function bundleOf(files: Record<string, Uint8Array>): {
   bundle: string
   bytes: Uint8Array
   files: Map<string, Uint8Array>
-  manifest: Manifest
+  manifest: BundleManifest
 } {
-  const manifest: Manifest = {
+  const manifest: BundleManifest = {
     format: 1,
     files: Object.keys(files)
       .sort()
       .map(path => {
         const bytes = files[path]!
         const chunks = []
-        for (let at = 0; at < bytes.byteLength; at += chunkBytes)
-          chunks.push(digest(bytes.subarray(at, at + chunkBytes)))
+        for (let at = 0; at < bytes.byteLength; at += bundleChunkBytes)
+          chunks.push(digest(bytes.subarray(at, at + bundleChunkBytes)))
         return { path, bytes: bytes.byteLength, sha256: digest(bytes), chunks }
       })
   }
-  const bytes = encodeManifest(manifest)
+  const bytes = encodeBundleManifest(manifest)
   return { bundle: digest(bytes), bytes, files: new Map(Object.entries(files)), manifest }
 }
 
 const sample = bundleOf({
   'a.mjs': Buffer.from('export default 1'),
-  'deep/large.bin': randomBytes(2 * chunkBytes + 7),
+  'deep/large.bin': randomBytes(2 * bundleChunkBytes + 7),
   'empty.txt': new Uint8Array()
 })
 
@@ -59,33 +59,33 @@ describe('the store of bundles', () => {
     expect(again.list()).toEqual([sample.bundle])
     const path = await again.modulePath({ bundle: sample.bundle, entry: 'a.mjs' })
     expect(await readFile(path, 'utf8')).toBe('export default 1')
-    expect(await again.manifestBytes(sample.bundle)).toEqual(Buffer.from(sample.bytes))
+    expect(await again.readManifestPart(sample.bundle)).toEqual(Buffer.from(sample.bytes))
   })
 
   it('continues a download after a restart with only the missing chunks', async () => {
     const partial = await store.openPartial(sample.bytes)
-    const [first] = partial.missing()
-    expect(partial.missing()).toHaveLength(4)
+    const [first] = partial.listMissingChunks()
+    expect(partial.listMissingChunks()).toHaveLength(4)
     expect(await partial.write(first!, sample.files.get(first!.path)!)).toBe(true)
     const again = open()
     await again.start()
     expect(again.has(sample.bundle)).toBe(false)
-    expect(await again.partialManifest(sample.bundle)).toEqual(Buffer.from(sample.bytes))
-    expect((await again.openPartial(sample.bytes)).missing()).toHaveLength(3)
+    expect(await again.readPartialManifest(sample.bundle)).toEqual(Buffer.from(sample.bytes))
+    expect((await again.openPartial(sample.bytes)).listMissingChunks()).toHaveLength(3)
   })
 
   it('writes no bytes that do not match the hash of the chunk', async () => {
     const partial = await store.openPartial(sample.bytes)
-    const ref = partial.missing().find(each => each.bytes === chunkBytes)!
-    expect(await partial.write(ref, randomBytes(chunkBytes))).toBe(false)
-    expect(partial.missing()).toContainEqual(ref)
+    const ref = partial.listMissingChunks().find(each => each.bytes === bundleChunkBytes)!
+    expect(await partial.write(ref, randomBytes(bundleChunkBytes))).toBe(false)
+    expect(partial.listMissingChunks()).toContainEqual(ref)
   })
 
   it('detects a damaged file when its bundle is used, and needs only the damaged chunk again', async () => {
     await store.put(sample.bytes, sample.files)
     const path = join(directory, sample.bundle, 'files', 'deep/large.bin')
     const bytes = await readFile(path)
-    bytes[chunkBytes + 3]! ^= 1
+    bytes[bundleChunkBytes + 3]! ^= 1
     await writeFile(path, bytes)
     await expect(store.modulePath({ bundle: sample.bundle, entry: 'a.mjs' })).rejects.toMatchObject({
       code: 'BundleUnavailable'
@@ -93,7 +93,7 @@ describe('the store of bundles', () => {
     expect(damaged).toHaveLength(1)
     expect(store.has(sample.bundle)).toBe(false)
     const partial = await store.openPartial(sample.bytes)
-    expect(partial.missing()).toMatchObject([{ path: 'deep/large.bin', chunk: 1 }])
+    expect(partial.listMissingChunks()).toMatchObject([{ path: 'deep/large.bin', chunk: 1 }])
     await store.put(sample.bytes, sample.files)
     expect(store.has(sample.bundle)).toBe(true)
   })
@@ -128,7 +128,7 @@ describe('the store of bundles', () => {
 
   it('refuses a bundle whose manifest contradicts itself', async () => {
     const [file] = sample.manifest.files
-    const bytes = encodeManifest({ format: 1, files: [{ ...file!, sha256: '0'.repeat(64) }] })
+    const bytes = encodeBundleManifest({ format: 1, files: [{ ...file!, sha256: '0'.repeat(64) }] })
     await expect(store.put(bytes, sample.files)).rejects.toMatchObject({ code: 'BundleInvalid' })
     expect(store.list()).toEqual([])
   })
@@ -139,6 +139,6 @@ describe('the store of bundles', () => {
     expect(store.has(sample.bundle)).toBe(false)
     await store.openPartial(sample.bytes)
     await store.remove(sample.bundle)
-    expect(await store.partialManifest(sample.bundle)).toBeUndefined()
+    expect(await store.readPartialManifest(sample.bundle)).toBeUndefined()
   })
 })

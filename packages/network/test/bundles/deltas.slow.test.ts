@@ -2,13 +2,13 @@ import { randomBytes } from 'node:crypto'
 import { mkdtemp, rm } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
-import { chunkBytes, encodeManifest } from '@instar/core'
+import { bundleChunkBytes, encodeBundleManifest } from '@instar/core'
 import { expect, it, onTestFinished } from 'vitest'
-import { sha256 } from '../../src/bundles/bundle-folder.js'
+import { hashBundleBytes } from '../../src/bundles/bundle-folder.js'
 import { BundleStore } from '../../src/bundles/bundle-store.js'
 import { decodePiece, unpackPiece } from '../../src/bundles/piece.js'
 
-const randomChunks = (count: number): Buffer[] => Array.from({ length: count }, () => randomBytes(chunkBytes))
+const randomChunks = (count: number): Buffer[] => Array.from({ length: count }, () => randomBytes(bundleChunkBytes))
 
 /** Makes and applies the deltas between two versions of a file. Returns their size, and how many chunks they yield. */
 async function deltasBetween(old: Buffer[], next: Buffer[]) {
@@ -18,11 +18,15 @@ async function deltasBetween(old: Buffer[], next: Buffer[]) {
   await store.start()
   const put = async (chunks: Buffer[]) => {
     const bytes = Buffer.concat(chunks)
-    const files = [{ path: 'app', bytes: bytes.length, sha256: sha256(bytes), chunks: chunks.map(sha256) }]
-    return (await store.held(await store.put(encodeManifest({ format: 2, files }), new Map([['app', bytes]]))))!
+    const files = [
+      { path: 'app', bytes: bytes.length, sha256: hashBundleBytes(bytes), chunks: chunks.map(hashBundleBytes) }
+    ]
+    return (await store.findServableBundle(
+      await store.put(encodeBundleManifest({ format: 2, files }), new Map([['app', bytes]]))
+    ))!
   }
   const [base, target] = [await put(old), await put(next)]
-  const bytes = await store.makeDeltas(target.bundle, base.bundle, new AbortController().signal)
+  const bytes = await store.createDeltas(target.bundle, base.bundle, new AbortController().signal)
   let chunks = 0
   for (const delta of await target.deltas.list())
     chunks += (await unpackPiece(decodePiece((await target.deltas.read(delta.chunks[0]!))!)!, target, base))!.size
@@ -31,7 +35,7 @@ async function deltasBetween(old: Buffer[], next: Buffer[]) {
 
 it('covers a file whose changes are too large for one piece', async () => {
   const old = randomChunks(18)
-  const half = chunkBytes / 2
+  const half = bundleChunkBytes / 2
   const { bytes, chunks } = await deltasBetween(
     old,
     old.map(each => Buffer.concat([randomBytes(half), each.subarray(0, half)]))
@@ -44,7 +48,7 @@ it('finds content that has moved by three megabytes', async () => {
   const [moved, rest] = [randomChunks(12), randomChunks(12)]
   const { bytes, chunks } = await deltasBetween([...moved, ...rest], [...rest, ...moved])
   expect(chunks).toBe(24)
-  expect(bytes).toBeLessThan(chunkBytes)
+  expect(bytes).toBeLessThan(bundleChunkBytes)
 })
 
 it('makes no delta between unrelated files', async () => {

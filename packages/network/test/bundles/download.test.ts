@@ -1,19 +1,19 @@
 import { mkdtemp, rm } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
-import { encodeManifest, sha256Hex } from '@instar/core'
+import { encodeBundleManifest, sha256Hex } from '@instar/core'
 import pLimit from 'p-limit'
 import { expect, it, onTestFinished } from 'vitest'
-import type { Offer } from '../../src/bundles/bundle-messages.js'
+import type { PieceOffer } from '../../src/bundles/bundle-messages.js'
 import { BundleStore } from '../../src/bundles/bundle-store.js'
-import { Download } from '../../src/bundles/download.js'
+import { BundleDownload } from '../../src/bundles/download.js'
 import { packPiece } from '../../src/bundles/piece.js'
-import type { Provider } from '../../src/bundles/provider.js'
-import { ProviderRecord } from '../../src/bundles/provider-record.js'
+import type { BundleProvider } from '../../src/bundles/provider.js'
+import { ProviderRanking } from '../../src/bundles/provider-record.js'
 
 function programOf(...paths: string[]): [Uint8Array, Map<string, Uint8Array>] {
   const files = paths.map(path => ({ path, bytes: path.length, sha256: sha256Hex(path), chunks: [sha256Hex(path)] }))
-  return [encodeManifest({ format: 2, files }), new Map(paths.map(path => [path, Buffer.from(path)]))]
+  return [encodeBundleManifest({ format: 2, files }), new Map(paths.map(path => [path, Buffer.from(path)]))]
 }
 
 async function createStore(): Promise<BundleStore> {
@@ -28,30 +28,30 @@ async function createStore(): Promise<BundleStore> {
 async function createDownload() {
   const [theirs, store, program] = [await createStore(), await createStore(), programOf('a', 'b', 'c', 'd')]
   const bundle = await theirs.put(...program)
-  const held = (await theirs.held(bundle))!
-  const providers = new Map<string, Provider>()
-  const add = (peer: string, changes: Partial<Provider> = {}): Provider => {
+  const held = (await theirs.findServableBundle(bundle))!
+  const providers = new Map<string, BundleProvider>()
+  const add = (peer: string, changes: Partial<BundleProvider> = {}): BundleProvider => {
     const provider = {
       peer,
       isOpen: true,
       heardMs: 0,
-      reached: async () => true,
-      manifest: async () => program[0],
-      offer: async (_bundle, wanted) => ({ chunks: [...wanted], bytes: 1 }),
-      piece: (_bundle, chunks) => packPiece(held, chunks),
-      delta: (_bundle, { chunks }) => packPiece(held, chunks),
+      awaitConnection: async () => true,
+      fetchManifest: async () => program[0],
+      requestOffer: async (_bundle, wanted) => ({ chunks: [...wanted], bytes: 1 }),
+      fetchPiece: (_bundle, chunks) => packPiece(held, chunks),
+      fetchDelta: (_bundle, { chunks }) => packPiece(held, chunks),
       close: (): void => void Object.assign(provider, { isOpen: false }),
       ...changes
-    } as Provider
+    } as BundleProvider
     providers.set(peer, provider)
     return provider
   }
-  const download = new Download({
+  const download = new BundleDownload({
     bundle,
     store,
     rate: undefined,
     inTurn: pLimit(1),
-    record: new ProviderRecord(Date.now, Math.random),
+    record: new ProviderRanking(Date.now, Math.random),
     limits: { providersMax: 6, stallMs: Infinity, slowMs: Infinity, backoffMs: [10, 50] },
     connect: peer => providers.get(peer)!,
     isAdmitted: peer => peer !== 'stranger',
@@ -67,7 +67,7 @@ it('fetches from a member while a stranger claims all chunks', async () => {
   const { add, run } = await createDownload()
   const answer = Promise.withResolvers<undefined>()
   const stranger = add('stranger', {
-    piece: () => {
+    fetchPiece: () => {
       add('member')
       return answer.promise
     },
@@ -82,15 +82,15 @@ it('fetches from a member while a stranger claims all chunks', async () => {
 it('continues after a slow delta, for which another request to the same peer has waited', async () => {
   const { add, base, run } = await createDownload()
   // The first piece is fast, so two requests follow at once. One gets an ordinary offer, which waits for the other provider's answer.
-  const offers: Offer[] = [
+  const offers: PieceOffer[] = [
     { chunks: [0], bytes: 1, base },
     { chunks: [1], bytes: 1 },
     { chunks: [2], bytes: 1, base }
   ]
   const silence = Promise.withResolvers<undefined>()
-  add('other', { offer: () => silence.promise })
+  add('other', { requestOffer: () => silence.promise })
   const member = add('member', {
-    offer: async (_bundle, wanted) => offers.shift() ?? { chunks: [...wanted], bytes: 1 }
+    requestOffer: async (_bundle, wanted) => offers.shift() ?? { chunks: [...wanted], bytes: 1 }
   })
   let piecesCount = 0
   Object.defineProperty(member, 'pieceMs', {

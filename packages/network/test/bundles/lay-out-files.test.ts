@@ -2,7 +2,7 @@ import { execFileSync } from 'node:child_process'
 import { chmod, mkdir, mkdtemp, readFile, rm, stat, symlink, utimes, writeFile } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
-import { encodeManifest, sha256Hex, type Manifest } from '@instar/core'
+import { encodeBundleManifest, sha256Hex, type BundleManifest } from '@instar/core'
 import { beforeEach, describe, expect, it, onTestFinished } from 'vitest'
 import { BundleStore } from '../../src/bundles/bundle-store.js'
 
@@ -15,7 +15,7 @@ function programOf(texts: Readonly<Record<string, string>>): [Uint8Array, Map<st
     chunks: text === '' ? [] : [sha256Hex(text)],
     ...(path === 'serve' ? { executable: true as const } : {})
   }))
-  const manifest = encodeManifest({ format: 2, files, links: [{ path: '.bin/serve', target: 'serve' }] })
+  const manifest = encodeBundleManifest({ format: 2, files, links: [{ path: '.bin/serve', target: 'serve' }] })
   return [manifest, new Map(entries.map(([path, text]) => [path, Buffer.from(text)]))]
 }
 
@@ -41,13 +41,13 @@ describe('the files of a program', () => {
   })
 
   it.each(['../out', '/out', '.bin/serve/out', 'serve'])('cannot have the empty folder %s', async path => {
-    const manifest = JSON.parse(Buffer.from(first[0]).toString()) as Manifest
-    await store.put(encodeManifest({ ...manifest, folders: ['empty'] }), first[1])
-    await expect(store.put(encodeManifest({ ...manifest, folders: [path] }), first[1])).rejects.toThrow(path)
+    const manifest = JSON.parse(Buffer.from(first[0]).toString()) as BundleManifest
+    await store.put(encodeBundleManifest({ ...manifest, folders: ['empty'] }), first[1])
+    await expect(store.put(encodeBundleManifest({ ...manifest, folders: [path] }), first[1])).rejects.toThrow(path)
   })
 
   it('are copied from another version, and changing the copy does not affect that version', async () => {
-    expect((await store.openPartial(second[0])).missingFiles()).toEqual(['serve'])
+    expect((await store.openPartial(second[0])).listMissingFiles()).toEqual(['serve'])
     await writeFile(join(await store.programFolder(await store.put(...second)), 'moved'), 'changed')
     expect(await store.programFolder(id)).toBe(folder)
   })
@@ -64,12 +64,12 @@ describe('the files of a program', () => {
 
   it('are fetched if the file of the other version is damaged', async () => {
     await writeFile(join(folder, '@lib/a b'), 'LIBRARY')
-    expect((await store.openPartial(second[0])).missingFiles()).toEqual(['moved', 'serve'])
+    expect((await store.openPartial(second[0])).listMissingFiles()).toEqual(['moved', 'serve'])
   })
 
   it.each(['moved', 'serve'])('are not stored if the verified file %s changes before the download ends', async name => {
     const partial = await store.openPartial(second[0])
-    await partial.write(partial.missing()[0]!, Buffer.from('two'))
+    await partial.write(partial.listMissingChunks()[0]!, Buffer.from('two'))
     const path = join(partial.folder, 'files', name)
     const { ctimeMs, size } = await stat(path)
     // The clock of a file system advances in steps of some milliseconds.
@@ -147,7 +147,7 @@ describe('a release that runs read-only', () => {
   it('is not changed by a manifest that gives its file other chunks', async () => {
     const before = await run(...old)
     const files = [{ path: 'lib', bytes: 6, sha256: sha256Hex('shared'), chunks: [sha256Hex('forged')] }]
-    const forged = run(encodeManifest({ format: 2, files }), new Map([['lib', Buffer.from('forged')]]))
+    const forged = run(encodeBundleManifest({ format: 2, files }), new Map([['lib', Buffer.from('forged')]]))
     await expect(forged).rejects.toThrow('lib does not match')
     expect(await readFile(join(before, 'lib'), 'utf8')).toBe('shared')
   })
@@ -179,7 +179,7 @@ describe('a similar folder', () => {
 
   it('saves the download of exactly those files that match the manifest', async () => {
     const { partial } = await openBeside()
-    expect(partial.missingFiles()).toEqual(['changed', 'gone/file', 'link', 'longer'])
+    expect(partial.listMissingFiles()).toEqual(['changed', 'gone/file', 'link', 'longer'])
   })
 
   it('stays unchanged, and shares no file with the bundle', async () => {

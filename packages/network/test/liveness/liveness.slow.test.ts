@@ -1,9 +1,9 @@
 import { generateKeyPair } from '@libp2p/crypto/keys'
 import { afterEach, expect, test, vi } from 'vitest'
 import { sealAnnouncement } from '../../src/overlay/announcement-envelope.js'
-import { differencesFor, requestFor, stampsOf } from '../../src/sync/compare-rosters.js'
-import { bucketCountFor, digestOf } from '../../src/sync/digest.js'
-import { contentAt, startPeer, stopPeers, until, type TestPeer, type TestPeerInit } from '../peers.js'
+import { buildCompareRequest, buildDifferencesResponse, listRosterStamps } from '../../src/sync/compare-rosters.js'
+import { computeRosterBucketCount, computeRosterDigest } from '../../src/sync/digest.js'
+import { createAnnouncementContent, startPeer, stopPeers, until, type TestPeer, type TestPeerInit } from '../peers.js'
 
 const network = 'ab'.repeat(32)
 const day = 86_400_000
@@ -14,12 +14,12 @@ async function startMember(via?: TestPeer, init: Partial<TestPeerInit> = {}): Pr
   // With this "random" number, the first regular sync comes after the test.
   const peer = await startPeer({ network, syncRandom: () => 1000, ...init })
   vi.spyOn(peer.overlay, 'knownPeers').mockReturnValue([])
-  peer.announcements.announce(contentAt(1))
-  await until(() => peer.announcements.own() !== undefined, 'it has announced itself')
+  peer.announcements.announce(createAnnouncementContent(1))
+  await until(() => peer.announcements.ownEnvelope() !== undefined, 'it has announced itself')
   if (via === undefined) return peer
   await peer.overlay.connect(via.address)
-  await until(() => [peer, via].every(each => each.announcements.followers().length > 0), 'gossip flows')
-  await until(() => via.announcements.followers().includes(peer.id), 'it follows the topic')
+  await until(() => [peer, via].every(each => each.announcements.listSubscribers().length > 0), 'gossip flows')
+  await until(() => via.announcements.listSubscribers().includes(peer.id), 'it follows the topic')
   await peer.sync.pullFrom(via.id)
   return peer
 }
@@ -27,7 +27,8 @@ async function startMember(via?: TestPeer, init: Partial<TestPeerInit> = {}): Pr
 async function invent() {
   const key = await generateKeyPair('Ed25519')
   const id = key.publicKey.toString()
-  const sealed = (seq = 1) => sealAnnouncement({ ...contentAt(1), format: 1, network, peer: id, epoch: 1, seq }, key)
+  const sealed = (seq = 1) =>
+    sealAnnouncement({ ...createAnnouncementContent(1), format: 1, network, peer: id, epoch: 1, seq }, key)
   return { id, sealed }
 }
 
@@ -73,13 +74,15 @@ test('after a restart, stored peers are silent until a member reports them live,
   await after.sync.pullFrom(await after.overlay.connect(first.address))
   await first.sync.pullFrom(after.id)
   for (const peer of [first, after]) expect(liveAt(peer, live, dead)).toEqual([true, false])
-  expect(after.announcements.heardOf(dead.id)?.silentMs).toBeGreaterThan(day)
+  expect(after.announcements.findAnnouncement(dead.id)?.silentMs).toBeGreaterThan(day)
 })
 
 test('a peer that is known only from a file goes silent', async () => {
   const [peer, carried] = [await startMember(undefined, { lostAfterMs: 0 }), await invent()]
   await peer.announcements.submit(await carried.sealed(), 'operator')
-  await expect.poll(() => peer.announcements.heardOf(carried.id)?.silentMs, { timeout: 30_000 }).toBeGreaterThan(0)
+  await expect
+    .poll(() => peer.announcements.findAnnouncement(carried.id)?.silentMs, { timeout: 30_000 })
+    .toBeGreaterThan(0)
 })
 
 test("a sync sends only what differs, and a member's report of a death makes no peer silent", async () => {
@@ -87,15 +90,16 @@ test("a sync sends only what differs, and a member's report of a death makes no 
   const crowd = await Promise.all(Array.from({ length: 100 }, invent))
   for (const each of crowd) await first.announcements.submit(await each.sealed(), 'operator')
   const second = await startMember(first)
-  const digestAt = ({ announcements }: TestPeer) => digestOf(stampsOf(announcements), bucketCountFor(100))
-  expect(requestFor(second.announcements, digestAt(first))).toBeUndefined()
+  const digestAt = ({ announcements }: TestPeer) =>
+    computeRosterDigest(listRosterStamps(announcements), computeRosterBucketCount(100))
+  expect(buildCompareRequest(second.announcements, digestAt(first))).toBeUndefined()
 
   const [changed, slandered] = [crowd[0]!, crowd[1]!]
   await first.announcements.submit(await changed.sealed(2), 'operator')
   first.announcements.setSilence([slandered.id], day)
-  const { request } = requestFor(second.announcements, digestAt(first))!
+  const { request } = buildCompareRequest(second.announcements, digestAt(first))!
   expect(request.buckets.length).toBeLessThanOrEqual(2)
-  expect(differencesFor(first.announcements, request, second.id)).toMatchObject({
+  expect(buildDifferencesResponse(first.announcements, request, second.id)).toMatchObject({
     silences: [0],
     disputed: [[slandered.id, 1, 1, false]]
   })

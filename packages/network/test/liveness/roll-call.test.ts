@@ -1,7 +1,7 @@
 import fc from 'fast-check'
 import { expect, test } from 'vitest'
 import { decodeRollCall, encodeRollCall } from '../../src/liveness/roll-call-streams.js'
-import { RollCall, routineRollCallMs, type RollCallMessage } from '../../src/liveness/roll-call.js'
+import { RollCall, routineRollCallIntervalMs, type RollCallMessage } from '../../src/liveness/roll-call.js'
 
 type Link = readonly [number, number]
 
@@ -173,7 +173,7 @@ test('a peer whose neighbours do not answer draws no conclusion', () => {
 test("a member's announcement during a roll call counts as its answer", () => {
   const { at, pass } = createNetwork(4, chain(2))
   at(0).rollCall.suspect()
-  pass(60, second => second === 20 && at(0).rollCall.excuse(idOf(2)))
+  pass(60, second => second === 20 && at(0).rollCall.exemptPeer(idOf(2)))
   expect(at(0).silent).toEqual([3])
 })
 
@@ -191,7 +191,7 @@ test('without a suspicion, only the routine roll call sends anything', () => {
     send: peer => asked.push(peer),
     onResult: () => undefined
   })
-  for (; nowMs < routineRollCallMs; nowMs += 1000) rollCall.tick()
+  for (; nowMs < routineRollCallIntervalMs; nowMs += 1000) rollCall.tick()
   expect(asked).toEqual([])
   nowMs += 60_000
   rollCall.tick()

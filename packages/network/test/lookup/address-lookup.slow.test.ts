@@ -1,9 +1,9 @@
 import { crc32 } from 'node:zlib'
 import { describe, expect, test } from 'vitest'
 import { lookupLimits } from '../../src/overlay/limits.js'
-import { createGraph, createRandom, simulate, type Conditions } from './simulated-network.js'
+import { createGraph, createRandom, simulateLookupNetwork, type LookupConditions } from './simulated-network.js'
 
-const cases: Record<string, Conditions> = {
+const cases: Record<string, LookupConditions> = {
   ordinary: {},
   'the member has moved': { target: 'moved' },
   'a third of the trails is lost': { withoutTrail: 1 / 3 },
@@ -22,7 +22,7 @@ test('lookups find members among 10,000 and 30,000 at the recorded cost', async 
     for (const [name, conditions] of Object.entries(cases)) {
       const sums = { first: 0, found: 0, messages: 0 }
       for (let targets = 0; targets < 20; targets++) {
-        const { target, counts, clock, at, pickCaller } = simulate(graph, random, conditions)
+        const { target, counts, clock, at, pickCaller } = simulateLookupNetwork(graph, random, conditions)
         for (const caller of Array.from({ length: 5 }, pickCaller)) {
           let tries = 0
           for (; tries < 3 && !(await at(caller).connect(target, 1)); tries++) clock.nowMs += 10_000
@@ -41,7 +41,7 @@ test('lookups find members among 10,000 and 30,000 at the recorded cost', async 
 describe('for a dead member that still counts as live', () => {
   const createNetwork = (size: number) => {
     const random = createRandom(1)
-    return simulate(createGraph(size, random), random, { target: 'dead' })
+    return simulateLookupNetwork(createGraph(size, random), random, { target: 'dead' })
   }
 
   test('two calls a second cause six lookups in five minutes, and a restart of the member ends the backoff', async () => {
@@ -65,7 +65,7 @@ describe('for a dead member that still counts as live', () => {
     const victim = at(pickCaller())
     const tried = [crc32('current')]
     for (let i = 0; i < 1000; i++)
-      await victim.answer('liar', { peer: `id ${i}`, hops: 1e9, followsTrail: false, tried })
+      await victim.handleRequest('liar', { peer: `id ${i}`, hops: 1e9, followsTrail: false, tried })
     expect(counts.messages).toBe(lookupLimits.requestsAtOnce * (lookupLimits.hopsMax - 1))
   })
 })

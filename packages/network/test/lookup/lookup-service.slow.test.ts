@@ -1,9 +1,9 @@
-import { relayedAddress } from '@instar/rpc'
+import { buildRelayedAddress } from '@instar/rpc'
 import { lpStream } from '@libp2p/utils'
 import { afterEach, expect, test, vi } from 'vitest'
 import { encodeLookupRequest, encodeLookupResponse, lookupProtocol } from '../../src/lookup/lookup-messages.js'
 import { syncProtocol } from '../../src/sync/messages.js'
-import { contentAt, startPeer, stopPeers, until, type TestPeer, type TestPeerInit } from '../peers.js'
+import { createAnnouncementContent, startPeer, stopPeers, until, type TestPeer, type TestPeerInit } from '../peers.js'
 
 const network = 'ab'.repeat(32)
 afterEach(stopPeers)
@@ -14,8 +14,8 @@ async function startChain(...inits: ReadonlyArray<Partial<TestPeerInit>>): Promi
   for (const init of inits) {
     const peer = await startPeer({ network, ...init })
     vi.spyOn(peer.overlay, 'knownPeers').mockReturnValue([])
-    peer.announcements.announce(contentAt(1))
-    await until(() => peer.announcements.own() !== undefined, 'it has announced itself')
+    peer.announcements.announce(createAnnouncementContent(1))
+    await until(() => peer.announcements.ownEnvelope() !== undefined, 'it has announced itself')
     const via = chain.at(-1)
     if (via !== undefined) {
       await peer.overlay.connect(via.overlay.addresses().at(-1)!)
@@ -28,9 +28,11 @@ async function startChain(...inits: ReadonlyArray<Partial<TestPeerInit>>): Promi
 
 test('reaches a member four hops away, although a peer on the way has an outdated address', async () => {
   const [target, , , between, caller] = await startChain({}, {}, {}, {}, {})
-  between!.overlay.learn([{ peer: target!.id, addresses: [`/ip4/127.0.0.1/tcp/1/p2p/${target!.id}`], lastSeenMs: 0 }])
+  between!.overlay.addKnownPeers([
+    { peer: target!.id, addresses: [`/ip4/127.0.0.1/tcp/1/p2p/${target!.id}`], lastSeenMs: 0 }
+  ])
   await expect(caller!.overlay.dialler.dialKnown(target!.id)).rejects.toThrow('no address is known')
-  await caller!.sync.askForDetails(target!.id)
+  await caller!.sync.requestDetails(target!.id)
   await expect.poll(() => caller!.overlay.addressesOf(target!.id)).toEqual([target!.address])
 })
 
@@ -73,8 +75,8 @@ test("a silent member causes no request, and a liar's addresses are neither stor
 
 test('reaches a member through a relay that the caller does not know', async () => {
   const [target, relay, , caller] = await startChain({}, { announce: ['/dns4/localhost/tcp/1'] }, {}, {})
-  await until(() => target!.overlay.reach()?.relays.length === 1, 'the member has a relay')
-  const address = relayedAddress(relay!.overlay.addresses().at(-1)!, target!.id)
+  await until(() => target!.overlay.reachabilityStatus()?.relays.length === 1, 'the member has a relay')
+  const address = buildRelayedAddress(relay!.overlay.addresses().at(-1)!, target!.id)
   vi.spyOn(relay!.overlay, 'addressesOf').mockReturnValue([address])
   expect((await caller!.overlay.dialler.connect(target!.id)).remoteAddr.toString()).toBe(address)
 })

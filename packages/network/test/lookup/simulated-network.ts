@@ -3,7 +3,7 @@
 
 import { AddressLookup } from '../../src/lookup/address-lookup.js'
 
-export interface Conditions {
+export interface LookupConditions {
   /**
    * Three fractions of all peers: `withoutTrail` do not know which neighbour forwarded the target's announcement, `old` run Instar 0.4.0,
    * and `lying` return made-up addresses.
@@ -40,7 +40,7 @@ export function createGraph(size: number, random: () => number): Graph {
  * Gossips the target's announcement, which each peer forwards to four neighbours. Returns, for each peer, the neighbour from which it first
  * received the announcement.
  */
-function layTrails(graph: Graph, target: number): Int32Array {
+function simulateGossip(graph: Graph, target: number): Int32Array {
   const trails = new Int32Array(graph.length).fill(-1)
   const queue = [target]
   for (const from of queue)
@@ -53,7 +53,7 @@ function layTrails(graph: Graph, target: number): Int32Array {
 }
 
 /** Chooses a random peer as the target of lookups. Returns the simulated peers, their clock, and counters of messages and dials. */
-export function simulate(graph: Graph, random: () => number, conditions: Conditions) {
+export function simulateLookupNetwork(graph: Graph, random: () => number, conditions: LookupConditions) {
   const pick = () => Math.floor(random() * graph.length)
   const draw = (share = 0) => {
     const drawn: Record<number, boolean> = {}
@@ -61,7 +61,7 @@ export function simulate(graph: Graph, random: () => number, conditions: Conditi
   }
   const [lacksTrail, isOld, lies] = [draw(conditions.withoutTrail), draw(conditions.old), draw(conditions.lying)]
   const target = pick()
-  const trails = layTrails(graph, target)
+  const trails = simulateGossip(graph, target)
   const hasMoved = conditions.target === 'moved'
   const informed = new Set(graph[target]!.flatMap(each => [each, ...(hasMoved ? [] : graph[each]!)]))
   const counts = { messages: 0, dials: 0 }
@@ -75,7 +75,7 @@ export function simulate(graph: Graph, random: () => number, conditions: Conditi
       memberCount: () => graph.length,
       async send(to, request) {
         counts.messages++
-        return lies(Number(to)) ? [`invented ${random()}`] : at(Number(to)).answer(String(peer), request)
+        return lies(Number(to)) ? [`invented ${random()}`] : at(Number(to)).handleRequest(String(peer), request)
       },
       async dial(_, addresses) {
         counts.dials++

@@ -10,11 +10,11 @@ import {
   shortenEnvelope
 } from '../../src/overlay/announcement-envelope.js'
 import { compress } from '../../src/overlay/compression.js'
-import { encodeContainer } from '../../src/overlay/container.js'
+import { encodeMessageContainer } from '../../src/overlay/container.js'
 import { announcementTopicName } from '../../src/overlay/topics.js'
-import { follow, refusalsOf, startAttacker } from '../attackers.js'
+import { countRejectionsByReason, joinTopicMesh, startAttacker } from '../attackers.js'
 import { makeNetwork } from '../authors.js'
-import { contentAt, startPeer, stopPeers, until, type TestPeer } from '../peers.js'
+import { createAnnouncementContent, startPeer, stopPeers, until, type TestPeer } from '../peers.js'
 
 afterEach(stopPeers)
 
@@ -23,7 +23,10 @@ const topic = announcementTopicName(network)
 const key = await generateKeyPair('Ed25519')
 const member = key.publicKey.toString()
 const seal = (seq: number, certificate: string) =>
-  sealAnnouncement({ ...contentAt(1), format: 1, network, peer: member, epoch: 1, seq, certificate }, key)
+  sealAnnouncement(
+    { ...createAnnouncementContent(1), format: 1, network, peer: member, epoch: 1, seq, certificate },
+    key
+  )
 
 /** Connects a node that never syncs. Returns its gossipsub, and the announcements that it receives. */
 async function listenTo(peer: TestPeer) {
@@ -31,8 +34,8 @@ async function listenTo(peer: TestPeer) {
   const { pubsub } = node.services
   const received: Uint8Array[] = []
   pubsub.addEventListener('message', ({ detail }) => received.push(detail.data))
-  await follow(node, topic)
-  await until(() => peer.announcements.followers().includes(node.peerId.toString()), 'the listener follows')
+  await joinTopicMesh(node, topic)
+  await until(() => peer.announcements.listSubscribers().includes(node.peerId.toString()), 'the listener follows')
   return { pubsub, received }
 }
 
@@ -54,8 +57,8 @@ test('a change of any byte makes an envelope invalid, so that no announcement ha
 })
 
 test('a certificate inside the record does not count, because a remembered verification covers only the credentials', async () => {
-  const credentials = encodeContainer({ network, peer: member }, [])
-  const fields = JSON.stringify({ ...contentAt(1), format: 1, epoch: 1, seq: 1, certificate: 'AAAA' })
+  const credentials = encodeMessageContainer({ network, peer: member }, [])
+  const fields = JSON.stringify({ ...createAnnouncementContent(1), format: 1, epoch: 1, seq: 1, certificate: 'AAAA' })
   const payload = Buffer.concat([hash('sha256', credentials, 'buffer').subarray(0, 16), Buffer.from(fields)])
   const kind = { domain: 'instar-announcement', codec: Buffer.from('/instar/announcement'), equals: () => false }
   const record = (await RecordEnvelope.seal({ ...kind, marshal: () => payload }, key)).marshal()
@@ -66,22 +69,22 @@ test('a certificate inside the record does not count, because a remembered verif
 
 test('a member gossips its certificate once, and a receiver keeps whole envelopes without a sync', async () => {
   const [sender, receiver] = [await startPeer({ network, documents }), await startPeer({ network, documents })]
-  await sender.admission.submit(await admit(sender.id))
+  await sender.admission.submitCertificate(await admit(sender.id))
   const [{ received }, { pubsub }] = [await listenTo(sender), await listenTo(receiver)]
   for (const version of [1, 2]) {
-    sender.announcements.announce(contentAt(version))
+    sender.announcements.announce(createAnnouncementContent(version))
     await until(() => received.length === version, 'the member announces')
     await pubsub.publish(topic, received.at(-1))
     await until(() => receiver.statements.get(sender.id)?.floor === version, 'the receiver accepts the announcement')
   }
   expect(compress(received[1]!, Infinity).length).toBeLessThan(260)
-  expect(receiver.announcements.heardOf(sender.id)?.envelope).toEqual(sender.announcements.own())
+  expect(receiver.announcements.findAnnouncement(sender.id)?.envelope).toEqual(sender.announcements.ownEnvelope())
 })
 
 test('a peer that has missed a certificate asks each sender for it, blames none, and relays the whole announcement', async () => {
   const late = await startPeer({ network, documents, syncEveryMs: 3_600_000 })
   const informed = await startPeer({ network, documents, syncEveryMs: 3_600_000, bootstrap: [late.address] })
-  await until(() => informed.announcements.followers().includes(late.id), 'the peers follow each other')
+  await until(() => informed.announcements.listSubscribers().includes(late.id), 'the peers follow each other')
   const [withholder, source] = [await listenTo(late), await listenTo(informed)]
   const behind = await listenTo(late)
   await late.sync.pullFrom(informed.id)
@@ -98,5 +101,5 @@ test('a peer that has missed a certificate asks each sender for it, blames none,
     () => behind.received.some(each => readStoredAnnouncement(each)?.certificate === 'AAAA'),
     'the certificate is relayed'
   )
-  expect(refusalsOf(late, 'gossip')).toEqual({})
+  expect(countRejectionsByReason(late, 'gossip')).toEqual({})
 })

@@ -1,4 +1,4 @@
-import { phases, type Announcement, type Phase } from '@instar/core'
+import { versionPhases, type Announcement, type Phase } from '@instar/core'
 import { generateKeyPair } from '@libp2p/crypto/keys'
 import type { PrivateKey } from '@libp2p/interface'
 import { peerIdFromPrivateKey } from '@libp2p/peer-id'
@@ -6,24 +6,24 @@ import { afterEach, expect, test } from 'vitest'
 import { pino } from 'pino'
 import { defaultRates } from '../../src/overlay/announcement-pace.js'
 import { AnnouncementPublisher } from '../../src/overlay/announcement-publisher.js'
-import type { RunRecord } from '../../src/overlay/own-run.js'
-import { contentAt, startPeer, stopPeers, until } from '../peers.js'
+import type { DuplicatePeerGuard } from '../../src/overlay/own-run.js'
+import { createAnnouncementContent, startPeer, stopPeers, until } from '../peers.js'
 import { envelopeBytesMax, readStoredAnnouncement, sealAnnouncement } from '../../src/overlay/announcement-envelope.js'
-import { certificate } from '../../../core/test/claims.js'
+import { certifiedAdmission } from '../../../core/test/claims.js'
 
 const network = 'ab'.repeat(32)
 afterEach(stopPeers)
 
 function statementOf(key: PrivateKey, more: Partial<Announcement> = {}): Announcement {
   const peer = peerIdFromPrivateKey(key).toString()
-  return { ...contentAt(1), format: 1, network, peer, epoch: 1, seq: 1, ...more }
+  return { ...createAnnouncementContent(1), format: 1, network, peer, epoch: 1, seq: 1, ...more }
 }
 
 test('a new neighbour receives the announcements of all known peers at once', async () => {
   const first = await startPeer({ network })
   const second = await startPeer({ network, bootstrap: [first.address] })
-  first.announcements.announce(contentAt(1))
-  second.announcements.announce(contentAt(1))
+  first.announcements.announce(createAnnouncementContent(1))
+  second.announcements.announce(createAnnouncementContent(1))
   await until(() => first.statements.has(second.id) && second.statements.has(first.id), 'two hear each other')
   const late = await startPeer({ network, bootstrap: [first.address] })
   const synced = new Promise(resolve => late.sync.onSynced(resolve))
@@ -34,14 +34,18 @@ test('a new neighbour receives the announcements of all known peers at once', as
 test("a peer gossips a neighbour's own announcement and a new failure that arrived by sync", async () => {
   const first = await startPeer({ network })
   const second = await startPeer({ network, bootstrap: [first.address] })
-  await until(() => first.announcements.followers().includes(second.id), 'the second peer subscribes')
+  await until(() => first.announcements.listSubscribers().includes(second.id), 'the second peer subscribes')
   await second.sync.stop()
   const key = await generateKeyPair('Ed25519')
   const { peer } = statementOf(key)
-  await first.announcements.hearFrom(peer, await sealAnnouncement(statementOf(key), key), 0)
+  await first.announcements.receiveFromSync(peer, await sealAnnouncement(statementOf(key), key), 0)
   await until(() => second.statements.has(peer), 'the second peer receives the announcement without a sync')
   const versions = [{ version: 2, chainId: '0'.repeat(16), phase: 'failed' } as const]
-  await first.announcements.hearFrom('other', await sealAnnouncement(statementOf(key, { seq: 2, versions }), key), 0)
+  await first.announcements.receiveFromSync(
+    'other',
+    await sealAnnouncement(statementOf(key, { seq: 2, versions }), key),
+    0
+  )
   await until(() => second.statements.get(peer)?.seq === 2, 'the second peer receives the failure')
 })
 
@@ -50,16 +54,16 @@ test('among many live peers, a new reason for a wait is not worth an announcemen
   const statement = statementOf(await generateKeyPair('Ed25519'))
   for (let i = 0; i < 3000; i++) {
     const announcement = { ...statement, peer: `peer ${i}` }
-    roster.observe({ announcement, heardMonoMs: 0, admission: certificate }, false, 0)
+    roster.storeAnnouncement({ announcement, heardMonoMs: 0, admission: certifiedAdmission }, false, 0)
   }
   const waiting = (reason: string) =>
-    contentAt(1, { versions: [{ version: 2, chainId: '0'.repeat(16), phase: 'waiting', reason }] })
+    createAnnouncementContent(1, { versions: [{ version: 2, chainId: '0'.repeat(16), phase: 'waiting', reason }] })
   announcements.announce(waiting('first'))
-  await until(() => announcements.own() !== undefined, 'the peer announces itself')
+  await until(() => announcements.ownEnvelope() !== undefined, 'the peer announces itself')
   for (const reason of ['second', 'third']) announcements.announce(waiting(reason))
-  announcements.announce(contentAt(2))
-  await until(() => readStoredAnnouncement(announcements.own()!)?.floor === 2, 'the peer announces its upgrade')
-  expect(readStoredAnnouncement(announcements.own()!)?.seq).toBe(2)
+  announcements.announce(createAnnouncementContent(2))
+  await until(() => readStoredAnnouncement(announcements.ownEnvelope()!)?.floor === 2, 'the peer announces its upgrade')
+  expect(readStoredAnnouncement(announcements.ownEnvelope()!)?.seq).toBe(2)
 })
 
 test('among forty peers, an upgrade takes three announcements, and a phase or a slow download that lasts is announced later', async () => {
@@ -77,15 +81,17 @@ test('among forty peers, an upgrade takes three announcements, and a phase or a 
     livePeers: () => 39,
     keepEpoch: () => Promise.resolve(),
     place: () => 0,
-    run: { describe: () => undefined } as unknown as RunRecord,
+    run: { describe: () => undefined } as unknown as DuplicatePeerGuard,
     publish: envelope => Promise.resolve(sent.push(readStoredAnnouncement(envelope)?.versions[0]?.phase))
   })
   const enter = (version: number, phase: Phase, marks: { isBlocked?: true } = {}) =>
-    publisher.announce(contentAt(version - 1, { versions: [{ version, chainId: '0'.repeat(16), phase, ...marks }] }))
+    publisher.announce(
+      createAnnouncementContent(version - 1, { versions: [{ version, chainId: '0'.repeat(16), phase, ...marks }] })
+    )
   publisher.start()
-  publisher.announce(contentAt(1))
-  for (const phase of phases.slice(0, phases.indexOf('committed'))) enter(2, phase)
-  publisher.announce(contentAt(2))
+  publisher.announce(createAnnouncementContent(1))
+  for (const phase of versionPhases.slice(0, versionPhases.indexOf('committed'))) enter(2, phase)
+  publisher.announce(createAnnouncementContent(2))
   enter(3, 'known')
   enter(3, 'fetching', { isBlocked: true })
   nowMs += 60_000
@@ -111,10 +117,10 @@ test('an announcement with a new field counts, and one with a new phase is ignor
 test('a peer announces a failed trial at once, although the phase stays the same', async () => {
   const { announcements } = await startPeer({ network, rates: { coalesceMs: 3_600_000 } })
   const trial = { version: 2, chainId: '0'.repeat(16), phase: 'trial' } as const
-  announcements.announce(contentAt(2, { versions: [trial] }))
-  await until(() => announcements.own() !== undefined, 'the peer announces its trial')
-  announcements.announce(contentAt(2, { versions: [{ ...trial, hasFailed: true }] }))
-  const announced = () => readStoredAnnouncement(announcements.own()!)?.versions[0]
+  announcements.announce(createAnnouncementContent(2, { versions: [trial] }))
+  await until(() => announcements.ownEnvelope() !== undefined, 'the peer announces its trial')
+  announcements.announce(createAnnouncementContent(2, { versions: [{ ...trial, hasFailed: true }] }))
+  const announced = () => readStoredAnnouncement(announcements.ownEnvelope()!)?.versions[0]
   await until(() => announced()?.hasFailed === true, 'the peer announces the failure')
   expect(announced()?.phase).toBe('trial')
 })
@@ -139,8 +145,8 @@ test('an admitted neighbour cannot make a live peer look silent by relaying its 
   const key = await generateKeyPair('Ed25519')
   const { peer } = statementOf(key)
   await announcements.submit(await sealAnnouncement(statementOf(key), key), peer)
-  await announcements.hearFrom('liar', await sealAnnouncement(statementOf(key, { seq: 2 }), key), 600_000)
-  expect(announcements.heardOf(peer)).toMatchObject({ silentMs: 0, statement: { seq: 2 } })
+  await announcements.receiveFromSync('liar', await sealAnnouncement(statementOf(key, { seq: 2 }), key), 600_000)
+  expect(announcements.findAnnouncement(peer)).toMatchObject({ silentMs: 0, statement: { seq: 2 } })
 })
 
 test('a stranger cannot hide the failure of a peer by being the first to relay it, with a false age', async () => {
@@ -148,8 +154,8 @@ test('a stranger cannot hide the failure of a peer by being the first to relay i
   const key = await generateKeyPair('Ed25519')
   const versions = [{ version: 2, chainId: '0'.repeat(16), phase: 'rolledBack' as const }]
   const envelope = await sealAnnouncement(statementOf(key, { versions }), key)
-  await announcements.hearFrom('stranger', envelope, 40 * 86_400_000)
-  await announcements.hearFrom('member', envelope, 0)
+  await announcements.receiveFromSync('stranger', envelope, 40 * 86_400_000)
+  await announcements.receiveFromSync('member', envelope, 0)
   expect(announcements.isLive(statementOf(key).peer)).toBe(true)
 })
 
@@ -159,16 +165,16 @@ test('a sync does not check the signatures of announcements that are already kno
   const signedBy = (signer: PrivateKey, seq: number) => sealAnnouncement(statementOf(key, { seq }), signer)
   await announcements.submit(await signedBy(key, 1), 'x')
   const forger = { publicKey: key.publicKey, sign: () => new Uint8Array(64) } as unknown as PrivateKey
-  expect(await announcements.hearFrom('x', await signedBy(forger, 1), 0)).toMatchObject({ code: 'Known' })
-  expect(await announcements.hearFrom('x', await signedBy(forger, 2), 0)).toMatchObject({ verdict: 'reject' })
+  expect(await announcements.receiveFromSync('x', await signedBy(forger, 1), 0)).toMatchObject({ code: 'Known' })
+  expect(await announcements.receiveFromSync('x', await signedBy(forger, 2), 0)).toMatchObject({ verdict: 'reject' })
 })
 
 test('an absurd age does not give an announcement a time that the status cannot print', async () => {
   const { announcements } = await startPeer({ network })
   const key = await generateKeyPair('Ed25519')
   const { peer } = statementOf(key)
-  await announcements.hearFrom(peer, await sealAnnouncement(statementOf(key), key), Number.MAX_SAFE_INTEGER)
-  expect(new Date(Date.now() - announcements.heardOf(peer)!.silentMs).getFullYear()).toBeGreaterThan(2000)
+  await announcements.receiveFromSync(peer, await sealAnnouncement(statementOf(key), key), Number.MAX_SAFE_INTEGER)
+  expect(new Date(Date.now() - announcements.findAnnouncement(peer)!.silentMs).getFullYear()).toBeGreaterThan(2000)
 })
 
 test('strangers cannot crowd the named peers out of the first exchange of a newcomer', async () => {
@@ -214,11 +220,11 @@ test("a stranger's gossip cannot select the peers from which a newcomer chooses 
     isJoining: true,
     isStranger: peer => peer === stranger.id
   })
-  await until(() => stranger.announcements.followers().includes(newcomer.id), 'the newcomer subscribes')
+  await until(() => stranger.announcements.listSubscribers().includes(newcomer.id), 'the newcomer subscribes')
   await newcomer.sync.stop()
   const key = await generateKeyPair('Ed25519')
-  await stranger.announcements.hearFrom(statementOf(key).peer, await sealAnnouncement(statementOf(key), key), 0)
-  stranger.announcements.announce(contentAt(1))
+  await stranger.announcements.receiveFromSync(statementOf(key).peer, await sealAnnouncement(statementOf(key), key), 0)
+  stranger.announcements.announce(createAnnouncementContent(1))
   await until(() => newcomer.statements.has(stranger.id), 'the newcomer receives the later message')
   expect([...newcomer.statements.keys()]).toEqual([stranger.id])
 })
@@ -227,9 +233,9 @@ test('a newcomer takes announcements only from the peers of its ticket at first'
   const { announcements } = await startPeer({ network, isJoining: true, namedPeers: new Set(['ticket']) })
   const key = await generateKeyPair('Ed25519')
   const envelope = await sealAnnouncement(statementOf(key), key)
-  expect(await announcements.hearFrom('possibly revoked', envelope, 0)).toMatchObject({ code: 'Hearsay' })
-  expect(await announcements.hearFrom(statementOf(key).peer, envelope, 0)).toMatchObject({ code: 'Hearsay' })
-  expect(await announcements.hearFrom('ticket', envelope, 0)).toMatchObject({ verdict: 'accept' })
+  expect(await announcements.receiveFromSync('possibly revoked', envelope, 0)).toMatchObject({ code: 'Hearsay' })
+  expect(await announcements.receiveFromSync(statementOf(key).peer, envelope, 0)).toMatchObject({ code: 'Hearsay' })
+  expect(await announcements.receiveFromSync('ticket', envelope, 0)).toMatchObject({ verdict: 'accept' })
 })
 
 test('deletes a stored announcement only if the core has forgotten its peer', async () => {
@@ -238,15 +244,15 @@ test('deletes a stored announcement only if the core has forgotten its peer', as
   for (const key of [departed, back])
     await peer.announcements.submit(await sealAnnouncement(statementOf(key), key), 'x', 60_000)
   // The core never forgets a member.
-  for (const entry of peer.roster.liveFirst())
+  for (const entry of peer.roster.listLiveFirst())
     peer.roster.set(entry.announcement.peer, {
       ...entry,
       admission: { by: 'nothing', code: 'NotAdmitted', reason: 'revoked' }
     })
-  const forgotten = peer.roster.forgetDeparted(1000, { wallMs: 0, monoMs: performance.now() })
-  expect(peer.announcements.heard()).toEqual([])
+  const forgotten = peer.roster.evictDeparted(1000, { wallMs: 0, monoMs: performance.now() })
+  expect(peer.announcements.listAll()).toEqual([])
   await peer.announcements.submit(await sealAnnouncement(statementOf(back, { seq: 2 }), back), 'x')
-  await peer.announcements.forget(forgotten)
+  await peer.announcements.deleteStored(forgotten)
   expect(await peer.directory.store.readAnnouncements()).toMatchObject([{ peer: statementOf(back).peer }])
 })
 
@@ -267,7 +273,7 @@ test('rejects and does not store malformed or wrongly signed announcements', asy
   ]
   for (const [what, envelope] of bad)
     expect((await peer.announcements.submit(envelope, 'x')).verdict, what).toBe('reject')
-  expect(peer.announcements.heard()).toEqual([])
+  expect(peer.announcements.listAll()).toEqual([])
   expect(await peer.directory.store.readAnnouncements()).toEqual([])
 })
 
@@ -291,15 +297,15 @@ test.each(['itself', 'an admitted neighbour'])(
     const { peer } = statementOf(key)
     const sealed = (seq: number) => sealAnnouncement(statementOf(key, { seq }), key)
     for (let seq = 1; seq <= 40; seq++) await announcements.submit(await sealed(seq), 'stranger')
-    await announcements.hearFrom(sender === 'itself' ? peer : 'member', await sealed(50), 0)
-    expect(announcements.heardOf(peer)?.statement.seq).toBe(50)
+    await announcements.receiveFromSync(sender === 'itself' ? peer : 'member', await sealed(50), 0)
+    expect(announcements.findAnnouncement(peer)?.statement.seq).toBe(50)
   }
 )
 
 test('announces again with a higher epoch after another process announced with its key', async () => {
   const peer = await startPeer({ network })
   const hearer = await startPeer({ network, bootstrap: [peer.address] })
-  peer.announcements.announce(contentAt(1))
+  peer.announcements.announce(createAnnouncementContent(1))
   const { identity } = peer.directory
   const envelope = await sealAnnouncement(statementOf(identity, { epoch: 7, seq: 3 }), identity)
   expect((await hearer.announcements.submit(envelope, 'x')).verdict).toBe('accept')

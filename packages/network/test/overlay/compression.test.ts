@@ -2,7 +2,12 @@ import { randomBytes } from 'node:crypto'
 import { deflateRawSync } from 'node:zlib'
 import fc from 'fast-check'
 import { expect, test } from 'vitest'
-import { compress, createFrameDecoder, createFrameEncoder, decompress } from '../../src/overlay/compression.js'
+import {
+  compress,
+  createGossipFrameDecoder,
+  createGossipFrameEncoder,
+  decompress
+} from '../../src/overlay/compression.js'
 
 const bytesMax = 10_000
 
@@ -34,7 +39,7 @@ test.each([
 test('the frames of a stream arrive unchanged, however long or repetitive they are', () => {
   fc.assert(
     fc.property(fc.array(fc.tuple(fc.json(), fc.nat(3000))), frames => {
-      const [encode, decode] = [createFrameEncoder(), createFrameDecoder(Infinity)]
+      const [encode, decode] = [createGossipFrameEncoder(), createGossipFrameDecoder(Infinity)]
       return frames
         .map(([text, times]) => Buffer.from(text.repeat(times)))
         .every(each => each.equals(decode(encode(each))))
@@ -43,7 +48,7 @@ test('the frames of a stream arrive unchanged, however long or repetitive they a
 })
 
 test('a frame does not repeat the text of an earlier frame', () => {
-  const encode = createFrameEncoder()
+  const encode = createGossipFrameEncoder()
   const plain = randomBytes(800)
   expect([encode(plain).length > 800, encode(plain).length]).toEqual([true, 100])
 })
@@ -54,5 +59,5 @@ test.each([
   ['is above the limit', deflateRawSync(hex)],
   ['is cut short', deflateRawSync(hex.subarray(0, 1000)).subarray(0, -1)]
 ])('a frame that %s is refused', (_, bytes) => {
-  expect(() => createFrameDecoder(bytesMax)(bytes)).toThrow(/larger than|too short|unexpected end/)
+  expect(() => createGossipFrameDecoder(bytesMax)(bytes)).toThrow(/larger than|too short|unexpected end/)
 })

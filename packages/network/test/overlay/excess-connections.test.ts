@@ -1,6 +1,10 @@
 import fc from 'fast-check'
 import { describe, expect, test } from 'vitest'
-import { excessConnections, Handshakes, type OpenConnection } from '../../src/overlay/excess-connections.js'
+import {
+  HandshakeLimiter,
+  type OpenConnection,
+  selectConnectionsToClose
+} from '../../src/overlay/excess-connections.js'
 
 const limits = { openMax: 10, perPeerMax: 2, protectedMax: 3 }
 let ids = 0
@@ -9,7 +13,7 @@ function connection(more: Partial<OpenConnection> = {}): OpenConnection {
   return { id, peer: `peer ${id}`, machine: `machine ${id}`, inbound: true, openedAtMs: ids, neighbour: false, ...more }
 }
 const closed = (open: readonly OpenConnection[]) =>
-  excessConnections(open, limits).map(({ connection: { id }, reason }) => [id, reason])
+  selectConnectionsToClose(open, limits).map(({ connection: { id }, reason }) => [id, reason])
 
 describe('a connection flood', () => {
   test('from one machine closes only the newest connections of that machine, even if it connected first', () => {
@@ -49,7 +53,7 @@ describe('a connection flood', () => {
     fc.assert(
       fc.property(fc.array(each, { maxLength: 40 }), made => {
         const all = made.map((more, i) => ({ ...more, id: String(i) }))
-        const gone = excessConnections(all, limits)
+        const gone = selectConnectionsToClose(all, limits)
         const left = all.filter(({ id }) => !gone.some(each => each.connection.id === id))
         expect(left.length).toBeLessThanOrEqual(limits.openMax)
         for (const ofPeer of Map.groupBy(left, ({ peer }) => peer).values())
@@ -61,7 +65,7 @@ describe('a connection flood', () => {
 })
 
 test('a machine with unfinished handshakes does not delay other machines', () => {
-  const handshakes = new Handshakes(2)
+  const handshakes = new HandshakeLimiter(2)
   const [a, b, c] = [{}, {}, {}]
   expect([a, b, c].map(each => handshakes.begin('attacker', each))).toEqual([true, true, false])
   expect(handshakes.begin('other', {})).toBe(true)
@@ -80,6 +84,6 @@ test('a full relay keeps the connection of a member that has a place there', () 
     neighbour: true,
     holdsReservation: id === 'reserved'
   }))
-  const closed = excessConnections(open, { openMax: 1, perPeerMax: 4, protectedMax: 0 })
+  const closed = selectConnectionsToClose(open, { openMax: 1, perPeerMax: 4, protectedMax: 0 })
   expect(closed.map(({ connection }) => connection.id)).toEqual(['other'])
 })

@@ -3,10 +3,10 @@ import type { GossipFrame } from '@instar/rpc'
 import { afterEach, beforeEach, expect, test, vi } from 'vitest'
 import { decompress } from '../../src/overlay/compression.js'
 import {
+  computeGossipMessageId,
   GossipLink,
-  linkProtocol,
-  setPriority,
-  toMessageId,
+  gossipLinkProtocol,
+  setGossipPriority,
   type GossipPriority
 } from '../../src/overlay/gossip-link.js'
 import { gossipLimits } from '../../src/overlay/limits.js'
@@ -17,17 +17,17 @@ afterEach(() => void vi.useRealTimers())
 const topic = 'topic'
 const toFrame = (data: Uint8Array): GossipFrame => ({ subscriptions: [], messages: [{ topic, data }] })
 const toOffer = (...texts: string[]): GossipFrame => {
-  const messageIDs = texts.map(text => Buffer.from(toMessageId(topic, Buffer.from(text)), 'latin1'))
+  const messageIDs = texts.map(text => Buffer.from(computeGossipMessageId(topic, Buffer.from(text)), 'latin1'))
   return { subscriptions: [], messages: [], control: { ihave: [{ messageIDs }] } }
 }
 
-function createLink(protocol = linkProtocol) {
+function createLink(protocol = gossipLinkProtocol) {
   const stream = { protocol, writableNeedsDrain: false, writeStatus: 'writable' as 'writable' | 'closed' }
   const frames: GossipFrame[] = []
   const link = new GossipLink(stream, frame => frames.push(frame) > 0)
   const send = (text: string, priority: GossipPriority = 'routine'): void => {
     const data = Buffer.from(text)
-    setPriority(data, priority)
+    setGossipPriority(data, priority)
     link.send(toFrame(data))
   }
   const sent = () => frames.flatMap(({ messages }) => messages.map(({ data }) => String(data).trim()))

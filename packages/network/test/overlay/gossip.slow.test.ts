@@ -4,10 +4,10 @@ import { generateKeyPair } from '@libp2p/crypto/keys'
 import { lpStream } from '@libp2p/utils'
 import { afterEach, expect, test } from 'vitest'
 import { sealAnnouncement } from '../../src/overlay/announcement-envelope.js'
-import { linkProtocol } from '../../src/overlay/gossip-link.js'
+import { gossipLinkProtocol } from '../../src/overlay/gossip-link.js'
 import { announcementTopicName } from '../../src/overlay/topics.js'
-import { follow, startAttacker } from '../attackers.js'
-import { contentAt, startPeer, stopPeers, until } from '../peers.js'
+import { joinTopicMesh, startAttacker } from '../attackers.js'
+import { createAnnouncementContent, startPeer, stopPeers, until } from '../peers.js'
 
 afterEach(stopPeers)
 
@@ -23,16 +23,16 @@ async function announceNewMember(content: AnnouncementContent) {
 test('a failure report at the end of a burst is handled first, and the whole burst reaches the next peer', async () => {
   const first = await startPeer({ network })
   const next = await startPeer({ network, bootstrap: [first.address] })
-  await until(() => first.announcements.followers().includes(next.id), 'the next peer subscribes')
+  await until(() => first.announcements.listSubscribers().includes(next.id), 'the next peer subscribes')
   await next.sync.stop()
   const sender = await startAttacker(network, first)
-  await follow(sender, topic)
-  const burst = await Promise.all(Array.from({ length: 1100 }, () => announceNewMember(contentAt(1))))
+  await joinTopicMesh(sender, topic)
+  const burst = await Promise.all(Array.from({ length: 1100 }, () => announceNewMember(createAnnouncementContent(1))))
   const versions = [{ version: 2, chainId: '0'.repeat(16), phase: 'rolledBack' as const }]
-  const failure = await announceNewMember(contentAt(1, { versions }))
+  const failure = await announceNewMember(createAnnouncementContent(1, { versions }))
 
   // A sync has overtaken one announcement.
-  await first.announcements.hearFrom(next.id, burst[0]!.data, 0)
+  await first.announcements.receiveFromSync(next.id, burst[0]!.data, 0)
   const pubsub = sender.services.pubsub as unknown as { sendRpc(peer: string, frame: GossipFrame): void }
   pubsub.sendRpc(first.id, { subscriptions: [], messages: [...burst, failure] })
 
@@ -43,7 +43,7 @@ test('a failure report at the end of a burst is handled first, and the whole bur
 test('a damaged frame ends only its stream', async () => {
   const peer = await startPeer({ network })
   const [connection] = (await startAttacker(network, peer)).getConnections()
-  const stream = await connection!.newStream(linkProtocol)
+  const stream = await connection!.newStream(gossipLinkProtocol)
   await lpStream(stream).write(Buffer.alloc(100, 0xff))
   await until(() => stream.status === 'reset', 'the peer resets the stream')
   expect(connection!.status).toBe('open')

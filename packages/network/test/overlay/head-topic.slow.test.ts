@@ -1,12 +1,12 @@
 import { afterEach, expect, test } from 'vitest'
 import type { Json, Verdict } from '@instar/core'
-import { documentsOf, forksOf, haltsOf, headsOf } from '@instar/signer'
+import { effectiveHaltOrders, listDocumentsToStore, listUnresolvedForks, summariseTrustHeads } from '@instar/signer'
 import { pino } from 'pino'
-import { descriptorOf, makeNetwork, type TestNetwork } from '../authors.js'
-import { haltOf, twinOf } from '../orders.js'
+import { createDescriptor, makeNetwork, type TestNetwork } from '../authors.js'
+import { signForkedVersion, signHaltDocument } from '../orders.js'
 import { startPeer, stopPeers, until, type TestPeer } from '../peers.js'
-import { decodeContainer, encodeContainer } from '../../src/overlay/container.js'
-import { composeHeadMessage } from '../../src/overlay/head-message.js'
+import { decodeMessageContainer, encodeMessageContainer } from '../../src/overlay/container.js'
+import { buildHeadMessage } from '../../src/overlay/head-message.js'
 import { HeadTopic } from '../../src/overlay/head-topic.js'
 
 afterEach(stopPeers)
@@ -26,7 +26,10 @@ async function startGossiping(count: number, network: TestNetwork): Promise<Test
   )
   const peers = [first, ...rest]
   await until(() => peers.every(each => each.overlay.neighbours().size === count - 1), 'everyone meets everyone')
-  await until(() => peers.every(each => each.heads.followers().length === count - 1), 'everyone follows the topic')
+  await until(
+    () => peers.every(each => each.heads.listSubscribers().length === count - 1),
+    'everyone follows the topic'
+  )
   pulling = false
   return peers
 }
@@ -44,9 +47,9 @@ test('every peer that receives a halt obeys it, even with expired metadata and w
   for (const peer of peers) for (const document of [next[0]!, next.at(-1)!]) await peer.trust.submit(document, 'x')
   await until(() => peers.every(each => each.versions().length === 2), 'everyone knows version 2')
   for (const peer of peers) expect(peer.trust.freshUntilMs()).toBe(0)
-  await peers[3]!.trust.submit(await haltOf(network, 2, { expiresMs: Date.now() - 1000 }), 'the operator')
+  await peers[3]!.trust.submit(await signHaltDocument(network, 2, { expiresMs: Date.now() - 1000 }), 'the operator')
   await until(() => peers.every(each => isHalted(each, 2)), 'everyone halts')
-  expect(haltsOf(peers[0]!.trust.state()).get(2)).toMatchObject({ order: 'halt', reason: 'it loses data' })
+  expect(effectiveHaltOrders(peers[0]!.trust.state()).get(2)).toMatchObject({ order: 'halt', reason: 'it loses data' })
 })
 
 test('evidence of a fork reaches all peers, also one that joins later', async () => {
@@ -54,12 +57,12 @@ test('evidence of a fork reaches all peers, also one that joins later', async ()
   const peers = await startGossiping(4, network)
   for (const document of await network.next()) await peers[0]!.trust.submit(document, 'the author')
   await until(() => peers.every(each => each.versions().length === 2), 'everyone knows version 2')
-  const { targets } = await twinOf(network)
+  const { targets } = await signForkedVersion(network)
   await peers[2]!.trust.submit(targets, 'the same author')
   await until(() => peers.every(each => isForked(each, 2)), 'everyone knows of the fork')
   const late = await startPeer({ network: network.network, bootstrap: [peers[1]!.address] })
   await until(() => isForked(late, 2), 'a late one learns it')
-  expect(forksOf(late.trust.state())).toEqual(forksOf(peers[0]!.trust.state()))
+  expect(listUnresolvedForks(late.trust.state())).toEqual(listUnresolvedForks(peers[0]!.trust.state()))
 })
 
 test('a peer that lacks the targets document for a halt pulls it from the sender, and then obeys the halt', async () => {
@@ -67,10 +70,13 @@ test('a peer that lacks the targets document for a halt pulls it from the sender
   const init = { network: network.network, syncEveryMs: 3_600_000 }
   const knows = await startPeer(init)
   const lacks = await startPeer({ ...init, bootstrap: [knows.address] })
-  await until(() => knows.heads.followers().length + lacks.heads.followers().length === 2, 'they follow the topic')
+  await until(
+    () => knows.heads.listSubscribers().length + lacks.heads.listSubscribers().length === 2,
+    'they follow the topic'
+  )
   // Root documents are never gossiped, and the periodic sync is an hour away. The second peer gets them only if the gossiped halt order
   // triggers a sync.
-  const documents = [...network.documents, ...(await network.next()), await haltOf(network, 2)]
+  const documents = [...network.documents, ...(await network.next()), await signHaltDocument(network, 2)]
   for (const document of documents) await knows.trust.submit(document, 'the operator')
   await until(() => isHalted(lacks, 2) && lacks.versions().length === 2, 'it has pulled what it lacked')
 })
@@ -80,14 +86,14 @@ test('a message that cannot fit all documents carries halts and fork evidence, a
   for (let i = 0; i < 4; i++) await network.next({ notes: 'y'.repeat(4000) })
   const big = await network.next({ notes: 'z'.repeat(4000), title: 'w'.repeat(100) })
   expect(big.length).toBeGreaterThan(0)
-  const halt = await haltOf(network, 3)
-  const { targets: twin } = await twinOf(network)
-  const message = composeHeadMessage(network.state())
-  const container = decodeContainer(message)
+  const halt = await signHaltDocument(network, 3)
+  const { targets: twin } = await signForkedVersion(network)
+  const message = buildHeadMessage(network.state())
+  const container = decodeMessageContainer(message)
   if (container.verdict !== 'accept') throw new Error('not a container')
   const parts = container.value.parts.map(each => Buffer.from(each).toString())
   expect(parts).toContain(Buffer.from(halt).toString())
-  const evidence = documentsOf(network.state()).filter(({ info }) => info.as === 'evidence')
+  const evidence = listDocumentsToStore(network.state()).filter(({ info }) => info.as === 'evidence')
   expect(evidence).toHaveLength(1)
   expect(parts).toContain(Buffer.from(evidence[0]!.bytes).toString())
   expect(twin.length).toBeLessThan(4096)
@@ -114,8 +120,8 @@ test('limits how many messages of one neighbour can wait for documents, to leave
     pullFrom: () => pulled.promise,
     log: pino({ level: 'silent' })
   })
-  const message = encodeContainer(
-    { format: 1, heads: JSON.parse(JSON.stringify(headsOf(network.state()))) as Json },
+  const message = encodeMessageContainer(
+    { format: 1, heads: JSON.parse(JSON.stringify(summariseTrustHeads(network.state()))) as Json },
     rest
   )
   const ofOne = Array.from({ length: 6 }, () => validate!(message, 'one'))
@@ -132,10 +138,10 @@ test('limits how many messages of one neighbour can wait for documents, to leave
 })
 
 test('gossip leaves out the descriptor of a program, and a peer fetches it before it relays the message', async () => {
-  const upgrade = descriptorOf('', 1, '').classes[0]!
+  const upgrade = createDescriptor('', 1, '').classes[0]!
   const program = { files: { any: upgrade.bundle }, run: ['./serve', '--private-word'], ready: 'port', config: [] }
   const network = await makeNetwork({ classes: [{ ...upgrade, state: 'directory', program }] })
-  const message = composeHeadMessage(network.state())
+  const message = buildHeadMessage(network.state())
   expect(Buffer.from(message).toString()).not.toContain('--private-word')
 
   const { trust } = await startPeer({ network: network.network, documents: network.documents.slice(0, -1) })

@@ -3,8 +3,8 @@ import { generateKeyPair } from '@libp2p/crypto/keys'
 import { peerIdFromPrivateKey } from '@libp2p/peer-id'
 import { pino } from 'pino'
 import { expect, it, onTestFinished } from 'vitest'
-import { AddressBook } from '../../src/overlay/address-book.js'
-import { Neighbours } from '../../src/overlay/neighbours.js'
+import { PeerAddressBook } from '../../src/overlay/address-book.js'
+import { NeighbourManager } from '../../src/overlay/neighbours.js'
 
 it('a search reaches every known peer, keeps the old neighbours, and adds at most 12 connections', async () => {
   const keys = await Promise.all(Array.from({ length: 40 }, () => generateKeyPair('Ed25519')))
@@ -13,8 +13,8 @@ it('a search reaches every known peer, keeps the old neighbours, and adds at mos
   const connected = new Set(old)
   const reached = new Set(old)
   let nowMs = 0
-  const neighbours = new Neighbours({
-    book: new AddressBook('self', () => nowMs, Math.random),
+  const neighbours = new NeighbourManager({
+    book: new PeerAddressBook('self', () => nowMs, Math.random),
     bootstrap: peers.map(peer => `/ip4/127.0.0.1/tcp/1/p2p/${peer}`),
     log: pino({ enabled: false }),
     now: () => nowMs,
@@ -43,10 +43,10 @@ it('redials invented peers at a limited rate, and still redials the peers that i
   const addressOf = (peer: string) => `/ip4/127.0.0.1/tcp/1/p2p/${peer}`
   let nowMs = 0
   let dialled: string[] = []
-  const book = new AddressBook('self', () => nowMs, Math.random)
-  book.meet(met, [addressOf(met)])
-  book.hear(invented.map(peer => ({ peer, addresses: [addressOf(peer)], lastSeenMs: 0 })))
-  const neighbours = new Neighbours({
+  const book = new PeerAddressBook('self', () => nowMs, Math.random)
+  book.setSelfReported(met, [addressOf(met)])
+  book.addUnconfirmed(invented.map(peer => ({ peer, addresses: [addressOf(peer)], lastSeenMs: 0 })))
+  const neighbours = new NeighbourManager({
     book,
     bootstrap: [addressOf(named)],
     log: pino({ enabled: false }),
@@ -76,9 +76,9 @@ it('dials one admitted peer if all its many neighbours are strangers', async () 
   const peers = keys.map(key => peerIdFromPrivateKey(key).toString())
   const members = peers.slice(-3)
   const connected = new Set(peers.slice(0, 16))
-  const book = new AddressBook('self', () => 0, Math.random)
-  for (const peer of peers) book.meet(peer, ['/ip4/127.0.0.1/tcp/1'])
-  const neighbours = new Neighbours({
+  const book = new PeerAddressBook('self', () => 0, Math.random)
+  for (const peer of peers) book.setSelfReported(peer, ['/ip4/127.0.0.1/tcp/1'])
+  const neighbours = new NeighbourManager({
     book,
     bootstrap: [],
     log: pino({ enabled: false }),
@@ -101,14 +101,14 @@ it("a thousand strangers do not displace a member's address", async () => {
   const peers = keys.map(key => peerIdFromPrivateKey(key).toString())
   const [member, stranger] = peers as [string, string]
   let nowMs = 0
-  const book = new AddressBook(
+  const book = new PeerAddressBook(
     'self',
     () => nowMs++,
     Math.random,
     peer => peer === member
   )
-  for (const peer of peers) book.meet(peer, ['/ip4/127.0.0.1/tcp/1'])
-  expect([book.hasMet(member), book.hasMet(stranger)]).toEqual([true, false])
+  for (const peer of peers) book.setSelfReported(peer, ['/ip4/127.0.0.1/tcp/1'])
+  expect([book.hasEverConnected(member), book.hasEverConnected(stranger)]).toEqual([true, false])
 })
 
 it.for([true, false])(
@@ -117,8 +117,8 @@ it.for([true, false])(
     const keys = await Promise.all(Array.from({ length: 80 }, () => generateKeyPair('Ed25519')))
     const [connected, asked] = [new Set<string>(), new Set<string>()]
     let nowMs = 0
-    const neighbours = new Neighbours({
-      book: new AddressBook('self', () => nowMs, Math.random),
+    const neighbours = new NeighbourManager({
+      book: new PeerAddressBook('self', () => nowMs, Math.random),
       bootstrap: keys.map(key => `/ip4/203.0.113.7/tcp/1/p2p/${peerIdFromPrivateKey(key).toString()}`),
       log: pino({ enabled: false }),
       now: () => nowMs,

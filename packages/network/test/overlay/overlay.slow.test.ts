@@ -68,13 +68,13 @@ test('disconnects peers of another network', async () => {
 test('reports itself as alone until its only neighbour reconnects', async () => {
   const first = await startPeer({ network })
   const second = await startPeer({ network, bootstrap: [first.address] })
-  await until(() => first.overlay.contacts().aloneSinceMs === undefined, 'they have met')
+  await until(() => first.overlay.connectivity().aloneSinceMs === undefined, 'they have met')
   const { root } = second.directory.paths
   const beforeMs = Date.now()
   await second.stop()
-  await until(() => first.overlay.contacts().aloneSinceMs !== undefined, 'it has left')
-  const { aloneSinceMs } = first.overlay.contacts()
+  await until(() => first.overlay.connectivity().aloneSinceMs !== undefined, 'it has left')
+  const { aloneSinceMs } = first.overlay.connectivity()
   expect(aloneSinceMs).toBeGreaterThanOrEqual(beforeMs)
   await startPeer({ network, root, bootstrap: [first.address] })
-  await until(() => first.overlay.contacts().aloneSinceMs === undefined, 'they have met again')
+  await until(() => first.overlay.connectivity().aloneSinceMs === undefined, 'they have met again')
 })

@@ -1,7 +1,7 @@
 import { cp } from 'node:fs/promises'
 import { join } from 'node:path'
 import { afterEach, expect, test } from 'vitest'
-import { contentAt, startPeer, stopPeers, temporaryDirectory, until, type TestPeer } from '../peers.js'
+import { createAnnouncementContent, startPeer, stopPeers, temporaryDirectory, until, type TestPeer } from '../peers.js'
 
 const network = 'ab'.repeat(32)
 const rates = { urgentPerMinute: 600 }
@@ -19,7 +19,7 @@ async function copied(): Promise<readonly [original: string, copy: string]> {
 
 async function startAnnouncing(init: Partial<Parameters<typeof startPeer>[0]>): Promise<TestPeer> {
   const peer = await startPeer({ network, rates, ...init })
-  peer.announcements.announce(contentAt(1))
+  peer.announcements.announce(createAnnouncementContent(1))
   return peer
 }
 
@@ -33,8 +33,8 @@ test('two copies of a peer without a common neighbour detect each other, and onl
   await new Promise(resolve => first.sync.onSynced(resolve))
   const second = await startAnnouncing({ root: copy, bootstrap: [far.address] })
   await until(() => standings(first, second).join() === 'first,second', 'both know')
-  expect(first.run.refusal()).toBeUndefined()
-  expect(second.run.refusal()).toMatchObject({ code: 'Copied', detail: { executed: 'no' } })
+  expect(first.run.findCommandRejection()).toBeUndefined()
+  expect(second.run.findCommandRejection()).toMatchObject({ code: 'Copied', detail: { executed: 'no' } })
   await until(() => far.statements.get(first.id)?.run?.id === first.run.id, 'others hear the first')
   await second.stop()
   const again = await startAnnouncing({ root: copy, bootstrap: [far.address] })
@@ -52,11 +52,11 @@ test("the operator's choice survives restarts, and the other copy stops announci
   expect(await second.announcements.chooseThisCopy()).toBe(true)
   expect(await second.announcements.chooseThisCopy()).toBe(false)
   await until(() => standings(first, second).join() === 'dismissed,alone', 'the first knows')
-  expect(first.announcements.own()).toBeUndefined()
+  expect(first.announcements.ownEnvelope()).toBeUndefined()
   await Promise.all([first.stop(), second.stop()])
   const again = [await startAnnouncing({ root, bootstrap }), await startAnnouncing({ root: copy, bootstrap })] as const
   expect(standings(...again)).toEqual(['dismissed', 'alone'])
-  expect(again.map(({ run }) => run.problem() === undefined)).toEqual([false, true])
+  expect(again.map(({ run }) => run.describeProblem() === undefined)).toEqual([false, true])
 })
 
 test('a peer that was restored from a backup continues with higher epochs than before, also after a restart', async () => {

@@ -1,15 +1,15 @@
 import type { Connection, Stream, StreamHandler } from '@libp2p/interface'
 import { afterEach, beforeEach, expect, test, vi } from 'vitest'
-import { linkProtocol } from '../../src/overlay/gossip-link.js'
+import { gossipLinkProtocol } from '../../src/overlay/gossip-link.js'
 import { gossipLimits } from '../../src/overlay/limits.js'
-import { withPacedStreams } from '../../src/overlay/paced-streams.js'
+import { withGossipRateLimit } from '../../src/overlay/paced-streams.js'
 
 beforeEach(() => void vi.useFakeTimers())
 afterEach(() => void vi.useRealTimers())
 
 class FakeStream extends EventTarget {
   readStatus: 'readable' | 'paused' = 'readable'
-  protocol = linkProtocol
+  protocol = gossipLinkProtocol
   maxReadBufferLength = 1
   pause(): void {
     this.readStatus = 'paused'
@@ -25,7 +25,7 @@ class FakeStream extends EventTarget {
 async function opened(count: number, isAdmitted = true): Promise<FakeStream[]> {
   const handlers: StreamHandler[] = []
   const registrar = { handle: async (_protocol: string, handler: StreamHandler) => void handlers.push(handler) }
-  const paced = withPacedStreams(
+  const paced = withGossipRateLimit(
     { registrar } as never,
     () => Date.now(),
     () => isAdmitted

@@ -1,6 +1,6 @@
 import type { Connection } from '@libp2p/interface'
 import { expect, test } from 'vitest'
-import { AddressBook } from '../../src/overlay/address-book.js'
+import { PeerAddressBook } from '../../src/overlay/address-book.js'
 import { PeerDialler } from '../../src/overlay/peer-dialler.js'
 
 test('calls to many members keep the oldest connections, the newest ones and the own relay', async () => {
@@ -11,9 +11,9 @@ test('calls to many members keep the oldest connections, the newest ones and the
   }
   const dialler = new PeerDialler({
     self: 'self',
-    book: new AddressBook('self', () => 0, Math.random),
+    book: new PeerAddressBook('self', () => 0, Math.random),
     outboundMax: 20,
-    connector: { best: peer => open.get(peer), connect },
+    connector: { findBestConnection: peer => open.get(peer), connect },
     connections: () => [...open.values()],
     reservations: { relayAddresses: () => [] },
     holdsReservation: peer => peer === '50',

@@ -1,12 +1,12 @@
 import { pino } from 'pino'
 import { expect, test } from 'vitest'
-import { Refusals } from '../../src/overlay/refusals.js'
+import { RejectionCounter } from '../../src/overlay/refusals.js'
 
 function refusals() {
   const lines: { kind: string; reason: string; refused: number }[] = []
   let nowMs = 0
   const log = pino({ level: 'info' }, { write: (line: string) => lines.push(JSON.parse(line) as never) })
-  return { lines, refusals: new Refusals({ log, now: () => nowMs }), at: (ms: number) => (nowMs = ms) }
+  return { lines, refusals: new RejectionCounter({ log, now: () => nowMs }), at: (ms: number) => (nowMs = ms) }
 }
 
 test('counts every refusal, and logs the number for each reason at most once in ten seconds', () => {

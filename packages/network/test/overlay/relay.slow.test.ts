@@ -1,5 +1,5 @@
 import { randomBytes } from 'node:crypto'
-import { connectionParts, Connector, relayedAddress, relayProtocols, roundTrip } from '@instar/rpc'
+import { awaitRoundTrip, buildRelayedAddress, Connector, createConnectionModules, relayProtocols } from '@instar/rpc'
 import { generateKeyPair } from '@libp2p/crypto/keys'
 import { accept } from '@instar/core'
 import { multiaddrConnectionPair } from '@libp2p/utils'
@@ -9,7 +9,12 @@ import { pino } from 'pino'
 import { expect, onTestFinished, test } from 'vitest'
 import type { OverlayInit } from '../../src/overlay/overlay-parts.js'
 import { Overlay } from '../../src/overlay/overlay.js'
-import { ask, encodeMessage, fields, types } from '../../src/overlay/relay-messages.js'
+import {
+  encodeRelayMessage,
+  relayFields,
+  relayMessageTypes,
+  sendRelayRequest
+} from '../../src/overlay/relay-messages.js'
 import { headTopicName } from '../../src/overlay/topics.js'
 import { until } from '../peers.js'
 
@@ -56,14 +61,14 @@ async function startRelay(init: Partial<OverlayInit> = {}) {
   const addHome = async (more: Partial<OverlayInit> = {}) => {
     const home = await start({ bootstrap: [address], ...more })
     members.add(home.id)
-    await until(() => home.overlay.reach()?.relays.length === 1, 'the home has a relay')
-    return { ...home, address: relayedAddress(address, home.id) }
+    await until(() => home.overlay.reachabilityStatus()?.relays.length === 1, 'the home has a relay')
+    return { ...home, address: buildRelayedAddress(address, home.id) }
   }
-  return { overlay, address, members, addHome, load: () => overlay.reach()!.relaying! }
+  return { overlay, address, members, addHome, load: () => overlay.reachabilityStatus()!.relaying! }
 }
 
 async function startClient() {
-  const node = await createLibp2p({ ...connectionParts(), connectionMonitor: { enabled: false } })
+  const node = await createLibp2p({ ...createConnectionModules(), connectionMonitor: { enabled: false } })
   onTestFinished(() => node.stop())
   return node
 }
@@ -79,7 +84,7 @@ test('relays to members only, and drops a member that is no longer admitted', as
   const stream = await connection.newStream('/sink')
   stream.send(randomBytes(5e6))
   await until(() => home.received.bytes === 5e6, 'all bytes arrive')
-  await expect(dial({ id, address: relayedAddress(relay.address, id) })).rejects.toThrow('not connected to it')
+  await expect(dial({ id, address: buildRelayedAddress(relay.address, id) })).rejects.toThrow('not connected to it')
   relay.members.clear()
   await until(
     () => connection.status !== 'open' && relay.load().members + relay.load().connections === 0,
@@ -115,7 +120,7 @@ test('data above the rate limit waits at its sender', async () => {
   const direct = await client.dial(multiaddr(relay.address))
   const stream = await client.dialProtocol(multiaddr(home.address), '/sink')
   stream.send(randomBytes(5e6))
-  for (let i = 0; i < 50; i++) await roundTrip(direct, 20_000)
+  for (let i = 0; i < 50; i++) await awaitRoundTrip(direct, 20_000)
   expect(relay.load().bytes).toBeLessThan(1e6)
   expect(stream.status).toBe('open')
 })
@@ -137,16 +142,16 @@ test('a direct connection replaces a relayed one, and gossip goes on in both dir
 test('a peer takes no relayed connection from a program that is not its relay', async () => {
   const { overlay } = await start({ listen: loopback })
   const stranger = await startClient()
-  const offer = ask(await stranger.dial(overlay.addresses().map(multiaddr)), relayProtocols.stop, [
-    [fields.stop.type, types.stop.connect],
-    [fields.stop.peer, encodeMessage([[fields.peer.id, stranger.peerId.toMultihash().bytes]])]
+  const offer = sendRelayRequest(await stranger.dial(overlay.addresses().map(multiaddr)), relayProtocols.stop, [
+    [relayFields.stop.type, relayMessageTypes.stop.connect],
+    [relayFields.stop.peer, encodeRelayMessage([[relayFields.peer.id, stranger.peerId.toMultihash().bytes]])]
   ])
   await expect(offer).rejects.toThrow(/reset|closed|EOF/i)
 })
 
 test('the muxer throws nothing if the stream below a relayed connection has ended unnoticed', () => {
   const [connection] = multiaddrConnectionPair()
-  const muxer = connectionParts().streamMuxers[0]!().createStreamMuxer(connection)
+  const muxer = createConnectionModules().streamMuxers[0]!().createStreamMuxer(connection)
   const sendData = () => {
     throw new Error('Cannot write to a stream that is closed')
   }

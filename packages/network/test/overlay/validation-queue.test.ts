@@ -9,7 +9,7 @@ function controlled() {
   const begun: string[] = []
   const ends: (() => void)[] = []
   const submit = (peer: string, what: string, bytes = 1) =>
-    queue.judge(peer, bytes, () => {
+    queue.enqueue(peer, bytes, () => {
       begun.push(what)
       return new Promise<string>(resolve => ends.push(() => resolve(what)))
     })
@@ -44,14 +44,14 @@ test('limits the number and the bytes of waiting messages of one neighbour', () 
 
 test('passes on results and errors, and continues after an error', async () => {
   const queue = new ValidationQueue(limits)
-  await expect(queue.judge('a', 1, () => Promise.reject(new Error('disk full')))).rejects.toThrow('disk full')
-  for (let i = 0; i < 10; i++) expect(await queue.judge('a', 1, () => Promise.resolve(i))).toBe(i)
+  await expect(queue.enqueue('a', 1, () => Promise.reject(new Error('disk full')))).rejects.toThrow('disk full')
+  for (let i = 0; i < 10; i++) expect(await queue.enqueue('a', 1, () => Promise.resolve(i))).toBe(i)
 })
 
 test('lets the event loop run during a backlog', async () => {
   const queue = new ValidationQueue()
   let validated = 0
-  const all = Array.from({ length: 1000 }, async () => queue.judge('a', 1, async () => validated++))
+  const all = Array.from({ length: 1000 }, async () => queue.enqueue('a', 1, async () => validated++))
   await new Promise(resolve => setImmediate(resolve))
   expect(validated).toBeLessThan(50)
   await Promise.all(all)

@@ -5,7 +5,7 @@ import { afterEach, beforeEach, expect, test } from 'vitest'
 import { AuditLog } from '../../src/store/audit-log.js'
 import { auditEvents, type AuditEntry, type AuditHead } from '../../src/store/audit-line.js'
 import { openDataDirectory } from '../../src/store/data-directory.js'
-import { checkAudit, verifyAudit } from '../../src/store/check-audit.js'
+import { checkPeerAuditLog, verifyAuditHashChain } from '../../src/store/check-audit.js'
 
 let directory: string
 let known: AuditHead | undefined
@@ -38,7 +38,7 @@ const pathOf = async (index: number) => join(directory, (await names()).at(index
 test('continues the hash chain across restarts and files', async () => {
   await write(5, 400)
   await write(4, 400)
-  const check = await verifyAudit(directory, known)
+  const check = await verifyAuditHashChain(directory, known)
   expect(check).toMatchObject({ flaw: undefined, tornBytes: 0, first: 1, head: known })
   expect(check.files).toBeGreaterThan(3)
   expect(check.lines).toBe(known!.seq)
@@ -59,7 +59,7 @@ test('detects a change of any byte and names its line', async () => {
       const changed = Buffer.from(whole)
       changed[at]! ^= bit
       await writeFile(path, changed)
-      const { flaw } = await verifyAudit(directory, known)
+      const { flaw } = await verifyAuditHashChain(directory, known)
       // Without its line break, the last line counts as incomplete and not as damaged.
       expect(flaw?.line, `byte ${at}`).toBe(at === whole.length - 1 ? 0 : lineOf(at))
     }
@@ -72,7 +72,7 @@ test('detects every removed, repeated or moved line, and every truncation', asyn
   const lines = (await readFile(path, 'utf8')).split('\n').slice(0, -1)
   const flawWith = async (changed: readonly string[]) => {
     await writeFile(path, changed.map(line => `${line}\n`).join(''))
-    return (await verifyAudit(directory, known)).flaw
+    return (await verifyAuditHashChain(directory, known)).flaw
   }
   expect(await flawWith(lines)).toBeUndefined()
   for (let i = 0; i < lines.length; i++) {
@@ -86,7 +86,7 @@ test('detects every removed, repeated or moved line, and every truncation', asyn
   const whole = Buffer.from(lines.map(line => `${line}\n`).join(''))
   for (let bytes = 0; bytes < whole.length; bytes += 7) {
     await writeFile(path, whole.subarray(0, bytes))
-    expect((await verifyAudit(directory, known)).flaw, `cut to ${bytes} bytes`).toBeDefined()
+    expect((await verifyAuditHashChain(directory, known)).flaw, `cut to ${bytes} bytes`).toBeDefined()
   }
 })
 
@@ -97,22 +97,25 @@ test('detects a missing or renamed file, but allows the oldest files to be moved
   const oldest = join(directory, all[0]!)
   const aside = join(directory, 'elsewhere')
   await rename(oldest, aside)
-  expect(await verifyAudit(directory, known)).toMatchObject({ flaw: undefined, first: Number.parseInt(all[1]!, 10) })
+  expect(await verifyAuditHashChain(directory, known)).toMatchObject({
+    flaw: undefined,
+    first: Number.parseInt(all[1]!, 10)
+  })
   await rename(aside, oldest)
   for (const name of all.slice(1)) {
     await rename(join(directory, name), aside)
-    expect((await verifyAudit(directory, known)).flaw).toBeDefined()
+    expect((await verifyAuditHashChain(directory, known)).flaw).toBeDefined()
     await rename(aside, join(directory, name))
   }
   await rename(join(directory, all[1]!), join(directory, '000000000099.jsonl'))
-  expect((await verifyAudit(directory, known)).flaw).toBeDefined()
+  expect((await verifyAuditHashChain(directory, known)).flaw).toBeDefined()
 })
 
 test('cuts off an incomplete last line and records that in the next line', async () => {
   await write(3)
   const path = await pathOf(0)
   await appendFile(path, '{"seq":5,"at":"19')
-  expect(await verifyAudit(directory, known)).toMatchObject({ flaw: undefined, tornBytes: 17 })
+  expect(await verifyAuditHashChain(directory, known)).toMatchObject({ flaw: undefined, tornBytes: 17 })
   const log = await openLog()
   expect(log.problem).toBeUndefined()
   await log.append(entry(4))
@@ -123,7 +126,7 @@ test('cuts off an incomplete last line and records that in the next line', async
     .map(line => JSON.parse(line) as AuditEntry)
   expect(events.map(each => each.event)).toEqual(['began', 'trusted', 'trusted', 'trusted', 'torn', 'trusted'])
   expect(events[4]).toMatchObject({ bytes: 17 })
-  expect((await verifyAudit(directory, known)).flaw).toBeUndefined()
+  expect((await verifyAuditHashChain(directory, known)).flaw).toBeUndefined()
 })
 
 test.each([
@@ -145,7 +148,7 @@ test.each([
   const after = await Promise.all((await names()).map(async name => readFile(join(directory, name))))
   expect(after.slice(0, before.length)).toEqual(before)
   expect(after).toHaveLength(before.length + 1)
-  expect((await verifyAudit(directory, known)).flaw).toBeDefined()
+  expect((await verifyAuditHashChain(directory, known)).flaw).toBeDefined()
   const again = await openLog()
   expect(again.problem).toBeUndefined()
   expect(again.setAtStart).toBe(5)
@@ -164,10 +167,10 @@ test('finds the newest set of trusted documents even after a damaged line', asyn
 test('a flood of refusals fills only a few lines; the rest are counted', async () => {
   let nowMs = 0
   const log = await openLog({ now: () => nowMs })
-  for (let i = 0; i < 5000; i++) log.refused(`peer ${i % 100}`, 'ThresholdNotMet', 'x'.repeat(5000))
+  for (let i = 0; i < 5000; i++) log.logRejection(`peer ${i % 100}`, 'ThresholdNotMet', 'x'.repeat(5000))
   nowMs += 5 * 60_000
-  log.refused('another', 'TooLarge', 'y')
-  log.refused('another', 'TooLarge', 'y')
+  log.logRejection('another', 'TooLarge', 'y')
+  log.logRejection('another', 'TooLarge', 'y')
   await log.close()
   const lines = (await readFile(await pathOf(0), 'utf8')).split('\n').slice(0, -1)
   const events = lines.map(line => JSON.parse(line) as AuditEntry)
@@ -177,7 +180,7 @@ test('a flood of refusals fills only a few lines; the rest are counted', async (
     [4984, { ThresholdNotMet: 4984 }],
     [1, { TooLarge: 1 }]
   ])
-  expect((await verifyAudit(directory, known)).flaw).toBeUndefined()
+  expect((await verifyAuditHashChain(directory, known)).flaw).toBeUndefined()
 })
 
 test('docs/internals/formats.md lists exactly the events of the log', async () => {
@@ -190,9 +193,9 @@ test('docs/internals/formats.md lists exactly the events of the log', async () =
 test('verifies the log of a running peer only if the peer reports its newest line', async () => {
   const root = join(directory, 'peer')
   const peer = await openDataDirectory(root)
-  await expect(checkAudit(root)).rejects.toMatchObject({ code: 'DataDirectoryInUse' })
-  expect(await checkAudit(root, peer.audit.head())).toMatchObject({ flaw: undefined, lines: 1 })
+  await expect(checkPeerAuditLog(root)).rejects.toMatchObject({ code: 'DataDirectoryInUse' })
+  expect(await checkPeerAuditLog(root, peer.audit.head())).toMatchObject({ flaw: undefined, lines: 1 })
   await peer.close()
-  expect(await checkAudit(root)).toMatchObject({ flaw: undefined, lines: 1 })
-  await expect(checkAudit(join(directory, 'nothing'))).rejects.toMatchObject({ code: 'BadInput' })
+  expect(await checkPeerAuditLog(root)).toMatchObject({ flaw: undefined, lines: 1 })
+  await expect(checkPeerAuditLog(join(directory, 'nothing'))).rejects.toMatchObject({ code: 'BadInput' })
 })

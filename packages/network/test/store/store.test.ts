@@ -4,7 +4,7 @@ import { join } from 'node:path'
 import { sha256Hex } from '@instar/core'
 import { Level } from 'level'
 import { afterEach, beforeEach, expect, test } from 'vitest'
-import { Store } from '../../src/store/store.js'
+import { PeerDatabase } from '../../src/store/store.js'
 
 let path: string
 beforeEach(async () => {
@@ -17,12 +17,12 @@ const document = (text: string) => ({ hash: sha256Hex(text), role: 'targets', ve
 const trusted = (...texts: string[]) => ({ documents: texts.map(document), version: 2, chainId: 'id' })
 
 test('keeps the trusted documents in order, and deletes those that are no longer trusted', async () => {
-  const store = await Store.open(path)
+  const store = await PeerDatabase.open(path)
   expect(await store.readTrust()).toBeUndefined()
   expect(await store.writeTrust(trusted('root', 'targets 1'))).toBe(1)
   expect(await store.writeTrust(trusted('root', 'targets 2', 'snapshot'))).toBe(2)
   await store.close()
-  const again = await Store.open(path)
+  const again = await PeerDatabase.open(path)
   expect(await again.readTrust()).toEqual({ ...trusted('root', 'targets 2', 'snapshot'), set: 2 })
   await again.close()
   const db = new Level<string, Uint8Array>(path, { valueEncoding: 'view' })
@@ -32,7 +32,7 @@ test('keeps the trusted documents in order, and deletes those that are no longer
 })
 
 test('keeps announcements, peers and values', async () => {
-  const store = await Store.open(path)
+  const store = await PeerDatabase.open(path)
   const announcement = { peer: 'p', envelope: bytes('e'), version: 1, chainId: 'c', receivedAtMs: 5 }
   await store.writeAnnouncements([announcement])
   await store.writeAnnouncements([{ ...announcement, receivedAtMs: 6 }])
@@ -40,7 +40,7 @@ test('keeps announcements, peers and values', async () => {
   await store.writeKnownPeers(known)
   await store.writeValue('k', bytes('v'))
   await store.close()
-  const again = await Store.open(path)
+  const again = await PeerDatabase.open(path)
   expect(await again.readAnnouncements()).toEqual([{ ...announcement, receivedAtMs: 6 }])
   expect(await again.readKnownPeers()).toEqual(known)
   expect(await again.readValue('k')).toEqual(bytes('v'))
@@ -51,7 +51,7 @@ test('keeps announcements, peers and values', async () => {
 
 test('names a damaged or moved record, but skips a damaged announcement', async () => {
   const hash = sha256Hex('targets')
-  const store = await Store.open(path)
+  const store = await PeerDatabase.open(path)
   await store.writeTrust(trusted('targets'))
   await store.writeAnnouncements([{ peer: 'p', envelope: bytes('e'), version: 1, chainId: 'c', receivedAtMs: 5 }])
   await store.writeValue('a', bytes('1'))
@@ -69,7 +69,7 @@ test('names a damaged or moved record, but skips a damaged announcement', async 
   await table('values').put('b', (await table('values').get('a'))!)
   await db.close()
 
-  const again = await Store.open(path)
+  const again = await PeerDatabase.open(path)
   await expect(again.readTrust()).rejects.toMatchObject({
     code: 'DataDirectoryDamaged',
     detail: { record: `${hash} in trust` }
@@ -80,13 +80,13 @@ test('names a damaged or moved record, but skips a damaged announcement', async 
 })
 
 test('detects a missing trust document', async () => {
-  const store = await Store.open(path)
+  const store = await PeerDatabase.open(path)
   await store.writeTrust(trusted('a', 'b'))
   await store.close()
   const db = new Level<string, Uint8Array>(path, { valueEncoding: 'view' })
   await db.sublevel('trust').del(sha256Hex('b'))
   await db.close()
-  const again = await Store.open(path)
+  const again = await PeerDatabase.open(path)
   await expect(again.readTrust()).rejects.toMatchObject({ code: 'DataDirectoryDamaged' })
   await again.close()
 })

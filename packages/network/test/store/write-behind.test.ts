@@ -1,11 +1,11 @@
 import { expect, onTestFinished, test, vi } from 'vitest'
-import { WriteBehind } from '../../src/store/write-behind.js'
+import { WriteBehindQueue } from '../../src/store/write-behind.js'
 
 test('writes a first change at once, and later changes together', async () => {
   vi.useFakeTimers()
   onTestFinished(() => void vi.useRealTimers())
   const batches: string[] = []
-  const unstored = new WriteBehind(async keys => void batches.push(keys.join('')))
+  const unstored = new WriteBehindQueue(async keys => void batches.push(keys.join('')))
   for (const key of 'abcb') {
     unstored.add(key)
     await vi.advanceTimersByTimeAsync(1)
@@ -17,7 +17,7 @@ test('writes a first change at once, and later changes together', async () => {
 
 test('a flush writes all changes, in batches of limited size', async () => {
   const sizes: number[] = []
-  const unstored = new WriteBehind(async keys => void sizes.push(keys.length))
+  const unstored = new WriteBehindQueue(async keys => void sizes.push(keys.length))
   for (let i = 0; i < 600; i++) unstored.add(`${i}`)
   await unstored.flush()
   expect(sizes).toEqual([256, 256, 88])

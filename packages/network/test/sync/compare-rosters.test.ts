@@ -1,15 +1,26 @@
-import { type Admission, type Announcement } from '@instar/core'
+import { type Announcement, type PeerAdmission } from '@instar/core'
 import { expect, test } from 'vitest'
 import type { Announcements } from '../../src/overlay/announcements.js'
-import { differencesFor, requestFor, requestReports, stampsOf, toSample } from '../../src/sync/compare-rosters.js'
-import { bucketsMax, digestOf } from '../../src/sync/digest.js'
-import { decodeMessage, encodeMessage, reportsMax, type Compare } from '../../src/sync/messages.js'
+import {
+  buildCompareRequest,
+  buildDifferencesResponse,
+  buildFailureReportsRequest,
+  listRosterStamps,
+  orderPeersForSampling
+} from '../../src/sync/compare-rosters.js'
+import { computeRosterDigest, rosterBucketsMax } from '../../src/sync/digest.js'
+import {
+  decodeSyncMessage,
+  encodeSyncMessage,
+  reportsPerRequestMax,
+  type RosterCompareRequest
+} from '../../src/sync/messages.js'
 
-function peersOf(length: number, admission: Admission) {
+function peersOf(length: number, admission: PeerAdmission) {
   return Array.from({ length }, () => ({ admission }))
 }
 
-const certified = (name: string): Admission => ({
+const certified = (name: string): PeerAdmission => ({
   by: 'certificate',
   class: name,
   groups: [],
@@ -21,7 +32,7 @@ const certified = (name: string): Admission => ({
 test('the sample for a newcomer has each peer once, and a small class near its beginning', () => {
   const small = peersOf(3, certified('Small'))
   const peers = [...peersOf(5000, certified('Large')), ...peersOf(5000, certified('Other')), ...small]
-  const sample = toSample(peers, () => true)
+  const sample = orderPeersForSampling(peers, () => true)
   expect([sample.length, new Set(sample).size]).toEqual([peers.length, peers.length])
   expect(sample.slice(0, 43).filter(peer => small.includes(peer))).toHaveLength(3)
 })
@@ -30,7 +41,7 @@ test('the sample begins with one peer of each class', () => {
   const peers = Array.from({ length: 100 }, (_, i) => peersOf(i + 1, certified(`Class${i}`))).flat()
   expect(
     new Set(
-      toSample(peers, () => true)
+      orderPeersForSampling(peers, () => true)
         .slice(0, 100)
         .map(({ admission }) => admission)
     ).size
@@ -39,7 +50,7 @@ test('the sample begins with one peer of each class', () => {
 
 test('the sample has the live peers of a class before its silent ones', () => {
   const live = peersOf(30, certified('Large'))
-  const sample = toSample([...peersOf(2000, certified('Large')), ...live], peer => live.includes(peer))
+  const sample = orderPeersForSampling([...peersOf(2000, certified('Large')), ...live], peer => live.includes(peer))
   expect(sample.slice(0, 30).every(peer => live.includes(peer))).toBe(true)
 })
 
@@ -67,12 +78,12 @@ function createRoster(seq: number, failedCount: number, isJoining = false): Anno
   } as unknown as Announcements
 }
 
-const ask = (asker: Announcements, server: Announcements): Compare =>
-  requestFor(asker, digestOf(stampsOf(server), bucketsMax))!.request
+const ask = (asker: Announcements, server: Announcements): RosterCompareRequest =>
+  buildCompareRequest(asker, computeRosterDigest(listRosterStamps(server), rosterBucketsMax))!.request
 
 /** Returns the indexes of the announcements in the response. */
-function respond(server: Announcements, request: Compare, sent?: WeakSet<Announcement>): number[] {
-  const { announcements } = differencesFor(server, request, 'asker', sent)
+function respond(server: Announcements, request: RosterCompareRequest, sent?: WeakSet<Announcement>): number[] {
+  const { announcements } = buildDifferencesResponse(server, request, 'asker', sent)
   return announcements.map(each => (each as unknown as { index: number }).index)
 }
 
@@ -80,7 +91,7 @@ test('the one missing failure report comes first among thousands of differences,
   const [asker, server] = [createRoster(1, 1000), createRoster(2, 1001)]
   const page = respond(server, ask(asker, server))
   expect([page[0], Math.min(...page), page.length]).toEqual([1000, 1000, 409])
-  expect(respond(server, requestReports(asker))).toEqual([1000])
+  expect(respond(server, buildFailureReportsRequest(asker))).toEqual([1000])
 })
 
 test('a request of 0.4.0 gets the failure reports of all buckets, the newest first, and each only once', () => {
@@ -97,7 +108,10 @@ test("failure reports do not fill a newcomer's sample", () => {
   expect(page.filter(index => index < 500).length).toBeLessThan(60)
 })
 
-test.each([reportsMax, reportsMax + 1])('the request of a peer with %i failure reports is a valid message', count => {
-  const request = ask(createRoster(1, count), createRoster(2, count))
-  expect(decodeMessage(encodeMessage(request))).toMatchObject({ verdict: 'accept' })
-})
+test.each([reportsPerRequestMax, reportsPerRequestMax + 1])(
+  'the request of a peer with %i failure reports is a valid message',
+  count => {
+    const request = ask(createRoster(1, count), createRoster(2, count))
+    expect(decodeSyncMessage(encodeSyncMessage(request))).toMatchObject({ verdict: 'accept' })
+  }
+)

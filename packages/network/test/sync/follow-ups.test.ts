@@ -1,12 +1,12 @@
 import { afterEach, beforeEach, expect, test, vi } from 'vitest'
 import { syncLimits } from '../../src/overlay/limits.js'
-import { FollowUps } from '../../src/sync/follow-ups.js'
-import { Serving } from '../../src/sync/serving.js'
+import { SyncFollowUpScheduler } from '../../src/sync/follow-ups.js'
+import { InboundSyncLimiter } from '../../src/sync/serving.js'
 
 beforeEach(() => void vi.useFakeTimers())
 afterEach(() => void vi.useRealTimers())
 
-type Page = Parameters<FollowUps['notePage']>[1]
+type Page = Parameters<SyncFollowUpScheduler['notePage']>[1]
 
 let memberCount = 0
 const createPage = (length: number, gap = Infinity): Page => ({
@@ -17,7 +17,7 @@ const createPage = (length: number, gap = Infinity): Page => ({
 /** `respond` plays the neighbours. It gets the number of exchanges so far. */
 function start(respond: (count: number, peer: string) => Page | Promise<Page>) {
   const asked: string[] = []
-  const followUps: FollowUps = new FollowUps({
+  const followUps: SyncFollowUpScheduler = new SyncFollowUpScheduler({
     limits: syncLimits,
     rosterSize: () => 10_000,
     pull: async peer => followUps.notePage(peer, await respond(asked.push(peer), peer))
@@ -26,7 +26,7 @@ function start(respond: (count: number, peer: string) => Page | Promise<Page>) {
 }
 
 test('a sync fetches 30,000 members from one neighbour, within its rate limit', async () => {
-  const serving = new Serving({ refusals: undefined, now: Date.now })
+  const serving = new InboundSyncLimiter({ refusals: undefined, now: Date.now })
   const { followUps, asked } = start(count => {
     serving.begin('newcomer', true, () => undefined)!.end()
     return createPage(300, count < 100 ? Infinity : 0)

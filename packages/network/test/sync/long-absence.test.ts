@@ -1,7 +1,7 @@
-import { haltsOf, refreshTimestamp } from '@instar/signer'
+import { effectiveHaltOrders, refreshTimestamp } from '@instar/signer'
 import { afterEach, expect, test } from 'vitest'
 import { makeNetwork } from '../authors.js'
-import { haltOf, rotationOf } from '../orders.js'
+import { signHaltDocument, signKeyRotation } from '../orders.js'
 import { startPeer, stopPeers, until } from '../peers.js'
 
 afterEach(stopPeers)
@@ -17,10 +17,10 @@ test('a peer that was off for a year gets all rotated keys, versions and halts f
   const nowMs = Date.now() + year
   const later: Uint8Array[] = []
   for (let i = 0; i < 3; i++) later.push(...(await network.next()))
-  later.push(await haltOf(network, 4, { expiresMs: Date.now() + 10 * year }))
+  later.push(await signHaltDocument(network, 4, { expiresMs: Date.now() + 10 * year }))
   // Replace all keys, even the root keys. This invalidates the signatures on all of the absent peer's documents.
-  const first = await rotationOf(network, ['root', 'timestamp'])
-  const second = await rotationOf(network, ['targets', 'snapshot'], [first.signers.get('root')!])
+  const first = await signKeyRotation(network, ['root', 'timestamp'])
+  const second = await signKeyRotation(network, ['targets', 'snapshot'], [first.signers.get('root')!])
   later.push(first.root, second.root)
   const { targets } = away.trust.state()
   const newest = JSON.parse(Buffer.from(later[8]!).toString()) as { signed: { version: number; targets: object } }
@@ -45,5 +45,5 @@ test('a peer that was off for a year gets all rotated keys, versions and halts f
   await until(() => back.versions().length === 4, 'it knows all versions')
   expect(back.trust.heads()).toEqual(neighbour.trust.heads())
   expect(back.trust.state().roots).toHaveLength(3)
-  expect(haltsOf(back.trust.state()).get(4)?.order).toBe('halt')
+  expect(effectiveHaltOrders(back.trust.state()).get(4)?.order).toBe('halt')
 })

@@ -1,13 +1,13 @@
 import { expect, test, vi } from 'vitest'
-import { Refusals } from '../../src/overlay/refusals.js'
+import { RejectionCounter } from '../../src/overlay/refusals.js'
 import { pino } from 'pino'
 import { FalseClaimBackoff } from '../../src/sync/false-claim-backoff.js'
-import { Serving } from '../../src/sync/serving.js'
+import { InboundSyncLimiter } from '../../src/sync/serving.js'
 
 function serving(limits = {}) {
   let nowMs = 0
-  const refusals = new Refusals({ log: pino({ level: 'silent' }) })
-  const slots = new Serving({
+  const refusals = new RejectionCounter({ log: pino({ level: 'silent' }) })
+  const slots = new InboundSyncLimiter({
     limits: { servedPerPeerMax: 2, servedMax: 4, servedDialledMax: 1, servedLongMs: 5000, ...limits },
     refusals,
     now: () => nowMs
@@ -52,8 +52,8 @@ test('limits the rate of syncs and of bytes for each peer', () => {
   expect([exchange(), exchange(), exchange(), exchange()].map(Boolean)).toEqual([true, true, true, false])
   at(1000)
   const served = exchange()
-  served?.sent(1000)
-  expect(() => served?.sent(1)).toThrow('used up its download quota')
+  served?.countSentBytes(1000)
+  expect(() => served?.countSentBytes(1)).toThrow('used up its download quota')
 })
 
 test('the backoff for a peer that makes false claims doubles each time, until it is cleared', () => {

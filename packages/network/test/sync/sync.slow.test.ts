@@ -5,14 +5,14 @@ import { lpStream } from '@libp2p/utils'
 import { multiaddr } from '@multiformats/multiaddr'
 import { afterEach, expect, test } from 'vitest'
 import { decompress } from '../../src/overlay/compression.js'
-import { descriptorOf, makeNetwork } from '../authors.js'
-import { contentAt, startPeer, stopPeers, until, type TestPeer } from '../peers.js'
-import { decodeContainer, encodeContainer, type Container } from '../../src/overlay/container.js'
-import { createNode, type Node } from '../../src/overlay/libp2p-node.js'
+import { createDescriptor, makeNetwork } from '../authors.js'
+import { createAnnouncementContent, startPeer, stopPeers, until, type TestPeer } from '../peers.js'
+import { decodeMessageContainer, encodeMessageContainer, type MessageContainer } from '../../src/overlay/container.js'
+import { createNode, type Libp2pNode } from '../../src/overlay/libp2p-node.js'
 import { headTopicName } from '../../src/overlay/topics.js'
-import { noPrivacy } from '../../src/overlay/privacy.js'
-import { catchUp } from '../../src/sync/catch-up.js'
-import { decodeMessage, encodeMessage, syncProtocol } from '../../src/sync/messages.js'
+import { openNetworkPrivacy } from '../../src/overlay/privacy.js'
+import { pullFromAllNeighbours } from '../../src/sync/catch-up.js'
+import { decodeSyncMessage, encodeSyncMessage, syncProtocol } from '../../src/sync/messages.js'
 
 afterEach(stopPeers)
 
@@ -73,7 +73,7 @@ test('a peer finds new versions through periodic syncs and through announcements
   await until(() => third.versions().length === 2 && first.overlay.neighbours().has(third.id), 'a third one is there')
   for (const document of await next()) await first.trust.submit(document, 'the operator')
   await until(() => {
-    first.announcements.announce(contentAt(2, { newest: 3 }))
+    first.announcements.announce(createAnnouncementContent(2, { newest: 3 }))
     return third.versions().length === 3
   }, 'the third one asks because of an announcement')
 })
@@ -87,13 +87,13 @@ test('bans a peer that sends invalid documents, and asks another one', async () 
     syncProtocol,
     async (stream: Stream) => {
       const frames = lpStream(stream)
-      const read = decodeMessage(decompress((await frames.read()).subarray(), Infinity))
+      const read = decodeSyncMessage(decompress((await frames.read()).subarray(), Infinity))
       if (read.verdict !== 'accept' || read.value.type !== 'hello') return
       await frames.write(
-        encodeMessage({ ...read.value, known: [], heads: good.trust.heads(), version: 1, announcements: [] })
+        encodeSyncMessage({ ...read.value, known: [], heads: good.trust.heads(), version: 1, announcements: [] })
       )
       await frames.read()
-      await frames.write(encodeMessage({ type: 'documents', documents: [Buffer.from('garbage')] }))
+      await frames.write(encodeSyncMessage({ type: 'documents', documents: [Buffer.from('garbage')] }))
     },
     { force: true }
   )
@@ -124,20 +124,20 @@ test('catchUp pulls from all neighbours, and returns the documents or the error 
   for (const document of await next()) await good.trust.submit(document, 'the operator')
   await peer.overlay.connect(stalled.address)
   await until(() => peer.overlay.neighbours().size === 2, 'it has two neighbours')
-  const asked = await catchUp(peer, new AbortController().signal)
+  const asked = await pullFromAllNeighbours(peer, new AbortController().signal)
   expect(peer.versions()).toHaveLength(2)
   const { targets } = good.trust.heads()
   expect(asked.find(each => each.peer === good.id)?.heads).toMatchObject({ targets })
   expect(asked.find(each => each.peer === stalled.id)).toMatchObject({ failure: expect.any(String) as string })
-  await expect(catchUp(peer, AbortSignal.abort(new Error('the caller has gone')))).rejects.toThrow(
+  await expect(pullFromAllNeighbours(peer, AbortSignal.abort(new Error('the caller has gone')))).rejects.toThrow(
     'the caller has gone'
   )
 })
 
 test('catchUp does not wait for a frozen neighbour', async () => {
-  const overlay = { neighbours: () => new Set(['frozen']), privacy: noPrivacy }
+  const overlay = { neighbours: () => new Set(['frozen']), privacy: openNetworkPrivacy }
   const sync = { pullFrom: () => new Promise<never>(() => undefined) }
-  const asked = await catchUp({ overlay, sync }, new AbortController().signal, 1)
+  const asked = await pullFromAllNeighbours({ overlay, sync }, new AbortController().signal, 1)
   expect(asked).toEqual([{ peer: 'frozen', failure: expect.any(String) as string }])
 })
 
@@ -162,7 +162,8 @@ test('does not ban a peer that stops during a sync', async () => {
 test('does not ban a member whose sync has a newer format, and asks for an update', async () => {
   const { network, documents } = await makeNetwork()
   const [peer, newer] = [await startPeer({ network, documents }), await startPeer({ network, documents })]
-  const answer = (stream: Stream) => lpStream(stream).write(encodeContainer({ type: 'novel', formats: [2, 3] }, []))
+  const answer = (stream: Stream) =>
+    lpStream(stream).write(encodeMessageContainer({ type: 'novel', formats: [2, 3] }, []))
   await newer.overlay.handle(syncProtocol, answer, { force: true })
   await peer.overlay.connect(newer.address)
   await until(() => peer.unreadable.length > 0, 'it notices the newer format')
@@ -173,7 +174,7 @@ test('a peer without the root document pulls it from the sender of a gossiped me
   const { network, documents } = await makeNetwork()
   const [first, ...others] = await startNetwork(4, [], network)
   await until(() => others.every(each => each.overlay.neighbours().size === 3), 'everyone meets everyone')
-  await until(() => others.every(each => each.heads.followers().length === 3), 'everyone follows the topic')
+  await until(() => others.every(each => each.heads.listSubscribers().length === 3), 'everyone follows the topic')
   // Only the first peer gets the root document. Root documents are never gossiped, so the other peers must fetch it.
   for (const document of documents) await first!.trust.submit(document, 'the operator')
   await until(() => allAt(others, 1), 'everyone has pulled what was missing')
@@ -183,8 +184,8 @@ test('a descriptor that is too large for gossip reaches all peers', async () => 
   const { network, documents, next } = await makeNetwork()
   const peers = await startNetwork(4, documents, network)
   await until(() => allAt(peers, 1), 'everyone knows version 1')
-  await until(() => peers.every(each => each.heads.followers().length === 3), 'everyone follows the topic')
-  const [old] = descriptorOf(network, 2, network).classes
+  await until(() => peers.every(each => each.heads.listSubscribers().length === 3), 'everyone follows the topic')
+  const [old] = createDescriptor(network, 2, network).classes
   const { oldClass: _, ...added } = old!
   const classes = Array.from({ length: 60 }, (_, i) => ({ ...added, newClass: `Class${i}` }))
   const second = await next({ classes: [old!, ...classes] })
@@ -197,7 +198,7 @@ test('a new timestamp reaches all peers and extends how long their metadata are 
   const { network, documents, refresh } = await makeNetwork()
   const peers = await startNetwork(3, documents, network)
   await until(() => allAt(peers, 1), 'everyone knows version 1')
-  await until(() => peers.every(each => each.heads.followers().length === 2), 'everyone follows the topic')
+  await until(() => peers.every(each => each.heads.listSubscribers().length === 2), 'everyone follows the topic')
   const before = peers[1]!.trust.freshUntilMs()
   for (const document of await refresh()) await peers[0]!.trust.submit(document, 'the operator')
   await until(() => peers.every(each => each.trust.freshUntilMs() > before), 'everyone trusts for longer')
@@ -216,17 +217,18 @@ test('does not relay refused messages', async () => {
   const heads = JSON.parse(JSON.stringify(peer.trust.heads())) as Json
   const bad = [
     Buffer.from('garbage'),
-    encodeContainer({ format: 1, heads }, [Buffer.from('garbage')]),
-    encodeContainer({ format: 1, heads }, await stranger.next()),
-    encodeContainer({ format: 1, heads }, stranger.documents.slice(1)),
-    encodeContainer({ format: 2, heads }, []),
-    encodeContainer({ format: 1, heads }, [new Uint8Array(20_000)])
+    encodeMessageContainer({ format: 1, heads }, [Buffer.from('garbage')]),
+    encodeMessageContainer({ format: 1, heads }, await stranger.next()),
+    encodeMessageContainer({ format: 1, heads }, stranger.documents.slice(1)),
+    encodeMessageContainer({ format: 2, heads }, []),
+    encodeMessageContainer({ format: 1, heads }, [new Uint8Array(20_000)])
   ]
   for (const message of bad) await attacker.services.pubsub.publish(topic, message)
   const good = await next()
-  await friend.services.pubsub.publish(topic, encodeContainer({ format: 1, heads }, [...good]))
+  await friend.services.pubsub.publish(topic, encodeMessageContainer({ format: 1, heads }, [...good]))
   await until(() => peer.versions().length === 2, 'the valid message is accepted')
-  const partsOf = (message: Uint8Array) => (decodeContainer(message) as { value: Container }).value.parts.map(toHex)
+  const partsOf = (message: Uint8Array) =>
+    (decodeMessageContainer(message) as { value: MessageContainer }).value.parts.map(toHex)
   const relayed = () => witnessed.map(partsOf)
   await until(() => relayed().some(parts => parts.at(-1) === toHex(good.at(-1)!)), 'the valid message is relayed')
   // The third peer has received only documents of this network, and none of the attacker's.
@@ -234,11 +236,11 @@ test('does not relay refused messages', async () => {
   for (const parts of relayed()) expect(parts.filter(part => !genuine.has(part))).toEqual([])
 })
 
-const programs: Node[] = []
+const programs: Libp2pNode[] = []
 afterEach(() => Promise.all(programs.splice(0).map(async program => program.stop())))
 
 /** Starts a program that takes part in gossip, although it is not a peer. */
-async function startProgram(topic: string, peer: TestPeer): Promise<Node> {
+async function startProgram(topic: string, peer: TestPeer): Promise<Libp2pNode> {
   const program = await createNode({
     identity: await generateKeyPair('Ed25519'),
     listen: [],

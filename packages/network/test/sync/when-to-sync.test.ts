@@ -3,8 +3,8 @@ import { lpStream } from '@libp2p/utils'
 import { afterEach, expect, test } from 'vitest'
 import { decompress } from '../../src/overlay/compression.js'
 import { makeNetwork } from '../authors.js'
-import { contentAt, startPeer, stopPeers, until, type TestPeer } from '../peers.js'
-import { decodeMessage, encodeMessage, syncProtocol } from '../../src/sync/messages.js'
+import { createAnnouncementContent, startPeer, stopPeers, until, type TestPeer } from '../peers.js'
+import { decodeSyncMessage, encodeSyncMessage, syncProtocol } from '../../src/sync/messages.js'
 
 afterEach(stopPeers)
 
@@ -25,14 +25,14 @@ test('a sync continues after a page that another neighbour has delivered first',
   const [peer, neighbour] = [await startPeer({ network, ...noRegularSync }), await startPeer({ network })]
   async function sendTwoPages(stream: Stream) {
     const frames = lpStream(stream)
-    const hello = decodeMessage(decompress((await frames.read()).subarray(), Infinity))
+    const hello = decodeSyncMessage(decompress((await frames.read()).subarray(), Infinity))
     if (hello.verdict !== 'accept' || hello.value.type !== 'hello') return
-    await frames.write(encodeMessage({ ...hello.value, heads: complete.trust.heads() }))
+    await frames.write(encodeSyncMessage({ ...hello.value, heads: complete.trust.heads() }))
     await frames.read()
     for (const document of documents) await peer.trust.submit(document, 'another neighbour')
-    await frames.write(encodeMessage({ type: 'documents', documents }))
+    await frames.write(encodeSyncMessage({ type: 'documents', documents }))
     await frames.read()
-    await frames.write(encodeMessage({ type: 'documents', documents: later }))
+    await frames.write(encodeSyncMessage({ type: 'documents', documents: later }))
   }
   await neighbour.overlay.handle(syncProtocol, sendTwoPages, { force: true })
 
@@ -48,10 +48,10 @@ test('a newcomer syncs again as soon as the peer of its ticket has joined', asyn
   const newcomer = await startPeer({ network, documents, namedPeers, isJoining: true, ...noRegularSync })
   const syncs = recordSyncs(newcomer)
   await newcomer.overlay.connect(inviter.address)
-  await until(() => syncs.length > 0 && inviter.announcements.followers().length === 1, 'they have met')
+  await until(() => syncs.length > 0 && inviter.announcements.listSubscribers().length === 1, 'they have met')
   expect(syncs).toEqual([true])
 
-  inviter.announcements.announce(contentAt(1))
+  inviter.announcements.announce(createAnnouncementContent(1))
   await until(() => syncs.length > 1, 'the newcomer syncs again')
   expect(syncs).toEqual([true, false])
 })
@@ -68,10 +68,10 @@ test('relayed claims of a newer version cause one sync in ten seconds for each c
 
   let version = 10
   async function syncsCausedBy({ announcements }: TestPeer): Promise<number> {
-    const [before, previous] = [syncs.length, announcements.own()]
-    announcements.announce(contentAt(version++))
-    await until(() => announcements.own() !== previous, 'the claim is signed')
-    expect((await peer.announcements.submit(announcements.own()!, relay.id)).verdict).toBe('accept')
+    const [before, previous] = [syncs.length, announcements.ownEnvelope()]
+    announcements.announce(createAnnouncementContent(version++))
+    await until(() => announcements.ownEnvelope() !== previous, 'the claim is signed')
+    expect((await peer.announcements.submit(announcements.ownEnvelope()!, relay.id)).verdict).toBe('accept')
     // This sync waits for one that the claim has started.
     await peer.sync.pullFrom(relay.id)
     return syncs.length - before - 1

@@ -5,7 +5,12 @@ import { join } from 'node:path'
 import { createInterface } from 'node:readline'
 import { fileURLToPath } from 'node:url'
 import { InstarError, sha256Hex } from '@instar/core'
-import { documentsOf, emptyTrust, trust as judge, type TrustState } from '@instar/signer'
+import {
+  createEmptyTrustState,
+  verifyTrustDocument as judge,
+  listDocumentsToStore,
+  type TrustState
+} from '@instar/signer'
 import { pino } from 'pino'
 import { afterEach, expect, test } from 'vitest'
 import { makeNetwork } from '../authors.js'
@@ -23,7 +28,7 @@ async function makeHistory(publications: number) {
   const { network, documents, next, refresh } = await makeNetwork()
   const all = [...documents]
   for (let i = 0; i < publications; i++) all.push(...(await next()), ...(await refresh()))
-  let state = emptyTrust(network)
+  let state = createEmptyTrustState(network)
   const prints = [printOf(state)]
   for (const document of all) {
     state = judge(state, document, Date.now()).state
@@ -36,7 +41,7 @@ async function makeHistory(publications: number) {
 
 function printOf(state: TrustState): string {
   return sha256Hex(
-    documentsOf(state)
+    listDocumentsToStore(state)
       .flatMap(({ info: { hash, as } }) => [hash, as])
       .join()
   )

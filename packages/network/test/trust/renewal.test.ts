@@ -1,17 +1,17 @@
-import { defined } from '@instar/core'
+import { omitUndefined } from '@instar/core'
 import { pino } from 'pino'
 import { afterEach, expect, test } from 'vitest'
 import { makeNetwork, type TestNetwork } from '../authors.js'
-import { haltOf } from '../orders.js'
+import { signHaltDocument } from '../orders.js'
 import { stopPeers } from '../peers.js'
-import { simulatedClock, type SimulatedClock } from '../simulated-clock.js'
+import { createSimulatedClock, type SimulatedClock } from '../simulated-clock.js'
 import type { AuditEntry } from '../../src/store/audit-line.js'
 import { openOnlineSigner } from '../../src/trust/online-signer.js'
-import { Renewal, type RenewalInit } from '../../src/trust/renewal.js'
+import { TrustRenewal, type TrustRenewalInit } from '../../src/trust/renewal.js'
 import { TrustService } from '../../src/trust/trust-service.js'
 
 const day = 86_400_000
-const renewals: Renewal[] = []
+const renewals: TrustRenewal[] = []
 afterEach(async () => {
   await Promise.all(renewals.splice(0).map(each => each.stop()))
   await stopPeers()
@@ -19,7 +19,7 @@ afterEach(async () => {
 
 interface Signing {
   readonly trust: TrustService
-  readonly renewal: Renewal
+  readonly renewal: TrustRenewal
   readonly signed: AuditEntry[]
 }
 
@@ -33,7 +33,7 @@ interface SigningInit {
   readonly checkEveryMs?: number
   /** If set, `caughtUp` is called before `start`, as if the peer had received the newest documents very quickly. */
   readonly isCaughtUp?: true
-  readonly isClockWrong?: NonNullable<RenewalInit['isClockWrong']>
+  readonly isClockWrong?: NonNullable<TrustRenewalInit['isClockWrong']>
 }
 
 /** Starts a trust service and its renewal, without a disk or a network. */
@@ -43,7 +43,7 @@ async function startSigning(init: SigningInit): Promise<Signing> {
   const signed: AuditEntry[] = []
   const audit = {
     setAtStart: 0,
-    refused: () => undefined,
+    logRejection: () => undefined,
     append: async (...entries: readonly AuditEntry[]) =>
       void signed.push(...entries.filter(({ event }) => event === 'signed'))
   }
@@ -58,18 +58,18 @@ async function startSigning(init: SigningInit): Promise<Signing> {
     onFact: () => undefined
   })
   await trust.start()
-  const renewal = new Renewal({
+  const renewal = new TrustRenewal({
     trust,
     signer: await openOnlineSigner({ directory: init.keys ?? network.keys, index, signers }),
     audit,
     ...clock,
-    ...defined({ isClockWrong: init.isClockWrong }),
+    ...omitUndefined({ isClockWrong: init.isClockWrong }),
     random: init.random ?? (() => 0.5),
     checkEveryMs,
     log
   })
   renewals.push(renewal)
-  if (init.isCaughtUp === true) renewal.caughtUp()
+  if (init.isCaughtUp === true) renewal.markCaughtUp()
   renewal.start()
   return { trust, renewal, signed }
 }
@@ -90,9 +90,9 @@ function connect(...peers: readonly Signing[]): void {
 const numbers = ({ trust }: Signing) => [trust.state().snapshot?.version, trust.state().timestamp?.version]
 
 test('renews timestamp and snapshot soon after half of their lifetime, throughout a year', async () => {
-  const clock = simulatedClock(Date.now())
+  const clock = createSimulatedClock(Date.now())
   const peer = await startSigning({ network: await makeNetwork(), clock })
-  peer.renewal.caughtUp()
+  peer.renewal.markCaughtUp()
   await clock.pass(3.5 * day)
   expect(numbers(peer)).toEqual([1, 1])
   await clock.pass(0.4 * day)
@@ -109,7 +109,7 @@ test('renews timestamp and snapshot soon after half of their lifetime, throughou
 }, 60_000)
 
 test('signs nothing while its neighbours report a wrong clock, and continues when the clock is corrected', async () => {
-  const clock = simulatedClock(Date.now())
+  const clock = createSimulatedClock(Date.now())
   let isWrong = true
   const isClockWrong = () => isWrong
   const peer = await startSigning({ network: await makeNetwork(), clock, isClockWrong, isCaughtUp: true })
@@ -121,10 +121,10 @@ test('signs nothing while its neighbours report a wrong clock, and continues whe
 })
 
 test('signs a snapshot and a timestamp at once after a publication without them', async () => {
-  const clock = simulatedClock(Date.now())
+  const clock = createSimulatedClock(Date.now())
   const network = await makeNetwork()
   const peer = await startSigning({ network, clock })
-  peer.renewal.caughtUp()
+  peer.renewal.markCaughtUp()
   await clock.pass(1000)
   const documents = await network.next()
   for (const document of [documents[0]!, documents.at(-1)!]) await peer.trust.submit(document, 'the publisher')
@@ -140,7 +140,7 @@ test('signs a snapshot and a timestamp at once after a publication without them'
   expect(peer.signed).toHaveLength(2)
 
   // A new halt document also needs a new snapshot, or peers could no longer confirm that their trust documents are current.
-  await peer.trust.submit(await haltOf(network, 2, { expiresMs: clock.wallMs() + 365 * day }), 'an operator')
+  await peer.trust.submit(await signHaltDocument(network, 2, { expiresMs: clock.wallMs() + 365 * day }), 'an operator')
   expect(peer.trust.freshUntilMs()).toBe(0)
   await clock.pass(1000)
   expect(peer.trust.freshUntilMs()).toBeGreaterThan(clock.wallMs())
@@ -148,10 +148,10 @@ test('signs a snapshot and a timestamp at once after a publication without them'
 })
 
 test('signs nothing if a publication contains its own snapshot', async () => {
-  const clock = simulatedClock(Date.now())
+  const clock = createSimulatedClock(Date.now())
   const network = await makeNetwork()
   const peer = await startSigning({ network, clock })
-  peer.renewal.caughtUp()
+  peer.renewal.markCaughtUp()
   await clock.pass(1000)
   for (const document of await network.next()) {
     await peer.trust.submit(document, 'the publisher')
@@ -162,14 +162,14 @@ test('signs nothing if a publication contains its own snapshot', async () => {
 })
 
 test('only one of two signers signs, and the other takes over when it stops', async () => {
-  const clock = simulatedClock(Date.now())
+  const clock = createSimulatedClock(Date.now())
   const network = await makeNetwork()
   const both = [
     await startSigning({ network, clock, index: 0, signers: 2, random: () => 0.2 }),
     await startSigning({ network, clock, index: 1, signers: 2, random: () => 0.9 })
   ]
   connect(...both)
-  for (const { renewal } of both) renewal.caughtUp()
+  for (const { renewal } of both) renewal.markCaughtUp()
   await clock.pass(12 * day)
   // The second signer finds that the documents are already renewed.
   expect(both.map(({ signed }) => signed.length)).toEqual([3, 0])
@@ -185,13 +185,13 @@ test.each([
   ['with different document numbers', 2],
   ['that are both configured as the only signer', 1]
 ])('two signers %s that sign at the same time end with the same fresh documents', async (_, signers) => {
-  const clock = simulatedClock(Date.now())
+  const clock = createSimulatedClock(Date.now())
   const network = await makeNetwork()
   const both = [
     await startSigning({ network, clock, index: 0, signers }),
     await startSigning({ network, clock, index: signers - 1, signers })
   ]
-  for (const { renewal } of both) renewal.caughtUp()
+  for (const { renewal } of both) renewal.markCaughtUp()
   const documents = await network.next()
   for (const { trust } of both)
     for (const document of [documents[0]!, documents.at(-1)!]) await trust.submit(document, 'x')
@@ -210,7 +210,7 @@ test.each([
 })
 
 test('signs nothing until it has caught up with its neighbours, or has had no neighbours for a minute', async () => {
-  const clock = simulatedClock(Date.now() + 30 * day)
+  const clock = createSimulatedClock(Date.now() + 30 * day)
   const network = await makeNetwork()
   const peer = await startSigning({ network, clock })
   await clock.pass(30_000)
@@ -222,16 +222,16 @@ test('signs nothing until it has caught up with its neighbours, or has had no ne
 })
 
 test('signs at once if the first sync was complete before it started', async () => {
-  const clock = simulatedClock(Date.now() + 30 * day)
+  const clock = createSimulatedClock(Date.now() + 30 * day)
   const peer = await startSigning({ network: await makeNetwork(), clock, isCaughtUp: true })
   await clock.pass(1000)
   expect(peer.signed).toHaveLength(1)
 })
 
 test('renews within three minutes after the machine slept, but signs nothing while the clock is wrong for a moment', async () => {
-  const clock = simulatedClock(Date.now())
+  const clock = createSimulatedClock(Date.now())
   const peer = await startSigning({ network: await makeNetwork(), clock, checkEveryMs: 60_000 })
-  peer.renewal.caughtUp()
+  peer.renewal.markCaughtUp()
   await clock.pass(3_600_000)
   const nowMs = clock.wallMs()
   clock.setWall(nowMs + 3650 * day)
@@ -245,11 +245,11 @@ test('renews within three minutes after the machine slept, but signs nothing whi
 })
 
 test('reports when it will sign next, and reports if the root document does not list its keys', async () => {
-  const clock = simulatedClock(Date.now())
+  const clock = createSimulatedClock(Date.now())
   const network = await makeNetwork()
   const stranger = await makeNetwork()
   const peer = await startSigning({ network, clock, keys: stranger.keys })
-  peer.renewal.caughtUp()
+  peer.renewal.markCaughtUp()
   await clock.pass(1000)
   expect(peer.renewal.status().problem).toBeUndefined()
   expect(peer.renewal.status().nextMs).toBeGreaterThan(clock.wallMs() + 3 * day)

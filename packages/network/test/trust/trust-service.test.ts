@@ -1,9 +1,9 @@
 import { afterEach, expect, test, vi } from 'vitest'
 import { encodeDescriptor } from '@instar/core'
-import { descriptorOf, makeNetwork } from '../authors.js'
-import { haltOf, rotationOf, twinOf } from '../orders.js'
+import { createDescriptor, makeNetwork } from '../authors.js'
+import { signForkedVersion, signHaltDocument, signKeyRotation } from '../orders.js'
 import { startPeer, stopPeers } from '../peers.js'
-import { auditTail } from '../../src/store/check-audit.js'
+import { loadAuditLogTail } from '../../src/store/check-audit.js'
 import { openDataDirectory } from '../../src/store/data-directory.js'
 
 afterEach(stopPeers)
@@ -90,10 +90,10 @@ test('stores no document that is unsigned, changed, signed by unknown keys, out 
     ),
     ...stranger.documents,
     ...(await stranger.next()),
-    encodeDescriptor(descriptorOf(network, 2, chainId)),
-    encodeDescriptor({ ...descriptorOf(network, 1, network), title: 'Another version 1' }),
-    encodeDescriptor(descriptorOf(network, 3, chainId)),
-    encodeDescriptor({ ...descriptorOf(network, 2, chainId), notes: 'x'.repeat(4000) }).subarray(10),
+    encodeDescriptor(createDescriptor(network, 2, chainId)),
+    encodeDescriptor({ ...createDescriptor(network, 1, network), title: 'Another version 1' }),
+    encodeDescriptor(createDescriptor(network, 3, chainId)),
+    encodeDescriptor({ ...createDescriptor(network, 2, chainId), notes: 'x'.repeat(4000) }).subarray(10),
     Buffer.alloc(300 * 1024, 0x7b),
     Buffer.from('garbage'),
     new Uint8Array()
@@ -111,13 +111,13 @@ test('writes each change of trust to the audit log before it reports the change'
   const heard: number[] = []
   peer.trust.onChange(() => heard.push(peer.directory.audit.head().seq))
   for (const document of await network.next()) await peer.trust.submit(document, 'a neighbour')
-  await peer.trust.submit(await haltOf(network, 2), 'a neighbour')
-  await peer.trust.submit((await twinOf(network)).targets, 'another one')
-  await peer.trust.submit((await rotationOf(network, ['timestamp'])).root, 'the operator')
+  await peer.trust.submit(await signHaltDocument(network, 2), 'a neighbour')
+  await peer.trust.submit((await signForkedVersion(network)).targets, 'another one')
+  await peer.trust.submit((await signKeyRotation(network, ['timestamp'])).root, 'the operator')
   await peer.trust.submit(Buffer.from('garbage'), 'a stranger')
   const chainId = peer.trust.newest().chainId.slice(0, 16)
   await peer.stop()
-  const lines = (await auditTail(peer.directory.paths.root, 100)).map(
+  const lines = (await loadAuditLogTail(peer.directory.paths.root, 100)).map(
     line => JSON.parse(line) as Record<string, unknown>
   )
   const after = lines.slice(lines.findIndex(({ from }) => from === 'a neighbour'))
@@ -154,7 +154,7 @@ test('adds the trusted documents to the audit log if a crash prevented their ent
   const set = await directory.store.writeTrust(stored)
   await directory.close()
   await (await startPeer({ network, root })).stop()
-  const last = (await auditTail(root, 1)).map(line => JSON.parse(line) as Record<string, unknown>)
+  const last = (await loadAuditLogTail(root, 1)).map(line => JSON.parse(line) as Record<string, unknown>)
   expect(last).toMatchObject([{ event: 'recovered', set, root: 1, targets: 1, snapshot: 1, timestamp: 1, version: 1 }])
 })
 

@@ -21,15 +21,15 @@ import { basename, dirname } from 'node:path'
 import { text } from 'node:stream/consumers'
 import { pipeline } from 'node:stream/promises'
 import { createGunzip, createGzip } from 'node:zlib'
-import { closing, InstarError, messageOf } from '@instar/core'
-import { replaceFile, toDiskError } from '@instar/disk'
-import { extendedAttributesOf, isWhiteout, makeWhiteout, setExtendedAttributes, setOwner } from '@instar/program'
+import { InstarError, messageOf, useAndClose } from '@instar/core'
+import { replaceFileAtomically, toDiskError } from '@instar/disk'
+import { isWhiteout, loadExtendedAttributes, makeWhiteout, setExtendedAttributes, setOwner } from '@instar/program'
 import { extract, pack, type Header, type Pack } from 'tar-stream'
 import * as z from 'zod'
 
-const digestName = 'SHA256'
+const digestEntryName = 'SHA256'
 /** All tar programs ignore a PAX record with this name. */
-const recordName = 'comment'
+const paxRecordName = 'comment'
 
 const entrySchema = z.strictObject({
   path: z.string(),
@@ -42,24 +42,24 @@ const entrySchema = z.strictObject({
   mtimeMs: z.number(),
   attributes: z.array(z.tuple([z.string(), z.string()]))
 })
-type Entry = z.infer<typeof entrySchema>
+type ArchiveEntry = z.infer<typeof entrySchema>
 
 /** Runs `work` with the permissions of the user who owns a folder. */
-export type AsOwner = (work: () => Promise<void>) => Promise<void>
+export type RunAsOwner = (work: () => Promise<void>) => Promise<void>
 
 /** Packs a folder into an archive that only its owner can read. The file gets its final name only when it is complete and on disk. */
 export function packFolder(
   folder: string,
   file: string,
   signal: AbortSignal,
-  asOwner: AsOwner = work => work()
+  asOwner: RunAsOwner = work => work()
 ): Promise<void> {
-  return replaceFile(
+  return replaceFileAtomically(
     file,
     handle =>
       asOwner(async () => {
         const archive = pack()
-        addAll(archive, folder).catch((thrown: unknown) => archive.destroy(thrown as Error))
+        addFolderEntries(archive, folder).catch((thrown: unknown) => archive.destroy(thrown as Error))
         await pipeline(archive, createGzip({ level: 1 }), chunks => writeFile(handle, chunks), { signal })
       }),
     0o600,
@@ -69,35 +69,40 @@ export function packFolder(
   )
 }
 
-async function addAll(archive: Pack, folder: string): Promise<void> {
+async function addFolderEntries(archive: Pack, folder: string): Promise<void> {
   const hash = createHash('sha256')
   const firstNames = new Map<number, string>()
   const paths = await readdir(folder, 'latin1')
   for (const path of paths) {
-    const source = inFolder(folder, path)
+    const source = joinRawPath(folder, path)
     const stats = await lstat(source)
-    const entry = await entryOf(path, source, stats, firstNames.get(stats.ino))
+    const entry = await buildEntry(path, source, stats, firstNames.get(stats.ino))
     if (entry.type === 'file' && stats.nlink > 1 && Number.isSafeInteger(stats.ino)) firstNames.set(stats.ino, path)
     if (entry.type === 'directory') for (const name of await readdir(source, 'latin1')) paths.push(`${path}/${name}`)
     const record = JSON.stringify(entry)
     hash.update(record)
     const [name, linkname] = [toBytes(path).toString(), toBytes(entry.target).toString()]
-    const header = { ...entry, name, linkname, mtime: stats.mtime, pax: { [recordName]: record } }
-    if (entry.type === 'file') await pipeline(hashed(createReadStream(source), hash), archive.entry(header))
+    const header = { ...entry, name, linkname, mtime: stats.mtime, pax: { [paxRecordName]: record } }
+    if (entry.type === 'file') await pipeline(hashChunks(createReadStream(source), hash), archive.entry(header))
     else await new Promise(resolve => archive.entry(header, resolve).on('error', resolve))
   }
   // The pipeline of the whole archive reports errors.
-  archive.entry({ name: digestName }, hash.digest('hex')).on('error', () => undefined)
+  archive.entry({ name: digestEntryName }, hash.digest('hex')).on('error', () => undefined)
   archive.finalize()
 }
 
-async function entryOf(path: string, source: Buffer, stats: Stats, firstName: string | undefined): Promise<Entry> {
+async function buildEntry(
+  path: string,
+  source: Buffer,
+  stats: Stats,
+  firstName: string | undefined
+): Promise<ArchiveEntry> {
   const { uid, gid, mtimeMs } = stats
   const plain = { path, target: '', size: 0, mode: stats.mode & 0o7777, uid, gid, mtimeMs, attributes: [] }
   if (stats.isSymbolicLink()) return { ...plain, type: 'symlink', target: await readlink(source, 'latin1') }
   if (isWhiteout(stats)) return { ...plain, type: 'character-device' }
   if (firstName !== undefined) return { ...plain, type: 'link', target: firstName }
-  const attributes = [...extendedAttributesOf(source)]
+  const attributes = [...loadExtendedAttributes(source)]
   return stats.isDirectory()
     ? { ...plain, type: 'directory', attributes }
     : { ...plain, type: 'file', size: stats.size, attributes }
@@ -112,7 +117,7 @@ async function entryOf(path: string, source: Buffer, stats: Stats, firstName: st
 export async function unpackFolder(file: string, folder: string, opened?: FileHandle): Promise<void> {
   const archive = extract()
   const hash = createHash('sha256')
-  const made = new Map<string, Entry>()
+  const extracted = new Map<string, ArchiveEntry>()
   const reading = pipeline(opened?.createReadStream() ?? createReadStream(file), createGunzip(), archive)
   // The loop below gets the same error.
   reading.catch(() => undefined)
@@ -120,49 +125,49 @@ export async function unpackFolder(file: string, folder: string, opened?: FileHa
     let digest: string | undefined
     for await (const content of archive) {
       const { name, size, pax } = content.header as Header & { pax?: Record<string, string> | null }
-      const record = pax?.[recordName]
+      const record = pax?.[paxRecordName]
       if (record !== undefined) {
         hash.update(record)
-        await create(folder, entrySchema.parse(JSON.parse(record)), hashed(content, hash), made)
+        await extractEntry(folder, entrySchema.parse(JSON.parse(record)), hashChunks(content, hash), extracted)
         content.resume()
-      } else if (name === digestName && size === 64) digest = await text(content)
+      } else if (name === digestEntryName && size === 64) digest = await text(content)
       else throw new Error('Instar has not written it')
     }
     await reading
     if (digest !== hash.digest('hex')) throw new Error('its checksum does not match')
   } catch (cause) {
     if ((cause as { syscall?: string }).syscall !== undefined) throw toDiskError(folder, cause)
-    const flaw = cause instanceof z.ZodError ? 'an entry is invalid' : messageOf(cause)
-    const message = `${file} is not a complete and unchanged backup (${flaw}): use another copy. Nothing was restored.`
+    const problem = cause instanceof z.ZodError ? 'an entry is invalid' : messageOf(cause)
+    const message = `${file} is not a complete and unchanged backup (${problem}): use another copy. Nothing was restored.`
     throw new InstarError('BadInput', message, { cause })
   }
   // Set the attributes in reverse order, so that a folder's contents are done before the folder becomes read-only.
-  for (const entry of [...made.values()].reverse()) await setAttributes(folder, entry)
+  for (const entry of [...extracted.values()].reverse()) await setAttributes(folder, entry)
 }
 
-async function create(
+async function extractEntry(
   folder: string,
-  entry: Entry,
+  entry: ArchiveEntry,
   content: AsyncIterable<Buffer>,
-  made: Map<string, Entry>
+  extracted: Map<string, ArchiveEntry>
 ): Promise<void> {
   const { path, type, target } = entry
   // A forged archive could reach other files through `..` or a link. So each entry must lie in a folder that the archive has created.
-  const hasParent = !path.includes('/') || made.get(dirname(path))?.type === 'directory'
-  if (!hasParent || /^\.{0,2}$/.test(basename(path)) || (type === 'link' && made.get(target)?.type !== 'file'))
+  const hasParent = !path.includes('/') || extracted.get(dirname(path))?.type === 'directory'
+  if (!hasParent || /^\.{0,2}$/.test(basename(path)) || (type === 'link' && extracted.get(target)?.type !== 'file'))
     throw new Error('an entry leads out of its folder')
-  const at = inFolder(folder, path)
+  const at = joinRawPath(folder, path)
   if (type === 'directory') await mkdir(at, 0o700)
   else if (type === 'symlink') await symlink(toBytes(target), at)
-  else if (type === 'link') await link(inFolder(folder, target), at)
+  else if (type === 'link') await link(joinRawPath(folder, target), at)
   else if (type === 'character-device') await makeWhiteout(at)
   else await writeSparse(at, content)
-  made.set(path, entry)
+  extracted.set(path, entry)
 }
 
 /** Skips chunks of zeros, so that a sparse file does not fill the disk. */
 async function writeSparse(path: Buffer, content: AsyncIterable<Buffer>): Promise<void> {
-  await closing(await open(path, 'wx', 0o600), async file => {
+  await useAndClose(await open(path, 'wx', 0o600), async file => {
     let size = 0
     for await (const chunk of content) {
       let done = chunk.equals(Buffer.alloc(chunk.length)) ? chunk.length : 0
@@ -175,9 +180,9 @@ async function writeSparse(path: Buffer, content: AsyncIterable<Buffer>): Promis
 
 async function setAttributes(
   folder: string,
-  { path, type, mode, uid, gid, mtimeMs, attributes }: Entry
+  { path, type, mode, uid, gid, mtimeMs, attributes }: ArchiveEntry
 ): Promise<void> {
-  const at = inFolder(folder, path)
+  const at = joinRawPath(folder, path)
   if (type === 'link' || type === 'character-device') return
   await setOwner(at, uid, gid)
   if (type === 'symlink') return
@@ -186,14 +191,14 @@ async function setAttributes(
   await chmod(at, mode)
 }
 
-async function* hashed(chunks: AsyncIterable<unknown>, hash: Hash): AsyncGenerator<Buffer> {
+async function* hashChunks(chunks: AsyncIterable<unknown>, hash: Hash): AsyncGenerator<Buffer> {
   for await (const chunk of chunks as AsyncIterable<Buffer>) {
     hash.update(chunk)
     yield chunk
   }
 }
 
-function inFolder(folder: string, path: string): Buffer {
+function joinRawPath(folder: string, path: string): Buffer {
   return Buffer.concat([Buffer.from(`${folder}/`), toBytes(path)])
 }
 

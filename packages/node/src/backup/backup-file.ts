@@ -5,33 +5,40 @@
 import { existsSync } from 'node:fs'
 import { copyFile, mkdir, readdir, rename, rm, symlink, type FileHandle } from 'node:fs/promises'
 import { basename, join } from 'node:path'
-import { closing, InstarError, plural, unlessMissing, unlessCode } from '@instar/core'
-import { assertNotRootIn, dataPaths, removeDirectory, syncPath, writeFileSynced, type DataPaths } from '@instar/disk'
+import { formatCount, ignoreErrorCode, ignoreMissingFile, InstarError, useAndClose } from '@instar/core'
 import {
+  assertNotRootInUserDirectory,
+  dataPaths,
+  removeDirectory,
+  syncPath,
+  writeFileSynced,
+  type DataPaths
+} from '@instar/disk'
+import {
+  assertSupportedDataFormat,
+  type DataDirectory,
   openDataDirectory,
   ownCertificatesKey,
-  readOrMakeIdentity,
-  Store,
-  type DataDirectory,
-  assertKnownFormat
+  PeerDatabase,
+  readOrCreateIdentityKey
 } from '@instar/network/store'
 import {
-  assertReplaceable,
+  assertStateReplaceable,
   bindingFileOf,
-  ContainerFiles,
+  ContainerFileOwnership,
   emptyAdoptedFolder,
-  fillDataFolder,
-  findBinding,
+  findFolderBinding,
   FolderVolumes,
-  syncTree,
+  restoreDataFolder,
+  syncChangedEntries,
   type BackedUpFolder
 } from '@instar/program'
-import { beginNewHistory, markRestoredCalls, readStateMeta } from '@instar/simulator-runtime/host'
+import { markRestoredCallsAsMaybeRun, readStateMeta, resetSubscriptionHistory } from '@instar/simulator-runtime/host'
 import { peerIdFromPrivateKey } from '@libp2p/peer-id'
 import { readStoredStops } from '../engine/stored-stops.js'
-import { packFolder, unpackFolder, type AsOwner } from './archive.js'
-import { indexName, type BackupIndex } from './copy-peer.js'
-import { jsonIn, mergeSettings, type SettingDifferences } from './restored-settings.js'
+import { packFolder, unpackFolder, type RunAsOwner } from './archive.js'
+import { backupIndexFileName, type BackupIndex } from './copy-peer.js'
+import { loadJsonObject, mergeRestoredSettings, type SettingDifferences } from './restored-settings.js'
 
 /**
  * Verifies the folder that `copyPeer` has created, packs it into a backup file, and deletes the folder.
@@ -42,13 +49,13 @@ export async function writeBackup(
   folder: string,
   file: string,
   signal: AbortSignal,
-  asOwner: AsOwner = work => work()
+  asOwner: RunAsOwner = work => work()
 ): Promise<void> {
   try {
     // Open the databases first, because a damaged one must not replace the last good backup.
     await asOwner(async () => {
       await readStateMeta(dataPaths(folder).state)
-      await closing(await Store.open(dataPaths(folder).store), store => store.readTrust())
+      await useAndClose(await PeerDatabase.open(dataPaths(folder).store), store => store.readTrust())
     })
     await packFolder(dataPaths(folder).root, file, signal, asOwner)
   } finally {
@@ -85,27 +92,27 @@ export async function restoreBackup(init: RestoreBackupInit): Promise<RestoredBa
   const paths = dataPaths(init.dataDirectory)
   const unpacked = dataPaths(join(paths.root, 'restore.new'))
   await mkdir(paths.root, { recursive: true, mode: 0o700 })
-  assertNotRootIn(paths.root, paths.identityKey)
-  let old = await maybeLock(paths)
+  assertNotRootInUserDirectory(paths.root, paths.identityKey)
+  let old = await openExistingPeer(paths)
   try {
     await removeDirectory(unpacked.root)
     await mkdir(unpacked.root, 0o700)
     await unpackFolder(init.file, unpacked.root, init.opened)
-    await assertKnownFormat(unpacked.root, init.file)
-    const whole = await indexOf(unpacked, init.file)
+    await assertSupportedDataFormat(unpacked.root, init.file)
+    const whole = await readBackupIndex(unpacked, init.file)
     await assertSamePeer(paths, whole, init.file)
-    const index = { ...whole, ...(await mergeSettings(paths, unpacked, whole)) }
-    await new ContainerFiles(paths).open()
-    await assertReplaceable(paths.state, index.dataFolder)
-    for (const each of index.volumes ?? []) await assertReplaceable(directoryOf(paths, each), each)
-    await settleQueuedCalls(unpacked, index, init)
-    await beginNewHistory(unpacked.state)
+    const index = { ...whole, ...(await mergeRestoredSettings(paths, unpacked, whole)) }
+    await new ContainerFileOwnership(paths).open()
+    await assertStateReplaceable(paths.state, index.dataFolder)
+    for (const each of index.volumes ?? []) await assertStateReplaceable(resolveFolderPath(paths, each), each)
+    await applyQueuedCallsChoice(unpacked, index, init)
+    await resetSubscriptionHistory(unpacked.state)
     if (!(await init.confirm(index))) return { ...index, restored: false }
-    await closing(await openDataDirectory(unpacked.root, init), async restored => {
-      if (old !== undefined) await keepNewer(old, restored)
+    await useAndClose(await openDataDirectory(unpacked.root, init), async restored => {
+      if (old !== undefined) await carryOverNewerRecords(old, restored)
       await restored.audit.append({ event: 'backupRestored', made: index.made, version: index.version })
     })
-    await syncTree(unpacked.root, never)
+    await syncChangedEntries(unpacked.root, never)
     await writeFileSynced(paths.restoring, '', 'w')
     // Close the old data directory, which releases its lock; the marker file now keeps peers from starting. An open database would
     // otherwise write into the restored folder that replaces its own.
@@ -125,12 +132,12 @@ export async function restoreBackup(init: RestoreBackupInit): Promise<RestoredBa
  * Opens and locks the data directory that the restore replaces. Returns undefined if there is none, or if it is damaged, which is a common
  * reason for a restore.
  */
-async function maybeLock({ root, identityKey }: DataPaths): Promise<DataDirectory | undefined> {
-  return existsSync(identityKey) ? openDataDirectory(root).catch(unlessCode('DataDirectoryDamaged')) : undefined
+async function openExistingPeer({ root, identityKey }: DataPaths): Promise<DataDirectory | undefined> {
+  return existsSync(identityKey) ? openDataDirectory(root).catch(ignoreErrorCode('DataDirectoryDamaged')) : undefined
 }
 
-async function indexOf({ root }: DataPaths, file: string): Promise<BackupIndex> {
-  const index = await jsonIn(join(root, indexName))
+async function readBackupIndex({ root }: DataPaths, file: string): Promise<BackupIndex> {
+  const index = await loadJsonObject(join(root, backupIndexFileName))
   if (index?.['format'] === 1) return index as unknown as BackupIndex
   throw new InstarError('BadInput', `${file} has a format that this release cannot read: update Instar.`)
 }
@@ -141,8 +148,8 @@ async function assertSamePeer(
   file: string
 ): Promise<void> {
   // If the identity key is damaged, the peer's id is unknown, so only the network is compared.
-  const key = existsSync(identityKey) ? await readOrMakeIdentity(identityKey).catch(() => undefined) : undefined
-  const isSameNetwork = ((await jsonIn(config))?.['network'] ?? index.network) === index.network
+  const key = existsSync(identityKey) ? await readOrCreateIdentityKey(identityKey).catch(() => undefined) : undefined
+  const isSameNetwork = ((await loadJsonObject(config))?.['network'] ?? index.network) === index.network
   if (isSameNetwork && (key === undefined || peerIdFromPrivateKey(key).toString() === index.peer)) return
   throw new InstarError(
     'BadInput',
@@ -150,12 +157,16 @@ async function assertSamePeer(
   )
 }
 
-async function settleQueuedCalls({ state }: DataPaths, { peer }: BackupIndex, init: RestoreBackupInit): Promise<void> {
-  const count = await markRestoredCalls(state, peer, init.queuedCalls ?? 'send')
+async function applyQueuedCallsChoice(
+  { state }: DataPaths,
+  { peer }: BackupIndex,
+  init: RestoreBackupInit
+): Promise<void> {
+  const count = await markRestoredCallsAsMaybeRun(state, peer, init.queuedCalls ?? 'send')
   if (count === 0 || init.queuedCalls !== undefined) return
   throw new InstarError(
     'BadInput',
-    `${init.file} has ${plural(count, 'queued call')} that the peer may have sent after the backup: add --queued-calls send, which can run a call twice, or --queued-calls drop, which makes it a dead letter.`
+    `${init.file} has ${formatCount(count, 'queued call')} that the peer may have sent after the backup: add --queued-calls send, which can run a call twice, or --queued-calls drop, which makes it a dead letter.`
   )
 }
 
@@ -163,7 +174,7 @@ async function settleQueuedCalls({ state }: DataPaths, { peer }: BackupIndex, in
  * Copies the old directory's epoch, certificates and newer trust documents into the restored one. A restore must not undo a halt, a key
  * revocation (R19) or a renewed membership, or reuse the numbers of announcements.
  */
-async function keepNewer(old: DataDirectory, restored: DataDirectory): Promise<void> {
+async function carryOverNewerRecords(old: DataDirectory, restored: DataDirectory): Promise<void> {
   await restored.keepEpoch(Math.max(old.bootEpoch, restored.bootEpoch))
   // If these records are damaged, the backup replaces them, like all other files.
   const certificates = await old.store.readValue(ownCertificatesKey).catch(() => undefined)
@@ -176,7 +187,7 @@ async function keepNewer(old: DataDirectory, restored: DataDirectory): Promise<v
   if (present !== undefined && backedUp?.documents.every(isCovered) === true) await restored.store.writeTrust(present)
 }
 
-const replaced = [
+const replacedPathNames = [
   'stateBinding',
   'state',
   'httpKeys',
@@ -210,26 +221,26 @@ async function replaceFiles(
   await mkdir(aside, { recursive: true, mode: 0o700 })
   const folders = dataFolder === undefined ? volumes : [dataFolder, ...volumes]
   for (const each of folders) {
-    await emptyAdoptedFolder(directoryOf(paths, each), each, never)
+    await emptyAdoptedFolder(resolveFolderPath(paths, each), each, never)
     // Files that are set aside on another disk stay there, and get a symbolic link here.
-    const store = findBinding(directoryOf(paths, each))?.store
+    const store = findFolderBinding(resolveFolderPath(paths, each))?.store
     if (store !== undefined) await symlink(store, join(aside, `${each.volume ?? 'data'}.snapshots`))
   }
   for (const each of volumes) await replaceVolume(each, paths, unpacked, dataPaths(aside))
   const present = (await readStoredStops(paths)).journal.findLast(each => each.type === 'running')
   // The folders of kept volumes, which are never copied, stay unchanged.
-  await new FolderVolumes(paths, () => ({})).loosenAll(present?.version ?? version, {
+  await new FolderVolumes(paths, () => ({})).detachAll(present?.version ?? version, {
     version,
     space: dataFolder?.space
   })
-  for (const name of replaced) {
+  for (const name of replacedPathNames) {
     // Copy the configuration files instead of moving them, so that they are never missing. If this restore is killed, the next attempt
     // needs the current settings.
     const setAside = /config$/i.test(name) && existsSync(unpacked[name]) ? copyFile : rename
-    await setAside(paths[name], join(aside, basename(paths[name]))).catch(unlessMissing)
-    await rename(unpacked[name], paths[name]).catch(unlessMissing)
+    await setAside(paths[name], join(aside, basename(paths[name]))).catch(ignoreMissingFile)
+    await rename(unpacked[name], paths[name]).catch(ignoreMissingFile)
   }
-  for (const each of folders) await fillDataFolder(directoryOf(paths, each), each, never)
+  for (const each of folders) await restoreDataFolder(resolveFolderPath(paths, each), each, never)
   for (const path of [aside, paths.aside, paths.root]) await syncPath(path)
   if ((await readdir(aside)).length > 0) return aside
   await removeDirectory(aside)
@@ -242,18 +253,18 @@ async function replaceVolume(
   unpacked: DataPaths,
   aside: DataPaths
 ): Promise<void> {
-  const [present, old] = [directoryOf(paths, volume), directoryOf(aside, volume)]
+  const [present, old] = [resolveFolderPath(paths, volume), resolveFolderPath(aside, volume)]
   await mkdir(paths.volumes, { recursive: true, mode: 0o700 })
   if (existsSync(present)) {
     await mkdir(aside.volumes, { recursive: true, mode: 0o700 })
-    await rename(bindingFileOf(present), bindingFileOf(old)).catch(unlessMissing)
+    await rename(bindingFileOf(present), bindingFileOf(old)).catch(ignoreMissingFile)
     await rename(present, old)
     await syncPath(aside.volumes)
   }
-  await rename(directoryOf(unpacked, volume), present)
+  await rename(resolveFolderPath(unpacked, volume), present)
   await syncPath(paths.volumes)
 }
 
-function directoryOf({ state, volumes }: DataPaths, { volume }: BackedUpFolder): string {
+function resolveFolderPath({ state, volumes }: DataPaths, { volume }: BackedUpFolder): string {
   return volume === undefined ? state : join(volumes, volume)
 }

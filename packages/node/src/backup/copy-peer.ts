@@ -8,34 +8,34 @@ import { join } from 'node:path'
 import { randomBytes } from 'node:crypto'
 import { isDeepStrictEqual } from 'node:util'
 import {
-  classAt,
-  coverageWords,
-  defined,
-  foldersOf,
+  classAtVersion,
+  describeSnapshotCoverage,
+  ignoreMissingFile,
   InstarError,
+  listFolderVolumes,
+  omitUndefined,
   toIsoTime,
-  unlessMissing,
-  withKept,
+  withKeptVolumes,
   type PeerState,
   type Program
 } from '@instar/core'
-import { dataPaths, onDisk, removeDirectory, type DataPaths } from '@instar/disk'
+import { dataPaths, removeDirectory, withDiskErrors, type DataPaths } from '@instar/disk'
 import { copyDatabase } from '@instar/disk/level'
 import type { Driver } from '@instar/driver'
 import {
-  type ContainerFiles,
-  moveOwnersToList,
-  type FolderVolumes,
-  type ProgramDriver,
+  type BackedUpFolder,
   beginStateBackup,
+  type ContainerFileOwnership,
   DirectoryCopy,
-  type BackedUpFolder
+  type FolderVolumes,
+  moveOwnersToList,
+  type ProgramDriver
 } from '@instar/program'
 import type { DataDirectory } from '@instar/network/store'
 import { wallMs } from '../clock.js'
 
 /** The name of the file in a backup that holds its {@link BackupIndex}. */
-export const indexName = 'backup.json'
+export const backupIndexFileName = 'backup.json'
 
 /** The metadata of a backup: its network, peer, version, time and contents. */
 export interface BackupIndex {
@@ -69,13 +69,13 @@ export interface CopyPeerInit {
   readonly driver: Pick<Driver, 'whileClosed'>
   readonly programs: Pick<ProgramDriver, 'backUpDatabases'>
   readonly volumes: Pick<FolderVolumes, 'roots'>
-  readonly containers: Pick<ContainerFiles, 'mayExist'>
+  readonly containers: Pick<ContainerFileOwnership, 'mayExist'>
 }
 
 /** Copies all files that a restore needs. Calls are paused only while the last changes are copied. @throws InstarError BadInput, DiskFull, Stopped */
-export async function copyPeer(init: CopyPeerInit, signal: AbortSignal): Promise<PeerCopy> {
+export async function copyPeerForBackup(init: CopyPeerInit, signal: AbortSignal): Promise<PeerCopy> {
   const { config, directory, engine, driver } = init
-  const present = () => withKept(programOf(engine.state), init.serviceConfig.values)
+  const present = () => withKeptVolumes(runningProgram(engine.state), init.serviceConfig.values)
   const program = present()
   assertNotReplicated(program)
   const from = directory.paths
@@ -87,7 +87,12 @@ export async function copyPeer(init: CopyPeerInit, signal: AbortSignal): Promise
   const copy = async (): Promise<PeerCopy> => {
     const finishState = await beginStateBackup(from.state, to.state, signal)
     const roots = init.volumes.roots()
-    const finishVolumes = await beginVolumes([...foldersOf(program, 'rolled back'), ...roots], from, to, signal)
+    const finishVolumes = await beginVolumeBackups(
+      [...listFolderVolumes(program, 'rolled back'), ...roots],
+      from,
+      to,
+      signal
+    )
     const { result: index, pauseMs } = await whileClosed(async (): Promise<BackupIndex> => {
       if (!isDeepStrictEqual([present()?.volumes, init.volumes.roots()], [program?.volumes, roots]))
         throw new InstarError('BadInput', 'A release has changed the volumes during the backup: try again.')
@@ -107,38 +112,38 @@ export async function copyPeer(init: CopyPeerInit, signal: AbortSignal): Promise
         'release',
         'history'
       ] as const)
-        await copyFile(from[name], to[name]).catch(unlessMissing)
-      const coverage = program && coverageWords(program, databases ?? [])
+        await copyFile(from[name], to[name]).catch(ignoreMissingFile)
+      const coverage = program && describeSnapshotCoverage(program, databases ?? [])
       const about = { network: config.network, peer: engine.state.config.peer, version: engine.state.running }
       return {
         format: 1,
         ...about,
         made: toIsoTime(wallMs()),
-        ...defined({ dataFolder, volumes, databases, coverage })
+        ...omitUndefined({ dataFolder, volumes, databases, coverage })
       }
     })
     if (init.containers.mayExist) await moveOwnersToList(to)
     // Copy the trust documents and the code after the journal. They may be newer than the journal, but must never be older.
-    await copyStore(directory, to, signal)
+    await copyStoreAndAuditLog(directory, to, signal)
     for (const name of ['genesis', 'bundles'] as const) await copyFolder(from[name], to[name], signal)
     // Copy only the current release of Instar, and not an update that is on trial. A restored peer starts that trial again.
     await mkdir(to.launcher, 0o700)
-    await copyFile(from.currentRelease, to.currentRelease).catch(unlessMissing)
-    await writeFile(join(to.root, indexName), JSON.stringify(index))
+    await copyFile(from.currentRelease, to.currentRelease).catch(ignoreMissingFile)
+    await writeFile(join(to.root, backupIndexFileName), JSON.stringify(index))
     return { folder, version: index.version, pauseMs, coverage: index.coverage }
   }
-  return onDisk(to.root, copy).catch(async (thrown: unknown) => {
+  return withDiskErrors(to.root, copy).catch(async (thrown: unknown) => {
     await removeDirectory(to.root)
     throw thrown
   })
 }
 
-function programOf({ log, lineage, running }: Readonly<PeerState>): Program | undefined {
-  return lineage && classAt(log, lineage, running).upgrade.program
+function runningProgram({ log, lineage, running }: Readonly<PeerState>): Program | undefined {
+  return lineage && classAtVersion(log, lineage, running).upgrade.program
 }
 
 /** Begins to copy the folder volumes, as `beginStateBackup` does for the state. Returns a function that finishes the copies. */
-async function beginVolumes(names: readonly string[], from: DataPaths, to: DataPaths, signal: AbortSignal) {
+async function beginVolumeBackups(names: readonly string[], from: DataPaths, to: DataPaths, signal: AbortSignal) {
   const begun = new Map<string, () => Promise<BackedUpFolder | undefined>>()
   for (const name of names)
     begun.set(name, await beginStateBackup(join(from.volumes, name), join(to.volumes, name), signal))
@@ -166,7 +171,11 @@ function assertNotReplicated(program: Program | undefined): void {
  * Copies the store and the audit log so that they match, because each detects if the other is older. The copy is repeated until no line was
  * logged during it.
  */
-export async function copyStore({ paths, audit }: DataDirectory, to: DataPaths, signal: AbortSignal): Promise<void> {
+export async function copyStoreAndAuditLog(
+  { paths, audit }: DataDirectory,
+  to: DataPaths,
+  signal: AbortSignal
+): Promise<void> {
   for (let copied = -1; copied !== audit.head().seq;) {
     copied = audit.head().seq
     await copyFolder(paths.audit, to.audit, signal)

@@ -6,15 +6,15 @@ import { existsSync } from 'node:fs'
 import { copyFile, readFile } from 'node:fs/promises'
 import { isDeepStrictEqual } from 'node:util'
 import {
-  carriedStops,
-  closing,
-  importRecordPrefix,
+  carryOverOperatorStops,
+  envImportSourcePrefix,
+  ignoreMissingFile,
   maybeParseJson,
   toDatabaseBinding,
-  unlessMissing
+  useAndClose
 } from '@instar/core'
-import { replaceFile, type DataPaths } from '@instar/disk'
-import { toRecord } from '../engine/engine.js'
+import { replaceFileAtomically, type DataPaths } from '@instar/disk'
+import { toJournalRecord } from '../engine/engine.js'
 import { readStoredStops } from '../engine/stored-stops.js'
 import { Journal } from '../storage/journal.js'
 import type { BackupIndex } from './copy-peer.js'
@@ -36,33 +36,36 @@ export interface SettingDifferences {
  * Writes the current settings that survive a restore into an unpacked backup, and returns the differences. Also returns the volumes to
  * restore, without those that the operator has since marked as kept.
  */
-export async function mergeSettings(
+export async function mergeRestoredSettings(
   present: DataPaths,
   unpacked: DataPaths,
   { volumes: all = [], databases = [] }: BackupIndex
 ): Promise<SettingDifferences & Pick<BackupIndex, 'volumes'>> {
-  const [settings, oldSettings] = [await jsonIn(present.config), await jsonIn(unpacked.config)]
+  const [settings, oldSettings] = [await loadJsonObject(present.config), await loadJsonObject(unpacked.config)]
   if (settings?.['network'] === undefined)
-    return { staying: await keepPolicy(present, unpacked), returning: [], rebound: [], uncoveredDatabases: [] }
-  const [values = {}, old = {}] = [await jsonIn(present.serviceConfig), await jsonIn(unpacked.serviceConfig)]
+    return { staying: await carryOverPolicy(present, unpacked), returning: [], rebound: [], uncoveredDatabases: [] }
+  const [values = {}, old = {}] = [
+    await loadJsonObject(present.serviceConfig),
+    await loadJsonObject(unpacked.serviceConfig)
+  ]
   const volumes = all.filter(each => values[`kept.${each.volume}`] === undefined)
   const stays = (name: string): boolean =>
     name.startsWith('folder.')
       ? !volumes.some(each => name === `folder.${each.volume}`)
       : /^(endpoint|port|grant|mount|kept)\./.test(name)
   const { true: staying = [], false: returning = [] } = Object.groupBy(
-    new Set(differences(values, old).map(name => name.replace(importRecordPrefix, ''))),
+    new Set(listDifferences(values, old).map(name => name.replace(envImportSourcePrefix, ''))),
     name => `${stays(name)}`
   )
   const merged = { ...old, ...Object.fromEntries(staying.map(name => [name, values[name]])) }
-  await replaceFile(unpacked.serviceConfig, `${JSON.stringify(merged, undefined, 2)}\n`, 0o600)
+  await replaceFileAtomically(unpacked.serviceConfig, `${JSON.stringify(merged, undefined, 2)}\n`, 0o600)
   for (const name of ['config', 'sandboxed'] as const)
     if (existsSync(present[name])) await copyFile(present[name], unpacked[name])
-  const place = (path: unknown): string => (typeof path === 'string' ? path : "the peer's directory")
+  const formatLocation = (path: unknown): string => (typeof path === 'string' ? path : "the peer's directory")
   const rebound = returning
     .filter(name => name.startsWith('folder.'))
-    .map(name => `${name} returns from ${place(values[name])} to ${place(old[name])}.`)
-  const own = [...differences(settings, oldSettings), ...(await keepPolicy(present, unpacked))]
+    .map(name => `${name} returns from ${formatLocation(values[name])} to ${formatLocation(old[name])}.`)
+  const own = [...listDifferences(settings, oldSettings), ...(await carryOverPolicy(present, unpacked))]
   const uncoveredDatabases = listOwnDatabases(values).filter(name => !databases.includes(name))
   return { volumes, staying: [...own, ...staying], returning, rebound, uncoveredDatabases }
 }
@@ -74,30 +77,30 @@ function listOwnDatabases(values: Readonly<Record<string, unknown>>): string[] {
 }
 
 /** Writes the peer's current holds and policy into the journal of a backup. Returns the names of the rules that differ. */
-async function keepPolicy(present: DataPaths, unpacked: DataPaths): Promise<string[]> {
+async function carryOverPolicy(present: DataPaths, unpacked: DataPaths): Promise<string[]> {
   const old = await readStoredStops(unpacked)
-  const entries = carriedStops(await readStoredStops(present), old)
+  const entries = carryOverOperatorStops(await readStoredStops(present), old)
   if (entries.length > 0)
-    await closing(await Journal.open(unpacked.journal), journal => journal.append(entries.map(toRecord)))
+    await useAndClose(await Journal.open(unpacked.journal), journal => journal.append(entries.map(toJournalRecord)))
   const [before, after = before] = [old.journal, entries].map(list => list.findLast(each => each.type === 'policy'))
-  return differences({ policy: before?.set }, { policy: after?.set })
+  return listDifferences({ policy: before?.set }, { policy: after?.set })
 }
 
 /**
  * Reads a JSON object from a file. Returns undefined if the file is missing or damaged. The object is not validated, because a later
  * release may have written it.
  */
-export async function jsonIn(path: string): Promise<Record<string, unknown> | undefined> {
-  return maybeParseJson((await readFile(path, 'utf8').catch(unlessMissing)) ?? '') as
+export async function loadJsonObject(path: string): Promise<Record<string, unknown> | undefined> {
+  return maybeParseJson((await readFile(path, 'utf8').catch(ignoreMissingFile)) ?? '') as
     | Record<string, unknown>
     | undefined
 }
 
-function differences(one: object = {}, other: object = {}): string[] {
+function listDifferences(one: object = {}, other: object = {}): string[] {
   return Object.keys({ ...one, ...other }).flatMap(name => {
     const pair = [one, other].map((each): unknown => Reflect.get(each, name))
     if (pair.every(each => each === undefined || each?.constructor === Object))
-      return differences(...(pair as object[])).map(inner => `${name}.${inner}`)
+      return listDifferences(...(pair as object[])).map(inner => `${name}.${inner}`)
     return isDeepStrictEqual(pair[0], pair[1]) ? [] : name
   })
 }

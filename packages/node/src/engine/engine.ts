@@ -1,19 +1,19 @@
 import {
-  InstarError,
-  compactEntries,
+  buildCompactedJournal,
+  buildRoutingTable,
+  type CoreEvent,
   createPeerState,
-  isJournalEntry,
-  messageOf,
-  routesOf,
-  step,
+  describePhase,
   type Effect,
-  type Fact,
-  type Json,
+  InstarError,
+  isJournalEntry,
   type JournalEntry,
+  type Json,
+  messageOf,
   type PeerConfig,
   type PeerState,
-  type Routes,
-  phaseWords
+  type RoutingTable,
+  step
 } from '@instar/core'
 import type { Logger } from 'pino'
 import type { Journal } from '../storage/journal.js'
@@ -44,18 +44,18 @@ const journalRetryMsDefault = 2000
 
 /**
  * Connects the core to the outside world (§11). The core is the pure function `step`, which makes all of the peer's decisions. The engine
- * feeds input events (`Fact`) to the core, writes the decisions to the journal, and then carries them out.
+ * feeds input events (`CoreEvent`) to the core, writes the decisions to the journal, and then carries them out.
  */
 export class Engine {
   readonly #init: EngineInit
   #state: PeerState
-  #routes: Routes | undefined
+  #routes: RoutingTable | undefined
   #problem: string | undefined
   #stopped = false
-  #failing = nextFailure()
-  #wake: NodeJS.Timeout | undefined
+  #journalFailure = createFailureSignal()
+  #wakeTimer: NodeJS.Timeout | undefined
   #change: NodeJS.Immediate | undefined
-  #last: Promise<void> = Promise.resolve()
+  #queueTail: Promise<void> = Promise.resolve()
 
   /** `input` throws InvariantViolation if an event contradicts the core's state. The process must restart after this error. */
   constructor(init: EngineInit) {
@@ -67,7 +67,7 @@ export class Engine {
    * Passes an input event to the core. Writes the resulting journal entries to disk, and then starts the other effects in order. Data from
    * another peer never makes this method throw.
    */
-  input(fact: Fact): void {
+  input(fact: CoreEvent): void {
     for (const each of this.#init.faults?.filter(fact) ?? [fact]) this.#handle(each)
   }
 
@@ -76,8 +76,8 @@ export class Engine {
     return this.#state
   }
 
-  routes(): Routes {
-    this.#routes ??= routesOf(this.#state)
+  routes(): RoutingTable {
+    this.#routes ??= buildRoutingTable(this.#state)
     return this.#routes
   }
 
@@ -88,7 +88,7 @@ export class Engine {
 
   /** Resolves when all earlier decisions are on disk and their actions have started. */
   settled(): Promise<void> {
-    return this.#last
+    return this.#queueTail
   }
 
   /**
@@ -96,18 +96,18 @@ export class Engine {
    *
    * @throws InstarError DiskFull, DataDirectoryDamaged
    */
-  kept(): Promise<void> {
-    return Promise.race([this.#last, this.#failing.promise])
+  waitUntilPersisted(): Promise<void> {
+    return Promise.race([this.#queueTail, this.#journalFailure.promise])
   }
 
   /** Compacts a long journal to the fewest entries that produce the same state. */
   compact(): void {
     if (this.#stopped || this.#init.journal.bytes <= journalBytesMax || this.#state.lineage === undefined) return
-    const entries = compactEntries(this.#state, { wallMs: this.#init.wallMs(), monoMs: this.#init.monoMs() })
+    const entries = buildCompactedJournal(this.#state, { wallMs: this.#init.wallMs(), monoMs: this.#init.monoMs() })
     // Compaction runs after the queued writes. Later entries may duplicate data in the compacted journal, which is harmless.
-    this.#last = this.#last.then(() =>
+    this.#queueTail = this.#queueTail.then(() =>
       this.#init.journal
-        .compact(entries.map(toRecord))
+        .compact(entries.map(toJournalRecord))
         .catch((thrown: unknown) => this.#init.log.warn({ err: thrown }, 'the journal could not be compacted'))
     )
   }
@@ -115,12 +115,12 @@ export class Engine {
   /** Ignores all further input. Resolves when all earlier decisions are on disk. */
   async stop(): Promise<void> {
     this.#stopped = true
-    clearTimeout(this.#wake)
+    clearTimeout(this.#wakeTimer)
     clearImmediate(this.#change)
-    await this.#last
+    await this.#queueTail
   }
 
-  #handle(fact: Fact): void {
+  #handle(fact: CoreEvent): void {
     if (this.#stopped) return
     const { idleUntilMonoMs } = this.#state
     const result = step(this.#state, { now: { wallMs: this.#init.wallMs(), monoMs: this.#init.monoMs() }, ...fact })
@@ -134,15 +134,15 @@ export class Engine {
       this.#init.log.warn('the versions changed too often for one step; the peer continues shortly')
     const entries = result.effects.flatMap(effect => (effect.effect === 'persist' ? effect.entries : []))
     const others = result.effects.filter(effect => effect.effect !== 'persist')
-    clearTimeout(this.#wake)
+    clearTimeout(this.#wakeTimer)
     // Actions start in the order in which the core requested them. If an input produces both journal entries and actions, the actions wait
     // until the entries are on disk (§11).
-    this.#last = this.#last.then(async () => {
+    this.#queueTail = this.#queueTail.then(async () => {
       if (entries.length > 0) await this.#persist(entries)
       for (const effect of others) this.#start(effect)
     })
     this.#init.onChange()
-    this.#init.faults?.stepped(version => this.#state.versions.get(version)?.phase)
+    this.#init.faults?.afterStep(version => this.#state.versions.get(version)?.phase)
   }
 
   #reportChangeSoon(): void {
@@ -155,8 +155,8 @@ export class Engine {
   #start(effect: Effect): void {
     if (this.#stopped) return
     if (effect.effect === 'wake') {
-      clearTimeout(this.#wake)
-      this.#wake = setTimeout(() => this.input({ fact: 'tick' }), Math.min(effect.afterMs, 2 ** 31 - 1))
+      clearTimeout(this.#wakeTimer)
+      this.#wakeTimer = setTimeout(() => this.input({ fact: 'tick' }), Math.min(effect.afterMs, 2 ** 31 - 1))
       return
     }
     this.#init.faults?.before(effect)
@@ -172,16 +172,16 @@ export class Engine {
     this.#init.faults?.before({ effect: 'persist', entries })
     for (;;) {
       try {
-        await this.#init.journal.append(entries.map(toRecord))
+        await this.#init.journal.append(entries.map(toJournalRecord))
         this.#problem = undefined
         break
       } catch (thrown) {
         if (this.#stopped) return
         this.#problem = `the journal cannot be written, so this peer starts no upgrade step: ${messageOf(thrown)}`
         this.#init.log.error({ err: thrown }, this.#problem)
-        const { reject } = this.#failing
-        this.#failing = nextFailure()
-        reject(notStored(thrown))
+        const { reject } = this.#journalFailure
+        this.#journalFailure = createFailureSignal()
+        reject(createNotStoredError(thrown))
         this.#init.onChange()
         await new Promise(resolve => setTimeout(resolve, this.#init.journalRetryMs ?? journalRetryMsDefault).unref())
       }
@@ -195,13 +195,13 @@ export class Engine {
 /**
  * Creates a promise that rejects when a write to the journal fails. Often no caller waits for it, so its rejection is marked as handled.
  */
-function nextFailure(): PromiseWithResolvers<never> {
+function createFailureSignal(): PromiseWithResolvers<never> {
   const failure = Promise.withResolvers<never>()
   failure.promise.catch(() => undefined)
   return failure
 }
 
-function notStored(thrown: unknown): InstarError {
+function createNotStoredError(thrown: unknown): InstarError {
   const code = thrown instanceof InstarError ? thrown.code : 'DataDirectoryDamaged'
   return new InstarError(
     code,
@@ -212,18 +212,18 @@ function notStored(thrown: unknown): InstarError {
 
 function logEntry(log: Logger, entry: JournalEntry): void {
   if ((entry.type === 'phase' || entry.type === 'update') && entry.cause !== undefined)
-    log.warn({ entry }, `version ${entry.version} is ${phaseWords(entry.phase)}: ${entry.cause}`)
+    log.warn({ entry }, `version ${entry.version} is ${describePhase(entry.phase)}: ${entry.cause}`)
   else log.info({ entry }, 'journal')
 }
 
 /** Converts an entry to the format of the journal file. */
-export function toRecord(entry: JournalEntry): { type: string; body: Json } {
+export function toJournalRecord(entry: JournalEntry): { type: string; body: Json } {
   const { type, ...body } = entry
   return { type, body: body as unknown as Json }
 }
 
 /** Converts records of the journal file to entries. Skips record types from later Instar releases, and reports them to `onUnknown`. */
-export function toEntries(
+export function toJournalEntries(
   records: readonly { type: string; body: Json }[],
   onUnknown: (type: string) => void
 ): readonly JournalEntry[] {

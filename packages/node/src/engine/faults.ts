@@ -1,6 +1,6 @@
 import { writeSync } from 'node:fs'
-import { InstarError, type Effect, type Fact, type Phase } from '@instar/core'
-import { descendantsOf } from '@instar/sandbox'
+import { InstarError, type CoreEvent, type Effect, type Phase } from '@instar/core'
+import { listDescendantPids } from '@instar/sandbox'
 
 /**
  * Kills or delays this peer at a chosen moment, to test restarts. The environment variable `INSTAR_FAULTS` contains a comma-separated list
@@ -23,38 +23,38 @@ import { descendantsOf } from '@instar/sandbox'
 export class FaultInjector {
   /** The number of the command (counted from 1) after which the host process is killed. */
   readonly hostDiesAfterCommand: number | undefined
-  readonly #acts: Acts
+  readonly #actions: FaultActions
   #holds: readonly Hold[]
   #faults: readonly Fault[]
-  #held: Fact[] | undefined
+  #held: CoreEvent[] | undefined
   /** The version of the most recent host switch. */
   #switching: number | undefined
 
-  constructor(words: readonly string[], acts: Acts) {
-    this.#acts = acts
-    this.#holds = words.flatMap(parseHold)
-    this.#faults = words.filter(word => !hostFault.test(word) && !holdFault.test(word)).map(parseFault)
-    const [command] = words.flatMap(word => hostFault.exec(word)?.[1] ?? [])
+  constructor(specs: readonly string[], actions: FaultActions) {
+    this.#actions = actions
+    this.#holds = specs.flatMap(parseHold)
+    this.#faults = specs.filter(word => !hostFaultPattern.test(word) && !holdFaultPattern.test(word)).map(parseFault)
+    const [command] = specs.flatMap(word => hostFaultPattern.exec(word)?.[1] ?? [])
     this.hostDiesAfterCommand = command === undefined ? undefined : Number(command)
   }
 
   before(effect: Effect): void {
     if (effect.effect === 'switchHost') this.#switching = versionOf(effect)
-    this.#strike(this.#faults.find(each => each.when === 'before' && concerns(each, effect)))
+    this.#trigger(this.#faults.find(each => each.when === 'before' && matchesEffect(each, effect)))
   }
 
   after(effect: Effect): void {
-    this.#strike(this.#faults.find(each => each.when === 'after' && concerns(each, effect)))
+    this.#trigger(this.#faults.find(each => each.when === 'after' && matchesEffect(each, effect)))
   }
 
   /** Returns the input events to handle now, normally just `fact`. Events are buffered during an injected delay and returned after it. */
-  filter(fact: Fact): readonly Fact[] {
+  filter(fact: CoreEvent): readonly CoreEvent[] {
     if (fact.fact === 'switchStage') {
       const atStage = this.#faults.filter(each => each.what === `stage-${fact.stage}`)
-      this.#strike(atStage.find(({ version }) => version === undefined || version === this.#switching))
+      this.#trigger(atStage.find(({ version }) => version === undefined || version === this.#switching))
     }
     if (this.#held === undefined) return [fact]
-    if (!endsHold(fact)) {
+    if (!isHoldEndingInput(fact)) {
       this.#held.push(fact)
       return []
     }
@@ -64,17 +64,17 @@ export class FaultInjector {
   }
 
   /** Call it after each step of the core. It starts a delay if a version has reached the chosen phase. */
-  stepped(phaseOf: (version: number) => Phase | undefined): void {
+  afterStep(phaseOf: (version: number) => Phase | undefined): void {
     const hold = this.#holds.find(each => phaseOf(each.version) === each.phase)
     if (hold === undefined) return
     this.#holds = this.#holds.filter(each => each !== hold)
     this.#held ??= []
-    this.#acts.print(`${hold.word} takes effect`)
+    this.#actions.print(`${hold.word} takes effect`)
   }
 
-  #strike(fault: Fault | undefined): void {
+  #trigger(fault: Fault | undefined): void {
     // Trigger each fault only once. A peer survives the killing of its hosts, and may reach the same trigger point again.
-    if (fault !== undefined && this.#acts.kill(fault.victim, fault.word) && fault.victim === 'hosts')
+    if (fault !== undefined && this.#actions.kill(fault.victim, fault.word) && fault.victim === 'hosts')
       this.#faults = this.#faults.filter(each => each !== fault)
   }
 }
@@ -96,31 +96,31 @@ interface Hold {
 }
 
 /** The functions that carry out a fault. Unit tests replace them. */
-interface Acts {
+interface FaultActions {
   /** Returns false if there was no process to kill. */
   readonly kill: (victim: Victim, word: string) => boolean
   readonly print: (line: string) => void
 }
 
-const hostFault = /^kill-host:after:command:([1-9][0-9]{0,5})$/
-const holdFault = /^hold:([A-Za-z]+)@([0-9]+)$/
-const killFault = /^kill(-all|-hosts)?:(?:(before|after):([A-Za-z]+)|before:(stage-[a-z]+))(?:@([0-9]+))?$/
+const hostFaultPattern = /^kill-host:after:command:([1-9][0-9]{0,5})$/
+const holdFaultPattern = /^hold:([A-Za-z]+)@([0-9]+)$/
+const killFaultPattern = /^kill(-all|-hosts)?:(?:(before|after):([A-Za-z]+)|before:(stage-[a-z]+))(?:@([0-9]+))?$/
 
 /** Parses the value of `INSTAR_FAULTS`. @throws InstarError BadInput for an unknown fault */
 export function parseFaults(
   text: string | undefined,
-  acts: Acts = { kill: killNow, print: printNow }
+  actions: FaultActions = { kill: killNow, print: printNow }
 ): FaultInjector | undefined {
-  return text === undefined || text === '' ? undefined : new FaultInjector(text.split(','), acts)
+  return text === undefined || text === '' ? undefined : new FaultInjector(text.split(','), actions)
 }
 
 function parseHold(word: string): Hold[] {
-  const [, phase, version] = holdFault.exec(word) ?? []
+  const [, phase, version] = holdFaultPattern.exec(word) ?? []
   return phase === undefined ? [] : [{ word, phase, version: Number(version) }]
 }
 
 function parseFault(word: string): Fault {
-  const match = killFault.exec(word)
+  const match = killFaultPattern.exec(word)
   if (match === null) {
     throw new InstarError(
       'BadInput',
@@ -137,11 +137,11 @@ function parseFault(word: string): Fault {
   }
 }
 
-function endsHold({ fact }: Fact): boolean {
+function isHoldEndingInput({ fact }: CoreEvent): boolean {
   return fact === 'versionTrusted' || fact === 'halt' || fact === 'resume'
 }
 
-function concerns(fault: Fault, effect: Effect): boolean {
+function matchesEffect(fault: Fault, effect: Effect): boolean {
   const isOfVersion = (version: number | undefined): boolean => fault.version === undefined || fault.version === version
   if (effect.effect === 'updateInstar')
     return fault.what === `${effect.task.step}Instar` && isOfVersion(effect.task.version)
@@ -158,7 +158,7 @@ function versionOf(effect: Effect): number | undefined {
 }
 
 function killNow(victim: Victim, word: string): boolean {
-  const hosts = victim === 'peer' ? [] : descendantsOf(process.pid)
+  const hosts = victim === 'peer' ? [] : listDescendantPids(process.pid)
   if (victim === 'hosts' && hosts.length === 0) return false
   // Print this first, because the process may be dead afterwards.
   printNow(`${word} takes effect${hosts.length === 0 ? '' : `, with it the processes ${hosts.join(' ')}`}`)

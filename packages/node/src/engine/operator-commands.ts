@@ -1,4 +1,10 @@
-import { defined, InstarError, obstacleToOrder, obstacleToRetirement, type OperatorOrder } from '@instar/core'
+import {
+  findOperatorCommandBlocker,
+  findRetirementBlocker,
+  InstarError,
+  omitUndefined,
+  type OperatorCommandKind
+} from '@instar/core'
 import type { Engine } from './engine.js'
 
 /**
@@ -6,25 +12,29 @@ import type { Engine } from './engine.js'
  *
  * @throws InstarError UnknownVersion; BadInput if the command cannot have its effect
  */
-export async function operate(engine: Engine, word: OperatorOrder, version: number | undefined): Promise<void> {
-  if (version !== undefined) assertKnown(engine, version)
-  const obstacle = obstacleToOrder(engine.state, word, version)
-  if (obstacle !== undefined) throw new InstarError('BadInput', obstacle)
-  engine.input({ fact: 'operator', word, ...defined({ version }) })
-  await engine.kept()
+export async function submitOperatorCommand(
+  engine: Engine,
+  word: OperatorCommandKind,
+  version: number | undefined
+): Promise<void> {
+  if (version !== undefined) assertVersionKnown(engine, version)
+  const blocker = findOperatorCommandBlocker(engine.state, word, version)
+  if (blocker !== undefined) throw new InstarError('BadInput', blocker)
+  engine.input({ fact: 'operator', word, ...omitUndefined({ version }) })
+  await engine.waitUntilPersisted()
 }
 
 /** Retires a version and all older ones, and waits until that is stored. @throws InstarError BadInput if the peer needs the version */
 export async function retireVersion(engine: Engine, version: number, isDryRun: boolean): Promise<void> {
-  const obstacle = obstacleToRetirement(engine.state, version)
-  if (obstacle !== undefined) throw new InstarError('BadInput', obstacle)
+  const blocker = findRetirementBlocker(engine.state, version)
+  if (blocker !== undefined) throw new InstarError('BadInput', blocker)
   if (isDryRun) return
   engine.input({ fact: 'retire', version })
-  await engine.kept()
+  await engine.waitUntilPersisted()
 }
 
 /** Checks that the version is in this peer's version log. @throws InstarError `UnknownVersion` */
-export function assertKnown({ state: { log } }: Engine, version: number): void {
+export function assertVersionKnown({ state: { log } }: Engine, version: number): void {
   if (version > log.length)
     throw new InstarError('UnknownVersion', `Version ${version} is not known here; the newest is ${log.length}.`)
 }

@@ -1,7 +1,7 @@
 import { EventEmitter } from 'node:events'
 import type { Announcement, Effect } from '@instar/core'
-import type { Fault } from '@instar/host'
-import type { StageDetail, StateRehearsalProgress } from '@instar/driver'
+import type { MethodFault } from '@instar/host'
+import type { StateRehearsalProgress, SwitchStageDetail } from '@instar/driver'
 
 /**
  * The events that a peer's components exchange. Using events avoids circular dependencies, so the components can be created in sequence.
@@ -25,12 +25,12 @@ interface Events {
   readonly hostBroken: []
   /** A simulation object has failed because the database is damaged. */
   readonly stateDamaged: [plan: number]
-  readonly fault: [fault: Omit<Fault, 'count' | 'lastWallMs'>]
+  readonly fault: [fault: Omit<MethodFault, 'count' | 'lastWallMs'>]
   /** The host reports which contract revisions have timers. */
   readonly timers: [revisions: readonly number[]]
   /** The results of these runs of watched queries are stale. */
   readonly stale: [runs: readonly number[] | 'all']
-  readonly stage: [version: number | undefined, detail: StageDetail]
+  readonly stage: [version: number | undefined, detail: SwitchStageDetail]
   /** Reports how long calls were paused during a host switch. */
   readonly pause: [version: number | undefined, pauseMs: number]
   readonly rehearsing: [version: number, progress: StateRehearsalProgress]

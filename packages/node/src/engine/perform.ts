@@ -1,73 +1,73 @@
 import { readFile } from 'node:fs/promises'
 import {
-  defined,
-  messageOf,
-  reasonOfError,
-  type CodeRef,
   type AnnouncementContent,
-  type DatabasesOutcome,
+  type CodeRef,
+  type CoreEvent,
+  createFailureReason,
+  type DatabaseCheckOutcome,
   type Effect,
-  type Program,
+  type EffectOutcome,
   type ErrorCode,
-  type Fact,
+  errorToReason,
   type HostPlan,
   type InstarError,
-  type MachineFacts,
-  type CheckOutcome,
-  type Outcome,
+  type MachineMeasurement,
+  messageOf,
+  omitUndefined,
   type ProbeOutcome,
+  type Program,
+  type ProgramCheckOutcome,
   type ScheduleDecision,
-  type ScheduleInputs,
-  toReason
+  type ScheduleInputs
 } from '@instar/core'
-import { toDriverError, wasKilled, type Driver, type StageDetail } from '@instar/driver'
-import type { BundleExchange, FetchProgress, Announcements } from '@instar/network'
+import { isKilledProcessError, toDriverError, type Driver, type SwitchStageDetail } from '@instar/driver'
+import type { Announcements, BundleExchange, BundleFetchProgress } from '@instar/network'
 import type { BundleStore } from '@instar/network/store'
 import type { Logger } from 'pino'
 import type { Cleaner } from '../storage/cleaner.js'
 import { evaluateSchedule } from './schedule/evaluate-schedule.js'
 import { ScheduleSandbox } from './schedule/sandbox.js'
-import { toOutcome, type StateRehearsals } from './state-rehearsals.js'
+import { toRehearsalOutcome, type StateRehearsals } from './state-rehearsals.js'
 
-export interface PerformInit {
+export interface EffectRunnerInit {
   readonly bundles: BundleStore
   readonly exchange: BundleExchange
   readonly providers: (bundle: string) => readonly string[]
   readonly searchProviders: (bundle: string) => void
   readonly driver: Driver
   /** Measures the disk and memory of this machine. Never rejects. */
-  readonly measure: () => Promise<MachineFacts>
+  readonly measure: () => Promise<MachineMeasurement>
   readonly cleaner: Cleaner
   /** Returns a description of the problem if the data or Instar's own files were changed outside the peer. No failure is then blamed on a version. */
   readonly machineProblem: () => string | undefined
   readonly compactJournal: () => void
   readonly probe: (probe: Extract<Effect, { effect: 'probe' }>) => Promise<ProbeOutcome>
-  readonly checkProgram: (effect: Extract<Effect, { effect: 'checkProgram' }>) => Promise<CheckOutcome>
-  readonly checkDatabases: (program: Pick<Program, 'volumes'>) => Promise<DatabasesOutcome>
+  readonly checkProgram: (effect: Extract<Effect, { effect: 'checkProgram' }>) => Promise<ProgramCheckOutcome>
+  readonly checkDatabases: (program: Pick<Program, 'volumes'>) => Promise<DatabaseCheckOutcome>
   readonly stateRehearsals: Pick<StateRehearsals, 'run'>
-  readonly announcements: Pick<Announcements, 'announce' | 'forget'>
+  readonly announcements: Pick<Announcements, 'announce' | 'deleteStored'>
   /** Adds this peer's timeline to its announcement. */
   readonly withSteps: (content: AnnouncementContent) => AnnouncementContent
-  readonly input: (fact: Fact) => void
+  readonly input: (fact: CoreEvent) => void
   readonly log: Logger
   readonly wallMs: () => number
   readonly signal: AbortSignal
-  readonly onStage: (version: number | undefined, detail: StageDetail) => void
+  readonly onStage: (version: number | undefined, detail: SwitchStageDetail) => void
   readonly onPause: (version: number | undefined, pauseMs: number) => void
 }
 
 /** Carries out the actions (effects) that the core has decided on (§11). Every action is idempotent. If the peer is stopping, results are dropped. */
-export class Performer {
-  readonly #init: PerformInit
+export class EffectRunner {
+  readonly #init: EffectRunnerInit
   /** The running actions that the core can cancel, by id. */
-  readonly #underWay = new Map<number, AbortController>()
+  readonly #inFlight = new Map<number, AbortController>()
   readonly #sandbox = new ScheduleSandbox()
 
-  constructor(init: PerformInit) {
+  constructor(init: EffectRunnerInit) {
     this.#init = init
   }
 
-  get fetches(): ReadonlyMap<string, FetchProgress> {
+  get fetches(): ReadonlyMap<string, BundleFetchProgress> {
     return this.#init.exchange.progress()
   }
 
@@ -90,33 +90,33 @@ export class Performer {
       case 'preflight':
         return this.#preflight(effect.id, effect.code)
       case 'rehearse':
-        return this.#cancellable(effect.id, cancelled => this.#rehearse(effect.id, effect.plans, cancelled))
+        return this.#runCancellable(effect.id, cancelled => this.#rehearse(effect.id, effect.plans, cancelled))
       case 'rehearseState':
-        return this.#cancellable(effect.id, cancelled => this.#rehearseState(effect, cancelled))
+        return this.#runCancellable(effect.id, cancelled => this.#rehearseState(effect, cancelled))
       case 'switchHost':
-        return this.#cancellable(effect.id, cancelled => this.#switchHost(effect, cancelled))
+        return this.#runCancellable(effect.id, cancelled => this.#switchHost(effect, cancelled))
       case 'cancelSwitch':
       case 'cancelRehearsal':
-        this.#underWay.get(effect.id)?.abort()
+        this.#inFlight.get(effect.id)?.abort()
         return undefined
       case 'evaluateSchedule':
         return evaluateSchedule(effect.schedule.strategy, effect.inputs, this.#decide).then(outcome =>
-          this.#done(effect.id, outcome)
+          this.#reportOutcome(effect.id, outcome)
         )
       case 'probe':
-        return probe(effect).then(outcome => this.#done(effect.id, outcome))
+        return probe(effect).then(outcome => this.#reportOutcome(effect.id, outcome))
       case 'checkProgram':
-        return this.#init.checkProgram(effect).then(outcome => this.#done(effect.id, outcome))
+        return this.#init.checkProgram(effect).then(outcome => this.#reportOutcome(effect.id, outcome))
       case 'checkDatabases':
         return this.#checkDatabases(effect)
       case 'clean':
         compactJournal()
-        return cleaner.clean(effect).then(() => this.#done(effect.id, { of: 'clean', ok: true }))
+        return cleaner.clean(effect).then(() => this.#reportOutcome(effect.id, { of: 'clean', ok: true }))
       case 'announce':
         announcements.announce(this.#init.withSteps(effect.content))
         return undefined
       case 'forgetPeers':
-        void announcements.forget(effect.peers)
+        void announcements.deleteStored(effect.peers)
         return undefined
       case 'updateInstar':
         // The updater listens for this effect.
@@ -128,27 +128,27 @@ export class Performer {
     }
   }
 
-  #done(id: number, outcome: Outcome): void {
+  #reportOutcome(id: number, outcome: EffectOutcome): void {
     if (!this.#init.signal.aborted) this.#init.input({ fact: 'done', id, outcome })
   }
 
-  async #cancellable<T>(id: number, work: (cancelled: AbortSignal) => Promise<T>): Promise<T> {
+  async #runCancellable<T>(id: number, work: (cancelled: AbortSignal) => Promise<T>): Promise<T> {
     const cancel = new AbortController()
-    this.#underWay.set(id, cancel)
-    return work(cancel.signal).finally(() => this.#underWay.delete(id))
+    this.#inFlight.set(id, cancel)
+    return work(cancel.signal).finally(() => this.#inFlight.delete(id))
   }
 
   async #checkDatabases(effect: Extract<Effect, { effect: 'checkDatabases' }>): Promise<void> {
     if (effect.stopsProgram)
       await this.#init.driver.stopService('the peer has stopped the program, because its database does not answer')
-    this.#done(effect.id, await this.#init.checkDatabases(effect))
+    this.#reportOutcome(effect.id, await this.#init.checkDatabases(effect))
   }
 
   async #fetchBundle(id: number, bundle: string): Promise<void> {
     const { cleaner, bundles, exchange, providers, searchProviders, signal } = this.#init
-    cleaner.wanted(bundle)
-    if (await bundles.find(bundle)) {
-      this.#done(id, { of: 'fetchBundle', ok: true })
+    cleaner.markBundleNeeded(bundle)
+    if (await bundles.rediscover(bundle)) {
+      this.#reportOutcome(id, { of: 'fetchBundle', ok: true })
       return
     }
     // Abort a fetch that has stalled. The core then announces that it is blocked, and fetches again if it still needs the bundle.
@@ -163,11 +163,11 @@ export class Performer {
         search: () => searchProviders(bundle),
         signal: AbortSignal.any([signal, stall.signal])
       })
-      this.#done(id, { of: 'fetchBundle', ok: true })
+      this.#reportOutcome(id, { of: 'fetchBundle', ok: true })
     } catch (thrown) {
       const isStalled = stall.signal.aborted
-      const cause = toReason('notFetched', messageOf(isStalled ? stall.signal.reason : thrown))
-      this.#done(id, { of: 'fetchBundle', ok: false, cause, transient: true, isStalled })
+      const cause = createFailureReason('notFetched', messageOf(isStalled ? stall.signal.reason : thrown))
+      this.#reportOutcome(id, { of: 'fetchBundle', ok: false, cause, transient: true, isStalled })
     } finally {
       clearInterval(watch)
     }
@@ -180,7 +180,7 @@ export class Performer {
         .modulePath(ref)
         .catch((thrown: unknown) => this.#init.log.warn({ err: thrown }, 'a bundle is damaged'))
     }
-    this.#done(id, { of: 'preflight', ok: true, facts: await this.#init.measure() })
+    this.#reportOutcome(id, { of: 'preflight', ok: true, facts: await this.#init.measure() })
   }
 
   async #rehearse(id: number, plans: readonly HostPlan[], cancelled: AbortSignal): Promise<void> {
@@ -189,10 +189,10 @@ export class Performer {
     const signal = AbortSignal.any([this.#init.signal, cancelled])
     try {
       const facts = await this.#init.driver.rehearse(plans, signal)
-      if (!cancelled.aborted) this.#done(id, { of: 'rehearse', ok: true, ...facts })
+      if (!cancelled.aborted) this.#reportOutcome(id, { of: 'rehearse', ok: true, ...facts })
     } catch (thrown) {
-      const failure = failureOf(toDriverError(thrown, signal), this.#init.machineProblem() ?? problem)
-      if (!cancelled.aborted) this.#done(id, { of: 'rehearse', ok: false, ...failure })
+      const failure = classifyFailure(toDriverError(thrown, signal), this.#init.machineProblem() ?? problem)
+      if (!cancelled.aborted) this.#reportOutcome(id, { of: 'rehearse', ok: false, ...failure })
     }
   }
 
@@ -212,10 +212,10 @@ export class Performer {
   ): Promise<void> {
     const result = await this.#init.stateRehearsals.run(
       version,
-      { plan, ...defined({ back, roundTrip, replays, counts, isSample, skipsEntries }) },
+      { plan, ...omitUndefined({ back, roundTrip, replays, counts, isSample, skipsEntries }) },
       AbortSignal.any([this.#init.signal, cancelled])
     )
-    if (!cancelled.aborted) this.#done(id, toOutcome(result, this.#init.wallMs()))
+    if (!cancelled.aborted) this.#reportOutcome(id, toRehearsalOutcome(result, this.#init.wallMs()))
   }
 
   async #switchHost(
@@ -230,13 +230,13 @@ export class Performer {
       onStage: (stage, detail) => {
         onStage(version, detail)
         if (!signal.aborted)
-          input({ fact: 'switchStage', id, stage, ...defined({ awaitsTransfers: detail.awaitsTransfers }) })
+          input({ fact: 'switchStage', id, stage, ...omitUndefined({ awaitsTransfers: detail.awaitsTransfers }) })
       }
     })
     onPause(version, result.timings.pauseMs)
     if (result.ok) {
       const building = [...result.building.keys()]
-      this.#done(id, {
+      this.#reportOutcome(id, {
         of: 'switchHost',
         ok: true,
         stateVersion: result.meta.current,
@@ -253,14 +253,14 @@ export class Performer {
     log.warn({ plan: plan.plan, stage: result.stage, err: result.error }, 'the host could not be switched')
     const { error, stage, restored } = result
     const stateVersion = result.stateVersion ?? result.meta?.current
-    this.#done(id, {
+    this.#reportOutcome(id, {
       of: 'switchHost',
       ok: false,
       stage,
       restored,
       stateVersion,
       steps: result.steps ?? result.meta?.steps,
-      ...failureOf(error, this.#init.machineProblem() ?? problem)
+      ...classifyFailure(error, this.#init.machineProblem() ?? problem)
     })
   }
 
@@ -272,7 +272,7 @@ export class Performer {
  * Errors that are not the new version's fault, so this peer does not warn other peers. Some errors go away by themselves: damaged bundles
  * are fetched again, and disk space may free up. This peer's operator must fix the rest.
  */
-const transient: ReadonlySet<ErrorCode> = new Set([
+const transientErrorCodes: ReadonlySet<ErrorCode> = new Set([
   'DiskFull',
   'Stopped',
   'BundleUnavailable',
@@ -286,14 +286,14 @@ const transient: ReadonlySet<ErrorCode> = new Set([
 ])
 
 /** Describes a failed rehearsal or switch for the core. */
-function failureOf(error: InstarError, machineProblem: string | undefined) {
-  if (machineProblem !== undefined) return { cause: toReason('machine', machineProblem), transient: true }
+function classifyFailure(error: InstarError, machineProblem: string | undefined) {
+  if (machineProblem !== undefined) return { cause: createFailureReason('machine', machineProblem), transient: true }
   const { code, detail } = error
   return {
-    cause: reasonOfError(error),
-    wasKilled: wasKilled(error),
+    cause: errorToReason(error),
+    wasKilled: isKilledProcessError(error),
     programFailed: detail['programFailed'] === true,
-    transient: transient.has(code),
+    transient: transientErrorCodes.has(code),
     ...(code === 'DatabaseFailed' && { databaseFailed: true, restoreFailed: detail['restoreFailed'] === true }),
     needsConfig: code === 'ConfigNeeded',
     // `step` is the version whose transform failed.

@@ -1,25 +1,25 @@
 import {
-  haltOrForkOf,
-  defined,
-  inconclusiveWords,
+  buildRehearsalPlans,
+  describeInconclusiveVersion,
+  errorToReason,
+  findHaltOrFork,
+  fullTextOf,
   InstarError,
-  reasonOfError,
-  nextVersion,
-  rehearsalPlan,
+  nextUpgradeVersion,
+  omitUndefined,
   type PeerState,
-  type RehearsedPlans,
   type RehearsalOutcome,
-  wholeWords
+  type RehearsedPlans
 } from '@instar/core'
 import {
-  wasKilled,
+  isKilledProcessError,
   type StateRehearsalProgress,
-  type StateRehearsalResult,
-  type StateRehearsalReport
+  type StateRehearsalReport,
+  type StateRehearsalResult
 } from '@instar/driver'
-import { assertKnown } from './operator-commands.js'
+import { assertVersionKnown } from './operator-commands.js'
 import type { Engine } from './engine.js'
-import { readNow, wallMs } from '../clock.js'
+import { sampleClocks, wallMs } from '../clock.js'
 
 type Plans = Omit<RehearsedPlans, 'stateVersion'>
 
@@ -34,7 +34,7 @@ export interface StateRehearsalsInit {
   readonly onProgress: (version: number, progress: StateRehearsalProgress) => void
 }
 
-interface UnderWay {
+interface RunningRehearsal {
   readonly version: number
   /** Identifies the upgrade. The version number is not enough, because two descriptors can share a number after a fork. */
   readonly chainId: string
@@ -48,7 +48,7 @@ interface UnderWay {
 /** Tries upgrades on a copy of the state, one at a time. Several callers can wait for the same rehearsal. */
 export class StateRehearsals {
   readonly #init: StateRehearsalsInit
-  #underWay: UnderWay | undefined
+  #running: RunningRehearsal | undefined
 
   constructor(init: StateRehearsalsInit) {
     this.#init = init
@@ -60,17 +60,19 @@ export class StateRehearsals {
    * @param signal - aborts when this caller no longer needs the result. The rehearsal is cancelled once all callers have aborted.
    */
   async run(version: number, plans: Plans, signal: AbortSignal): Promise<StateRehearsalResult> {
-    const other = this.#underWay
+    const other = this.#running
     // A caller that wants a rehearsal on a sample of the state can join a complete rehearsal, but not the other way round.
     const canJoin = other?.chainId === plans.plan.object.chainId && (plans.isSample === true || !other.isSample)
     if (other !== undefined && (!canJoin || other.cancel.signal.aborted))
-      return notNow(`The upgrade to version ${other.version} is being rehearsed: try again when that has ended.`)
+      return createTransientFailure(
+        `The upgrade to version ${other.version} is being rehearsed: try again when that has ended.`
+      )
     const mine = other ?? this.#begin(version, plans)
     mine.waiting++
     const gone = Promise.withResolvers<StateRehearsalResult>()
     const leave = (): void => {
       if (--mine.waiting === 0) mine.cancel.abort()
-      gone.resolve(notNow(`The rehearsal of version ${version} was cancelled.`))
+      gone.resolve(createTransientFailure(`The rehearsal of version ${version} was cancelled.`))
     }
     if (signal.aborted) leave()
     else signal.addEventListener('abort', leave, { once: true })
@@ -82,20 +84,20 @@ export class StateRehearsals {
   }
 
   get underWay(): { readonly version: number; readonly progress: StateRehearsalProgress | undefined } | undefined {
-    return this.#underWay
+    return this.#running
   }
 
   /** Cancels the running rehearsal if `isUnwanted` is true for its version. */
-  end(isUnwanted: (version: number) => boolean): void {
-    if (this.#underWay !== undefined && isUnwanted(this.#underWay.version)) this.#underWay.cancel.abort()
+  cancelIf(isUnwanted: (version: number) => boolean): void {
+    if (this.#running !== undefined && isUnwanted(this.#running.version)) this.#running.cancel.abort()
   }
 
   async stop(): Promise<void> {
-    this.#underWay?.cancel.abort()
-    await this.#underWay?.result
+    this.#running?.cancel.abort()
+    await this.#running?.result
   }
 
-  #begin(version: number, plans: Plans): UnderWay {
+  #begin(version: number, plans: Plans): RunningRehearsal {
     const cancel = new AbortController()
     const problemBefore = this.#init.machineProblem()
     const result = this.#init
@@ -106,12 +108,12 @@ export class StateRehearsals {
       .then(outcome => {
         // With a machine problem, even a successful rehearsal is discarded, because it may have run on the wrong data.
         const problem = this.#init.machineProblem() ?? problemBefore
-        return problem === undefined ? outcome : notNow(problem)
+        return problem === undefined ? outcome : createTransientFailure(problem)
       })
       .finally(() => {
-        if (this.#underWay === begun) this.#underWay = undefined
+        if (this.#running === begun) this.#running = undefined
       })
-    const begun: UnderWay = {
+    const begun: RunningRehearsal = {
       version,
       chainId: plans.plan.object.chainId,
       isSample: plans.isSample,
@@ -120,7 +122,7 @@ export class StateRehearsals {
       waiting: 0,
       progress: undefined
     }
-    this.#underWay = begun
+    this.#running = begun
     return begun
   }
 }
@@ -131,41 +133,42 @@ export class StateRehearsals {
  */
 export async function rehearseForOperator(
   { engine, stateRehearsals }: { readonly engine: Engine; readonly stateRehearsals: StateRehearsals },
-  asked: number | undefined,
+  requested: number | undefined,
   signal: AbortSignal
 ): Promise<RehearsalReport> {
-  const version = asked ?? nextVersion(engine.state)
+  const version = requested ?? nextUpgradeVersion(engine.state)
   if (version === undefined) throw new InstarError('BadInput', 'No version is known that this peer could upgrade to.')
-  assertKnown(engine, version)
-  const plan = rehearsalPlan(engine.state, version, readNow())
+  assertVersionKnown(engine, version)
+  const plan = buildRehearsalPlans(engine.state, version, sampleClocks())
   if ('refused' in plan)
     throw new InstarError('BadInput', `The upgrade to version ${version} cannot be rehearsed now: ${plan.refused}.`)
   const result = await stateRehearsals.run(version, plan, signal)
-  engine.input({ fact: 'stateRehearsed', version, outcome: toOutcome(result, wallMs()) })
+  engine.input({ fact: 'stateRehearsed', version, outcome: toRehearsalOutcome(result, wallMs()) })
   if (!result.ok) throw result.error
-  await engine.kept()
+  await engine.waitUntilPersisted()
   const progress = engine.state.versions.get(version)
-  const doubt = progress && inconclusiveWords(engine.state, progress)
-  if (doubt !== undefined) throw new InstarError('TransformFailed', `Version ${version} is ${wholeWords(doubt)}.`)
+  const inconclusiveReason = progress && describeInconclusiveVersion(engine.state, progress)
+  if (inconclusiveReason !== undefined)
+    throw new InstarError('TransformFailed', `Version ${version} is ${fullTextOf(inconclusiveReason)}.`)
   // Prefer the core's copy of the count report, because only that copy records which data losses are accepted.
   const count = result.report.count && (progress?.rehearsal.passed?.count ?? result.report.count)
-  return { version, ...result.report, ...defined({ count }) }
+  return { version, ...result.report, ...omitUndefined({ count }) }
 }
 
 /** Whether this peer is forbidden to run a version's code, for example because the version is halted (§4, R20). */
-export function isStopped(state: Readonly<PeerState>, version: number): boolean {
-  return haltOrForkOf(state, version) !== undefined || state.versions.get(version)?.phase === 'superseded'
+export function isVersionForbidden(state: Readonly<PeerState>, version: number): boolean {
+  return findHaltOrFork(state, version) !== undefined || state.versions.get(version)?.phase === 'superseded'
 }
 
 /** Converts the result of a rehearsal to the form that the core expects. */
-export function toOutcome(result: StateRehearsalResult, wallMs: number): RehearsalOutcome {
+export function toRehearsalOutcome(result: StateRehearsalResult, wallMs: number): RehearsalOutcome {
   if (!result.ok)
     return {
       of: 'rehearseState',
       ok: false,
-      cause: reasonOfError(result.error, 'rehearsal'),
+      cause: errorToReason(result.error, 'rehearsal'),
       transient: result.transient,
-      wasKilled: wasKilled(result.error)
+      wasKilled: isKilledProcessError(result.error)
     }
   const { stateVersion, pauseMs, transformMs, entries, files, bytesBefore, bytesAfter, diskBytes } = result.report
   const { roundTrip, replay, count, skipped, doubt, overlaps, whyNoOverlap, portWaitMs, isSample } = result.report
@@ -176,12 +179,12 @@ export function toOutcome(result: StateRehearsalResult, wallMs: number): Rehears
     ok: true,
     rehearsed: {
       ...rehearsed,
-      ...defined({ roundTrip, replay, count, skipped, doubt, overlaps, whyNoOverlap, portWaitMs, isSample })
+      ...omitUndefined({ roundTrip, replay, count, skipped, doubt, overlaps, whyNoOverlap, portWaitMs, isSample })
     }
   }
 }
 
-function notNow(sentence: string): StateRehearsalResult {
+function createTransientFailure(sentence: string): StateRehearsalResult {
   return { ok: false, error: new InstarError('Stopped', sentence), transient: true }
 }
 

@@ -1,7 +1,7 @@
 import { readFile } from 'node:fs/promises'
-import { decodeJournal, defined, maybeParseJson, unlessMissing, type StoredStops } from '@instar/core'
+import { decodeJournal, ignoreMissingFile, maybeParseJson, omitUndefined, type StoredOperatorStops } from '@instar/core'
 import type { DataPaths } from '@instar/disk'
-import { toEntries } from './engine.js'
+import { toJournalEntries } from './engine.js'
 import * as z from 'zod'
 
 const stopsSchema = z
@@ -18,16 +18,16 @@ const stopsSchema = z
  * Reads the operator's local stops, such as holds, from the journal and the configuration file of a stopped peer. It skips damaged parts,
  * because damage is a common reason for a restore.
  */
-export async function readStoredStops({ journal, config }: DataPaths): Promise<StoredStops> {
-  const bytes = (await readFile(journal).catch(unlessMissing)) ?? new Uint8Array()
-  const file = maybeParseJson((await readFile(config, 'utf8').catch(unlessMissing)) ?? '') as
+export async function readStoredStops({ journal, config }: DataPaths): Promise<StoredOperatorStops> {
+  const bytes = (await readFile(journal).catch(ignoreMissingFile)) ?? new Uint8Array()
+  const file = maybeParseJson((await readFile(config, 'utf8').catch(ignoreMissingFile)) ?? '') as
     | { policy?: unknown }
     | undefined
-  const policy = defined(stopsSchema.safeParse(file?.policy).data ?? {})
-  return { journal: toEntries(intactRecords(bytes), () => undefined), policy }
+  const policy = omitUndefined(stopsSchema.safeParse(file?.policy).data ?? {})
+  return { journal: toJournalEntries(decodeIntactRecords(bytes), () => undefined), policy }
 }
 
-function intactRecords(bytes: Uint8Array): Parameters<typeof toEntries>[0] {
+function decodeIntactRecords(bytes: Uint8Array): Parameters<typeof toJournalEntries>[0] {
   const read = decodeJournal(bytes)
-  return read.outcome === 'damaged' ? intactRecords(bytes.subarray(0, read.offset)) : read.records
+  return read.outcome === 'damaged' ? decodeIntactRecords(bytes.subarray(0, read.offset)) : read.records
 }

@@ -6,45 +6,45 @@ import type { Driver } from '@instar/driver'
 import { QuerySample, ReadSample } from '@instar/gateway'
 import type { ClassDriver } from '@instar/host'
 import {
-  ContainerFiles,
+  ContainerFileOwnership,
   createLiveEnvironment,
   DatabaseWatch,
   FolderVolumes,
-  Ports,
+  PortAllocator,
   ProcessHistory,
   ProgramDriver,
   ProgramRunner,
-  Watchdog,
+  ProgramWatchdog,
   type MemberSource,
   type ProgramDriverInit,
   type ProgramOutput
 } from '@instar/program'
 import { Launcher } from '@instar/sandbox'
 import { monoMs, wallMs } from '../clock.js'
-import { declaredNamesOf } from '../operator/settings/own-values.js'
-import type { Foundation } from './foundation.js'
+import { listDeclaredConfigNames } from '../operator/settings/own-values.js'
+import type { PeerFoundation } from './foundation.js'
 
-type Shared = Pick<ProgramDriverInit, 'tables' | 'scratch' | 'dataProblem' | 'onExit'> & {
+type SharedDriverInit = Pick<ProgramDriverInit, 'tables' | 'scratch' | 'dataProblem' | 'onExit'> & {
   readonly host: ClassDriver
   readonly folderOf: (bundle: string) => Promise<string>
   readonly members: MemberSource
 }
 
 /** Creates the driver of programs with its parts, and the `driver` through which the peer runs its service. */
-export function createDrivers(foundation: Foundation, { folderOf, members, ...shared }: Shared) {
+export function createDrivers(foundation: PeerFoundation, { folderOf, members, ...shared }: SharedDriverInit) {
   const { config, serviceConfig, directory, log, events, input, sandbox, whyNoSandbox, keys } = foundation
   const { paths } = directory
   const launcher = new Launcher({ directory: paths.commands, log, limits: config.programLimits, sandbox, whyNoSandbox })
-  const watchdog = new Watchdog({
+  const watchdog = new ProgramWatchdog({
     silenceMs: config.timing.programSilenceMs,
     onChange: problem => {
       if (problem !== undefined) input({ fact: 'programUnready' })
       events.emit('statusChanged')
     }
   })
-  const ports = new Ports(paths.ports)
+  const ports = new PortAllocator(paths.ports)
   const volumes = new FolderVolumes({ ...paths, keys }, () => serviceConfig.values)
-  const containers = new ContainerFiles(paths)
+  const containers = new ContainerFileOwnership(paths)
   const databaseWatch = new DatabaseWatch(() => serviceConfig.values)
   /** The last lines of the program or migration that failed last. */
   const failed: { output?: ProgramOutput } = {}
@@ -58,7 +58,7 @@ export function createDrivers(foundation: Foundation, { folderOf, members, ...sh
       databaseWatch,
       members,
       containers,
-      declaredNames: () => declaredNamesOf(foundation.engine.state),
+      declaredNames: () => listDeclaredConfigNames(foundation.engine.state),
       parts: { ...paths, isMarkedKept: volumes.isMarkedKept },
       history: new ProcessHistory(paths.processes),
       onFailed: output => (failed.output = { ...output, at: new Date(wallMs()).toISOString() })
@@ -82,7 +82,7 @@ export function createDrivers(foundation: Foundation, { folderOf, members, ...sh
       shared.onExit(exit)
     }
   })
-  const driver = chooseDriver(shared.host, programs)
+  const driver = createDelegatingDriver(shared.host, programs)
   return { launcher, watchdog, ports, volumes, containers, databaseWatch, failed, runner, sample, programs, driver }
 }
 
@@ -90,12 +90,12 @@ export function createDrivers(foundation: Foundation, { folderOf, members, ...sh
  * Creates the sample of a class's recent queries, which rehearsals replay. A peer of `instar dev` has none, because its author changes
  * responses on purpose, and should not wait for a replay.
  */
-export function createQuerySample({ config, input }: Foundation): QuerySample | undefined {
+export function createQuerySample({ config, input }: PeerFoundation): QuerySample | undefined {
   if (!config.replay || config.dev !== undefined) return undefined
   return new QuerySample(monoMs, () => input({ fact: 'querySampled' }))
 }
 
-function chooseDriver(classes: Driver, programs: Driver): Driver {
+function createDelegatingDriver(classes: Driver, programs: Driver): Driver {
   const driverOf = (plan: HostPlan | undefined): Driver => (plan?.object.program === undefined ? classes : programs)
   let chosen = classes
   return {

@@ -1,11 +1,11 @@
-import { defined, type PeerConfig, instarVersion } from '@instar/core'
-import { peerOf } from '@instar/network'
-import { filePolicy } from '../operator/schema/policy-schema.js'
+import { instarVersion, omitUndefined, type PeerConfig } from '@instar/core'
+import { peerIdOfAddress } from '@instar/network'
+import { withPolicyDefaults } from '../operator/schema/policy-schema.js'
 import { thisPlatform } from './machine.js'
 import type { PeerConfiguration } from '../operator/settings/options.js'
 
 /** Creates the configuration of the core from the configuration of the peer. */
-export function coreConfig(peer: string, config: PeerConfiguration, isFirst: boolean): PeerConfig {
+export function toCoreConfig(peer: string, config: PeerConfiguration, isFirst: boolean): PeerConfig {
   return {
     peer,
     className: config.className,
@@ -16,13 +16,13 @@ export function coreConfig(peer: string, config: PeerConfiguration, isFirst: boo
     instar: instarVersion,
     // Two kinds of peers start without waiting for other peers: the first peer of a network, and a peer without bootstrap addresses.
     alone: isFirst || config.bootstrap.length === 0,
-    namedPeers: new Set(config.bootstrap.flatMap(address => peerOf(address) ?? [])),
+    namedPeers: new Set(config.bootstrap.flatMap(address => peerIdOfAddress(address) ?? [])),
     timing: config.timing,
-    policy: filePolicy(config.policy),
+    policy: withPolicyDefaults(config.policy),
     holdMs: config.queue.ageMaxMs,
     archive: config.archive,
     isVisitor: config.isVisitor,
     ...(config.selfUpdate && { updates: { platform: thisPlatform } }),
-    ...defined({ programs: config.allowPrograms ? { platform: thisPlatform } : undefined })
+    ...omitUndefined({ programs: config.allowPrograms ? { platform: thisPlatform } : undefined })
   }
 }

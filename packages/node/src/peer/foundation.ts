@@ -1,20 +1,20 @@
-import { defined, isAdmitted, type Fact, type Json, type JournalEntry } from '@instar/core'
-import type { FoundSandbox } from '@instar/sandbox'
-import { Overlay, Refusals, syncProtocol, type OnlineSigner } from '@instar/network'
+import { type CoreEvent, isAdmitted, type JournalEntry, type Json, omitUndefined } from '@instar/core'
+import type { SandboxAvailability } from '@instar/sandbox'
+import { Overlay, RejectionCounter, syncProtocol, type OnlineSigner } from '@instar/network'
 import type { DataDirectory, AuditEntry } from '@instar/network/store'
 import type { Logger } from 'pino'
 import { Engine } from '../engine/engine.js'
 import type { FaultInjector } from '../engine/faults.js'
 import type { GenesisSeed } from '../storage/genesis-seed.js'
-import { ConfigFile } from '../operator/settings/config-file.js'
+import { ServiceConfigFile } from '../operator/settings/config-file.js'
 import type { Journal } from '../storage/journal.js'
-import { monoMs, readNow, wallMs } from '../clock.js'
-import { coreConfig } from './facts.js'
+import { monoMs, sampleClocks, wallMs } from '../clock.js'
+import { toCoreConfig } from './facts.js'
 import type { PeerConfiguration, PeerOptions } from '../operator/settings/options.js'
 import { PeerEvents } from '../engine/peer-events.js'
-import { withLastingPort } from './lasting-port.js'
+import { withStablePort } from './lasting-port.js'
 
-export interface PartsInit extends FoundSandbox {
+export interface PeerPartsInit extends SandboxAvailability {
   /** The known folders with signing keys. */
   readonly keys: readonly string[]
   readonly options: PeerOptions
@@ -29,26 +29,26 @@ export interface PartsInit extends FoundSandbox {
 }
 
 /** The components of a peer that all other components depend on, such as the engine, the overlay network and the event bus. */
-export type Foundation = Readonly<Awaited<ReturnType<typeof createFoundation>>>
+export type PeerFoundation = Readonly<Awaited<ReturnType<typeof createPeerFoundation>>>
 
-export async function createFoundation(init: PartsInit) {
+export async function createPeerFoundation(init: PeerPartsInit) {
   const { config, seed, directory, journal, log, faults } = init
   const { identity, store, audit } = directory
-  const serviceConfig = await ConfigFile.open(directory.paths.serviceConfig)
+  const serviceConfig = await ServiceConfigFile.open(directory.paths.serviceConfig)
   const events = new PeerEvents()
-  const refusals = new Refusals({
+  const refusals = new RejectionCounter({
     log,
     onRefused(kind, reason, peer, detail) {
       // Write only invalid input to the audit log. Input that merely exceeds a rate limit appears only in the metrics.
       const isWrong = (kind === 'gossip' && reason !== 'Busy') || (kind === 'sync' && reason === 'Lied')
-      if (isWrong) audit.refused(peer, reason, detail)
+      if (isWrong) audit.logRejection(peer, reason, detail)
     }
   })
   const overlay = await Overlay.open({
     refusals,
     identity,
     network: config.network,
-    listen: config.selfUpdate ? await withLastingPort(config.listen, directory.paths) : config.listen,
+    listen: config.selfUpdate ? await withStablePort(config.listen, directory.paths) : config.listen,
     announce: config.announce,
     relay: config.relay,
     upnp: config.upnp,
@@ -57,17 +57,17 @@ export async function createFoundation(init: PartsInit) {
     peerProtocol: syncProtocol,
     isAdmitted(peer) {
       const entry = engine.state.roster.get(peer)
-      return entry !== undefined && isAdmitted(engine.state, entry, readNow())
+      return entry !== undefined && isAdmitted(engine.state, entry, sampleClocks())
     },
     store,
     log
   })
   const engine: Engine = new Engine({
-    config: coreConfig(overlay.peerId, config, seed !== undefined),
+    config: toCoreConfig(overlay.peerId, config, seed !== undefined),
     journal,
     perform: effect => events.emit('effect', effect),
     onEntries: entries => {
-      const kept = auditOfJournal(entries)
+      const kept = toAuditEntries(entries)
       // Continue after an error, because the journal has these entries too. If the disk is full, the next write reports it.
       if (kept.length > 0) audit.append(...kept).catch((thrown: unknown) => log.warn({ err: thrown }, 'not audited'))
     },
@@ -75,14 +75,14 @@ export async function createFoundation(init: PartsInit) {
     wallMs,
     monoMs,
     log,
-    ...defined({ faults })
+    ...omitUndefined({ faults })
   })
   for (const event of ['moved', 'unreachable'] as const) overlay.on(event, () => events.emit('statusChanged'))
-  return { ...init, serviceConfig, events, refusals, overlay, engine, input: (fact: Fact) => engine.input(fact) }
+  return { ...init, serviceConfig, events, refusals, overlay, engine, input: (fact: CoreEvent) => engine.input(fact) }
 }
 
 /** Selects the journal entries that also go to the audit log: changes of the operator's policy. */
-function auditOfJournal(entries: readonly JournalEntry[]): readonly AuditEntry[] {
+function toAuditEntries(entries: readonly JournalEntry[]): readonly AuditEntry[] {
   return entries.flatMap((entry): AuditEntry[] =>
     entry.type === 'policy' ? [{ event: 'policyChanged', set: entry.set as unknown as Json }] : []
   )

@@ -1,36 +1,39 @@
-import { mainEndpoint, contractIdOf, messageOf } from '@instar/core'
-import { onDisk } from '@instar/disk'
+import { findCalledContractId, mainEndpointName, messageOf } from '@instar/core'
+import { withDiskErrors } from '@instar/disk'
 import type { MemberProtocol, RunningListener } from '@instar/gateway'
 import type { HttpSettings } from '@instar/gateway/control'
 import {
-  createRefuser,
-  defaultHttpLimits as limits,
+  createHttpConnectionRejecter,
   GrpcConnection,
-  KeyStore,
-  Listener,
-  refuseGrpc,
-  type ListenerInit
+  HttpListener,
+  type HttpListenerInit,
+  IdempotencyKeyStore,
+  defaultHttpLimits as limits,
+  rejectGrpcConnection
 } from '@instar/gateway/http'
-import { breakpointMsMax } from '@instar/host'
+import { debugCallTimeoutMs } from '@instar/host'
 import { monoMs } from '../clock.js'
-import type { Foundation } from './foundation.js'
+import type { PeerFoundation } from './foundation.js'
 import type { NetworkParts } from './network-parts.js'
-import type { ObjectParts } from './object-parts.js'
+import type { ServiceParts } from './object-parts.js'
 
-type Parts = Foundation & NetworkParts & ObjectParts & Required<Pick<ListenerInit, 'isProgram' | 'whyNoEndpoint'>>
+type HttpParts = PeerFoundation &
+  NetworkParts &
+  ServiceParts &
+  Required<Pick<HttpListenerInit, 'isProgram' | 'whyNoEndpoint'>>
 
 /** Connects the HTTP listener with the other parts of the peer, and starts it. @throws InstarError PortInUse, BadConfig */
-export async function startHttp(settings: HttpSettings, parts: Parts): Promise<RunningListener> {
+export async function startHttpListener(settings: HttpSettings, parts: HttpParts): Promise<RunningListener> {
   const { directory, events, driver, log, whyNoEndpoint } = parts
   const { httpKeys } = directory.paths
   const running = (): number => driver.lastServed()?.plan.object.version ?? 0
-  const keys = await onDisk(httpKeys, () => KeyStore.open(httpKeys, limits.keysMax, running))
+  const keys = await withDiskErrors(httpKeys, () => IdempotencyKeyStore.open(httpKeys, limits.keysMax, running))
   events.on('stateChanged', () => {
     keys.saveHistory().catch((thrown: unknown) => log.warn(`${httpKeys} cannot be written: ${messageOf(thrown)}`))
   })
-  const assets = () => parts.assetReleases.served()
-  const create = (own: Partial<HttpSettings>): Listener =>
-    new Listener({ ...listenerInit(parts), settings: { ...settings, ...own }, keys, whyNoEndpoint, assets })
+  const assets = () => parts.assetReleases.servedAssets()
+  const create = (own: Partial<HttpSettings>): HttpListener =>
+    new HttpListener({ ...buildListenerInit(parts), settings: { ...settings, ...own }, keys, whyNoEndpoint, assets })
   const main = create({})
   const further = Object.entries(settings.versions ?? {}).map(
     ([version, address]) => [version, create({ address, version: Number(version) })] as const
@@ -53,9 +56,16 @@ export async function startHttp(settings: HttpSettings, parts: Parts): Promise<R
 }
 
 /** Starts the listener for an HTTP or gRPC endpoint other than the main one. @throws InstarError PortInUse, BadConfig */
-export async function startEndpoint(endpoint: string, own: HttpSettings, parts: Parts): Promise<RunningListener> {
+export async function startEndpointListener(
+  endpoint: string,
+  own: HttpSettings,
+  parts: HttpParts
+): Promise<RunningListener> {
   // The operator's rules for tokens and web pages apply to all endpoints.
-  const listener = new Listener({ ...listenerInit(parts, endpoint), settings: { ...parts.config.http, ...own } })
+  const listener = new HttpListener({
+    ...buildListenerInit(parts, endpoint),
+    settings: { ...parts.config.http, ...own }
+  })
   return { url: await listener.start(), stop: () => listener.stop() }
 }
 
@@ -63,18 +73,18 @@ export async function startEndpoint(endpoint: string, own: HttpSettings, parts: 
  * Creates the handlers that serve or refuse HTTP and gRPC calls from other members' programs. The operator's rules for outside callers do
  * not apply to these calls.
  */
-export function createMemberHttp(parts: Parts, kind: 'http' | 'grpc'): MemberProtocol {
+export function createMemberHttpProtocol(parts: HttpParts, kind: 'http' | 'grpc'): MemberProtocol {
   return {
     serve: endpoint =>
-      new Listener({
-        ...listenerInit(parts, endpoint),
+      new HttpListener({
+        ...buildListenerInit(parts, endpoint),
         settings: { address: '' }
       }),
-    refuse: kind === 'grpc' ? refuseGrpc : createRefuser()
+    refuse: kind === 'grpc' ? rejectGrpcConnection : createHttpConnectionRejecter()
   }
 }
 
-function listenerInit(parts: Parts, endpoint = mainEndpoint): Omit<ListenerInit, 'settings'> {
+function buildListenerInit(parts: HttpParts, endpoint = mainEndpointName): Omit<HttpListenerInit, 'settings'> {
   const { config, engine, driver, run, runner, rpc, health, sample, access, log, isProgram } = parts
   const plan = () => (driver.lastServed() ?? engine.state.host).plan
   const isGrpc = (): boolean => plan()?.object.program?.endpoints?.[endpoint]?.kind === 'grpc'
@@ -86,22 +96,22 @@ function listenerInit(parts: Parts, endpoint = mainEndpoint): Omit<ListenerInit,
     log,
     isProgram,
     isGrpc,
-    ...(endpoint !== mainEndpoint && { endpoint }),
+    ...(endpoint !== mainEndpointName && { endpoint }),
     http2: {
       // A peer that has just joined does not know yet whether its service uses gRPC. So accept HTTP/2 too, and let callers of either protocol wait.
       isExpected: () => plan() === undefined || isGrpc(),
       serve: (socket, admission, init) => new GrpcConnection(socket, admission, init)
     },
     programGate: runner.gate,
-    limits: config.dev?.inspectPort === undefined ? limits : { ...limits, callMs: breakpointMsMax },
+    limits: config.dev?.inspectPort === undefined ? limits : { ...limits, callMs: debugCallTimeoutMs },
     holdMs: config.queue.ageMaxMs,
     served: () => ({
       routes: engine.routes(),
       facades: driver.lastServed()?.facades ?? [],
       running: engine.state.running,
-      contractIdOf: route => contractIdOf(engine.state.log, route)
+      contractIdOf: route => findCalledContractId(engine.state.log, route)
     }),
-    refuseCommands: () => run.refusal(),
+    refuseCommands: () => run.findCommandRejection(),
     now: monoMs
   }
 }

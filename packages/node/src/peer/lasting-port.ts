@@ -2,26 +2,28 @@ import { once } from 'node:events'
 import { mkdir, writeFile } from 'node:fs/promises'
 import { createServer, type AddressInfo } from 'node:net'
 import { join } from 'node:path'
-import { onDisk, type DataPaths } from '@instar/disk'
-import { textOf } from '../storage/launcher-files.js'
+import { withDiskErrors, type DataPaths } from '@instar/disk'
+import { loadTextOrEmpty } from '../storage/launcher-files.js'
 
 /**
  * Replaces the first listen address with port 0 by one with the port of the previous start, if that port is free. An update of Instar
  * restarts peers without their operators. If the ports changed, tickets would stop working, and peers that restart together could not find
  * each other.
  */
-export async function withLastingPort(listen: readonly string[], { launcher }: DataPaths): Promise<readonly string[]> {
+export async function withStablePort(listen: readonly string[], { launcher }: DataPaths): Promise<readonly string[]> {
   const open = listen.find(each => each.endsWith('/tcp/0'))
   if (open === undefined) return listen
   const [path, host] = [join(launcher, 'port'), open.split('/')[2]]
-  const last = Number(await textOf(path))
-  const port = (await maybeFreePort(host, last)) ?? (await maybeFreePort(host, 0)) ?? 0
+  const last = Number(await loadTextOrEmpty(path))
+  const port = (await probeFreePort(host, last)) ?? (await probeFreePort(host, 0)) ?? 0
   if (port !== last)
-    await onDisk(path, () => mkdir(launcher, { recursive: true, mode: 0o700 }).then(() => writeFile(path, `${port}\n`)))
+    await withDiskErrors(path, () =>
+      mkdir(launcher, { recursive: true, mode: 0o700 }).then(() => writeFile(path, `${port}\n`))
+    )
   return listen.with(listen.indexOf(open), open.replace(/0$/, String(port)))
 }
 
-async function maybeFreePort(host: string | undefined, port: number): Promise<number | undefined> {
+async function probeFreePort(host: string | undefined, port: number): Promise<number | undefined> {
   const server = createServer(socket => socket.destroy())
   try {
     await once(server.listen(port, host), 'listening')

@@ -1,20 +1,20 @@
 import { readFile } from 'node:fs/promises'
 import { freemem } from 'node:os'
 import { dirname, join } from 'node:path'
-import { defined, errorCodeOf, type MachineFacts } from '@instar/core'
-import { freeBytes, spareBytes } from '@instar/disk'
-import type { StateSize } from '../storage/state-size.js'
+import { errorCodeOf, type MachineMeasurement, omitUndefined } from '@instar/core'
+import { computeDiskReserveBytes, measureFreeDiskBytes } from '@instar/disk'
+import type { StateSizeMeter } from '../storage/state-size.js'
 import type { Logger } from 'pino'
-import { storeOf } from '@instar/program'
+import { snapshotStoreOf } from '@instar/program'
 import { isInstarReplaced } from '../installation.js'
 
 /** The operating system and processor of this machine, for example `linux-x64`. */
 export const thisPlatform = `${process.platform}-${process.arch}`
 
-export interface MachineInit {
+export interface MeasureMachineInit {
   /** The state directory. */
   readonly directory: string
-  readonly stateSize: Pick<StateSize, 'measureNow'>
+  readonly stateSize: Pick<StateSizeMeter, 'measureNow'>
   readonly log: Pick<Logger, 'warn'>
 }
 
@@ -22,8 +22,8 @@ export interface MachineInit {
  * Measures the free disk space and memory, so that the peer can check whether an upgrade fits. A value that cannot be measured is left out.
  * Never rejects.
  */
-export async function measureMachine({ directory, stateSize, log }: MachineInit): Promise<MachineFacts> {
-  const known = async (what: string, measure: () => Promise<number | undefined>): Promise<number | undefined> => {
+export async function measureMachine({ directory, stateSize, log }: MeasureMachineInit): Promise<MachineMeasurement> {
+  const tryMeasure = async (what: string, measure: () => Promise<number | undefined>): Promise<number | undefined> => {
     try {
       return await measure()
     } catch (error) {
@@ -32,22 +32,22 @@ export async function measureMachine({ directory, stateSize, log }: MachineInit)
     }
   }
   const [freeDiskBytes, stateBytes, freeMemoryBytes] = await Promise.all([
-    known('the free disk space', () => freeForStates(directory)),
-    known('the size of the state', () => stateSize.measureNow()),
-    known('the free memory', async () => Math.min(freemem(), await freeInGroup()))
+    tryMeasure('the free disk space', () => measureFreeBytesForStates(directory)),
+    tryMeasure('the size of the state', () => stateSize.measureNow()),
+    tryMeasure('the free memory', async () => Math.min(freemem(), await measureFreeCgroupMemory()))
   ])
   return {
     platform: thisPlatform,
     node: process.versions.node,
     isInstarReplaced: isInstarReplaced(),
-    ...defined({ freeDiskBytes, stateBytes, freeMemoryBytes })
+    ...omitUndefined({ freeDiskBytes, stateBytes, freeMemoryBytes })
   }
 }
 
 /** Returns the free space on the disk that gets the snapshots. If the peer's own disk is nearly full, that disk counts instead. */
-async function freeForStates(directory: string): Promise<number> {
-  const own = await freeBytes(directory)
-  return own < (await spareBytes(directory)) ? own : freeBytes(storeOf(directory))
+async function measureFreeBytesForStates(directory: string): Promise<number> {
+  const own = await measureFreeDiskBytes(directory)
+  return own < (await computeDiskReserveBytes(directory)) ? own : measureFreeDiskBytes(snapshotStoreOf(directory))
 }
 
 /**
@@ -56,18 +56,18 @@ async function freeForStates(directory: string): Promise<number> {
  * Counts the file cache as free, because the kernel reclaims it on demand. `process.availableMemory` counts the cache as used, and can
  * return almost zero in a container that has read many files.
  */
-async function freeInGroup(): Promise<number> {
+async function measureFreeCgroupMemory(): Promise<number> {
   const own = await readText('/proc/self/cgroup')
   const path = own === undefined ? undefined : /^0::(\/.*)$/m.exec(own)?.[1]
   if (path === undefined) return Infinity
   let free = Infinity
   for (let group = path; ; group = dirname(group)) {
-    free = Math.min(free, await freeIn(join('/sys/fs/cgroup', group)))
+    free = Math.min(free, await measureOneCgroup(join('/sys/fs/cgroup', group)))
     if (group === '/') return free
   }
 }
 
-async function freeIn(folder: string): Promise<number> {
+async function measureOneCgroup(folder: string): Promise<number> {
   const limit = Number(await readText(join(folder, 'memory.max')))
   const used = Number(await readText(join(folder, 'memory.current')))
   // There is no limit if the file contains `max` or does not exist.

@@ -1,9 +1,9 @@
-import { classAt, invariant, isAdmitted } from '@instar/core'
-import type { HealthWatch } from '@instar/driver'
+import { classAtVersion, invariant, isAdmitted } from '@instar/core'
+import type { CallHealthMonitor } from '@instar/driver'
 import { MemberCalls, type MemberProtocol, type MemberWatch, type ProxiedKind } from '@instar/gateway'
 import type { ProgramGate } from '@instar/program'
-import { readNow } from '../clock.js'
-import type { Foundation } from './foundation.js'
+import { sampleClocks } from '../clock.js'
+import type { PeerFoundation } from './foundation.js'
 
 /** For each kind of endpoint, a function that creates its protocol at the first use. */
 export type MemberProtocols = Record<ProxiedKind, () => Promise<MemberProtocol>>
@@ -12,7 +12,7 @@ export type MemberProtocols = Record<ProxiedKind, () => Promise<MemberProtocol>>
  * Creates the component that carries calls between members' programs. The listeners are created later than the driver, so they register
  * their protocols afterwards with `connectMembers`.
  */
-export function createMemberCalls(foundation: Foundation, watch: MemberWatch, health: HealthWatch) {
+export function createMemberCalls(foundation: PeerFoundation, watch: MemberWatch, health: CallHealthMonitor) {
   const { config, directory, overlay, engine, events, log } = foundation
   let protocols: MemberProtocols | undefined
   const created = new Map<ProxiedKind, Promise<MemberProtocol>>()
@@ -24,12 +24,12 @@ export function createMemberCalls(foundation: Foundation, watch: MemberWatch, he
     paths: directory.paths,
     state: () => engine.state,
     routes: () => engine.routes(),
-    members: () => watch.found(),
+    members: () => watch.listMembers(),
     classOf(peer) {
       if (peer === overlay.peerId) return engine.state.lineage?.className
       const entry = engine.state.roster.get(peer)
       if (entry?.admission.by !== 'certificate') return undefined
-      return isAdmitted(engine.state, entry, readNow()) ? entry.admission.class : undefined
+      return isAdmitted(engine.state, entry, sampleClocks()) ? entry.admission.class : undefined
     },
     protocolOf(kind) {
       invariant(protocols !== undefined, 'the listeners are connected before the peer starts')
@@ -47,8 +47,8 @@ export function createMemberCalls(foundation: Foundation, watch: MemberWatch, he
  * cluster member needs the others to become ready, and may hand over its work while it stops. This is safe, because a replicated program
  * never rolls back to older files.
  */
-export function clusterGate(
-  { engine }: Foundation,
+export function createClusterGate(
+  { engine }: PeerFoundation,
   gate: Pick<ProgramGate, 'enter' | 'opened'>,
   portOf: (endpoint: string | undefined) => number | undefined
 ): Pick<ProgramGate, 'enter' | 'opened'> {
@@ -57,7 +57,7 @@ export function clusterGate(
     opened: signal => gate.opened(signal),
     enter(revision, onCut, entry) {
       const { log, lineage, running } = engine.state
-      if (lineage === undefined || classAt(log, lineage, running).upgrade.program?.replicated !== true)
+      if (lineage === undefined || classAtVersion(log, lineage, running).upgrade.program?.replicated !== true)
         return gate.enter(revision, onCut, entry)
       const port = portOf(entry?.endpoint)
       return port === undefined ? undefined : { port, streaming: ignore, answered: ignore, release: ignore }

@@ -1,38 +1,38 @@
 import { randomBytes } from 'node:crypto'
-import { canRun, defined, isAdmittedPeer, isLive, type RosterEntry } from '@instar/core'
+import { isAdmittedPeer, isLive, omitUndefined, type RosterEntry, satisfiesRuntime } from '@instar/core'
 import {
   AdmissionService,
   Announcements,
-  catchUp,
-  Credentials,
+  DuplicatePeerGuard,
   HeadTopic,
-  Liveness,
+  HistoryMismatchDetector,
+  LivenessTracker,
   LookupService,
-  RunRecord,
   NeighbourClocks,
-  Sync,
-  Renewal,
+  pullFromAllNeighbours,
+  SyncCredentials,
+  SyncService,
+  TrustRenewal,
   TrustService,
-  HistoryWatch,
-  UnreadableData
+  UnreadableDataTracker
 } from '@instar/network'
-import { admissionPagesRuntime } from '@instar/signer'
-import { monoMs, readNow, wallMs } from '../clock.js'
+import { admissionPagesInstarRange } from '@instar/signer'
+import { monoMs, sampleClocks, wallMs } from '../clock.js'
 import { HistoryRecorder } from '../operator/roll-out/history.js'
 import { MemberDetails } from '../operator/status/member-details.js'
-import type { Foundation } from './foundation.js'
+import type { PeerFoundation } from './foundation.js'
 
 export type NetworkParts = Awaited<ReturnType<typeof createNetworkParts>>
 
 /** Creates the components that track the network: trusted versions, admitted peers, and their announcements. */
-export async function createNetworkParts(foundation: Foundation) {
+export async function createNetworkParts(foundation: PeerFoundation) {
   const { config, seed, directory, log, signer, events, refusals, overlay, engine, input } = foundation
   const { identity, store, audit } = directory
   const { network } = config
 
-  const unreadable = new UnreadableData(monoMs)
+  const unreadable = new UnreadableDataTracker(monoMs)
   const onUnreadable = (what: string): void => {
-    unreadable.note(what)
+    unreadable.record(what)
     events.emit('statusChanged')
   }
   const previousRelease = (): string | undefined => engine.state.update.launch.trial?.previous
@@ -40,7 +40,7 @@ export async function createNetworkParts(foundation: Foundation) {
     onUnreadable,
     previousRelease,
     network,
-    ...defined({ documents: seed && [...seed.documents, seed.descriptor] }),
+    ...omitUndefined({ documents: seed && [...seed.documents, seed.descriptor] }),
     store,
     audit,
     now: wallMs,
@@ -55,23 +55,23 @@ export async function createNetworkParts(foundation: Foundation) {
   const renewal =
     signer === undefined
       ? undefined
-      : new Renewal({
+      : new TrustRenewal({
           trust,
           signer,
           audit,
           wallMs,
           monoMs,
           log,
-          isClockWrong: () => clocks.stopsRenewal(countLivePeers),
+          isClockWrong: () => clocks.shouldStopRenewal(countLivePeers),
           onChange: () => events.emit('statusChanged')
         })
-  const isAdmitted = (peer: string): boolean => isAdmittedPeer(engine.state, peer, readNow())
-  const run = await RunRecord.open({
+  const isAdmitted = (peer: string): boolean => isAdmittedPeer(engine.state, peer, sampleClocks())
+  const run = await DuplicatePeerGuard.open({
     store,
     log,
     // Correct the start time only by the clocks of admitted neighbours. The time must not be forged, because upgrades do not wait for a
     // peer that started later.
-    startedMs: () => wallMs() - monoMs() - (clocks.difference(isAdmitted)?.aheadMs ?? 0),
+    startedMs: () => wallMs() - monoMs() - (clocks.findClockDifference(isAdmitted)?.aheadMs ?? 0),
     id: randomBytes(8).toString('hex'),
     onChange: problem => {
       events.emit('statusChanged')
@@ -100,18 +100,18 @@ export async function createNetworkParts(foundation: Foundation) {
     store,
     now: wallMs,
     log,
-    judge: announcer => admission.judge(announcer),
+    judge: announcer => admission.evaluateAdmission(announcer),
     namedPeers: engine.state.config.namedPeers,
-    ownCertificate: () => admission.own()?.text,
+    ownCertificate: () => admission.ownCertificate()?.text,
     engine,
     monoMs,
     onAnnouncement: statement => {
-      admission.heard(statement)
+      admission.handleAnnouncement(statement)
       events.emit('announcement', statement)
     }
   })
 
-  const credentials = new Credentials({
+  const credentials = new SyncCredentials({
     self: overlay.peerId,
     admission,
     announcements,
@@ -121,8 +121,8 @@ export async function createNetworkParts(foundation: Foundation) {
   })
   overlay.privacy = credentials
 
-  const liveness = new Liveness({ overlay, announcements, lostAfterMs: config.timing.lostAfterMs, log })
-  const sync = new Sync({
+  const liveness = new LivenessTracker({ overlay, announcements, lostAfterMs: config.timing.lostAfterMs, log })
+  const sync = new SyncService({
     liveness,
     onUnreadable,
     overlay,
@@ -131,7 +131,7 @@ export async function createNetworkParts(foundation: Foundation) {
     announcements,
     certificates: admission,
     credentials,
-    onClock: (peer, theirMs) => clocks.heard(peer, theirMs),
+    onClock: (peer, theirMs) => clocks.recordTime(peer, theirMs),
     refusals,
     log
   })
@@ -155,7 +155,7 @@ export async function createNetworkParts(foundation: Foundation) {
   function fetchDescriptors(): void {
     if (trust.missingDescriptors().length === 0 && !credentials.isPrivate()) return
     // This fails only if the peer stops.
-    catchUp({ overlay, sync }, foundation.signal).catch(() => undefined)
+    pullFromAllNeighbours({ overlay, sync }, foundation.signal).catch(() => undefined)
   }
   // When an update of Instar is committed, fetch the descriptors that need the new release. The peer has ignored them during the trial.
   let wasOnTrial = false
@@ -166,9 +166,9 @@ export async function createNetworkParts(foundation: Foundation) {
   })
   // This circular dependency is unavoidable. The admission service filters announcements, but announcements and syncs also deliver the
   // certificates that the service checks.
-  admission.connect({
+  admission.setCallbacks({
     epoch: () => announcements.ownEpoch(),
-    onChange: () => announcements.rejudge(),
+    onChange: () => announcements.recheckAdmissions(),
     onLapseChange: lapsesAtMs => input({ fact: 'membership', lapsesAtMs }),
     onOwnChange: () => {
       announcements.certificateChanged()
@@ -182,16 +182,20 @@ export async function createNetworkParts(foundation: Foundation) {
       await sync.pullFrom(peer)
     }
   })
-  events.on('copyAnswered', () => sync.hurry())
+  events.on('copyAnswered', () => sync.startFastSync())
 
   const pullFrom = async (peer: string): Promise<void> => {
     await sync.pullOnClaim(peer)
   }
   const pullInBackground = (peer: string): void =>
     void pullFrom(peer).catch((thrown: unknown) => log.debug({ err: thrown, peer }, 'could not sync with a peer'))
-  const histories = new HistoryWatch({ log: () => engine.state.log, pullFrom: pullInBackground, now: monoMs })
+  const histories = new HistoryMismatchDetector({
+    log: () => engine.state.log,
+    pullFrom: pullInBackground,
+    now: monoMs
+  })
   events.on('announcement', ({ peer, running, versions }) => {
-    if (histories.differs([running, ...versions]) && overlay.connected().has(peer)) histories.refused(peer)
+    if (histories.hasMismatch([running, ...versions]) && overlay.connected().has(peer)) histories.noteMismatch(peer)
   })
   const headTopic = new HeadTopic({ overlay, network, trust, pullFrom, log })
 
@@ -202,7 +206,7 @@ export async function createNetworkParts(foundation: Foundation) {
       const { targets, named } = trust.state()
       return version === named.run.length ? (targets?.signatures.map(each => each.keyId) ?? []) : []
     },
-    now: readNow,
+    now: sampleClocks,
     log
   })
   events.on('stateChanged', () => history.changed())
@@ -229,11 +233,13 @@ export async function createNetworkParts(foundation: Foundation) {
 
 function pickPageSource(announcements: Announcements): string | undefined {
   const sources = announcements
-    .heard()
+    .listAll()
     .map(each => each.statement)
     .filter(
       ({ peer, instar }) =>
-        canRun(admissionPagesRuntime, instar) && announcements.isAdmitted(peer) && announcements.isLive(peer)
+        satisfiesRuntime(admissionPagesInstarRange, instar) &&
+        announcements.isAdmitted(peer) &&
+        announcements.isLive(peer)
     )
   return sources[Math.floor(Math.random() * sources.length)]?.peer
 }

@@ -1,36 +1,51 @@
 import { randomUUID } from 'node:crypto'
-import { defined, floorOf, isAdmittedPeer, type CodeRef, type HostPlan, bundlesOfVersion, toReason } from '@instar/core'
+import {
+  type CodeRef,
+  createFailureReason,
+  type HostPlan,
+  isAdmittedPeer,
+  listVersionBundles,
+  lowestRunnableVersion,
+  omitUndefined
+} from '@instar/core'
 import { isDiskFull, ScratchFolder } from '@instar/disk'
-import { StateTables, type Driver, type ServiceExit, HealthWatch, LoadWatch } from '@instar/driver'
-import { Access, MemberWatch, refuseUndeclared, Rpc, TimerRunner, type HelloFilter } from '@instar/gateway'
-import { ClassDriver, FaultRecord, FullDiskRecovery, HostRecord, type HostStats } from '@instar/host'
-import { StateSize } from '../storage/state-size.js'
-import { checkProgram } from '@instar/program'
-import { BundleExchange, bundleSources, isStillSpreading } from '@instar/network'
+import { CallHealthMonitor, CallRateMonitor, type Driver, type ServiceExit, StateTableChecker } from '@instar/driver'
+import {
+  CallerAuthenticator,
+  MemberWatch,
+  rejectUndeclaredCall,
+  Rpc,
+  TimerRunner,
+  type HelloFilter
+} from '@instar/gateway'
+import { ClassDriver, FaultRecord, FullDiskRecovery, type HostProcessStats, HostRecord } from '@instar/host'
+import { StateSizeMeter } from '../storage/state-size.js'
+import { runProgramCheck } from '@instar/program'
+import { BundleExchange, isBundleStillPropagating, listBundleSources } from '@instar/network'
 import { BundleStore } from '@instar/network/store'
 import { bootId } from '@instar/sandbox'
-import { isAuthorPass } from '@instar/signer'
+import { isValidAuthorPass } from '@instar/signer'
 import { AssetReleases } from '../storage/asset-releases.js'
 import { Cleaner } from '../storage/cleaner.js'
-import { DataWatch } from '../storage/data-watch.js'
-import { installationFolder, installationProblem } from '../installation.js'
-import { Exceptions } from '../operator/status/exceptions.js'
+import { DataFolderMonitor } from '../storage/data-watch.js'
+import { findInstallationProblem, installationFolder } from '../installation.js'
+import { ServiceExceptionLog } from '../operator/status/exceptions.js'
 import { GarbageCollection } from '../operator/control/collect-garbage.js'
 import { PeerMetrics } from '../operator/metrics/peer-metrics.js'
-import { monoMs, readNow, wallMs } from '../clock.js'
+import { monoMs, sampleClocks, wallMs } from '../clock.js'
 import { createDrivers, createQuerySample } from './drivers.js'
-import type { Foundation } from './foundation.js'
-import { helloOf, revokedPeers, withoutMembers } from './hello.js'
+import type { PeerFoundation } from './foundation.js'
+import { buildOwnRpcHello, listRevokedPeersForHello, omitMembersFromHello } from './hello.js'
 import { measureMachine } from './machine.js'
 import { createMemberCalls } from './member-parts.js'
 import type { NetworkParts } from './network-parts.js'
-import { Performer } from '../engine/perform.js'
-import { StateRehearsals, isStopped } from '../engine/state-rehearsals.js'
+import { EffectRunner } from '../engine/perform.js'
+import { isVersionForbidden, StateRehearsals } from '../engine/state-rehearsals.js'
 
-export type ObjectParts = ReturnType<typeof createObjectParts>
+export type ServiceParts = ReturnType<typeof createServiceParts>
 
 /** Creates the parts that run the service: its code, its state, the host process and the calls to it. */
-export function createObjectParts(foundation: Foundation, network: NetworkParts) {
+export function createServiceParts(foundation: PeerFoundation, network: NetworkParts) {
   // `Rpc` passes incoming calls to the host, so it is created after the host. No host process starts before both exist.
   const hostParts: HostParts = createHostParts(foundation, network, call => callParts.rpc.call(call))
   const callParts = createCallParts(foundation, network, hostParts)
@@ -40,7 +55,7 @@ export function createObjectParts(foundation: Foundation, network: NetworkParts)
 
 type HostParts = ReturnType<typeof createHostParts>
 
-function createHostParts(foundation: Foundation, { run, trust, admission }: NetworkParts, outgoing: Rpc['call']) {
+function createHostParts(foundation: PeerFoundation, { run, trust, admission }: NetworkParts, outgoing: Rpc['call']) {
   const { config, serviceConfig, directory, log, faults, events, engine, input } = foundation
   const { paths } = directory
   const { network } = config
@@ -58,41 +73,43 @@ function createHostParts(foundation: Foundation, { run, trust, admission }: Netw
       input({ fact: 'bundleLost', bundle })
     }
   })
-  const isAdmitted = (peer: string): boolean => isAdmittedPeer(engine.state, peer, readNow())
-  const exchange = createExchange(foundation, trust, { store: bundles, isAdmitted })
+  const isAdmitted = (peer: string): boolean => isAdmittedPeer(engine.state, peer, sampleClocks())
+  const exchange = createBundleExchange(foundation, trust, { store: bundles, isAdmitted })
   const modulePath = (ref: CodeRef): Promise<string> => bundles.modulePath(ref)
-  const stateTables = new StateTables({ directory: paths.state, log, now: monoMs })
+  const stateTables = new StateTableChecker({ directory: paths.state, log, now: monoMs })
   const volumes = (): string[] => drivers.volumes.partsInUse()
-  const stateSize = new StateSize({ directory: paths.state, volumes, log, now: monoMs })
+  const stateSize = new StateSizeMeter({ directory: paths.state, volumes, log, now: monoMs })
   const scratch = new ScratchFolder(paths.scratch)
-  const dataWatch: DataWatch = new DataWatch({
+  const dataWatch: DataFolderMonitor = new DataFolderMonitor({
     stateDirectory: paths.state,
     log,
     now: monoMs,
     onProblem: problem => driver.stopService(problem),
     onDiskChange: () => events.emit('statusChanged')
   })
-  events.on('pause', () => dataWatch.changed())
+  events.on('pause', () => dataWatch.requestStamp())
 
   // The host process
-  const health = new HealthWatch({
+  const health = new CallHealthMonitor({
     state: () => engine.state,
     input,
-    isDiskAtFault: () => isDiskFull(paths.state) || dataWatch.problem() !== undefined,
+    isDiskAtFault: () => isDiskFull(paths.state) || dataWatch.findProblem() !== undefined,
     now: monoMs
   })
-  events.on('stateChanged', () => health.changed())
-  const exceptions = new Exceptions(log, wallMs)
+  events.on('stateChanged', () => health.onStateChanged())
+  const exceptions = new ServiceExceptionLog(log, wallMs)
   const onException = (report: unknown, plan: HostPlan): void => exceptions.add(report, plan, engine.state.log)
   const faultRecord = new FaultRecord(wallMs)
   events.on('fault', fault => faultRecord.add(fault))
   const hostRecord = new HostRecord(paths.hosts, log)
   const onExit = ({ plan, cause, process, crash }: ServiceExit): void => {
-    const isCrash = crash !== undefined && !health.excusesFailure()
-    const blame = isCrash ? { crash: true as const, ...defined(crash) } : defined({ isFirstStart: crash?.isFirstStart })
-    input({ fact: 'hostExited', plan: plan.plan, cause: toReason('hostEnded', cause, process), ...blame })
+    const isCrash = crash !== undefined && !health.exemptIfDiskFault()
+    const blame = isCrash
+      ? { crash: true as const, ...omitUndefined(crash) }
+      : omitUndefined({ isFirstStart: crash?.isFirstStart })
+    input({ fact: 'hostExited', plan: plan.plan, cause: createFailureReason('hostEnded', cause, process), ...blame })
   }
-  const shared = { scratch, onExit, dataProblem: () => dataWatch.problem() }
+  const shared = { scratch, onExit, dataProblem: () => dataWatch.findProblem() }
   const members = watchMembers(foundation, admission, () => {
     host.membersChanged()
     memberCalls.membersChanged()
@@ -101,18 +118,19 @@ function createHostParts(foundation: Foundation, { run, trust, admission }: Netw
   const { memberCalls, connectMembers } = createMemberCalls(foundation, members, health)
   const host: ClassDriver = new ClassDriver({
     ...shared,
-    checkTables: (signal, restFactor) => stateTables.look(signal, restFactor),
+    checkTables: (signal, restFactor) => stateTables.checkNewTables(signal, restFactor),
     stateDirectory: paths.state,
     modulePath,
     network,
     peer: engine.state.config.peer,
-    members: () => members.current(),
+    members: () => members.encodedMembers(),
     config: () => serviceConfig.values,
     outgoing,
     log,
     now: monoMs,
-    isCommitted: revision => floorOf(engine.state) === engine.state.running && revision <= engine.state.running,
-    refuseCommands: () => run.refusal(),
+    isCommitted: revision =>
+      lowestRunnableVersion(engine.state) === engine.state.running && revision <= engine.state.running,
+    refuseCommands: () => run.findCommandRejection(),
     isAdmitted,
     onException,
     onFault: fault => events.emit('fault', fault),
@@ -130,12 +148,13 @@ function createHostParts(foundation: Foundation, { run, trust, admission }: Netw
       events.emit('hostBroken')
     },
     onSimulationFailed: ({ plan }, { revision, cause, kind, machine, by }) => {
-      const why = defined({ transient: machine === undefined ? undefined : true, by })
+      const why = omitUndefined({ transient: machine === undefined ? undefined : true, by })
       const code = machine === undefined ? (kind === 'build' ? 'transform' : 'simulation') : 'machine'
-      input({ fact: 'simulationFailed', plan, revision, cause: toReason(code, cause), ...why })
+      input({ fact: 'simulationFailed', plan, revision, cause: createFailureReason(code, cause), ...why })
       if (machine === 'StateDamaged') events.emit('stateDamaged', plan)
     },
-    onUnreadable: ({ plan }, cause) => input({ fact: 'unreadable', plan, cause: toReason('unreadable', cause) }),
+    onUnreadable: ({ plan }, cause) =>
+      input({ fact: 'unreadable', plan, cause: createFailureReason('unreadable', cause) }),
     onTimers: revisions => events.emit('timers', revisions),
     onStale: runs => events.emit('stale', runs),
     onBuilt: (plan, revision) => input({ fact: 'simulationBuilt', plan: plan.plan, revision }),
@@ -153,7 +172,7 @@ function createHostParts(foundation: Foundation, { run, trust, admission }: Netw
   })
   const driver: Driver = drivers.driver
   // Take `serving` and `facades` from the driver, because a program usually has no host process to report them.
-  const hostStats = async (): Promise<HostStats> => ({
+  const hostStats = async (): Promise<HostProcessStats> => ({
     ...(await host.stats()),
     serving: driver.serving,
     facades: driver.lastServed()?.facades ?? []
@@ -172,7 +191,7 @@ function createHostParts(foundation: Foundation, { run, trust, admission }: Netw
     },
     now: monoMs
   })
-  events.on('hostBroken', () => spentHost.broke())
+  events.on('hostBroken', () => spentHost.handleWriteFailure())
 
   return {
     bundles,
@@ -195,23 +214,23 @@ function createHostParts(foundation: Foundation, { run, trust, admission }: Netw
 }
 
 function watchMembers(
-  { engine, events, signal }: Foundation,
+  { engine, events, signal }: PeerFoundation,
   admission: NetworkParts['admission'],
   onChange: () => void
 ): MemberWatch {
   const members = new MemberWatch({
     state: () => engine.state,
     ownAdmission: () => admission.ownAdmission(),
-    now: readNow,
+    now: sampleClocks,
     onChange,
     signal
   })
-  events.on('stateChanged', () => members.changed())
+  events.on('stateChanged', () => members.notifyRosterChanged())
   return members
 }
 
-function createExchange(
-  { options, config, log, events, refusals, overlay, engine }: Foundation,
+function createBundleExchange(
+  { options, config, log, events, refusals, overlay, engine }: PeerFoundation,
   trust: NetworkParts['trust'],
   init: { readonly store: BundleStore; readonly isAdmitted: (peer: string) => boolean }
 ): BundleExchange {
@@ -221,45 +240,55 @@ function createExchange(
     refusals,
     mbits: config.bundleMbits,
     ...options.visitor,
-    mayDownload: (peer, pass) => (pass === undefined ? init.isAdmitted(peer) : isAuthorPass(trust.state(), peer, pass)),
-    isPublished: bundle => engine.state.trusted.some(({ descriptor }) => bundlesOfVersion(descriptor).includes(bundle)),
+    mayDownload: (peer, pass) =>
+      pass === undefined ? init.isAdmitted(peer) : isValidAuthorPass(trust.state(), peer, pass),
+    isPublished: bundle =>
+      engine.state.trusted.some(({ descriptor }) => listVersionBundles(descriptor).includes(bundle)),
     onProgress: () => events.emit('statusChanged'),
     onLiar: (peer, bundle, detail) => log.warn({ peer, bundle, detail }, 'a peer sent bytes that are not the bundle')
   })
 }
 
 // Call handling
-function createCallParts(foundation: Foundation, parts: NetworkParts, { host, hostStats, driver }: HostParts) {
+function createCallParts(foundation: PeerFoundation, parts: NetworkParts, { host, hostStats, driver }: HostParts) {
   const { config, log, signal, events, refusals, overlay, engine, input } = foundation
   const { trust, admission, credentials, histories, pullInBackground, run } = parts
   const { network } = config
 
-  const timers = new TimerRunner({ engine, host, refuseCommands: () => run.refusal(), wallMs, log, signal })
-  events.on('timers', revisions => timers.changed(revisions))
-  const access = new Access({
+  const timers = new TimerRunner({
+    engine,
+    host,
+    refuseCommands: () => run.findCommandRejection(),
+    wallMs,
+    log,
+    signal
+  })
+  events.on('timers', revisions => timers.onTimersReported(revisions))
+  const access = new CallerAuthenticator({
     trusted: () => trust.state(),
-    judge: announcer => admission.judge(announcer),
+    verifyAdmission: announcer => admission.evaluateAdmission(announcer),
     isPublic: config.public,
-    memberRule: () => (credentials.isPrivate() ? (...caller) => refuseUndeclared(engine.state, ...caller) : undefined),
+    memberRule: () =>
+      credentials.isPrivate() ? (...caller) => rejectUndeclaredCall(engine.state, ...caller) : undefined,
     wallMs
   })
   const filter: HelloFilter = (own, peer, theirs) => {
-    if (credentials.mayKnow(peer) || (theirs !== undefined && access.hasCredential(peer, theirs))) return own
+    if (credentials.maySeeMembers(peer) || (theirs !== undefined && access.hasCredential(peer, theirs))) return own
     // A new peer may make a call before it has the root document, which says whether the network is private. Sending the full hello is safe
     // then, because it knows only the peers in its ticket.
-    if (!credentials.isPrivate() && credentials.ownFor(peer).certificate !== undefined) return own
-    return config.public ? withoutMembers(own) : undefined
+    if (!credentials.isPrivate() && credentials.selectOwnCredential(peer).certificate !== undefined) return own
+    return config.public ? omitMembersFromHello(own) : undefined
   }
   const rpc = new Rpc({
     access,
     facadeOf: revision => driver.lastServed()?.facades.find(each => each.revision === revision),
     overlay,
     hello: () => ({
-      ...helloOf(engine, overlay, network),
-      revoked: revokedPeers(engine, trust.state()),
-      ...defined({ certificate: admission.own()?.text })
+      ...buildOwnRpcHello(engine, overlay, network),
+      revoked: listRevokedPeersForHello(engine, trust.state()),
+      ...omitUndefined({ certificate: admission.ownCertificate()?.text })
     }),
-    helloFilter: () => (credentials.isOpen() ? undefined : filter),
+    helloFilter: () => (credentials.isOpenNetwork() ? undefined : filter),
     locate: peer => parts.lookup.locate(peer),
     routes: () => engine.routes(),
     versionLog: () => engine.state.log,
@@ -278,7 +307,7 @@ function createCallParts(foundation: Foundation, parts: NetworkParts, { host, ho
           versions.map(([version, chainId]) => ({ version, chainId }))
         )
     },
-    onOtherHistory: peer => histories.refused(peer),
+    onOtherHistory: peer => histories.noteMismatch(peer),
     onUse: version => input({ fact: 'used', version }),
     refusals,
     now: monoMs,
@@ -291,8 +320,8 @@ function createCallParts(foundation: Foundation, parts: NetworkParts, { host, ho
     if (role === 'admission' && credentials.isPrivate()) rpc.addressesChanged()
   })
   events.on('stateChanged', () => rpc.helloChanged())
-  const load = new LoadWatch({
-    calls: () => Object.values(rpc.received.perVersion()).reduce((sum, { calls }) => sum + calls, 0),
+  const load = new CallRateMonitor({
+    calls: () => Object.values(rpc.received.countPerVersion()).reduce((sum, { calls }) => sum + calls, 0),
     report: callsPerSecond => input({ fact: 'load', callsPerSecond }),
     now: monoMs
   })
@@ -305,13 +334,13 @@ function createCallParts(foundation: Foundation, parts: NetworkParts, { host, ho
     refusals: () => refusals.all(),
     outgoing: () => rpc.counters
   })
-  events.on('fault', fault => metrics.fault(fault))
+  events.on('fault', fault => metrics.recordFault(fault))
 
   return { access, rpc, load, metrics }
 }
 
 // The parts that carry out the core's decisions
-function createEffectParts(foundation: Foundation, { announcements, history }: NetworkParts, hostParts: HostParts) {
+function createEffectParts(foundation: PeerFoundation, { announcements, history }: NetworkParts, hostParts: HostParts) {
   const { directory, log, signal, events, overlay, engine, input } = foundation
   const { bundles, exchange, stateSize, scratch, runner, driver } = hostParts
   const { paths } = directory
@@ -347,15 +376,15 @@ function createEffectParts(foundation: Foundation, { announcements, history }: N
     monoMs,
     volumes: hostParts.volumes
   })
-  const machineProblem = (): string | undefined => hostParts.dataWatch.problem() ?? installationProblem()
+  const machineProblem = (): string | undefined => hostParts.dataWatch.findProblem() ?? findInstallationProblem()
   const stateRehearsals = new StateRehearsals({
     machineProblem,
     rehearse: (plans, signal, onProgress) => driver.rehearseState({ ...plans, signal, onProgress }),
     onProgress: (version, progress) => events.emit('rehearsing', version, progress)
   })
   // If a version is halted, also end a rehearsal that an operator has started (P1).
-  events.on('stateChanged', () => stateRehearsals.end(version => isStopped(engine.state, version)))
-  const performer = new Performer({
+  events.on('stateChanged', () => stateRehearsals.cancelIf(version => isVersionForbidden(engine.state, version)))
+  const performer = new EffectRunner({
     cleaner,
     bundles,
     exchange,
@@ -369,16 +398,17 @@ function createEffectParts(foundation: Foundation, { announcements, history }: N
     machineProblem,
     withSteps: content => history.withSteps(content),
     compactJournal: () => engine.compact(),
-    providers: bundle => bundleSources(engine.state, [...overlay.neighbours()], bundle, readNow()),
+    providers: bundle => listBundleSources(engine.state, [...overlay.neighbours()], bundle, sampleClocks()),
     searchProviders(bundle) {
-      if (!isStillSpreading(engine.state, [...overlay.neighbours()], bundle, readNow())) overlay.search()
+      if (!isBundleStillPropagating(engine.state, [...overlay.neighbours()], bundle, sampleClocks()))
+        overlay.dialMorePeers()
     },
     measure: () => measureMachine({ directory: paths.state, stateSize, log }),
-    checkProgram: ({ check }) => checkProgram(runner, check),
+    checkProgram: ({ check }) => runProgramCheck(runner, check),
     checkDatabases: program => hostParts.databaseWatch.check(program),
     async probe(probe) {
       const outcome = await driver.probe(probe, signal)
-      return outcome.ok || !hostParts.health.excusesFailure() ? outcome : { ...outcome, code: 'Busy' }
+      return outcome.ok || !hostParts.health.exemptIfDiskFault() ? outcome : { ...outcome, code: 'Busy' }
     },
     onStage: (version, detail) => events.emit('stage', version, detail),
     onPause: (version, pauseMs) => events.emit('pause', version, pauseMs)

@@ -1,21 +1,21 @@
-import { CallError, endpointsOf, instarVersion, mainEndpoint } from '@instar/core'
+import { CallError, endpointsOf, instarVersion, mainEndpointName } from '@instar/core'
 import { EndpointListeners, TcpListener, type TcpListenerInit } from '@instar/gateway'
 import type { TcpSettings } from '@instar/gateway/control'
-import { copyPeer } from '../backup/copy-peer.js'
+import { copyPeerForBackup } from '../backup/copy-peer.js'
 import { ControlServer } from '../operator/control/control-server.js'
 import { PeerController } from '../operator/control/peer-control.js'
 import { MetricsServer } from '../operator/metrics/metrics-server.js'
-import { sharedOutputOf } from '../operator/status/shared-output.js'
+import { buildSharedOutput } from '../operator/status/shared-output.js'
 import { StatusReporter } from '../operator/status/status-reporter.js'
 import { wallMs } from '../clock.js'
-import type { Foundation } from './foundation.js'
-import { clusterGate } from './member-parts.js'
+import type { PeerFoundation } from './foundation.js'
+import { createClusterGate } from './member-parts.js'
 import type { NetworkParts } from './network-parts.js'
-import type { ObjectParts } from './object-parts.js'
+import type { ServiceParts } from './object-parts.js'
 import { Notifier } from '../operator/notify/notifier.js'
 
 /** Creates the parts for operators: the control API, the metrics and the listeners for callers. */
-export function createOperatorParts(foundation: Foundation, network: NetworkParts, object: ObjectParts) {
+export function createOperatorParts(foundation: PeerFoundation, network: NetworkParts, object: ServiceParts) {
   const { config, directory, log, signer, events } = foundation
   const { paths, audit } = directory
   const { renewal } = network
@@ -46,22 +46,22 @@ export function createOperatorParts(foundation: Foundation, network: NetworkPart
   })
   events.on('stateChanged', () => reporter.changed())
   events.on('statusChanged', () => reporter.changed())
-  events.on('problem', sentence => reporter.problem(sentence))
-  events.on('stage', (version, detail) => reporter.stage(version, detail))
-  events.on('pause', (version, pauseMs) => reporter.pause(version, pauseMs))
-  events.on('rehearsing', (version, progress) => reporter.rehearsing(version, progress))
+  events.on('problem', sentence => reporter.reportProblem(sentence))
+  events.on('stage', (version, detail) => reporter.reportStage(version, detail))
+  events.on('pause', (version, pauseMs) => reporter.recordPause(version, pauseMs))
+  events.on('rehearsing', (version, progress) => reporter.reportRehearsalProgress(version, progress))
 
-  parts.sync.offerDetails(() => ({
+  parts.sync.setDetailsProvider(() => ({
     name: config.name,
     shared: config.shareOutput
-      ? sharedOutputOf(parts.engine.state, parts.failed.output, parts.exceptions.list())
+      ? buildSharedOutput(parts.engine.state, parts.failed.output, parts.exceptions.list())
       : undefined
   }))
   const control = new PeerController({
     ...parts,
     reporter,
     logPath: paths.log,
-    copyPeer: signal => copyPeer(parts, AbortSignal.any([signal, foundation.signal]))
+    copyPeer: signal => copyPeerForBackup(parts, AbortSignal.any([signal, foundation.signal]))
   })
   const server = new ControlServer({ dataDirectory: paths.root, control, instar: instarVersion, log, now: wallMs })
   const metricsServer =
@@ -71,19 +71,19 @@ export function createOperatorParts(foundation: Foundation, network: NetworkPart
       log,
       metrics: () => control.metrics(),
       admitsRemote: secret =>
-        !parts.credentials.isPrivate() || !(parts.access.tokenWithSecret(secret) instanceof CallError)
+        !parts.credentials.isPrivate() || !(parts.access.findTokenBySecret(secret) instanceof CallError)
     })
   return { reporter, notifier, server, metricsServer, ...listeners }
 }
 
-function createListeners(parts: Foundation & NetworkParts & ObjectParts) {
+function createListeners(parts: PeerFoundation & NetworkParts & ServiceParts) {
   const { config, engine, events, driver, runner, ports, health, run, log } = parts
   const plan = () => (driver.lastServed() ?? engine.state.host).plan
   const isProgram = (): boolean => plan()?.object.program !== undefined
   const whyNoEndpoint = (): string | undefined =>
-    endpointsOf(plan()?.object.program ?? {}).some(each => each.name === mainEndpoint)
+    endpointsOf(plan()?.object.program ?? {}).some(each => each.name === mainEndpointName)
       ? undefined
-      : `the program has no endpoint with the name ${mainEndpoint}`
+      : `the program has no endpoint with the name ${mainEndpointName}`
   const whyNoTcp = (): string | undefined =>
     plan() === undefined || isProgram() ? whyNoEndpoint() : 'the service is not a program, so use --http'
   const createTcp = (
@@ -98,7 +98,7 @@ function createListeners(parts: Foundation & NetworkParts & ObjectParts) {
       health,
       log,
       holdMs: config.queue.ageMaxMs,
-      refusal: () => (endpoint === undefined ? whyNoTcp() : undefined) ?? run.refusal()?.message
+      refusal: () => (endpoint === undefined ? whyNoTcp() : undefined) ?? run.findCommandRejection()?.message
     })
   // Most peers have no HTTP listener, so its code is loaded only when it is needed.
   const loadHttp = () => import('./http-parts.js')
@@ -106,25 +106,25 @@ function createListeners(parts: Foundation & NetworkParts & ObjectParts) {
   const endpoints = new EndpointListeners({
     ports,
     async listen({ name, kind }, settings) {
-      if (kind !== 'tcp') return (await loadHttp()).startEndpoint(name, settings, httpParts)
+      if (kind !== 'tcp') return (await loadHttp()).startEndpointListener(name, settings, httpParts)
       const listener = createTcp(settings, name)
       return { url: await listener.start(), stop: () => listener.stop() }
     },
     onChange: () => events.emit('statusChanged')
   })
-  runner.onEndpoints = (program, bound) => endpoints.follow(program, bound)
+  runner.onEndpoints = (program, bound) => endpoints.reconcile(program, bound)
   const portOf = (name: string | undefined) => endpoints.status()?.find(each => each.name === name)?.port
   parts.connectMembers({
-    http: async () => (await loadHttp()).createMemberHttp(httpParts, 'http'),
-    grpc: async () => (await loadHttp()).createMemberHttp(httpParts, 'grpc'),
+    http: async () => (await loadHttp()).createMemberHttpProtocol(httpParts, 'http'),
+    grpc: async () => (await loadHttp()).createMemberHttpProtocol(httpParts, 'grpc'),
     tcp: async () => ({
-      serve: name => createTcp({ address: '' }, name, clusterGate(parts, runner.gate, portOf)),
+      serve: name => createTcp({ address: '' }, name, createClusterGate(parts, runner.gate, portOf)),
       refuse: socket => socket.resetAndDestroy()
     })
   })
   return {
     endpoints,
     tcpListener: config.tcp && createTcp(config.tcp),
-    startHttp: async () => config.http && (await loadHttp()).startHttp(config.http, httpParts)
+    startHttp: async () => config.http && (await loadHttp()).startHttpListener(config.http, httpParts)
   }
 }

@@ -1,9 +1,16 @@
-import { CallError, contractIdOf, floorOf, InstarError, versionsWithContract, type CalledClass } from '@instar/core'
+import {
+  CallError,
+  findCalledContractId,
+  InstarError,
+  listVersionsWithContract,
+  lowestRunnableVersion,
+  type CalledClass
+} from '@instar/core'
 import type { Driver } from '@instar/driver'
 import type { Rpc } from '@instar/gateway'
 import type { ClientOf, Contract } from '@instar/simulator-runtime'
-import { callWithValues, createClientStub, watchWithValues } from '@instar/simulator-runtime/codec'
-import { findOpaqueMethod, fingerprintContract, matchFingerprint } from '@instar/simulator-runtime/web'
+import { callWithCodec, createClientStub, watchWithCodec } from '@instar/simulator-runtime/codec'
+import { filterByFingerprint, findMethodWithOpaqueSchema, fingerprintContract } from '@instar/simulator-runtime/web'
 import type { Engine } from '../engine/engine.js'
 
 /** Options for all calls to a peer's own service. */
@@ -23,7 +30,7 @@ interface OwnObjectInit {
 }
 
 /** Creates the stub that `peer.object` returns. Each attempt picks a version that serves the contract, so the stub keeps working after a patch. */
-export function createOwnObject<C extends Contract>(
+export function createOwnServiceStub<C extends Contract>(
   init: OwnObjectInit,
   contract: C,
   { version, deadlineMs: remainingMs = 10_000 }: OwnObjectOptions
@@ -43,7 +50,7 @@ export function createOwnObject<C extends Contract>(
   }
   return createClientStub(contract, {
     call: (method, kind, values) =>
-      callWithValues(`${className}.${method}`, values, args => {
+      callWithCodec(`${className}.${method}`, values, args => {
         if (signal.aborted)
           throw new InstarError('Stopped', `The peer has stopped, so it cannot call ${className}.${method}.`)
         const call = { peer, className, version: 0, method, kind, args, remainingMs, hops: 0, trail: '' }
@@ -51,13 +58,13 @@ export function createOwnObject<C extends Contract>(
         return rpc.call({ ...call, at, signal: AbortSignal.any([signal]) })
       }),
     watch: (method, values, options) =>
-      watchWithValues(`${className}.${method}`, values, options, query =>
+      watchWithCodec(`${className}.${method}`, values, options, query =>
         rpc.watch({ ...query, peers: () => [peer], at, method, remainingMs })
       )
   })
 }
 
-const nameVersion = 'name its version with peer.object(contract, { version })'
+const nameVersionHint = 'name its version with peer.object(contract, { version })'
 
 /**
  * Returns the id of the contract that the caller means: that of the given version, or the served one with the same methods and types.
@@ -68,28 +75,34 @@ function findContractId({ engine, driver }: OwnObjectInit, contract: Contract, v
   const className = contract.name
   const facades = driver.lastServed()?.facades
   if (facades === undefined)
-    throw notYet('the service has not started yet: call peer.start(), and check the peer with `instar status`')
+    throw createNotYetError(
+      'the service has not started yet: call peer.start(), and check the peer with `instar status`'
+    )
   if (version !== undefined) {
-    const id = log[version - 1] && contractIdOf(log, { className, version })
+    const id = log[version - 1] && findCalledContractId(log, { className, version })
     if (id !== undefined) return id
-    throw notYet(`this peer knows no version ${version} of ${className}: \`instar status\` lists the versions`)
+    throw createNotYetError(
+      `this peer knows no version ${version} of ${className}: \`instar status\` lists the versions`
+    )
   }
-  const opaque = findOpaqueMethod(contract)
+  const opaque = findMethodWithOpaqueSchema(contract)
   if (opaque !== undefined)
     throw new CallError('InvalidInput', {
-      message: `the contract cannot be recognised, because the types of ${className}.${opaque.name} cannot be inspected: ${nameVersion}`
+      message: `the contract cannot be recognised, because the types of ${className}.${opaque.name} cannot be inspected: ${nameVersionHint}`
     })
-  const revisions = matchFingerprint(facades, fingerprintContract(contract)).map(each => each.revision)
-  const [id, other] = new Set(revisions.map(each => contractIdOf(log, { className, version: each })))
+  const revisions = filterByFingerprint(facades, fingerprintContract(contract)).map(each => each.revision)
+  const [id, other] = new Set(revisions.map(each => findCalledContractId(log, { className, version: each })))
   if (id === undefined)
-    throw notYet(`no served version has this contract of ${className}: import a served contract, or ${nameVersion}`)
+    throw createNotYetError(
+      `no served version has this contract of ${className}: import a served contract, or ${nameVersionHint}`
+    )
   if (other === undefined) return id
   throw new CallError('InvalidInput', {
-    message: `this contract of ${className} looks like those of the versions ${revisions.join(' and ')}: ${nameVersion}`
+    message: `this contract of ${className} looks like those of the versions ${revisions.join(' and ')}: ${nameVersionHint}`
   })
 }
 
-function notYet(message: string): CallError {
+function createNotYetError(message: string): CallError {
   return new CallError('NotYet', { message, retryAfterMs: 100 })
 }
 
@@ -98,11 +111,11 @@ function notYet(message: string): CallError {
  * returns one, so that the router's error tells the caller why.
  */
 function chooseVersion(engine: OwnObjectInit['engine'], className: string, contractId: string): CalledClass {
-  const versions = versionsWithContract(engine.state.log, className, contractId)
+  const versions = listVersionsWithContract(engine.state.log, className, contractId)
   const { entries } = engine.routes()
   const isServed = ({ version }: CalledClass): boolean =>
     entries.findLast(each => each.version === version)?.state === 'served'
-  const floor = floorOf(engine.state)
+  const floor = lowestRunnableVersion(engine.state)
   const chosen =
     versions.find(each => each.version <= floor && isServed(each)) ?? versions.findLast(isServed) ?? versions[0]
   if (chosen !== undefined) return chosen

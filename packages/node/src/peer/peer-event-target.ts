@@ -2,13 +2,13 @@
 // The peer compares states only while a listener exists, and calls listeners outside the engine's step.
 
 import { isDeepStrictEqual } from 'node:util'
-import { classAt, messageOf, type PeerState } from '@instar/core'
+import { classAtVersion, messageOf, type PeerState } from '@instar/core'
 import type { MemberWatch } from '@instar/gateway'
 import type { Member } from '@instar/simulator-runtime'
 import { TypedEventEmitter, type EventHandler } from '@libp2p/interface'
 import type { Engine } from '../engine/engine.js'
 import type { PeerEvents } from '../engine/peer-events.js'
-import { releaseNews, type News, type Reported } from '../operator/notify/news.js'
+import { collectReleaseNotifications, type OperatorNotification, type ReportedEvents } from '../operator/notify/news.js'
 
 /** The `detail` of an event about a version. */
 export interface VersionChange {
@@ -50,7 +50,7 @@ export interface PeerEventMap {
 }
 
 type EventType = keyof PeerEventMap
-type Found = readonly [EventType, VersionChange | NetworkMember]
+type PendingEvent = readonly [EventType, VersionChange | NetworkMember]
 
 const versionTypes = ['discover', 'wait', 'switch', 'commit', 'fail', 'rollback', 'retire'].map(
   each => `version:${each}`
@@ -59,7 +59,7 @@ const memberTypes = ['join', 'update', 'leave'].map(each => `member:${each}`)
 
 interface EventSources {
   readonly engine: Pick<Engine, 'state' | 'settled'>
-  readonly members: Pick<MemberWatch, 'found'>
+  readonly members: Pick<MemberWatch, 'listMembers'>
   readonly events: PeerEvents
 }
 
@@ -69,7 +69,7 @@ export class PeerEventTarget extends TypedEventEmitter<PeerEventMap> {
   readonly #guarded = new WeakMap<object, (event: Event) => void>()
   #isStarted = false
   /** The versions and members at the last comparison. Each is undefined while its events have no listener. */
-  #versions: { readonly position: Position; readonly reported: Reported } | undefined
+  #versions: { readonly position: VersionPosition; readonly reported: ReportedEvents } | undefined
   #members: ReadonlyMap<string, NetworkMember> | undefined
 
   /** @hidden */
@@ -88,7 +88,7 @@ export class PeerEventTarget extends TypedEventEmitter<PeerEventMap> {
   /** Returns all members with a service, including this peer, whether they are up or not. */
   members(): readonly NetworkMember[] {
     return this.#sources.members
-      .found()
+      .listMembers()
       .map(({ member, ...rest }) => ({ ...rest, ...member, labels: { ...member.labels }, groups: [...member.groups] }))
   }
 
@@ -132,9 +132,9 @@ export class PeerEventTarget extends TypedEventEmitter<PeerEventMap> {
     if (!this.#hasListener(versionTypes)) return
     const { state } = this.#sources.engine
     const reported = before?.reported ?? { committed: {}, versions: {}, problems: {} }
-    const news = releaseNews(state, reported)
+    const notifications = collectReleaseNotifications(state, reported)
     this.#versions = { position: toPosition(state), reported }
-    if (before !== undefined) this.#dispatch(findVersionEvents(state, before.position, news))
+    if (before !== undefined) this.#dispatch(findVersionEvents(state, before.position, notifications))
   }
 
   #compareMembers(): void {
@@ -150,7 +150,7 @@ export class PeerEventTarget extends TypedEventEmitter<PeerEventMap> {
   }
 
   /** Dispatches events only after the journal is written, so that a crash cannot undo a commit that was already reported. */
-  #dispatch(found: readonly Found[]): void {
+  #dispatch(found: readonly PendingEvent[]): void {
     if (found.length === 0) return
     void this.#sources.engine.settled().then(() => {
       for (const [type, detail] of found) this.safeDispatchEvent(type, { detail })
@@ -170,38 +170,42 @@ async function callGuarded<E extends Event>(
   }
 }
 
-interface Position {
+interface VersionPosition {
   readonly known: number
   readonly running: number | undefined
   readonly lowest: number | undefined
 }
 
-function toPosition({ log, lineage, running, lowest }: Readonly<PeerState>): Position {
+function toPosition({ log, lineage, running, lowest }: Readonly<PeerState>): VersionPosition {
   return {
     known: log.length,
-    running: lineage && classAt(log, lineage, running).codeVersion,
+    running: lineage && classAtVersion(log, lineage, running).codeVersion,
     lowest: lineage && lowest
   }
 }
 
-const typesOfNews: Partial<Record<News['event'], EventType>> = {
+const eventTypeByNotification: Partial<Record<OperatorNotification['event'], EventType>> = {
   waits: 'version:wait',
   committed: 'version:commit',
   failed: 'version:fail'
 }
 
-function findVersionEvents(state: Readonly<PeerState>, before: Position, news: readonly News[]): Found[] {
+function findVersionEvents(
+  state: Readonly<PeerState>,
+  before: VersionPosition,
+  notifications: readonly OperatorNotification[]
+): PendingEvent[] {
   const { known, running = 0, lowest = 0 } = toPosition(state)
   const ran = before.running ?? 0
-  const found: Found[] = []
-  const add = (type: EventType, version: number, words: string): void => {
+  const found: PendingEvent[] = []
+  const add = (type: EventType, version: number, clause: string): void => {
     const title = state.log[version - 1]?.descriptor.title ?? ''
-    found.push([type, { version, title, text: `Version ${version} (${title}) ${words}.` }])
+    found.push([type, { version, title, text: `Version ${version} (${title}) ${clause}.` }])
   }
   for (let version = before.known + 1; version <= known; version++) add('version:discover', version, 'is published')
   if (running > ran) add('version:switch', running, 'runs')
-  for (const { event, version = 0, title = '', text } of news) {
-    const type = typesOfNews[event]
+  for (const { event, version = 0, title = '', text } of notifications) {
+    const type = eventTypeByNotification[event]
     if (type !== undefined) found.push([type, { version, title, text }])
   }
   if (running < ran) add('version:rollback', ran, 'is rolled back')
@@ -212,8 +216,8 @@ function findVersionEvents(state: Readonly<PeerState>, before: Position, news: r
 function findMemberEvents(
   before: ReadonlyMap<string, NetworkMember>,
   after: ReadonlyMap<string, NetworkMember>
-): Found[] {
-  const found: Found[] = []
+): PendingEvent[] {
+  const found: PendingEvent[] = []
   for (const [id, member] of after)
     if (!isDeepStrictEqual(member, before.get(id)))
       found.push([before.has(id) ? 'member:update' : 'member:join', member])

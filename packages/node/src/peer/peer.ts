@@ -1,38 +1,50 @@
 import { mkdir } from 'node:fs/promises'
 import { join } from 'node:path'
-import { firstStartWait, InstarError, instarVersion, isInFirstStart, isSwitching, noClass } from '@instar/core'
+import {
+  firstStartWaitReason,
+  InstarError,
+  instarVersion,
+  isSwitchingPhase,
+  mayBeMigratingData,
+  noServiceClassName
+} from '@instar/core'
 import type { RunningListener } from '@instar/gateway'
-import { installedPaths, isHostCommand, endOrphans } from '@instar/host'
-import { findState } from '@instar/driver'
-import { findSandbox } from '@instar/sandbox'
+import { isHostCommand, killOrphanedHosts, listInstallationPaths } from '@instar/host'
+import { loadStateVersion } from '@instar/driver'
+import { detectSandbox } from '@instar/sandbox'
 import { openOnlineSigner } from '@instar/network'
-import { assertKnownFormat, assertNotRestoring, openDataDirectory, toStartError } from '@instar/network/store'
-import { dataPaths, noLinks, removeDirectory } from '@instar/disk'
-import { assertNotMixed, storeOf } from '@instar/program'
-import { enableBufferCollection } from '@instar/rpc'
+import {
+  assertNotRestoring,
+  assertSupportedDataFormat,
+  openDataDirectory,
+  toPeerStartError
+} from '@instar/network/store'
+import { dataPaths, removeDirectory, symlinkSafeFs } from '@instar/disk'
+import { assertNotOverwrittenByOlderCopy, snapshotStoreOf } from '@instar/program'
+import { enableBufferGc } from '@instar/rpc'
 import type { ClientOf, Contract } from '@instar/simulator-runtime'
-import { toEntries } from '../engine/engine.js'
+import { toJournalEntries } from '../engine/engine.js'
 import { parseFaults } from '../engine/faults.js'
 import { readGenesisSeed, type GenesisSeed } from '../storage/genesis-seed.js'
 import { Journal } from '../storage/journal.js'
 import { openLog } from '../operator/control/log.js'
-import { keyFoldersOf } from '../operator/settings/key-folders.js'
-import { settleConfig, type PeerOptions } from '../operator/settings/options.js'
-import { createOwnObject, type OwnObjectOptions } from './own-object.js'
-import { createParts, type Parts } from './parts.js'
+import { listSigningKeyFolders } from '../operator/settings/key-folders.js'
+import { resolvePeerConfig, type PeerOptions } from '../operator/settings/options.js'
+import { createOwnServiceStub, type OwnObjectOptions } from './own-object.js'
+import { createPeerParts, type PeerParts } from './parts.js'
 import { PeerEventTarget } from './peer-event-target.js'
-import { assertSameClass } from './same-class.js'
-import { awaitHeadStart, loadedFirstMax, maybeStartService } from './serve-first.js'
-import { sandboxWarnings } from '../operator/status/upgrade-warnings.js'
+import { assertPeerClassUnchanged } from './same-class.js'
+import { awaitEarlyServiceStart, maybeServeBeforeRosterLoad, smallRosterMembersMax } from './serve-first.js'
+import { listSandboxWarnings } from '../operator/status/upgrade-warnings.js'
 
 /** Clients can wait for the process to exit. If it is still alive this long after the peer has stopped, their responses are completed anyway. */
-const releaseMs = 10_000
+const releaseClientsAfterMs = 10_000
 /**
  * The longest time that a stop waits for a first start to end. Systemd kills the peer after ten minutes, and the program also needs time to
  * save its data.
  */
 const firstStartWaitMsMax = 300_000
-const fewCallsPerSecond = 100
+const lowCallsPerSecond = 100
 
 /**
  * Opens a data directory and creates a peer with it. The peer starts to work only when `start` is called.
@@ -41,36 +53,38 @@ const fewCallsPerSecond = 100
  * OtherRelease
  */
 export async function createPeer(options: PeerOptions): Promise<Peer> {
-  enableBufferCollection()
+  enableBufferGc()
   try {
     return await assemblePeer(options)
   } catch (thrown) {
-    throw await toStartError(options.dataDirectory, thrown)
+    throw await toPeerStartError(options.dataDirectory, thrown)
   }
 }
 
 /** Checks options as `createPeer` does, but writes nothing. @throws InstarError BadConfig, BadTicket, WrongNetwork, BadInput */
 export async function assertPeerOptions(options: PeerOptions): Promise<void> {
-  await settleConfig(options, (await readGenesisSeed(options.dataDirectory))?.network)
+  await resolvePeerConfig(options, (await readGenesisSeed(options.dataDirectory))?.network)
 }
 
 async function assemblePeer(options: PeerOptions): Promise<Peer> {
   const faults = parseFaults(options.faults ?? process.env['INSTAR_FAULTS'])
-  await assertKnownFormat(options.dataDirectory)
+  await assertSupportedDataFormat(options.dataDirectory)
   await assertNotRestoring(options.dataDirectory)
-  assertNotMixed(dataPaths(options.dataDirectory).state)
+  assertNotOverwrittenByOlderCopy(dataPaths(options.dataDirectory).state)
   const seed = await readGenesisSeed(options.dataDirectory)
-  const config = await settleConfig(options, seed?.network)
+  const config = await resolvePeerConfig(options, seed?.network)
   const signer = options.onlineKeys === undefined ? undefined : await openOnlineSigner(options.onlineKeys)
   const directory = await openDataDirectory(options.dataDirectory)
   try {
-    const keys = keyFoldersOf(directory.paths.root, options.onlineKeys?.directory)
+    const keys = listSigningKeyFolders(directory.paths.root, options.onlineKeys?.directory)
     const found =
-      config.className === noClass ? {} : await findSandbox(directory.paths, config.sandbox, keys, installedPaths())
+      config.className === noServiceClassName
+        ? {}
+        : await detectSandbox(directory.paths, config.sandbox, keys, listInstallationPaths())
     const journal = await Journal.open(directory.paths.journal)
     const log = options.log ?? openLog(directory.paths.log, undefined, options.onLog)
     try {
-      await assertSameClass(config, directory, journal, log)
+      await assertPeerClassUnchanged(config, directory, journal, log)
       await config.save()
     } catch (thrown) {
       await journal.close()
@@ -79,7 +93,7 @@ async function assemblePeer(options: PeerOptions): Promise<Peer> {
     const stopping = new AbortController()
     const { signal } = stopping
     return new Peer(
-      await createParts({ ...found, keys, options, config, seed, directory, journal, faults, signer, log, signal }),
+      await createPeerParts({ ...found, keys, options, config, seed, directory, journal, faults, signer, log, signal }),
       stopping
     )
   } catch (thrown) {
@@ -91,7 +105,7 @@ async function assemblePeer(options: PeerOptions): Promise<Peer> {
 /** A peer of the network: a long-running process that supervises one service and keeps it at the network's version. */
 export class Peer extends PeerEventTarget {
   readonly peerId: string
-  readonly #parts: Parts
+  readonly #parts: PeerParts
   readonly #stopping: AbortController
   readonly #stopped = Promise.withResolvers<undefined>()
   /** Resolves when the peer has stopped for any reason. Rejects if it stopped because of an error. */
@@ -103,7 +117,7 @@ export class Peer extends PeerEventTarget {
   #hasListeners = false
 
   /** @param stopping - controls the `signal` of the parts */
-  constructor(parts: Parts, stopping: AbortController) {
+  constructor(parts: PeerParts, stopping: AbortController) {
     super(parts)
     this.peerId = parts.overlay.peerId
     this.#parts = parts
@@ -130,7 +144,7 @@ export class Peer extends PeerEventTarget {
       await this.#parts.updater.start()
     } catch (thrown) {
       await this.stop().catch(() => undefined)
-      throw await toStartError(this.#parts.directory.paths.root, thrown)
+      throw await toPeerStartError(this.#parts.directory.paths.root, thrown)
     }
   }
 
@@ -140,7 +154,7 @@ export class Peer extends PeerEventTarget {
     this.#ending ??= this.#stopParts()
       // Clients that requested the stop are waiting for this process to exit. If the process keeps running after the peer has stopped,
       // complete their responses after a delay.
-      .finally(() => setTimeout(() => this.#parts.server.release(), releaseMs).unref())
+      .finally(() => setTimeout(() => this.#parts.server.release(), releaseClientsAfterMs).unref())
       .then(
         () => this.#stopped.resolve(undefined),
         (thrown: unknown) => {
@@ -156,7 +170,7 @@ export class Peer extends PeerEventTarget {
    * while the peer joins or switches. A command runs only once (§12). `stop` ends each `watch` without an error.
    */
   object<C extends Contract>(contract: C, options: OwnObjectOptions = {}): ClientOf<C> {
-    return createOwnObject(this.#parts, contract, options)
+    return createOwnServiceStub(this.#parts, contract, options)
   }
 
   addresses(): readonly string[] {
@@ -181,13 +195,15 @@ export class Peer extends PeerEventTarget {
   /** Whether the peer is downloading a bundle or switching to another version. */
   isInstalling(): boolean {
     const { exchange, engine } = this.#parts
-    return exchange.progress().size > 0 || [...engine.state.versions.values()].some(({ phase }) => isSwitching(phase))
+    return (
+      exchange.progress().size > 0 || [...engine.state.versions.values()].some(({ phase }) => isSwitchingPhase(phase))
+    )
   }
 
   /** Whether the peer knows many members and gets few calls, so that most of its work is processing their announcements. */
   isMostlyGossiping(): boolean {
     const { roster, callsPerSecond } = this.#parts.engine.state
-    return roster.size > loadedFirstMax && callsPerSecond < fewCallsPerSecond
+    return roster.size > smallRosterMembersMax && callsPerSecond < lowCallsPerSecond
   }
 
   /** Returns a warning for each removed setting, missing sandbox and public listener, also if the setting comes from an earlier start. */
@@ -207,7 +223,7 @@ export class Peer extends PeerEventTarget {
       'With selfUpdate and --online-keys, the authors can publish code that reads these keys. Update this peer by hand instead: --set selfUpdate=false.'
     return [
       ...config.warnings,
-      ...sandboxWarnings(whyNoSandbox),
+      ...listSandboxWarnings(whyNoSandbox),
       ...listeners,
       ...(config.selfUpdate && signer !== undefined ? [keys] : [])
     ]
@@ -219,15 +235,18 @@ export class Peer extends PeerEventTarget {
     const { paths } = directory
     const { network } = config
     // First kill host processes left over from an earlier run, because they may hold the lock on the state.
-    await endOrphans(paths.hosts, isHostCommand, log)
+    await killOrphanedHosts(paths.hosts, isHostCommand, log)
     await parts.ports.start()
-    await parts.launcher.endLeftOvers()
+    await parts.launcher.stopLeftoverProcesses()
     await parts.containers.open()
     await mkdir(paths.state, { recursive: true, mode: 0o700 })
     await removeDirectory(paths.scratch)
     await mkdir(paths.scratch, { mode: 0o700 })
     // Rehearsals also leave copies on other disks. The peer must start even if such a disk fails.
-    await Promise.allSettled([noLinks.remove(join(storeOf(paths.state), 'scratch')), parts.volumes.discardCopy()])
+    await Promise.allSettled([
+      symlinkSafeFs.remove(join(snapshotStoreOf(paths.state), 'scratch')),
+      parts.volumes.discardCopy()
+    ])
     await directory.audit.append({
       event: 'started',
       epoch: directory.bootEpoch,
@@ -239,9 +258,9 @@ export class Peer extends PeerEventTarget {
     for (const { manifest, files, id } of seed?.bundles ?? []) if (!bundles.has(id)) await bundles.put(manifest, files)
     await trust.start()
     await admission.start()
-    const seeded = seed === undefined ? undefined : firstCertificate(seed, config.className)
-    if (seeded !== undefined) await admission.offer(seeded)
-    if (config.invitation !== undefined) await admission.accept(config.invitation)
+    const seeded = seed === undefined ? undefined : selectGenesisCertificate(seed, config.className)
+    if (seeded !== undefined) await admission.receiveCertificate(seeded)
+    if (config.invitation !== undefined) await admission.redeemInvitation(config.invitation)
     await parts.liveness.start()
     await sync.start()
     await parts.exchange.start()
@@ -255,14 +274,14 @@ export class Peer extends PeerEventTarget {
     sync.onSynced((peer, isNewcomer) => {
       // A new peer picks its initial version from its neighbours' announcements. Before that, it must check their certificates against the
       // new trust documents (R21).
-      void admission.settled().then(() => engine.input({ fact: 'synced', peer, isNewcomer }))
-      renewal?.caughtUp()
+      void admission.waitForRechecks().then(() => engine.input({ fact: 'synced', peer, isNewcomer }))
+      renewal?.markCaughtUp()
     })
     this.#assertNotStopped()
     await overlay.start()
     renewal?.start()
     // The first peer of a network has no neighbour to fetch documents from, so it can sign new trust documents immediately.
-    if (config.bootstrap.length === 0 && overlay.knownPeers(1).length === 0) renewal?.caughtUp()
+    if (config.bootstrap.length === 0 && overlay.knownPeers(1).length === 0) renewal?.markCaughtUp()
     await this.#maybeStartListeners()
     for (const warning of this.warnings()) log.warn(warning)
     if (parts.server.path === undefined) await parts.server.start()
@@ -281,16 +300,16 @@ export class Peer extends PeerEventTarget {
    */
   async #startCoreWithRoster(): Promise<void> {
     const parts = this.#parts
-    if (!(await parts.directory.store.hasMoreAnnouncementsThan(loadedFirstMax))) {
+    if (!(await parts.directory.store.hasMoreAnnouncementsThan(smallRosterMembersMax))) {
       await this.#loadRoster()
       return this.#startCore({ isLoadingRoster: false })
     }
     await this.#startCore({ isLoadingRoster: true })
     // Open the control socket before the slow load. Otherwise an `instar` command would report that no peer is running.
     await parts.server.start(this.#starting)
-    if (await maybeStartService(parts)) {
+    if (await maybeServeBeforeRosterLoad(parts)) {
       await this.#maybeStartListeners()
-      await awaitHeadStart(parts)
+      await awaitEarlyServiceStart(parts)
     }
     await this.#loadRoster()
     parts.engine.input({ fact: 'rosterLoaded' })
@@ -351,9 +370,14 @@ export class Peer extends PeerEventTarget {
   /** Gives the core its journal and the version of the state on disk. @throws InstarError StateDamaged */
   async #startCore({ isLoadingRoster }: { readonly isLoadingRoster: boolean }): Promise<void> {
     const { config, directory, journal, log, engine, trust, bundles, stateTables } = this.#parts
-    await stateTables.look(this.#stopping.signal, 0)
-    const found = config.className === noClass ? undefined : await findState(directory.paths.state, stateTables.whole)
-    const entries = toEntries(journal.records, type => log.warn({ type }, 'ignored a journal entry of another release'))
+    await stateTables.checkNewTables(this.#stopping.signal, 0)
+    const found =
+      config.className === noServiceClassName
+        ? undefined
+        : await loadStateVersion(directory.paths.state, stateTables.whole)
+    const entries = toJournalEntries(journal.records, type =>
+      log.warn({ type }, 'ignored a journal entry of another release')
+    )
     engine.input({
       fact: 'start',
       epoch: directory.bootEpoch,
@@ -362,12 +386,12 @@ export class Peer extends PeerEventTarget {
       isLoadingRoster,
       bundles: bundles.list(),
       others: trust.otherDescriptors(),
-      launch: await this.#parts.updater.launch()
+      launch: await this.#parts.updater.loadLaunchState()
     })
     await engine.settled()
     engine.compact()
     await engine.settled()
-    if (engine.state.damage !== undefined) throw new InstarError('StateDamaged', `${capitalised(engine.state.damage)}.`)
+    if (engine.state.damage !== undefined) throw new InstarError('StateDamaged', `${capitalise(engine.state.damage)}.`)
   }
 
   #assertNotStopped(): void {
@@ -380,7 +404,7 @@ export class Peer extends PeerEventTarget {
    */
   async #awaitFirstStart(): Promise<void> {
     const { log, programs, engine } = this.#parts
-    log.warn(`the peer stops later, because ${firstStartWait.words}`)
+    log.warn(`the peer stops later, because ${firstStartWaitReason.words}`)
     await programs.awaitFirstStart(AbortSignal.timeout(firstStartWaitMsMax)).catch(() => {
       log.warn('the peer stops within a first start, so its next start asks the operator to check the data')
       engine.input({ fact: 'firstStartEnded', version: engine.state.running, outcome: 'stopped' })
@@ -391,8 +415,8 @@ export class Peer extends PeerEventTarget {
 
   async #stopParts(): Promise<void> {
     const parts = this.#parts
-    if (isInFirstStart(parts.engine.state)) await this.#awaitFirstStart()
-    parts.reporter.stopping()
+    if (mayBeMigratingData(parts.engine.state)) await this.#awaitFirstStart()
+    parts.reporter.reportStopping()
     // Stop the parts in this order: first decisions, then calls, then the service, and the network last.
     this.#stopping.abort()
     // Wait for `start` to finish, so that it cannot start more components. Any error from `start` goes to the caller of `start`.
@@ -441,11 +465,14 @@ export class Peer extends PeerEventTarget {
  * Returns the certificate of the network's first peer. Undefined if the network has several classes and the operator has not chosen a
  * class.
  */
-function firstCertificate({ certificates }: GenesisSeed, className: string | undefined): Uint8Array | undefined {
+function selectGenesisCertificate(
+  { certificates }: GenesisSeed,
+  className: string | undefined
+): Uint8Array | undefined {
   const [only] = certificates.size === 1 ? certificates.values() : []
   return className === undefined ? only : certificates.get(className)
 }
 
-function capitalised(sentence: string): string {
+function capitalise(sentence: string): string {
   return sentence.charAt(0).toUpperCase() + sentence.slice(1)
 }

@@ -1,18 +1,25 @@
 import { copyFile, mkdir, rename, rm } from 'node:fs/promises'
 import { basename, join } from 'node:path'
-import { carriedStops, closing, defined, errorCodeOf, InstarError, type JournalEntry } from '@instar/core'
-import { dataPaths, onDisk, syncPath, isThere } from '@instar/disk'
+import {
+  carryOverOperatorStops,
+  errorCodeOf,
+  InstarError,
+  type JournalEntry,
+  omitUndefined,
+  useAndClose
+} from '@instar/core'
+import { dataPaths, pathExists, syncPath, withDiskErrors } from '@instar/disk'
 import { isLoopbackHost } from '@instar/gateway/control'
 import { openDataDirectory } from '@instar/network/store'
 import { peerIdFromPrivateKey } from '@libp2p/peer-id'
-import { findBinding } from '@instar/program'
-import { toRecord } from '../engine/engine.js'
-import { ConfigFile } from '../operator/settings/config-file.js'
-import { closePublicAccess } from '../operator/settings/options.js'
+import { findFolderBinding } from '@instar/program'
+import { toJournalRecord } from '../engine/engine.js'
+import { ServiceConfigFile } from '../operator/settings/config-file.js'
+import { disablePublicAccess } from '../operator/settings/options.js'
 import { readStoredStops } from '../engine/stored-stops.js'
 import { Journal } from '../storage/journal.js'
 
-export interface PeerReset {
+export interface PeerResetResult {
   readonly peer: string
   /** The folder that the old state and journal were moved to. */
   readonly aside: string
@@ -25,7 +32,7 @@ export interface PeerReset {
   readonly joinsAsNewcomer: boolean
 }
 
-export interface ResetInit {
+export interface ResetPeerInit {
   readonly dataDirectory: string
   readonly now?: () => number
 }
@@ -37,27 +44,34 @@ export interface ResetInit {
  *
  * @throws InstarError BadInput if there is no peer, DataDirectoryInUse, DataDirectoryDamaged, KeyUnsafe, DiskFull, AccessDenied
  */
-export async function resetPeer({ dataDirectory, now = Date.now }: ResetInit): Promise<PeerReset> {
+export async function resetPeer({ dataDirectory, now = Date.now }: ResetPeerInit): Promise<PeerResetResult> {
   const { identityKey } = dataPaths(dataDirectory)
-  if (!(await isThere(identityKey))) {
+  if (!(await pathExists(identityKey))) {
     throw new InstarError(
       'BadInput',
       `${dataDirectory} holds no peer that has ever started: there is nothing to reset.`
     )
   }
 
-  return closing(await openDataDirectory(dataDirectory, { now }), async ({ paths, store, audit, identity }) => {
+  return useAndClose(await openDataDirectory(dataDirectory, { now }), async ({ paths, store, audit, identity }) => {
     // Disable public access, because the reset removes the service's logins with its state. Otherwise the first visitor could take over the service.
-    const closed = [...(await closePublicAccess(paths.config)), ...(await closeEndpoints(paths.serviceConfig))]
-    const adopted = findBinding(paths.state)?.folder
+    const closed = [
+      ...(await disablePublicAccess(paths.config)),
+      ...(await unbindExposedEndpoints(paths.serviceConfig))
+    ]
+    const adopted = findFolderBinding(paths.state)?.folder
     const at = new Date(now())
     const aside = join(paths.aside, at.toISOString().replaceAll(':', '-'))
     const moved: string[] = []
     const joinsAsNewcomer = (await store.readKnownPeers()).length > 0
     const present = await readStoredStops(paths)
-    const reset: JournalEntry = { type: 'reset', atMs: at.getTime(), ...defined({ ran: lastRun(present.journal) }) }
-    const kept = [...(joinsAsNewcomer ? [reset] : []), ...carriedStops(present, { ...present, journal: [] })]
-    await onDisk(aside, async () => {
+    const reset: JournalEntry = {
+      type: 'reset',
+      atMs: at.getTime(),
+      ...omitUndefined({ ran: findLastRunVersion(present.journal) })
+    }
+    const kept = [...(joinsAsNewcomer ? [reset] : []), ...carryOverOperatorStops(present, { ...present, journal: [] })]
+    await withDiskErrors(aside, async () => {
       await mkdir(aside, { recursive: true, mode: 0o700 })
       // Move the state before the journal. A crash in between leaves a journal without a state. That is safe, because the peer then refuses
       // to start.
@@ -73,7 +87,7 @@ export async function resetPeer({ dataDirectory, now = Date.now }: ResetInit): P
 }
 
 /** Returns the version that the peer has run last. */
-function lastRun(journal: readonly JournalEntry[]): number | undefined {
+function findLastRunVersion(journal: readonly JournalEntry[]): number | undefined {
   const last = journal.findLast(each => each.type === 'joined' || each.type === 'running' || each.type === 'reset')
   return last?.type === 'reset' ? last.ran : last?.version
 }
@@ -83,7 +97,7 @@ function lastRun(journal: readonly JournalEntry[]): number | undefined {
  * whether there was a journal.
  */
 async function replaceJournal(path: string, entries: readonly JournalEntry[], aside: string): Promise<boolean> {
-  const wasThere = await isThere(path)
+  const wasThere = await pathExists(path)
   if (wasThere) {
     const copy = join(aside, basename(path))
     await copyFile(path, copy)
@@ -93,19 +107,19 @@ async function replaceJournal(path: string, entries: readonly JournalEntry[], as
   await rm(next, { force: true })
   if (entries.length === 0) await rm(path, { force: true })
   else {
-    await closing(await Journal.open(next), journal => journal.append(entries.map(toRecord)))
+    await useAndClose(await Journal.open(next), journal => journal.append(entries.map(toJournalRecord)))
     await rename(next, path)
   }
   return wasThere
 }
 
 /** Removes the bindings through which other machines can reach an endpoint, and returns their names. */
-async function closeEndpoints(path: string): Promise<string[]> {
-  const file = await ConfigFile.open(path)
+async function unbindExposedEndpoints(path: string): Promise<string[]> {
+  const file = await ServiceConfigFile.open(path)
   const unset = file
     .endpointBindings()
     .flatMap(({ name, host, isPublic }) => (isPublic || !isLoopbackHost(host) ? name : []))
-  if (unset.length > 0) await file.write(file.after({ unset }))
+  if (unset.length > 0) await file.write(file.previewChange({ unset }))
   return unset
 }
 

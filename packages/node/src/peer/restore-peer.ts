@@ -1,36 +1,36 @@
 import {
-  classAt,
-  closing,
-  coverageWords,
+  classAtVersion,
   createPeerState,
-  defined,
+  describeSnapshotCoverage,
+  findRestoreBlocker,
   InstarError,
+  omitUndefined,
   step,
-  whyNotRestored,
-  type Fact,
+  useAndClose,
+  type CoreEvent,
   type JournalEntry,
   type OldState,
   type PeerState
 } from '@instar/core'
-import { findState } from '@instar/driver'
+import { loadStateVersion } from '@instar/driver'
 import { TrustService } from '@instar/network'
 import { openDataDirectory, type DataDirectory } from '@instar/network/store'
-import { assertNotMixed, assertParts, FolderVolumes } from '@instar/program'
-import { ConfigFile } from '../operator/settings/config-file.js'
-import { readStateMeta, restoreState } from '@instar/simulator-runtime/host'
+import { assertNotOverwrittenByOlderCopy, assertStateComplete, FolderVolumes } from '@instar/program'
+import { ServiceConfigFile } from '../operator/settings/config-file.js'
+import { readStateMeta, restoreRetainedState } from '@instar/simulator-runtime/host'
 import { peerIdFromPrivateKey } from '@libp2p/peer-id'
 import { dataPaths } from '@instar/disk'
 import { TableVerifier } from '@instar/disk/level'
-import { toEntries, toRecord } from '../engine/engine.js'
+import { toJournalEntries, toJournalRecord } from '../engine/engine.js'
 import { readGenesisSeed } from '../storage/genesis-seed.js'
 import { Journal } from '../storage/journal.js'
-import { coreConfig } from './facts.js'
+import { toCoreConfig } from './facts.js'
 import { openLog } from '../operator/control/log.js'
-import { settleConfig } from '../operator/settings/options.js'
-import type { PartsInit } from './foundation.js'
+import { resolvePeerConfig } from '../operator/settings/options.js'
+import type { PeerPartsInit } from './foundation.js'
 
 /** A preview of what a restore would change, for the operator to confirm. */
-export interface RestoreOffer {
+export interface RestorePreview {
   readonly peer: string
   readonly running: number
   readonly version: number
@@ -41,12 +41,12 @@ export interface RestoreOffer {
   readonly states: ReadonlyArray<Pick<OldState, 'version' | 'sinceMs'>>
 }
 
-export interface RestoreInit {
+export interface RestorePeerInit {
   readonly dataDirectory: string
   /** Restores the newest state of this version. Default: the newest state of all. */
   readonly version?: number | undefined
   /** Asks the operator to confirm the restore. If this callback is omitted, nothing is restored and only the preview is returned. */
-  readonly confirm?: (offer: RestoreOffer) => Promise<boolean>
+  readonly confirm?: (offer: RestorePreview) => Promise<boolean>
   readonly now?: () => number
 }
 
@@ -61,28 +61,28 @@ export interface RestoreInit {
  *   JournalDamaged, StateDamaged, DiskFull
  */
 export async function restorePeer(
-  init: RestoreInit
-): Promise<{ readonly offer: RestoreOffer; readonly done: boolean }> {
+  init: RestorePeerInit
+): Promise<{ readonly offer: RestorePreview; readonly done: boolean }> {
   const { dataDirectory, version, confirm, now = Date.now } = init
-  assertNotMixed(dataPaths(dataDirectory).state)
+  assertNotOverwrittenByOlderCopy(dataPaths(dataDirectory).state)
   const seed = await readGenesisSeed(dataDirectory)
-  const config = await settleConfig({ dataDirectory }, seed?.network)
+  const config = await resolvePeerConfig({ dataDirectory }, seed?.network)
 
   const tables = new TableVerifier()
-  return closing(await openDataDirectory(dataDirectory, { now }), async directory =>
-    closing(await Journal.open(directory.paths.journal), async journal => {
+  return useAndClose(await openDataDirectory(dataDirectory, { now }), async directory =>
+    useAndClose(await Journal.open(directory.paths.journal), async journal => {
       const peer = peerIdFromPrivateKey(directory.identity).toString()
-      const { state, entries } = await settled({ peer, config, seed, directory, journal, tables, nowMs: now() })
-      const states = await statesOf(directory, tables)
-      const chosen = choose(state, states, version)
+      const { state, entries } = await simulateStart({ peer, config, seed, directory, journal, tables, nowMs: now() })
+      const states = await listOldStates(directory, tables)
+      const chosen = selectOldState(state, states, version)
       const { lineage, running } = state
-      const flaw = whyNotRestored(state, chosen)
-      if (flaw !== undefined || lineage === undefined)
-        throw new InstarError('BadInput', `The state of version ${chosen.version} cannot be restored here: ${flaw}.`)
-      const { className, upgrade } = classAt(state.log, lineage, chosen.version)
+      const blocker = findRestoreBlocker(state, chosen)
+      if (blocker !== undefined || lineage === undefined)
+        throw new InstarError('BadInput', `The state of version ${chosen.version} cannot be restored here: ${blocker}.`)
+      const { className, upgrade } = classAtVersion(state.log, lineage, chosen.version)
       if (upgrade.program !== undefined) await assertComplete(directory, chosen, tables)
-      const coverage = defined({ coverage: upgrade.program && coverageWords(upgrade.program) })
-      const offer: RestoreOffer = {
+      const coverage = omitUndefined({ coverage: upgrade.program && describeSnapshotCoverage(upgrade.program) })
+      const offer: RestorePreview = {
         peer,
         running,
         version: chosen.version,
@@ -93,9 +93,9 @@ export async function restorePeer(
       if (confirm === undefined || !(await confirm(offer))) return { offer, done: false }
       const { chainId } = chosen
       const intent: JournalEntry = { type: 'restore', version: chosen.version, chainId, atMs: now() }
-      await journal.append([...entries, intent].map(toRecord))
+      await journal.append([...entries, intent].map(toJournalRecord))
       const { state: path } = directory.paths
-      await restoreState({ directory: path, generation: chosen.generation, className, nowMs: now(), tables })
+      await restoreRetainedState({ directory: path, generation: chosen.generation, className, nowMs: now(), tables })
       await directory.audit.append({
         event: 'restored',
         version: chosen.version,
@@ -108,7 +108,7 @@ export async function restorePeer(
   )
 }
 
-interface SettledInit extends Pick<PartsInit, 'config' | 'seed' | 'directory' | 'journal'> {
+interface SimulatedStartInit extends Pick<PeerPartsInit, 'config' | 'seed' | 'directory' | 'journal'> {
   readonly peer: string
   readonly tables: TableVerifier
   readonly nowMs: number
@@ -117,19 +117,19 @@ interface SettledInit extends Pick<PartsInit, 'config' | 'seed' | 'directory' | 
 /**
  * Simulates a start of the peer, and returns the core's resulting state and journal entries. This also completes an interrupted restore.
  */
-async function settled({ peer, config, seed, directory, journal, tables, nowMs }: SettledInit) {
+async function simulateStart({ peer, config, seed, directory, journal, tables, nowMs }: SimulatedStartInit) {
   const { paths, store, audit, bootEpoch: epoch } = directory
   const log = openLog(paths.log)
-  let state: PeerState = createPeerState(coreConfig(peer, config, seed !== undefined))
+  let state: PeerState = createPeerState(toCoreConfig(peer, config, seed !== undefined))
   const entries: JournalEntry[] = []
-  const take = (fact: Fact): void => {
+  const take = (fact: CoreEvent): void => {
     const taken = step(state, { ...fact, now: { wallMs: nowMs, monoMs: 0 } })
     state = taken.state
     for (const effect of taken.effects) if (effect.effect === 'persist') entries.push(...effect.entries)
   }
   const trust = new TrustService({
     network: config.network,
-    ...defined({ documents: seed && [...seed.documents, seed.descriptor] }),
+    ...omitUndefined({ documents: seed && [...seed.documents, seed.descriptor] }),
     store,
     audit,
     now: () => nowMs,
@@ -137,8 +137,10 @@ async function settled({ peer, config, seed, directory, journal, tables, nowMs }
     onFact: take
   })
   await trust.start()
-  const found = await findState(paths.state, tables)
-  const journaled = toEntries(journal.records, type => log.warn({ type }, 'ignored a journal entry of another release'))
+  const found = await loadStateVersion(paths.state, tables)
+  const journaled = toJournalEntries(journal.records, type =>
+    log.warn({ type }, 'ignored a journal entry of another release')
+  )
   take({ fact: 'start', epoch, entries: journaled, found, bundles: [], others: trust.otherDescriptors() })
   return { state, entries }
 }
@@ -150,24 +152,28 @@ async function assertComplete(
   tables: TableVerifier
 ): Promise<void> {
   const kept = (await readStateMeta(paths.state, tables))?.kept?.find(each => each.generation === generation)
-  const { values } = await ConfigFile.open(paths.serviceConfig)
+  const { values } = await ServiceConfigFile.open(paths.serviceConfig)
   const { isMarkedKept } = new FolderVolumes(paths, () => values)
-  if (kept !== undefined) assertParts({ ...paths, isMarkedKept }, kept.spaces.object)
+  if (kept !== undefined) assertStateComplete({ ...paths, isMarkedKept }, kept.spaces.object)
 }
 
-async function statesOf({ paths }: DataDirectory, tables: TableVerifier): Promise<readonly OldState[]> {
+async function listOldStates({ paths }: DataDirectory, tables: TableVerifier): Promise<readonly OldState[]> {
   const meta = await readStateMeta(paths.state, tables)
   return (meta?.kept ?? [])
     .map(({ generation, current, chainId, sinceMs }) => ({ generation, version: current, chainId, sinceMs, bytes: 0 }))
     .reverse()
 }
 
-function choose({ log, lineage }: PeerState, states: readonly OldState[], version: number | undefined): OldState {
+function selectOldState(
+  { log, lineage }: PeerState,
+  states: readonly OldState[],
+  version: number | undefined
+): OldState {
   const [newest] = states
   if (newest === undefined) throw new InstarError('BadInput', 'No state of an earlier version is kept here.')
   if (version === undefined) return newest
   const isKnown = lineage !== undefined && version >= lineage.since && version <= log.length
-  const code = isKnown ? classAt(log, lineage, version).codeVersion : version
+  const code = isKnown ? classAtVersion(log, lineage, version).codeVersion : version
   const chosen = states.find(each => each.version === code)
   if (chosen !== undefined) return chosen
   const kept = [...new Set(states.map(each => each.version))].join(', ')

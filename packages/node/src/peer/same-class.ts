@@ -1,9 +1,9 @@
 import { InstarError, parseDescriptor } from '@instar/core'
 import { TrustService } from '@instar/network'
 import type { DataDirectory } from '@instar/network/store'
-import { trustedUpgrades } from '@instar/signer'
+import { listTrustedUpgrades } from '@instar/signer'
 import type { Logger } from 'pino'
-import { toEntries } from '../engine/engine.js'
+import { toJournalEntries } from '../engine/engine.js'
 import type { PeerConfiguration } from '../operator/settings/options.js'
 import type { Journal } from '../storage/journal.js'
 
@@ -12,18 +12,19 @@ import type { Journal } from '../storage/journal.js'
  * upgrade has given to that class is accepted.
  * @throws InstarError BadInput
  */
-export async function assertSameClass(
+export async function assertPeerClassUnchanged(
   { network, askedClass }: PeerConfiguration,
   { store, audit, paths }: DataDirectory,
   journal: Journal,
   log: Logger
 ): Promise<void> {
   if (askedClass === undefined) return
-  const first = toEntries(journal.records, () => undefined).findLast(each => each.type === 'joined')?.lineage.className
+  const first = toJournalEntries(journal.records, () => undefined).findLast(each => each.type === 'joined')?.lineage
+    .className
   if (first === undefined || first === askedClass) return
   const trust = new TrustService({ network, store, audit, log, now: Date.now, onFact: () => undefined })
   await trust.start()
-  const upgrades = trustedUpgrades(trust.state())
+  const upgrades = listTrustedUpgrades(trust.state())
     .map(each => parseDescriptor(each.descriptorBytes))
     .flatMap(each => (each.verdict === 'accept' ? each.value.classes : []))
   const names = new Set([first])

@@ -4,34 +4,37 @@
 import { readFile } from 'node:fs/promises'
 import { setTimeout as delay } from 'node:timers/promises'
 import {
-  codeOfPlan,
-  findEarlyPlan,
-  membersPlaceholdersOf,
-  programsOfPlan,
+  findEarlyStartPlan,
+  findMembersPlaceholders,
+  listPlanModules,
+  listPlanPrograms,
   type CodeRef,
   type HostPlan
 } from '@instar/core'
-import type { Parts } from './parts.js'
+import type { PeerParts } from './parts.js'
 
 /** A roster of up to this many members is loaded before the service starts, because that takes less time than the start of a host. */
-export const loadedFirstMax = 200
+export const smallRosterMembersMax = 200
 /**
  * The longest time that the roster load waits for the service to start, so that they do not compete for the CPU. The limit keeps a slow
  * program from delaying its peer's connection to the network.
  */
 const headStartMs = 10_000
 /** After the service has started, the roster load waits this long, so that queued calls are served first. */
-const heldCallsMs = 250
+const heldCallsGraceMs = 250
 
 /** Matches `.members`, `['members']` and a destructuring, but not the export `members:()=>…` that each bundle has from Zod. */
-const membersAccess = /(?:\.\s*|\[\s*["'`])members\b|[{,]\s*members\s*(?::\s*[\w$]+\s*)?[,}]/
+const membersAccessPattern = /(?:\.\s*|\[\s*["'`])members\b|[{,]\s*members\s*(?::\s*[\w$]+\s*)?[,}]/
 
 /**
  * Begins to start the service before the roster is loaded, if the start needs no decision of the core and the service does not read the
  * members. Returns whether the start has begun.
  */
-export async function maybeStartService({ engine, bundles }: Pick<Parts, 'engine' | 'bundles'>): Promise<boolean> {
-  const plan = findEarlyPlan(engine.state)
+export async function maybeServeBeforeRosterLoad({
+  engine,
+  bundles
+}: Pick<PeerParts, 'engine' | 'bundles'>): Promise<boolean> {
+  const plan = findEarlyStartPlan(engine.state)
   if (plan === undefined) return false
   const textOf = async (code: CodeRef): Promise<string> => readFile(await bundles.modulePath(code), 'latin1')
   // If a bundle cannot be read, skip the early start. The normal start then reports the damaged bundle, and fetches it again.
@@ -46,14 +49,14 @@ export async function maybeStartService({ engine, bundles }: Pick<Parts, 'engine
  * until the roster is loaded.
  */
 export async function mayReadMembers(plan: HostPlan, textOf: (code: CodeRef) => Promise<string>): Promise<boolean> {
-  if (programsOfPlan(plan).some(program => membersPlaceholdersOf(program).length > 0)) return true
-  const texts = await Promise.all(codeOfPlan(plan).map(textOf))
-  return texts.some(text => membersAccess.test(text))
+  if (listPlanPrograms(plan).some(program => findMembersPlaceholders(program).length > 0)) return true
+  const texts = await Promise.all(listPlanModules(plan).map(textOf))
+  return texts.some(text => membersAccessPattern.test(text))
 }
 
 /** Resolves when the service has started or failed, after `waitMs` at the latest, or when the peer stops. */
-export async function awaitHeadStart(
-  { engine, events, signal }: Pick<Parts, 'engine' | 'events' | 'signal'>,
+export async function awaitEarlyServiceStart(
+  { engine, events, signal }: Pick<PeerParts, 'engine' | 'events' | 'signal'>,
   waitMs = headStartMs
 ): Promise<void> {
   const { promise, resolve } = Promise.withResolvers<undefined>()
@@ -68,5 +71,5 @@ export async function awaitHeadStart(
   clearTimeout(timer)
   events.off('stateChanged', check)
   signal.removeEventListener('abort', check)
-  if (!signal.aborted && engine.state.host.status === 'up') await delay(heldCallsMs)
+  if (!signal.aborted && engine.state.host.status === 'up') await delay(heldCallsGraceMs)
 }

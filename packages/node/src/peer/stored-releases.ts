@@ -3,13 +3,13 @@ import { dataPaths } from '@instar/disk'
 import { loadTrustDocuments } from '@instar/network/store'
 import { restoreTrust, type TrustState } from '@instar/signer'
 import { readStoredStops } from '../engine/stored-stops.js'
-import { assertHoldsPeer } from '../operator/settings/stopped-peer.js'
+import { assertDirectoryHasPeer } from '../operator/settings/stopped-peer.js'
 import type { StoredConfig } from '../operator/settings/stored-config.js'
 import { readGenesisSeed } from '../storage/genesis-seed.js'
-import { textOf } from '../storage/launcher-files.js'
+import { loadTextOrEmpty } from '../storage/launcher-files.js'
 
 /** A peer's class, channel and versions, which together give its position in the version log. A field is undefined until the peer has chosen it. */
-export interface PeerPosition {
+export interface PeerVersionPosition {
   readonly className?: string | undefined
   readonly channel?: string | undefined
   readonly running?: number | undefined
@@ -24,13 +24,13 @@ export interface PeerPosition {
  */
 export async function loadStoredReleases(
   dataDirectory: string
-): Promise<{ trusted: TrustState; position: PeerPosition } | undefined> {
-  await assertHoldsPeer(dataDirectory)
+): Promise<{ trusted: TrustState; position: PeerVersionPosition } | undefined> {
+  await assertDirectoryHasPeer(dataDirectory)
   const paths = dataPaths(dataDirectory)
   const stored = await loadTrustDocuments(dataDirectory)
   const seed = stored.length === 0 ? await readGenesisSeed(dataDirectory) : undefined
   // Do not validate `config.json` against the schema, because a later release may have written it.
-  const config = maybeParseJson(await textOf(paths.config)) as StoredConfig | undefined
+  const config = maybeParseJson(await loadTextOrEmpty(paths.config)) as StoredConfig | undefined
   const network = config?.network ?? seed?.network
   if (network === undefined) return undefined
 

@@ -3,50 +3,58 @@ import { copyFile, mkdir, rename, rm, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { promisify } from 'node:util'
 import {
-  type Launch,
-  type UpdateTask,
+  createFailureReason,
+  extractErrorLine,
+  formatRaiseTimeoutHint,
+  ignoreMissingFile,
   instarVersion,
+  type LauncherReport,
   messageOf,
-  toClause,
-  toOneLine,
-  unlessMissing,
-  raiseWords,
-  toReason,
   type Reason,
-  explainingLine
+  stripFullStop,
+  toOneLine,
+  type UpdateTask
 } from '@instar/core'
-import { dataPaths, isDiskFull, isThere, removeDirectory, replaceFile, syncPath, type DataPaths } from '@instar/disk'
+import {
+  dataPaths,
+  isDiskFull,
+  pathExists,
+  removeDirectory,
+  replaceFileAtomically,
+  syncPath,
+  type DataPaths
+} from '@instar/disk'
 import { BundleExchange } from '@instar/network'
-import { BundleStore, markRelease } from '@instar/network/store'
-import { copyStore } from '../backup/copy-peer.js'
-import { installationProblem } from '../installation.js'
-import { textOf, deliveredIn, encodeDelivered } from '../storage/launcher-files.js'
-import { findBrokenListener, type ListenerParts } from './listener-trial.js'
+import { BundleStore, writeReleaseMarker } from '@instar/network/store'
+import { copyStoreAndAuditLog } from '../backup/copy-peer.js'
+import { findInstallationProblem } from '../installation.js'
+import { encodeDeliveredRelease, loadDeliveredRelease, loadTextOrEmpty } from '../storage/launcher-files.js'
+import { findBrokenListener, type ListenerCheckParts } from './listener-trial.js'
 import { thisPlatform } from './machine.js'
-import type { ObjectParts } from './object-parts.js'
-import { summariseData } from './summarise-data.js'
+import type { ServiceParts } from './object-parts.js'
+import { summarisePeerData } from './summarise-data.js'
 
-type UpdaterInit = ListenerParts & Pick<ObjectParts, 'bundles' | 'health'>
-type Candidate = Extract<UpdateTask, { readonly bundle: string }>
+type InstarUpdaterInit = ListenerCheckParts & Pick<ServiceParts, 'bundles' | 'health'>
+type CandidateTask = Extract<UpdateTask, { readonly bundle: string }>
 
 const heartbeatMs = 1000
 /**
  * The minimum timeout of the test download, which shows that a candidate release can still fetch updates. The timeout grows with
  * `updateSilenceMs`.
  */
-const fetchMsMin = 30_000
+const fetchTimeoutMsMin = 30_000
 const rehearsalMsMax = 600_000
 
 /** Carries out the steps of an update of Instar that the core orders, and maintains the launcher's files. */
-export class Updater {
-  readonly #init: UpdaterInit
+export class InstarUpdater {
+  readonly #init: InstarUpdaterInit
   readonly #paths: DataPaths & Readonly<Record<'attempts' | 'ping' | 'previous' | 'starting' | 'work', string>>
   readonly #started = Promise.withResolvers<undefined>()
   /** How long this process took to start. Undefined until it has started. */
   #startMs: number | undefined
   #heartbeat: NodeJS.Timeout | undefined
 
-  constructor(init: UpdaterInit) {
+  constructor(init: InstarUpdaterInit) {
     const { paths } = init.directory
     const inFolder = (name: string): string => join(paths.launcher, name)
     this.#init = init
@@ -65,22 +73,22 @@ export class Updater {
   }
 
   /** Reads the launcher's files, to find out which release is on trial and whether a release has failed to start. */
-  async launch(): Promise<Launch> {
+  async loadLaunchState(): Promise<LauncherReport> {
     const paths = [this.#paths.candidate, this.#paths.currentRelease, this.#paths.previous]
-    const [candidate, current, previous] = await Promise.all(paths.map(deliveredIn))
+    const [candidate, current, previous] = await Promise.all(paths.map(loadDeliveredRelease))
     const bundles = [candidate, current, previous].flatMap(each => each?.bundle ?? [])
     if (this.#init.options.runsAs === 'candidate') return { bundles, trial: candidate }
     const failures: Record<string, Reason> = {
       2: { code: 'notStarted', words: 'it did not start, or crashed twice' },
-      hung: { code: 'notStarted', words: `it hung ${raiseWords('updateSilenceMs')}` }
+      hung: { code: 'notStarted', words: `it hung ${formatRaiseTimeoutHint('updateSilenceMs')}` }
     }
     const unstarted = (await this.#isFallback()) ? current?.version : undefined
-    return { bundles, unstarted, failure: candidate && failures[await textOf(this.#paths.attempts)] }
+    return { bundles, unstarted, failure: candidate && failures[await loadTextOrEmpty(this.#paths.attempts)] }
   }
 
   /** Whether the launcher has started this release because the committed one does not start. */
   async #isFallback(): Promise<boolean> {
-    return (await textOf(this.#paths.starting)) === 'fallback'
+    return (await loadTextOrEmpty(this.#paths.starting)) === 'fallback'
   }
 
   /**
@@ -115,7 +123,10 @@ export class Updater {
     await this.#started.promise
     const failure = await this.#run(task).then(
       cause => (cause === undefined ? undefined : { cause, transient: false }),
-      (thrown: unknown) => ({ cause: toReason('machine', toClause(messageOf(thrown))), transient: true })
+      (thrown: unknown) => ({
+        cause: createFailureReason('machine', stripFullStop(messageOf(thrown))),
+        transient: true
+      })
     )
     if (signal.aborted) return
     log.info({ task, failure }, 'a step of an update of Instar has ended')
@@ -137,10 +148,10 @@ export class Updater {
         break
       case 'checkListeners': {
         const failure = await findBrokenListener(this.#init)
-        return failure === undefined ? undefined : toReason('listener', `its listener ${failure}`)
+        return failure === undefined ? undefined : createFailureReason('listener', `its listener ${failure}`)
       }
       case 'prove':
-        return this.#prove(task.sources).finally(() => removeDirectory(work))
+        return this.#proveCanUpdate(task.sources).finally(() => removeDirectory(work))
       case 'commit':
         await this.#commit()
         break
@@ -156,12 +167,12 @@ export class Updater {
    * Lets the candidate release open a copy of the peer's data. The running release then opens the same copy, which shows that a rollback
    * would work.
    */
-  async #rehearse(task: Candidate): Promise<Reason | undefined> {
+  async #rehearse(task: CandidateTask): Promise<Reason | undefined> {
     const { bundles, signal, config } = this.#init
     const command = join(await bundles.programFolder(task.bundle), 'bin/instar')
     const copy = await this.#copyData()
-    await writeFile(copy.candidate, this.#describe(task))
-    const summary = await summariseData(copy.root)
+    await writeFile(copy.candidate, this.#encodeCandidateFile(task))
+    const summary = await summarisePeerData(copy.root)
     this.#init.health.reportRunning()
     try {
       const env = { ...process.env, INSTAR_RUNS_AS: 'rehearsal' }
@@ -169,12 +180,12 @@ export class Updater {
       const { stdout } = await promisify(execFile)(command, ['peer', 'start', '--data', copy.root], { env, ...limits })
       const [found, expected] = [stdout.trim().slice(-200), `Instar ${task.release} ${summary}`]
       if (!stdout.includes(expected))
-        return toReason('misreadsData', `it misreads the peer's data: "${found}" instead of "${expected}"`)
-      const after = await summariseData(copy.root).catch(messageOf)
+        return createFailureReason('misreadsData', `it misreads the peer's data: "${found}" instead of "${expected}"`)
+      const after = await summarisePeerData(copy.root).catch(messageOf)
       if (isDiskFull(copy.root)) throw new Error('the disk is full')
       return after === summary
         ? undefined
-        : toReason('writesNewerData', `it writes data that Instar ${instarVersion} cannot read: ${after}`)
+        : createFailureReason('writesNewerData', `it writes data that Instar ${instarVersion} cannot read: ${after}`)
     } catch (thrown) {
       const { syscall, killed, stderr = '' } = thrown as { syscall?: string; killed?: boolean; stderr?: string }
       // A failed system call or a full disk is not the candidate's fault, so throw to retry. An example is a disk mounted with `noexec`, on
@@ -182,8 +193,8 @@ export class Updater {
       if (syscall !== undefined || isDiskFull(copy.root)) throw thrown
       const line =
         killed === true
-          ? `it took too long ${raiseWords('limitFactor')}`
-          : explainingLine(stderr) || 'it gave no answer'
+          ? `it took too long ${formatRaiseTimeoutHint('limitFactor')}`
+          : extractErrorLine(stderr) || 'it gave no answer'
       const words = "it does not start on a copy of the peer's data"
       return { code: 'notStarted', words, withOutput: `${words}: ${line}` }
     }
@@ -195,8 +206,8 @@ export class Updater {
     await removeDirectory(copy.root)
     await mkdir(copy.launcher, { recursive: true, mode: 0o700 })
     for (const name of ['journal', 'config', 'serviceConfig', 'release'] as const)
-      await copyFile(this.#paths[name], copy[name]).catch(unlessMissing)
-    await copyStore(directory, copy, signal)
+      await copyFile(this.#paths[name], copy[name]).catch(ignoreMissingFile)
+    await copyStoreAndAuditLog(directory, copy, signal)
     return copy
   }
 
@@ -204,30 +215,32 @@ export class Updater {
    * Restarts the peer with the candidate release. Its last announcement says that it is trying the update, so it keeps its position in the
    * waves while it is silent.
    */
-  async #restart(task: Candidate): Promise<void> {
+  async #restart(task: CandidateTask): Promise<void> {
     const { bundles, events, signal } = this.#init
-    const problem = installationProblem()
+    const problem = findInstallationProblem()
     if (problem !== undefined) throw new Error(problem)
     await bundles.programFolder(task.bundle)
     signal.throwIfAborted()
     await rm(this.#paths.attempts, { force: true })
-    await replaceFile(this.#paths.candidate, this.#describe(task), 0o600)
+    await replaceFileAtomically(this.#paths.candidate, this.#encodeCandidateFile(task), 0o600)
     await syncPath(this.#paths.root)
     events.emit('restartRequested')
   }
 
-  #describe(task: Candidate): string {
+  #encodeCandidateFile(task: CandidateTask): string {
     // Allow twice the duration of the last start in addition, because a start verifies the whole state and can be slow.
     const silenceMs = this.#init.config.timing.updateSilenceMs + 2 * (this.#startMs ?? 0)
     const silenceSeconds = Math.ceil(silenceMs / 1000)
-    return encodeDelivered({ ...task, silenceSeconds, platform: thisPlatform, previous: instarVersion })
+    return encodeDeliveredRelease({ ...task, silenceSeconds, platform: thisPlatform, previous: instarVersion })
   }
 
   /**
    * Checks that the candidate release could install a later repair of itself. It downloads a bundle into an empty store, and prepares a
    * rehearsal.
    */
-  async #prove(sources: Extract<UpdateTask, { readonly step: 'prove' }>['sources']): Promise<Reason | undefined> {
+  async #proveCanUpdate(
+    sources: Extract<UpdateTask, { readonly step: 'prove' }>['sources']
+  ): Promise<Reason | undefined> {
     const { overlay } = this.#init
     await removeDirectory(this.#paths.work)
     const store = new BundleStore({ directory: this.#paths.work })
@@ -242,7 +255,7 @@ export class Updater {
     })
     const signal = AbortSignal.any([
       this.#init.signal,
-      AbortSignal.timeout(Math.max(fetchMsMin, Math.ceil(this.#init.config.timing.updateSilenceMs / 4)))
+      AbortSignal.timeout(Math.max(fetchTimeoutMsMin, Math.ceil(this.#init.config.timing.updateSilenceMs / 4)))
     ])
     const fetches = [...Map.groupBy(sources, each => each.bundle)].map(([bundle, holders]) =>
       exchange.fetch(bundle, { providers: () => holders.map(each => each.peer), signal })
@@ -250,7 +263,7 @@ export class Updater {
     const fetched = fetches.length === 0 ? Promise.resolve() : Promise.any(fetches)
     await fetched.finally(() => exchange.stop())
     try {
-      await summariseData((await this.#copyData()).root)
+      await summarisePeerData((await this.#copyData()).root)
       return undefined
     } catch (thrown) {
       const words = 'it could not prepare the test of a later update'
@@ -260,9 +273,9 @@ export class Updater {
 
   async #commit(): Promise<void> {
     const { candidate, currentRelease, previous, attempts, launcher, root } = this.#paths
-    if (await isThere(candidate)) {
-      const current = await deliveredIn(currentRelease)
-      if (current !== undefined) await replaceFile(previous, encodeDelivered(current), 0o600)
+    if (await pathExists(candidate)) {
+      const current = await loadDeliveredRelease(currentRelease)
+      if (current !== undefined) await replaceFileAtomically(previous, encodeDeliveredRelease(current), 0o600)
       await rename(candidate, currentRelease)
     }
     await rm(attempts, { force: true })
@@ -270,6 +283,6 @@ export class Updater {
     clearInterval(this.#heartbeat)
     // Ignore errors, because the rename has already committed the update. If the disk is full now, the next start records the release in
     // the data directory.
-    await markRelease(root).catch(() => undefined)
+    await writeReleaseMarker(root).catch(() => undefined)
   }
 }

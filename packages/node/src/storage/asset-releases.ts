@@ -7,16 +7,16 @@ import { readFileSync } from 'node:fs'
 import { join } from 'node:path'
 import {
   assetIndexPath,
-  classAt,
-  isOfOtherChannel,
+  classAtVersion,
+  isVersionOfOtherChannel,
   maybeParseJson,
   messageOf,
   parseAssetIndex,
-  type Manifest,
+  type BundleManifest,
   type PeerState,
-  type Routes
+  type RoutingTable
 } from '@instar/core'
-import { replaceFile } from '@instar/disk'
+import { replaceFileAtomically } from '@instar/disk'
 import type { AssetSet, ServedAssets } from '@instar/gateway/http'
 import type { BundleStore } from '@instar/network/store'
 import pLimit from 'p-limit'
@@ -30,7 +30,7 @@ export const assetReleasesMax = 20
 interface AssetReleasesInit {
   readonly state: () => Readonly<PeerState>
   /** Returns the routing table. It is a new object after each change of the state, so its identity can serve as a cache key. */
-  readonly routes: () => Routes
+  readonly routes: () => RoutingTable
   readonly bundles: Pick<BundleStore, 'has' | 'folderOf' | 'modulePath'>
   /** The folder of the bundles. */
   readonly directory: string
@@ -39,7 +39,7 @@ interface AssetReleasesInit {
 }
 
 /** A release with assets. */
-interface Release {
+interface AssetRelease {
   /** The version that introduced the code in this bundle. */
   readonly version: number
   readonly bundle: string
@@ -53,15 +53,15 @@ export class AssetReleases {
   readonly #file: string
   readonly #loaded = new Map<string, AssetSet>()
   readonly #verifying = new Set<string>()
-  readonly #inTurn = pLimit(1)
+  readonly #writeQueue = pLimit(1)
   /** The releases that the peer has run, the latest first. */
-  #ran: readonly Release[]
-  #cached: { readonly routes: Routes; readonly assets: ServedAssets | undefined } | undefined
+  #releaseHistory: readonly AssetRelease[]
+  #cached: { readonly routes: RoutingTable; readonly assets: ServedAssets | undefined } | undefined
 
   constructor(init: AssetReleasesInit) {
     this.#init = init
     this.#file = join(init.directory, '.assets')
-    this.#ran = loadReleases(this.#file)
+    this.#releaseHistory = loadReleases(this.#file)
   }
 
   /** Records which release is running now. Call it after each change of the peer's state. */
@@ -69,52 +69,52 @@ export class AssetReleases {
     const { state, wallMs, log } = this.#init
     if (state().lineage === undefined) return
     const running = this.#releaseAt(state().running)
-    const recorded = this.#ran.find(each => each.endedMs === undefined)
+    const recorded = this.#releaseHistory.find(each => each.endedMs === undefined)
     if (isSameRelease(running, recorded)) return
-    const earlier = this.#retained()
+    const earlier = this.#listRetainedReleases()
       .filter(each => !isSameRelease(each, running))
       .slice(0, assetReleasesMax)
       .map(each => ({ endedMs: wallMs(), ...each }))
-    this.#ran = running === undefined ? earlier : [running, ...earlier]
+    this.#releaseHistory = running === undefined ? earlier : [running, ...earlier]
     this.#cached = undefined
-    this.#inTurn(() => replaceFile(this.#file, JSON.stringify(this.#ran), 0o600)).catch((thrown: unknown) =>
-      log.warn(`${this.#file} cannot be written: ${messageOf(thrown)}`)
+    this.#writeQueue(() => replaceFileAtomically(this.#file, JSON.stringify(this.#releaseHistory), 0o600)).catch(
+      (thrown: unknown) => log.warn(`${this.#file} cannot be written: ${messageOf(thrown)}`)
     )
   }
 
   /** Resolves when all pending writes of the release list are on disk. */
   flush(): Promise<void> {
-    return this.#inTurn(() => undefined)
+    return this.#writeQueue(() => undefined)
   }
 
   /** Returns the bundles that the cleaner must keep, because open browser tabs may still load their assets. */
   neededBundles(): string[] {
-    return this.#retained().map(each => each.bundle)
+    return this.#listRetainedReleases().map(each => each.bundle)
   }
 
   /** Returns the assets that the peer may serve now, or undefined if there are none. */
-  served(): ServedAssets | undefined {
+  servedAssets(): ServedAssets | undefined {
     const routes = this.#init.routes()
-    if (this.#cached?.routes !== routes) this.#cached = { routes, assets: this.#collect(routes) }
+    if (this.#cached?.routes !== routes) this.#cached = { routes, assets: this.#collectServedAssets(routes) }
     return this.#cached.assets
   }
 
-  #collect(routes: Routes): ServedAssets | undefined {
+  #collectServedAssets(routes: RoutingTable): ServedAssets | undefined {
     const { running } = this.#init.state()
     const byVersion = this.#servedReleases(routes)
-    const all = (): Release[] => [...byVersion.values(), ...this.#retained()]
+    const all = (): AssetRelease[] => [...byVersion.values(), ...this.#listRetainedReleases()]
     const bundles = new Set(all().map(each => each.bundle))
     for (const bundle of this.#loaded.keys()) if (!bundles.has(bundle)) this.#loaded.delete(bundle)
     if (bundles.size === 0) return undefined
-    const load = (release: Release | undefined): AssetSet | undefined => {
+    const load = (release: AssetRelease | undefined): AssetSet | undefined => {
       // A peer keeps running a release that was halted after the commit, so the peer must still serve that release's assets.
       const isRunning = isSameRelease(release, byVersion.get(running))
       return release && (isRunning || !this.#init.state().halted.has(release.version)) ? this.#load(release) : undefined
     }
     return {
-      at: (version = running) => load(byVersion.get(version)),
-      withId: id => load(all().find(each => load(each)?.id === id)),
-      recent: () => this.#retained().flatMap(each => load(each) ?? [])
+      forVersion: (version = running) => load(byVersion.get(version)),
+      findById: id => load(all().find(each => load(each)?.id === id)),
+      recent: () => this.#listRetainedReleases().flatMap(each => load(each) ?? [])
     }
   }
 
@@ -122,10 +122,11 @@ export class AssetReleases {
    * Maps each served version to the release that supplies its assets. For an old version, that is the last patch with the same contract,
    * just as for calls.
    */
-  #servedReleases({ entries }: Routes): Map<number, Release> {
+  #servedReleases({ entries }: RoutingTable): Map<number, AssetRelease> {
     const state = this.#init.state()
     const own = entries.filter(
-      each => each.version === state.running || (each.state === 'served' && !isOfOtherChannel(state, each.version))
+      each =>
+        each.version === state.running || (each.state === 'served' && !isVersionOfOtherChannel(state, each.version))
     )
     const patches = new Map(
       own.filter(each => each.version <= state.running).map(each => [each.revision, each.version])
@@ -138,19 +139,19 @@ export class AssetReleases {
     )
   }
 
-  #releaseAt(version: number): Release | undefined {
+  #releaseAt(version: number): AssetRelease | undefined {
     const { log, lineage } = this.#init.state()
     if (lineage === undefined || version < lineage.since || version > log.length) return undefined
-    const { codeVersion, upgrade } = classAt(log, lineage, version)
+    const { codeVersion, upgrade } = classAtVersion(log, lineage, version)
     return upgrade.uses?.includes('assets') === true ? { version: codeVersion, bundle: upgrade.bundle } : undefined
   }
 
-  #retained(): Release[] {
+  #listRetainedReleases(): AssetRelease[] {
     const oldestMs = this.#init.wallMs() - assetRetentionMs
-    return this.#ran.filter(({ endedMs = Infinity }) => endedMs > oldestMs)
+    return this.#releaseHistory.filter(({ endedMs = Infinity }) => endedMs > oldestMs)
   }
 
-  #load({ version, bundle }: Release): AssetSet | undefined {
+  #load({ version, bundle }: AssetRelease): AssetSet | undefined {
     const { state, bundles, log } = this.#init
     // After a fork is resolved, the same version number can belong to another release (§6).
     const upgrade = state().log[version - 1]?.descriptor.classes.find(each => each.bundle === bundle)
@@ -176,13 +177,13 @@ export class AssetReleases {
   }
 }
 
-function isSameRelease(a: Release | undefined, b: Release | undefined): boolean {
+function isSameRelease(a: AssetRelease | undefined, b: AssetRelease | undefined): boolean {
   return a?.version === b?.version && a?.bundle === b?.bundle
 }
 
 /** Reads and verifies the asset index of a bundle, once for each release. The reads are synchronous, because routing is synchronous. */
 function loadAssetSet(bundleFolder: string, className: string, onDamaged: () => void): AssetSet {
-  const manifest = JSON.parse(readFileSync(join(bundleFolder, 'manifest.json'), 'utf8')) as Manifest
+  const manifest = JSON.parse(readFileSync(join(bundleFolder, 'manifest.json'), 'utf8')) as BundleManifest
   const bytes = readFileSync(join(bundleFolder, 'files', assetIndexPath))
   if (hash('sha256', bytes) !== manifest.files.find(each => each.path === assetIndexPath)?.sha256)
     throw new Error('their index does not match its digest')
@@ -192,9 +193,9 @@ function loadAssetSet(bundleFolder: string, className: string, onDamaged: () => 
   return { id, className, files: new Map(files.map(file => [file.path, { ...file, bundleFolder, onDamaged }])) }
 }
 
-function loadReleases(file: string): Release[] {
+function loadReleases(file: string): AssetRelease[] {
   try {
-    const listed = maybeParseJson(readFileSync(file, 'utf8')) as Release[]
+    const listed = maybeParseJson(readFileSync(file, 'utf8')) as AssetRelease[]
     return listed.filter(each => typeof each.version === 'number' && typeof each.bundle === 'string')
   } catch {
     // Most peers have no such file, and a damaged one counts as empty.

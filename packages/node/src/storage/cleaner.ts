@@ -1,13 +1,19 @@
 import { lstat, readdir, readFile } from 'node:fs/promises'
 import { basename, join, relative } from 'node:path'
-import { messageOf, unlessMissing, type OldState, maybeParseJson } from '@instar/core'
-import { removeDirectory, replaceFile, sizeWithin, type DataPaths, type ScratchFolder } from '@instar/disk'
+import { ignoreMissingFile, maybeParseJson, messageOf, type OldState } from '@instar/core'
+import {
+  measureTreeBytes,
+  removeDirectory,
+  replaceFileAtomically,
+  type DataPaths,
+  type ScratchFolder
+} from '@instar/disk'
 import type { Driver } from '@instar/driver'
 import type { BundleStore } from '@instar/network/store'
 import type { Logger } from 'pino'
 
 /** A bundle, an old state or a file on the disk of this peer. */
-export interface Found {
+export interface DiskItem {
   readonly kind: 'bundle' | 'state' | 'file'
   /** One of these: the id of a bundle, the version and date of an old state, or the path of a file in the data directory. */
   readonly name: string
@@ -15,7 +21,7 @@ export interface Found {
 }
 
 /** A bundle, state or file that this peer does not need any more. */
-export interface LeftOver extends Found {
+export interface UnneededDiskItem extends DiskItem {
   /** The generation number of the state. Set only for kind `state`. */
   readonly generation?: number
   /** True if the state is set aside instead of deleted. That frees no space. */
@@ -24,16 +30,16 @@ export interface LeftOver extends Found {
   readonly fromMs?: number
 }
 
-export interface Cleaning {
-  readonly removed: readonly LeftOver[]
+export interface CleanupResult {
+  readonly removed: readonly UnneededDiskItem[]
   /** Data that is no longer needed, but is kept until it is old enough. */
-  readonly later: readonly LeftOver[]
+  readonly later: readonly UnneededDiskItem[]
   /** Data that is no longer needed, but could not be removed. */
-  readonly failed: ReadonlyArray<LeftOver & { readonly cause: string }>
+  readonly failed: ReadonlyArray<UnneededDiskItem & { readonly cause: string }>
 }
 
 /** The bundles and states that the core still needs. All others can be removed. */
-export interface Keep {
+export interface CleanupKeepList {
   readonly bundles: readonly string[] | 'all'
   readonly states: readonly number[] | 'all'
   /** Whether an operator requested this cleanup. If so, unused data is kept for only an hour instead of a day. */
@@ -56,9 +62,9 @@ export interface CleanerInit {
 /** An unused bundle is kept for a day (§14). A new version may need the bundle again, or a peer that was offline may still request it. */
 const retentionMs = 86_400_000
 /** A temporary file older than this is considered abandoned. Such files are normally renamed within seconds. */
-const asideMsMax = 86_400_000
+const temporaryFileAgeMsMax = 86_400_000
 /** A cleanup requested by an operator keeps data younger than this. A recent bundle may belong to a publication in progress. */
-const youngMs = 3_600_000
+const manualCleanupAgeMsMin = 3_600_000
 
 /**
  * Removes unused bundles and old states, and temporary files left by killed processes. The core decides which bundles and states to keep.
@@ -72,7 +78,7 @@ export class Cleaner {
    */
   readonly #unneededFile: string
   #neededAgain = new Set<string>()
-  #waiting: Array<(cleaning: Cleaning) => void> = []
+  #waiting: Array<(result: CleanupResult) => void> = []
 
   constructor(init: CleanerInit) {
     this.#init = init
@@ -80,23 +86,23 @@ export class Cleaner {
   }
 
   /**
-   * Removes all data that is old enough and not in `keep`. Bundles passed to {@link wanted} during the cleanup are kept too. Never rejects:
+   * Removes all data that is old enough and not in `keep`. Bundles passed to {@link markBundleNeeded} during the cleanup are kept too. Never rejects:
    * the next cleanup retries any failed removal.
    */
-  async clean(keep: Keep): Promise<Cleaning> {
+  async clean(keep: CleanupKeepList): Promise<CleanupResult> {
     const waiters = keep.isAsked ? this.#waiting : []
     if (keep.isAsked) this.#waiting = []
-    const cleaning = await this.#cleanNow(keep).catch((thrown: unknown): Cleaning => {
+    const result = await this.#cleanNow(keep).catch((thrown: unknown): CleanupResult => {
       this.#init.log.warn({ err: thrown }, 'the data directory could not be cleaned')
       const everything = { kind: 'file', name: '.', bytes: 0, cause: messageOf(thrown) } as const
       return { removed: [], later: [], failed: [everything] }
     })
-    for (const resolve of waiters) resolve(cleaning)
-    return cleaning
+    for (const resolve of waiters) resolve(result)
+    return result
   }
 
   /** Returns what {@link clean} would remove now, and removes nothing. */
-  async preview(keep: Keep): Promise<Cleaning> {
+  async preview(keep: CleanupKeepList): Promise<CleanupResult> {
     const all = [
       ...(await this.#unneededBundles(keep)),
       ...(await this.#leftoverFiles(keep)),
@@ -110,60 +116,67 @@ export class Cleaner {
   }
 
   /** Resolves with the result of the next cleanup that an operator requests. */
-  nextAsked(): Promise<Cleaning> {
+  waitForManualCleanup(): Promise<CleanupResult> {
     return new Promise(resolve => this.#waiting.push(resolve))
   }
 
   /** Marks a bundle as needed again, so that a cleanup in progress does not remove it. */
-  wanted(bundle: string): void {
+  markBundleNeeded(bundle: string): void {
     this.#neededAgain.add(bundle)
   }
 
-  #fromTime(fromMs: number): Pick<LeftOver, 'fromMs'> {
+  #toRemovableFrom(fromMs: number): Pick<UnneededDiskItem, 'fromMs'> {
     return fromMs <= this.#init.wallMs() ? {} : { fromMs }
   }
 
-  async #unneededBundles({ bundles: toKeep, isAsked }: Keep): Promise<LeftOver[]> {
+  async #unneededBundles({ bundles: toKeep, isAsked }: CleanupKeepList): Promise<UnneededDiskItem[]> {
     const { bundles, wallMs } = this.#init
     if (toKeep === 'all') return []
     const needed = new Set([...toKeep, ...this.#init.neededByPages()])
-    const known = await this.#unneededSince()
-    const found: LeftOver[] = []
-    for (const bundle of await bundles.onDisk()) {
+    const known = await this.#readUnneededSince()
+    const found: UnneededDiskItem[] = []
+    for (const bundle of await bundles.listIncludingPartial()) {
       if (needed.has(bundle)) continue
       const folder = bundles.folderOf(bundle)
       // Setting the clock back can delay the removal of a bundle, but never causes an early removal.
-      const fromMs = isAsked ? (await lastWrittenMs(folder)) + youngMs : (known.get(bundle) ?? wallMs()) + retentionMs
-      found.push({ kind: 'bundle', name: bundle, bytes: await bytesAt(folder), ...this.#fromTime(fromMs) })
+      const fromMs = isAsked
+        ? (await lastWrittenMs(folder)) + manualCleanupAgeMsMin
+        : (known.get(bundle) ?? wallMs()) + retentionMs
+      found.push({
+        kind: 'bundle',
+        name: bundle,
+        bytes: await measurePathBytes(folder),
+        ...this.#toRemovableFrom(fromMs)
+      })
     }
     return found
   }
 
-  async #leftoverFiles({ isAsked }: Keep): Promise<LeftOver[]> {
+  async #leftoverFiles({ isAsked }: CleanupKeepList): Promise<UnneededDiskItem[]> {
     const { paths, scratch } = this.#init
-    const found: LeftOver[] = []
+    const found: UnneededDiskItem[] = []
     const add = async (path: string, fromMs: number): Promise<void> =>
       void found.push({
         kind: 'file',
         name: relative(paths.root, path),
-        bytes: await bytesAt(path),
-        ...this.#fromTime(fromMs)
+        bytes: await measurePathBytes(path),
+        ...this.#toRemovableFrom(fromMs)
       })
-    const isAside = (name: string): boolean => name.endsWith('.new') || name === `${basename(paths.state)}.warm-up`
-    for (const path of await pathsIn(paths.root, isAside))
-      await add(path, (await lastWrittenMs(path)) + (isAsked ? youngMs : asideMsMax))
+    const isTemporary = (name: string): boolean => name.endsWith('.new') || name === `${basename(paths.state)}.warm-up`
+    for (const path of await listMatchingPaths(paths.root, isTemporary))
+      await add(path, (await lastWrittenMs(path)) + (isAsked ? manualCleanupAgeMsMin : temporaryFileAgeMsMax))
     // Rehearsal folders need no minimum age, because the peer knows exactly which folders are in use.
-    for (const path of await pathsIn(scratch.directory, name => !scratch.isInUse(name))) await add(path, 0)
+    for (const path of await listMatchingPaths(scratch.directory, name => !scratch.isInUse(name))) await add(path, 0)
     return found
   }
 
-  async #unneededStates({ states: toKeep }: Keep): Promise<LeftOver[]> {
+  async #unneededStates({ states: toKeep }: CleanupKeepList): Promise<UnneededDiskItem[]> {
     if (toKeep === 'all') return []
     const states = (await this.#init.driver.keepStates('all')) ?? []
     return states
       .filter(each => !toKeep.includes(each.generation))
       .map(each => ({
-        ...toFound(each),
+        ...oldStateToDiskItem(each),
         generation: each.generation,
         ...(each.isUnique && { bytes: 0, isSetAside: true })
       }))
@@ -173,7 +186,7 @@ export class Cleaner {
    * Removes an unneeded bundle or file.
    * @returns the reason why the item could not be removed, or undefined on success
    */
-  async #remove({ kind, name }: LeftOver): Promise<string | undefined> {
+  async #remove({ kind, name }: UnneededDiskItem): Promise<string | undefined> {
     const { bundles, paths, log } = this.#init
     try {
       if (kind === 'bundle') {
@@ -192,7 +205,10 @@ export class Cleaner {
    * Asks the host process to remove old states. @returns a function that, for each state, says why its removal failed (undefined on
    * success)
    */
-  async #removeStates({ states: toKeep, isAsked }: Keep): Promise<(each: LeftOver) => string | undefined> {
+  async #removeStates({
+    states: toKeep,
+    isAsked
+  }: CleanupKeepList): Promise<(each: UnneededDiskItem) => string | undefined> {
     const states = await this.#init.driver.keepStates(toKeep, isAsked)
     if (states !== undefined) this.#init.onStates(states)
     const left = new Set<number | undefined>(states?.map(each => each.generation))
@@ -200,15 +216,15 @@ export class Cleaner {
       states === undefined || left.has(generation) ? 'the host process did not remove it' : undefined
   }
 
-  async #cleanNow(keep: Keep): Promise<Cleaning> {
+  async #cleanNow(keep: CleanupKeepList): Promise<CleanupResult> {
     this.#neededAgain = new Set()
     const found = await this.preview(keep)
-    await this.#rememberUnneeded(found.later, this.#init.wallMs())
-    const removed: LeftOver[] = []
-    const failed: Array<Cleaning['failed'][number]> = []
-    const ofState = await this.#removeStates(keep)
+    await this.#writeUnneededSince(found.later, this.#init.wallMs())
+    const removed: UnneededDiskItem[] = []
+    const failed: Array<CleanupResult['failed'][number]> = []
+    const findStateFailure = await this.#removeStates(keep)
     for (const each of found.removed) {
-      const cause = each.kind === 'state' ? ofState(each) : await this.#remove(each)
+      const cause = each.kind === 'state' ? findStateFailure(each) : await this.#remove(each)
       if (cause === undefined) removed.push(each)
       else failed.push({ ...each, cause })
     }
@@ -219,29 +235,29 @@ export class Cleaner {
     return { removed, later: found.later, failed }
   }
 
-  async #unneededSince(): Promise<ReadonlyMap<string, number>> {
+  async #readUnneededSince(): Promise<ReadonlyMap<string, number>> {
     const parsed = maybeParseJson(await readFile(this.#unneededFile, 'utf8').catch(() => '[]'))
-    return new Map(Array.isArray(parsed) ? (parsed as unknown[]).filter(isEntry) : [])
+    return new Map(Array.isArray(parsed) ? (parsed as unknown[]).filter(isUnneededSinceEntry) : [])
   }
 
   /** Adds newly unused bundles to the file, and drops bundles that are needed again. */
-  async #rememberUnneeded(found: readonly Found[], nowMs: number): Promise<void> {
-    const known = await this.#unneededSince()
+  async #writeUnneededSince(found: readonly DiskItem[], nowMs: number): Promise<void> {
+    const known = await this.#readUnneededSince()
     const entries = found.filter(({ kind }) => kind === 'bundle').map(({ name }) => [name, known.get(name) ?? nowMs])
-    await replaceFile(this.#unneededFile, JSON.stringify(entries), 0o600)
+    await replaceFileAtomically(this.#unneededFile, JSON.stringify(entries), 0o600)
   }
 }
 
 /** Converts an old state to a disk item whose name gives the version and the date. */
-export function toFound({ version, sinceMs, bytes }: OldState): Found {
+export function oldStateToDiskItem({ version, sinceMs, bytes }: OldState): DiskItem {
   return { kind: 'state', name: `version ${version}, left at ${new Date(sinceMs).toISOString()}`, bytes }
 }
 
 /** Returns the size of a file, or the total size of a folder. Returns 0 for a missing path, and for a folder with too many files to scan. */
-export async function bytesAt(path: string): Promise<number> {
+export async function measurePathBytes(path: string): Promise<number> {
   const found = await lstat(path).catch(() => undefined)
   if (found?.isDirectory() !== true) return found?.size ?? 0
-  return (await sizeWithin(path, { left: 100_000 })) ?? 0
+  return (await measureTreeBytes(path, { left: 100_000 })) ?? 0
 }
 
 /**
@@ -252,15 +268,20 @@ async function lastWrittenMs(path: string, depth = 2): Promise<number> {
   const found = await lstat(path).catch(() => undefined)
   if (found === undefined) return Infinity
   if (!found.isDirectory() || depth === 0) return found.mtimeMs
-  const inside = await Promise.all((await pathsIn(path, () => true)).map(each => lastWrittenMs(each, depth - 1)))
+  const inside = await Promise.all(
+    (await listMatchingPaths(path, () => true)).map(each => lastWrittenMs(each, depth - 1))
+  )
   return Math.max(found.mtimeMs, ...inside.filter(Number.isFinite))
 }
 
-export async function pathsIn(folder: string, isWanted: (name: string) => boolean): Promise<readonly string[]> {
-  const names = (await readdir(folder).catch(unlessMissing)) ?? []
+export async function listMatchingPaths(
+  folder: string,
+  isWanted: (name: string) => boolean
+): Promise<readonly string[]> {
+  const names = (await readdir(folder).catch(ignoreMissingFile)) ?? []
   return names.filter(isWanted).map(name => join(folder, name))
 }
 
-function isEntry(value: unknown): value is [string, number] {
+function isUnneededSinceEntry(value: unknown): value is [string, number] {
   return Array.isArray(value) && typeof value[0] === 'string' && typeof value[1] === 'number'
 }

@@ -1,21 +1,21 @@
 import { closeSync, existsSync, fstatSync, openSync, statSync } from 'node:fs'
 import { dirname, join } from 'node:path'
 import { InstarError, messageOf } from '@instar/core'
-import { assertNotRootIn, dataPaths, isDiskFull, noLinks, onDisk } from '@instar/disk'
+import { assertNotRootInUserDirectory, dataPaths, isDiskFull, symlinkSafeFs, withDiskErrors } from '@instar/disk'
 import {
-  assertNotMixed,
+  assertNotOverwrittenByOlderCopy,
+  computeFolderIdentity,
+  ContainerFileOwnership,
   dataFolderOf,
-  dataFolderProblem,
+  findDataFolderProblem,
   findStamp,
-  identityOf,
-  ContainerFiles,
-  isClosed,
+  isFolderUnreadable,
   isStampCurrent,
   writeStamp
 } from '@instar/program'
 import type { Logger } from 'pino'
 
-export interface DataWatchInit {
+export interface DataFolderMonitorInit {
   readonly stateDirectory: string
   /** Stops the service. The monitor calls it at every check for as long as the problem lasts. */
   readonly onProblem: (problem: string) => Promise<void>
@@ -26,39 +26,39 @@ export interface DataWatchInit {
   readonly now: () => number
 }
 
-const lookEveryMs = 1000
+const checkIntervalMs = 1000
 /**
  * How often the peer writes a new stamp (a growing counter) into its data. After a crash, the peer detects a restored copy only if the copy
  * is older than the last stamp.
  */
-const stampEveryMs = 60_000
+const stampIntervalMs = 60_000
 
 /**
  * Periodically writes a stamp (a growing counter) into the data of a running peer, and detects when the data is missing or was replaced by
  * a copy.
  */
-export class DataWatch {
+export class DataFolderMonitor {
   /** Whether the peer's own disk was full at the last check. */
   isDiskFull = false
-  readonly #init: DataWatchInit
+  readonly #init: DataFolderMonitorInit
   #timer: NodeJS.Timeout | undefined
-  #looking: Promise<void> | undefined
+  #runningCheck: Promise<void> | undefined
   #stampDueMs = 0
-  #count = 0
+  #lastStampCount = 0
   #hadProblem = false
   /**
    * The file descriptor of the open data folder. It distinguishes a folder that the service has deleted and recreated from a folder that
    * was moved or unmounted.
    */
-  #descriptor: number | undefined
+  #folderDescriptor: number | undefined
 
-  constructor(init: DataWatchInit) {
+  constructor(init: DataFolderMonitorInit) {
     this.#init = init
   }
 
   async start(): Promise<void> {
-    await this.look()
-    this.#timer = setInterval(() => void this.look(), lookEveryMs).unref()
+    await this.check()
+    this.#timer = setInterval(() => void this.check(), checkIntervalMs).unref()
   }
 
   /** Stops the checks, and writes a final stamp. Call it after the service has stopped. */
@@ -66,77 +66,80 @@ export class DataWatch {
     if (this.#timer === undefined) return
     clearInterval(this.#timer)
     this.#timer = undefined
-    await this.#looking
-    await this.#tolerate(async () => {
-      if (this.#problem() === undefined) await this.#stamp('stopped')
+    await this.#runningCheck
+    await this.#ignoreErrors(async () => {
+      if (this.#findProblemOrThrow() === undefined) await this.#writeStamp('stopped')
     })
     this.#closeFolder()
   }
 
   /** Returns a message for the operator if the service must not run on the current data, for example because the data folder is missing. */
-  problem(): string | undefined {
+  findProblem(): string | undefined {
     try {
-      return this.#problem()
+      return this.#findProblemOrThrow()
     } catch (thrown) {
       return `The peer cannot look at its data: ${messageOf(thrown)}.`
     }
   }
 
   /** Makes the next check write a stamp. */
-  changed(): void {
+  requestStamp(): void {
     this.#stampDueMs = 0
   }
 
   /** Checks the data once. Reports a problem if the previous check also found one, or else writes a stamp if one is due. Never rejects. */
-  look(): Promise<void> {
-    return (this.#looking ??= this.#tolerate(() => this.#look()).finally(() => (this.#looking = undefined)))
+  check(): Promise<void> {
+    return (this.#runningCheck ??= this.#ignoreErrors(() => this.#check()).finally(
+      () => (this.#runningCheck = undefined)
+    ))
   }
 
-  async #look(): Promise<void> {
+  async #check(): Promise<void> {
     const { stateDirectory, onProblem, onDiskChange, now } = this.#init
     const wasFull = this.isDiskFull
     this.isDiskFull = isDiskFull(stateDirectory)
     if (this.isDiskFull !== wasFull) onDiskChange()
-    const problem = this.#problem()
+    const problem = this.#findProblemOrThrow()
     // Report a problem only after two checks in a row, because the service may be in the middle of replacing its folder.
-    const lasts = this.#hadProblem
+    const isRepeated = this.#hadProblem
     this.#hadProblem = problem !== undefined
-    if (problem !== undefined && !lasts) return
+    if (problem !== undefined && !isRepeated) return
     this.#closeFolder()
     if (problem !== undefined) return onProblem(problem)
     const folder = dataFolderOf(stateDirectory)
-    if (existsSync(folder) && !isClosed(folder)) this.#descriptor = noLinks.on(folder, pinned => openSync(pinned, 'r'))
-    if (now() >= this.#stampDueMs || !isStampCurrent(stateDirectory)) await this.#stamp('running')
+    if (existsSync(folder) && !isFolderUnreadable(folder))
+      this.#folderDescriptor = symlinkSafeFs.on(folder, pinned => openSync(pinned, 'r'))
+    if (now() >= this.#stampDueMs || !isStampCurrent(stateDirectory)) await this.#writeStamp('running')
   }
 
-  #problem(): string | undefined {
+  #findProblemOrThrow(): string | undefined {
     const { stateDirectory } = this.#init
-    if ((findStamp(stateDirectory)?.count ?? 0) < this.#count)
+    if ((findStamp(stateDirectory)?.count ?? 0) < this.#lastStampCount)
       return `The state in the peer's directory ${dirname(stateDirectory)} was removed or overwritten while the peer ran: put it back, or stop the peer and restore a backup.`
     const found = statSync(dataFolderOf(stateDirectory), { throwIfNoEntry: false })
-    const held = this.#descriptor === undefined ? undefined : fstatSync(this.#descriptor)
-    return dataFolderProblem(
+    const held = this.#folderDescriptor === undefined ? undefined : fstatSync(this.#folderDescriptor)
+    return findDataFolderProblem(
       stateDirectory,
-      found && held && (held.nlink === 0 || identityOf(held) === identityOf(found))
+      found && held && (held.nlink === 0 || computeFolderIdentity(held) === computeFolderIdentity(found))
     )
   }
 
-  async #stamp(service: 'running' | 'stopped'): Promise<void> {
+  async #writeStamp(service: 'running' | 'stopped'): Promise<void> {
     const { stateDirectory, now } = this.#init
     // Do not stamp a directory without a database, because the operator may be about to restore a backup into it.
     if (!existsSync(join(stateDirectory, 'CURRENT'))) return
     await writeStamp(stateDirectory, service)
-    this.#count = findStamp(stateDirectory)?.count ?? 0
-    this.#stampDueMs = now() + stampEveryMs
+    this.#lastStampCount = findStamp(stateDirectory)?.count ?? 0
+    this.#stampDueMs = now() + stampIntervalMs
   }
 
   #closeFolder(): void {
-    if (this.#descriptor !== undefined) closeSync(this.#descriptor)
-    this.#descriptor = undefined
+    if (this.#folderDescriptor !== undefined) closeSync(this.#folderDescriptor)
+    this.#folderDescriptor = undefined
   }
 
   /** Runs `work`, and only logs its errors. A full disk or too many open files must not stop the service, and the last stamp stays valid. */
-  #tolerate(work: () => Promise<void>): Promise<void> {
+  #ignoreErrors(work: () => Promise<void>): Promise<void> {
     return work().catch((err: unknown) => this.#init.log.debug({ err }, 'could not stamp the data'))
   }
 }
@@ -153,15 +156,15 @@ export async function acceptDataFolder(
 ): Promise<{ readonly folder: string; readonly restored: boolean }> {
   const { root, state, identityKey } = dataPaths(dataDirectory)
   if (!existsSync(state)) throw new InstarError('BadInput', `${root} holds no peer with a state: name one with --data.`)
-  assertNotRootIn(root, identityKey)
-  assertNotMixed(state)
-  await new ContainerFiles(dataPaths(root)).open()
+  assertNotRootInUserDirectory(root, identityKey)
+  assertNotOverwrittenByOlderCopy(state)
+  await new ContainerFileOwnership(dataPaths(root)).open()
   const folder = dataFolderOf(state)
-  if (dataFolderProblem(state) === undefined)
+  if (findDataFolderProblem(state) === undefined)
     throw new InstarError('BadInput', `The peer in ${root} uses its data as it is already: there is nothing to accept.`)
   if (!existsSync(folder))
     throw new InstarError('BadInput', `The data folder ${folder} is missing: put it back, or create it, first.`)
   const restored = await confirm(folder)
-  if (restored) await onDisk(state, () => writeStamp(state, 'stopped'))
+  if (restored) await withDiskErrors(state, () => writeStamp(state, 'stopped'))
   return { folder, restored }
 }

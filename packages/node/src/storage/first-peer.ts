@@ -6,12 +6,12 @@ import { dataPaths } from '@instar/disk'
  *
  * @returns the peer id
  */
-export async function createFirstIdentity(dataDirectory: string): Promise<string> {
+export async function createFirstPeerIdentity(dataDirectory: string): Promise<string> {
   // Import these packages lazily. Every `instar` command loads this module, but few commands need the packages.
-  const [{ readOrMakeIdentity }, { peerIdFromPrivateKey }] = await Promise.all([
+  const [{ readOrCreateIdentityKey }, { peerIdFromPrivateKey }] = await Promise.all([
     import('@instar/network/store'),
     import('@libp2p/peer-id')
   ])
   await mkdir(dataDirectory, { recursive: true, mode: 0o700 })
-  return peerIdFromPrivateKey(await readOrMakeIdentity(dataPaths(dataDirectory).identityKey)).toString()
+  return peerIdFromPrivateKey(await readOrCreateIdentityKey(dataPaths(dataDirectory).identityKey)).toString()
 }

@@ -1,6 +1,6 @@
 import { mkdir, readFile, writeFile } from 'node:fs/promises'
 import { dirname, join } from 'node:path'
-import { InstarError, messageOf, parseManifest } from '@instar/core'
+import { InstarError, messageOf, parseBundleManifest } from '@instar/core'
 import * as z from 'zod'
 
 /**
@@ -44,14 +44,16 @@ const indexSchema = z.strictObject({
 export async function writeGenesisSeed(dataDirectory: string, seed: GenesisSeed): Promise<void> {
   const folder = join(dataDirectory, folderName)
   await mkdir(dataDirectory, { recursive: true, mode: 0o700 })
-  for (const [i, document] of seed.documents.entries()) await write(join(folder, documentName(i)), document)
-  await write(join(folder, 'descriptor.json'), seed.descriptor)
+  for (const [i, document] of seed.documents.entries())
+    await writeFileWithParents(join(folder, documentName(i)), document)
+  await writeFileWithParents(join(folder, 'descriptor.json'), seed.descriptor)
   for (const bundle of seed.bundles) {
-    await write(join(folder, 'bundles', bundle.id, 'manifest.json'), bundle.manifest)
-    for (const [path, bytes] of bundle.files) await write(join(folder, 'bundles', bundle.id, 'files', path), bytes)
+    await writeFileWithParents(join(folder, 'bundles', bundle.id, 'manifest.json'), bundle.manifest)
+    for (const [path, bytes] of bundle.files)
+      await writeFileWithParents(join(folder, 'bundles', bundle.id, 'files', path), bytes)
   }
   for (const [i, certificate] of [...seed.certificates.values()].entries())
-    await write(join(folder, certificateName(i)), certificate)
+    await writeFileWithParents(join(folder, certificateName(i)), certificate)
   const { network, name, documents } = seed
   const index = {
     format: 1,
@@ -61,7 +63,7 @@ export async function writeGenesisSeed(dataDirectory: string, seed: GenesisSeed)
     bundles: seed.bundles.map(each => each.id),
     certificates: [...seed.certificates.keys()]
   }
-  await write(join(folder, 'genesis.json'), Buffer.from(`${JSON.stringify(index, undefined, 2)}\n`))
+  await writeFileWithParents(join(folder, 'genesis.json'), Buffer.from(`${JSON.stringify(index, undefined, 2)}\n`))
 }
 
 /** Reads the files from a data directory. Undefined if there are none. @throws InstarError DataDirectoryDamaged */
@@ -93,14 +95,14 @@ export async function readGenesisSeed(dataDirectory: string): Promise<GenesisSee
 
 async function readSeedBundle(folder: string, id: string): Promise<SeedBundle> {
   const manifest = await readFile(join(folder, 'manifest.json'))
-  const read = parseManifest(manifest, id)
+  const read = parseBundleManifest(manifest, id)
   if (read.verdict !== 'accept') throw new InstarError('BundleInvalid', read.detail)
   const paths = read.value.files.map(file => file.path)
   const files = await Promise.all(paths.map(async path => [path, await readFile(join(folder, 'files', path))] as const))
   return { id, manifest, files: new Map(files) }
 }
 
-async function write(path: string, bytes: Uint8Array): Promise<void> {
+async function writeFileWithParents(path: string, bytes: Uint8Array): Promise<void> {
   await mkdir(dirname(path), { recursive: true })
   await writeFile(path, bytes)
 }

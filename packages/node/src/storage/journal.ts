@@ -1,12 +1,12 @@
 import { open, readFile, rename, rm } from 'node:fs/promises'
 import { dirname } from 'node:path'
-import { decodeJournal, encodeJournalRecord, InstarError, unlessMissing, type Json } from '@instar/core'
-import { AppendOnlyFile, onDisk, syncPath, writeSynced } from '@instar/disk'
+import { decodeJournal, encodeJournalRecord, ignoreMissingFile, InstarError, type Json } from '@instar/core'
+import { AppendOnlyFile, syncPath, withDiskErrors, writeSynced } from '@instar/disk'
 
 /** The format number of the entries that this release writes (§16). */
 const bodyFormat = 1
 
-export interface JournalEntry {
+export interface RawJournalEntry {
   readonly type: string
   readonly body: Json
 }
@@ -20,7 +20,7 @@ export class Journal {
     path: string,
     file: AppendOnlyFile,
     /** The entries that were in the file when it was opened, oldest first. The peer computes its state from them (§11). */
-    readonly records: readonly JournalEntry[],
+    readonly records: readonly RawJournalEntry[],
     /** Whether an incomplete last record was cut off when the file was opened. */
     readonly torn: boolean,
     nextSeq: number
@@ -37,8 +37,8 @@ export class Journal {
    */
   static async open(path: string): Promise<Journal> {
     // Delete any temporary file left by an interrupted `compact`. The old journal file is still valid.
-    await onDisk(path, () => rm(temporaryPath(path), { force: true }))
-    const contents = (await onDisk(path, () => readFile(path).catch(unlessMissing))) ?? new Uint8Array()
+    await withDiskErrors(path, () => rm(temporaryPath(path), { force: true }))
+    const contents = (await withDiskErrors(path, () => readFile(path).catch(ignoreMissingFile))) ?? new Uint8Array()
     const read = decodeJournal(contents)
     if (read.outcome === 'damaged') {
       throw new InstarError(
@@ -48,7 +48,7 @@ export class Journal {
       )
     }
     const file = new AppendOnlyFile(`The journal ${path}`)
-    await onDisk(path, async () => {
+    await withDiskErrors(path, async () => {
       const handle = await open(path, 'a', 0o600)
       if (read.outcome === 'torn') await handle.truncate(read.bytes)
       await syncPath(path)
@@ -65,8 +65,8 @@ export class Journal {
   }
 
   /** Appends entries, and resolves when they are on disk. Concurrent calls are written in call order. @throws InstarError DiskFull */
-  append(entries: readonly JournalEntry[]): Promise<void> {
-    return this.#file.inOrder(async () => {
+  append(entries: readonly RawJournalEntry[]): Promise<void> {
+    return this.#file.enqueue(async () => {
       await this.#file.append(this.#encode(entries))
       this.#nextSeq += entries.length
     })
@@ -75,11 +75,11 @@ export class Journal {
   /**
    * Replaces the content of the file by these entries. If the process is killed meanwhile, the file has either the old or the new content.
    */
-  compact(entries: readonly JournalEntry[]): Promise<void> {
-    return this.#file.inOrder(async () => {
+  compact(entries: readonly RawJournalEntry[]): Promise<void> {
+    return this.#file.enqueue(async () => {
       const temporary = temporaryPath(this.#path)
       const encoded = this.#encode(entries)
-      await onDisk(temporary, async () => {
+      await withDiskErrors(temporary, async () => {
         await rm(temporary, { force: true })
         const next = await open(temporary, 'a', 0o600)
         try {
@@ -102,7 +102,7 @@ export class Journal {
     return this.#file.close()
   }
 
-  #encode(entries: readonly JournalEntry[]): Buffer {
+  #encode(entries: readonly RawJournalEntry[]): Buffer {
     return Buffer.concat(
       entries.map(({ type, body }, i) =>
         encodeJournalRecord({ seq: this.#nextSeq + i, format: bodyFormat, type, body })

@@ -7,7 +7,7 @@ import { errorCodeOf, isNewerInstar, maybeParseJson } from '@instar/core'
 import { dataPaths } from '@instar/disk'
 
 /** A release of Instar that an update has delivered to this peer, as recorded in the launcher's files `current`, `previous` and `candidate`. */
-export interface Delivered {
+export interface DeliveredRelease {
   readonly bundle: string
   /** The launcher kills a release on trial that has not responded to its ping for this many seconds. */
   readonly silenceSeconds: number
@@ -17,13 +17,22 @@ export interface Delivered {
   readonly previous: string
 }
 
-export function encodeDelivered({ bundle, silenceSeconds, release, platform, version, previous }: Delivered): string {
+export function encodeDeliveredRelease({
+  bundle,
+  silenceSeconds,
+  release,
+  platform,
+  version,
+  previous
+}: DeliveredRelease): string {
   return `${[bundle, silenceSeconds, release, platform, version, previous].join(' ')}\n`
 }
 
 /** Reads the release that one of the launcher's files records. Returns undefined if the file is missing. */
-export async function deliveredIn(path: string): Promise<Delivered | undefined> {
-  const [bundle = '', seconds, release = '', platform = '', version, previous] = (await textOf(path)).split(' ')
+export async function loadDeliveredRelease(path: string): Promise<DeliveredRelease | undefined> {
+  const [bundle = '', seconds, release = '', platform = '', version, previous] = (await loadTextOrEmpty(path)).split(
+    ' '
+  )
   if (previous === undefined) return undefined
   return { bundle, silenceSeconds: Number(seconds), release, platform, version: Number(version), previous }
 }
@@ -32,7 +41,7 @@ export async function deliveredIn(path: string): Promise<Delivered | undefined> 
  * Returns the trimmed content of a small file, or an empty string if the file cannot be read. The peer reports an unreadable file later,
  * during its start.
  */
-export async function textOf(path: string): Promise<string> {
+export async function loadTextOrEmpty(path: string): Promise<string> {
   return (await readFile(path, 'utf8').catch(() => '')).trim()
 }
 
@@ -40,7 +49,7 @@ export async function textOf(path: string): Promise<string> {
  * Start errors that the machine or its setup causes, not the release. If the launcher fell back to an earlier release, that release might
  * start only because the cause has disappeared meanwhile.
  */
-const operatorErrors: ReadonlySet<unknown> = new Set([
+const environmentErrorCodes: ReadonlySet<unknown> = new Set([
   'PortInUse',
   'SocketInUse',
   'DataDirectoryInUse',
@@ -56,13 +65,13 @@ const operatorErrors: ReadonlySet<unknown> = new Set([
  * Removes the launcher's `starting` file after an error that the operator must fix, such as a port in use. The launcher then does not count
  * the failed start against the release.
  */
-export async function maybeExcuseStart(dataDirectory: string, thrown: unknown): Promise<void> {
-  if (!operatorErrors.has(errorCodeOf(thrown))) return
+export async function maybeClearStartMarker(dataDirectory: string, thrown: unknown): Promise<void> {
+  if (!environmentErrorCodes.has(errorCodeOf(thrown))) return
   // Ignore a failure here, because the caller reports the start error, which is more important.
   await rm(join(dataPaths(dataDirectory).launcher, 'starting'), { force: true }).catch(() => undefined)
 }
 
-interface Start {
+interface PeerStartSettings {
   readonly dataDirectory: string
   readonly settings?: readonly string[]
 }
@@ -71,10 +80,12 @@ interface Start {
  * Whether the operator has enabled automatic updates of Instar (`selfUpdate`). Reads no other field of `config.json`, because a later
  * release may have written that file.
  */
-export async function isOptedIn({ dataDirectory, settings = [] }: Start): Promise<boolean> {
+export async function isSelfUpdateEnabled({ dataDirectory, settings = [] }: PeerStartSettings): Promise<boolean> {
   const setting = settings.findLast(each => each.startsWith('selfUpdate='))
   if (setting !== undefined) return setting === 'selfUpdate=true'
-  const stored = maybeParseJson(await textOf(dataPaths(dataDirectory).config)) as { selfUpdate?: unknown } | undefined
+  const stored = maybeParseJson(await loadTextOrEmpty(dataPaths(dataDirectory).config)) as
+    | { selfUpdate?: unknown }
+    | undefined
   return stored?.selfUpdate === true
 }
 
@@ -82,9 +93,13 @@ export async function isOptedIn({ dataDirectory, settings = [] }: Start): Promis
  * Whether the launcher must run a newer release, delivered by an update, instead of this one. False if the operator has disabled
  * `selfUpdate`, or has installed a release that is at least as new.
  */
-export async function needsLauncher(start: Start): Promise<boolean> {
+export async function needsLauncher(start: PeerStartSettings): Promise<boolean> {
   const { candidate, currentRelease } = dataPaths(start.dataDirectory)
-  const newest = (await deliveredIn(candidate)) ?? (await deliveredIn(currentRelease))
+  const newest = (await loadDeliveredRelease(candidate)) ?? (await loadDeliveredRelease(currentRelease))
   // Compare the platform, because the data directory may be a restored backup from another kind of machine.
-  return newest?.platform === `${process.platform}-${process.arch}` && isNewerInstar(newest.release) && isOptedIn(start)
+  return (
+    newest?.platform === `${process.platform}-${process.arch}` &&
+    isNewerInstar(newest.release) &&
+    isSelfUpdateEnabled(start)
+  )
 }

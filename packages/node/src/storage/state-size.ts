@@ -1,9 +1,9 @@
 import { existsSync } from 'node:fs'
-import { sizeWithin } from '@instar/disk'
+import { measureTreeBytes } from '@instar/disk'
 import type { Logger } from 'pino'
 import { dataFolderOf } from '@instar/program'
 
-export interface StateSizeInit {
+export interface StateSizeMeterInit {
   readonly directory: string
   /** Lists the directories of the volumes that belong to the state of a program. */
   readonly volumes?: () => readonly string[]
@@ -20,15 +20,15 @@ export interface StateSizeInit {
  * Measures how much disk space the state uses, including files of the service. An upgrade may need the same space again, for a second
  * state.
  */
-export class StateSize {
-  readonly #init: StateSizeInit
+export class StateSizeMeter {
+  readonly #init: StateSizeMeterInit
   readonly #everyMs: number
   readonly #filesMax: number
   #last: number | undefined
   #measuredAt = -Infinity
   #measuring: Promise<void> | undefined
 
-  constructor(init: StateSizeInit) {
+  constructor(init: StateSizeMeterInit) {
     this.#init = init
     this.#everyMs = init.everyMs ?? 60_000
     this.#filesMax = init.filesMax ?? 100_000
@@ -42,7 +42,7 @@ export class StateSize {
   }
 
   /** Resolves when the running measurement has ended. */
-  async measured(): Promise<void> {
+  async waitForMeasurement(): Promise<void> {
     return this.#measuring
   }
 
@@ -54,7 +54,7 @@ export class StateSize {
     const budget = { left: this.#filesMax }
     let bytes = 0
     for (const folder of folders) {
-      const size = await sizeWithin(folder, budget)
+      const size = await measureTreeBytes(folder, budget)
       if (size === undefined) return undefined
       bytes += size
     }

@@ -1,6 +1,6 @@
 import { join } from 'node:path'
-import type { Manifest } from '@instar/core'
-import { bundlesFolderOf } from '@instar/disk'
+import type { BundleManifest } from '@instar/core'
+import { bundleStoreFolderOf } from '@instar/disk'
 import { BundleStore } from '@instar/network/store'
 
 /**
@@ -15,9 +15,9 @@ export async function storeProgramFiles(
     manifest,
     manifestBytes,
     folder
-  }: { readonly manifest: Manifest; readonly manifestBytes: Uint8Array; readonly folder: string }
+  }: { readonly manifest: BundleManifest; readonly manifestBytes: Uint8Array; readonly folder: string }
 ): Promise<void> {
-  const store = new BundleStore({ directory: bundlesFolderOf(dataDirectory) })
+  const store = new BundleStore({ directory: bundleStoreFolderOf(dataDirectory) })
   await store.start()
   const copies = new Map(manifest.files.map(file => [file.path, { path: join(folder, file.path) }]))
   await (await store.openPartial(manifestBytes, copies)).finish()

@@ -1,11 +1,11 @@
-import { parseDescriptor, bundlesOfVersion } from '@instar/core'
+import { listVersionBundles, parseDescriptor } from '@instar/core'
 
 /** Returns the ids of the bundles that the descriptors use, from the version `from` on. */
-export function bundlesOf(descriptors: readonly Uint8Array[], from = 1): ReadonlySet<string> {
+export function collectBundleIds(descriptors: readonly Uint8Array[], from = 1): ReadonlySet<string> {
   return new Set(
     descriptors.flatMap(bytes => {
       const parsed = parseDescriptor(bytes)
-      return parsed.verdict === 'accept' && parsed.value.version >= from ? bundlesOfVersion(parsed.value) : []
+      return parsed.verdict === 'accept' && parsed.value.version >= from ? listVersionBundles(parsed.value) : []
     })
   )
 }

@@ -1,29 +1,29 @@
-import { defined, ignore, isNewer, type Announcement, type Verdict } from '@instar/core'
+import { ignore, isNewerAnnouncement, omitUndefined, type Announcement, type Verdict } from '@instar/core'
 import {
   AdmissionChecker,
-  TrustService,
-  countsAt,
+  isAdmissionValid,
   openAnnouncement,
   readStoredAnnouncement,
-  toSilentSinceMs
+  toSilentSinceMs,
+  TrustService
 } from '@instar/network'
 import { BundleStore, openDataDirectory, type DataDirectory } from '@instar/network/store'
 import { peerIdFromPrivateKey } from '@libp2p/peer-id'
 import { pino } from 'pino'
 import { BundleUpload } from '../operator/control/bundle-upload.js'
-import { submitAnnouncements, announcementsToCarry } from '../operator/control/carried-announcements.js'
+import { selectAnnouncementsToExport, submitAnnouncements } from '../operator/control/carried-announcements.js'
 import { wallMs } from '../clock.js'
-import { settleConfig } from '../operator/settings/options.js'
-import { submitAll, trustDocumentsOf } from '../operator/control/trust-documents.js'
+import { resolvePeerConfig } from '../operator/settings/options.js'
+import { collectTrustDocuments, submitTrustDocuments } from '../operator/control/trust-documents.js'
 import { readGenesisSeed } from '../storage/genesis-seed.js'
 import type { PeerControl } from '../operator/control/peer-control.js'
-import type { CarriedAnnouncement } from '../operator/schema/control-types.js'
+import type { ExportedAnnouncement } from '../operator/schema/control-types.js'
 
 /**
  * The peer to export from or import into: either a running peer, reached through its control API, or a stopped peer
  * ({@link openStoppedPeer}). Imported data is always verified as if a neighbour had sent it (R19).
  */
-export type CarriedPeer = Pick<
+export type MirrorTransferPeer = Pick<
   PeerControl,
   'trustDocuments' | 'submit' | 'announcements' | 'hear' | 'bundle' | 'putManifest' | 'putFile'
 > & { readonly network: string }
@@ -35,9 +35,9 @@ export type CarriedPeer = Pick<
  */
 export async function openStoppedPeer(
   dataDirectory: string
-): Promise<CarriedPeer & { readonly close: () => Promise<void> }> {
+): Promise<MirrorTransferPeer & { readonly close: () => Promise<void> }> {
   const seed = await readGenesisSeed(dataDirectory)
-  const { network } = await settleConfig({ dataDirectory }, seed?.network)
+  const { network } = await resolvePeerConfig({ dataDirectory }, seed?.network)
   const directory = await openDataDirectory(dataDirectory)
   try {
     const trust = new TrustService({
@@ -45,7 +45,7 @@ export async function openStoppedPeer(
       store: directory.store,
       audit: directory.audit,
       log: pino({ enabled: false }),
-      ...defined({ documents: seed && [...seed.documents, seed.descriptor] }),
+      ...omitUndefined({ documents: seed && [...seed.documents, seed.descriptor] }),
       // Nothing needs to react to these changes now. The stopped peer reads all documents again at its next start.
       onFact: () => undefined
     })
@@ -58,9 +58,9 @@ export async function openStoppedPeer(
       storeAnnouncement(directory, checker, network, { envelope, ageMs })
     return {
       network,
-      trustDocuments: async () => trustDocumentsOf(trust.state()),
-      submit: submission => submitAll(trust, submission),
-      announcements: () => carriedAnnouncements(directory, checker),
+      trustDocuments: async () => collectTrustDocuments(trust.state()),
+      submit: submission => submitTrustDocuments(trust, submission),
+      announcements: () => loadAnnouncementsForExport(directory, checker),
       hear: announcements => submitAnnouncements(hear, announcements),
       bundle: id => upload.bundle(id),
       putManifest: (id, manifest) => upload.putManifest(id, manifest),
@@ -74,18 +74,18 @@ export async function openStoppedPeer(
 }
 
 /** Reads the announcements in a stopped peer's store, with the same checks as a running peer. */
-async function carriedAnnouncements({ store }: DataDirectory, checker: AdmissionChecker) {
+async function loadAnnouncementsForExport({ store }: DataDirectory, checker: AdmissionChecker) {
   const nowMs = wallMs()
   const stored = await store.readAnnouncements()
   const passedOn = stored.flatMap(({ envelope, receivedAtMs, silentSinceMs = receivedAtMs }) => {
     const statement = readStoredAnnouncement(envelope)
     if (statement === undefined) return []
-    const admission = checker.judge(statement)
+    const admission = checker.evaluateAdmission(statement)
     // Report every peer as silent for at least 1 ms, because a stopped peer cannot know that another peer is live now.
     const silentMs = Math.max(1, Math.round(nowMs - silentSinceMs))
-    return countsAt(admission, nowMs) ? [{ envelope, silentMs }] : []
+    return isAdmissionValid(admission, nowMs) ? [{ envelope, silentMs }] : []
   })
-  return announcementsToCarry(passedOn.sort((a, b) => a.silentMs - b.silentMs))
+  return selectAnnouncementsToExport(passedOn.sort((a, b) => a.silentMs - b.silentMs))
 }
 
 /** Adds an announcement to a stopped peer's store, with the same checks as a running peer. The peer loads it at its next start. */
@@ -93,7 +93,7 @@ async function storeAnnouncement(
   { store, identity }: DataDirectory,
   checker: AdmissionChecker,
   network: string,
-  { envelope, ageMs }: CarriedAnnouncement
+  { envelope, ageMs }: ExportedAnnouncement
 ): Promise<Verdict<Announcement>> {
   const opened = openAnnouncement(envelope, network)
   if (opened.verdict !== 'accept') return opened
@@ -102,12 +102,12 @@ async function storeAnnouncement(
   if (peer === peerIdFromPrivateKey(identity).toString()) return ignore('Own', 'it is about this peer itself')
   const stored = await store.findAnnouncement(peer)
   const before = stored && readStoredAnnouncement(stored.envelope)
-  if (before !== undefined && !isNewer(statement, before))
+  if (before !== undefined && !isNewerAnnouncement(statement, before))
     return ignore('Known', 'the same or a newer announcement of this peer is stored already')
   const nowMs = wallMs()
-  const admission = checker.judge(statement)
+  const admission = checker.evaluateAdmission(statement)
   if (admission.by === 'nothing') return ignore(admission.code, admission.reason)
-  if (!countsAt(admission, nowMs)) return ignore('NotAdmitted', 'its certificate is not valid now')
+  if (!isAdmissionValid(admission, nowMs)) return ignore('NotAdmitted', 'its certificate is not valid now')
   await store.writeAnnouncements([
     {
       peer,

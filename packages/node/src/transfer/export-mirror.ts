@@ -2,18 +2,18 @@ import { constants } from 'node:fs'
 import { chmod, copyFile, mkdir, readFile, rename, rm } from 'node:fs/promises'
 import { dirname, join } from 'node:path'
 import { isDeepStrictEqual } from 'node:util'
-import { InstarError, maybeParseJson, parseManifest, type Manifest } from '@instar/core'
-import { onDisk, replaceFile, syncPath } from '@instar/disk'
-import { firstFlaw, pathInside } from '@instar/network/store'
-import { repositoryOf, restoreTrust, type TrustState } from '@instar/signer'
-import { bundlesOf } from './bundles-of.js'
-import type { CarriedPeer } from './carried-peer.js'
+import { InstarError, maybeParseJson, parseBundleManifest, type BundleManifest } from '@instar/core'
+import { replaceFileAtomically, syncPath, withDiskErrors } from '@instar/disk'
+import { resolveBundleFilePath, validateBundleFolder } from '@instar/network/store'
+import { exportTufRepository, restoreTrust, type TrustState } from '@instar/signer'
+import { collectBundleIds } from './bundles-of.js'
+import type { MirrorTransferPeer } from './carried-peer.js'
 import { createDirectoryFetcher } from './mirror-fetcher.js'
 import { writeTar } from './mirror-tar.js'
-import { readRepository } from './read-repository.js'
+import { readTufRepository } from './read-repository.js'
 
 export interface ExportMirrorInit {
-  readonly peer: CarriedPeer
+  readonly peer: MirrorTransferPeer
   /** The path of the tar file or directory to write. A directory keeps the files of earlier exports, because readers may still need them. */
   readonly path: string
   readonly nowMs: number
@@ -46,14 +46,14 @@ export interface ExportedMirror {
  */
 export async function exportMirror(init: ExportMirrorInit): Promise<ExportedMirror> {
   const { path: directory, dryRun = false } = init
-  const { state, constant, timestamp, held, summary } = await contentOf(init)
+  const { state, constant, timestamp, held, summary } = await collectMirrorContent(init)
   let written = 0
-  for (const [path, bytes] of constant) if (await writeConstant(directory, path, bytes, dryRun)) written++
+  for (const [path, bytes] of constant) if (await writeImmutableDocument(directory, path, bytes, dryRun)) written++
   if (!dryRun) {
     for (const [id, bundle] of held) await copyBundle(bundle, join(directory, 'bundles', id), id)
-    await readAsNewClient(directory, timestamp, state)
+    await verifyAsNewClient(directory, timestamp, state)
   }
-  if (await writeChanged(join(directory, 'metadata', 'timestamp.json'), timestamp, dryRun)) written++
+  if (await writeIfChanged(join(directory, 'metadata', 'timestamp.json'), timestamp, dryRun)) written++
   return { ...summary, written, kept: constant.size + 1 - written }
 }
 
@@ -62,12 +62,13 @@ export async function exportMirror(init: ExportMirrorInit): Promise<ExportedMirr
  * versions other peers have committed (§14). An export to a directory has no announcements, because a web server would publish them.
  * @throws InstarError NotTrusted, DiskFull
  */
-export async function exportTar(init: ExportMirrorInit): Promise<ExportedMirror> {
-  const { constant, timestamp, held, summary } = await contentOf(init)
+export async function exportMirrorAsTar(init: ExportMirrorInit): Promise<ExportedMirror> {
+  const { constant, timestamp, held, summary } = await collectMirrorContent(init)
   const entries = new Map<string, Uint8Array | string>(constant)
   for (const [id, { folder, bytes, manifest }] of held) {
     entries.set(`bundles/${id}/manifest.json`, bytes)
-    for (const { path } of manifest.files) entries.set(`bundles/${id}/files/${path}`, pathInside(folder, path))
+    for (const { path } of manifest.files)
+      entries.set(`bundles/${id}/files/${path}`, resolveBundleFilePath(folder, path))
   }
   const announcements = (await init.peer.announcements()).map(({ envelope, ageMs }) => ({
     envelope: Buffer.from(envelope).toString('base64'),
@@ -79,10 +80,10 @@ export async function exportTar(init: ExportMirrorInit): Promise<ExportedMirror>
   return { ...summary, written: entries.size, kept: 0 }
 }
 
-async function contentOf({ peer, nowMs, bundles, from = 1 }: ExportMirrorInit) {
+async function collectMirrorContent({ peer, nowMs, bundles, from = 1 }: ExportMirrorInit) {
   const { documents, descriptors } = await peer.trustDocuments()
   const state = restoreTrust(peer.network, [...documents, ...descriptors])
-  const repository = repositoryOf(state, nowMs)
+  const repository = exportTufRepository(state, nowMs)
   if (repository.verdict !== 'accept') {
     throw new InstarError(
       'NotTrusted',
@@ -91,11 +92,11 @@ async function contentOf({ peer, nowMs, bundles, from = 1 }: ExportMirrorInit) {
   }
   const to = state.named.run.length
   if (from > to) throw new InstarError('BadInput', `This peer knows versions 1 to ${to}, but not version ${from}.`)
-  const held = new Map<string, WholeBundle>()
+  const held = new Map<string, VerifiedBundle>()
   const missingBundles: string[] = []
   if (bundles !== undefined)
-    for (const id of bundlesOf(descriptors, from)) {
-      const bundle = await wholeBundleIn(join(bundles, id), id)
+    for (const id of collectBundleIds(descriptors, from)) {
+      const bundle = await loadVerifiedBundle(join(bundles, id), id)
       if (bundle === undefined) missingBundles.push(id)
       else held.set(id, bundle)
     }
@@ -107,10 +108,15 @@ async function contentOf({ peer, nowMs, bundles, from = 1 }: ExportMirrorInit) {
  * Writes a numbered document file. An existing file is never overwritten, because readers may have cached it. This holds even if the
  * document's signatures have changed.
  */
-async function writeConstant(directory: string, path: string, bytes: Uint8Array, dryRun: boolean): Promise<boolean> {
-  const there = signedPartOf(await readFile(join(directory, path)).catch(() => undefined))
-  if (there === undefined) return writeChanged(join(directory, path), bytes, dryRun)
-  if (isDeepStrictEqual(there, signedPartOf(bytes))) return false
+async function writeImmutableDocument(
+  directory: string,
+  path: string,
+  bytes: Uint8Array,
+  dryRun: boolean
+): Promise<boolean> {
+  const existing = signedPartOf(await readFile(join(directory, path)).catch(() => undefined))
+  if (existing === undefined) return writeIfChanged(join(directory, path), bytes, dryRun)
+  if (isDeepStrictEqual(existing, signedPartOf(bytes))) return false
   throw new InstarError(
     'MirrorRefused',
     `${path} in ${directory} contains another document with the same number, and readers may have it already: sign the next document of that role first, or export to an empty directory.`,
@@ -123,47 +129,52 @@ function signedPartOf(bytes: Uint8Array | undefined): unknown {
     ?.signed
 }
 
-async function writeChanged(path: string, bytes: Uint8Array, dryRun: boolean): Promise<boolean> {
-  const there = await readFile(path).catch(() => undefined)
-  if (there?.equals(bytes) === true) return false
+async function writeIfChanged(path: string, bytes: Uint8Array, dryRun: boolean): Promise<boolean> {
+  const existing = await readFile(path).catch(() => undefined)
+  if (existing?.equals(bytes) === true) return false
   if (dryRun) return true
-  await onDisk(path, async () => {
+  await withDiskErrors(path, async () => {
     await mkdir(dirname(path), { recursive: true })
-    await replaceFile(path, bytes, 0o644)
+    await replaceFileAtomically(path, bytes, 0o644)
   })
   return true
 }
 
-interface WholeBundle {
+interface VerifiedBundle {
   readonly folder: string
-  readonly manifest: Manifest
+  readonly manifest: BundleManifest
   /** The encoded manifest. */
   readonly bytes: Uint8Array
 }
 
 /** Reads the manifest of a bundle, and verifies the bundle's files. Returns undefined if the bundle is missing or damaged. */
-async function wholeBundleIn(folder: string, id: string): Promise<WholeBundle | undefined> {
+async function loadVerifiedBundle(folder: string, id: string): Promise<VerifiedBundle | undefined> {
   const bytes = await readFile(join(folder, 'manifest.json')).catch(() => new Uint8Array())
-  const manifest = parseManifest(bytes, id)
-  if (manifest.verdict !== 'accept' || (await firstFlaw(folder, manifest.value)) !== undefined) return undefined
+  const manifest = parseBundleManifest(bytes, id)
+  if (manifest.verdict !== 'accept' || (await validateBundleFolder(folder, manifest.value)) !== undefined)
+    return undefined
   return { folder, manifest: manifest.value, bytes }
 }
 
 /** Copies a bundle atomically: the target folder appears only when the copy is complete. */
-async function copyBundle({ folder, manifest, bytes }: WholeBundle, to: string, id: string): Promise<void> {
-  if ((await wholeBundleIn(to, id)) !== undefined) return
-  const aside = `${to}.new`
-  await onDisk(to, async () => {
-    await rm(aside, { recursive: true, force: true })
+async function copyBundle({ folder, manifest, bytes }: VerifiedBundle, to: string, id: string): Promise<void> {
+  if ((await loadVerifiedBundle(to, id)) !== undefined) return
+  const temporary = `${to}.new`
+  await withDiskErrors(to, async () => {
+    await rm(temporary, { recursive: true, force: true })
     for (const { path } of manifest.files) {
-      await mkdir(dirname(pathInside(aside, path)), { recursive: true })
-      await copyFile(pathInside(folder, path), pathInside(aside, path), constants.COPYFILE_FICLONE)
+      await mkdir(dirname(resolveBundleFilePath(temporary, path)), { recursive: true })
+      await copyFile(
+        resolveBundleFilePath(folder, path),
+        resolveBundleFilePath(temporary, path),
+        constants.COPYFILE_FICLONE
+      )
       // Make the file readable by all, because a web server usually runs as another user. Never make it executable.
-      await chmod(pathInside(aside, path), 0o644)
+      await chmod(resolveBundleFilePath(temporary, path), 0o644)
     }
-    await replaceFile(join(aside, 'manifest.json'), bytes, 0o644)
+    await replaceFileAtomically(join(temporary, 'manifest.json'), bytes, 0o644)
     await rm(to, { recursive: true, force: true })
-    await rename(aside, to)
+    await rename(temporary, to)
     await syncPath(dirname(to))
   })
 }
@@ -174,9 +185,9 @@ async function copyBundle({ folder, manifest, bytes }: WholeBundle, to: string, 
  *
  * @throws InstarError MirrorRefused
  */
-async function readAsNewClient(directory: string, timestamp: Uint8Array, state: TrustState): Promise<void> {
+async function verifyAsNewClient(directory: string, timestamp: Uint8Array, state: TrustState): Promise<void> {
   const written = createDirectoryFetcher(directory)
-  await readRepository({
+  await readTufRepository({
     mirror: {
       fetch: async (place, path, bytesMax) =>
         place === 'metadata' && path.join('/') === 'timestamp.json' ? timestamp : written.fetch(place, path, bytesMax)

@@ -2,21 +2,21 @@ import { constants, existsSync, statSync } from 'node:fs'
 import { open, realpath, type FileHandle } from 'node:fs/promises'
 import { resolve, join, sep } from 'node:path'
 import { buffer } from 'node:stream/consumers'
-import { InstarError, chunkBytes, closing, errorCodeOf, messageOf } from '@instar/core'
-import { listTar, type Extent } from './mirror-tar.js'
-import { createWebClient, type Environment } from './web-client.js'
+import { bundleChunkBytes, errorCodeOf, InstarError, messageOf, useAndClose } from '@instar/core'
+import { listTarFiles, type FileByteRange } from './mirror-tar.js'
+import { createWebClient, type ProxyEnvironment } from './web-client.js'
 
 /**
  * The directories of a mirror. `metadata` and `targets` form a TUF repository. `bundles` contains the code that the repository refers to.
  */
-type MirrorPlace = 'metadata' | 'targets' | 'bundles'
+type MirrorSection = 'metadata' | 'targets' | 'bundles'
 
 export interface MirrorFetcher {
   /** Reads a file. Returns undefined if the file is missing. @throws InstarError MirrorRefused, Unreachable, Timeout */
-  fetch(place: MirrorPlace, path: readonly string[], bytesMax: number): Promise<Uint8Array | undefined>
+  fetch(place: MirrorSection, path: readonly string[], bytesMax: number): Promise<Uint8Array | undefined>
   /** Streams a file to `use`, so the file need not fit in memory. Returns undefined if the file is missing. */
   stream<T>(
-    place: MirrorPlace,
+    place: MirrorSection,
     path: readonly string[],
     bytesMax: number,
     use: (parts: AsyncIterable<Uint8Array>) => Promise<T>
@@ -29,8 +29,10 @@ function toMirrorFetcher(stream: MirrorFetcher['stream']): MirrorFetcher {
   return { stream, fetch: (place, path, bytesMax) => stream(place, path, bytesMax, join) }
 }
 
-export function fileRefused(file: string, flaw: string): InstarError {
-  return new InstarError('MirrorRefused', `The file ${file} of the mirror was refused: ${flaw}.`, { detail: { file } })
+export function createMirrorFileError(file: string, problem: string): InstarError {
+  return new InstarError('MirrorRefused', `The file ${file} of the mirror was refused: ${problem}.`, {
+    detail: { file }
+  })
 }
 
 /** Opens a mirror. `source` is its http address, its directory or its tar file. @throws InstarError BadInput */
@@ -42,11 +44,11 @@ export function openMirror(source: string, options: HttpOptions & { readonly cwd
 }
 
 function createTarFetcher(tar: string): MirrorFetcher {
-  let listing: ReturnType<typeof listTar> | undefined
+  let listing: ReturnType<typeof listTarFiles> | undefined
   return toMirrorFetcher(async (place, path, bytesMax, use) => {
     const name = [place, ...path].join('/')
-    const extent = (await (listing ??= listTar(tar))).get(name)
-    return extent && closing(await open(tar), file => use(readExtent(file, extent, name, bytesMax)))
+    const extent = (await (listing ??= listTarFiles(tar))).get(name)
+    return extent && useAndClose(await open(tar), file => use(readExtent(file, extent, name, bytesMax)))
   })
 }
 
@@ -59,16 +61,16 @@ export function createDirectoryFetcher(mirror: string): MirrorFetcher {
     const directory = join(mirror, place)
     const shown = join(directory, ...path)
     if (path.some(name => name === '' || name === '.' || name === '..' || /[/\\\0]/.test(name))) {
-      throw fileRefused(shown, 'its path is not valid')
+      throw createMirrorFileError(shown, 'its path is not valid')
     }
-    const fail = (cause: unknown): never => failToRead(shown, cause)
+    const fail = (cause: unknown): never => throwReadError(shown, cause)
     const file = await openInside(directory, path).catch((thrown: unknown) =>
       ['ENOENT', 'ENOTDIR'].includes(errorCodeOf(thrown)) ? undefined : fail(thrown)
     )
     if (file === undefined) return undefined
-    return closing(file, async () => {
+    return useAndClose(file, async () => {
       const stat = await file.stat().catch(fail)
-      if (!stat.isFile()) throw fileRefused(shown, 'it is not an ordinary file')
+      if (!stat.isFile()) throw createMirrorFileError(shown, 'it is not an ordinary file')
       return await use(readExtent(file, { start: 0, size: stat.size }, shown, bytesMax))
     })
   })
@@ -77,29 +79,29 @@ export function createDirectoryFetcher(mirror: string): MirrorFetcher {
 async function openInside(directory: string, path: readonly string[]): Promise<FileHandle> {
   const found = await realpath(join(directory, ...path))
   const inside = (await realpath(directory)) + sep
-  if (!found.startsWith(inside)) throw fileRefused(found, 'a link leads out of the mirror')
+  if (!found.startsWith(inside)) throw createMirrorFileError(found, 'a link leads out of the mirror')
   // Without `O_NONBLOCK`, opening a pipe would wait for a writer.
   return open(found, constants.O_RDONLY | constants.O_NOFOLLOW | constants.O_NONBLOCK)
 }
 
-function failToRead(shown: string, cause: unknown): never {
+function throwReadError(shown: string, cause: unknown): never {
   if (cause instanceof InstarError) throw cause
   throw new InstarError('Unreachable', `The mirror's file ${shown} cannot be read: ${messageOf(cause)}.`, { cause })
 }
 
 async function* readExtent(
   file: FileHandle,
-  extent: Extent,
+  extent: FileByteRange,
   shown: string,
   bytesMax: number
 ): AsyncGenerator<Uint8Array> {
   const { start, size } = extent
-  if (size > bytesMax) throw fileRefused(shown, `it is longer than the ${bytesMax} bytes that are allowed`)
+  if (size > bytesMax) throw createMirrorFileError(shown, `it is longer than the ${bytesMax} bytes that are allowed`)
   for (let at = 0; at < size;) {
-    const part = new Uint8Array(Math.min(chunkBytes, size - at))
+    const part = new Uint8Array(Math.min(bundleChunkBytes, size - at))
     const { bytesRead } = await file
       .read(part, { position: start + at })
-      .catch((cause: unknown) => failToRead(shown, cause))
+      .catch((cause: unknown) => throwReadError(shown, cause))
     if (bytesRead === 0) return
     at += bytesRead
     yield part.subarray(0, bytesRead)
@@ -108,18 +110,18 @@ async function* readExtent(
 
 interface HttpOptions {
   /** The environment variables that configure a proxy, such as `HTTPS_PROXY`. Default: none. */
-  readonly env?: Environment
-  readonly timeouts?: Timeouts
+  readonly env?: ProxyEnvironment
+  readonly timeouts?: DownloadTimeouts
 }
 
-interface Timeouts {
+interface DownloadTimeouts {
   /** The maximum time without receiving data, before or during a response. */
   readonly silenceMs: number
   /** The base timeout for downloading one file. Extra time is added in proportion to the file's size. */
   readonly wholeMs: number
 }
 
-const defaultTimeouts: Timeouts = { silenceMs: 15_000, wholeMs: 30_000 }
+const defaultTimeouts: DownloadTimeouts = { silenceMs: 15_000, wholeMs: 30_000 }
 
 /** The lowest accepted speed: 16 bytes per millisecond, about 16 KiB per second. */
 const bytesPerMsMin = 16
@@ -130,7 +132,7 @@ const bytesPerMsMin = 16
  * @throws InstarError BadInput for a malformed address
  */
 function createHttpFetcher(source: string, init: HttpOptions): MirrorFetcher {
-  const base = baseOf(source)
+  const base = toBaseUrl(source)
   const get = createWebClient(base, init.env ?? {})
   const { silenceMs, wholeMs } = init.timeouts ?? defaultTimeouts
   return toMirrorFetcher(async (place, path, bytesMax, use) => {
@@ -148,7 +150,8 @@ function createHttpFetcher(source: string, init: HttpOptions): MirrorFetcher {
         for await (const part of body) {
           timer.refresh()
           total += part.byteLength
-          if (total > bytesMax) throw fileRefused(url.href, `it is longer than the ${bytesMax} bytes that are allowed`)
+          if (total > bytesMax)
+            throw createMirrorFileError(url.href, `it is longer than the ${bytesMax} bytes that are allowed`)
           yield part
         }
       } catch (thrown) {
@@ -158,7 +161,7 @@ function createHttpFetcher(source: string, init: HttpOptions): MirrorFetcher {
     try {
       const response = await get(url, signal).catch(fail)
       const { statusCode = 0 } = response
-      if (missingStatus.includes(statusCode)) return undefined
+      if (missingFileStatuses.includes(statusCode)) return undefined
       assertSuccess(statusCode, url)
       return await use(partsOf(response))
     } finally {
@@ -169,18 +172,21 @@ function createHttpFetcher(source: string, init: HttpOptions): MirrorFetcher {
   })
 }
 
-function baseOf(text: string): URL {
+function toBaseUrl(text: string): URL {
   const url = URL.parse(text.replace(/\/*$/, '/'))
   if (url !== null) return url
   throw new InstarError('BadInput', `${text} is not the address of a mirror: give an http or https address.`)
 }
 
 /** The HTTP status codes that mean a missing file. Some file servers use 403 instead of 404. */
-const missingStatus = [403, 404, 410]
+const missingFileStatuses = [403, 404, 410]
 
 function assertSuccess(status: number, url: URL): void {
   if (status >= 300 && status < 400) {
-    throw fileRefused(url.href, 'it responds with a redirect, which is not followed; give the address that it leads to')
+    throw createMirrorFileError(
+      url.href,
+      'it responds with a redirect, which is not followed; give the address that it leads to'
+    )
   }
   if (status !== 200) {
     throw new InstarError('Unreachable', `The mirror responds to ${url.href} with status ${status}; try again later.`)

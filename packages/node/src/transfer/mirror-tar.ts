@@ -6,22 +6,22 @@ import { stat, writeFile } from 'node:fs/promises'
 import { text } from 'node:stream/consumers'
 import { pipeline } from 'node:stream/promises'
 import { InstarError, messageOf } from '@instar/core'
-import { onDisk, replaceFile } from '@instar/disk'
+import { replaceFileAtomically, withDiskErrors } from '@instar/disk'
 import { extract, pack, type Header } from 'tar-stream'
 
 /** The offset and length of one file's content inside a tar file. */
-export interface Extent {
+export interface FileByteRange {
   readonly start: number
   readonly size: number
 }
 
 /**
- * Limits the memory for the list of files in a tar file. Each entry counts as the length of its name plus `entryBytes`, so about a million
+ * Limits the memory for the list of files in a tar file. Each entry counts as the length of its name plus `entryOverheadBytes`, so about a million
  * files fit.
  */
 const listBytesMax = 256 * 1024 * 1024
-const entryBytes = 128
-const oldMagic = 'instar-offline '
+const entryOverheadBytes = 128
+const legacyFormatMagic = 'instar-offline '
 
 /** Writes a tar file atomically. Each entry maps a name either to its content, or to the path of a file with that content. */
 export function writeTar(file: string, entries: ReadonlyMap<string, Uint8Array | string>): Promise<void> {
@@ -33,18 +33,18 @@ export function writeTar(file: string, entries: ReadonlyMap<string, Uint8Array |
     }
     archive.finalize()
   }
-  const write: Parameters<typeof replaceFile>[1] = handle => {
+  const write: Parameters<typeof replaceFileAtomically>[1] = handle => {
     addAll().catch((thrown: unknown) => archive.destroy(thrown as Error))
     return pipeline(archive, chunks => writeFile(handle, chunks as AsyncIterable<Buffer>))
   }
-  return onDisk(file, () => replaceFile(file, write, 0o644))
+  return withDiskErrors(file, () => replaceFileAtomically(file, write, 0o644))
 }
 
 /** Lists the ordinary files of an untrusted tar file by name. @throws InstarError OfflineFileInvalid */
-export async function listTar(file: string): Promise<ReadonlyMap<string, Extent>> {
-  const files = new Map<string, Extent>()
+export async function listTarFiles(file: string): Promise<ReadonlyMap<string, FileByteRange>> {
+  const files = new Map<string, FileByteRange>()
   try {
-    if ((await text(createReadStream(file, { end: oldMagic.length - 1 }))) === oldMagic)
+    if ((await text(createReadStream(file, { end: legacyFormatMagic.length - 1 }))) === legacyFormatMagic)
       throw new InstarError(
         'OfflineFileInvalid',
         `${file} has the format of Instar 0.3 or older: export it again with this release.`
@@ -55,7 +55,7 @@ export async function listTar(file: string): Promise<ReadonlyMap<string, Extent>
     let listBytes = 0
     for await (const content of archive) {
       const { name, type, size, byteOffset } = content.header as Header & { readonly byteOffset: number }
-      if ((listBytes += entryBytes + name.length) > listBytesMax) throw new Error('it has too many entries')
+      if ((listBytes += entryOverheadBytes + name.length) > listBytesMax) throw new Error('it has too many entries')
       if (type === 'file') files.set(name.replace(/^\.\//, ''), { start: byteOffset, size })
       content.resume()
     }

@@ -4,13 +4,13 @@ import { mkdtemp, readFile, rm, writeFile } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { InstarError, messageOf, toOneLine } from '@instar/core'
-import { onDisk } from '@instar/disk'
+import { withDiskErrors } from '@instar/disk'
 import { delegatedRoles, documentBytesMax, type TrustState } from '@instar/signer'
 import { Updater, type Fetcher } from 'tuf-js'
 import { DownloadHTTPError } from 'tuf-js/dist/error.js'
-import { fileRefused, type MirrorFetcher } from './mirror-fetcher.js'
+import { createMirrorFileError, type MirrorFetcher } from './mirror-fetcher.js'
 
-export interface ReadRepositoryInit {
+export interface ReadTufRepositoryInit {
   readonly mirror: Pick<MirrorFetcher, 'fetch'>
   /** The root document that the reader trusts already. */
   readonly root: Uint8Array
@@ -20,13 +20,13 @@ export interface ReadRepositoryInit {
 }
 
 /** The verified documents of a mirror, in the order in which a peer accepts them. */
-export interface Repository {
+export interface MirrorDocuments {
   readonly metadata: readonly Uint8Array[]
   readonly descriptors: readonly Uint8Array[]
 }
 
 /** tuf-js parses a document before it verifies the signatures. So it gets the same strict size limits that a peer applies (§5). */
-const config = {
+const tufSizeLimits = {
   rootMaxLength: documentBytesMax.root,
   timestampMaxLength: documentBytesMax.timestamp,
   snapshotMaxLength: documentBytesMax.snapshot,
@@ -37,31 +37,31 @@ const config = {
  * Reads and verifies all documents of a mirror. Expiry is checked against the system clock.
  * @throws InstarError MirrorRefused, Unreachable, Timeout
  */
-export async function readRepository(init: ReadRepositoryInit): Promise<Repository> {
-  const folder = await onDisk(tmpdir(), () => mkdtemp(join(tmpdir(), 'instar-mirror-')))
+export async function readTufRepository(init: ReadTufRepositoryInit): Promise<MirrorDocuments> {
+  const folder = await withDiskErrors(tmpdir(), () => mkdtemp(join(tmpdir(), 'instar-mirror-')))
   const fetcher = new TufFetcher(init.mirror, folder)
   try {
-    return await readInto(folder, fetcher, init)
+    return await downloadAndVerify(folder, fetcher, init)
   } catch (thrown) {
-    throw fetcher.explain(thrown)
+    throw fetcher.toUserError(thrown)
   } finally {
     await rm(folder, { recursive: true, force: true })
   }
 }
 
-async function readInto(
+async function downloadAndVerify(
   folder: string,
   fetcher: TufFetcher,
-  { root, known, onStep }: ReadRepositoryInit
-): Promise<Repository> {
-  await onDisk(folder, () => writeFile(join(folder, 'root.json'), root))
+  { root, known, onStep }: ReadTufRepositoryInit
+): Promise<MirrorDocuments> {
+  await withDiskErrors(folder, () => writeFile(join(folder, 'root.json'), root))
   const updater = new Updater({
     metadataDir: folder,
     targetDir: folder,
     metadataBaseUrl: 'mirror://metadata',
     targetBaseUrl: 'mirror://targets',
     fetcher,
-    config
+    config: tufSizeLimits
   })
   onStep?.('metadata')
   await updater.refresh()
@@ -86,12 +86,12 @@ async function readInto(
 class TufFetcher implements Fetcher {
   /** All fetched root documents. tuf-js stores only the newest one, but the peer needs the whole chain. */
   readonly roots: Uint8Array[] = []
-  readonly #mirror: ReadRepositoryInit['mirror']
+  readonly #mirror: ReadTufRepositoryInit['mirror']
   readonly #folder: string
   #lastFile = 'root.json'
   #failure: unknown
 
-  constructor(mirror: ReadRepositoryInit['mirror'], folder: string) {
+  constructor(mirror: ReadTufRepositoryInit['mirror'], folder: string) {
     this.#mirror = mirror
     this.#folder = folder
   }
@@ -112,7 +112,7 @@ class TufFetcher implements Fetcher {
   async downloadFile<T>(url: string, bytesMax: number, use: (file: string) => Promise<T>): Promise<T> {
     const file = join(this.#folder, 'download')
     const bytes = await this.downloadBytes(url, bytesMax)
-    await onDisk(file, () => writeFile(file, bytes))
+    await withDiskErrors(file, () => writeFile(file, bytes))
     return use(file)
   }
 
@@ -120,9 +120,9 @@ class TufFetcher implements Fetcher {
    * Converts an error of tuf-js to an error for the user. tuf-js drops the error code of a failed download, and does not name the file that
    * it rejects.
    */
-  explain(thrown: unknown): InstarError {
+  toUserError(thrown: unknown): InstarError {
     const cause = this.#failure ?? thrown
     if (cause instanceof InstarError) return cause
-    return fileRefused(this.#lastFile, toOneLine(messageOf(cause).replace(/^Unable to load .*?Error: /, '')))
+    return createMirrorFileError(this.#lastFile, toOneLine(messageOf(cause).replace(/^Unable to load .*?Error: /, '')))
   }
 }

@@ -7,7 +7,7 @@ import { createSecureContext, getCACertificates } from 'node:tls'
 import { InstarError } from '@instar/core'
 
 /** The environment variables of a process, from which the client reads the proxy settings. */
-export type Environment = Readonly<Record<string, string | undefined>>
+export type ProxyEnvironment = Readonly<Record<string, string | undefined>>
 
 /**
  * Returns a function that sends GET requests to the server of `base`, and follows no redirect. It trusts the system's certificates, and
@@ -17,13 +17,13 @@ export type Environment = Readonly<Record<string, string | undefined>>
  */
 export function createWebClient(
   base: URL,
-  env: Environment
+  env: ProxyEnvironment
 ): (url: URL, signal: AbortSignal) => Promise<IncomingMessage> {
   const isSecure = base.protocol === 'https:'
   const name = isSecure ? 'HTTPS_PROXY' : 'HTTP_PROXY'
-  const proxyEnv = { [name]: proxyOf(name, env), NO_PROXY: env['no_proxy'] ?? env['NO_PROXY'] }
+  const proxyEnv = { [name]: resolveProxyUrl(name, env), NO_PROXY: env['no_proxy'] ?? env['NO_PROXY'] }
   const options = { keepAlive: true, proxyEnv }
-  const agent = isSecure ? new https.Agent({ ...options, secureContext: trustedContext() }) : new http.Agent(options)
+  const agent = isSecure ? new https.Agent({ ...options, secureContext: createTlsContext() }) : new http.Agent(options)
   return (url, signal) =>
     new Promise((resolve, reject) => {
       // Listen for the abort directly, because Node's request does not report an abort while it waits for a proxy to respond.
@@ -37,11 +37,11 @@ export function createWebClient(
     })
 }
 
-function trustedContext(): ReturnType<typeof createSecureContext> {
+function createTlsContext(): ReturnType<typeof createSecureContext> {
   return createSecureContext({ ca: [...new Set([...getCACertificates('default'), ...getCACertificates('system')])] })
 }
 
-function proxyOf(name: string, env: Environment): string | undefined {
+function resolveProxyUrl(name: string, env: ProxyEnvironment): string | undefined {
   const text = env[name.toLowerCase()] || env[name]
   if (!text) return undefined
   const url = URL.parse(text.includes('://') ? text : `http://${text}`)

@@ -4,7 +4,7 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { gunzipSync, gzipSync } from 'node:zlib'
 import { removeDirectory } from '@instar/disk'
-import { Store } from '@instar/network/store'
+import { PeerDatabase } from '@instar/network/store'
 import { afterEach, beforeEach, expect, it } from 'vitest'
 import { packFolder, unpackFolder } from '../../src/backup/archive.js'
 import { writeBackup } from '../../src/backup/backup-file.js'
@@ -68,7 +68,7 @@ it('leaves one whole file if two backups overlap', async () => {
 
 it('keeps the last backup if the store of the peer is damaged', async () => {
   const before = await readFile(at('file'))
-  const store = await Store.open(at('to/store'))
+  const store = await PeerDatabase.open(at('to/store'))
   for (const key of ['first', 'second']) await store.writeValue(key, large)
   await store.close()
   const log = at('to/store/000003.log')

@@ -3,7 +3,7 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { dataPaths } from '@instar/disk'
 import { expect, it, onTestFinished } from 'vitest'
-import { mergeSettings } from '../../src/backup/restored-settings.js'
+import { mergeRestoredSettings } from '../../src/backup/restored-settings.js'
 
 async function createPeer(values: Record<string, string>) {
   const paths = dataPaths(await mkdtemp(join(tmpdir(), 'instar-settings-')))
@@ -17,5 +17,7 @@ it('names the own databases that a backup lacks (R26)', async () => {
   const [own, shared] = ['own:postgresql://host/db', 'shared:postgresql://host/db']
   const present = await createPeer({ 'database.old': own, 'database.new': own, 'database.common': shared, URL: own })
   const index = { format: 1, network: 'a', peer: '', version: 1, made: '', databases: ['old'] } as const
-  expect(await mergeSettings(present, await createPeer({}), index)).toHaveProperty('uncoveredDatabases', ['new'])
+  expect(await mergeRestoredSettings(present, await createPeer({}), index)).toHaveProperty('uncoveredDatabases', [
+    'new'
+  ])
 })

@@ -38,7 +38,7 @@ test('a caller gets an error while the journal cannot be written, and the entry 
   })
   engine.input({ fact: 'start', epoch: 1, entries: [], found: undefined, bundles: [] })
   engine.input({ fact: 'policy', set: { hold: true }, unset: [] })
-  await expect(engine.kept()).rejects.toMatchObject({
+  await expect(engine.waitUntilPersisted()).rejects.toMatchObject({
     code: 'DiskFull',
     message: expect.stringMatching(
       /^The peer has accepted the request, but a restart would lose it.* The disk is full\.$/
@@ -49,6 +49,6 @@ test('a caller gets an error while the journal cannot be written, and the entry 
   await engine.settled()
   expect(written).toEqual(['policy'])
   expect(engine.problem()).toBeUndefined()
-  await expect(engine.kept()).resolves.toBeUndefined()
+  await expect(engine.waitUntilPersisted()).resolves.toBeUndefined()
   await engine.stop()
 })

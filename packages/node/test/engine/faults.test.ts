@@ -53,12 +53,12 @@ test('delays all inputs during a phase until a version or an order becomes trust
   const halt = { fact: 'halt', version: 2, unload: false, reason: '' } as const
   const tick = { fact: 'tick' } as const
   const synced = { fact: 'synced', peer: 'another' } as const
-  faults.stepped(() => 'preparing')
+  faults.afterStep(() => 'preparing')
   expect(faults.filter(tick)).toEqual([tick])
-  faults.stepped(version => (version === 2 ? 'draining' : undefined))
+  faults.afterStep(version => (version === 2 ? 'draining' : undefined))
   expect([tick, synced].map(fact => faults.filter(fact))).toEqual([[], []])
   expect(faults.filter(halt)).toEqual([halt, tick, synced])
-  faults.stepped(() => 'draining')
+  faults.afterStep(() => 'draining')
   expect(faults.filter(tick), 'once').toEqual([tick])
   expect(printed).toEqual(['hold:draining@2 takes effect'])
 })

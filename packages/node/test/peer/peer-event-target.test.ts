@@ -34,7 +34,7 @@ function createTarget() {
     events.emit('membersChanged')
     return engine.settled()
   }
-  return { target: new StartedTarget({ engine, events, members: { found } }).start(), world, change }
+  return { target: new StartedTarget({ engine, events, members: { listMembers: found } }).start(), world, change }
 }
 
 test('reports each member that joins, changes or leaves', async () => {

@@ -1,7 +1,7 @@
 import { appendFile, mkdir, mkdtemp, readdir, readFile, rm, writeFile } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
-import { closing } from '@instar/core'
+import { useAndClose } from '@instar/core'
 import { openDataDirectory } from '@instar/network/store'
 import { afterEach, beforeEach, expect, it } from 'vitest'
 import { Journal } from '../../src/storage/journal.js'
@@ -56,7 +56,7 @@ it("keeps the operator's stops but not the approvals, even if the end of the jou
   const dataDirectory = await make(1)
   const path = join(dataDirectory, 'journal')
   const hold = { type: 'operator', body: { word: 'hold', version: 4, chainId: 'd' } }
-  await closing(await Journal.open(path), journal =>
+  await useAndClose(await Journal.open(path), journal =>
     journal.append([
       { type: 'running', body: { version: 3, chainId: 'c' } },
       hold,
@@ -65,7 +65,7 @@ it("keeps the operator's stops but not the approvals, even if the end of the jou
   )
   await appendFile(path, 'damage'.repeat(10))
   await resetPeer({ dataDirectory, now })
-  expect(await closing(await Journal.open(path), async ({ records }) => records)).toEqual([
+  expect(await useAndClose(await Journal.open(path), async ({ records }) => records)).toEqual([
     { type: 'reset', body: { atMs: now(), ran: 3 } },
     hold,
     { type: 'policy', body: { set: { hold: 'unload' } } }

@@ -1,6 +1,6 @@
 import type { HostPlan } from '@instar/core'
 import { expect, test } from 'vitest'
-import { awaitHeadStart, mayReadMembers } from '../../src/peer/serve-first.js'
+import { awaitEarlyServiceStart, mayReadMembers } from '../../src/peer/serve-first.js'
 import { PeerEvents } from '../../src/engine/peer-events.js'
 
 const planWith = (parts: object) =>
@@ -21,6 +21,6 @@ test.each([
 test('a service that never starts holds the load back only for its head start', async () => {
   const engine = { state: { host: { switching: {} } } } as never
   const parts = { engine, events: new PeerEvents(), signal: new AbortController().signal }
-  await awaitHeadStart(parts, 1)
+  await awaitEarlyServiceStart(parts, 1)
   expect(parts.events.listenerCount('stateChanged')).toBe(0)
 })

@@ -1,20 +1,20 @@
 import { mkdirSync, mkdtempSync, readdirSync, rmSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
-import { classAt, sha256Hex, type PeerState, type Routes } from '@instar/core'
+import { classAtVersion, sha256Hex, type PeerState, type RoutingTable } from '@instar/core'
 import { expect, onTestFinished, test } from 'vitest'
-import { asPatch, classUpgrade, logOf, patchOf2 } from '../../../core/test/descriptors.js'
+import { asPatch, classUpgrade, createLogOfUpgrades, patchOfCounter2 } from '../../../core/test/descriptors.js'
 import { AssetReleases, assetReleasesMax, assetRetentionMs } from '../../src/storage/asset-releases.js'
 
 const toId = (version: number, length = 20) => `${version}`.padStart(length, '0')
 const numbers = Array.from({ length: assetReleasesMax + 4 }, (_, i) => i + 1)
 /** Version 1 has no assets, version 4 changes the contract, and all others are patches. */
-const log = logOf(
+const log = createLogOfUpgrades(
   ...numbers.map(version => {
     const own = { bundle: toId(version, 64), uses: ['assets' as const] }
     if (version === 1) return [classUpgrade(1)]
     if (version === 4) return [classUpgrade(2, own)]
-    return [version < 4 ? classUpgrade(version, { ...asPatch, ...own }) : patchOf2(version, own)]
+    return [version < 4 ? classUpgrade(version, { ...asPatch, ...own }) : patchOfCounter2(version, own)]
   })
 )
 const lineage = { since: 1, className: 'Counter1' }
@@ -32,7 +32,7 @@ function createPeer() {
     )
   }
   const state = { log, lineage, running: 1, halted: new Map(), policy: {}, config: { policy: {} } } as PeerState
-  let routes: Routes
+  let routes: RoutingTable
   const create = (): AssetReleases =>
     new AssetReleases({
       directory,
@@ -61,14 +61,14 @@ function createPeer() {
         chainId: '',
         className: '',
         ...([running, ...others].includes(version)
-          ? { state: 'served' as const, revision: classAt(log, lineage, version).revision }
+          ? { state: 'served' as const, revision: classAtVersion(log, lineage, version).revision }
           : { state: 'notYet' as const })
       }))
       routes = { entries, served: undefined, newest: log.length }
       peer.releases.recordRunning()
     },
-    page: (version?: number): string | undefined => peer.releases.served()?.at(version)?.id,
-    pinned: (): number[] => numbers.filter(version => peer.releases.served()?.withId(toId(version)))
+    page: (version?: number): string | undefined => peer.releases.servedAssets()?.forVersion(version)?.id,
+    pinned: (): number[] => numbers.filter(version => peer.releases.servedAssets()?.findById(toId(version)))
   }
   onTestFinished(() => peer.releases.flush().then(() => rmSync(directory, { recursive: true })))
   return peer
@@ -78,7 +78,7 @@ test('a peer serves and writes nothing for assets that it has only downloaded', 
   const peer = createPeer()
   peer.run(1)
   await peer.releases.flush()
-  expect(peer.releases.served()).toBeUndefined()
+  expect(peer.releases.servedAssets()).toBeUndefined()
   expect(readdirSync(peer.directory)).not.toContain('.assets')
 })
 
@@ -87,7 +87,7 @@ test('an introduced release is served only to requests that name it', () => {
   peer.run(3, 4)
   expect([peer.page(), peer.page(4), peer.page(5)]).toEqual([toId(3), toId(4), undefined])
   expect(peer.pinned()).toEqual([3, 4])
-  expect(peer.releases.served()?.recent()).toMatchObject([{ id: toId(3) }])
+  expect(peer.releases.servedAssets()?.recent()).toMatchObject([{ id: toId(3) }])
 })
 
 test('an old version gets the page of its last patch', () => {

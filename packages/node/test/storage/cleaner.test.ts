@@ -1,7 +1,7 @@
 import { mkdir, mkdtemp, readdir, rm, utimes, writeFile } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { basename, join } from 'node:path'
-import { encodeManifest, sha256Hex, type OldState } from '@instar/core'
+import { encodeBundleManifest, sha256Hex, type OldState } from '@instar/core'
 import { ScratchFolder } from '@instar/disk'
 import { BundleStore } from '@instar/network/store'
 import { afterEach, beforeEach, expect, test } from 'vitest'
@@ -53,7 +53,7 @@ async function put(text: string): Promise<string> {
   const bytes = new TextEncoder().encode(text)
   const hash = sha256Hex(bytes)
   const file = { path: 'index.js', bytes: bytes.length, sha256: hash, chunks: [hash] }
-  const manifest = encodeManifest({ format: 1, files: [file] })
+  const manifest = encodeBundleManifest({ format: 1, files: [file] })
   return bundles.put(manifest, new Map([['index.js', bytes]]))
 }
 
@@ -92,7 +92,7 @@ test('keeps all bundles if the core says so, and keeps a bundle that is requeste
   await one.clean({ bundles: [], states: 'all', isAsked: false })
   nowMs += dayMs
   const cleaning = one.clean({ bundles: [], states: 'all', isAsked: false })
-  one.wanted(old)
+  one.markBundleNeeded(old)
   expect((await cleaning).removed).toEqual([])
   expect(bundles.has(old)).toBe(true)
 })
@@ -146,7 +146,7 @@ test('removes unneeded data at once when an operator asks, except data from the 
     await utimes(path, before, before)
   const keep = { bundles: [], states: 'all', isAsked: true } as const
   const one = cleaner()
-  const waiting = one.nextAsked()
+  const waiting = one.waitForManualCleanup()
   // An automatic cleanup must not resolve `waiting`, which waits for a cleanup requested by the operator.
   expect((await one.clean({ ...keep, isAsked: false })).removed).toEqual([])
   const cleaned = await one.clean(keep)

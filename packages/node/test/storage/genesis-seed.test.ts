@@ -1,7 +1,7 @@
 import { mkdtemp, rm, writeFile } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
-import { bundleId, encodeManifest, sha256Hex } from '@instar/core'
+import { computeBundleId, encodeBundleManifest, sha256Hex } from '@instar/core'
 import { afterEach, beforeEach, expect, it } from 'vitest'
 import { readGenesisSeed, writeGenesisSeed, type GenesisSeed } from '../../src/storage/genesis-seed.js'
 
@@ -23,7 +23,11 @@ const seed: GenesisSeed = {
   documents: ['root', 'targets', 'snapshot', 'timestamp'].map(text => Buffer.from(text)),
   descriptor: Buffer.from('descriptor'),
   bundles: [
-    { id: bundleId(manifest), manifest: Buffer.from(encodeManifest(manifest)), files: new Map([['lib/a.mjs', file]]) }
+    {
+      id: computeBundleId(manifest),
+      manifest: Buffer.from(encodeBundleManifest(manifest)),
+      files: new Map([['lib/a.mjs', file]])
+    }
   ],
   certificates: new Map([['IntSet', Buffer.from('certificate')]])
 }

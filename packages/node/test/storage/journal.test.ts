@@ -5,7 +5,7 @@ import { join } from 'node:path'
 import { fileURLToPath } from 'node:url'
 import { promisify } from 'node:util'
 import { afterEach, beforeEach, expect, test } from 'vitest'
-import { Journal, type JournalEntry } from '../../src/storage/journal.js'
+import { Journal, type RawJournalEntry } from '../../src/storage/journal.js'
 
 const fullDisk = fileURLToPath(new URL('../full-disk.mjs', import.meta.url))
 let folder: string
@@ -16,9 +16,9 @@ beforeEach(async () => {
 })
 afterEach(() => rm(folder, { recursive: true, force: true }))
 
-const entry = (n: number): JournalEntry => ({ type: 'n', body: { n } })
+const entry = (n: number): RawJournalEntry => ({ type: 'n', body: { n } })
 
-async function entriesIn(file: string): Promise<readonly JournalEntry[]> {
+async function entriesIn(file: string): Promise<readonly RawJournalEntry[]> {
   const journal = await Journal.open(file)
   await journal.close()
   return journal.records

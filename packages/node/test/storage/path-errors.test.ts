@@ -1,7 +1,7 @@
 import { chown, mkdir, mkdtemp, rm, writeFile } from 'node:fs/promises'
 import { tmpdir, userInfo } from 'node:os'
 import { join } from 'node:path'
-import { defined } from '@instar/core'
+import { omitUndefined } from '@instar/core'
 import { toDiskError, toPathError } from '@instar/disk'
 import { openDataDirectory } from '@instar/network/store'
 import { afterEach, beforeEach, expect, test } from 'vitest'
@@ -14,7 +14,7 @@ beforeEach(async () => {
 afterEach(() => rm(root, { recursive: true, force: true }))
 
 const failed = (code: string, syscall: string, path?: string) =>
-  Object.assign(new Error(`${code}: it failed, ${syscall}`), { code, syscall, ...defined({ path }) })
+  Object.assign(new Error(`${code}: it failed, ${syscall}`), { code, syscall, ...omitUndefined({ path }) })
 
 test('names the owner of a path that this user may not use, or of the directory above it', needs('root'), async () => {
   await mkdir(join(root, 'peer'))

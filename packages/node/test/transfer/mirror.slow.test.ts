@@ -9,7 +9,7 @@ import { dataPaths } from '@instar/disk'
 import { Updater } from 'tuf-js'
 import { afterEach, beforeAll, describe, expect, it, onTestFinished, vi } from 'vitest'
 import { makeNetwork, type TestNetwork } from '../../../network/test/authors.js'
-import { knows, stoppedPeer, theBundle, within } from '../carried.js'
+import { countStoredDocuments, createStoppedPeer, testBundleId, withStoppedPeer } from '../carried.js'
 import { temporaryDirectory } from '../../../network/test/peers.js'
 import { exportMirror, type ExportedMirror } from '../../src/transfer/export-mirror.js'
 import { openMirror } from '../../src/transfer/mirror-fetcher.js'
@@ -26,7 +26,7 @@ let exported: ExportedMirror
 beforeAll(async () => {
   net = await makeNetwork()
   documents = [...net.documents, ...(await net.next())]
-  author = await stoppedPeer(net.network, documents, true)
+  author = await createStoppedPeer(net.network, documents, true)
   mirror = join(await temporaryDirectory(), 'mirror')
   exported = await exportFrom(author, mirror)
 })
@@ -40,7 +40,7 @@ afterEach(async () => {
 })
 
 function exportFrom(directory: string, to: string): Promise<ExportedMirror> {
-  return within(directory, async peer =>
+  return withStoppedPeer(directory, async peer =>
     exportMirror({
       peer,
       path: to,
@@ -51,7 +51,7 @@ function exportFrom(directory: string, to: string): Promise<ExportedMirror> {
 }
 
 function importTo(directory: string, source: string) {
-  return within(directory, peer =>
+  return withStoppedPeer(directory, peer =>
     importMirror({ peer, mirror: openMirror(source, { cwd: '/' }), nowMs: Date.now(), withBundles: true })
   )
 }
@@ -82,7 +82,7 @@ async function copyOfMirror(): Promise<string> {
 
 describe('a static mirror', () => {
   it('is a standard TUF repository: tuf-js reads it over HTTP and finds the descriptor', async () => {
-    expect(exported).toMatchObject({ kept: 0, bundles: [theBundle], missingBundles: [] })
+    expect(exported).toMatchObject({ kept: 0, bundles: [testBundleId], missingBundles: [] })
     const url = await serve(mirror)
     const directory = await mkdtemp(join(tmpdir(), 'instar-tuf-js-'))
     try {
@@ -104,10 +104,10 @@ describe('a static mirror', () => {
   })
 
   it.each(['directory', 'address'])('can be imported by a new peer from its %s, with all code', async kind => {
-    const peer = await stoppedPeer(net.network)
+    const peer = await createStoppedPeer(net.network)
     const source = kind === 'directory' ? mirror : await serve(mirror)
-    expect(await importTo(peer, source)).toMatchObject({ unused: 0, bundles: [theBundle], missingBundles: [] })
-    expect(await knows(peer)).toEqual(await knows(author))
+    expect(await importTo(peer, source)).toMatchObject({ unused: 0, bundles: [testBundleId], missingBundles: [] })
+    expect(await countStoredDocuments(peer)).toEqual(await countStoredDocuments(author))
     expect(await importTo(peer, source)).toMatchObject({ documents: 0, bundles: [] })
   })
 
@@ -118,48 +118,54 @@ describe('a static mirror', () => {
       await renewed.sign('root', { ...signed, version: 2 }),
       await renewed.sign('root', { ...signed, version: 3 })
     ]
-    const from = await stoppedPeer(renewed.network, [...renewed.documents, ...roots, ...(await renewed.refresh())])
+    const from = await createStoppedPeer(renewed.network, [
+      ...renewed.documents,
+      ...roots,
+      ...(await renewed.refresh())
+    ])
     const directory = await temporaryDirectory()
     await exportFrom(from, directory)
     expect(await readdir(join(directory, 'metadata'))).toContain('3.root.json')
-    const peer = await stoppedPeer(renewed.network)
+    const peer = await createStoppedPeer(renewed.network)
     await importTo(peer, directory)
-    expect(await knows(peer)).toEqual(await knows(from))
+    expect(await countStoredDocuments(peer)).toEqual(await countStoredDocuments(from))
   })
 
   it('keeps its files when exported again, and the timestamp is written last', async () => {
     const directory = await copyOfMirror()
     expect(await exportFrom(author, directory)).toMatchObject({ written: 0 })
-    const newer = await stoppedPeer(net.network, [...documents, ...(await net.refresh())], true)
+    const newer = await createStoppedPeer(net.network, [...documents, ...(await net.refresh())], true)
     expect(await exportFrom(newer, directory)).toMatchObject({ written: 1 })
     const names = await readdir(join(directory, 'metadata'))
     expect(names.filter(each => each.endsWith('.new'))).toEqual([])
   })
 
   it('replaces nothing on a peer that is newer', async () => {
-    const ahead = await stoppedPeer(net.network, [...documents, ...(await net.next())])
-    const before = await knows(ahead)
+    const ahead = await createStoppedPeer(net.network, [...documents, ...(await net.next())])
+    const before = await countStoredDocuments(ahead)
     expect(await importTo(ahead, mirror)).toMatchObject({ documents: 0 })
-    expect(await knows(ahead)).toEqual(before)
+    expect(await countStoredDocuments(ahead)).toEqual(before)
   })
 
   it('is not written without a fresh timestamp for all documents, and the error says what is missing', async () => {
     const [root, targets] = documents
     const directory = join(await temporaryDirectory(), 'mirror')
-    await expect(exportFrom(await stoppedPeer(net.network), directory)).rejects.toThrow('does not know the network')
-    const halfway = await stoppedPeer(net.network, [root!, targets!])
+    await expect(exportFrom(await createStoppedPeer(net.network), directory)).rejects.toThrow(
+      'does not know the network'
+    )
+    const halfway = await createStoppedPeer(net.network, [root!, targets!])
     await expect(exportFrom(halfway, directory)).rejects.toThrow('no timestamp and snapshot of it')
     const other = await makeNetwork()
     const news = await other.next()
     const targetsOnly = news.filter(
       each => Buffer.from(each).includes('"_type":"targets"') || !Buffer.from(each).includes('"signed"')
     )
-    const unconfirmed = await stoppedPeer(other.network, [...other.documents, ...targetsOnly])
+    const unconfirmed = await createStoppedPeer(other.network, [...other.documents, ...targetsOnly])
     await expect(exportFrom(unconfirmed, directory)).rejects.toThrow('a peer with online keys will write one')
-    const incomplete = await stoppedPeer(net.network, documents.slice(0, -1))
+    const incomplete = await createStoppedPeer(net.network, documents.slice(0, -1))
     await expect(exportFrom(incomplete, directory)).rejects.toThrow('the descriptor of version 2 is not here')
     const old = await makeNetwork({}, Date.now() - 30 * 86_400_000)
-    await expect(exportFrom(await stoppedPeer(old.network, old.documents), directory)).rejects.toThrow(
+    await expect(exportFrom(await createStoppedPeer(old.network, old.documents), directory)).rejects.toThrow(
       'was fresh only until'
     )
   })
@@ -167,9 +173,9 @@ describe('a static mirror', () => {
 
 describe('a malicious mirror', () => {
   it('arbitrary software: the mirror of another network', async () => {
-    const peer = await stoppedPeer((await makeNetwork()).network)
+    const peer = await createStoppedPeer((await makeNetwork()).network)
     await expect(importTo(peer, mirror)).rejects.toMatchObject({ code: 'MirrorRefused' })
-    expect(await knows(peer)).toMatchObject({ documents: 0 })
+    expect(await countStoredDocuments(peer)).toMatchObject({ documents: 0 })
   })
 
   it.each(['metadata', 'targets', 'bundles'])('wrong length or hash below %s ends the import', async place => {
@@ -177,17 +183,17 @@ describe('a malicious mirror', () => {
     const files = (await readdir(join(directory, place), { recursive: true, withFileTypes: true })).filter(each =>
       each.isFile()
     )
-    const peer = await stoppedPeer(net.network)
+    const peer = await createStoppedPeer(net.network)
     for (const { parentPath, name } of files.filter(each => each.name !== '1.root.json')) {
       const bytes = await readFile(join(parentPath, name))
       await writeFile(join(parentPath, name), Buffer.concat([bytes.subarray(1), bytes.subarray(0, 1)]))
     }
     await expect(importTo(peer, directory)).rejects.toThrow()
-    expect(await within(peer, each => each.bundle(theBundle))).toMatchObject({ complete: false })
+    expect(await withStoppedPeer(peer, each => each.bundle(testBundleId))).toMatchObject({ complete: false })
   })
 
   it('freeze: an expired mirror is refused', async () => {
-    const peer = await stoppedPeer(net.network)
+    const peer = await createStoppedPeer(net.network)
     vi.useFakeTimers({ toFake: ['Date'], now: exported.freshUntilMs + 1000 })
     onTestFinished(() => void vi.useRealTimers())
     await expect(importTo(peer, mirror)).rejects.toThrow(/timestamp.json .* is expired/)
@@ -196,12 +202,12 @@ describe('a malicious mirror', () => {
   it('mix and match: an older targets document under the new name is refused, and nothing is imported', async () => {
     const directory = await copyOfMirror()
     await writeFile(join(directory, 'metadata', '2.targets.json'), documents[1]!)
-    const peer = await stoppedPeer(net.network)
+    const peer = await createStoppedPeer(net.network)
     await expect(importTo(peer, directory)).rejects.toMatchObject({
       code: 'MirrorRefused',
       detail: { file: 'metadata/2.targets.json' }
     })
-    expect(await knows(peer)).toMatchObject({ documents: 0 })
+    expect(await countStoredDocuments(peer)).toMatchObject({ documents: 0 })
   })
 
   it('a server that fails halfway is reported as unreachable, and not as a forgery', async () => {
@@ -210,14 +216,14 @@ describe('a malicious mirror', () => {
       if (path.includes('timestamp')) response.end(timestamp)
       else response.writeHead(path.includes('root') ? 404 : 503).end()
     })
-    await expect(importTo(await stoppedPeer(net.network, documents), url)).rejects.toMatchObject({
+    await expect(importTo(await createStoppedPeer(net.network, documents), url)).rejects.toMatchObject({
       code: 'Unreachable'
     })
   })
 
   it('link tricks: links out of the directory are refused, and so are pipes', async () => {
     const timestamp = (directory: string) => join(directory, 'metadata', 'timestamp.json')
-    const peer = await stoppedPeer(net.network)
+    const peer = await createStoppedPeer(net.network)
     const out = await copyOfMirror()
     await rm(timestamp(out))
     await symlink(timestamp(mirror), timestamp(out))
@@ -246,7 +252,7 @@ describe('a malicious mirror', () => {
       response.on('drain', more)
       more()
     })
-    const peer = await stoppedPeer(net.network, documents)
+    const peer = await createStoppedPeer(net.network, documents)
     await expect(importTo(peer, url)).rejects.toThrow('longer than the 65536 bytes')
     expect(sent).toBeLessThan(64 * 1024 * 1024)
   })

@@ -1,32 +1,32 @@
 import {
-  callsOfUpgrade,
-  classAt,
-  classesAt,
-  contractIdOf,
-  entryOf,
+  buildPastSimulationChain,
+  classAtVersion,
+  classesAtVersion,
+  findCalledContractId,
+  findClassUpgrade,
   findLineage,
-  flawOfMemberCalls,
+  formatShortPeerIds,
   isExtension,
-  isOfClass,
   isSameClass,
-  lowestServable,
-  mainEndpoint,
-  namePeers,
-  pastChain,
-  pastCodeOf,
-  programsCalledBy,
+  listCalledContracts,
+  listCalledPrograms,
+  listVersionsWithContract,
+  lowestServableVersion,
+  mainEndpointName,
+  matchesCertifiedClass,
+  previousVersionOnPath,
+  resolvePastSimulationCode,
   sourceVersionOf,
-  upgradeAt,
-  versionBefore,
-  versionsWithContract,
+  validateMemberCalls,
+  versionEntryOf,
   type CalledClass,
+  type ClassLineage,
   type ClassUpgrade,
-  type Lineage,
   type VersionLog
 } from '@instar/core'
 import type { PeerProgress } from '../roll-out/roll-out.js'
-import { badInput, type RepairOptions } from './inputs.js'
-import type { Question } from './questions.js'
+import { createBadInputError, type SourceVersionOptions } from './inputs.js'
+import type { ReleaseQuestion } from './questions.js'
 
 // These functions determine how a new release affects callers. In each `log` argument, the new release is the last version.
 
@@ -37,7 +37,7 @@ export type ServingPeer = Pick<PeerProgress, 'peer' | 'class' | 'running' | 'ser
  * Returns the lowest version that any member of a class serves. Returns 1 if the class has no members, because a future member may serve
  * any version.
  */
-export function lowestServedOf(log: VersionLog, className: string, peers: readonly ServingPeer[]): number {
+export function findLowestServedVersion(log: VersionLog, className: string, peers: readonly ServingPeer[]): number {
   const members = peersOfClass(log, className, peers)
   return members.length === 0 ? 1 : members.reduce((low, each) => Math.min(low, each.served?.[0] ?? 1), Infinity)
 }
@@ -47,18 +47,18 @@ export function lowestServedOf(log: VersionLog, className: string, peers: readon
  * retired the contract, or cannot serve it after the release. Also refuses a program that calls an endpoint which is not open to it.
  * @throws InstarError BadInput
  */
-export function assertCallsServed(log: VersionLog, peers: readonly ServingPeer[]): void {
-  const flaw = flawOfMemberCalls(log)
-  if (flaw !== undefined) throw badInput(flaw)
-  for (const upgrade of entryOf(log, log.length).descriptor.classes)
-    for (const called of callsOfUpgrade(upgrade)) {
+export function assertCalledContractsServed(log: VersionLog, peers: readonly ServingPeer[]): void {
+  const problem = validateMemberCalls(log)
+  if (problem !== undefined) throw createBadInputError(problem)
+  for (const upgrade of versionEntryOf(log, log.length).descriptor.classes)
+    for (const called of listCalledContracts(upgrade)) {
       const live = peers.filter(each => each.reachable)
-      const last = lastVersionOf(log, called)
+      const last = findLastVersionWithContract(log, called)
       const lineage = findLineage(log, called.className, called.version)
-      const isRetired = last < lowestServedOf(log, called.className, live)
-      if (!isRetired && (lineage === undefined || last >= lowestServable(log, lineage, log.length))) continue
-      throw badInput(
-        `The code for ${upgrade.newClass} calls ${contractWords(called)}, which ${isRetired ? 'is retired' : `peers cannot serve at version ${log.length}`}: release code that calls the current contract.`
+      const isRetired = last < findLowestServedVersion(log, called.className, live)
+      if (!isRetired && (lineage === undefined || last >= lowestServableVersion(log, lineage, log.length))) continue
+      throw createBadInputError(
+        `The code for ${upgrade.newClass} calls ${describeCalledContract(called)}, which ${isRetired ? 'is retired' : `peers cannot serve at version ${log.length}`}: release code that calls the current contract.`
       )
     }
 }
@@ -67,19 +67,22 @@ export function assertCallsServed(log: VersionLog, peers: readonly ServingPeer[]
  * Asks the author to confirm if the release would end old versions that peers still serve. Derived simulation objects use the direct model,
  * which cannot keep an older twin running (§7). The author has not chosen that model explicitly, and so must decide.
  */
-export function askAboutEndedVersions(
+export function listEndedVersionQuestions(
   log: VersionLog,
   peers: readonly ServingPeer[],
-  { ends = 0 }: RepairOptions
-): Question[] {
-  const ended = entryOf(log, log.length).descriptor.classes.flatMap(upgrade => {
+  { ends = 0 }: SourceVersionOptions
+): ReleaseQuestion[] {
+  const ended = versionEntryOf(log, log.length).descriptor.classes.flatMap(upgrade => {
     const found = findLineage(log, upgrade.newClass)
     if (found === undefined || !(isExtension(upgrade) || upgrade.uses?.includes('derivation'))) return []
     const source = sourceVersionOf(upgrade, log.length)
-    const lineage: Lineage = { ...found, ran: [source] }
-    const before = Math.max(lowestServable(log, lineage, source), lowestServedOf(log, upgrade.newClass, peers))
-    const after = lowestServable(log, lineage, log.length)
-    return after > before ? versionBefore(log, lineage, after) : []
+    const lineage: ClassLineage = { ...found, ran: [source] }
+    const before = Math.max(
+      lowestServableVersion(log, lineage, source),
+      findLowestServedVersion(log, upgrade.newClass, peers)
+    )
+    const after = lowestServableVersion(log, lineage, log.length)
+    return after > before ? previousVersionOnPath(log, lineage, after) : []
   })
   const version = Math.max(0, ...ended)
   if (version <= ends) return []
@@ -88,15 +91,15 @@ export function askAboutEndedVersions(
 }
 
 /** Returns one warning for each group of callers whose calls will fail after the release, or will not reach its new code. */
-export function callerWarnings(log: VersionLog, peers: readonly ServingPeer[]): string[] {
-  const warnings = entryOf(log, log.length).descriptor.classes.flatMap(upgrade => [
-    ...undeclaredCalls(log, upgrade),
-    ...untranslatedMembers(log, upgrade),
-    ...callsOfUpgrade(upgrade).flatMap(called => partlyRetired(log, upgrade, called, peers)),
-    ...unpatchedCallers(log, upgrade, peers)
+export function listCallerWarnings(log: VersionLog, peers: readonly ServingPeer[]): string[] {
+  const warnings = versionEntryOf(log, log.length).descriptor.classes.flatMap(upgrade => [
+    ...warnOfUndeclaredCalls(log, upgrade),
+    ...warnOfMissingTranslators(log, upgrade),
+    ...listCalledContracts(upgrade).flatMap(called => warnOfPartlyRetiredContract(log, upgrade, called, peers)),
+    ...warnOfUnpatchedCallers(log, upgrade, peers)
   ])
-  const cutOff = [...classesAt(log, log.length).values()].flatMap(caller =>
-    (caller.calls ?? []).flatMap(called => cutOffCalls(log, caller, called))
+  const cutOff = [...classesAtVersion(log, log.length).values()].flatMap(caller =>
+    (caller.calls ?? []).flatMap(called => warnOfCutOffCalls(log, caller, called))
   )
   return [...new Set([...cutOff, ...warnings])]
 }
@@ -105,16 +108,16 @@ export function callerWarnings(log: VersionLog, peers: readonly ServingPeer[]): 
  * Warns if the declared calls of a class will fail. Declared calls delay the retirement of the called contract, but not beyond the
  * `--retire-by` date, and only while a simulation object can serve that contract.
  */
-function cutOffCalls(log: VersionLog, caller: ClassUpgrade, called: CalledClass): string[] {
+function warnOfCutOffCalls(log: VersionLog, caller: ClassUpgrade, called: CalledClass): string[] {
   const lineage = findLineage(log, called.className, called.version)
   if (lineage === undefined) return []
-  const last = lastVersionOf(log, called)
-  const calls = `The class ${caller.newClass} calls ${contractWords(called)}`
+  const last = findLastVersionWithContract(log, called)
+  const calls = `The class ${caller.newClass} calls ${describeCalledContract(called)}`
   const advice = `release a ${caller.newClass} that calls the current contract`
-  if (last < lowestServable(log, lineage, log.length))
+  if (last < lowestServableVersion(log, lineage, log.length))
     return [`${calls}, which peers cannot serve at version ${log.length}. These calls fail until you ${advice}.`]
-  for (let version = log.length; version > last; version = versionBefore(log, lineage, version)) {
-    const date = upgradeAt(log, lineage, version)?.retirement.notAfter
+  for (let version = log.length; version > last; version = previousVersionOnPath(log, lineage, version)) {
+    const date = findClassUpgrade(log, lineage, version)?.retirement.notAfter
     if (date !== undefined)
       return [
         `${calls}. The --retire-by of version ${version} makes these calls fail from ${date}: ${advice} before then.`
@@ -123,17 +126,17 @@ function cutOffCalls(log: VersionLog, caller: ClassUpgrade, called: CalledClass)
   return []
 }
 
-function partlyRetired(
+function warnOfPartlyRetiredContract(
   log: VersionLog,
   { newClass }: ClassUpgrade,
   called: CalledClass,
   peers: readonly ServingPeer[]
 ): string[] {
-  const last = lastVersionOf(log, called)
+  const last = findLastVersionWithContract(log, called)
   const retired = peersOfClass(log, called.className, peers).filter(each => (each.served?.[0] ?? 1) > last)
   if (retired.length === 0) return []
   return [
-    `The code for ${newClass} calls ${contractWords(called)}. These peers have retired it, and refuse the calls: ${namePeers(retired.map(each => each.peer))}.`
+    `The code for ${newClass} calls ${describeCalledContract(called)}. These peers have retired it, and refuse the calls: ${formatShortPeerIds(retired.map(each => each.peer))}.`
   ]
 }
 
@@ -141,14 +144,17 @@ function partlyRetired(
  * Warns if the new class omits a contract that the old class declares in `calls`. A subclass inherits the old code, but not its `calls`,
  * and an idle peer would not notice that during the trial.
  */
-function undeclaredCalls(log: VersionLog, upgrade: ClassUpgrade): string[] {
+function warnOfUndeclaredCalls(log: VersionLog, upgrade: ClassUpgrade): string[] {
   const { oldClass = '', newClass, calls = [], simulationCalls = [], past } = upgrade
-  const before = classesAt(log, sourceVersionOf(upgrade, log.length)).get(oldClass)?.calls ?? []
+  const before = classesAtVersion(log, sourceVersionOf(upgrade, log.length)).get(oldClass)?.calls ?? []
   return before.flatMap(called => {
-    const old = `The old ${oldClass} calls ${contractWords(called)}`
-    if (!calls.some(each => isOfClass(log, { class: each.className, running: each }, called.className)))
+    const old = `The old ${oldClass} calls ${describeCalledContract(called)}`
+    if (!calls.some(each => matchesCertifiedClass(log, { class: each.className, running: each }, called.className)))
       return `${old}, but the new ${newClass} declares no contract of that class. If it still calls one, add it to \`calls\`.`
-    if (past === 'twin' && !simulationCalls.some(each => contractIdOf(log, each) === contractIdOf(log, called)))
+    if (
+      past === 'twin' &&
+      !simulationCalls.some(each => findCalledContractId(log, each) === findCalledContractId(log, called))
+    )
       return `${old}, but its twin does not declare that contract. Pass the old class as \`from\`.`
     return []
   })
@@ -158,16 +164,16 @@ function undeclaredCalls(log: VersionLog, upgrade: ClassUpgrade): string[] {
  * Warns if the members of a program call each other, but the upgrade lacks a translator. During the roll-out, old and new members call each
  * other, and a trial does not count the calls that wait or are refused.
  */
-function untranslatedMembers(log: VersionLog, upgrade: ClassUpgrade): string[] {
+function warnOfMissingTranslators(log: VersionLog, upgrade: ClassUpgrade): string[] {
   const { oldClass = '', newClass, compatible, future, past } = upgrade
   const start = sourceVersionOf(upgrade, log.length)
-  const old = classesAt(log, start).get(oldClass)
+  const old = classesAtVersion(log, start).get(oldClass)
   if (old === undefined || compatible) return []
   const callsItself = (release: ClassUpgrade, version: number): boolean =>
-    programsCalledBy(log, release, version).some(
+    listCalledPrograms(log, release, version).some(
       ({ className, endpoints }) =>
         isSameClass(log, className, newClass) &&
-        endpoints.some(({ name, kind }) => name === mainEndpoint && kind !== 'tcp')
+        endpoints.some(({ name, kind }) => name === mainEndpointName && kind !== 'tcp')
     )
   const warning = (role: string, callers: string, receivers: string): string =>
     `The members of ${newClass} call each other, but the upgrade has no \`${role}\`. During the roll-out, the calls of ${callers} members to ${receivers} ones fail. Add \`${role}: translate(…)\`, which needs no function for an unchanged method.`
@@ -181,45 +187,55 @@ function untranslatedMembers(log: VersionLog, upgrade: ClassUpgrade): string[] {
  * Warns of callers of old versions that will not get a patch. A twin serves its callers with its own copy of the class, which the patch
  * does not change. Other simulation objects forward their calls to the patched class.
  */
-function unpatchedCallers(log: VersionLog, upgrade: ClassUpgrade, peers: readonly ServingPeer[]): string[] {
+function warnOfUnpatchedCallers(log: VersionLog, upgrade: ClassUpgrade, peers: readonly ServingPeer[]): string[] {
   const found = findLineage(log, upgrade.newClass)
   if (found === undefined || !upgrade.compatible) return []
-  const lineage: Lineage = { ...found, ran: [sourceVersionOf(upgrade, log.length)] }
-  const lowest = lowestServedOf(log, upgrade.newClass, peers)
-  const chain = pastChain(log, lineage, log.length, lowest).found
+  const lineage: ClassLineage = { ...found, ran: [sourceVersionOf(upgrade, log.length)] }
+  const lowest = findLowestServedVersion(log, upgrade.newClass, peers)
+  const chain = buildPastSimulationChain(log, lineage, log.length, lowest).found
   return chain.flatMap((simulated, i) => {
-    const code = pastCodeOf(log, lineage, log.length, simulated)
+    const code = resolvePastSimulationCode(log, lineage, log.length, simulated)
     if (simulated.upgrade.past !== 'twin' || code.version === log.length) return []
-    const high = versionBefore(log, lineage, simulated.version)
+    const high = previousVersionOnPath(log, lineage, simulated.version)
     // Calls of even older versions also reach this twin, unless another twin handles them first.
     const isLast = chain[i + 1]?.upgrade.past !== 'twin'
     const low = Math.min(
       high,
-      isLast ? Math.max(lowest, lowestServable(log, lineage, log.length)) : classAt(log, lineage, high).revision
+      isLast
+        ? Math.max(lowest, lowestServableVersion(log, lineage, log.length))
+        : classAtVersion(log, lineage, high).revision
     )
-    const classes = classesThatCall(log, upgrade.newClass, low, high)
+    const classes = listCallingClasses(log, upgrade.newClass, low, high)
     const named = classes.length === 0 ? '' : `, including ${classes.join(' and ')},`
     return `Callers of ${upgrade.newClass} at ${low === high ? `version ${low}` : `the versions ${low} to ${high}`}${named} do not get this patch: a twin serves them with code of version ${code.version}. To replace it, list the fixed upgrade in the class's \`simulations\`.`
   })
 }
 
-function classesThatCall(log: VersionLog, className: string, low: number, high: number): string[] {
+function listCallingClasses(log: VersionLog, className: string, low: number, high: number): string[] {
   const isInRange = (called: CalledClass): boolean => {
-    const last = lastVersionOf(log, called)
-    return last >= low && last <= high && isOfClass(log, { class: called.className, running: called }, className)
+    const last = findLastVersionWithContract(log, called)
+    return (
+      last >= low && last <= high && matchesCertifiedClass(log, { class: called.className, running: called }, className)
+    )
   }
-  return [...classesAt(log, log.length)].filter(([, { calls = [] }]) => calls.some(isInRange)).map(([name]) => name)
+  return [...classesAtVersion(log, log.length)]
+    .filter(([, { calls = [] }]) => calls.some(isInRange))
+    .map(([name]) => name)
 }
 
 function peersOfClass(log: VersionLog, className: string, peers: readonly ServingPeer[]): readonly ServingPeer[] {
-  return peers.filter(each => isOfClass(log, { class: each.class, running: { version: each.running } }, className))
+  return peers.filter(each =>
+    matchesCertifiedClass(log, { class: each.class, running: { version: each.running } }, className)
+  )
 }
 
 /** Returns the newest version that has the called contract. */
-function lastVersionOf(log: VersionLog, called: CalledClass): number {
-  return versionsWithContract(log, called.className, contractIdOf(log, called))[0]?.version ?? called.version
+function findLastVersionWithContract(log: VersionLog, called: CalledClass): number {
+  return (
+    listVersionsWithContract(log, called.className, findCalledContractId(log, called))[0]?.version ?? called.version
+  )
 }
 
-function contractWords({ className, version }: CalledClass): string {
+function describeCalledContract({ className, version }: CalledClass): string {
   return `the contract of ${className} from version ${version}`
 }

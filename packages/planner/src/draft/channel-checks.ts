@@ -1,62 +1,62 @@
 // Checks that each member has an upgrade path to a new release. Asks the author wherever a wrong guess would run older code on newer data (§4).
 import {
-  ancestryOf,
-  baseOf,
+  baseVersionInChannel,
   channelOf,
   channelsOf,
-  channelsOfLog,
-  classesAt,
-  entryOf,
-  getsVersion,
-  hasNoPath,
+  classesAtVersion,
+  findInstarUpdate,
+  findPromotionSource,
+  findStateLayoutVersion,
+  formatShortPeerIds,
   isSameJson,
-  layoutOf,
-  namePeers,
-  newestOf,
-  promotedVersionOf,
-  shortPeer,
+  lacksUpgradePathInChannel,
+  listChannelUpgradePath,
+  listReleasedChannels,
+  listVersionsWithAncestors,
+  newestVersionInChannel,
+  shortenPeerId,
   stableChannel,
-  updateAt,
-  upgradePathOf,
+  takesPartInRollOut,
+  versionEntryOf,
   type VersionLog
 } from '@instar/core'
 import type { PeerStatus } from '@instar/node/control'
-import { parentsOfPlace, type PlaceOnPath } from './place-on-path.js'
+import { listReleaseParents, type ReleasePosition } from './place-on-path.js'
 import {
-  admittedPeersOf,
-  badVersionsOf,
-  whyInconclusiveAt,
-  haltOf,
-  isWithoutUpgrade,
-  livePeersOf,
-  newestStableOf,
-  peersGetting,
-  serviceVersionAt,
-  troubleAt
+  describeFailureOrInconclusive,
+  describePeerInconclusive,
+  describeVersionHalt,
+  findLastServiceVersion,
+  findNewestStableVersion,
+  hasNoUpgradeForPeer,
+  listBadVersions,
+  listLivePeersForVersion,
+  listLiveServiceMembers,
+  listServiceMembers
 } from '../roll-out/roll-out.js'
-import { badInput, type RepairOptions } from './inputs.js'
-import { OpenQuestions, type Question } from './questions.js'
-import { codeOf, transformsAfter } from './superseding.js'
+import { createBadInputError, type SourceVersionOptions } from './inputs.js'
+import { OpenQuestionsError, type ReleaseQuestion } from './questions.js'
+import { classCodeIdentity, listMissingTransforms } from './superseding.js'
 
 /** Whether two versions have the same classes with the same contracts. */
 export function hasSameContracts(log: VersionLog, a: number, b: number): boolean {
   const contractsAt = (version: number) =>
-    [...classesAt(log, version)].map(([name, each]) => `${name} ${each.contract}`).sort()
+    [...classesAtVersion(log, version)].map(([name, each]) => `${name} ${each.contract}`).sort()
   return isSameJson(contractsAt(a), contractsAt(b))
 }
 
 /** Whether code that contains the changes of the versions in `parents` can use the state of `sourceVersion` without a transform. */
-export function canTakeOver(log: VersionLog, parents: readonly number[], sourceVersion: number): boolean {
-  const ancestry = ancestryOf(log, parents)
+export function canReuseState(log: VersionLog, parents: readonly number[], sourceVersion: number): boolean {
+  const ancestry = listVersionsWithAncestors(log, parents)
   const unknown = parents
-    .flatMap(each => transformsAfter(log, each, [sourceVersion]))
+    .flatMap(each => listMissingTransforms(log, each, [sourceVersion]))
     .filter(each => !ancestry.includes(each))
-  if (unknown.length + transformsAfter(log, sourceVersion, parents).length > 0) return false
-  return [...classesAt(log, sourceVersion)].every(([name, upgrade]) =>
+  if (unknown.length + listMissingTransforms(log, sourceVersion, parents).length > 0) return false
+  return [...classesAtVersion(log, sourceVersion)].every(([name, upgrade]) =>
     ancestry.some(
       each =>
-        layoutOf(log, name, each) === layoutOf(log, name, sourceVersion) ||
-        isSameJson(codeOf(classesAt(log, each).get(name)), codeOf(upgrade))
+        findStateLayoutVersion(log, name, each) === findStateLayoutVersion(log, name, sourceVersion) ||
+        isSameJson(classCodeIdentity(classesAtVersion(log, each).get(name)), classCodeIdentity(upgrade))
     )
   )
 }
@@ -65,12 +65,16 @@ export function canTakeOver(log: VersionLog, parents: readonly number[], sourceV
  * Returns additional source versions from which the new release can upgrade although the author has not named them. They let peers at those
  * versions move to the release's channels. Versions that already have an upgrade path are left out.
  */
-export function furtherSourceVersionsOf(log: VersionLog, place: PlaceOnPath, status: PeerStatus): readonly number[] {
-  const parents = parentsOfPlace(place)
+export function findImpliedSourceVersions(
+  log: VersionLog,
+  place: ReleasePosition,
+  status: PeerStatus
+): readonly number[] {
+  const parents = listReleaseParents(place)
   const channels = Object.keys(place.channels ?? {})
   const hasPath = (channel: string, sourceVersion: number): boolean =>
-    leadsTo(log, channel, sourceVersion, place.channels?.[channel] ?? 1)
-  const places = admittedPeersOf(status).flatMap(each =>
+    hasPathToBase(log, channel, sourceVersion, place.channels?.[channel] ?? 1)
+  const places = listServiceMembers(status).flatMap(each =>
     channels.includes(channelOf(each)) ? [each.floor, each.running].filter(at => !hasPath(channelOf(each), at)) : []
   )
   // An update of Instar has its own version number. A peer that stays on an old release of the service may have advanced to such a number.
@@ -78,20 +82,21 @@ export function furtherSourceVersionsOf(log: VersionLog, place: PlaceOnPath, sta
     .map(each => each.version)
     .filter(
       each =>
-        updateAt(log, each) !== undefined &&
-        upgradePathOf(log, stableChannel).includes(each) &&
-        parents.includes(serviceVersionAt(log, each))
+        findInstarUpdate(log, each) !== undefined &&
+        listChannelUpgradePath(log, stableChannel).includes(each) &&
+        parents.includes(findLastServiceVersion(log, each))
     )
-  const others = [...passed, ...channelsOfLog(log).flatMap(each => newestOf(log, each) ?? [])].filter(
-    sourceVersion => !channels.some(each => hasPath(each, sourceVersion))
-  )
+  const others = [
+    ...passed,
+    ...listReleasedChannels(log).flatMap(each => newestVersionInChannel(log, each) ?? [])
+  ].filter(sourceVersion => !channels.some(each => hasPath(each, sourceVersion)))
   return [...new Set([...places, ...others])].filter(
     sourceVersion =>
       channels.length > 0 &&
       sourceVersion <= log.length &&
       ![...parents, ...place.supersedes].includes(sourceVersion) &&
       hasSameContracts(log, sourceVersion, place.mainBase) &&
-      canTakeOver(log, parents, sourceVersion)
+      canReuseState(log, parents, sourceVersion)
   )
 }
 
@@ -99,47 +104,51 @@ export function furtherSourceVersionsOf(log: VersionLog, place: PlaceOnPath, sta
  * Whether a peer of `channel` has an upgrade path from `sourceVersion` to `base`. A new channel uses the upgrade path of the version from
  * which it starts.
  */
-function leadsTo(log: VersionLog, channel: string, sourceVersion: number, base: number): boolean {
+function hasPathToBase(log: VersionLog, channel: string, sourceVersion: number, base: number): boolean {
   const before = log.slice(0, base)
-  const { descriptor } = entryOf(log, base)
+  const { descriptor } = versionEntryOf(log, base)
   const names = channelsOf(descriptor)
   const followed = [channel, stableChannel].find(each => names.includes(each)) ?? names[0] ?? channel
-  return upgradePathOf(before, followed, sourceVersion).length > 0
+  return listChannelUpgradePath(before, followed, sourceVersion).length > 0
 }
 
 /** For a release outside the stable channel, asks the author on which version the code is built, if that is ambiguous. */
-export function baseQuestions(
+export function listBaseVersionQuestions(
   log: VersionLog,
-  { channels = {}, supersedes }: PlaceOnPath,
+  { channels = {}, supersedes }: ReleasePosition,
   status: PeerStatus
-): Question[] {
-  const stable = newestStableOf(log, status)
-  const ask = (cause: string, version: number, other: number): Question => ({
+): ReleaseQuestion[] {
+  const stable = findNewestStableVersion(log, status)
+  const ask = (cause: string, version: number, other: number): ReleaseQuestion => ({
     text: `${cause}. Is your code built on version ${version}? If it is built on version ${other}, write --from ${other} instead.`,
     answer: { from: [{ version }] }
   })
   return Object.entries(Object.hasOwn(channels, stableChannel) ? {} : channels).flatMap(([channel, base]) => {
-    const newest = newestOf(log, channel)
+    const newest = newestVersionInChannel(log, channel)
     if (newest === undefined) {
-      const behind = admittedPeersOf(status).find(
+      const behind = listServiceMembers(status).find(
         each =>
           [channel, stableChannel].includes(channelOf(each)) &&
-          serviceVersionAt(log, Math.min(each.floor, log.length)) < serviceVersionAt(log, stable) &&
-          upgradePathOf(log, stableChannel).includes(each.floor)
+          findLastServiceVersion(log, Math.min(each.floor, log.length)) < findLastServiceVersion(log, stable) &&
+          listChannelUpgradePath(log, stableChannel).includes(each.floor)
       )
-      const bad = badVersionsOf(log, status).find(each => each.version <= stable)
+      const bad = listBadVersions(log, status).find(each => each.version <= stable)
       if (bad !== undefined)
-        return ask(bad.cause, upgradePathOf(log, stableChannel).findLast(each => each < bad.version) ?? 1, stable)
+        return ask(
+          bad.cause,
+          listChannelUpgradePath(log, stableChannel).findLast(each => each < bad.version) ?? 1,
+          stable
+        )
       if (behind === undefined) return []
       return ask(
-        `This is the first release of the channel ${channel}, and peer ${shortPeer(behind.peer)} still has version ${behind.floor}`,
+        `This is the first release of the channel ${channel}, and peer ${shortenPeerId(behind.peer)} still has version ${behind.floor}`,
         stable,
         behind.floor
       )
     }
-    const hasMovedOn = ancestryOf(log, [stable]).includes(base)
-      ? !canTakeOver(log, [base], stable)
-      : transformsAfter(log, base, [stable]).some(each => each > newest)
+    const hasMovedOn = listVersionsWithAncestors(log, [stable]).includes(base)
+      ? !canReuseState(log, [base], stable)
+      : listMissingTransforms(log, base, [stable]).some(each => each > newest)
     return hasMovedOn && supersedes.length === 0
       ? ask(
           `The channel ${stableChannel} has had further changes since version ${base} of the channel ${channel}`,
@@ -154,22 +163,24 @@ export function baseQuestions(
  * Asks the author whether the new release supersedes a bad version (halted, failed or inconclusive) that would otherwise block it. The new
  * release is the last version of the log.
  */
-export function repairQuestions(log: VersionLog, status: PeerStatus): Question[] {
+export function listRepairQuestions(log: VersionLog, status: PeerStatus): ReleaseQuestion[] {
   const next = log.length
-  const getting = peersGetting(log, status, next)
-  const bad = channelsOf(entryOf(log, next).descriptor).flatMap(channel => badVersionsOf(log, status, channel))
+  const getting = listLivePeersForVersion(log, status, next)
+  const bad = channelsOf(versionEntryOf(log, next).descriptor).flatMap(channel => listBadVersions(log, status, channel))
   for (const { version, channel, cause, isResumed } of bad.filter(each => each.version < next)) {
-    const peers = getting.filter(each => channelOf(each) === channel && getsVersion(log, each, version))
+    const peers = getting.filter(each => channelOf(each) === channel && takesPartInRollOut(log, each, version))
     const behind = peers.filter(each => each.floor < version)
-    const troubled = behind.filter(each => troubleAt(each, version) !== undefined)
+    const unhealthy = behind.filter(each => describeFailureOrInconclusive(each, version) !== undefined)
     // Do not ask if only some peers have failed, and either the authors have resumed the version or all other peers have committed it.
     if (
-      troubled.length < peers.length &&
-      (isResumed || (behind.length < peers.length && troubled.length === behind.length))
+      unhealthy.length < peers.length &&
+      (isResumed || (behind.length < peers.length && unhealthy.length === behind.length))
     )
       continue
-    const goOn = peers.some(each => whyInconclusiveAt(each, version) === cause) ? 'peer approve' : 'resume'
-    const text = `${cause}. Version ${next} would wait behind it. Does your code replace version ${version}? If not, first finish its roll-out with instar ${goOn} ${version}.`
+    const continueCommand = peers.some(each => describePeerInconclusive(each, version) === cause)
+      ? 'peer approve'
+      : 'resume'
+    const text = `${cause}. Version ${next} would wait behind it. Does your code replace version ${version}? If not, first finish its roll-out with instar ${continueCommand} ${version}.`
     return [{ text, answer: { supersedes: version } }]
   }
   return []
@@ -181,25 +192,30 @@ export function repairQuestions(log: VersionLog, status: PeerStatus): Question[]
  * live members count.
  * @param log all versions, with the new one as the last
  */
-export function checkPaths(
+export function checkUpgradePaths(
   log: VersionLog,
   status: PeerStatus,
-  { from = [] }: RepairOptions
-): { questions: Question[]; hints: string[] } {
-  const { descriptor } = entryOf(log, log.length)
+  { from = [] }: SourceVersionOptions
+): { questions: ReleaseQuestion[]; hints: string[] } {
+  const { descriptor } = versionEntryOf(log, log.length)
   const { channels, supersedes, classes } = descriptor
   const before = log.slice(0, -1)
-  const left = (channels === undefined ? livePeersOf(status) : admittedPeersOf(status))
+  const left = (channels === undefined ? listLiveServiceMembers(status) : listServiceMembers(status))
     .filter(each => each.running < log.length && channelsOf(descriptor).includes(channelOf(each)))
-    .filter(each => (channels !== undefined && hasNoPath(log, each)) || isWithoutUpgrade(log, each, log.length))
-  const found = { questions: new Array<Question>(), hints: new Array<string>() }
+    .filter(
+      each =>
+        (channels !== undefined && lacksUpgradePathInChannel(log, each)) || hasNoUpgradeForPeer(log, each, log.length)
+    )
+  const found = { questions: new Array<ReleaseQuestion>(), hints: new Array<string>() }
   for (const [version, peers] of Map.groupBy(left, each => each.running)) {
-    const facts = `This release has no upgrade path from version ${version}, which runs at ${namePeers(peers.map(each => each.peer))}.`
-    const hadPath = peers.some(each => newestOf(before, channelOf(each)) === undefined || !hasNoPath(before, each))
+    const facts = `This release has no upgrade path from version ${version}, which runs at ${formatShortPeerIds(peers.map(each => each.peer))}.`
+    const hadPath = peers.some(
+      each => newestVersionInChannel(before, channelOf(each)) === undefined || !lacksUpgradePathInChannel(before, each)
+    )
     const isLeft =
       !hadPath || (channels !== undefined && from.some(each => each.version === version && each.entry === 'none'))
     const mayRead =
-      [baseOf(descriptor), log.length].some(each => hasSameContracts(log, each, version)) &&
+      [baseVersionInChannel(descriptor), log.length].some(each => hasSameContracts(log, each, version)) &&
       peers.every(peer => classes.some(each => [each.oldClass, each.newClass].includes(peer.class))) &&
       !classes.some(each => each.compatible && each.transform !== 'none')
     const others = `${supersedes.includes(version) ? '' : ` If it is built on that version, write --from ${version}.`}${channels === undefined ? '' : ` To leave those peers there, write --from ${version}=none.`}`
@@ -225,15 +241,18 @@ export function checkPaths(
  * Throws if a known problem, such as a halt or a missing upgrade path, keeps live peers from installing the last version of the log.
  * @throws InstarError BadInput
  */
-export function assertNotBlocked(log: VersionLog, status: PeerStatus): void {
-  const { reverts, channels } = entryOf(log, log.length).descriptor
-  const halt = haltOf(status, promotedVersionOf(log, log.length) ?? 0)
-  if (halt !== undefined) throw badInput(`${halt}. Version ${log.length} has the same code: release a repair instead.`)
+export function assertReleaseNotBlocked(log: VersionLog, status: PeerStatus): void {
+  const { reverts, channels } = versionEntryOf(log, log.length).descriptor
+  const halt = describeVersionHalt(status, findPromotionSource(log, log.length) ?? 0)
+  if (halt !== undefined)
+    throw createBadInputError(`${halt}. Version ${log.length} has the same code: release a repair instead.`)
   // Skip the check of upgrade paths for a revert, and in a network with channels, where the author may leave members on an old version.
   const [first] = [
-    ...repairQuestions(log, status),
-    ...((reverts ?? channels) ? [] : checkPaths(log, status, {}).questions)
+    ...listRepairQuestions(log, status),
+    ...((reverts ?? channels) ? [] : checkUpgradePaths(log, status, {}).questions)
   ]
   if (first !== undefined)
-    throw badInput(`${first.text} Otherwise build again with ${new OpenQuestions([first]).options.join(' ')}.`)
+    throw createBadInputError(
+      `${first.text} Otherwise build again with ${new OpenQuestionsError([first]).options.join(' ')}.`
+    )
 }

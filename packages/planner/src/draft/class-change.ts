@@ -1,15 +1,15 @@
-import type { ModuleFacts } from '@instar/bundler'
+import type { ModuleMetadata } from '@instar/bundler'
 import { compareContracts } from '@instar/bundler/contracts'
 import {
-  addsLengthMax,
-  defined,
-  InstarError,
+  additionsTextLengthMax,
   type ClassUpgrade,
-  plural,
-  removedFeatureOf,
-  type Health
+  type DeclaredHealthPolicy,
+  findRemovedFeature,
+  formatCount,
+  InstarError,
+  omitUndefined
 } from '@instar/core'
-import { badInput, type BuiltClass } from './inputs.js'
+import { type BuiltClass, createBadInputError } from './inputs.js'
 
 /** The fields of a class upgrade that come from the author's code rather than from command-line options. */
 export interface ClassChange {
@@ -20,7 +20,7 @@ export interface ClassChange {
   /** Present if the module has a reverse transform for rolling back the upgrade. `loses` describes the data lost in a rollback. */
   readonly reverse?: { readonly loses: string }
   /** The health policy that the module defines. It decides whether a trial has failed (§15). */
-  readonly health?: Health
+  readonly health?: DeclaredHealthPolicy
   /** The data that the module's transform removes on purpose (R28). */
   readonly drops?: readonly string[]
   readonly hints: readonly string[]
@@ -31,30 +31,30 @@ export interface ClassChange {
  *
  * @throws InstarError `BadInput` if the network does not have the old class
  */
-export function changeOf(
+export function deriveUpgradeChange(
   { facts, source, builtProgram }: BuiltClass,
   known: ReadonlyMap<string, ClassUpgrade>,
   version?: number
 ): ClassChange {
   const { newClass, oldClass, future, past, transform, state, compatible } = facts
   if (oldClass !== undefined && !known.has(oldClass))
-    throw badInput(
+    throw createBadInputError(
       `${source} upgrades the class ${oldClass}, but ${version === undefined ? 'the newest version of the network' : `version ${version}`} has only ${[...known.keys()].join(', ')}.`
     )
   if (builtProgram !== undefined && [future, past].some(model => model === 'shadowed' || model === 'twin'))
-    throw badInput(
+    throw createBadInputError(
       `${source} has a twin or a shadowed simulation object, which does not work with a program. Use the direct model or an interceptor.`
     )
   return {
     fields: {
-      ...defined({ oldClass }),
+      ...omitUndefined({ oldClass }),
       newClass,
       compatible,
-      ...defined({ future, past, program: builtProgram?.program }),
+      ...omitUndefined({ future, past, program: builtProgram?.program }),
       transform,
       state
     },
-    ...defined({ reverse: facts.reverse, health: facts.health, drops: facts.drops }),
+    ...omitUndefined({ reverse: facts.reverse, health: facts.health, drops: facts.drops }),
     hints: warnOfQueuedCalls(facts, facts.refusable)
   }
 }
@@ -63,7 +63,7 @@ export function changeOf(
  * Warns of queued calls that a peer may disallow before its switch. A disallowed call blocks the head of its queue (§9), and no trial
  * detects that.
  */
-function warnOfQueuedCalls({ queued = [] }: ModuleFacts, refusable: readonly string[] = []): string[] {
+function warnOfQueuedCalls({ queued = [] }: ModuleMetadata, refusable: readonly string[] = []): string[] {
   const methods = refusable.filter(each => queued.includes(each))
   if (methods.length === 0) return []
   return [
@@ -77,9 +77,9 @@ function warnOfQueuedCalls({ queued = [] }: ModuleFacts, refusable: readonly str
  * @param isRepair whether the author may have written the class for a superseded version instead of `before`
  * @throws InstarError `BadInput` if the contract differs in another way
  */
-export function patchOf(
+export function derivePatchOrExtension(
   { facts, source, builtProgram }: BuiltClass,
-  before: ModuleFacts & { readonly version: number },
+  before: ModuleMetadata & { readonly version: number },
   isRepair = false
 ): ClassChange {
   const { newClass, contract, state } = facts
@@ -89,11 +89,11 @@ export function patchOf(
     newClass,
     transform: 'none',
     state,
-    ...defined({ program: builtProgram?.program })
+    ...omitUndefined({ program: builtProgram?.program })
   } as const
   if (additions !== undefined)
     return {
-      fields: { ...fields, compatible: false, adds: listAdditions(additions), future: 'direct', past: 'direct' },
+      fields: { ...fields, compatible: false, adds: formatAdditions(additions), future: 'direct', past: 'direct' },
       hints: [
         `The contract of ${newClass} only adds to that of version ${before.version}, so it needs no upgrade code. Check yourself that conditions in code, such as refine, have not changed.`,
         ...warnOfQueuedCalls(facts, refusable)
@@ -103,7 +103,9 @@ export function patchOf(
     const refusal = `${source} is neither a patch nor an extension of ${newClass}, because its contract differs from version ${before.version}`
     const ofRepair = isRepair ? `: release one, or add it with --from ${before.version}=<module>` : ''
     if (unexplained === undefined)
-      throw badInput(`${refusal}: ${difference}. A changed contract needs an upgrade (defineUpgrade)${ofRepair}.`)
+      throw createBadInputError(
+        `${refusal}: ${difference}. A changed contract needs an upgrade (defineUpgrade)${ofRepair}.`
+      )
     const lead = `${refusal}. These differences need an upgrade with defineUpgrade({ changes })${ofRepair}.`
     throw new InstarError('BadInput', [lead, ...unexplained].join('\n'), { detail: { isListing: true } })
   }
@@ -120,13 +122,13 @@ export function patchOf(
 }
 
 /** Formats the additions of a contract for `ClassUpgrade.adds`. Additions beyond the length limit appear only as a count. */
-function listAdditions(additions: readonly string[]): string {
+function formatAdditions(additions: readonly string[]): string {
   for (let shown = additions.length; shown > 0; shown--) {
-    const rest = shown < additions.length ? [plural(additions.length - shown, 'more addition')] : []
+    const rest = shown < additions.length ? [formatCount(additions.length - shown, 'more addition')] : []
     const text = [...additions.slice(0, shown), ...rest].join(', ')
-    if (text.length <= addsLengthMax) return text
+    if (text.length <= additionsTextLengthMax) return text
   }
-  return plural(additions.length, 'addition')
+  return formatCount(additions.length, 'addition')
 }
 
 /**
@@ -135,23 +137,23 @@ function listAdditions(additions: readonly string[]): string {
  * @param fromOptions the value of `--health`
  * @throws InstarError `BadInput` if the health probe calls a query that the class does not have
  */
-export function healthOf(
+export function mergeHealthPolicy(
   { facts, source }: BuiltClass,
   change: ClassChange,
-  fromOptions: Health | undefined
-): Health | undefined {
+  fromOptions: DeclaredHealthPolicy | undefined
+): DeclaredHealthPolicy | undefined {
   if (change.health === undefined && fromOptions === undefined) return undefined
   const health = { ...change.health, ...fromOptions }
   const { probe } = health
   const method = facts.contract.methods.find(each => each.name === probe?.method)
   if (probe !== undefined && method?.kind !== 'query')
-    throw badInput(
-      `${source} cannot use the probe ${probe.method}, because ${facts.newClass} has no query of that name. Its queries are: ${namesOfQueries(facts)}.`
+    throw createBadInputError(
+      `${source} cannot use the probe ${probe.method}, because ${facts.newClass} has no query of that name. Its queries are: ${formatQueryNames(facts)}.`
     )
   return health
 }
 
-function namesOfQueries({ contract }: ModuleFacts): string {
+function formatQueryNames({ contract }: ModuleMetadata): string {
   const names = contract.methods.filter(each => each.kind === 'query').map(each => each.name)
   return names.length === 0 ? 'none' : names.join(', ')
 }
@@ -161,8 +163,8 @@ function namesOfQueries({ contract }: ModuleFacts): string {
  * @param before the class that the upgrade replaces
  * @throws InstarError BadInput
  */
-export function assertStillSupported(source: string, ...upgrade: Parameters<typeof removedFeatureOf>): void {
-  const removed = removedFeatureOf(...upgrade)
+export function assertNoRemovedFeature(source: string, ...upgrade: Parameters<typeof findRemovedFeature>): void {
+  const removed = findRemovedFeature(...upgrade)
   if (removed !== undefined)
-    throw badInput(`${source} needs ${removed.what}, which Instar no longer supports: ${removed.instead}.`)
+    throw createBadInputError(`${source} needs ${removed.what}, which Instar no longer supports: ${removed.instead}.`)
 }

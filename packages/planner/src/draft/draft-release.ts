@@ -1,42 +1,62 @@
 import {
-  ancestryOf,
-  belongsTo,
   channelOf,
   channelsOf,
-  classesAt,
-  getsVersion,
-  isSameJson,
-  newestOf,
-  plural,
-  processesOf,
-  programWarnings,
-  shortPeer,
-  sourceVersionOf,
-  volumeChangesOf,
-  stableChannel,
-  updateAt,
+  classesAtVersion,
   type ClassUpgrade,
+  compareVolumes,
+  findInstarUpdate,
+  formatCount,
+  isSameJson,
+  isVersionInChannel,
+  listProgramChangeWarnings,
+  listProgramProcesses,
+  listVersionsWithAncestors,
+  newestVersionInChannel,
   type Program,
+  shortenPeerId,
+  sourceVersionOf,
+  stableChannel,
+  takesPartInRollOut,
   type VersionLog
 } from '@instar/core'
 import type { PeerStatus } from '@instar/node/control'
-import { askAboutEndedVersions } from './affected-callers.js'
-import { draftUpgrade, type Draft } from './draft-upgrade.js'
-import { assertTransformIsForStable, undecidedSourceVersions, type ModuleFrom } from './superseding.js'
-import { builtOn, choosePlace, parentsOfPlace, type PlaceOnPath } from './place-on-path.js'
-import { baseQuestions, checkPaths, furtherSourceVersionsOf, repairQuestions } from './channel-checks.js'
-import { badVersionsOf, isReverted, livePeersOf, failureAt, troubleAt } from '../roll-out/roll-out.js'
+import { listEndedVersionQuestions } from './affected-callers.js'
+import { draftUpgrade, type ReleaseDraft } from './draft-upgrade.js'
 import {
-  badInput,
+  assertTransformInStableChannel,
+  findAmbiguousSourceVersions,
+  type ModuleWithSourceVersion
+} from './superseding.js'
+import {
+  chooseReleasePosition,
+  listNamedBaseVersions,
+  listReleaseParents,
+  type ReleasePosition
+} from './place-on-path.js'
+import {
+  checkUpgradePaths,
+  findImpliedSourceVersions,
+  listBaseVersionQuestions,
+  listRepairQuestions
+} from './channel-checks.js'
+import {
+  describeFailureOrInconclusive,
+  describePeerFailure,
+  isReverted,
+  listBadVersions,
+  listLiveServiceMembers
+} from '../roll-out/roll-out.js'
+import {
   type BuiltClass,
   type BuiltProgram,
-  type Knowledge,
-  type ReleaseTerms,
-  type RepairOptions
+  createBadInputError,
+  type PlannerContext,
+  type ReleaseSettings,
+  type SourceVersionOptions
 } from './inputs.js'
-import { askAtOnce, assertAnswered, type Question } from './questions.js'
-import { canSkip } from '../roll-out/predictions.js'
-import { stepQuestions } from './steps.js'
+import { assertNoOpenQuestions, draftOrCollectQuestions, type ReleaseQuestion } from './questions.js'
+import { canPeerSkipVersion } from '../roll-out/predictions.js'
+import { listMigrationStepQuestions } from './steps.js'
 
 // Decides what `instar release` publishes, which must be what the author saw (promise A in docs/internals/rules.md). This module does no
 // I/O itself: the caller passes in the functions that read code.
@@ -45,73 +65,91 @@ import { stepQuestions } from './steps.js'
  * A module, a program's folder or an image that the author has named on the command line. `from` is the source version that `--from` gives
  * for it.
  */
-export type Source = { readonly entry: string; readonly from?: number | undefined } & (
+export type ReleaseSource = { readonly entry: string; readonly from?: number | undefined } & (
   | { readonly readModule: () => Promise<BuiltClass> }
   | { readonly readProgram: (earlier: Program | undefined) => Promise<BuiltProgram> }
 )
 
 /** The author's choices for a release. */
-export type ReleaseChoices = ReleaseTerms & RepairOptions
+export type ReleaseChoices = ReleaseSettings & SourceVersionOptions
 
 /**
  * Drafts the next version. It inherits its settings from the newest release of its channel that was not reverted. By default, it supersedes
- * the bad versions that `badVersionsOf` returns.
- * @throws OpenQuestions, or InstarError BadInput
+ * the bad versions that `listBadVersions` returns.
+ * @throws OpenQuestionsError, or InstarError BadInput
  */
-export function draftRelease(sources: readonly Source[], given: ReleaseChoices, knowledge: Knowledge): Promise<Draft> {
-  const { log, status } = knowledge
+export function draftRelease(
+  sources: readonly ReleaseSource[],
+  given: ReleaseChoices,
+  context: PlannerContext
+): Promise<ReleaseDraft> {
+  const { log, status } = context
   const named = sources.flatMap(each => each.from ?? [])
   // Cache the built code by base version. Reading an image is slow, and the answer to a question rarely changes the base.
-  const codeByBase = new Map<number, readonly ModuleFrom[]>()
-  return askAtOnce(given, async choices => {
-    const { hints, ...place } = choosePlace(log, status, choices)
-    if (builtOn(choices).length === 0) assertAnswered(baseQuestions(log, place, status).slice(0, 1))
-    const lines = newestCodeOf(place, knowledge)
-    const base = baseOfSettings(log, lines)
-    const code = codeByBase.get(base) ?? (await readSources(sources, base, place, knowledge))
+  const codeByBase = new Map<number, readonly ModuleWithSourceVersion[]>()
+  return draftOrCollectQuestions(given, async choices => {
+    const { hints, ...place } = chooseReleasePosition(log, status, choices)
+    if (listNamedBaseVersions(choices).length === 0)
+      assertNoOpenQuestions(listBaseVersionQuestions(log, place, status).slice(0, 1))
+    const newestVersions = findNewestCodeVersions(place, context)
+    const base = selectSettingsBase(log, newestVersions)
+    const code = codeByBase.get(base) ?? (await buildSources(sources, base, place, context))
     codeByBase.set(base, code)
-    const modules = withFurtherSourceVersions(code, place, choices, knowledge)
-    const bases = [...parentsOfPlace(place), ...lines]
+    const modules = withImpliedSourceVersions(code, place, choices, context)
+    const bases = [...listReleaseParents(place), ...newestVersions]
     const decided = [...(choices.reads ?? []), ...named]
     // With `--from <version>`, the author states that the code is not built on a superseded release.
-    const basis = { reads: decided, ...(builtOn(choices).length === 0 && { builtOn: bases }) }
+    const basis = { reads: decided, ...(listNamedBaseVersions(choices).length === 0 && { builtOn: bases }) }
     const isOfVolume = ([name]: readonly string[]) =>
       name === 'data' || code.some(each => each.builtProgram?.program.volumes?.[name ?? ''])
     const had = Object.fromEntries(Object.entries(choices.had ?? {}).filter(each => !isOfVolume(each)))
-    const draft = await draftUpgrade({ ...choices, ...knowledge, ...basis, had, modules, place, base })
-    assertTransformIsForStable(draft.log)
-    const ofTransforms = undecidedSourceVersions(draft.log, bases, decided).map(({ sourceVersion, cause }) => ({
-      text: `${cause} Which module upgrades from version ${sourceVersion}? If your code reads that data as it is, write --reads ${sourceVersion} instead.`,
-      answer: { from: [{ version: sourceVersion, entry: '<module>' }] }
-    }))
+    const draft = await draftUpgrade({ ...choices, ...context, ...basis, had, modules, place, base })
+    assertTransformInStableChannel(draft.log)
+    const transformQuestions = findAmbiguousSourceVersions(draft.log, bases, decided).map(
+      ({ sourceVersion, cause }) => ({
+        text: `${cause} Which module upgrades from version ${sourceVersion}? If your code reads that data as it is, write --reads ${sourceVersion} instead.`,
+        answer: { from: [{ version: sourceVersion, entry: '<module>' }] }
+      })
+    )
     const questions = [
-      ...ofTransforms,
-      ...askAboutEndedVersions(draft.log, livePeersOf(status), choices),
-      ...volumeQuestions(draft, choices),
-      ...stepQuestions(draft.log, choices, code[0]?.builtProgram?.shipped)
+      ...transformQuestions,
+      ...listEndedVersionQuestions(draft.log, listLiveServiceMembers(status), choices),
+      ...listVolumeQuestions(draft, choices),
+      ...listMigrationStepQuestions(draft.log, choices, code[0]?.builtProgram?.shipped)
     ]
-    return checkDraft({ ...draft, hints: [...hints, ...draft.hints] }, questions, choices, status)
+    return finishDraft({ ...draft, hints: [...hints, ...draft.hints] }, questions, choices, status)
   })
 }
 
 /**
  * Runs the final checks that a release and a promotion share, and adds their hints to the draft.
- * @throws OpenQuestions if the author must still answer a question
+ * @throws OpenQuestionsError if the author must still answer a question
  */
-export function checkDraft(draft: Draft, own: readonly Question[], choices: RepairOptions, status: PeerStatus): Draft {
+export function finishDraft(
+  draft: ReleaseDraft,
+  own: readonly ReleaseQuestion[],
+  choices: SourceVersionOptions,
+  status: PeerStatus
+): ReleaseDraft {
   // Ask first whether the release supersedes a bad version, because that answer changes all other questions.
-  assertAnswered(repairQuestions(draft.log, status))
-  const { questions, hints } = checkPaths(draft.log, status, choices)
-  assertAnswered([...questions, ...own])
-  const warnings = programsOf(draft).flatMap(each => programWarnings(...each))
-  const all = [...draft.hints, ...warnings, ...hints, ...leftOutHints(draft, status), ...changeHints(draft, status)]
+  assertNoOpenQuestions(listRepairQuestions(draft.log, status))
+  const { questions, hints } = checkUpgradePaths(draft.log, status, choices)
+  assertNoOpenQuestions([...questions, ...own])
+  const warnings = listProgramPairs(draft).flatMap(each => listProgramChangeWarnings(...each))
+  const all = [
+    ...draft.hints,
+    ...warnings,
+    ...hints,
+    ...warnOfBlockedPeers(draft, status),
+    ...describeSettingChanges(draft, status)
+  ]
   return { ...draft, hints: [...new Set(all)] }
 }
 
 /** Returns the old and the new program of each class upgrade in a draft. */
-function programsOf({ log, descriptor }: Draft): Array<readonly [Program, Program]> {
+function listProgramPairs({ log, descriptor }: ReleaseDraft): Array<readonly [Program, Program]> {
   return descriptor.classes.flatMap(each => {
-    const before = classesAt(log, sourceVersionOf(each, descriptor.version)).get(each.oldClass ?? '')?.program
+    const before = classesAtVersion(log, sourceVersionOf(each, descriptor.version)).get(each.oldClass ?? '')?.program
     return before && each.program ? [[before, each.program] as const] : []
   })
 }
@@ -120,11 +158,11 @@ function programsOf({ log, descriptor }: Draft): Array<readonly [Program, Progra
  * Asks the author to confirm if a release drops one volume and adds another. After an accidental rename, the service would start with an
  * empty volume, pass all checks and commit.
  */
-function volumeQuestions(draft: Draft, { had = {} }: RepairOptions): Question[] {
-  const questions = programsOf(draft).flatMap(([before, after]) => {
-    const { dropped, empty } = volumeChangesOf(before, after)
+function listVolumeQuestions(draft: ReleaseDraft, { had = {} }: SourceVersionOptions): ReleaseQuestion[] {
+  const questions = listProgramPairs(draft).flatMap(([before, after]) => {
+    const { dropped, empty } = compareVolumes(before, after)
     const open = empty.filter(name => had[name] !== 'none')
-    if (dropped.length === 0 || open.length === 0) return subpathQuestions(before, after, had)
+    if (dropped.length === 0 || open.length === 0) return listSubpathQuestions(before, after, had)
     const same =
       after.image && after.name
         ? `make it a named volume with \`name: ${dropped[0]}\` in the compose file`
@@ -141,9 +179,13 @@ function volumeQuestions(draft: Draft, { had = {} }: RepairOptions): Question[] 
  * Asks the author to confirm if a mount moves to or from a subfolder of a volume. The service then loses the mounted files, although all
  * volumes stay.
  */
-function subpathQuestions(before: Program, after: Program, had: NonNullable<RepairOptions['had']>): Question[] {
-  return processesOf(after).flatMap(({ name, isMain, image }) => {
-    const earlier = processesOf(before).find(each => (before.name === undefined ? isMain : each.name === name))
+function listSubpathQuestions(
+  before: Program,
+  after: Program,
+  had: NonNullable<SourceVersionOptions['had']>
+): ReleaseQuestion[] {
+  return listProgramProcesses(after).flatMap(({ name, isMain, image }) => {
+    const earlier = listProgramProcesses(before).find(each => (before.name === undefined ? isMain : each.name === name))
     return Object.entries(image?.mounts ?? {}).flatMap(([path, mount]) => {
       const old = earlier?.image?.mounts?.[path]
       if (old?.volume === undefined || mount.volume === undefined || had[mount.volume] === 'none') return []
@@ -158,20 +200,20 @@ function subpathQuestions(before: Program, after: Program, had: NonNullable<Repa
 }
 
 /** Builds the code that the author has named. A folder or an image inherits the module and the settings of version `base`. */
-async function readSources(
-  sources: readonly Source[],
+async function buildSources(
+  sources: readonly ReleaseSource[],
   base: number,
-  { mainBase }: PlaceOnPath,
-  knowledge: Knowledge
-): Promise<ModuleFrom[]> {
-  const modules: ModuleFrom[] = []
+  { mainBase }: ReleasePosition,
+  context: PlannerContext
+): Promise<ModuleWithSourceVersion[]> {
+  const modules: ModuleWithSourceVersion[] = []
   for (const { entry, from, ...source } of sources) {
     if ('readModule' in source) {
       modules.push({ ...(await source.readModule()), from })
       continue
     }
     const sourceVersion = from ?? (sources.some(each => each.from === mainBase) ? base : mainBase)
-    const inherited = await inheritedProgram(knowledge, base, sourceVersion, entry)
+    const inherited = await loadInheritedProgram(context, base, sourceVersion, entry)
     const builtProgram = await source.readProgram(inherited.builtProgram?.program)
     modules.push({ ...inherited, builtProgram, source: entry, hints: builtProgram.hints, from })
   }
@@ -182,22 +224,22 @@ async function readSources(
  * Adds further source versions for the modules that have no `--from`. These are the versions in `--reads`, and the versions of other
  * channels whose state the code can use.
  */
-function withFurtherSourceVersions(
-  code: readonly ModuleFrom[],
-  place: PlaceOnPath,
-  { from = [], reads = [] }: RepairOptions,
-  { log, status }: Knowledge
-): ModuleFrom[] {
-  const parents = parentsOfPlace(place)
+function withImpliedSourceVersions(
+  code: readonly ModuleWithSourceVersion[],
+  place: ReleasePosition,
+  { from = [], reads = [] }: SourceVersionOptions,
+  { log, status }: PlannerContext
+): ModuleWithSourceVersion[] {
+  const parents = listReleaseParents(place)
   const main = code.filter(each => each.from === undefined)
   const converting = main.find(({ facts }) => facts.compatible && facts.transform !== 'none')
   const other = reads.find(each => !parents.includes(each))
   if (converting !== undefined && other !== undefined)
-    throw badInput(
+    throw createBadInputError(
       `${converting.source} has a transform, and --reads does not say whether it runs on the data of version ${other}: write --from ${other}=<module> instead.`
     )
   const sourceVersions = [
-    ...new Set([...parents.slice(1), ...furtherSourceVersionsOf(log, place, status), ...reads])
+    ...new Set([...parents.slice(1), ...findImpliedSourceVersions(log, place, status), ...reads])
   ].filter(sourceVersion => !from.some(each => each.version === sourceVersion && each.entry === 'none'))
   return [
     ...code,
@@ -211,12 +253,16 @@ function withFurtherSourceVersions(
  * Returns the versions whose code the new release continues: the newest unreverted version of each channel, and the included versions of
  * other channels.
  */
-function newestCodeOf({ channels, mainBase, includes }: PlaceOnPath, { log, status }: Knowledge): readonly number[] {
+function findNewestCodeVersions(
+  { channels, mainBase, includes }: ReleasePosition,
+  { log, status }: PlannerContext
+): readonly number[] {
   const newest = Object.entries(channels ?? { [stableChannel]: mainBase }).map(([channel, base]) => {
-    if (newestOf(log, channel) === undefined) return base
+    if (newestVersionInChannel(log, channel) === undefined) return base
     return (
       log.findLast(
-        ({ version }) => belongsTo(log, version, channel) && !updateAt(log, version) && !isReverted(status, version)
+        ({ version }) =>
+          isVersionInChannel(log, version, channel) && !findInstarUpdate(log, version) && !isReverted(status, version)
       )?.version ?? 1
     )
   })
@@ -227,61 +273,70 @@ function newestCodeOf({ channels, mainBase, includes }: PlaceOnPath, { log, stat
  * Selects the version from which a program inherits its settings if a release merges several channels. Prefers a version whose settings
  * have changed since the channels diverged, and otherwise takes the newest.
  */
-function baseOfSettings(log: VersionLog, lines: readonly number[]): number {
+function selectSettingsBase(log: VersionLog, newestVersions: readonly number[]): number {
   const shared =
-    ancestryOf(log, lines).findLast(version => lines.every(each => ancestryOf(log, [each]).includes(version))) ?? 1
+    listVersionsWithAncestors(log, newestVersions).findLast(version =>
+      newestVersions.every(each => listVersionsWithAncestors(log, [each]).includes(version))
+    ) ?? 1
   const settingsAt = (version: number) =>
-    [...classesAt(log, version).values()].map(each => [each.contract, settingsOf(each)])
-  const changed = lines.filter(each => !isSameJson(settingsAt(each), settingsAt(shared)))
-  return Math.max(...(changed.length === 0 ? lines : changed))
+    [...classesAtVersion(log, version).values()].map(each => [each.contract, flattenProgramSettings(each)])
+  const changed = newestVersions.filter(each => !isSameJson(settingsAt(each), settingsAt(shared)))
+  return Math.max(...(changed.length === 0 ? newestVersions : changed))
 }
 
 /**
  * Returns the module and the settings that a released folder inherits from version `base`. Throws if the source version has another
  * contract, because a folder has no upgrade code.
  */
-async function inheritedProgram(
-  { log, published }: Knowledge,
+async function loadInheritedProgram(
+  { log, published }: PlannerContext,
   base: number,
   sourceVersion: number,
   folder: string
 ): Promise<BuiltClass> {
-  const [first, ...others] = [...classesAt(log, base).values()].filter(each => each.program !== undefined)
+  const [first, ...others] = [...classesAtVersion(log, base).values()].filter(each => each.program !== undefined)
   if (first === undefined || others.length > 0)
-    throw badInput(
+    throw createBadInputError(
       `${folder} is not a module, but the network has ${first === undefined ? 'no program' : 'several programs'}: name a module instead.`
     )
-  if (classesAt(log, sourceVersion).get(first.newClass)?.contract !== first.contract)
-    throw badInput(
+  if (classesAtVersion(log, sourceVersion).get(first.newClass)?.contract !== first.contract)
+    throw createBadInputError(
       `${folder} would get the contract of version ${base}, but version ${sourceVersion} has another one. Release the module with the upgrade again, or first take version ${base} back with instar revert.`
     )
   return published.at(first.newClass, base)
 }
 
 /** Returns hints that name the live peers that will not get the release, because an earlier version has failed there and cannot be skipped. */
-function leftOutHints({ log, descriptor }: Draft, status: PeerStatus): string[] {
+function warnOfBlockedPeers({ log, descriptor }: ReleaseDraft, status: PeerStatus): string[] {
   return channelsOf(descriptor)
-    .flatMap(channel => badVersionsOf(log, status, channel))
+    .flatMap(channel => listBadVersions(log, status, channel))
     .flatMap(({ version, channel }) => {
-      const peers = livePeersOf(status)
-        .filter(each => channelOf(each) === channel && each.floor < version && troubleAt(each, version) !== undefined)
-        .filter(each => failureAt(each, version) === undefined || !canSkip(log, status, each, version))
-      const names = peers.slice(0, 3).map(each => shortPeer(each.peer))
+      const peers = listLiveServiceMembers(status)
+        .filter(
+          each =>
+            channelOf(each) === channel &&
+            each.floor < version &&
+            describeFailureOrInconclusive(each, version) !== undefined
+        )
+        .filter(
+          each => describePeerFailure(each, version) === undefined || !canPeerSkipVersion(log, status, each, version)
+        )
+      const names = peers.slice(0, 3).map(each => shortenPeerId(each.peer))
       return peers.length === 0
         ? []
-        : `Version ${version} has not passed at ${plural(peers.length, 'peer')} (${names.join(', ')}), and this release waits behind it there. To let those peers skip it, add --supersedes ${version}.`
+        : `Version ${version} has not passed at ${formatCount(peers.length, 'peer')} (${names.join(', ')}), and this release waits behind it there. To let those peers skip it, add --supersedes ${version}.`
     })
 }
 
 /** Lists the settings of a program that differ from what live peers run. Inherited settings are easy to overlook. */
-function changeHints({ descriptor, log }: Draft, status: PeerStatus): string[] {
-  const peers = livePeersOf(status).filter(
-    each => each.running < descriptor.version && getsVersion(log, each, descriptor.version)
+function describeSettingChanges({ descriptor, log }: ReleaseDraft, status: PeerStatus): string[] {
+  const peers = listLiveServiceMembers(status).filter(
+    each => each.running < descriptor.version && takesPartInRollOut(log, each, descriptor.version)
   )
   return [...Map.groupBy(peers, each => `${each.running} ${each.class}`).values()].flatMap(same => {
     const { running, class: name } = same[0] ?? { running: 1, class: '' }
-    const before = settingsOf(classesAt(log, running).get(name))
-    const after = settingsOf(descriptor.classes.find(each => each.oldClass === name))
+    const before = flattenProgramSettings(classesAtVersion(log, running).get(name))
+    const after = flattenProgramSettings(descriptor.classes.find(each => each.oldClass === name))
     if (before === undefined || after === undefined) return []
     const shown = (value: unknown): string => (value === undefined ? 'the default' : JSON.stringify(value))
     // A peer runs the `settled` check of its current version, so a new check does not apply to this upgrade. The current code might always
@@ -294,20 +349,25 @@ function changeHints({ descriptor, log }: Draft, status: PeerStatus): string[] {
       .filter(key => !isSameJson(before[key], after[key]))
       .map(
         key =>
-          `At ${plural(same.length, 'live peer')} with version ${running}, \`${key}\` changes from ${shown(before[key])} to ${shown(after[key])}.${late(key)}`
+          `At ${formatCount(same.length, 'live peer')} with version ${running}, \`${key}\` changes from ${shown(before[key])} to ${shown(after[key])}.${late(key)}`
       )
   })
 }
 
-function settingsOf(upgrade: ClassUpgrade | undefined): Record<string, unknown> | undefined {
+function flattenProgramSettings(upgrade: ClassUpgrade | undefined): Record<string, unknown> | undefined {
   if (upgrade?.program === undefined) return undefined
   const { migrate: _migrate, reverse: _reverse, chosen: _chosen, processes = {}, ...main } = upgrade.program
-  const ofProcesses = Object.entries(processes).flatMap(([name, process]) => fieldsOf(process, `processes.${name}.`))
-  return { ...Object.fromEntries([...fieldsOf(main, ''), ...ofProcesses]), durability: upgrade.durability }
+  const ofProcesses = Object.entries(processes).flatMap(([name, process]) =>
+    flattenProcessSettings(process, `processes.${name}.`)
+  )
+  return {
+    ...Object.fromEntries([...flattenProcessSettings(main, ''), ...ofProcesses]),
+    durability: upgrade.durability
+  }
 }
 
 /** Flattens the settings of a process into name–value pairs. Each environment variable gets its own pair, because an image has many. */
-function fieldsOf(
+function flattenProcessSettings(
   { files: _files, env = {}, image, ...others }: Pick<Program, 'env' | 'image'> & { readonly files?: unknown },
   prefix: string
 ): Array<[string, unknown]> {

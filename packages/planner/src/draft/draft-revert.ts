@@ -1,93 +1,96 @@
 import {
   channelOf,
-  channelsOfLog,
-  classesAt,
-  entryOf,
-  isRevertible,
-  isRevertibleTo,
+  classesAtVersion,
+  findInstarUpdate,
+  findStateLayoutVersion,
+  formatCount,
   isRevertibleToSnapshot,
+  isRevertibleToVersion,
+  isRevertibleWithCurrentData,
   isSameJson,
-  isSwitching,
-  layoutOf,
-  newestOf,
-  plural,
-  shortPeer,
+  isSwitchingPhase,
+  listChannelUpgradePath,
+  listReleasedChannels,
+  newestVersionInChannel,
+  shortenPeerId,
   stableChannel,
-  updateAt,
-  upgradePathOf,
+  versionEntryOf,
   type VersionLog
 } from '@instar/core'
-import { draftUpgrade, type Draft } from './draft-upgrade.js'
-import { codeOf, type ModuleFrom } from './superseding.js'
-import { placeAfter, type PlaceOnPath } from './place-on-path.js'
+import { draftUpgrade, type ReleaseDraft } from './draft-upgrade.js'
+import { classCodeIdentity, type ModuleWithSourceVersion } from './superseding.js'
+import { computeReleasePosition, type ReleasePosition } from './place-on-path.js'
 import {
-  admittedPeersOf,
-  badVersionsOf,
-  isRollingBack,
-  serviceVersionAt,
+  findLastServiceVersion,
+  isPeerRollingBack,
+  listBadVersions,
+  listServiceMembers,
   type PeerProgress
 } from '../roll-out/roll-out.js'
-import { badInput, type Knowledge, type ReleaseTerms } from './inputs.js'
-import { assertNotBlocked } from './channel-checks.js'
-import { publishedCodeAt } from './steps.js'
-import { stepHints } from '../roll-out/predictions.js'
+import { createBadInputError, type PlannerContext, type ReleaseSettings } from './inputs.js'
+import { assertReleaseNotBlocked } from './channel-checks.js'
+import { loadPublishedClassWithSteps } from './steps.js'
+import { describeStepPlans } from '../roll-out/predictions.js'
 
-// Decides what `instar revert` does. The command halts the version that `revertTargetOf` returns, waits for the rollbacks, and then calls
+// Decides what `instar revert` does. The command halts the version that `findRevertTarget` returns, waits for the rollbacks, and then calls
 // `draftRevert`.
 
 /** The values of `instar revert --on`, each with its description. They select the data on which the old release of a program runs. */
-export const revertData = {
+export const revertDataDescriptions = {
   current: 'runs the old release on the current data, which it may refuse or misread',
   snapshot:
     'returns to the data from before the upgrade and sets all newer writes aside, at each peer whose operator approves'
 }
-export type RevertData = keyof typeof revertData
+export type RevertDataChoice = keyof typeof revertDataDescriptions
 
-const passedUpdate = 'no peer rolls its data back across an update of Instar'
+const acrossUpdateReason = 'no peer rolls its data back across an update of Instar'
 
 /** The author's choices for a revert. */
-export interface RevertChoices extends Omit<ReleaseTerms, 'title'> {
-  readonly on?: RevertData | undefined
+export interface RevertChoices extends Omit<ReleaseSettings, 'title'> {
+  readonly on?: RevertDataChoice | undefined
 }
 
 /** The target of a revert in one channel. The revert halts `version`, and restores the code of version `place.mainBase`. */
 export interface RevertTarget {
   readonly version: number
   readonly channel: string
-  readonly place: PlaceOnPath
+  readonly place: ReleasePosition
 }
 
 /**
  * Returns the channels that a revert affects. A halt stops a version in all channels, so these are all channels that have the same newest
  * version.
  */
-export function channelsToRevert(log: VersionLog, named: readonly string[] = channelsOfLog(log)): readonly string[] {
-  const newest = Math.max(...named.map(each => newestOf(log, each) ?? 0))
-  if (newest > 0) return channelsOfLog(log).filter(each => newestOf(log, each) === newest)
-  throw badInput(`There is nothing to revert, because the channel ${named.join(' or ')} has no release.`)
+export function listChannelsToRevert(
+  log: VersionLog,
+  named: readonly string[] = listReleasedChannels(log)
+): readonly string[] {
+  const newest = Math.max(...named.map(each => newestVersionInChannel(log, each) ?? 0))
+  if (newest > 0) return listReleasedChannels(log).filter(each => newestVersionInChannel(log, each) === newest)
+  throw createBadInputError(`There is nothing to revert, because the channel ${named.join(' or ')} has no release.`)
 }
 
 /**
  * Determines which version a revert halts, and which version's code it restores.
  * @throws InstarError BadInput if there is nothing to revert, or the choice in `on` is not possible
  */
-export function revertTargetOf(
-  { log, status }: Knowledge,
-  on: RevertData | undefined,
+export function findRevertTarget(
+  { log, status }: PlannerContext,
+  on: RevertDataChoice | undefined,
   channel = stableChannel
 ): RevertTarget {
-  const version = serviceVersionAt(log, newestOf(log, channel) ?? 1)
-  const first = badVersionsOf(log, status, channel).find(each => !each.isResumed)?.version ?? version
-  const mainBase = upgradePathOf(log, channel).findLast(each => each < first) ?? 1
-  const place = placeAfter(log, { [channel]: mainBase })
-  const members = listMembers(status, channel)
+  const version = findLastServiceVersion(log, newestVersionInChannel(log, channel) ?? 1)
+  const first = listBadVersions(log, status, channel).find(each => !each.isResumed)?.version ?? version
+  const mainBase = listChannelUpgradePath(log, channel).findLast(each => each < first) ?? 1
+  const place = computeReleasePosition(log, { [channel]: mainBase })
+  const members = listChannelMembers(status, channel)
   // Allow a second revert with `--on`. One kind of rollback can fail at a peer, and the authors then try the other kind.
-  const isSecondTry = on !== undefined && members.some(each => isBadCode(log, each.class, each.running, place))
-  if (version === 1 || (entryOf(log, version).descriptor.reverts !== undefined && !isSecondTry))
-    throw badInput(
+  const isSecondTry = on !== undefined && members.some(each => hasCodeToRevert(log, each.class, each.running, place))
+  if (version === 1 || (versionEntryOf(log, version).descriptor.reverts !== undefined && !isSecondTry))
+    throw createBadInputError(
       `There is nothing to revert, because version ${version} is ${version === 1 ? 'the first version' : 'already a revert'}: publish other code with instar release.`
     )
-  if (on !== undefined) assertPossible(on, log, place, members)
+  if (on !== undefined) assertRevertChoicePossible(on, log, place, members)
   return { version, channel, place }
 }
 
@@ -97,31 +100,33 @@ export function revertTargetOf(
  */
 export type RevertOutcome =
   | { readonly outcome: 'done' }
-  | { readonly outcome: 'publish'; readonly draft: Draft }
+  | { readonly outcome: 'publish'; readonly draft: ReleaseDraft }
   | { readonly outcome: 'stays'; readonly peer: string; readonly error: string; readonly next: string }
 
 /** Drafts the version that brings the old code back to the peers that the halt has not rolled back. @throws InstarError BadInput */
 export async function draftRevert(
   { channel, place }: RevertTarget,
   choices: RevertChoices,
-  knowledge: Knowledge
+  context: PlannerContext
 ): Promise<RevertOutcome> {
-  const { log, status } = knowledge
-  const kept = listMembers(status, channel).filter(
-    each => !isRollingBack(each) && isBadCode(log, each.class, each.running, place)
+  const { log, status } = context
+  const kept = listChannelMembers(status, channel).filter(
+    each => !isPeerRollingBack(each) && hasCodeToRevert(log, each.class, each.running, place)
   )
   const [first] = kept
   if (first === undefined) return { outcome: 'done' }
-  if (choices.on !== undefined || kept.some(each => canGoBack(log, each, place.mainBase)))
-    return { outcome: 'publish', draft: await draftPrevious(place, choices, knowledge) }
+  if (choices.on !== undefined || kept.some(each => canRevertPeer(log, each, place.mainBase)))
+    return { outcome: 'publish', draft: await draftPreviousCode(place, choices, context) }
   const { peer, running } = first
   const lacks =
-    classesAt(log, running).get(first.class)?.program === undefined
+    classesAtVersion(log, running).get(first.class)?.program === undefined
       ? 'reverse transform and no twin that is still served'
       : 'reverse migration'
-  const cause = updateAt(log, running) === undefined ? `it has no ${lacks}` : passedUpdate
-  const error = `Version ${serviceVersionAt(log, running)} stays at ${plural(kept.length, 'peer')}, such as ${shortPeer(peer)}: its state may have another layout, and ${cause}`
-  const offers = revertDataAt(log, first.class, running, place).map(on => `instar revert --on ${on} ${revertData[on]}.`)
+  const cause = findInstarUpdate(log, running) === undefined ? `it has no ${lacks}` : acrossUpdateReason
+  const error = `Version ${findLastServiceVersion(log, running)} stays at ${formatCount(kept.length, 'peer')}, such as ${shortenPeerId(peer)}: its state may have another layout, and ${cause}`
+  const offers = listRevertDataChoices(log, first.class, running, place).map(
+    on => `instar revert --on ${on} ${revertDataDescriptions[on]}.`
+  )
   const next =
     offers.join(' ') ||
     `Write an upgrade (defineUpgrade) from version ${running} to the old class, with a transform that converts the state back. Then run instar release <old code> --from ${running}=<upgrade>. If the old code reads the new state as it is, write --reads ${running} instead.`
@@ -132,11 +137,11 @@ export async function draftRevert(
  * Returns the members of a channel. A member that has begun an upgrade counts as running the new version, because it may announce its trial
  * much later.
  */
-function listMembers(status: Knowledge['status'], channel: string): PeerProgress[] {
-  return admittedPeersOf(status)
+function listChannelMembers(status: PlannerContext['status'], channel: string): PeerProgress[] {
+  return listServiceMembers(status)
     .filter(each => channelOf(each) === channel)
     .map(member => {
-      const begun = member.versions.find(({ phase }) => isSwitching(phase) && phase !== 'rollingBack')
+      const begun = member.versions.find(({ phase }) => isSwitchingPhase(phase) && phase !== 'rollingBack')
       return { ...member, running: Math.max(member.running, begun?.version ?? 0) }
     })
 }
@@ -145,88 +150,120 @@ function listMembers(status: Knowledge['status'], channel: string): PeerProgress
  * Whether a revert to `mainBase` must replace the code that a class has at `version`. False if that version is itself a revert to the same
  * old code.
  */
-function isBadCode(log: VersionLog, name: string, version: number, { mainBase, supersedes }: PlaceOnPath): boolean {
+function hasCodeToRevert(
+  log: VersionLog,
+  name: string,
+  version: number,
+  { mainBase, supersedes }: ReleasePosition
+): boolean {
   if (!supersedes.includes(version)) return false
-  const [good, now] = [mainBase, version].map(each => classesAt(log, each).get(name))
-  const isOldCode = isSameJson(codeOf(now), codeOf(good))
-  return now !== good && !(entryOf(log, serviceVersionAt(log, version)).descriptor.reverts !== undefined && isOldCode)
+  const [good, now] = [mainBase, version].map(each => classesAtVersion(log, each).get(name))
+  const isOldCode = isSameJson(classCodeIdentity(now), classCodeIdentity(good))
+  return (
+    now !== good &&
+    !(versionEntryOf(log, findLastServiceVersion(log, version)).descriptor.reverts !== undefined && isOldCode)
+  )
 }
 
 /** Returns the values of `--on` that work for the peers that run a class at `version`. */
-function revertDataAt(log: VersionLog, name: string, version: number, place: PlaceOnPath): RevertData[] {
-  const [good, now] = [place.mainBase, version].map(each => classesAt(log, each).get(name))
-  if (now?.program === undefined || !isBadCode(log, name, version, place)) return []
+function listRevertDataChoices(
+  log: VersionLog,
+  name: string,
+  version: number,
+  place: ReleasePosition
+): RevertDataChoice[] {
+  const [good, now] = [place.mainBase, version].map(each => classesAtVersion(log, each).get(name))
+  if (now?.program === undefined || !hasCodeToRevert(log, name, version, place)) return []
   const works = {
     current: good?.program !== undefined && good.contract === now.contract,
-    snapshot: isRevertibleToSnapshot(now) && updateAt(log, version) === undefined
+    snapshot: isRevertibleToSnapshot(now) && findInstarUpdate(log, version) === undefined
   }
   return (['current', 'snapshot'] as const).filter(way => works[way])
 }
 
-function assertPossible(on: RevertData, log: VersionLog, place: PlaceOnPath, members: readonly PeerProgress[]): void {
+function assertRevertChoicePossible(
+  on: RevertDataChoice,
+  log: VersionLog,
+  place: ReleasePosition,
+  members: readonly PeerProgress[]
+): void {
   const upgraded = members.filter(each => each.reachable && each.running > place.mainBase)
-  if (on === 'snapshot' && upgraded.some(each => updateAt(log, each.running) !== undefined))
-    throw badInput(`--on snapshot does not work, because ${passedUpdate}: run instar revert without --on.`)
+  if (on === 'snapshot' && upgraded.some(each => findInstarUpdate(log, each.running) !== undefined))
+    throw createBadInputError(
+      `--on snapshot does not work, because ${acrossUpdateReason}: run instar revert without --on.`
+    )
   for (const version of place.supersedes)
-    for (const name of classesAt(log, version).keys()) if (revertDataAt(log, name, version, place).includes(on)) return
+    for (const name of classesAtVersion(log, version).keys())
+      if (listRevertDataChoices(log, name, version, place).includes(on)) return
   const which =
     on === 'current'
       ? 'whose contract has not changed'
       : 'that is not replicated, and was not released with --back none'
-  throw badInput(`--on ${on} works only for a program ${which}: run instar revert without --on.`)
+  throw createBadInputError(`--on ${on} works only for a program ${which}: run instar revert without --on.`)
 }
 
-function canGoBack(log: VersionLog, { class: name, running, served }: PeerProgress, mainBase: number): boolean {
-  if (layoutOf(log, name, running) === layoutOf(log, name, mainBase)) return true
-  if (updateAt(log, running) !== undefined) return false
-  const upgrade = classesAt(log, running).get(name)
+function canRevertPeer(log: VersionLog, { class: name, running, served }: PeerProgress, mainBase: number): boolean {
+  if (findStateLayoutVersion(log, name, running) === findStateLayoutVersion(log, name, mainBase)) return true
+  if (findInstarUpdate(log, running) !== undefined) return false
+  const upgrade = classesAtVersion(log, running).get(name)
   return (
     upgrade !== undefined &&
-    isRevertibleTo(log, upgrade, running, mainBase) &&
+    isRevertibleToVersion(log, upgrade, running, mainBase) &&
     (upgrade.past !== 'twin' || served?.[0] !== running)
   )
 }
 
 /** Returns the code of version `mainBase` for each class that has changed since, with the source versions that `--on` adds or removes. */
-async function previousModules(
-  knowledge: Knowledge,
-  place: PlaceOnPath,
-  on: RevertData | undefined
-): Promise<ModuleFrom[]> {
-  const [{ log }, { mainBase }] = [knowledge, place]
-  const modules: ModuleFrom[] = []
-  for (const [name, good] of classesAt(log, mainBase)) {
-    const changed = place.supersedes.filter(version => classesAt(log, version).get(name) !== good)
+async function loadPreviousModules(
+  context: PlannerContext,
+  place: ReleasePosition,
+  on: RevertDataChoice | undefined
+): Promise<ModuleWithSourceVersion[]> {
+  const [{ log }, { mainBase }] = [context, place]
+  const modules: ModuleWithSourceVersion[] = []
+  for (const [name, good] of classesAtVersion(log, mainBase)) {
+    const changed = place.supersedes.filter(version => classesAtVersion(log, version).get(name) !== good)
     if (changed.length === 0) continue
-    const chosen = changed.filter(version => on !== undefined && revertDataAt(log, name, version, place).includes(on))
-    const module = { ...(await publishedCodeAt(knowledge, name, mainBase)), notFrom: on === 'snapshot' ? chosen : [] }
-    const reverted = changed.filter(version => !isBadCode(log, name, version, place))
+    const chosen = changed.filter(
+      version => on !== undefined && listRevertDataChoices(log, name, version, place).includes(on)
+    )
+    const module = {
+      ...(await loadPublishedClassWithSteps(context, name, mainBase)),
+      notFrom: on === 'snapshot' ? chosen : []
+    }
+    const reverted = changed.filter(version => !hasCodeToRevert(log, name, version, place))
     const sourceVersions = [mainBase, ...reverted, ...(on === 'current' ? chosen : [])]
     modules.push(...sourceVersions.map(from => ({ ...module, from })))
   }
   return modules
 }
 
-async function draftPrevious(place: PlaceOnPath, choices: RevertChoices, knowledge: Knowledge): Promise<Draft> {
-  const { log } = knowledge
+async function draftPreviousCode(
+  place: ReleasePosition,
+  choices: RevertChoices,
+  context: PlannerContext
+): Promise<ReleaseDraft> {
+  const { log } = context
   const { on } = choices
-  const modules = await previousModules(knowledge, place, on)
+  const modules = await loadPreviousModules(context, place, on)
   const built = await draftUpgrade({
     // If the state has the old code's own layout, even a program can roll back without loss (`exact`). With `--on current`, the old code
     // runs on newer data, so the default applies, which takes a snapshot.
     back: on === 'current' ? undefined : 'exact',
     ...choices,
-    ...knowledge,
+    ...context,
     reverts: on === 'snapshot' ? on : true,
     title: `Revert to version ${place.mainBase}`,
     place,
     modules,
     reads: modules.flatMap(each => each.from ?? [])
   })
-  assertNotBlocked(built.log, knowledge.status)
+  assertReleaseNotBlocked(built.log, context.status)
   const hints = (built.descriptor.withoutUpgradeFrom ?? []).flatMap(version =>
-    [...classesAt(log, version).values()]
-      .filter(each => isRevertible(each) && entryOf(log, version).descriptor.classes.includes(each))
+    [...classesAtVersion(log, version).values()]
+      .filter(
+        each => isRevertibleWithCurrentData(each) && versionEntryOf(log, version).descriptor.classes.includes(each)
+      )
       .filter(each => on !== 'snapshot' || !isRevertibleToSnapshot(each))
       .map(({ adds, loses = 'the data that only this version can store.' }) =>
         adds === undefined
@@ -236,7 +273,7 @@ async function draftPrevious(place: PlaceOnPath, choices: RevertChoices, knowled
   )
   if (on !== undefined)
     hints.push(
-      `This revert ${revertData[on]}${on === 'snapshot' ? ` with instar peer approve ${built.descriptor.version}` : ''}.`
+      `This revert ${revertDataDescriptions[on]}${on === 'snapshot' ? ` with instar peer approve ${built.descriptor.version}` : ''}.`
     )
-  return { ...built, hints: [...hints, ...stepHints(built.log, knowledge.status)] }
+  return { ...built, hints: [...hints, ...describeStepPlans(built.log, context.status)] }
 }

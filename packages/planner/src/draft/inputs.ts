@@ -1,15 +1,15 @@
 // The inputs of a draft: the author's built code and options, and what the local peer knows about the network.
 
-import type { BuiltBundle, ModuleFacts, ProgramFiles } from '@instar/bundler'
+import type { BuiltBundle, ModuleMetadata, ProgramFiles } from '@instar/bundler'
 import {
-  defined,
   InstarError,
+  omitUndefined,
   type ClassUpgrade,
-  type Health,
-  type Needs,
+  type DeclaredHealthPolicy,
+  type MigrationSteps,
   type Program,
-  type Steps,
   type Strategy,
+  type SystemRequirements,
   type VersionLog
 } from '@instar/core'
 import type { PeerStatus } from '@instar/node/control'
@@ -17,7 +17,7 @@ import type { PeerStatus } from '@instar/node/control'
 /** The built code of an author's module, or of a class in a published version. `source` is its name in messages. */
 export interface BuiltClass {
   readonly built: BuiltBundle
-  readonly facts: ModuleFacts
+  readonly facts: ModuleMetadata
   readonly builtProgram?: BuiltProgram | undefined
   /** The contracts that the class calls, if it is the class of a published version. */
   readonly publishedCalls?: ClassUpgrade['calls']
@@ -29,8 +29,8 @@ export interface BuiltClass {
 export interface BuiltProgram {
   readonly program: Program
   readonly bundles: readonly ProgramFiles[]
-  /** The step files in the folder `migrations`, with their hashes; see `Steps.files`. */
-  readonly steps?: Steps['files'] | undefined
+  /** The step files in the folder `migrations`, with their hashes; see `MigrationSteps.files`. */
+  readonly steps?: MigrationSteps['files'] | undefined
   /** The step files that the previous release already contained as ordinary files, because it did not set `migrations`. */
   readonly shipped?: readonly string[]
   readonly hints: readonly string[]
@@ -44,7 +44,7 @@ export interface BuiltSchedule {
 }
 
 /** The options of a roll-out. All durations are in milliseconds. */
-export interface UpgradeTerms {
+export interface UpgradeSettings {
   readonly notes: string
   readonly deadline: number
   readonly deadlineSpread: number
@@ -52,11 +52,11 @@ export interface UpgradeTerms {
   readonly retireAfter: number
   readonly retireBy?: number | undefined
   readonly stable: number
-  readonly health?: Health | undefined
+  readonly health?: DeclaredHealthPolicy | undefined
   /** The data that the release removes on purpose, besides what its module declares. */
   readonly drops?: readonly string[] | undefined
   readonly probation: number
-  readonly needs?: Needs | undefined
+  readonly needs?: SystemRequirements | undefined
   /**
    * Whether acknowledged writes survive only a process crash (`os`) or also a power cut (`disk`). By default, each class keeps its setting.
    */
@@ -75,7 +75,7 @@ export interface NamedSourceVersion {
 }
 
 /** The command-line options that say on which versions a release is built, and whose data it can read (§4). */
-export interface RepairOptions {
+export interface SourceVersionOptions {
   readonly supersedes?: number | 'none' | undefined
   readonly from?: readonly NamedSourceVersion[]
   readonly channel?: readonly string[]
@@ -85,16 +85,16 @@ export interface RepairOptions {
   readonly ends?: number | undefined
   /**
    * The values of `--had`. Maps a step file to the earlier step or version number that has made the same change, or to `none` if the step
-   * is new. See {@link otherSteps}.
+   * is new. See {@link allOtherStepsKey}.
    */
   readonly had?: Readonly<Record<string, string>>
 }
 
 /** The key under which `had` stores a bare `--had none`, which declares that all steps without their own entry are new. */
-export const otherSteps = '*'
+export const allOtherStepsKey = '*'
 
 /** What the local peer knows about the versions and the members. */
-export interface Knowledge {
+export interface PlannerContext {
   readonly log: VersionLog
   readonly status: PeerStatus
   readonly published: {
@@ -104,29 +104,29 @@ export interface Knowledge {
 }
 
 /** The author's settings for a version, such as its title and schedule. */
-export interface ReleaseTerms extends UpgradeTerms {
+export interface ReleaseSettings extends UpgradeSettings {
   readonly title: string
   readonly schedule: BuiltSchedule
   readonly nowMs: number
 }
 
 /** Returns the error for code or options that the author must correct. */
-export function badInput(message: string): InstarError {
+export function createBadInputError(message: string): InstarError {
   return new InstarError('BadInput', message)
 }
 
 /** The name of the class in the module that Instar generates for a program that is released without a module. */
-export const routelessClass = 'Program'
+export const generatedProgramClassName = 'Program'
 
 /** Strips the upgrade code from a module and keeps only its new class, so that the module can be released as a patch. */
-export function withoutUpgrade(module: BuiltClass): BuiltClass {
+export function stripUpgradeCode(module: BuiltClass): BuiltClass {
   const { newClass, contract, state, config, uses } = module.facts
   const facts = {
     kind: 'class',
     newClass,
     contract,
     state,
-    ...defined({ config, uses }),
+    ...omitUndefined({ config, uses }),
     transform: 'none',
     compatible: false
   } as const

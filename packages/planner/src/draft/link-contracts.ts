@@ -1,29 +1,29 @@
-import type { CallFacts, ContractFacts, ModuleFacts } from '@instar/bundler'
+import type { ContractSummary, DeclaredCallSummary, ModuleMetadata } from '@instar/bundler'
 import {
-  classesAt,
-  contractIdAt,
-  contractIdOf,
-  defined,
+  buildPastSimulationChain,
+  classesAtVersion,
+  findCalledContractId,
+  findContractIdAtVersion,
   findLineage,
-  pastChain,
+  findSupersedingVersion,
+  listVersionsWithContract,
+  omitUndefined,
   sha256Hex,
   sourceVersionOf,
-  supersederOf,
   toCanonicalJson,
-  versionsWithContract,
   type CalledClass,
   type ClassUpgrade,
   type InstarError,
   type Json,
   type VersionLog
 } from '@instar/core'
-import { badInput, type BuiltClass } from './inputs.js'
+import { type BuiltClass, createBadInputError } from './inputs.js'
 
 // A module contains copies of the contracts that it calls, but no version numbers. These functions match each copy to a published contract,
 // by the hashes in the descriptors. So the build needs no code of other classes, and peers never compare contracts.
 
 /** Returns the SHA-256 hash of a contract's name and methods, as stored in `ClassUpgrade.contract`. */
-export function contractHash({ name, methods }: ContractFacts): string {
+export function hashContract({ name, methods }: ContractSummary): string {
   return sha256Hex(toCanonicalJson({ name, methods } as unknown as Json))
 }
 
@@ -34,20 +34,21 @@ export function contractHash({ name, methods }: ContractFacts): string {
  * @param lowestServed the lowest version that a peer of this class still serves
  * @throws InstarError BadInput if a contract is unknown or ambiguous
  */
-export function linkContracts(
+export function resolveCalledContracts(
   log: VersionLog,
   upgrade: ClassUpgrade,
   module: BuiltClass,
   lowestServed: number
 ): ClassUpgrade {
   const { facts, source } = module
-  const find = (calls: readonly CallFacts[] | undefined) => calls?.map(each => findCalled(log, each, source))
+  const find = (calls: readonly DeclaredCallSummary[] | undefined) =>
+    calls?.map(each => findCalledClass(log, each, source))
   const start = sourceVersionOf(upgrade, log.length)
-  const replaced = (mended: ModuleFacts): number[] => upgradesLike(log, upgrade.oldClass, start, mended)
+  const replaced = (mended: ModuleMetadata): number[] => findMatchingUpgrades(log, upgrade.oldClass, start, mended)
   const listed = (facts.simulations ?? []).map((mended, index) => {
     const [version, ...others] = replaced(mended)
     if (version !== undefined && others.length === 0) return { version, index, mended }
-    throw badInput(
+    throw createBadInputError(
       `Entry ${index + 1} of \`simulations\` in ${source} matches ${version === undefined ? 'no upgrade' : 'several upgrades'} whose old version peers can serve. It needs the two contracts and the model of exactly one: correct or remove it.`
     )
   })
@@ -59,10 +60,10 @@ export function linkContracts(
     : []
   const simulations = [...own, ...listed]
     .filter(({ version }) => version > lowestServed)
-    .map(({ mended, ...place }) => ({ ...place, ...defined({ calls: find(mended.simulationCalls) }) }))
+    .map(({ mended, ...place }) => ({ ...place, ...omitUndefined({ calls: find(mended.simulationCalls) }) }))
   return {
     ...upgrade,
-    ...defined({
+    ...omitUndefined({
       calls: module.publishedCalls ?? find(facts.calls),
       simulationCalls: (upgrade.future ?? upgrade.past) && find(facts.simulationCalls),
       simulations: simulations.length === 0 ? undefined : simulations
@@ -76,60 +77,70 @@ export function linkContracts(
  * distinguishes the two cases.
  * @throws InstarError BadInput
  */
-export function assertNotRepeated(log: VersionLog, { facts, built, source }: BuiltClass, start: number): void {
+export function assertUpgradeNotRepeated(log: VersionLog, { facts, built, source }: BuiltClass, start: number): void {
   if (facts.transform === 'none') return
-  const version = upgradesLike(log, facts.oldClass, start, facts).find(
-    each => supersederOf(log, each) === undefined && classesAt(log, each).get(facts.newClass)?.entry === built.entry
+  const version = findMatchingUpgrades(log, facts.oldClass, start, facts).find(
+    each =>
+      findSupersedingVersion(log, each) === undefined &&
+      classesAtVersion(log, each).get(facts.newClass)?.entry === built.entry
   )
   if (version === undefined) return
-  throw badInput(
+  throw createBadInputError(
     `${source} looks like the upgrade to version ${version}, and would convert the state a second time. To fix that upgrade, list it in the \`simulations\` of a patch. If it is a further upgrade, add --from ${start}=${source}.`
   )
 }
 
 /** Returns the error for a module that calls a contract which no version has. */
-export function unknownContract(source: string, { contract: { name }, version }: CallFacts): InstarError {
-  return badInput(
+export function createUnknownContractError(
+  source: string,
+  { contract: { name }, version }: DeclaredCallSummary
+): InstarError {
+  return createBadInputError(
     `${source} calls a contract of ${name} that ${version === undefined ? 'no version of the network has' : `version ${version} does not have`}. Its methods and validators must be those of a published contract: import that contract, or publish its class too.`
   )
 }
 
-function findCalled(log: VersionLog, call: CallFacts, source: string): CalledClass {
+function findCalledClass(log: VersionLog, call: DeclaredCallSummary, source: string): CalledClass {
   const { name } = call.contract
-  const found = idsLike(log, call.contract).flatMap(id => {
-    const versions = versionsWithContract(log, name, id)
+  const found = findMatchingContractIds(log, call.contract).flatMap(id => {
+    const versions = listVersionsWithContract(log, name, id)
     if (call.version !== undefined && !versions.some(each => each.version === call.version)) return []
-    return versions.findLast(each => supersederOf(log, each.version) === undefined) ?? []
+    return versions.findLast(each => findSupersedingVersion(log, each.version) === undefined) ?? []
   })
   const [first, ...others] = found
-  if (first === undefined) throw unknownContract(source, call)
+  if (first === undefined) throw createUnknownContractError(source, call)
   if (others.length === 0) return first
-  throw badInput(
+  throw createBadInputError(
     `${source} calls a contract of ${name}, and those of the versions ${found.map(each => each.version).join(' and ')} look the same. Say which one it means: calls: [{ contract, version: ${first.version} }].`
   )
 }
 
 /** Returns the ids of all published contracts that have these methods and JSON Schemas. */
-function idsLike(log: VersionLog, contract: ContractFacts): Array<string | undefined> {
-  const hash = contractHash(contract)
+function findMatchingContractIds(log: VersionLog, contract: ContractSummary): Array<string | undefined> {
+  const hash = hashContract(contract)
   const versions = log.filter(({ descriptor }) => descriptor.classes.some(each => each.contract === hash))
-  return [...new Set(versions.map(({ version }) => contractIdOf(log, { className: contract.name, version })))]
+  return [...new Set(versions.map(({ version }) => findCalledContractId(log, { className: contract.name, version })))]
 }
 
 /**
  * Returns the versions up to `start` whose past simulation object has the same model and contracts as the corrected upgrade `mended`. The
  * newest comes first.
  */
-function upgradesLike(log: VersionLog, className: string | undefined, start: number, mended: ModuleFacts): number[] {
+function findMatchingUpgrades(
+  log: VersionLog,
+  className: string | undefined,
+  start: number,
+  mended: ModuleMetadata
+): number[] {
   const lineage = className === undefined ? undefined : findLineage(log, className, start)
   if (lineage === undefined || mended.oldContract === undefined) return []
-  const [from, to] = [idsLike(log, mended.oldContract), idsLike(log, mended.contract)]
-  return pastChain(log, lineage, start, lineage.since)
+  const [from, to] = [findMatchingContractIds(log, mended.oldContract), findMatchingContractIds(log, mended.contract)]
+  return buildPastSimulationChain(log, lineage, start, lineage.since)
     .found.filter(
       ({ version, upgrade }) =>
         upgrade.past === mended.past &&
-        from.includes(contractIdAt(log, lineage, sourceVersionOf(upgrade, version))) &&
-        to.includes(contractIdAt(log, lineage, version))
+        from.includes(findContractIdAtVersion(log, lineage, sourceVersionOf(upgrade, version))) &&
+        to.includes(findContractIdAtVersion(log, lineage, version))
     )
     .map(each => each.version)
 }

@@ -2,32 +2,37 @@
 // the later versions of that channel. It can also include the changes of versions from other channels. In a network without channels, the
 // release has one base, and supersedes all versions above it.
 import {
-  ancestryOf,
-  baseOf,
-  belongsTo,
+  baseVersionInChannel,
   channelOf,
   channelsOf,
-  channelsOfLog,
-  classesAt,
-  entryOf,
+  classesAtVersion,
+  findInstarUpdate,
   findLineage,
   hasChannels,
-  hasNoPath,
-  lacksUpgrade,
-  newestOf,
+  isVersionInChannel,
+  lacksUpgradePathInChannel,
+  listChannelUpgradePath,
+  listReleasedChannels,
+  listUpgradePathToVersion,
+  listVersionsWithAncestors,
+  newestVersionInChannel,
+  previousVersionOnPath,
+  repairLacksUpgrade,
   stableChannel,
-  updateAt,
-  upgradePathOf,
-  upgradePathTo,
-  versionBefore,
+  versionEntryOf,
   type VersionLog
 } from '@instar/core'
 import type { PeerStatus } from '@instar/node/control'
-import { admittedPeersOf, badVersionsOf, newestStableOf, type PeerProgress } from '../roll-out/roll-out.js'
-import { badInput, type RepairOptions } from './inputs.js'
+import {
+  findNewestStableVersion,
+  listBadVersions,
+  listServiceMembers,
+  type PeerProgress
+} from '../roll-out/roll-out.js'
+import { createBadInputError, type SourceVersionOptions } from './inputs.js'
 
 /** The position of the next version on the upgrade path of each of its channels. A *base* is the version that it directly follows in a channel. */
-export interface PlaceOnPath {
+export interface ReleasePosition {
   /** The base version in each channel. Absent in a network without channels. */
   readonly channels?: Readonly<Record<string, number>>
   /** The base version in the first channel. A module without `--from` upgrades from this version. */
@@ -39,39 +44,43 @@ export interface PlaceOnPath {
 }
 
 /** Returns the channels that `--channel` names, with `all` expanded. The stable channel comes first. */
-export function channelsNamed(
+export function resolveChannelNames(
   names: readonly string[] = [stableChannel],
   log: VersionLog,
   status: PeerStatus
 ): readonly string[] {
-  const all = [...channelsOfLog(log), ...admittedPeersOf(status).map(channelOf)]
+  const all = [...listReleasedChannels(log), ...listServiceMembers(status).map(channelOf)]
   const named = new Set(names.flatMap(each => (each === 'all' ? all : each)))
   return [...named].sort((a, b) => Number(b === stableChannel) - Number(a === stableChannel) || (a < b ? -1 : 1))
 }
 
 /** Computes the position of a new version that follows the given base in each channel, including the versions that it supersedes. */
-export function placeAfter(
+export function computeReleasePosition(
   log: VersionLog,
   bases: Readonly<Record<string, number>>,
   included: readonly number[] = []
-): PlaceOnPath {
+): ReleasePosition {
   const entries = Object.entries(bases)
   const mainBase = entries[0]?.[1] ?? log.length
   if (!hasChannels(log) && entries.every(([channel]) => channel === stableChannel)) {
     const later = log.slice(mainBase).map(each => each.version)
     return { mainBase, supersedes: later.reverse(), includes: [] }
   }
-  const left = entries.flatMap(([channel, base]) => upgradePathOf(log, channel).filter(each => each > base))
+  const left = entries.flatMap(([channel, base]) => listChannelUpgradePath(log, channel).filter(each => each > base))
   // Also supersede the versions that those versions have superseded, because peers can still run them.
-  const all = new Set(left.flatMap(each => [each, ...entryOf(log, each).descriptor.supersedes]))
+  const all = new Set(left.flatMap(each => [each, ...versionEntryOf(log, each).descriptor.supersedes]))
   const supersedes = [...all].sort((a, b) => b - a)
   // Superseding applies to all channels of the release. So if a channel's path to its base contains a superseded version, move that base before it.
   for (const [channel, base] of entries) {
-    const first = upgradePathTo(log, { since: 1, className: '', channel }, base).find(each => all.has(each))
+    const first = listUpgradePathToVersion(log, { since: 1, className: '', channel }, base).find(each => all.has(each))
     if (first !== undefined)
-      return placeAfter(log, { ...bases, [channel]: versionBefore(log, { channel }, first) }, included)
+      return computeReleasePosition(
+        log,
+        { ...bases, [channel]: previousVersionOnPath(log, { channel }, first) },
+        included
+      )
   }
-  const contained = ancestryOf(log, Object.values(bases))
+  const contained = listVersionsWithAncestors(log, Object.values(bases))
   const includes = [...new Set(included)]
     .filter(each => !contained.includes(each) && !all.has(each))
     .sort((a, b) => b - a)
@@ -79,7 +88,7 @@ export function placeAfter(
 }
 
 /** Returns the versions whose changes the next version contains: its bases, and the included ones. */
-export function parentsOfPlace({ channels = {}, mainBase, includes }: PlaceOnPath): readonly number[] {
+export function listReleaseParents({ channels = {}, mainBase, includes }: ReleasePosition): readonly number[] {
   return [...new Set([mainBase, ...Object.values(channels), ...includes])]
 }
 
@@ -87,12 +96,12 @@ export function parentsOfPlace({ channels = {}, mainBase, includes }: PlaceOnPat
  * Returns the source versions that a module without `--from` may be written for, the most likely first. Parent versions come before
  * superseded ones, because code for a parent may repeat the migration of a superseded version.
  */
-export function defaultSourceVersionsOf(place: PlaceOnPath): readonly number[] {
-  return [...parentsOfPlace(place), ...place.supersedes]
+export function listDefaultSourceVersions(place: ReleasePosition): readonly number[] {
+  return [...listReleaseParents(place), ...place.supersedes]
 }
 
 /** Returns the versions on which the author says that the code is built: those that `--from` names without a module. */
-export function builtOn({ from = [] }: RepairOptions): readonly number[] {
+export function listNamedBaseVersions({ from = [] }: SourceVersionOptions): readonly number[] {
   return from.filter(each => each.entry === undefined).map(each => each.version)
 }
 
@@ -100,75 +109,81 @@ export function builtOn({ from = [] }: RepairOptions): readonly number[] {
  * The position of a release, chosen from the author's options and the known bad versions. `hints` explain why the release supersedes
  * versions by default.
  */
-export interface ChosenPlace extends PlaceOnPath {
+export interface ChosenReleasePosition extends ReleasePosition {
   readonly hints: readonly string[]
 }
 
 /**
  * Chooses the position of a release from `--channel`, `--from` and `--supersedes`. By default, the release supersedes the bad versions that
- * `badVersionsOf` returns.
+ * `listBadVersions` returns.
  * @param promoted for a promotion, the version whose code is released again. A new channel starts from that version
  * @throws InstarError BadInput
  */
-export function choosePlace(
+export function chooseReleasePosition(
   log: VersionLog,
   status: PeerStatus,
-  options: RepairOptions,
+  options: SourceVersionOptions,
   promoted?: number
-): ChosenPlace {
+): ChosenReleasePosition {
   const { supersedes } = options
-  const named = builtOn(options)
-  const channels = channelsNamed(options.channel, log, status)
+  const named = listNamedBaseVersions(options)
+  const channels = resolveChannelNames(options.channel, log, status)
   assertVersionsExist(log, options, channels)
   const hints = new Set<string>()
   const baseIn = (channel: string): number => {
-    const path = upgradePathOf(log, channel)
+    const path = listChannelUpgradePath(log, channel)
     const before = (version: number): number => path.findLast(each => each < version) ?? 1
     const [newest, own] = [path.at(-1), path.findLast(each => named.includes(each))]
     if (newest === undefined)
       return (
-        named[0] ?? promoted ?? (channels.includes(stableChannel) ? baseIn(stableChannel) : newestStableOf(log, status))
+        named[0] ??
+        promoted ??
+        (channels.includes(stableChannel) ? baseIn(stableChannel) : findNewestStableVersion(log, status))
       )
-    if (typeof supersedes === 'number' && belongsTo(log, supersedes, channel))
+    if (typeof supersedes === 'number' && isVersionInChannel(log, supersedes, channel))
       return Math.min(before(supersedes), own ?? Infinity)
     const bad =
       supersedes !== 'none' && own === undefined
-        ? badVersionsOf(log, status, channel).find(each => !each.isResumed)
+        ? listBadVersions(log, status, channel).find(each => !each.isResumed)
         : undefined
     if (bad === undefined) return own ?? newest
     hints.add(`${bad.cause}. This release supersedes it.`)
     return before(bad.version)
   }
   const bases = Object.fromEntries(channels.map(channel => [channel, baseIn(channel)]))
-  const place = placeAfter(log, bases, [...named, ...(promoted === undefined ? [] : [promoted])])
+  const place = computeReleasePosition(log, bases, [...named, ...(promoted === undefined ? [] : [promoted])])
   const unused = options.from?.find(each => !place.channels && each.entry && each.version < place.mainBase)
   if (unused === undefined) return { ...place, hints: [...hints] }
-  throw badInput(
+  throw createBadInputError(
     `No peer upgrades from version ${unused.version}, because this release follows version ${place.mainBase}: correct --from or --supersedes.`
   )
 }
 
 function assertVersionsExist(
   log: VersionLog,
-  { supersedes, from = [], reads = [] }: RepairOptions,
+  { supersedes, from = [], reads = [] }: SourceVersionOptions,
   channels: readonly string[]
 ): void {
   if (typeof supersedes === 'number' && (supersedes < 2 || supersedes > log.length))
-    throw badInput(
+    throw createBadInputError(
       `Version ${supersedes} cannot be superseded: the network has the versions 1 to ${log.length}, and version 1 can never be superseded.`
     )
-  if (typeof supersedes === 'number' && !channels.some(each => belongsTo(log, supersedes, each)))
-    throw badInput(
+  if (typeof supersedes === 'number' && !channels.some(each => isVersionInChannel(log, supersedes, each)))
+    throw createBadInputError(
       `Version ${supersedes} is not in the channel ${channels.join(' or ')}: correct --supersedes or --channel.`
     )
   for (const version of reads)
-    if (version > log.length) throw badInput(`The service has no version ${version}: correct --reads.`)
+    if (version > log.length) throw createBadInputError(`The service has no version ${version}: correct --reads.`)
   for (const { version, entry } of from) {
     const isSourceVersion =
-      version <= log.length && (updateAt(log, version) === undefined || belongsTo(log, version, stableChannel))
-    if (!isSourceVersion) throw badInput(`The service has no version ${version}: correct --from.`)
-    if (entry === undefined && !channelsOfLog(log).some(each => upgradePathOf(log, each).includes(version)))
-      throw badInput(
+      version <= log.length &&
+      (findInstarUpdate(log, version) === undefined || isVersionInChannel(log, version, stableChannel))
+    if (!isSourceVersion) throw createBadInputError(`The service has no version ${version}: correct --from.`)
+    if (
+      entry === undefined &&
+      !listReleasedChannels(log).some(each => listChannelUpgradePath(log, each).includes(version))
+    )
+      throw createBadInputError(
         `Version ${version} is superseded, so no release can be built on it: if your code reads its data, write --reads ${version} instead.`
       )
   }
@@ -178,7 +193,7 @@ function assertVersionsExist(
  * The upgrade path of those members of one channel that run the same version. For a channel without members, it is the path that a new
  * member would take.
  */
-export interface PathPlan {
+export interface ChannelUpgradePath {
   readonly channel: string
   readonly running: number
   readonly peersCount: number
@@ -194,34 +209,43 @@ type Member = Pick<PeerProgress, 'channel' | 'running'>
  * Lists the upgrade paths in all channels. Returns undefined for a network without channels, and for an update of Instar.
  * @param log all versions, with the new release as the last
  */
-export function planPaths(log: VersionLog, members: readonly Member[]): PathPlan[] | undefined {
-  const { descriptor } = entryOf(log, log.length)
-  const channels = new Set([...channelsOfLog(log), ...members.map(channelOf)])
+export function planChannelUpgradePaths(log: VersionLog, members: readonly Member[]): ChannelUpgradePath[] | undefined {
+  const { descriptor } = versionEntryOf(log, log.length)
+  const channels = new Set([...listReleasedChannels(log), ...members.map(channelOf)])
   if (descriptor.instar !== undefined || (!hasChannels(log) && channels.size === 1)) return undefined
   return [...channels].flatMap(channel => {
     const own = members.filter(each => channelOf(each) === channel && each.running <= log.length)
-    const start = channelsOf(descriptor).includes(channel) ? baseOf(descriptor, channel) : (newestOf(log, channel) ?? 1)
+    const start = channelsOf(descriptor).includes(channel)
+      ? baseVersionInChannel(descriptor, channel)
+      : (newestVersionInChannel(log, channel) ?? 1)
     const places = own.length === 0 ? [start] : [...new Set(own.map(each => each.running))].sort((a, b) => a - b)
     return places.map(running => ({
       channel,
       running,
       peersCount: own.filter(each => each.running === running).length,
-      ...pathFrom(log, channel, running)
+      ...findRemainingPath(log, channel, running)
     }))
   })
 }
 
-function pathFrom(log: VersionLog, channel: string, running: number): Pick<PathPlan, 'versions' | 'hasNoPath'> {
-  const lineages = [...classesAt(log, running).keys()]
+function findRemainingPath(
+  log: VersionLog,
+  channel: string,
+  running: number
+): Pick<ChannelUpgradePath, 'versions' | 'hasNoPath'> {
+  const lineages = [...classesAtVersion(log, running).keys()]
     .flatMap(name => findLineage(log, name, running) ?? [])
     .map(each => ({ ...each, ran: [running], channel }))
-  const path = upgradePathOf(log, channel, running)
+  const path = listChannelUpgradePath(log, channel, running)
   const isLeft = path.some(
     version =>
-      entryOf(log, version).descriptor.reverts === undefined &&
-      lineages.some(each => lacksUpgrade(log, each, running, version))
+      versionEntryOf(log, version).descriptor.reverts === undefined &&
+      lineages.some(each => repairLacksUpgrade(log, each, running, version))
   )
-  if (isLeft || (newestOf(log, channel) !== undefined && hasNoPath(log, { channel, running })))
+  if (
+    isLeft ||
+    (newestVersionInChannel(log, channel) !== undefined && lacksUpgradePathInChannel(log, { channel, running }))
+  )
     return { versions: [], hasNoPath: true }
   return { versions: path }
 }

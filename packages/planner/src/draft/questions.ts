@@ -2,24 +2,26 @@
 // all its questions together in one error.
 
 import { InstarError, isStepFile } from '@instar/core'
-import { otherSteps, type RepairOptions } from './inputs.js'
+import { allOtherStepsKey, type SourceVersionOptions } from './inputs.js'
 
 /** A question about a release that only its author can answer. */
-export interface Question {
+export interface ReleaseQuestion {
   /** The text for the author: the facts, the question, and what to do if the answer is no. */
   readonly text: string
   /** The command-line options with which the author answers yes. The author must replace a value in angle brackets, such as `<module>`. */
-  readonly answer: Omit<RepairOptions, 'channel'>
+  readonly answer: Omit<SourceVersionOptions, 'channel'>
 }
 
 /** The error for a release that cannot be drafted until the author answers some questions. */
-export class OpenQuestions extends InstarError {
-  readonly questions: readonly Question[]
+export class OpenQuestionsError extends InstarError {
+  readonly questions: readonly ReleaseQuestion[]
   /** The arguments to add to the command line if the answer to all questions is yes. */
   readonly options: readonly string[]
 
-  constructor(questions: readonly Question[]) {
-    const options = [...new Set(questions.flatMap(each => optionsOf(each.answer)))].flatMap(each => each.split(' '))
+  constructor(questions: readonly ReleaseQuestion[]) {
+    const options = [...new Set(questions.flatMap(each => formatAnswerOptions(each.answer)))].flatMap(each =>
+      each.split(' ')
+    )
     const texts = questions.map(each => each.text)
     super('BadInput', texts.join(' '), { detail: { questions: texts, options } })
     this.questions = questions
@@ -30,45 +32,45 @@ export class OpenQuestions extends InstarError {
 /**
  * Calls `draft`, and returns its result if it raises no questions. Otherwise calls it again as if the author had answered yes, because an
  * answer can raise further questions.
- * @throws OpenQuestions with the questions of all rounds
+ * @throws OpenQuestionsError with the questions of all rounds
  */
-export async function askAtOnce<Choices extends RepairOptions, T>(
+export async function draftOrCollectQuestions<Choices extends SourceVersionOptions, T>(
   choices: Choices,
   draft: (choices: Choices) => Promise<T>
 ): Promise<T> {
-  const asked: Question[] = []
+  const asked: ReleaseQuestion[] = []
   for (let count = -1; count < asked.length;) {
     count = asked.length
     try {
       const drafted = await draft(asked.map(each => each.answer).reduce(withAnswer<Choices>, choices))
       if (count === 0) return drafted
     } catch (thrown) {
-      if (thrown instanceof OpenQuestions) {
+      if (thrown instanceof OpenQuestionsError) {
         const known = new Set(asked.map(each => JSON.stringify(each.answer)))
         asked.push(...thrown.questions.filter(each => !known.has(JSON.stringify(each.answer))))
       } else if (count > 0 && thrown instanceof InstarError)
-        throw new OpenQuestions([
+        throw new OpenQuestionsError([
           ...asked,
           { text: `With these answers, one problem remains. ${thrown.message}`, answer: {} }
         ])
       else throw thrown
     }
   }
-  throw new OpenQuestions(asked)
+  throw new OpenQuestionsError(asked)
 }
 
 /**
  * Throws if the list contains any question for the author.
- * @throws OpenQuestions
+ * @throws OpenQuestionsError
  */
-export function assertAnswered(questions: readonly Question[]): void {
-  if (questions.length > 0) throw new OpenQuestions(questions)
+export function assertNoOpenQuestions(questions: readonly ReleaseQuestion[]): void {
+  if (questions.length > 0) throw new OpenQuestionsError(questions)
 }
 
 /** Adds an answer to the author's options. Leaves out placeholders that the author must fill in, such as `<module>`. */
-function withAnswer<Choices extends RepairOptions>(
+function withAnswer<Choices extends SourceVersionOptions>(
   choices: Choices,
-  { supersedes, ends, from = [], reads = [], had = {} }: Question['answer']
+  { supersedes, ends, from = [], reads = [], had = {} }: ReleaseQuestion['answer']
 ): Choices {
   return {
     ...choices,
@@ -76,16 +78,22 @@ function withAnswer<Choices extends RepairOptions>(
     ends: ends ?? choices.ends,
     from: [...(choices.from ?? []), ...from.filter(each => each.entry === undefined)],
     reads: [...(choices.reads ?? []), ...reads],
-    had: { ...choices.had, ...(Object.keys(had).every(isStepFile) ? had : { [otherSteps]: 'none' }) }
+    had: { ...choices.had, ...(Object.keys(had).every(isStepFile) ? had : { [allOtherStepsKey]: 'none' }) }
   }
 }
 
-function optionsOf({ supersedes, ends, from = [], reads = [], had = {} }: Question['answer']): string[] {
+function formatAnswerOptions({
+  supersedes,
+  ends,
+  from = [],
+  reads = [],
+  had = {}
+}: ReleaseQuestion['answer']): string[] {
   return [
     ...(supersedes === undefined ? [] : [`--supersedes ${supersedes}`]),
     ...(ends === undefined ? [] : [`--ends ${ends}`]),
     ...from.map(({ version, entry }) => `--from ${version}${entry === undefined ? '' : `=${entry}`}`),
     ...reads.map(each => `--reads ${each}`),
-    ...Object.entries(had).map(([file, earlier]) => `--had ${file === otherSteps ? '' : `${file}=`}${earlier}`)
+    ...Object.entries(had).map(([file, earlier]) => `--had ${file === allOtherStepsKey ? '' : `${file}=`}${earlier}`)
   ]
 }

@@ -1,6 +1,12 @@
-import { flawOfReplicated, isOnSameState, stepWords, traitsOf, type ClassUpgrade } from '@instar/core'
+import {
+  formatStepList,
+  serviceTraitsOf,
+  upgradeSharesState,
+  validateReplicatedUpgrade,
+  type ClassUpgrade
+} from '@instar/core'
 import type { ClassChange } from './class-change.js'
-import { badInput } from './inputs.js'
+import { createBadInputError } from './inputs.js'
 
 /**
  * Chooses the rollback mode of a class upgrade. The default is:
@@ -15,18 +21,22 @@ import { badInput } from './inputs.js'
  * @param steps the migration steps that a peer may run. Only restoring the snapshot can undo them
  * @throws InstarError `BadInput` if the code does not support the chosen mode
  */
-export function rollbackModeOf(
+export function chooseRollbackMode(
   { fields, reverse }: Pick<ClassChange, 'fields' | 'reverse'>,
   chosen: ClassUpgrade['back'] | undefined,
   steps: readonly string[] = []
 ): Pick<ClassUpgrade, 'back' | 'loses' | 'program'> {
   const back = chosen ?? (steps.length > 0 ? 'copy' : reverse === undefined ? defaultRollbackMode(fields) : 'transform')
-  const ofSteps =
+  const stepsProblem =
     steps.length > 0 && (back === 'exact' || back === 'transform')
-      ? `peers would run ${stepWords(steps)}, which only a snapshot can undo, so leave --back out`
+      ? `peers would run ${formatStepList(steps)}, which only a snapshot can undo, so leave --back out`
       : undefined
-  const flaw = ofSteps ?? flawOfReplicated({ ...fields, back }) ?? flawOf(back, fields, reverse !== undefined)
-  if (flaw !== undefined) throw badInput(`The upgrade to ${fields.newClass} does not support --back ${back}: ${flaw}.`)
+  const problem =
+    stepsProblem ??
+    validateReplicatedUpgrade({ ...fields, back }) ??
+    validateRollbackMode(back, fields, reverse !== undefined)
+  if (problem !== undefined)
+    throw createBadInputError(`The upgrade to ${fields.newClass} does not support --back ${back}: ${problem}.`)
   if (back === 'transform') return { back, ...reverse }
   if (fields.program === undefined) return { back }
   // Remove the program's reverse migration unless the rollback mode is `transform`. It would never run, and would mislead signers.
@@ -35,19 +45,24 @@ export function rollbackModeOf(
 }
 
 function defaultRollbackMode(fields: ClassChange['fields']): ClassUpgrade['back'] {
-  if (fields.oldClass === undefined || traitsOf(fields).isReplicated) return isExact(fields) ? 'exact' : 'none'
-  return !traitsOf(fields).convertsState && isExact(fields) ? 'exact' : 'copy'
+  if (fields.oldClass === undefined || serviceTraitsOf(fields).isReplicated)
+    return canRollBackExactly(fields) ? 'exact' : 'none'
+  return !serviceTraitsOf(fields).convertsState && canRollBackExactly(fields) ? 'exact' : 'copy'
 }
 
 /** Whether a peer can roll back to the old class without losing data that the new class wrote. */
-function isExact(fields: ClassChange['fields']): boolean {
-  return fields.transform === 'mapping' || (fields.oldClass !== undefined && isOnSameState(fields))
+function canRollBackExactly(fields: ClassChange['fields']): boolean {
+  return fields.transform === 'mapping' || (fields.oldClass !== undefined && upgradeSharesState(fields))
 }
 
-function flawOf(back: ClassUpgrade['back'], fields: ClassChange['fields'], hasReverse: boolean): string | undefined {
+function validateRollbackMode(
+  back: ClassUpgrade['back'],
+  fields: ClassChange['fields'],
+  hasReverse: boolean
+): string | undefined {
   if (fields.transform === 'mapping')
     return back === 'exact' || back === 'none' ? undefined : 'it is a twin, which supports only exact and none'
-  if (back === 'exact' && !isExact(fields))
+  if (back === 'exact' && !canRollBackExactly(fields))
     return 'only a twin, or a compatible upgrade without a transform, can roll back without losing calls'
   if (back === 'transform' && !hasReverse) return 'its module has no reverse transform (`reverse` of defineUpgrade)'
   return undefined

@@ -1,8 +1,8 @@
 // Peers run migration steps in the order of their names, and that order can never change. Tools such as Flyway instead sort by the leading
 // number, which can have several parts. For example, the two orders differ for `V1__table` and `V1.1__column`.
 
-import { sortSteps, type Steps } from '@instar/core'
-import { badInput } from './inputs.js'
+import { type MigrationSteps, sortSteps } from '@instar/core'
+import { createBadInputError } from './inputs.js'
 
 /** Matches a prefix and a number, as in `V1.2`, `V1_2` or `2024-01-31`. The `2` in `001_2fa` begins a word, and is no part of the number. */
 const numberPattern = /^(\D*)(\d+(?:\.\d+|[_-]\d+(?![a-z\d]))*)/
@@ -13,7 +13,7 @@ const numberPattern = /^(\D*)(\d+(?:\.\d+|[_-]\d+(?![a-z\d]))*)/
  * @param earlier the steps of all earlier versions
  * @throws InstarError BadInput
  */
-export function assertStepOrder(files: Steps['files'], earlier: readonly Steps[] = []): void {
+export function assertStepOrder(files: MigrationSteps['files'], earlier: readonly MigrationSteps[] = []): void {
   const published = new Set(earlier.flatMap(each => Object.keys(each.files)))
   const steps = sortSteps(Object.keys(files)).flatMap(name => {
     const [, prefix, number] = numberPattern.exec(name.toLowerCase()) ?? []
@@ -21,16 +21,16 @@ export function assertStepOrder(files: Steps['files'], earlier: readonly Steps[]
   })
   for (const [i, first] of steps.entries())
     for (const second of steps.slice(i + 1)) {
-      if (first.prefix !== second.prefix || !isHigher(first.parts, second.parts)) continue
+      if (first.prefix !== second.prefix || !isHigherNumber(first.parts, second.parts)) continue
       const added = [first.name, second.name].filter(name => !published.has(name))
       if (added.length > 0)
-        throw badInput(
+        throw createBadInputError(
           `The step ${first.name} would run before ${second.name}, because peers order steps by name: rename ${added.join(' or ')}, so that both numbers have the same form, as in V1 and V2, or V1.0 and V1.1.`
         )
     }
 }
 
-function isHigher(one: readonly bigint[], other: readonly bigint[]): boolean {
+function isHigherNumber(one: readonly bigint[], other: readonly bigint[]): boolean {
   const differences = one.map((part, i) => part - (other[i] ?? 0n))
   return (differences.find(each => each !== 0n) ?? 0n) > 0n
 }

@@ -2,32 +2,39 @@
 // its own record of completed steps, so this module never guesses which steps have run at which peer.
 
 import {
-  entryOf,
   findLineage,
+  formatStepList,
   isStepFile,
-  leastRecord,
-  missingSteps,
-  neededSteps,
-  parentsOf,
-  readableSteps,
-  recordedName,
+  legacyStepName,
+  listCompatibleSteps,
+  listMissingSteps,
+  listParentVersions,
+  listRequiredSteps,
+  migrationStepsAtVersion,
+  minimumAppliedSteps,
+  recordedStepName,
   sortSteps,
-  stepOfVersion,
-  stepsAt,
-  stepWords,
-  type Lineage,
-  type Steps,
+  versionEntryOf,
+  type ClassLineage,
+  type MigrationSteps,
   type VersionLog
 } from '@instar/core'
 import { isReverted } from '../roll-out/roll-out.js'
-import { badInput, otherSteps, type BuiltClass, type Knowledge, type RepairOptions } from './inputs.js'
-import { builtOn, parentsOfPlace, type PlaceOnPath } from './place-on-path.js'
-import type { Question } from './questions.js'
+import {
+  allOtherStepsKey,
+  createBadInputError,
+  type BuiltClass,
+  type PlannerContext,
+  type SourceVersionOptions
+} from './inputs.js'
+import { listNamedBaseVersions, listReleaseParents, type ReleasePosition } from './place-on-path.js'
+import type { ReleaseQuestion } from './questions.js'
 import { assertStepOrder } from './step-order.js'
 
 /** The inputs, other than the step files, that determine the migration steps of a release. */
-export interface StepSources extends Pick<Knowledge, 'log' | 'status'>, Pick<RepairOptions, 'reads' | 'had'> {
-  readonly place: PlaceOnPath
+export interface DraftStepsInit
+  extends Pick<PlannerContext, 'log' | 'status'>, Pick<SourceVersionOptions, 'reads' | 'had'> {
+  readonly place: ReleasePosition
   /** The versions on which the code is built. Default: the parents of `place`. */
   readonly builtOn?: readonly number[]
 }
@@ -36,15 +43,19 @@ export interface StepSources extends Pick<Knowledge, 'log' | 'status'>, Pick<Rep
  * Returns the migration steps that the descriptor lists for a release with these step files.
  * @throws InstarError BadInput
  */
-export function draftSteps(files: Steps['files'], lineage: Lineage | undefined, sources: StepSources): Steps {
-  const parents = parentsOfPlace(sources.place)
+export function draftMigrationSteps(
+  files: MigrationSteps['files'],
+  lineage: ClassLineage | undefined,
+  sources: DraftStepsInit
+): MigrationSteps {
+  const parents = listReleaseParents(sources.place)
   const { log, status, place, reads = [], builtOn = parents } = sources
-  const earlier = lineage === undefined ? [] : log.map(each => stepsAt(log, lineage, each.version))
+  const earlier = lineage === undefined ? [] : log.map(each => migrationStepsAtVersion(log, lineage, each.version))
   assertStepOrder(files, earlier)
   if (lineage === undefined) return { files, gone: [], accepted: [], had: {} }
-  const at = (version: number): Steps => stepsAt(log, lineage, version)
-  const { [otherSteps]: _, ...answers } = sources.had ?? {}
-  const names = { had: recordedNamesOf(files, earlier, answers) }
+  const at = (version: number): MigrationSteps => migrationStepsAtVersion(log, lineage, version)
+  const { [allOtherStepsKey]: _, ...answers } = sources.had ?? {}
+  const names = { had: resolveRecordedStepNames(files, earlier, answers) }
   // If a release merges channels, naming a parent in `--reads` means that the code reads that parent's data but lacks its changes.
   const onlyRead = parents.filter(each => reads.includes(each))
   const gone = builtOn
@@ -53,19 +64,19 @@ export function draftSteps(files: Steps['files'], lineage: Lineage | undefined, 
       // A repair's folder shows which step files of the superseded release it keeps. The folder cannot show that for files that were
       // removed before that release, so those steps stay needed.
       const needed = place.supersedes.includes(version)
-        ? at(version).gone.filter(each => !place.supersedes.map(stepOfVersion).includes(each))
-        : neededSteps(at(version))
+        ? at(version).gone.filter(each => !place.supersedes.map(legacyStepName).includes(each))
+        : listRequiredSteps(at(version))
       const replaced = Object.keys(files)
         .filter(each => !needed.includes(each) || Object.hasOwn(answers, each))
-        .map(each => recordedName(names, each))
-      return needed.filter(each => !Object.hasOwn(files, each) && !replaced.includes(recordedName(names, each)))
+        .map(each => recordedStepName(names, each))
+      return needed.filter(each => !Object.hasOwn(files, each) && !replaced.includes(recordedStepName(names, each)))
     })
   const had = Object.entries(names.had).filter(
     ([file, name]) => file !== name && (Object.hasOwn(files, file) || gone.includes(file))
   )
   const steps = { files, gone: sortSteps(gone), accepted: [], had: Object.fromEntries(had) }
-  const needed = new Set(leastRecord(steps))
-  const readable = [...parents, ...reads].map(at).flatMap(readableSteps)
+  const needed = new Set(minimumAppliedSteps(steps))
+  const readable = [...parents, ...reads].map(at).flatMap(listCompatibleSteps)
   return { ...steps, accepted: sortSteps(readable).filter(each => !needed.has(each)) }
 }
 
@@ -73,17 +84,21 @@ export function draftSteps(files: Steps['files'], lineage: Lineage | undefined, 
  * Maps each known step to the name under which the peers' data records it. A mapping that the author gives with `--had` also applies to all
  * later releases.
  */
-function recordedNamesOf(files: Steps['files'], earlier: readonly Steps[], answers: Steps['had']): Steps['had'] {
+function resolveRecordedStepNames(
+  files: MigrationSteps['files'],
+  earlier: readonly MigrationSteps[],
+  answers: MigrationSteps['had']
+): MigrationSteps['had'] {
   const known = new Map(
-    earlier.flatMap(steps => Object.keys(steps.files).map(each => [each, recordedName(steps, each)]))
+    earlier.flatMap(steps => Object.keys(steps.files).map(each => [each, recordedStepName(steps, each)]))
   )
-  known.set(stepOfVersion(1), stepOfVersion(1))
-  const answered = Object.entries(answers).map(([file, word]) => {
-    const name = word === 'none' ? file : (known.get(word) ?? known.get(stepOfVersion(Number(word))))
+  known.set(legacyStepName(1), legacyStepName(1))
+  const answered = Object.entries(answers).map(([file, answer]) => {
+    const name = answer === 'none' ? file : (known.get(answer) ?? known.get(legacyStepName(Number(answer))))
     if (Object.hasOwn(files, file) && name !== undefined) return [file, name] as const
-    throw badInput(
+    throw createBadInputError(
       Object.hasOwn(files, file)
-        ? `${word} is neither an earlier step nor a version with --migrate: correct --had. If ${file} has already run on all data, write --had ${file}=1.`
+        ? `${answer} is neither an earlier step nor a version with --migrate: correct --had. If ${file} has already run on all data, write --had ${file}=1.`
         : `The folder of --migrations has no file ${file}: correct --had.`
     )
   })
@@ -91,14 +106,14 @@ function recordedNamesOf(files: Steps['files'], earlier: readonly Steps[], answe
 }
 
 /** Returns a published class with its steps, so that a promotion or a revert can release it again. */
-export async function publishedCodeAt(
-  { log, published }: Knowledge,
+export async function loadPublishedClassWithSteps(
+  { log, published }: PlannerContext,
   className: string,
   version: number
 ): Promise<BuiltClass> {
   const { builtProgram, ...module } = await published.at(className, version)
   const lineage = findLineage(log, className, version)
-  const files = Object.entries((lineage && stepsAt(log, lineage, version).files) ?? {})
+  const files = Object.entries((lineage && migrationStepsAtVersion(log, lineage, version).files) ?? {})
   const steps = Object.fromEntries(files.filter(([name]) => isStepFile(name)))
   return { ...module, builtProgram: builtProgram && { ...builtProgram, steps } }
 }
@@ -110,23 +125,27 @@ export async function publishedCodeAt(
  * Returns the questions that the author must still answer about the migration steps of the last version in the log.
  * @param shipped the steps whose files the previous release already contained, although it had no `--migrations`
  */
-export function stepQuestions(log: VersionLog, choices: RepairOptions, shipped: readonly string[] = []): Question[] {
+export function listMigrationStepQuestions(
+  log: VersionLog,
+  choices: SourceVersionOptions,
+  shipped: readonly string[] = []
+): ReleaseQuestion[] {
   const { had = {} } = choices
-  return (entryOf(log, log.length).descriptor.steps ?? []).flatMap(steps => {
+  return (versionEntryOf(log, log.length).descriptor.steps ?? []).flatMap(steps => {
     const lineage = findLineage(log, steps.className)
     if (lineage === undefined) return []
-    const earlier = log.slice(0, -1).map(each => stepsAt(log, lineage, each.version))
-    const open = Object.hasOwn(had, otherSteps)
+    const earlier = log.slice(0, -1).map(each => migrationStepsAtVersion(log, lineage, each.version))
+    const open = Object.hasOwn(had, allOtherStepsKey)
       ? []
       : sortSteps(Object.keys(steps.files)).filter(each => !Object.hasOwn(had, each))
     const old = open.filter(name => shipped.includes(name) && !earlier.some(each => Object.hasOwn(each.files, name)))
-    const ofShipped = {
-      text: `The previous release already had the files of ${stepWords(old)}. Have they already run on all data? If they must run, write --had none.`,
+    const shippedQuestion = {
+      text: `The previous release already had the files of ${formatStepList(old)}. Have they already run on all data? If they must run, write --had none.`,
       answer: { had: Object.fromEntries(old.map(each => [each, '1'])) }
     }
     return (
-      renamingQuestion(log, steps, open, earlier) ??
-      (old.length > 0 ? ofShipped : foreignQuestions(log, steps, earlier, choices))
+      findRenamedStepQuestion(log, steps, open, earlier) ??
+      (old.length > 0 ? shippedQuestion : listOtherChannelStepQuestions(log, steps, earlier, choices))
     )
   })
 }
@@ -135,30 +154,33 @@ export function stepQuestions(log: VersionLog, choices: RepairOptions, shipped: 
  * Asks whether one of the `open` step files is a renamed version of an earlier step that this release lacks. Two steps count as different
  * if an earlier release lists both.
  */
-function renamingQuestion(
+function findRenamedStepQuestion(
   log: VersionLog,
-  steps: Steps,
+  steps: MigrationSteps,
   open: readonly string[],
-  earlier: readonly Steps[]
-): Question | undefined {
-  const { descriptor } = entryOf(log, log.length)
+  earlier: readonly MigrationSteps[]
+): ReleaseQuestion | undefined {
+  const { descriptor } = versionEntryOf(log, log.length)
   // After a revert, the author usually continues from the files of the reverted release, so compare with those too.
-  const previous = [...parentsOf(descriptor), ...descriptor.supersedes].flatMap(version => {
-    const { reverts, supersedes } = entryOf(log, version).descriptor
+  const previous = [...listParentVersions(descriptor), ...descriptor.supersedes].flatMap(version => {
+    const { reverts, supersedes } = versionEntryOf(log, version).descriptor
     return reverts === undefined ? version : [version, ...supersedes]
   })
-  const last = previous.flatMap(each => earlier[each - 1] ?? []).flatMap(ownStepsOf)
+  const last = previous.flatMap(each => earlier[each - 1] ?? []).flatMap(listOwnSteps)
   const names = { had: Object.fromEntries([...earlier, steps].flatMap(each => Object.entries(each.had))) }
-  const [present, records] = [leastRecord({ ...steps, gone: [] }), earlier.map(each => new Set(readableSteps(each)))]
+  const [present, records] = [
+    minimumAppliedSteps({ ...steps, gone: [] }),
+    earlier.map(each => new Set(listCompatibleSteps(each)))
+  ]
   const pairs = sortSteps([...last, ...steps.gone, ...steps.accepted])
     .filter(
-      old => ![stepOfVersion(1), ...present].includes(recordedName(names, old)) && !Object.hasOwn(steps.files, old)
+      old => ![legacyStepName(1), ...present].includes(recordedStepName(names, old)) && !Object.hasOwn(steps.files, old)
     )
     .flatMap(old => {
-      const beside = records.filter(each => each.has(recordedName(names, old)))
+      const beside = records.filter(each => each.has(recordedStepName(names, old)))
       return open
-        .filter(name => present.includes(recordedName(steps, name)))
-        .filter(name => !beside.some(each => each.has(recordedName(steps, name))))
+        .filter(name => present.includes(recordedStepName(steps, name)))
+        .filter(name => !beside.some(each => each.has(recordedStepName(steps, name))))
         .map(name => ({ name, old, isSame: earlier.some(each => each.files[old] === steps.files[name]) }))
     })
     .filter(each => each.isSame || last.includes(each.old))
@@ -169,43 +191,47 @@ function renamingQuestion(
       text: `The step ${same.name} has the code of ${same.old}, which this release lacks. Have you renamed it? If it must run again, write --had ${same.name}=none.`,
       answer: { had: { [same.name]: same.old } }
     }
-  const [added, removed] = [stepWords(sortSteps(pairs.map(each => each.name))), sortSteps(pairs.map(each => each.old))]
-  const versions = log.map(each => each.version).filter(each => removed.includes(stepOfVersion(each)))
+  const [added, removed] = [
+    formatStepList(sortSteps(pairs.map(each => each.name))),
+    sortSteps(pairs.map(each => each.old))
+  ]
+  const versions = log.map(each => each.version).filter(each => removed.includes(legacyStepName(each)))
   if (versions.length > 0)
     return {
       text: `Version ${versions.join(' and version ')} converted the data with --migrate, and this release brings ${added}. Have some of these files already run on the data? Give --had <file>=<version> for each of them, with the version 1 if the file has run on all data. If a version has no file, add --had none.`,
       answer: { had: Object.fromEntries(versions.map(each => [`<file-of-${each}>`, String(each)])) }
     }
   return {
-    text: `This release lacks ${stepWords(removed)}, and has ${added}. Are these different changes, so that both may run on the same data? If you have renamed a step, write --had <new name>=<old name>.`,
-    answer: { had: { [otherSteps]: 'none' } }
+    text: `This release lacks ${formatStepList(removed)}, and has ${added}. Are these different changes, so that both may run on the same data? If you have renamed a step, write --had <new name>=<old name>.`,
+    answer: { had: { [allOtherStepsKey]: 'none' } }
   }
 }
 
 /** Returns the step files of a release. If it has none, returns the `--migrate` commands of Instar 0.3.0, which count as steps. */
-function ownStepsOf(steps: Steps): string[] {
+function listOwnSteps(steps: MigrationSteps): string[] {
   const files = Object.keys(steps.files).filter(isStepFile)
-  return files.length > 0 ? files : readableSteps(steps).filter(each => !isStepFile(each))
+  return files.length > 0 ? files : listCompatibleSteps(steps).filter(each => !isStepFile(each))
 }
 
 /**
  * Asks the author before a release for several channels runs a step from one channel at the peers of another, although the release's own
  * folder lacks that step.
  */
-function foreignQuestions(
+function listOtherChannelStepQuestions(
   log: VersionLog,
-  { gone }: Steps,
-  earlier: readonly Steps[],
-  choices: RepairOptions
-): Question[] {
-  const bases = Object.values(entryOf(log, log.length).descriptor.channels ?? {})
-  const lackedBy = (steps: Steps): string[] =>
-    bases.flatMap(each => earlier[each - 1] ?? []).flatMap(each => missingSteps(steps, leastRecord(each)))
+  { gone }: MigrationSteps,
+  earlier: readonly MigrationSteps[],
+  choices: SourceVersionOptions
+): ReleaseQuestion[] {
+  const bases = Object.values(versionEntryOf(log, log.length).descriptor.channels ?? {})
+  const lackedBy = (steps: MigrationSteps): string[] =>
+    bases.flatMap(each => earlier[each - 1] ?? []).flatMap(each => listMissingSteps(steps, minimumAppliedSteps(each)))
   return [...new Set(bases)].flatMap(version => {
     const steps = earlier[version - 1]
-    if (steps === undefined || [...builtOn(choices), ...(choices.reads ?? [])].includes(version)) return []
+    if (steps === undefined || [...listNamedBaseVersions(choices), ...(choices.reads ?? [])].includes(version))
+      return []
     const foreign = sortSteps(lackedBy({ ...steps, gone: [] })).filter(each => isStepFile(each) && gone.includes(each))
-    const text = `Version ${version} has ${stepWords(foreign)}, but this release and another of its channels do not. Does your code read the data both with and without that change? If it needs the change, add the file, or write --from ${version}.`
+    const text = `Version ${version} has ${formatStepList(foreign)}, but this release and another of its channels do not. Does your code read the data both with and without that change? If it needs the change, add the file, or write --from ${version}.`
     return foreign.length === 0 ? [] : { text, answer: { reads: [version] } }
   })
 }

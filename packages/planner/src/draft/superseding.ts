@@ -1,39 +1,39 @@
 import {
-  ancestryOf,
-  baseOf,
+  baseVersionInChannel,
   channelsOf,
-  classesAt,
-  entryOf,
-  filesOfProgram,
+  classesAtVersion,
   findLineage,
+  findOwnMigration,
+  findStateLayoutVersion,
+  haveCompatibleState,
   InstarError,
   isExtension,
-  isOnSameState,
   isSameJson,
-  layoutOf,
-  leastRecord,
-  migrationAt,
-  missingMigrations,
-  sharesState,
+  legacyStepName,
+  listMissingMigrations,
+  listProcessBundles,
+  listUpgradePathToVersion,
+  listVersionsWithAncestors,
+  migrationStepsAtVersion,
+  minimumAppliedSteps,
   sourceVersionOf,
   stableChannel,
-  stepOfVersion,
-  stepsAt,
-  upgradePathTo,
+  upgradeSharesState,
+  versionEntryOf,
+  type ClassLineage,
   type ClassUpgrade,
-  type Lineage,
   type Program,
   type VersionLog
 } from '@instar/core'
 import type { ClassChange } from './class-change.js'
-import { defaultSourceVersionsOf, type PlaceOnPath } from './place-on-path.js'
-import { badInput, type BuiltClass } from './inputs.js'
+import { listDefaultSourceVersions, type ReleasePosition } from './place-on-path.js'
+import { type BuiltClass, createBadInputError } from './inputs.js'
 
 // Peers can upgrade to a repair from several versions, which are its source versions (§4). Each module is written for the state of one
 // source version. It is reused only for source versions with the same state layout, because equal contracts do not imply equal stored data.
 
 /** A built module with its source version. `from` is the version that the author has named for the module with `--from`. */
-export interface ModuleFrom extends BuiltClass {
+export interface ModuleWithSourceVersion extends BuiltClass {
   readonly from?: number | undefined
   /**
    * Set if the author has not named `from` with `--from`. It is then an additional source version of the main module, taken from `--reads`
@@ -45,9 +45,9 @@ export interface ModuleFrom extends BuiltClass {
 }
 
 /** The upgrade of one class from one source version. */
-export interface BuiltUpgrade {
+export interface BuiltClassUpgrade {
   readonly sourceVersion: number
-  readonly module: ModuleFrom
+  readonly module: ModuleWithSourceVersion
   readonly change: ClassChange
 }
 
@@ -57,31 +57,37 @@ export interface BuiltUpgrade {
  * @throws InstarError BadInput if a module has no source version
  */
 export async function assignSourceVersions(
-  modules: readonly ModuleFrom[],
+  modules: readonly ModuleWithSourceVersion[],
   log: VersionLog,
-  place: PlaceOnPath,
-  changeAt: (module: ModuleFrom, sourceVersion: number) => Promise<ClassChange>
-): Promise<readonly BuiltUpgrade[]> {
+  place: ReleasePosition,
+  changeAt: (module: ModuleWithSourceVersion, sourceVersion: number) => Promise<ClassChange>
+): Promise<readonly BuiltClassUpgrade[]> {
   const sourceVersions = [
     ...new Set([place.mainBase, ...place.supersedes, ...modules.flatMap(each => (place.channels && each.from) ?? [])])
   ]
-  const own: BuiltUpgrade[] = []
-  const cover = (newClass: string, sourceVersion: number): BuiltUpgrade | undefined => {
-    const found = own.filter(each => each.change.fields.newClass === newClass && fits(log, each, sourceVersion))
+  const own: BuiltClassUpgrade[] = []
+  const findCoveringUpgrade = (newClass: string, sourceVersion: number): BuiltClassUpgrade | undefined => {
+    const found = own.filter(
+      each => each.change.fields.newClass === newClass && fitsSourceVersion(log, each, sourceVersion)
+    )
     return found.find(each => each.sourceVersion === sourceVersion) ?? found.at(-1)
   }
-  for (const module of modules.toSorted((a, b) => rankOf(b) - rankOf(a))) {
+  for (const module of modules.toSorted((a, b) => rankModule(b) - rankModule(a))) {
     const { newClass } = module.facts
     const free = sourceVersions.filter(
       at => !own.some(each => each.sourceVersion === at && each.change.fields.newClass === newClass)
     )
-    const open = defaultSourceVersionsOf(place).filter(each => free.includes(each))
-    const sourceVersion = module.from ?? open.find(each => cover(newClass, each) === undefined) ?? open[0]
-    if (module.isImplied === true && isChosen(cover(newClass, sourceVersion ?? 0)?.module)) continue
+    const open = listDefaultSourceVersions(place).filter(each => free.includes(each))
+    const sourceVersion = module.from ?? open.find(each => findCoveringUpgrade(newClass, each) === undefined) ?? open[0]
+    if (
+      module.isImplied === true &&
+      hasExplicitSourceVersion(findCoveringUpgrade(newClass, sourceVersion ?? 0)?.module)
+    )
+      continue
     if (sourceVersion !== undefined && free.includes(sourceVersion))
       own.push({ sourceVersion, module, change: await changeAt(module, sourceVersion) })
     else if (module.isImplied !== true && !own.some(each => each.module.source === module.source))
-      throw badInput(
+      throw createBadInputError(
         `No peer would use ${module.source}, because another module upgrades to ${newClass} from the same version: leave one of them out.`
       )
   }
@@ -92,7 +98,11 @@ export async function assignSourceVersions(
   ))
     for (const sourceVersion of place.supersedes) {
       const { newClass } = module.facts
-      if (cover(newClass, sourceVersion) !== undefined || !sharesState(log, newClass, first, sourceVersion)) continue
+      if (
+        findCoveringUpgrade(newClass, sourceVersion) !== undefined ||
+        !haveCompatibleState(log, newClass, first, sourceVersion)
+      )
+        continue
       const change = await changeAt(module, sourceVersion).catch((thrown: unknown) => {
         // Ignoring the error is safe: if a peer runs that version, a later check asks the author for another module.
         if (!(thrown instanceof InstarError)) throw thrown
@@ -103,38 +113,42 @@ export async function assignSourceVersions(
   return sourceVersions
     .toSorted((a, b) => b - a)
     .flatMap(sourceVersion =>
-      names.flatMap(name => cover(name, sourceVersion) ?? []).map(each => ({ ...each, sourceVersion }))
+      names.flatMap(name => findCoveringUpgrade(name, sourceVersion) ?? []).map(each => ({ ...each, sourceVersion }))
     )
 }
 
 /** Returns the priority of a module. Modules with an explicit `--from` rank highest, and modules with an implied source version rank lowest. */
-function rankOf({ from = 0, isImplied }: ModuleFrom): number {
+function rankModule({ from = 0, isImplied }: ModuleWithSourceVersion): number {
   return isImplied === true ? -1 : from
 }
 
 /** Whether the author has named the source version of a module. */
-export function isChosen(module: ModuleFrom | undefined): boolean {
+export function hasExplicitSourceVersion(module: ModuleWithSourceVersion | undefined): boolean {
   return module?.from !== undefined && module.isImplied !== true
 }
 
-function fits(log: VersionLog, { sourceVersion, module, change: { fields } }: BuiltUpgrade, other: number): boolean {
+function fitsSourceVersion(
+  log: VersionLog,
+  { sourceVersion, module, change: { fields } }: BuiltClassUpgrade,
+  other: number
+): boolean {
   if (module.notFrom?.includes(other) === true) return false
   const name = fields.oldClass ?? fields.newClass
-  return layoutOf(log, name, other) === layoutOf(log, name, sourceVersion)
+  return findStateLayoutVersion(log, name, other) === findStateLayoutVersion(log, name, sourceVersion)
 }
 
 /** Returns the versions in `sourceVersions` from which at least one class needs an upgrade but has none. */
-export function versionsWithoutUpgrade(
-  built: readonly BuiltUpgrade[],
+export function listVersionsWithoutUpgrade(
+  built: readonly BuiltClassUpgrade[],
   log: VersionLog,
   mainBase: number,
   sourceVersions: readonly number[]
 ): number[] {
-  const good = classesAt(log, mainBase)
+  const good = classesAtVersion(log, mainBase)
   const classesCount = new Set(built.map(each => each.change.fields.newClass)).size
   return sourceVersions.filter(sourceVersion => {
     const upgraded = built.filter(each => each.sourceVersion === sourceVersion).map(each => each.change.fields.oldClass)
-    const superseded = [...classesAt(log, sourceVersion)].filter(([name, upgrade]) => upgrade !== good.get(name))
+    const superseded = [...classesAtVersion(log, sourceVersion)].filter(([name, upgrade]) => upgrade !== good.get(name))
     return upgraded.length < classesCount || superseded.some(([name]) => !upgraded.includes(name))
   })
 }
@@ -147,52 +161,58 @@ export function assertNotOlderCode(
 ): void {
   const { newClass } = facts
   const bundlesOf = (module: string, program?: Program): string[] =>
-    program === undefined ? [module] : filesOfProgram(program).map(each => each.bundle)
+    program === undefined ? [module] : listProcessBundles(program).map(each => each.bundle)
   const bundles = bundlesOf(built.bundle, builtProgram?.program)
-  const last = upgradePathTo(log, { since: 1, className: newClass }, sourceVersion).findLast(version => {
-    const upgrade = classesAt(log, version).get(newClass)
+  const last = listUpgradePathToVersion(log, { since: 1, className: newClass }, sourceVersion).findLast(version => {
+    const upgrade = classesAtVersion(log, version).get(newClass)
     const published = upgrade === undefined ? [] : bundlesOf(upgrade.bundle, upgrade.program)
     return bundles.every(each => published.includes(each))
   })
-  if (last === undefined || layoutOf(log, newClass, last) === layoutOf(log, newClass, sourceVersion)) return
-  throw badInput(
+  if (
+    last === undefined ||
+    findStateLayoutVersion(log, newClass, last) === findStateLayoutVersion(log, newClass, sourceVersion)
+  )
+    return
+  throw createBadInputError(
     `${source} is the code of version ${last}, but the state of version ${sourceVersion} may have another layout. Use instar revert, or write an upgrade with a transform. If this code does read the newer state, add --reads ${sourceVersion}.`
   )
 }
 
 /** Returns the bundle ids of a class upgrade and of its program files. Two upgrades with equal results have the same code. */
-export function codeOf(upgrade: ClassUpgrade | undefined): unknown[] {
-  return [upgrade?.bundle, filesOfProgram(upgrade?.program)]
+export function classCodeIdentity(upgrade: ClassUpgrade | undefined): unknown[] {
+  return [upgrade?.bundle, listProcessBundles(upgrade?.program)]
 }
 
 // A transform belongs to one upgrade from one source version, and later releases do not inherit it. So the author must decide what happens
 // to data on which the transform has not run.
 
 /** Returns the versions whose transforms the code of `versions` relies on, but which have not run on the state of `sourceVersion`. */
-export function transformsAfter(log: VersionLog, sourceVersion: number, versions: readonly number[]): number[] {
-  return [...classesAt(log, sourceVersion).keys()]
+export function listMissingTransforms(log: VersionLog, sourceVersion: number, versions: readonly number[]): number[] {
+  return [...classesAtVersion(log, sourceVersion).keys()]
     .flatMap(name => findLineage(log, name, sourceVersion) ?? [])
     .flatMap(lineage =>
-      missingMigrations(log, lineage, sourceVersion, versions).filter(each => !isStep(log, lineage, each, each))
+      listMissingMigrations(log, lineage, sourceVersion, versions).filter(
+        each => !isMigrationListedAsStep(log, lineage, each, each)
+      )
     )
 }
 
 /** Whether the release `version` lists the migration of the earlier version `migration` among its required steps. */
-function isStep(log: VersionLog, lineage: Lineage, migration: number, version: number): boolean {
-  return leastRecord(stepsAt(log, lineage, version)).includes(stepOfVersion(migration))
+function isMigrationListedAsStep(log: VersionLog, lineage: ClassLineage, migration: number, version: number): boolean {
+  return minimumAppliedSteps(migrationStepsAtVersion(log, lineage, version)).includes(legacyStepName(migration))
 }
 
 /**
  * Refuses a new transform in a release that is not for the stable channel, because a later promotion could not include the transform.
  * @throws InstarError BadInput
  */
-export function assertTransformIsForStable(log: VersionLog): void {
-  const { descriptor } = entryOf(log, log.length)
+export function assertTransformInStableChannel(log: VersionLog): void {
+  const { descriptor } = versionEntryOf(log, log.length)
   const hasTransform = (version: number): boolean =>
-    transformsAfter(log, baseOf(descriptor), [version]).includes(version)
+    listMissingTransforms(log, baseVersionInChannel(descriptor), [version]).includes(version)
   if (channelsOf(descriptor).includes(stableChannel)) return
   if (!hasTransform(log.length) || descriptor.supersedes.some(hasTransform)) return
-  throw badInput(
+  throw createBadInputError(
     `Only a release that is also for the channel ${stableChannel} can bring a transform: add ${stableChannel} to --channel${descriptor.classes.some(each => each.program) ? ', or write it as a step in `migrations`' : ''}.`
   )
 }
@@ -203,27 +223,33 @@ export function assertTransformIsForStable(log: VersionLog): void {
  * @param builtOn the versions on whose code the release is built
  * @param decided the source versions for which the author has named a module, or has said that the code reads their data
  */
-export function undecidedSourceVersions(
+export function findAmbiguousSourceVersions(
   log: VersionLog,
   builtOn: readonly number[],
   decided: readonly number[]
 ): Array<{ sourceVersion: number; cause: string }> {
-  const { version, classes, supersedes } = entryOf(log, log.length).descriptor
+  const { version, classes, supersedes } = versionEntryOf(log, log.length).descriptor
   const parents = builtOn.filter(each => !supersedes.includes(each))
-  const kept = ancestryOf(log, parents)
+  const kept = listVersionsWithAncestors(log, parents)
   return classes.flatMap(upgrade => {
     const { oldClass = '', compatible, contract, transform } = upgrade
     const sourceVersion = sourceVersionOf(upgrade, version)
     const lineage = findLineage(log, oldClass, sourceVersion)
     if (lineage === undefined || decided.includes(sourceVersion) || supersedes.includes(sourceVersion)) return []
-    const isOldCode = isSameJson(codeOf(upgrade), codeOf(classesAt(log, sourceVersion).get(oldClass)))
-    const lacked = missingMigrations(log, lineage, sourceVersion, builtOn).find(each => {
-      const earlier = migrationAt(log, lineage, each)
-      if (isStep(log, lineage, each, version)) return false
+    const isOldCode = isSameJson(
+      classCodeIdentity(upgrade),
+      classCodeIdentity(classesAtVersion(log, sourceVersion).get(oldClass))
+    )
+    const lacked = listMissingMigrations(log, lineage, sourceVersion, builtOn).find(each => {
+      const earlier = findOwnMigration(log, lineage, each)
+      if (isMigrationListedAsStep(log, lineage, each, version)) return false
       // A module that changes the contract contains the transform for that change itself, so that transform is not missing.
       if (kept.includes(each))
-        return !isStep(log, lineage, each, each) && (compatible || isExtension(upgrade) || earlier?.compatible)
-      return isOnSameState(upgrade) && (isExtension(upgrade) || earlier?.contract === contract) && !isOldCode
+        return (
+          !isMigrationListedAsStep(log, lineage, each, each) &&
+          (compatible || isExtension(upgrade) || earlier?.compatible)
+        )
+      return upgradeSharesState(upgrade) && (isExtension(upgrade) || earlier?.contract === contract) && !isOldCode
     })
     if (lacked !== undefined)
       return {
@@ -231,12 +257,12 @@ export function undecidedSourceVersions(
         cause: `Version ${lacked} converts the data, but this release would leave that out at peers with version ${sourceVersion}.`
       }
     if (!compatible || transform === 'none') return []
-    const { reverts, classes: before } = entryOf(log, sourceVersion).descriptor
+    const { reverts, classes: before } = versionEntryOf(log, sourceVersion).descriptor
     const reverted = before.map(each => sourceVersionOf(each, sourceVersion))
     const [had] =
       reverts === undefined
-        ? parents.flatMap(each => transformsAfter(log, each, [sourceVersion]))
-        : transformsAfter(log, sourceVersion, reverted)
+        ? parents.flatMap(each => listMissingTransforms(log, each, [sourceVersion]))
+        : listMissingTransforms(log, sourceVersion, reverted)
     if (had === undefined) return []
     const cause = `Peers with version ${sourceVersion} may already have run the transform of version ${had}, which this release could repeat.`
     return { sourceVersion, cause }

@@ -1,20 +1,20 @@
 import {
   channelOf,
+  describeRemoteProblem,
+  findInstarUpdate,
   findLineage,
-  getsVersion,
-  hasNoPath,
   hasService,
-  lacksUpgrade,
-  newestOf,
-  stableChannel,
-  updateAt,
-  upgradePathOf,
-  type VersionLog,
-  announcedProblems,
   isInconclusiveCode,
   isRevertHalt,
-  wordsThere,
-  type Problem
+  lacksUpgradePathInChannel,
+  listAnnouncedProblems,
+  listChannelUpgradePath,
+  newestVersionInChannel,
+  type Problem,
+  repairLacksUpgrade,
+  stableChannel,
+  takesPartInRollOut,
+  type VersionLog
 } from '@instar/core'
 import type { NeighbourStatus, PeerStatus } from '@instar/node/control'
 
@@ -26,20 +26,20 @@ export type PeerProgress = Omit<NeighbourStatus, 'lastHeardMs' | 'connected' | '
 }
 
 /** Whether the local peer is a member that runs a service. An author's peer may instead be a temporary peer, or a member without a service. */
-export function runsService(status: PeerStatus): boolean {
+export function isLocalPeerServing(status: PeerStatus): boolean {
   return status.joined && hasService(status)
 }
 
 /** Returns the members that take part in the roll-outs of the service. */
-export function admittedPeersOf(status: PeerStatus): readonly PeerProgress[] {
-  return allMembersOf(status).filter(hasService)
+export function listServiceMembers(status: PeerStatus): readonly PeerProgress[] {
+  return listAllMembers(status).filter(hasService)
 }
 
 /**
  * Returns all members, with or without a service, including the local peer if it has joined. Announcements of peers that are not admitted
  * are ignored (R21).
  */
-export function allMembersOf(status: PeerStatus): readonly PeerProgress[] {
+export function listAllMembers(status: PeerStatus): readonly PeerProgress[] {
   const running = status.running.version
   const { crashLoop } = status.host
   const versions = status.versions.flatMap((each): PeerProgress['versions'] => {
@@ -63,54 +63,59 @@ export function allMembersOf(status: PeerStatus): readonly PeerProgress[] {
   return [...(status.joined ? [self] : []), ...status.peers.filter(each => each.admitted)]
 }
 
-/** Like {@link admittedPeersOf}, but without silent peers. */
-export function livePeersOf(status: PeerStatus): readonly PeerProgress[] {
-  return admittedPeersOf(status).filter(each => each.reachable)
+/** Like {@link listServiceMembers}, but without silent peers. */
+export function listLiveServiceMembers(status: PeerStatus): readonly PeerProgress[] {
+  return listServiceMembers(status).filter(each => each.reachable)
 }
 
 /** Returns the live peers that will install a version: the peers in its channels that have an upgrade path to it. */
-export function peersGetting(log: VersionLog, status: PeerStatus, version: number): readonly PeerProgress[] {
-  return livePeersOf(status).filter(each => getsVersion(log, each, version))
+export function listLivePeersForVersion(log: VersionLog, status: PeerStatus, version: number): readonly PeerProgress[] {
+  return listLiveServiceMembers(status).filter(each => takesPartInRollOut(log, each, version))
 }
 
 /** Returns the problems that a peer announces for a version. */
-export function problemsAt({ versions }: PeerProgress, version: number): Problem[] {
-  return versions.filter(each => each.version === version).flatMap(announcedProblems)
+export function listPeerVersionProblems({ versions }: PeerProgress, version: number): Problem[] {
+  return versions.filter(each => each.version === version).flatMap(listAnnouncedProblems)
 }
 
 /** Describes how a version has failed at a peer, or returns undefined. */
-export function failureAt(at: PeerProgress, version: number): string | undefined {
-  const failure = problemsAt(at, version).find(each => each.code === 'failed')
-  return failure && wordsThere(failure, at.peer)
+export function describePeerFailure(at: PeerProgress, version: number): string | undefined {
+  const failure = listPeerVersionProblems(at, version).find(each => each.code === 'failed')
+  return failure && describeRemoteProblem(failure, at.peer)
 }
 
 /** Describes why a version is inconclusive at a peer, or returns undefined. */
-export function whyInconclusiveAt(at: PeerProgress, version: number): string | undefined {
-  const doubt = problemsAt(at, version).find(each => isInconclusiveCode(each.code))
-  return doubt && wordsThere(doubt, at.peer)
+export function describePeerInconclusive(at: PeerProgress, version: number): string | undefined {
+  const inconclusive = listPeerVersionProblems(at, version).find(each => isInconclusiveCode(each.code))
+  return inconclusive && describeRemoteProblem(inconclusive, at.peer)
 }
 
 /** Whether a peer with the policy `ask` waits for its operator to approve this version, or an earlier version that must be installed first. */
-export function awaitsConsent(log: VersionLog, { asks, versions }: PeerProgress, version: number): boolean {
+export function isAwaitingOperatorApproval(
+  log: VersionLog,
+  { asks, versions }: PeerProgress,
+  version: number
+): boolean {
   const isOnTheWay = (other: number): boolean =>
-    other === version || (other < version && (updateAt(log, version) ?? updateAt(log, other)) === undefined)
+    other === version ||
+    (other < version && (findInstarUpdate(log, version) ?? findInstarUpdate(log, other)) === undefined)
   return asks === true && versions.some(each => each.code === 'approval' && isOnTheWay(each.version))
 }
 
 /** Whether a peer is rolling back, and no attempt has failed so far. */
-export function isRollingBack({ versions }: PeerProgress): boolean {
+export function isPeerRollingBack({ versions }: PeerProgress): boolean {
   return versions.some(each => each.phase === 'rollingBack' && each.code !== 'rollbackFailed')
 }
 
 /** Describes the halt of a version, or returns undefined. */
-export function haltOf({ trust }: PeerStatus, version: number): string | undefined {
+export function describeVersionHalt({ trust }: PeerStatus, version: number): string | undefined {
   const halt = trust.halts.find(each => each.version === version)
   return halt && `Version ${version} is halted: ${halt.reason}`
 }
 
 /** Returns the newest version, up to this one, that is not an update of Instar. */
-export function serviceVersionAt(log: VersionLog, version: number): number {
-  return updateAt(log, version) === undefined ? version : serviceVersionAt(log, version - 1)
+export function findLastServiceVersion(log: VersionLog, version: number): number {
+  return findInstarUpdate(log, version) === undefined ? version : findLastServiceVersion(log, version - 1)
 }
 
 /** Whether `instar revert` has halted a version. */
@@ -119,8 +124,8 @@ export function isReverted({ trust }: PeerStatus, version: number): boolean {
 }
 
 /** Describes how a version has failed or is inconclusive at a peer, or returns undefined. */
-export function troubleAt(peer: PeerProgress, version: number): string | undefined {
-  return failureAt(peer, version) ?? whyInconclusiveAt(peer, version)
+export function describeFailureOrInconclusive(peer: PeerProgress, version: number): string | undefined {
+  return describePeerFailure(peer, version) ?? describePeerInconclusive(peer, version)
 }
 
 /** A version that is halted, has failed or is inconclusive. `cause` is a sentence without a full stop. */
@@ -139,14 +144,16 @@ export interface BadVersion {
  * Returns the halted, failed and inconclusive versions on the upgrade path of a channel, lowest first. A version no longer counts once the
  * local peer has committed a later one.
  */
-export function badVersionsOf(log: VersionLog, status: PeerStatus, channel = stableChannel): readonly BadVersion[] {
-  const members = admittedPeersOf(status).filter(each => channelOf(each) === channel && !hasNoPath(log, each))
+export function listBadVersions(log: VersionLog, status: PeerStatus, channel = stableChannel): readonly BadVersion[] {
+  const members = listServiceMembers(status).filter(
+    each => channelOf(each) === channel && !lacksUpgradePathInChannel(log, each)
+  )
   const live = members.filter(each => each.reachable)
-  const newest = newestOf(log, channel) ?? 1
+  const newest = newestVersionInChannel(log, channel) ?? 1
   // A committed version can fail to start because of a later version. Such a failure blocks no release if all live peers have already
   // committed the version.
   const isPassed = (version: number): boolean =>
-    version < serviceVersionAt(log, newest) && live.every(each => each.floor >= version)
+    version < findLastServiceVersion(log, newest) && live.every(each => each.floor >= version)
   // A failure still counts if its peer has gone silent, because the version may be the cause.
   // Calls that fail after the commit do not count, because any caller can provoke such failures.
   const peers = members.map(peer => ({
@@ -159,24 +166,25 @@ export function badVersionsOf(log: VersionLog, status: PeerStatus, channel = sta
     peers.length === 0 && channel !== stableChannel ? newest : 0
   )
   const floor = members.find(each => each.peer === status.peer)?.floor ?? highest
-  return upgradePathOf(log, channel).flatMap(version => {
-    if (version < Math.max(2, serviceVersionAt(log, floor)) || updateAt(log, version) !== undefined) return []
-    const troubleAmong = (some: readonly PeerProgress[]) =>
-      [failureAt, whyInconclusiveAt].flatMap(at => some.map(each => at(each, version))).find(Boolean)
-    const open = haltOf(status, version) ?? troubleAmong(unresumed)
-    const cause = open ?? troubleAmong(peers)
+  return listChannelUpgradePath(log, channel).flatMap(version => {
+    if (version < Math.max(2, findLastServiceVersion(log, floor)) || findInstarUpdate(log, version) !== undefined)
+      return []
+    const findProblemAmong = (some: readonly PeerProgress[]) =>
+      [describePeerFailure, describePeerInconclusive].flatMap(at => some.map(each => at(each, version))).find(Boolean)
+    const open = describeVersionHalt(status, version) ?? findProblemAmong(unresumed)
+    const cause = open ?? findProblemAmong(peers)
     return cause === undefined ? [] : [{ version, channel, cause, isResumed: open === undefined }]
   })
 }
 
 /** Returns the newest version of the stable channel that `instar revert` has not taken back. */
-export function newestStableOf(log: VersionLog, status: PeerStatus): number {
-  const reverted = badVersionsOf(log, status).find(each => isReverted(status, each.version))?.version ?? Infinity
-  return upgradePathOf(log, stableChannel).findLast(each => each < reverted) ?? 1
+export function findNewestStableVersion(log: VersionLog, status: PeerStatus): number {
+  const reverted = listBadVersions(log, status).find(each => isReverted(status, each.version))?.version ?? Infinity
+  return listChannelUpgradePath(log, stableChannel).findLast(each => each < reverted) ?? 1
 }
 
 /** Whether a version lacks an upgrade from the version and class that this peer runs. */
-export function isWithoutUpgrade(log: VersionLog, peer: PeerProgress, version: number): boolean {
+export function hasNoUpgradeForPeer(log: VersionLog, peer: PeerProgress, version: number): boolean {
   const lineage = findLineage(log, peer.class, peer.running)
-  return lineage !== undefined && lacksUpgrade(log, lineage, peer.running, version)
+  return lineage !== undefined && repairLacksUpgrade(log, lineage, peer.running, version)
 }

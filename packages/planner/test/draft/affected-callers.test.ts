@@ -1,39 +1,56 @@
 import { describe, expect, it } from 'vitest'
-import { assertCallsServed, callerWarnings, lowestServedOf } from '../../src/draft/affected-callers.js'
-import { containing, createLog, direct, first, folder, patch, peerAt, silent, twin, type Version } from '../builders.js'
+import {
+  assertCalledContractsServed,
+  findLowestServedVersion,
+  listCallerWarnings
+} from '../../src/draft/affected-callers.js'
+import {
+  containing,
+  createLog,
+  direct,
+  firstVersion,
+  patch,
+  peerAt,
+  programRelease,
+  silent,
+  twin,
+  type VersionSpec
+} from '../builders.js'
 
 const shopAt = (version: number) => ({ className: 'Shop', version })
 /** Code for a class that calls the contract which `Shop` has at this version. */
-const calling = (version: number, newClass = 'Mail'): Version => ({ newClass, calls: [shopAt(version)] })
-const genesis: Version = { classes: [first, calling(1)] }
+const calling = (version: number, newClass = 'Mail'): VersionSpec => ({ newClass, calls: [shopAt(version)] })
+const genesis: VersionSpec = { classes: [firstVersion, calling(1)] }
 const serving = (low: number) => peerAt(2, { peer: `from-${low}`, served: [low, 2] })
 
 it('finds the lowest version that a member of the class serves, or else version 1', () => {
   const log = createLog(genesis, twin('b'))
-  expect(lowestServedOf(log, 'Shop', [serving(2), { ...serving(1), class: 'Mail' }])).toBe(2)
-  for (const peers of [[], [serving(2), serving(1)], [peerAt(2)]]) expect(lowestServedOf(log, 'Shop', peers)).toBe(1)
+  expect(findLowestServedVersion(log, 'Shop', [serving(2), { ...serving(1), class: 'Mail' }])).toBe(2)
+  for (const peers of [[], [serving(2), serving(1)], [peerAt(2)]])
+    expect(findLowestServedVersion(log, 'Shop', peers)).toBe(1)
 })
 
 describe('a release is refused', () => {
   it('if all reachable receivers have retired a called contract', () => {
     const log = createLog(genesis, twin('b'), calling(1))
-    expect(() => assertCallsServed(log, [serving(2), silent(serving(1))])).toThrow(
+    expect(() => assertCalledContractsServed(log, [serving(2), silent(serving(1))])).toThrow(
       'Mail calls the contract of Shop from version 1, which is retired'
     )
-    for (const peers of [[], [serving(1), serving(2)]]) expect(() => assertCallsServed(log, peers)).not.toThrow()
-    expect(() => assertCallsServed(createLog(genesis, patch, calling(1)), [serving(2)])).not.toThrow()
+    for (const peers of [[], [serving(1), serving(2)]])
+      expect(() => assertCalledContractsServed(log, peers)).not.toThrow()
+    expect(() => assertCalledContractsServed(createLog(genesis, patch, calling(1)), [serving(2)])).not.toThrow()
   })
 
   it('if no simulation object serves a called contract', () => {
-    expect(() => assertCallsServed(createLog(genesis, { classes: [{ contract: 'b' }, calling(1)] }), [])).toThrow(
-      'peers cannot serve at version 2'
-    )
+    expect(() =>
+      assertCalledContractsServed(createLog(genesis, { classes: [{ contract: 'b' }, calling(1)] }), [])
+    ).toThrow('peers cannot serve at version 2')
   })
 
   it('if a program cannot reach the members that it calls', () => {
-    expect(() => assertCallsServed(createLog(first, { ...folder, ...calling(1) }), [])).toThrow(
-      'The program Mail declares `calls`, but gets no addresses'
-    )
+    expect(() =>
+      assertCalledContractsServed(createLog(firstVersion, { ...programRelease, ...calling(1) }), [])
+    ).toThrow('The program Mail declares `calls`, but gets no addresses')
   })
 })
 
@@ -41,9 +58,9 @@ describe('the plan', () => {
   const dated = { retirement: { quietMs: 0, notAfter: '2031-01-01T00:00:00.000Z' } }
   const mendsTwin = { simulations: [{ version: 2 }] }
   const mailTwin = { ...twin('b'), ...calling(1) }
-  const warn = (later: Version[], lows = [1]) => callerWarnings(createLog(genesis, ...later), lows.map(serving))
+  const warn = (later: VersionSpec[], lows = [1]) => listCallerWarnings(createLog(genesis, ...later), lows.map(serving))
 
-  it.each<[string, Version[], number[]?]>([
+  it.each<[string, VersionSpec[], number[]?]>([
     [
       'The class Mail calls the contract of Shop from version 1. The --retire-by of version 2 makes these calls fail from 2031',
       [{ ...twin('b'), ...dated }]
@@ -76,7 +93,7 @@ describe('the plan', () => {
     )
   })
 
-  it.each<[string, Version[], number[]?]>([
+  it.each<[string, VersionSpec[], number[]?]>([
     ['the caller moves to the new contract', [{ classes: [{ ...twin('b'), ...dated }, calling(2)] }]],
     ['a patch mends the twin too', [twin('b'), mendsTwin]],
     ['a simulation object passes its calls on to the patch', [direct('b'), patch]],
@@ -88,7 +105,7 @@ describe('the plan', () => {
     expect(warn(later, lows)).toEqual([])
   })
 
-  it.each<[string, Version, string[]]>([
+  it.each<[string, VersionSpec, string[]]>([
     [
       '{members}',
       { contract: 'b', past: 'direct' },
@@ -107,6 +124,6 @@ describe('the plan', () => {
   ])('of a program with %s and %j has the warnings %j', (word, upgrade, warnings) => {
     const endpoints = { port: { kind: 'grpc' }, raft: { kind: 'tcp' }, admin: { kind: 'http' } } as const
     const log = createLog({ program: { run: ['shop', word], endpoints } }, upgrade)
-    expect(callerWarnings(log, [])).toEqual(warnings.map(containing))
+    expect(listCallerWarnings(log, [])).toEqual(warnings.map(containing))
   })
 })

@@ -1,41 +1,41 @@
 import { describe, expect, it } from 'vitest'
 import { draftPromotion, type PromotionChoices } from '../../src/draft/draft-promotion.js'
 import {
-  asking,
   beta,
-  createKnowledge,
+  betaPeerAt,
+  confirmationError,
+  createPlannerContext,
   direct,
   failedAt,
-  first,
-  folder,
+  firstVersion,
   inBeta,
   listHints,
   listUpgrades,
   onTrial,
   patch,
   peerAt,
+  programRelease,
+  releaseSettings,
   shopAndMail,
   stable,
-  terms,
-  testerAt,
   transform,
   update,
   withSteps,
-  type Situation,
-  type Version
+  type StatusOptions,
+  type VersionSpec
 } from '../builders.js'
 
-type Options = Partial<PromotionChoices> & Situation
+type Options = Partial<PromotionChoices> & StatusOptions
 
-const promote = (version: number, versions: Version[], options: Options = {}) =>
-  draftPromotion(version, { ...terms, ...options }, createKnowledge(versions, options))
+const promote = (version: number, versions: VersionSpec[], options: Options = {}) =>
+  draftPromotion(version, { ...releaseSettings, ...options }, createPlannerContext(versions, options))
 
-const oneBeta = [first, beta(1)]
+const oneBeta = [firstVersion, beta(1)]
 const health = { probe: { method: 'a' } }
 
 describe('a promotion', () => {
   it('has the title, the notes, the needs and the health policy of the beta, unless the author gives others', async () => {
-    const versions = [first, beta(1, { notes: 'Tags', needs: { diskBytes: 7 }, health })]
+    const versions = [firstVersion, beta(1, { notes: 'Tags', needs: { diskBytes: 7 }, health })]
     expect((await promote(2, versions)).descriptor).toMatchObject({
       title: 'version 2',
       notes: 'Tags',
@@ -53,17 +53,17 @@ describe('a promotion', () => {
   })
 
   it('declares the drops of all betas that it contains, and so needs a peer that counts (R28)', async () => {
-    const versions = [first, beta(1, { drops: ['tags'] }), beta(2, { drops: ['users.fax'] })]
+    const versions = [firstVersion, beta(1, { drops: ['tags'] }), beta(2, { drops: ['users.fax'] })]
     const { classes, runtime } = (await promote(3, versions, { drops: ['data/old'] })).descriptor
     expect([classes[0]?.drops, runtime]).toEqual([['tags', 'users.fax', 'data/old'], '>=0.5.0'])
   })
 
   it('brings the steps of the beta', async () => {
-    const draft = await promote(2, [folder, beta(1, withSteps('1-a'))], { peers: [peerAt(1), testerAt(2)] })
+    const draft = await promote(2, [programRelease, beta(1, withSteps('1-a'))], { peers: [peerAt(1), betaPeerAt(2)] })
     expect(listHints(draft)).toEqual(['At …ada, this release runs the step 1-a.'])
   })
 
-  it.each<[string, Version[], Options, string[]]>([
+  it.each<[string, VersionSpec[], Options, string[]]>([
     ['has only the classes that differ', [shopAndMail, beta(1)], {}, ['2 v2.mjs', '1 v2.mjs']],
     ['starts a new channel at the promoted version', oneBeta, { channel: ['v1'] }, ['2 v2.mjs']],
     [
@@ -74,13 +74,13 @@ describe('a promotion', () => {
     ],
     [
       'leaves out a superseded version with another layout',
-      [folder, beta(1), stable(1)],
+      [programRelease, beta(1), stable(1)],
       { halted: [3] },
       ['2 v2.mjs', '1 v2.mjs']
     ],
     [
       'takes that version over with --reads',
-      [folder, beta(1), stable(1)],
+      [programRelease, beta(1), stable(1)],
       { halted: [3], reads: [3] },
       ['3 v2.mjs', '2 v2.mjs', '1 v2.mjs']
     ],
@@ -90,14 +90,14 @@ describe('a promotion', () => {
       { peers: [inBeta(failedAt(2, { isExcused: true }))] },
       ['2 v2.mjs', '1 v2.mjs']
     ],
-    ['ignores the halt of a later beta', [folder, beta(1), beta(2)], { halted: [3] }, ['2 v2.mjs', '1 v2.mjs']]
+    ['ignores the halt of a later beta', [programRelease, beta(1), beta(2)], { halted: [3] }, ['2 v2.mjs', '1 v2.mjs']]
   ])('%s', async (_, versions, options, upgrades) => {
     expect(listUpgrades(await promote(2, versions, options))).toEqual(upgrades)
   })
 
-  it.each<[string, number, Version[], Options]>([
+  it.each<[string, number, VersionSpec[], Options]>([
     ['The service has no version 3', 3, oneBeta, {}],
-    ['The service has no version 2', 2, [first, update()], {}],
+    ['The service has no version 2', 2, [firstVersion, update()], {}],
     ['Version 3 supersedes version 2. Promote a repair instead.', 2, [...oneBeta, beta(1, { supersedes: [2] })], {}],
     [
       'Version 2 is halted: too slow. Promote a repair instead, or first run instar resume 2.',
@@ -118,14 +118,14 @@ describe('a promotion', () => {
       oneBeta,
       {
         peers: [
-          testerAt(2, {
+          betaPeerAt(2, {
             versions: [{ version: 2, phase: 'committed', reason: 'errors', hasFailed: true, failsCalls: true }]
           })
         ]
       }
     ],
     ['A promotion has no modules of its own', 2, oneBeta, { from: [{ version: 1 }, { version: 2, entry: 'fix.ts' }] }],
-    ['The channel stable already has the changes of version 1', 1, [first, patch], {}],
+    ['The channel stable already has the changes of version 1', 1, [firstVersion, patch], {}],
     ['instar release <upgrade> --channel all.', 2, [...oneBeta, stable(1, direct('b'))], {}],
     ['instar release <upgrade> --channel stable,beta.', 3, [...oneBeta, stable(1, direct('b'))], { channel: ['beta'] }]
   ])('is refused: %s', async (message, version, versions, options) => {
@@ -133,9 +133,12 @@ describe('a promotion', () => {
   })
 
   it('asks before it takes a fix away, and accepts --reads or --from', async () => {
-    const versions = [folder, beta(1), stable(1)]
+    const versions = [programRelease, beta(1), stable(1)]
     await expect(promote(2, versions)).rejects.toMatchObject(
-      asking('Version 2 was not built on version 3 of the channel stable, so the promotion REMOVES', '--reads 3')
+      confirmationError(
+        'Version 2 was not built on version 3 of the channel stable, so the promotion REMOVES',
+        '--reads 3'
+      )
     )
     for (const answer of [{ reads: [3] }, { from: [{ version: 3 }] }])
       expect(listUpgrades(await promote(2, versions, answer))).toEqual(['3 v2.mjs', '2 v2.mjs'])
@@ -152,16 +155,16 @@ describe('a promotion', () => {
     await expect(
       promote(3, [...oneBeta, stable(1, { ...transform, includes: [2] })], { channel: ['beta'] })
     ).rejects.toMatchObject(
-      asking('at peers with version 2. Does the code of version 3 read their data as it is?', '--reads 2')
+      confirmationError('at peers with version 2. Does the code of version 3 read their data as it is?', '--reads 2')
     )
   })
 
   const untested = 'Version 2 has NOT passed a trial with real calls yet.'
   it.each([
-    ['warns if no peer has run the beta', [testerAt(1)], ['NO peer has run version 2 yet.']],
+    ['warns if no peer has run the beta', [betaPeerAt(1)], ['NO peer has run version 2 yet.']],
     ['warns if the beta is still on trial', [inBeta(onTrial(2))], [untested]],
-    ['warns if the trial had no calls', [testerAt(2, { untested: 2 })], [untested]],
-    ['has no warning if one peer has passed the trial', [inBeta(onTrial(2)), testerAt(2)], []]
+    ['warns if the trial had no calls', [betaPeerAt(2, { untested: 2 })], [untested]],
+    ['has no warning if one peer has passed the trial', [inBeta(onTrial(2)), betaPeerAt(2)], []]
   ])('%s', async (_, peers, hints) => {
     expect(listHints(await promote(2, oneBeta, { peers }))).toEqual(hints)
   })

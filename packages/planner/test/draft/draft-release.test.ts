@@ -1,52 +1,52 @@
 import type { Program } from '@instar/core'
 import { describe, expect, it, vi } from 'vitest'
-import { draftRelease, type ReleaseChoices, type Source } from '../../src/draft/draft-release.js'
+import { draftRelease, type ReleaseChoices, type ReleaseSource } from '../../src/draft/draft-release.js'
 import type { BuiltProgram } from '../../src/draft/inputs.js'
 import {
-  asking,
   beta,
+  betaPeerAt,
   classModule,
+  confirmationError,
   containing,
   contractWith,
-  createKnowledge,
+  createPlannerContext,
   createProgram,
   direct,
   failedAt,
-  first,
-  folder,
+  firstVersion,
   inBeta,
   listHints,
   listUpgrades,
   patch,
   peerAt,
   programModule,
+  programRelease,
+  releaseSettings,
   silent,
   stable,
+  type StatusOptions,
   stepFiles,
-  terms,
-  testerAt,
   transform,
-  update,
   twin,
+  update,
   upgradeModule,
-  withSteps,
-  type Situation,
-  type Version
+  type VersionSpec,
+  withSteps
 } from '../builders.js'
 
-type Options = Partial<ReleaseChoices> & Situation
+type Options = Partial<ReleaseChoices> & StatusOptions
 
-const release = (versions: Version[], sources: Source[], options: Options = {}) =>
-  draftRelease(sources, { ...terms, ...options }, createKnowledge(versions, options))
+const release = (versions: VersionSpec[], sources: ReleaseSource[], options: Options = {}) =>
+  draftRelease(sources, { ...releaseSettings, ...options }, createPlannerContext(versions, options))
 
-const moduleSource = (module = classModule(), from?: number): Source => ({
+const moduleSource = (module = classModule(), from?: number): ReleaseSource => ({
   entry: module.source,
   from,
   readModule: async () => module
 })
 
 /** A folder that changes these settings, and inherits all others. */
-const folderSource = (settings?: Partial<Program>, more?: Partial<BuiltProgram>): Source => ({
+const folderSource = (settings?: Partial<Program>, more?: Partial<BuiltProgram>): ReleaseSource => ({
   entry: './shop',
   readProgram: async earlier => ({
     program: createProgram('new', { ...earlier, ...settings }),
@@ -62,22 +62,22 @@ const image = { digest: `sha256:${'0'.repeat(64)}` }
 
 describe('a repair', () => {
   it('supersedes a failed patch, for the peers of both versions', async () => {
-    const draft = await release([first, patch], [moduleSource()], { peers: [failedAt(2), peerAt(2)] })
+    const draft = await release([firstVersion, patch], [moduleSource()], { peers: [failedAt(2), peerAt(2)] })
     expect(listUpgrades(draft)).toEqual(['2 new.mjs', '1 new.mjs'])
     expect(listHints(draft)).toEqual(['Version 2 failed at peer …ada: it crashed. This release supersedes it.'])
   })
 
   it('is required if the release would wait behind a failed version', async () => {
     await expect(
-      release([first, patch], [moduleSource()], { peers: [failedAt(2)], supersedes: 'none' })
-    ).rejects.toMatchObject(asking('would wait behind it', '--supersedes 2'))
+      release([firstVersion, patch], [moduleSource()], { peers: [failedAt(2)], supersedes: 'none' })
+    ).rejects.toMatchObject(confirmationError('would wait behind it', '--supersedes 2'))
   })
 
   it('asks before it leaves out the transform of the bad version', async () => {
     const repair = (options?: Options, from?: number) =>
-      release([first, transform], [moduleSource(classModule(), from)], { halted: [2], ...options })
+      release([firstVersion, transform], [moduleSource(classModule(), from)], { halted: [2], ...options })
     await expect(repair()).rejects.toMatchObject(
-      asking('Version 2 converts the data, but this release would leave that out', '--from 1=<module>')
+      confirmationError('Version 2 converts the data, but this release would leave that out', '--from 1=<module>')
     )
     expect(listUpgrades(await repair({ reads: [1] }))).toEqual(['1 new.mjs'])
     expect(listUpgrades(await repair({}, 1))).toEqual(['1 new.mjs'])
@@ -88,7 +88,7 @@ describe('a repair', () => {
       moduleSource(classModule('new', { contract: contractWith('b') })),
       moduleSource(upgradeModule('a', 'b'), 1)
     ]
-    const draft = await release([first, direct('b')], sources, { supersedes: 2 })
+    const draft = await release([firstVersion, direct('b')], sources, { supersedes: 2 })
     expect(listUpgrades(draft)).toEqual(['2 new.mjs', '1 a-to-b.mjs'])
     expect(draft.descriptor.classes).toMatchObject([
       { compatible: true, transform: 'none' },
@@ -98,7 +98,7 @@ describe('a repair', () => {
 
   it('cannot give a transform to a further version with --reads', async () => {
     const repair = (version: number) =>
-      release([first, transform], [moduleSource(upgradeModule('a', 'a'))], { supersedes: 2, reads: [version] })
+      release([firstVersion, transform], [moduleSource(upgradeModule('a', 'a'))], { supersedes: 2, reads: [version] })
     await expect(repair(2)).rejects.toThrow(
       'a-to-a.ts has a transform, and --reads does not say whether it runs on the data of version 2'
     )
@@ -107,14 +107,20 @@ describe('a repair', () => {
 
   it('can be the old code, with a module that converts the state back', async () => {
     const sources = [moduleSource(classModule('v1')), moduleSource(upgradeModule('a', 'a'), 2)]
-    const draft = await release([first, transform, transform], sources, { reverted: [2, 3], reads: [3] })
+    const draft = await release([firstVersion, transform, transform], sources, { reverted: [2, 3], reads: [3] })
     expect(listUpgrades(draft)).toEqual(['3 v1.mjs', '2 a-to-a.mjs', '1 v1.mjs'])
   })
 
   it('asks all its questions at once, and the offered options answer them', async () => {
     const repair = (options?: Options) =>
-      release([folder, withSteps('1-a')], [stepsSource('2-a')], { supersedes: 2, peers: [peerAt(2)], ...options })
-    await expect(repair()).rejects.toMatchObject(asking('read the data of version 2?', '--reads 2 --had 2-a=1-a'))
+      release([programRelease, withSteps('1-a')], [stepsSource('2-a')], {
+        supersedes: 2,
+        peers: [peerAt(2)],
+        ...options
+      })
+    await expect(repair()).rejects.toMatchObject(
+      confirmationError('read the data of version 2?', '--reads 2 --had 2-a=1-a')
+    )
     const draft = await repair({ reads: [2], had: { '2-a': '1-a' } })
     expect(listUpgrades(draft)).toEqual(['2 v2.mjs', '1 v2.mjs'])
     expect(draft.descriptor.steps).toMatchObject([{ had: { '2-a': '1-a' } }])
@@ -122,7 +128,7 @@ describe('a repair', () => {
 
   it('needs a step that the bad release had deleted, unless --from names its base', async () => {
     const repair = (options: Options) =>
-      release([folder, withSteps('1-a'), { steps: { gone: ['1-a'] } }], [folderSource()], options)
+      release([programRelease, withSteps('1-a'), { steps: { gone: ['1-a'] } }], [folderSource()], options)
     expect((await repair({ supersedes: 2 })).descriptor.steps).toMatchObject([{ gone: ['1-a'] }])
     expect((await repair({ from: [{ version: 1 }] })).descriptor.steps).toBeUndefined()
   })
@@ -130,10 +136,10 @@ describe('a repair', () => {
 
 describe('a release with channels', () => {
   it('gives each channel the steps of the other', async () => {
-    const versions = [folder, beta(1, withSteps('1-a')), stable(1, withSteps('2-b'))]
+    const versions = [programRelease, beta(1, withSteps('1-a')), stable(1, withSteps('2-b'))]
     const { hints } = await release(versions, [stepsSource('1-a', '2-b', '10-c')], {
       ...toAll,
-      peers: [peerAt(3), testerAt(2)]
+      peers: [peerAt(3), betaPeerAt(2)]
     })
     expect(hints).toContain('At …ada, this release runs the steps 1-a, 10-c.')
     expect(hints).toContain('At …ben, this release runs the steps 2-b, 10-c.')
@@ -141,13 +147,13 @@ describe('a release with channels', () => {
 
   it('asks once for the base of new channels, unless --from names it', async () => {
     const start = (options?: Options) =>
-      release([first, patch], [moduleSource()], { channel: ['v1', 'v2'], peers: [peerAt(1)], ...options })
+      release([firstVersion, patch], [moduleSource()], { channel: ['v1', 'v2'], peers: [peerAt(1)], ...options })
     await expect(start()).rejects.toMatchObject({ questions: [{ answer: { from: [{ version: 2 }] } }] })
     expect((await start({ from: [{ version: 1 }] })).descriptor.channels).toEqual({ v1: 1, v2: 1 })
   })
 
   it('lets the peers of another channel change over, unless --from leaves them', async () => {
-    const versions = [first, beta(1), { channels: { v1: 1 } }]
+    const versions = [firstVersion, beta(1), { channels: { v1: 1 } }]
     expect(listUpgrades(await release(versions, [moduleSource()], { from: [{ version: 2, entry: 'none' }] }))).toEqual([
       '3 new.mjs',
       '1 new.mjs'
@@ -155,16 +161,16 @@ describe('a release with channels', () => {
   })
 
   it('brings no transform to a beta', async () => {
-    await expect(release([first], [moduleSource(upgradeModule('a', 'a'))], { channel: ['beta'] })).rejects.toThrow(
-      'add stable to --channel'
-    )
+    await expect(
+      release([firstVersion], [moduleSource(upgradeModule('a', 'a'))], { channel: ['beta'] })
+    ).rejects.toThrow('add stable to --channel')
   })
 })
 
 describe('a folder', () => {
-  const running = (word: string): Version => ({ program: { run: [word] } })
+  const running = (word: string): VersionSpec => ({ program: { run: [word] } })
 
-  it.each<[string, Version[], Options, string]>([
+  it.each<[string, VersionSpec[], Options, string]>([
     ['a halted version', [running('two')], { halted: [2] }, 'two'],
     ['no reverted version', [running('two'), update()], { reverted: [2] }, 'one'],
     ['no other channel', [beta(1, running('two'))], {}, 'one'],
@@ -187,12 +193,12 @@ describe('a folder', () => {
     expect(descriptor.classes[0]?.program).toEqual(createProgram('new', { run: [word] }))
   })
 
-  it.each<[string, Version[], Options]>([
-    ['./shop is not a module, but the network has no program', [first], {}],
-    ['the network has several programs', [folder, { ...folder, newClass: 'Mail' }], {}],
+  it.each<[string, VersionSpec[], Options]>([
+    ['./shop is not a module, but the network has no program', [firstVersion], {}],
+    ['the network has several programs', [programRelease, { ...programRelease, newClass: 'Mail' }], {}],
     [
       './shop would get the contract of version 2, but version 1 has another one',
-      [folder, { contract: 'b' }],
+      [programRelease, { contract: 'b' }],
       { halted: [2] }
     ]
   ])('is refused: %s', async (message, versions, options) => {
@@ -201,7 +207,7 @@ describe('a folder', () => {
 
   it('can repair a new contract beside a module for the old one', async () => {
     const upgrade = { ...programModule(), ...upgradeModule('a', 'b', { state: 'directory', transform: 'none' }) }
-    const draft = await release([folder, { contract: 'b' }], [folderSource(), moduleSource(upgrade, 1)], {
+    const draft = await release([programRelease, { contract: 'b' }], [folderSource(), moduleSource(upgrade, 1)], {
       halted: [2]
     })
     expect(listUpgrades(draft)).toEqual(['2 v2.mjs', '1 a-to-b.mjs'])
@@ -213,8 +219,8 @@ describe('a folder', () => {
       steps: stepFiles('1-a'),
       shipped: ['1-a']
     }))
-    await expect(release([folder], [{ entry: './shop', readProgram }])).rejects.toMatchObject(
-      asking('Have they already run on all data?', '--had 1-a=1')
+    await expect(release([programRelease], [{ entry: './shop', readProgram }])).rejects.toMatchObject(
+      confirmationError('Have they already run on all data?', '--had 1-a=1')
     )
     expect(readProgram).toHaveBeenCalledOnce()
   })
@@ -229,7 +235,7 @@ describe('a volume', () => {
     const text =
       'This release drops the volume a, b, and adds c, d. Are these different, so that the new volume starts EMPTY? If it is the same volume, keep its old name.'
     await expect(
-      release([{ program: volumes('a', 'b') }, folder], [folderSource(volumes('c', 'd'))], {
+      release([{ program: volumes('a', 'b') }, programRelease], [folderSource(volumes('c', 'd'))], {
         supersedes: 2,
         reads: [2]
       })
@@ -257,7 +263,9 @@ describe('a volume', () => {
     })
     const moveTo = (subpath: string, options: Options = {}) =>
       release([{ program: mounting('x') }], [folderSource(mounting(subpath))], options)
-    await expect(moveTo('y')).rejects.toMatchObject(asking('mounts a/y instead of a/x at web:/srv', '--had a=none'))
+    await expect(moveTo('y')).rejects.toMatchObject(
+      confirmationError('mounts a/y instead of a/x at web:/srv', '--had a=none')
+    )
     for (const draft of [await moveTo('x'), await moveTo('y', { had: { a: 'none' } })])
       expect(draft.descriptor.runtime).toBe('>=0.5.0')
   })
@@ -276,7 +284,7 @@ describe('a volume', () => {
 describe('the plan', () => {
   const resumed = failedAt(2, { isExcused: true })
 
-  it.each<[string, Version, Situation['peers'] & {}, string[]]>([
+  it.each<[string, VersionSpec, StatusOptions['peers'] & {}, string[]]>([
     [
       'names the peers that cannot skip a resumed version',
       transform,
@@ -291,7 +299,7 @@ describe('the plan', () => {
     ],
     ['names no peer that can skip a resumed version', patch, [resumed, peerAt(2)], []]
   ])('%s', async (_, second, peers, hints) => {
-    expect(listHints(await release([first, second], [moduleSource()], { peers }))).toEqual(hints.map(containing))
+    expect(listHints(await release([firstVersion, second], [moduleSource()], { peers }))).toEqual(hints.map(containing))
   })
 
   it.each<[Partial<Program>, Partial<Program>, string]>([
@@ -310,7 +318,7 @@ describe('the plan', () => {
       '`settled` changes from "/a" to "/b". This upgrade uses the old check, because a peer uses the check of the version that it currently runs.'
     ]
   ])('lists a setting that differs from the live peers of the channel: $2', async (program, settings, words) => {
-    const peers = [peerAt(1), peerAt(1), silent(peerAt(1)), testerAt(1)]
+    const peers = [peerAt(1), peerAt(1), silent(peerAt(1)), betaPeerAt(1)]
     expect(listHints(await release([{ program }], [folderSource(settings)], { peers }))).toEqual([
       `At 2 live peers with version 1, ${words}`
     ])
@@ -318,7 +326,7 @@ describe('the plan', () => {
 
   it('lists no setting of a program that the release leaves alone', async () => {
     const peers = [peerAt(1, { class: 'Mail' })]
-    const versions = [{ classes: [folder, { ...folder, newClass: 'Mail' }] }]
+    const versions = [{ classes: [programRelease, { ...programRelease, newClass: 'Mail' }] }]
     expect(listHints(await release(versions, [moduleSource(programModule('new', { ready: '/' }))], { peers }))).toEqual(
       []
     )
@@ -326,7 +334,9 @@ describe('the plan', () => {
 
   it('lists an inherited setting for the peers that lack it', async () => {
     expect(
-      listHints(await release([folder, { durability: 'disk' }], [folderSource()], { peers: [peerAt(2), peerAt(1)] }))
+      listHints(
+        await release([programRelease, { durability: 'disk' }], [folderSource()], { peers: [peerAt(2), peerAt(1)] })
+      )
     ).toEqual(['At 1 live peer with version 1, `durability` changes from "os" to "disk".'])
   })
 })
@@ -338,22 +348,22 @@ describe('a derived upgrade', () => {
   const serving = (lowest: number) => ({ peers: [peerAt(2, { served: [lowest, 2] })] })
 
   it('asks before it ends a version that a twin serves', async () => {
-    await expect(release([first, twin('b')], derived(), serving(1))).rejects.toMatchObject(
-      asking('wait until they are retired, or write this upgrade as a twin', '--ends 1')
+    await expect(release([firstVersion, twin('b')], derived(), serving(1))).rejects.toMatchObject(
+      confirmationError('wait until they are retired, or write this upgrade as a twin', '--ends 1')
     )
   })
 
-  it.each<[string, Version, Options]>([
+  it.each<[string, VersionSpec, Options]>([
     ['the author accepts the end', twin('b'), { ...serving(1), ends: 1 }],
     ['the twin is retired', twin('b'), serving(2)],
     ['the earlier upgrade is direct', direct('b'), serving(1)]
   ])('asks nothing, and needs Instar 0.5.0, if %s', async (_, earlier, options) => {
-    expect((await release([first, earlier], derived(), options)).descriptor.runtime).toBe('>=0.5.0')
+    expect((await release([firstVersion, earlier], derived(), options)).descriptor.runtime).toBe('>=0.5.0')
   })
 
   it('warns of the queued calls that an old peer can disallow', async () => {
     const { hints } = await release(
-      [first, direct('b')],
+      [firstVersion, direct('b')],
       derived({ refusable: ['save', 'receive'], queued: ['receive', 'get'] })
     )
     expect(hints).toEqual([containing('each call of receive that the old contract cannot express')])

@@ -1,84 +1,93 @@
 import { describe, expect, it } from 'vitest'
-import { channelsToRevert, draftRevert, revertTargetOf, type RevertData } from '../../src/draft/draft-revert.js'
+import {
+  draftRevert,
+  findRevertTarget,
+  listChannelsToRevert,
+  type RevertDataChoice
+} from '../../src/draft/draft-revert.js'
 import {
   beta,
+  betaPeerAt,
   containing,
-  createKnowledge,
   createLog,
+  createPlannerContext,
   createProgram,
   failedAt,
-  first,
-  folder,
+  firstVersion,
   listUpgrades,
   onTrial,
   patch,
   peerAt,
+  programRelease,
+  releaseSettings,
   shopAndMail,
   silent,
   stable,
-  terms,
-  testerAt,
   transform,
   twin,
   update,
   withSteps,
-  type Situation,
-  type Version
+  type StatusOptions,
+  type VersionSpec
 } from '../builders.js'
 
-type Options = Situation & { on?: RevertData; channel?: string }
+type Options = StatusOptions & { on?: RevertDataChoice; channel?: string }
 
 /** Reverts the newest version. By default, one peer has committed it. */
-async function revert(versions: Version[], { on, channel, ...situation }: Options = {}) {
-  const knowledge = createKnowledge(versions, { peers: [peerAt(versions.length)], ...situation })
-  return draftRevert(revertTargetOf(knowledge, on, channel), { ...terms, on }, knowledge)
+async function revert(versions: VersionSpec[], { on, channel, ...situation }: Options = {}) {
+  const knowledge = createPlannerContext(versions, { peers: [peerAt(versions.length)], ...situation })
+  return draftRevert(findRevertTarget(knowledge, on, channel), { ...releaseSettings, on }, knowledge)
 }
 
-async function draft(versions: Version[], options?: Options) {
+async function draft(versions: VersionSpec[], options?: Options) {
   const result = await revert(versions, options)
   return result.outcome === 'publish' ? result.draft : expect.unreachable(`The outcome is ${result.outcome}.`)
 }
 
-const reversible: Version = { ...transform, back: 'transform', loses: 'the tags' }
-const firstRevert: Version = { supersedes: [2], reverts: true, code: 'v1' }
+const reversible: VersionSpec = { ...transform, back: 'transform', loses: 'the tags' }
+const firstRevert: VersionSpec = { supersedes: [2], reverts: true, code: 'v1' }
 
 it('reverts the newest release of the named channels, in all channels that have it', () => {
-  const log = createLog(first, { channels: { stable: 1, v1: 1 } }, beta(2))
-  expect(channelsToRevert(log)).toEqual(['beta'])
-  expect(channelsToRevert(log, ['v1', 'v2'])).toEqual(['stable', 'v1'])
-  expect(() => channelsToRevert(log, ['v2', 'v3'])).toThrow('the channel v2 or v3 has no release')
+  const log = createLog(firstVersion, { channels: { stable: 1, v1: 1 } }, beta(2))
+  expect(listChannelsToRevert(log)).toEqual(['beta'])
+  expect(listChannelsToRevert(log, ['v1', 'v2'])).toEqual(['stable', 'v1'])
+  expect(() => listChannelsToRevert(log, ['v2', 'v3'])).toThrow('the channel v2 or v3 has no release')
 })
 
 describe('a revert', () => {
-  it.each<[string, Version[], Situation, number]>([
-    ['returns to the previous version', [first, patch, patch], {}, 2],
-    ['does not take an update of Instar for the release', [first, patch, patch, update()], {}, 2],
-    ['returns to the version before the first bad one', [first, patch, patch], { halted: [2] }, 1],
-    ['keeps a resumed version', [first, patch, patch], { peers: [failedAt(2, { isExcused: true })] }, 2],
-    ['stays in its channel', [first, beta(1), stable(1), beta(2)], {}, 1]
+  it.each<[string, VersionSpec[], StatusOptions, number]>([
+    ['returns to the previous version', [firstVersion, patch, patch], {}, 2],
+    ['does not take an update of Instar for the release', [firstVersion, patch, patch, update()], {}, 2],
+    ['returns to the version before the first bad one', [firstVersion, patch, patch], { halted: [2] }, 1],
+    ['keeps a resumed version', [firstVersion, patch, patch], { peers: [failedAt(2, { isExcused: true })] }, 2],
+    ['stays in its channel', [firstVersion, beta(1), stable(1), beta(2)], {}, 1]
   ])('%s', (_, versions, situation, mainBase) => {
-    expect(revertTargetOf(createKnowledge(versions, situation), undefined)).toMatchObject({
+    expect(findRevertTarget(createPlannerContext(versions, situation), undefined)).toMatchObject({
       version: 3,
       channel: 'stable',
       place: { mainBase }
     })
   })
 
-  it.each<[string, Version[], Options]>([
-    ['version 1 is the first version', [first], {}],
-    ['version 3 is already a revert', [folder, folder, firstRevert], { peers: [peerAt(2)] }],
-    ['There is nothing to revert', [folder, folder, firstRevert], { on: 'snapshot', peers: [peerAt(3), testerAt(2)] }],
-    ['--on current works only for a program', [first, transform], { on: 'current' }],
-    ['whose contract has not changed', [folder, { contract: 'b' }], { on: 'current' }],
+  it.each<[string, VersionSpec[], Options]>([
+    ['version 1 is the first version', [firstVersion], {}],
+    ['version 3 is already a revert', [programRelease, programRelease, firstRevert], { peers: [peerAt(2)] }],
+    [
+      'There is nothing to revert',
+      [programRelease, programRelease, firstRevert],
+      { on: 'snapshot', peers: [peerAt(3), betaPeerAt(2)] }
+    ],
+    ['--on current works only for a program', [firstVersion, transform], { on: 'current' }],
+    ['whose contract has not changed', [programRelease, { contract: 'b' }], { on: 'current' }],
     [
       '--on snapshot works only for a program that is not replicated',
-      [{ program: { replicated: true } }, folder],
+      [{ program: { replicated: true } }, programRelease],
       { on: 'snapshot' }
     ],
-    ['was not released with --back none', [folder, { back: 'none' }], { on: 'snapshot' }],
+    ['was not released with --back none', [programRelease, { back: 'none' }], { on: 'snapshot' }],
     [
       'no peer rolls its data back across an update of Instar',
-      [folder, folder, update()],
+      [programRelease, programRelease, update()],
       { on: 'snapshot', peers: [peerAt(2), peerAt(3)] }
     ]
   ])('is refused: %s', async (message, versions, options) => {
@@ -88,7 +97,7 @@ describe('a revert', () => {
   it.each([
     ['has not upgraded', peerAt(1)],
     ['is rolling back', onTrial(3, { phase: 'rollingBack' })],
-    ['follows another channel', testerAt(3)],
+    ['follows another channel', betaPeerAt(3)],
     ['runs a class that has not changed', peerAt(3, { class: 'Mail' })]
   ])('publishes nothing for a peer that %s', async (_, peer) => {
     expect(await revert([shopAndMail, patch, patch], { peers: [peer] })).toEqual({ outcome: 'done' })
@@ -114,13 +123,15 @@ describe('a revert', () => {
   })
 
   it('uses a reverse transform even if the old version is retired', async () => {
-    expect(await revert([first, reversible], { peers: [peerAt(2, { served: [2, 2] })] })).toMatchObject({
+    expect(await revert([firstVersion, reversible], { peers: [peerAt(2, { served: [2, 2] })] })).toMatchObject({
       outcome: 'publish'
     })
   })
 
   it('is only for the channel of the bad release', async () => {
-    expect((await draft([first, beta(1)], { channel: 'beta', peers: [testerAt(2)] })).descriptor.channels).toEqual({
+    expect(
+      (await draft([firstVersion, beta(1)], { channel: 'beta', peers: [betaPeerAt(2)] })).descriptor.channels
+    ).toEqual({
       beta: 1
     })
   })
@@ -129,44 +140,44 @@ describe('a revert', () => {
     ['a reverse transform', reversible, 'the tags'],
     ['a twin', twin('b'), 'the data that only this version can store.']
   ])('lets peers roll back by %s, and says what that loses', async (_, bad, loses) => {
-    expect(await draft([first, bad, update()], { peers: [peerAt(2), peerAt(3)] })).toMatchObject({
+    expect(await draft([firstVersion, bad, update()], { peers: [peerAt(2), peerAt(3)] })).toMatchObject({
       descriptor: { withoutUpgradeFrom: [3, 2] },
       hints: [`Going back from version 2 LOSES: ${loses}`]
     })
   })
 
-  it.each<[string, Version[], Options, string, RegExp]>([
+  it.each<[string, VersionSpec[], Options, string, RegExp]>([
     [
       'a transform',
-      [first, transform],
+      [firstVersion, transform],
       {},
       'it has no reverse transform and no twin that is still served',
       /^Write an upgrade .* --from 2=<upgrade>/
     ],
     [
       'a retired twin',
-      [first, twin('b')],
+      [firstVersion, twin('b')],
       { peers: [peerAt(2, { served: [2, 2] })] },
       'it has no reverse transform',
       /^Write an upgrade/
     ],
     [
       'a program',
-      [folder, folder],
+      [programRelease, programRelease],
       {},
       'it has no reverse migration',
       /^instar revert --on current runs .*\. instar revert --on snapshot returns/
     ],
     [
       'a new contract of a program',
-      [folder, { contract: 'b' }],
+      [programRelease, { contract: 'b' }],
       {},
       'it has no reverse migration',
       /^instar revert --on snapshot [^.]*\.$/
     ],
     [
       'an update of Instar',
-      [folder, reversible, update()],
+      [programRelease, reversible, update()],
       {},
       'no peer rolls its data back',
       /^instar revert --on current [^.]*\.$/
@@ -183,7 +194,7 @@ describe('a revert', () => {
 
 describe('the revert of a program', () => {
   it('with --on current takes a snapshot, and reads the reverted steps without needing them', async () => {
-    const drafted = await draft([folder, withSteps('1-a')], { on: 'current', reverted: [2] })
+    const drafted = await draft([programRelease, withSteps('1-a')], { on: 'current', reverted: [2] })
     expect(listUpgrades(drafted)).toEqual(['2 v1.mjs', '1 v1.mjs'])
     expect(drafted).toMatchObject({
       descriptor: {
@@ -195,10 +206,10 @@ describe('the revert of a program', () => {
     })
   })
 
-  it.each<Version>([folder, reversible, { back: 'exact' }])(
+  it.each<VersionSpec>([programRelease, reversible, { back: 'exact' }])(
     'with --on snapshot has no upgrade from the bad version %j',
     async bad => {
-      expect(await draft([folder, bad], { on: 'snapshot' })).toMatchObject({
+      expect(await draft([programRelease, bad], { on: 'snapshot' })).toMatchObject({
         descriptor: { reverts: 'snapshot', withoutUpgradeFrom: [2], classes: [{ from: 1, back: 'exact' }] },
         hints: [
           containing('sets all newer writes aside, at each peer whose operator approves with instar peer approve 3.')
@@ -207,22 +218,22 @@ describe('the revert of a program', () => {
     }
   )
 
-  it.each<[string, Version[], Options, string[]]>([
+  it.each<[string, VersionSpec[], Options, string[]]>([
     [
       'can be tried again on the other data',
-      [folder, folder, firstRevert],
+      [programRelease, programRelease, firstRevert],
       { on: 'snapshot', peers: [peerAt(2), peerAt(3)] },
       ['3 v1.mjs', '1 v1.mjs']
     ],
     [
       'passes an update of Instar on the current data',
-      [folder, folder, update()],
+      [programRelease, programRelease, update()],
       { on: 'current' },
       ['3 v1.mjs', '2 v1.mjs', '1 v1.mjs']
     ],
     [
       'ignores earlier updates of Instar, and those of silent peers',
-      [folder, update(), folder, update()],
+      [programRelease, update(), programRelease, update()],
       { on: 'snapshot', peers: [peerAt(2), peerAt(3), silent(peerAt(4))] },
       ['2 v1.mjs']
     ]

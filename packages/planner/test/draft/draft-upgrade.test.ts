@@ -1,47 +1,47 @@
-import type { ModuleFacts, ProgramFiles } from '@instar/bundler'
-import { builtRuntime, InstarError, routelessBundleId } from '@instar/core'
+import type { ModuleMetadata, ProgramFiles } from '@instar/bundler'
+import { defaultRuntimeRequirement, InstarError, routelessBundleId } from '@instar/core'
 import { describe, expect, it } from 'vitest'
-import { draftUpgrade, twinHints, type UpgradeInit } from '../../src/draft/draft-upgrade.js'
-import { withoutUpgrade } from '../../src/draft/inputs.js'
-import { placeAfter } from '../../src/draft/place-on-path.js'
-import type { ModuleFrom } from '../../src/draft/superseding.js'
+import { draftUpgrade, type DraftUpgradeInit, listTwinWarnings } from '../../src/draft/draft-upgrade.js'
+import { stripUpgradeCode } from '../../src/draft/inputs.js'
+import { computeReleasePosition } from '../../src/draft/place-on-path.js'
+import type { ModuleWithSourceVersion } from '../../src/draft/superseding.js'
 import {
   beta,
   classModule,
   containing,
   contractWith,
-  createKnowledge,
   createLog,
+  createPlannerContext,
   direct,
-  first,
-  folder,
+  firstVersion,
   inBeta,
+  legacyMigration,
   listHints,
   listUpgrades,
-  migrate,
   patch,
   peerAt,
   programModule,
+  programRelease,
+  releaseSettings,
   shopAndMail,
   silent,
   stable,
   stepFiles,
-  terms,
   transform,
   twin,
   update,
   upgradeModule,
   withSteps,
-  type Situation,
-  type Version
+  type StatusOptions,
+  type VersionSpec
 } from '../builders.js'
 
-type Options = Partial<UpgradeInit> & Situation & { bases?: Record<string, number> }
+type Options = Partial<DraftUpgradeInit> & StatusOptions & { bases?: Record<string, number> }
 
-function draft(versions: Version[], modules: ModuleFrom[] = [classModule()], options: Options = {}) {
-  const knowledge = createKnowledge(versions, options)
-  const place = placeAfter(knowledge.log, options.bases ?? { stable: versions.length })
-  return draftUpgrade({ ...terms, ...knowledge, modules, place, ...options })
+function draft(versions: VersionSpec[], modules: ModuleWithSourceVersion[] = [classModule()], options: Options = {}) {
+  const knowledge = createPlannerContext(versions, options)
+  const place = computeReleasePosition(knowledge.log, options.bases ?? { stable: versions.length })
+  return draftUpgrade({ ...releaseSettings, ...knowledge, modules, place, ...options })
 }
 
 const draftClass = async (...args: Parameters<typeof draft>) => (await draft(...args)).descriptor.classes[0]!
@@ -52,14 +52,14 @@ describe('the descriptor', () => {
   it.each([
     ['a patch', classModule('new', { uses: ['isShadow'] })],
     ['an upgrade', upgradeModule('a', 'b', { uses: ['isShadow'] })],
-    ['the class of a published upgrade', withoutUpgrade(upgradeModule('b', 'a', { uses: ['isShadow'] }))]
+    ['the class of a published upgrade', stripUpgradeCode(upgradeModule('b', 'a', { uses: ['isShadow'] }))]
   ])('needs Instar 0.5.0 if %s uses a capability', async (_, module) => {
-    const { descriptor } = await draft([first], [module])
+    const { descriptor } = await draft([firstVersion], [module])
     expect(descriptor).toMatchObject({ runtime: '>=0.5.0', classes: [{ uses: ['isShadow'] }] })
   })
 
   it('follows the newest version, with the code and the terms of the author', async () => {
-    const { descriptor, log, programFiles } = await draft([first], undefined, { notes: 'Faster' })
+    const { descriptor, log, programFiles } = await draft([firstVersion], undefined, { notes: 'Faster' })
     const { chainId, descriptor: genesis } = log[0]!
     expect(descriptor).toEqual({
       format: 1,
@@ -69,7 +69,7 @@ describe('the descriptor', () => {
       title: 'Next',
       notes: 'Faster',
       createdAt: '2030-01-01T00:00:00.000Z',
-      runtime: builtRuntime,
+      runtime: defaultRuntimeRequirement,
       supersedes: [],
       classes: [
         {
@@ -95,7 +95,7 @@ describe('the descriptor', () => {
   it('has the optional terms, and the configuration that the class needs', async () => {
     const health = { probe: { method: 'a' } }
     const options: Options = { beforeLast: 'approval', retireBy: 9000, needs: { diskBytes: 7 }, back: 'none', health }
-    expect(await draftClass([first], [classModule('new', { config: ['KEY'] })], options)).toMatchObject({
+    expect(await draftClass([firstVersion], [classModule('new', { config: ['KEY'] })], options)).toMatchObject({
       schedule: { beforeLast: 'approval' },
       retirement: { notAfter: '2030-01-01T00:00:09.000Z' },
       needs: { diskBytes: 7, config: ['KEY'] },
@@ -109,8 +109,10 @@ describe('the descriptor', () => {
       type: 'canary',
       stages: [{ percent: 10 }],
       soakMs: 9000
-    } satisfies UpgradeInit['schedule']['strategy']
-    expect((await draftClass([first], undefined, { schedule: { ...terms.schedule, strategy } })).stableMs).toBe(9000)
+    } satisfies DraftUpgradeInit['schedule']['strategy']
+    expect(
+      (await draftClass([firstVersion], undefined, { schedule: { ...releaseSettings.schedule, strategy } })).stableMs
+    ).toBe(9000)
   })
 
   it.each<[Options, string]>([
@@ -118,12 +120,12 @@ describe('the descriptor', () => {
     [{ durability: 'os' }, 'os'],
     [{ base: 1 }, 'os']
   ])('after a change from os to disk, has with %j the durability %s', async (options, durability) => {
-    expect(await draftClass([first, { durability: 'disk' }], undefined, options)).toMatchObject({ durability })
+    expect(await draftClass([firstVersion, { durability: 'disk' }], undefined, options)).toMatchObject({ durability })
   })
 
   it('can add a class that calls a contract of the same release', async () => {
     const caller = classModule('mail', { newClass: 'Mail', calls: [{ contract: contractWith('b') }] })
-    const { descriptor } = await draft([first], [upgradeModule('a', 'b'), caller])
+    const { descriptor } = await draft([firstVersion], [upgradeModule('a', 'b'), caller])
     expect(descriptor.classes[1]).toMatchObject({
       back: 'none',
       durability: 'os',
@@ -135,8 +137,10 @@ describe('the descriptor', () => {
     const files = { bundle: 'files' } as ProgramFiles
     const { builtProgram, ...code } = programModule()
     const module = { ...code, hints: ['Large.'], builtProgram: { ...builtProgram!, bundles: [files] } }
-    const schedule = { ...terms.schedule, bundles: [classModule('nights').built], hints: ['Slow.'] }
-    expect(await draft([folder, folder], [module, { ...module, from: 2 }], { ...repair, schedule })).toMatchObject({
+    const schedule = { ...releaseSettings.schedule, bundles: [classModule('nights').built], hints: ['Slow.'] }
+    expect(
+      await draft([programRelease, programRelease], [module, { ...module, from: 2 }], { ...repair, schedule })
+    ).toMatchObject({
       bundles: [module.built, ...schedule.bundles],
       programFiles: [files],
       hints: ['Large.', containing('as in version 2'), containing('as in version 1'), 'Slow.']
@@ -148,31 +152,36 @@ describe('a module', () => {
   const lookalike = { ...direct('a'), compatible: false, code: 'a-to-a' }
   const again = upgradeModule('a', 'a', { compatible: false, past: 'direct' })
 
-  it.each<[string, Version[], ModuleFrom[], Options]>([
-    ['A changed contract needs an upgrade (defineUpgrade).', [first, direct('b')], [classModule()], {}],
+  it.each<[string, VersionSpec[], ModuleWithSourceVersion[], Options]>([
+    ['A changed contract needs an upgrade (defineUpgrade).', [firstVersion, direct('b')], [classModule()], {}],
     [
       'or add it with --from 1=<module>',
-      [first, direct('b')],
+      [firstVersion, direct('b')],
       [classModule('new', { contract: contractWith('b') })],
       repair
     ],
     [
       'b-to-c.ts does not start from the contract of version 1: it has the new method b',
-      [first],
+      [firstVersion],
       [upgradeModule('b', 'c')],
       {}
     ],
     [
       'a-to-b.ts must lead to the same contract as new.ts',
-      [first, patch],
+      [firstVersion, patch],
       [classModule(), { ...upgradeModule('a', 'b'), from: 2 }],
       repair
     ],
     ['the newest version of the network has only Mail', [{ newClass: 'Mail' }], [upgradeModule('a', 'b')], {}],
     ['version 1 has only Mail', [{ newClass: 'Mail' }, patch], [upgradeModule('a', 'b')], repair],
-    ['v1.ts is the code of version 1', [first, transform], [classModule('v1')], {}],
-    ['would convert the state a second time', [first, lookalike], [again], {}],
-    ['Keep the contract, or add stable to --channel', [first], [upgradeModule('a', 'b')], { bases: { beta: 1 } }],
+    ['v1.ts is the code of version 1', [firstVersion, transform], [classModule('v1')], {}],
+    ['would convert the state a second time', [firstVersion, lookalike], [again], {}],
+    [
+      'Keep the contract, or add stable to --channel',
+      [firstVersion],
+      [upgradeModule('a', 'b')],
+      { bases: { beta: 1 } }
+    ],
     ['new.ts needs an upgrade between a class and a program', [{ program: { replicated: true } }], [classModule()], {}],
     [
       'is a replicated program, but the new one does not say so',
@@ -182,7 +191,7 @@ describe('a module', () => {
     ],
     [
       'which is retired',
-      [first, direct('b')],
+      [firstVersion, direct('b')],
       [classModule('mail', { newClass: 'Mail', calls: [{ contract: contractWith('a') }] })],
       { peers: [peerAt(2, { served: [2, 2] })] }
     ]
@@ -190,13 +199,18 @@ describe('a module', () => {
     await expect(draft(versions, modules, options)).rejects.toThrow(message)
   })
 
-  it.each<[string, Version[], ModuleFrom, Options]>([
-    ['old code with --reads', [first, transform], classModule('v1'), { reads: [2] }],
-    ['a further upgrade with --from', [first, lookalike], { ...again, from: 2 }, {}],
-    ['an upgrade from another contract with --from', [first, patch], { ...upgradeModule('b', 'c'), from: 2 }, {}],
+  it.each<[string, VersionSpec[], ModuleWithSourceVersion, Options]>([
+    ['old code with --reads', [firstVersion, transform], classModule('v1'), { reads: [2] }],
+    ['a further upgrade with --from', [firstVersion, lookalike], { ...again, from: 2 }, {}],
+    [
+      'an upgrade from another contract with --from',
+      [firstVersion, patch],
+      { ...upgradeModule('b', 'c'), from: 2 },
+      {}
+    ],
     [
       'a program that says that it has left its cluster',
-      [folder, { program: { replicated: true } }],
+      [programRelease, { program: { replicated: true } }],
       programModule('new', { replicated: false }),
       {}
     ]
@@ -205,7 +219,7 @@ describe('a module', () => {
   })
 
   it('becomes a patch where peers already have its new contract', async () => {
-    const drafted = await draft([first, direct('b')], [upgradeModule('a', 'b', { past: 'direct' })])
+    const drafted = await draft([firstVersion, direct('b')], [upgradeModule('a', 'b', { past: 'direct' })])
     expect(drafted.descriptor.classes).toMatchObject([
       { compatible: true, transform: 'none', simulations: [{ version: 2 }] }
     ])
@@ -214,12 +228,12 @@ describe('a module', () => {
 
   it('needs the published code only if it is a patch', async () => {
     const published = { at: () => Promise.reject(new InstarError('BundleUnavailable', 'No code.')) }
-    expect(await draftClass([first], [upgradeModule('a', 'b')], { published })).toMatchObject(transform)
-    await expect(draft([first], undefined, { published })).rejects.toThrow('No code.')
+    expect(await draftClass([firstVersion], [upgradeModule('a', 'b')], { published })).toMatchObject(transform)
+    await expect(draft([firstVersion], undefined, { published })).rejects.toThrow('No code.')
   })
 
-  const routeless = { ...folder, newClass: 'Program', bundle: routelessBundleId }
-  it.each<[string, Version[], Partial<ModuleFacts>, [string | undefined, boolean]]>([
+  const routeless = { ...programRelease, newClass: 'Program', bundle: routelessBundleId }
+  it.each<[string, VersionSpec[], Partial<ModuleMetadata>, [string | undefined, boolean]]>([
     ['names the class of a program that began as a folder', [routeless], {}, ['Program', true]],
     [
       'can upgrade such a program beside another class',
@@ -228,7 +242,12 @@ describe('a module', () => {
       ['Program', false]
     ],
     ['adds a class if such a program is not the only class', [routeless, { newClass: 'Mail' }], {}, [undefined, false]],
-    ['adds a class beside a program that has a module', [{ ...folder, newClass: 'Mail' }], {}, [undefined, false]]
+    [
+      'adds a class beside a program that has a module',
+      [{ ...programRelease, newClass: 'Mail' }],
+      {},
+      [undefined, false]
+    ]
   ])('%s', async (_, versions, facts, expected) => {
     const module = classModule('new', { state: 'directory', program: {} as never, ...facts })
     const { oldClass, compatible } = await draftClass(versions, [{ ...programModule(), ...module }])
@@ -262,7 +281,7 @@ describe('the steps of a program', () => {
   const module = programModule('new', { migrations: 'steps' }, stepFiles('1-a'))
 
   it.each([
-    ['an existing program', folder],
+    ['an existing program', programRelease],
     ['a new program', { newClass: 'Mail' }]
   ])('are stated for %s, which then needs Instar 0.4.0', async (_, genesis) => {
     expect((await draft([genesis], [module])).descriptor).toMatchObject({
@@ -272,41 +291,41 @@ describe('the steps of a program', () => {
   })
 
   it('name a --migrate only if a source version lacks it', async () => {
-    expect((await draft([folder, migrate], [programModule()])).descriptor.steps).toBeUndefined()
+    expect((await draft([programRelease, legacyMigration], [programModule()])).descriptor.steps).toBeUndefined()
     const modules = [programModule(), { ...programModule(), from: 2 }]
-    const { descriptor } = await draft([folder, beta(1), stable(1, migrate)], modules, {
+    const { descriptor } = await draft([programRelease, beta(1), stable(1, legacyMigration)], modules, {
       bases: { stable: 3, beta: 2 }
     })
     expect(descriptor.steps).toMatchObject([{ gone: ['version 3'] }])
   })
 
   it('must be the same in all its folders', async () => {
-    await expect(draft([folder, folder], [module, { ...programModule('other'), from: 2 }], repair)).rejects.toThrow(
-      'The folders of Shop in this release have different steps'
-    )
+    await expect(
+      draft([programRelease, programRelease], [module, { ...programModule('other'), from: 2 }], repair)
+    ).rejects.toThrow('The folders of Shop in this release have different steps')
   })
 
   it('rule out an exact rollback only where one of them runs', async () => {
-    await expect(draft([folder], [module], { back: 'exact' })).rejects.toThrow('peers would run the step 1-a')
-    expect((await draftClass([folder, withSteps('1-a')], [module], { back: 'exact' })).back).toBe('exact')
-    expect((await draftClass([folder], [module], { back: 'exact', reverts: true })).back).toBe('copy')
-    expect((await draftClass([{ classes: [folder, { newClass: 'Mail' }] }], [mail, module])).back).toBe('exact')
+    await expect(draft([programRelease], [module], { back: 'exact' })).rejects.toThrow('peers would run the step 1-a')
+    expect((await draftClass([programRelease, withSteps('1-a')], [module], { back: 'exact' })).back).toBe('exact')
+    expect((await draftClass([programRelease], [module], { back: 'exact', reverts: true })).back).toBe('copy')
+    expect((await draftClass([{ classes: [programRelease, { newClass: 'Mail' }] }], [mail, module])).back).toBe('exact')
   })
 })
 
 describe('the plan', () => {
-  it.each<[Version, string[]]>([
+  it.each<[VersionSpec, string[]]>([
     [patch, []],
     [stable(1, transform), []],
     [direct('b'), ['No live peer runs version 2, so the new code gets the state of version 1']],
     [twin('b'), ['No live peer runs version 2', 'Version 2 is a twin. Peers that serve it']],
     [update(), ['This also supersedes the update of Instar in version 2']]
   ])('of a repair says what the superseded version takes with it (%#)', async (bad, hints) => {
-    expect(listHints(await draft([first, bad], undefined, repair))).toEqual(hints.map(containing))
+    expect(listHints(await draft([firstVersion, bad], undefined, repair))).toEqual(hints.map(containing))
   })
 
   const serving = peerAt(2, { served: [1, 2] })
-  it.each<[string, Situation, string[]]>([
+  it.each<[string, StatusOptions, string[]]>([
     [
       'warns of a twin that a live peer serves',
       { peers: [serving, peerAt(2)] },
@@ -319,21 +338,23 @@ describe('the plan', () => {
     ],
     ['ignores the twins of silent peers and of other channels', { peers: [silent(serving), inBeta(serving)] }, []]
   ])('of a transform %s', async (_, situation, hints) => {
-    expect((await draft([first, twin('b')], [upgradeModule('b', 'b')], situation)).hints).toEqual(hints.map(containing))
+    expect((await draft([firstVersion, twin('b')], [upgradeModule('b', 'b')], situation)).hints).toEqual(
+      hints.map(containing)
+    )
   })
 
   it('names the newest version that a transform retires', () => {
-    expect(twinHints(createLog(shopAndMail, twin('b'), twin('c'), transform), 1)).toEqual([
+    expect(listTwinWarnings(createLog(shopAndMail, twin('b'), twin('c'), transform), 1)).toEqual([
       containing('version 2 of Shop')
     ])
   })
 
-  it.each<[string, Version[]]>([
+  it.each<[string, VersionSpec[]]>([
     ['a patch follows a twin', [twin('b'), patch]],
     ['a transform follows a direct upgrade', [direct('b'), transform]],
     ['an earlier transform has retired the twin', [twin('b'), transform, patch]],
     ['a twin follows a twin', [twin('b'), twin('c')]]
   ])('names no retired version if %s', (_, later) => {
-    expect(twinHints(createLog(first, ...later), 1)).toEqual([])
+    expect(listTwinWarnings(createLog(firstVersion, ...later), 1)).toEqual([])
   })
 })

@@ -1,17 +1,17 @@
 import { expect, it } from 'vitest'
-import { badInput, withoutUpgrade } from '../../src/draft/inputs.js'
+import { createBadInputError, stripUpgradeCode } from '../../src/draft/inputs.js'
 import { classModule, contractWith, programModule, upgradeModule } from '../builders.js'
 
 it('reports a mistake of the author as BadInput', () => {
-  expect(badInput('Correct it.')).toMatchObject({ code: 'BadInput', message: 'Correct it.' })
+  expect(createBadInputError('Correct it.')).toMatchObject({ code: 'BadInput', message: 'Correct it.' })
 })
 
 it('reduces an upgrade to its new class, which keeps its configuration', () => {
-  const { facts } = withoutUpgrade(upgradeModule('a', 'b', { past: 'direct', config: ['KEY'] }))
+  const { facts } = stripUpgradeCode(upgradeModule('a', 'b', { past: 'direct', config: ['KEY'] }))
   expect(facts).toEqual(classModule('new', { contract: contractWith('b'), config: ['KEY'] }).facts)
 })
 
 it('removes the commands that convert the data of a program', () => {
   const module = programModule('new', { migrate: ['up'], reverse: ['down'], ready: '/' })
-  expect(withoutUpgrade(module)).toEqual(programModule('new', { ready: '/' }))
+  expect(stripUpgradeCode(module)).toEqual(programModule('new', { ready: '/' }))
 })

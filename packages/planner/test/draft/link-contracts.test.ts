@@ -1,29 +1,29 @@
-import type { ModuleFacts } from '@instar/bundler'
-import { defined } from '@instar/core'
+import type { ModuleMetadata } from '@instar/bundler'
+import { omitUndefined } from '@instar/core'
 import { describe, expect, it } from 'vitest'
-import { assertNotRepeated, linkContracts } from '../../src/draft/link-contracts.js'
+import { assertUpgradeNotRepeated, resolveCalledContracts } from '../../src/draft/link-contracts.js'
 import {
   classModule,
   contractWith,
   createLog,
-  first,
+  firstVersion,
   patch,
   shopAndMail,
   twin,
   upgradeModule,
-  type Version
+  type VersionSpec
 } from '../builders.js'
 
-const mail: Version = { newClass: 'Mail' }
-const call = (query: string, version?: number) => ({ contract: contractWith(query), ...defined({ version }) })
+const mail: VersionSpec = { newClass: 'Mail' }
+const call = (query: string, version?: number) => ({ contract: contractWith(query), ...omitUndefined({ version }) })
 const shopAt = (version: number) => ({ className: 'Shop', version })
-const mended = (from: string, to: string, more?: Partial<ModuleFacts>) =>
+const mended = (from: string, to: string, more?: Partial<ModuleMetadata>) =>
   upgradeModule(from, to, { past: 'twin', ...more }).facts
 
 /** Links the last class upgrade of the last version. */
-function link(later: Version[], facts: Partial<ModuleFacts>, lowestServed = 1) {
+function link(later: VersionSpec[], facts: Partial<ModuleMetadata>, lowestServed = 1) {
   const log = createLog(shopAndMail, ...later)
-  return linkContracts(log, log.at(-1)!.descriptor.classes.at(-1)!, classModule('new', facts), lowestServed)
+  return resolveCalledContracts(log, log.at(-1)!.descriptor.classes.at(-1)!, classModule('new', facts), lowestServed)
 }
 
 describe('a called contract', () => {
@@ -53,9 +53,9 @@ describe('a called contract', () => {
   })
 
   it('stays as it is when published code is released again', () => {
-    const log = createLog(first, patch)
+    const log = createLog(firstVersion, patch)
     const module = { ...classModule('v1', { calls: [call('d')] }), publishedCalls: [shopAt(1)] }
-    expect(linkContracts(log, log[1]!.descriptor.classes[0]!, module, 1).calls).toEqual([shopAt(1)])
+    expect(resolveCalledContracts(log, log[1]!.descriptor.classes[0]!, module, 1).calls).toEqual([shopAt(1)])
   })
 })
 
@@ -85,10 +85,10 @@ describe('a mended upgrade', () => {
 
 it('refuses to convert the state again with an upgrade whose two contracts look the same', () => {
   const build =
-    (code: string, start: number, facts?: Partial<ModuleFacts>, third = patch) =>
+    (code: string, start: number, facts?: Partial<ModuleMetadata>, third = patch) =>
     () =>
-      assertNotRepeated(
-        createLog(first, { ...twin('a'), compatible: false }, third),
+      assertUpgradeNotRepeated(
+        createLog(firstVersion, { ...twin('a'), compatible: false }, third),
         classModule(code, mended('a', 'a', facts)),
         start
       )

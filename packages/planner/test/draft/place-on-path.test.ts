@@ -1,28 +1,33 @@
 import { describe, expect, it } from 'vitest'
-import type { RepairOptions } from '../../src/draft/inputs.js'
-import { channelsNamed, choosePlace, planPaths, type ChosenPlace } from '../../src/draft/place-on-path.js'
+import type { SourceVersionOptions } from '../../src/draft/inputs.js'
+import {
+  chooseReleasePosition,
+  planChannelUpgradePaths,
+  resolveChannelNames,
+  type ChosenReleasePosition
+} from '../../src/draft/place-on-path.js'
 import {
   beta,
+  betaPeerAt,
   createLog,
   createStatus,
   failedAt,
-  first,
+  firstVersion,
   patch,
   peerAt,
   shopAndMail,
   stable,
-  testerAt,
   transform,
   update,
-  type Situation,
-  type Version
+  type StatusOptions,
+  type VersionSpec
 } from '../builders.js'
 
-const choose = (versions: Version[], options: RepairOptions, situation?: Situation) =>
-  choosePlace(createLog(...versions), createStatus(situation), options)
+const choose = (versions: VersionSpec[], options: SourceVersionOptions, situation?: StatusOptions) =>
+  chooseReleasePosition(createLog(...versions), createStatus(situation), options)
 const from = (...versions: number[]) => ({ from: versions.map(version => ({ version })) })
-const three = [first, patch, patch]
-const parted = [first, beta(1), stable(1)]
+const three = [firstVersion, patch, patch]
+const parted = [firstVersion, beta(1), stable(1)]
 
 it.each([
   [undefined, ['stable']],
@@ -33,12 +38,12 @@ it.each([
   [['all'], ['stable', 'alpha', 'beta']]
 ])('reads --channel %j as %j', (names, channels) => {
   expect(
-    channelsNamed(names, createLog(...parted), createStatus({ peers: [peerAt(1, { channel: 'alpha' })] }))
+    resolveChannelNames(names, createLog(...parted), createStatus({ peers: [peerAt(1, { channel: 'alpha' })] }))
   ).toEqual(channels)
 })
 
 describe('without channels, a release', () => {
-  it.each<[RepairOptions, number, number[]]>([
+  it.each<[SourceVersionOptions, number, number[]]>([
     [{}, 3, []],
     [{ supersedes: 3, reads: [3] }, 2, [3]],
     [{ supersedes: 2 }, 1, [3, 2]],
@@ -68,14 +73,14 @@ describe('without channels, a release', () => {
   })
 
   it('can be built on an update of Instar', () => {
-    expect(choose([first, update()], from(2)).mainBase).toBe(2)
+    expect(choose([firstVersion, update()], from(2)).mainBase).toBe(2)
   })
 })
 
 describe('with channels, a release', () => {
   const [toBeta, toAll] = [{ channel: ['beta'] }, { channel: ['stable', 'beta'] }]
 
-  it.each<[string, Version[], RepairOptions, Partial<ChosenPlace>]>([
+  it.each<[string, VersionSpec[], SourceVersionOptions, Partial<ChosenReleasePosition>]>([
     ['follows the newest version of each channel', parted, toAll, { channels: { stable: 3, beta: 2 }, mainBase: 3 }],
     ['starts a channel at the newest stable version', three, toBeta, { channels: { beta: 3 } }],
     ['starts a channel at --from', three, { ...toBeta, ...from(2) }, { channels: { beta: 2 } }],
@@ -99,13 +104,13 @@ describe('with channels, a release', () => {
     ],
     [
       'supersedes what a superseded repair has superseded',
-      [first, beta(1), beta(1, { supersedes: [2] }), beta(3)],
+      [firstVersion, beta(1), beta(1, { supersedes: [2] }), beta(3)],
       { ...toBeta, supersedes: 3 },
       { channels: { beta: 1 }, supersedes: [4, 3, 2] }
     ],
     [
       'supersedes a shared version in all its channels',
-      [first, patch, beta(2)],
+      [firstVersion, patch, beta(2)],
       { ...toAll, ...from(1, 3) },
       { channels: { stable: 1, beta: 1 }, supersedes: [3, 2] }
     ],
@@ -120,14 +125,14 @@ describe('with channels, a release', () => {
   })
 })
 
-it.each<[RepairOptions, string, Version[]]>([
+it.each<[SourceVersionOptions, string, VersionSpec[]]>([
   [{ supersedes: 1 }, 'Version 1 cannot be superseded', three],
   [{ supersedes: 4 }, 'Version 4 cannot be superseded: the network has the versions 1 to 3', three],
   [{ supersedes: 2, channel: ['stable', 'v1'] }, 'Version 2 is not in the channel stable or v1', parted],
   [{ reads: [4] }, 'no version 4: correct --reads', three],
   [from(4), 'no version 4: correct --from', three],
-  [from(3), 'no version 3: correct --from', [first, beta(1), update()]],
-  [from(2), 'Version 2 is superseded, so no release can be built on it', [first, patch, { supersedes: [2] }]],
+  [from(3), 'no version 3: correct --from', [firstVersion, beta(1), update()]],
+  [from(2), 'Version 2 is superseded, so no release can be built on it', [firstVersion, patch, { supersedes: [2] }]],
   [
     { from: [{ version: 2, entry: 'fix.ts' }] },
     'No peer upgrades from version 2, because this release follows version 3',
@@ -139,13 +144,15 @@ it.each<[RepairOptions, string, Version[]]>([
 
 describe('the plan of the upgrade paths', () => {
   it('is absent without channels, and for an update of Instar', () => {
-    expect(planPaths(createLog(...three), [peerAt(1)])).toBeUndefined()
-    expect(planPaths(createLog(...parted, update()), [peerAt(1)])).toBeUndefined()
+    expect(planChannelUpgradePaths(createLog(...three), [peerAt(1)])).toBeUndefined()
+    expect(planChannelUpgradePaths(createLog(...parted, update()), [peerAt(1)])).toBeUndefined()
   })
 
   it('groups the members by channel and known version', () => {
     const log = createLog(...parted, { channels: { stable: 3, beta: 2 } })
-    expect(planPaths(log, [peerAt(3), peerAt(1), peerAt(3), peerAt(5), testerAt(1), testerAt(4)])).toEqual([
+    expect(
+      planChannelUpgradePaths(log, [peerAt(3), peerAt(1), peerAt(3), peerAt(5), betaPeerAt(1), betaPeerAt(4)])
+    ).toEqual([
       { channel: 'stable', running: 1, peersCount: 1, versions: [3, 4] },
       { channel: 'stable', running: 3, peersCount: 2, versions: [4] },
       { channel: 'beta', running: 1, peersCount: 1, versions: [2, 4] },
@@ -154,11 +161,11 @@ describe('the plan of the upgrade paths', () => {
   })
 
   it('shows channels without members, and without releases', () => {
-    expect(planPaths(createLog(...parted), [])).toEqual([
+    expect(planChannelUpgradePaths(createLog(...parted), [])).toEqual([
       { channel: 'stable', running: 1, peersCount: 0, versions: [3] },
       { channel: 'beta', running: 2, peersCount: 0, versions: [] }
     ])
-    expect(planPaths(createLog(...three), [testerAt(1)])?.[1]).toEqual({
+    expect(planChannelUpgradePaths(createLog(...three), [betaPeerAt(1)])?.[1]).toEqual({
       channel: 'beta',
       running: 1,
       peersCount: 1,
@@ -167,16 +174,20 @@ describe('the plan of the upgrade paths', () => {
   })
 
   const repair = stable(1, { supersedes: [2], withoutUpgradeFrom: [2] })
-  it.each<[string, Version[], object]>([
+  it.each<[string, VersionSpec[], object]>([
     ['no path from the version of another channel', parted, { versions: [], hasNoPath: true }],
     [
       'no path through a repair without an upgrade',
       [shopAndMail, transform, repair],
       { versions: [], hasNoPath: true }
     ],
-    ['a path through a revert without an upgrade', [first, transform, { ...repair, reverts: true }], { versions: [3] }]
+    [
+      'a path through a revert without an upgrade',
+      [firstVersion, transform, { ...repair, reverts: true }],
+      { versions: [3] }
+    ]
   ])('shows %s', (_, versions, path) => {
-    expect(planPaths(createLog(...versions), [peerAt(2)])?.[0]).toEqual({
+    expect(planChannelUpgradePaths(createLog(...versions), [peerAt(2)])?.[0]).toEqual({
       channel: 'stable',
       running: 2,
       peersCount: 1,

@@ -1,23 +1,28 @@
 import { describe, expect, it } from 'vitest'
-import { badInput, otherSteps, type RepairOptions } from '../../src/draft/inputs.js'
-import { askAtOnce, assertAnswered, OpenQuestions, type Question } from '../../src/draft/questions.js'
-import { asking } from '../builders.js'
+import { allOtherStepsKey, createBadInputError, type SourceVersionOptions } from '../../src/draft/inputs.js'
+import {
+  assertNoOpenQuestions,
+  draftOrCollectQuestions,
+  OpenQuestionsError,
+  type ReleaseQuestion
+} from '../../src/draft/questions.js'
+import { confirmationError } from '../builders.js'
 
-const readsTwo: Question = { text: 'Does it read 2?', answer: { reads: [2] } }
-const replacesThree: Question = { text: 'Does it replace 3?', answer: { supersedes: 3 } }
+const readsTwo: ReleaseQuestion = { text: 'Does it read 2?', answer: { reads: [2] } }
+const replacesThree: ReleaseQuestion = { text: 'Does it replace 3?', answer: { supersedes: 3 } }
 
-describe('OpenQuestions', () => {
-  it.each<[Question['answer'], string]>([
+describe('OpenQuestionsError', () => {
+  it.each<[ReleaseQuestion['answer'], string]>([
     [{ supersedes: 3 }, '--supersedes 3'],
     [{ from: [{ version: 1 }, { version: 2, entry: '<module>' }] }, '--from 1 --from 2=<module>'],
     [{ reads: [1, 2] }, '--reads 1 --reads 2'],
-    [{ had: { '2-a': '1-a', [otherSteps]: 'none' } }, '--had 2-a=1-a --had none']
+    [{ had: { '2-a': '1-a', [allOtherStepsKey]: 'none' } }, '--had 2-a=1-a --had none']
   ])('writes the answer %j as %s', (answer, line) => {
-    expect(new OpenQuestions([{ text: '', answer }]).options).toEqual(line.split(' '))
+    expect(new OpenQuestionsError([{ text: '', answer }]).options).toEqual(line.split(' '))
   })
 
   it('lists every question, and each option once', () => {
-    expect(new OpenQuestions([readsTwo, { ...readsTwo, text: 'Really?' }])).toMatchObject({
+    expect(new OpenQuestionsError([readsTwo, { ...readsTwo, text: 'Really?' }])).toMatchObject({
       code: 'BadInput',
       message: 'Does it read 2? Really?',
       detail: { questions: ['Does it read 2?', 'Really?'], options: ['--reads', '2'] }
@@ -25,34 +30,36 @@ describe('OpenQuestions', () => {
   })
 })
 
-describe('askAtOnce', () => {
+describe('draftOrCollectQuestions', () => {
   /** Runs a draft that first has this question, and throws this error when it has the answer. */
-  const askThenThrow = (question: Question, error: Error) =>
-    askAtOnce<RepairOptions, never>({}, ({ reads }) => Promise.reject(reads ? error : new OpenQuestions([question])))
+  const askThenThrow = (question: ReleaseQuestion, error: Error) =>
+    draftOrCollectQuestions<SourceVersionOptions, never>({}, ({ reads }) =>
+      Promise.reject(reads ? error : new OpenQuestionsError([question]))
+    )
 
   it('returns a draft that has no questions', async () => {
-    expect(await askAtOnce({ reads: [2] }, async ({ reads }) => reads)).toEqual([2])
+    expect(await draftOrCollectQuestions({ reads: [2] }, async ({ reads }) => reads)).toEqual([2])
   })
 
   it('also asks the questions that an answer raises, each of them once', async () => {
-    await expect(askThenThrow(readsTwo, new OpenQuestions([readsTwo, replacesThree]))).rejects.toMatchObject({
+    await expect(askThenThrow(readsTwo, new OpenQuestionsError([readsTwo, replacesThree]))).rejects.toMatchObject({
       questions: [readsTwo, replacesThree]
     })
   })
 
   it('names a refusal that would follow the answers', async () => {
-    await expect(askThenThrow(readsTwo, badInput('No.'))).rejects.toMatchObject(
-      asking('Does it read 2? With these answers, one problem remains. No.', '--reads 2')
+    await expect(askThenThrow(readsTwo, createBadInputError('No.'))).rejects.toMatchObject(
+      confirmationError('Does it read 2? With these answers, one problem remains. No.', '--reads 2')
     )
   })
 
   it('passes on a refusal without questions, and an unexpected error', async () => {
-    const [refusal, bug] = [badInput('No.'), new TypeError('bug')]
-    await expect(askAtOnce({}, () => Promise.reject(refusal))).rejects.toBe(refusal)
+    const [refusal, bug] = [createBadInputError('No.'), new TypeError('bug')]
+    await expect(draftOrCollectQuestions({}, () => Promise.reject(refusal))).rejects.toBe(refusal)
     await expect(askThenThrow(readsTwo, bug)).rejects.toBe(bug)
   })
 
-  it.each<[string, RepairOptions, Question['answer'], RepairOptions]>([
+  it.each<[string, SourceVersionOptions, ReleaseQuestion['answer'], SourceVersionOptions]>([
     [
       'adds an answer to the options',
       { supersedes: 'none', from: [{ version: 1 }], reads: [1], had: { a: '1' } },
@@ -64,12 +71,12 @@ describe('askAtOnce', () => {
       'leaves out the placeholders of an answer',
       {},
       { from: [{ version: 2, entry: '<module>' }], had: { '<file-of-2>': '2' } },
-      { from: [], reads: [], had: { [otherSteps]: 'none' } }
+      { from: [], reads: [], had: { [allOtherStepsKey]: 'none' } }
     ]
   ])('%s for the next round, and still asks', async (_, given, answer, next) => {
-    const rounds: RepairOptions[] = []
-    const drafting = askAtOnce(given, async choices =>
-      assertAnswered(rounds.push(choices) === 1 ? [{ text: 'Yes?', answer }] : [])
+    const rounds: SourceVersionOptions[] = []
+    const drafting = draftOrCollectQuestions(given, async choices =>
+      assertNoOpenQuestions(rounds.push(choices) === 1 ? [{ text: 'Yes?', answer }] : [])
     )
     await expect(drafting).rejects.toThrow('Yes?')
     expect(rounds).toEqual([given, next])

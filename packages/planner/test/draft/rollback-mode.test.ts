@@ -1,6 +1,6 @@
 import { expect, it } from 'vitest'
 import type { ClassChange } from '../../src/draft/class-change.js'
-import { rollbackModeOf } from '../../src/draft/rollback-mode.js'
+import { chooseRollbackMode } from '../../src/draft/rollback-mode.js'
 import { createProgram, transform } from '../builders.js'
 
 const change = (fields: Partial<ClassChange['fields']>): Pick<ClassChange, 'fields'> => ({
@@ -33,7 +33,7 @@ it.each([
   ['a replicated program', 'exact'],
   ['a new contract of a replicated program', 'none']
 ] as const)('gives %s the default %s', (name, back) => {
-  expect(rollbackModeOf(changes[name], undefined).back).toBe(back)
+  expect(chooseRollbackMode(changes[name], undefined).back).toBe(back)
 })
 
 it.each([
@@ -43,7 +43,7 @@ it.each([
   ['a transform by entries', 'copy'],
   ['a reversible transform', 'copy']
 ] as const)('lets %s have --back %s', (name, back) => {
-  expect(rollbackModeOf(changes[name], back)).toEqual({ back })
+  expect(chooseRollbackMode(changes[name], back)).toEqual({ back })
 })
 
 it.each([
@@ -52,14 +52,17 @@ it.each([
   ['a transform', 'transform', 'its module has no reverse transform'],
   ['a replicated program', 'copy', 'a replicated program must never return to older files']
 ] as const)('refuses %s with --back %s', (name, back, cause) => {
-  expect(() => rollbackModeOf(changes[name], back)).toThrow(
+  expect(() => chooseRollbackMode(changes[name], back)).toThrow(
     `The upgrade to Shop does not support --back ${back}: ${cause}`
   )
 })
 
 it('states what a reverse transform loses, and drops its command in another mode', () => {
-  expect(rollbackModeOf(changes['a reversible program'], undefined)).toEqual({ back: 'transform', loses: 'colours' })
-  expect(rollbackModeOf(changes['a reversible program'], 'exact')).toEqual({
+  expect(chooseRollbackMode(changes['a reversible program'], undefined)).toEqual({
+    back: 'transform',
+    loses: 'colours'
+  })
+  expect(chooseRollbackMode(changes['a reversible program'], 'exact')).toEqual({
     back: 'exact',
     program: createProgram('new')
   })
@@ -67,9 +70,9 @@ it('states what a reverse transform loses, and drops its command in another mode
 
 it('undoes a step only with the snapshot', () => {
   const program = changes['a reversible program']
-  expect(rollbackModeOf(program, undefined, ['1-a']).back).toBe('copy')
+  expect(chooseRollbackMode(program, undefined, ['1-a']).back).toBe('copy')
   for (const back of ['exact', 'transform'] as const)
-    expect(() => rollbackModeOf(program, back, ['1-a'])).toThrow(
+    expect(() => chooseRollbackMode(program, back, ['1-a'])).toThrow(
       'peers would run the step 1-a, which only a snapshot can undo'
     )
 })

@@ -1,35 +1,40 @@
-import type { Steps } from '@instar/core'
+import type { MigrationSteps } from '@instar/core'
 import { describe, expect, it } from 'vitest'
-import { otherSteps, type RepairOptions } from '../../src/draft/inputs.js'
-import { placeAfter } from '../../src/draft/place-on-path.js'
-import { draftSteps, publishedCodeAt, stepQuestions, type StepSources } from '../../src/draft/steps.js'
+import { allOtherStepsKey, type SourceVersionOptions } from '../../src/draft/inputs.js'
+import { computeReleasePosition } from '../../src/draft/place-on-path.js'
+import {
+  draftMigrationSteps,
+  type DraftStepsInit,
+  listMigrationStepQuestions,
+  loadPublishedClassWithSteps
+} from '../../src/draft/steps.js'
 import {
   beta,
   containing,
-  createKnowledge,
   createLog,
-  folder,
-  migrate,
+  createPlannerContext,
+  legacyMigration,
+  programRelease,
   stable,
   stepFiles,
   withSteps,
-  type Situation,
-  type Version
+  type StatusOptions,
+  type VersionSpec
 } from '../builders.js'
 
 /** A release that needs the step 1-a without having its file. */
-const tidied = (...names: string[]): Version => ({ steps: { files: stepFiles(...names), gone: ['1-a'] } })
-const renamed: Version = { steps: { files: stepFiles('2-a'), had: { '2-a': '1-a' } } }
+const tidied = (...names: string[]): VersionSpec => ({ steps: { files: stepFiles(...names), gone: ['1-a'] } })
+const renamed: VersionSpec = { steps: { files: stepFiles('2-a'), had: { '2-a': '1-a' } } }
 const stepInBeta = [beta(1, withSteps('1-a')), stable(1)]
 const both = { stable: 3, beta: 2 }
 
 describe('a release', () => {
-  type Options = Partial<StepSources> & Situation & { bases?: Record<string, number> }
+  type Options = Partial<DraftStepsInit> & StatusOptions & { bases?: Record<string, number> }
 
-  function draft(later: Version[], names: string[], options: Options) {
-    const { log, status } = createKnowledge([folder, ...later], options)
-    const place = placeAfter(log, options.bases ?? { stable: log.length })
-    return draftSteps(stepFiles(...names), { since: 1, className: 'Shop' }, { log, status, place, ...options })
+  function draft(later: VersionSpec[], names: string[], options: Options) {
+    const { log, status } = createPlannerContext([programRelease, ...later], options)
+    const place = computeReleasePosition(log, options.bases ?? { stable: log.length })
+    return draftMigrationSteps(stepFiles(...names), { since: 1, className: 'Shop' }, { log, status, place, ...options })
   }
 
   it('keeps published steps that are misordered, but cannot add another one', () => {
@@ -41,7 +46,7 @@ describe('a release', () => {
   const one = [withSteps('1-a')]
   const repair = { bases: { stable: 1 } }
 
-  it.each<[string, Version[], string[], Options, Partial<Steps>]>([
+  it.each<[string, VersionSpec[], string[], Options, Partial<MigrationSteps>]>([
     ['needs the steps in its folder', one, ['1-a', '2-b'], {}, {}],
     ['needs the earlier steps whose files are gone', [withSteps('10-b', '9-a')], [], {}, { gone: ['9-a', '10-b'] }],
     ['needs the steps of a halted base', one, [], { halted: [2] }, { gone: ['1-a'] }],
@@ -63,7 +68,7 @@ describe('a release', () => {
       { ...repair, builtOn: [1, 3], reverted: [3] },
       {}
     ],
-    ['drops a superseded --migrate', [migrate, folder], [], { ...repair, builtOn: [1, 3] }, {}],
+    ['drops a superseded --migrate', [legacyMigration, programRelease], [], { ...repair, builtOn: [1, 3] }, {}],
     ['needs the steps of all its channels', stepInBeta, [], { bases: both }, { gone: ['1-a'] }],
     [
       'only reads the steps of the channel that --reads names',
@@ -88,10 +93,16 @@ describe('a release', () => {
       'can add a step that all data has had',
       [],
       ['1-a'],
-      { had: { '1-a': '1', [otherSteps]: 'none' } },
+      { had: { '1-a': '1', [allOtherStepsKey]: 'none' } },
       { had: { '1-a': 'version 1' } }
     ],
-    ['can give a --migrate a file', [migrate], ['1-a'], { had: { '1-a': '2' } }, { had: { '1-a': 'version 2' } }]
+    [
+      'can give a --migrate a file',
+      [legacyMigration],
+      ['1-a'],
+      { had: { '1-a': '2' } },
+      { had: { '1-a': 'version 2' } }
+    ]
   ])('%s', (_, later, names, options, steps) => {
     expect(draft(later, names, options)).toEqual({
       files: stepFiles(...names),
@@ -111,18 +122,18 @@ describe('a release', () => {
 })
 
 it('returns published code with its steps, but without a --migrate', async () => {
-  const knowledge = createKnowledge([folder, migrate, withSteps('1-a')])
-  expect((await publishedCodeAt(knowledge, 'Shop', 2)).builtProgram?.steps).toEqual({})
-  expect((await publishedCodeAt(knowledge, 'Shop', 3)).builtProgram?.steps).toEqual(stepFiles('1-a'))
+  const knowledge = createPlannerContext([programRelease, legacyMigration, withSteps('1-a')])
+  expect((await loadPublishedClassWithSteps(knowledge, 'Shop', 2)).builtProgram?.steps).toEqual({})
+  expect((await loadPublishedClassWithSteps(knowledge, 'Shop', 3)).builtProgram?.steps).toEqual(stepFiles('1-a'))
 })
 
 describe('the command', () => {
-  const ask = (later: Version[], choices: RepairOptions = {}, shipped?: string[]) =>
-    stepQuestions(createLog(folder, ...later), choices, shipped)
-  const allNew = { had: { [otherSteps]: 'none' } }
+  const ask = (later: VersionSpec[], choices: SourceVersionOptions = {}, shipped?: string[]) =>
+    listMigrationStepQuestions(createLog(programRelease, ...later), choices, shipped)
+  const allNew = { had: { [allOtherStepsKey]: 'none' } }
   const joined = [...stepInBeta, { ...tidied(), channels: both }]
 
-  it.each<[string, Version[], string, RepairOptions]>([
+  it.each<[string, VersionSpec[], string, SourceVersionOptions]>([
     [
       'a new step has the code of a missing one',
       [withSteps('1-a'), tidied('2-a')],
@@ -171,7 +182,7 @@ describe('the command', () => {
   })
 
   it('asks which files stand for the versions with --migrate', () => {
-    expect(ask([migrate, migrate, withSteps('1-a')])).toEqual([
+    expect(ask([legacyMigration, legacyMigration, withSteps('1-a')])).toEqual([
       {
         text: containing(
           'Version 2 and version 3 converted the data with --migrate, and this release brings the step 1-a.'
@@ -191,7 +202,7 @@ describe('the command', () => {
     expect(ask(joined, { from: [{ version: 2 }] })).toEqual([])
   })
 
-  it.each<[string, Version[]]>([
+  it.each<[string, VersionSpec[]]>([
     ['a step is added', [withSteps('1-a'), withSteps('1-a', '2-a')]],
     ['one of two steps is deleted', [withSteps('1-a'), withSteps('1-a', '2-a'), tidied('2-a')]],
     ['a step is added long after another was deleted', [withSteps('1-a'), tidied(), tidied('2-b')]],

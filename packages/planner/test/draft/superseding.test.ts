@@ -1,45 +1,45 @@
 import { describe, expect, it } from 'vitest'
 import type { ClassChange } from '../../src/draft/class-change.js'
-import { placeAfter } from '../../src/draft/place-on-path.js'
+import { computeReleasePosition } from '../../src/draft/place-on-path.js'
 import {
   assertNotOlderCode,
-  assertTransformIsForStable,
+  assertTransformInStableChannel,
   assignSourceVersions,
-  undecidedSourceVersions,
-  versionsWithoutUpgrade,
-  type ModuleFrom
+  findAmbiguousSourceVersions,
+  listVersionsWithoutUpgrade,
+  type ModuleWithSourceVersion
 } from '../../src/draft/superseding.js'
 import {
   beta,
   classModule,
   createLog,
   direct,
-  first,
-  folder,
-  migrate,
+  firstVersion,
+  legacyMigration,
   patch,
   programModule,
+  programRelease,
   shopAndMail,
   stable,
   transform,
-  type Version
+  type VersionSpec
 } from '../builders.js'
 
 describe('a repair', () => {
   const main = classModule('main')
-  const named = (from: number): ModuleFrom => ({ ...classModule(`from-${from}`), from })
-  const implied = (from: number): ModuleFrom => ({ ...main, from, isImplied: true })
+  const named = (from: number): ModuleWithSourceVersion => ({ ...classModule(`from-${from}`), from })
+  const implied = (from: number): ModuleWithSourceVersion => ({ ...main, from, isImplied: true })
 
   /** Assigns the modules of a release that supersedes all `bad` versions, which follow version 1. */
-  async function assign(modules: ModuleFrom[], bad: Version[] = [transform]) {
+  async function assign(modules: ModuleWithSourceVersion[], bad: VersionSpec[] = [transform]) {
     const log = createLog(shopAndMail, ...bad)
-    const place = placeAfter(log, { stable: 1 })
-    const change = async ({ facts: { newClass } }: ModuleFrom) =>
+    const place = computeReleasePosition(log, { stable: 1 })
+    const change = async ({ facts: { newClass } }: ModuleWithSourceVersion) =>
       ({ fields: { oldClass: newClass, newClass } }) as ClassChange
     const built = await assignSourceVersions(modules, log, place, change)
     return {
       upgrades: built.map(each => `${each.sourceVersion} ${each.module.source}`),
-      missing: versionsWithoutUpgrade(built, log, 1, place.supersedes)
+      missing: listVersionsWithoutUpgrade(built, log, 1, place.supersedes)
     }
   }
 
@@ -54,7 +54,7 @@ describe('a repair', () => {
     await expect(assign([named(1), { ...main, from: 1 }])).rejects.toThrow('No peer would use main.ts')
   })
 
-  it.each<[string, ModuleFrom[], Version[], string[]]>([
+  it.each<[string, ModuleWithSourceVersion[], VersionSpec[], string[]]>([
     ['prefers the named module where two modules fit', [main, named(2)], [patch], ['2 from-2.ts', '1 main.ts']],
     [
       'uses the main module where no named one fits',
@@ -87,20 +87,20 @@ describe('a repair', () => {
     })
   })
 
-  it.each<[Version, number[]]>([
+  it.each<[VersionSpec, number[]]>([
     [patch, []],
     [transform, [2]],
     [{ contract: 'b' }, [2]],
-    [{ ...folder, back: 'exact' }, []],
-    [{ ...folder, back: 'copy' }, [2]]
+    [{ ...programRelease, back: 'exact' }, []],
+    [{ ...programRelease, back: 'copy' }, [2]]
   ])('reuses a module only on the same layout: after %j, it lacks the source versions %j', async (bad, missing) => {
     expect(await assign([main], [bad])).toMatchObject({ missing })
   })
 })
 
 it.each([
-  ['class', classModule, [first, patch, transform]],
-  ['program', programModule, [folder, { back: 'exact' } as const, folder]]
+  ['class', classModule, [firstVersion, patch, transform]],
+  ['program', programModule, [programRelease, { back: 'exact' } as const, programRelease]]
 ])('refuses the old code of a %s on a newer layout', (_, build, versions) => {
   const release = (code: string, from: number) => () => assertNotOlderCode(build(code), createLog(...versions), from)
   expect(release('v1', 3)).toThrow(/^v1.ts is the code of version 1, but the state of version 3 .* add --reads 3/)
@@ -109,18 +109,18 @@ it.each([
 
 describe('a transform', () => {
   const release =
-    (...versions: Version[]) =>
+    (...versions: VersionSpec[]) =>
     () =>
-      assertTransformIsForStable(createLog(...versions))
+      assertTransformInStableChannel(createLog(...versions))
 
   it('needs the stable channel', () => {
-    expect(release(first, beta(1, transform))).toThrow('can bring a transform: add stable to --channel.')
-    expect(release(folder, beta(1, transform))).toThrow('or write it as a step in `migrations`.')
-    expect(release(first, { ...transform, channels: { stable: 1, beta: 1 } })).not.toThrow()
+    expect(release(firstVersion, beta(1, transform))).toThrow('can bring a transform: add stable to --channel.')
+    expect(release(programRelease, beta(1, transform))).toThrow('or write it as a step in `migrations`.')
+    expect(release(firstVersion, { ...transform, channels: { stable: 1, beta: 1 } })).not.toThrow()
   })
 
   it('can be repaired in another channel', () => {
-    expect(release(first, transform, beta(1, { ...transform, supersedes: [2] }))).not.toThrow()
+    expect(release(firstVersion, transform, beta(1, { ...transform, supersedes: [2] }))).not.toThrow()
   })
 
   const repair = { supersedes: [2] }
@@ -134,33 +134,33 @@ describe('a transform', () => {
     cause: `Peers with version ${sourceVersion} may already have run the transform of version ${version}, which this release could repeat.`
   })
 
-  it.each<[string, Version[], number[], Array<{ sourceVersion: number }>]>([
-    ['a repair lacks it', [first, transform, repair], [1, 2], [leftOut(2, 1)]],
-    ['a repair lacks the --migrate of a program', [folder, migrate, repair], [1, 2], [leftOut(2, 1)]],
-    ['one channel has not had it', [first, beta(1), stable(1, transform), joining], [3, 2], [leftOut(3, 2)]],
+  it.each<[string, VersionSpec[], number[], Array<{ sourceVersion: number }>]>([
+    ['a repair lacks it', [firstVersion, transform, repair], [1, 2], [leftOut(2, 1)]],
+    ['a repair lacks the --migrate of a program', [programRelease, legacyMigration, repair], [1, 2], [leftOut(2, 1)]],
+    ['one channel has not had it', [firstVersion, beta(1), stable(1, transform), joining], [3, 2], [leftOut(3, 2)]],
     [
       'a new contract follows it in one channel',
-      [first, beta(1), stable(1, transform), { ...joining, ...direct('b') }],
+      [firstVersion, beta(1), stable(1, transform), { ...joining, ...direct('b') }],
       [3, 2],
       [leftOut(3, 2)]
     ],
     [
       'a release for both channels has one too',
-      [first, beta(1), stable(1, transform), { ...joining, ...transform }],
+      [firstVersion, beta(1), stable(1, transform), { ...joining, ...transform }],
       [3, 2],
       [leftOut(3, 2), repeated(3, 3)]
     ],
     [
       'a revert has kept the converted data',
-      [first, transform, { ...repair, reverts: true }, transform],
+      [firstVersion, transform, { ...repair, reverts: true }, transform],
       [3],
       [repeated(2, 3)]
     ]
   ])('needs a decision if %s', (_, versions, builtOn, undecided) => {
     const log = createLog(...versions)
-    expect(undecidedSourceVersions(log, builtOn, [])).toEqual(undecided)
+    expect(findAmbiguousSourceVersions(log, builtOn, [])).toEqual(undecided)
     expect(
-      undecidedSourceVersions(
+      findAmbiguousSourceVersions(
         log,
         builtOn,
         undecided.map(each => each.sourceVersion)
@@ -168,18 +168,22 @@ describe('a transform', () => {
     ).toEqual([])
   })
 
-  it.each<[string, Version[], number[]]>([
-    ['it follows another one', [first, transform, transform], [2]],
-    ['the repair has its own', [first, transform, { ...repair, ...transform }], [1, 2]],
-    ['the repair is the old code', [first, transform, { ...repair, code: 'v1' }], [1, 2]],
-    ['the repair drops the new contract', [first, direct('b'), repair], [1, 2]],
-    ['the repair has it as a step', [folder, migrate, { ...repair, steps: { gone: ['version 2'] } }], [1, 2]],
+  it.each<[string, VersionSpec[], number[]]>([
+    ['it follows another one', [firstVersion, transform, transform], [2]],
+    ['the repair has its own', [firstVersion, transform, { ...repair, ...transform }], [1, 2]],
+    ['the repair is the old code', [firstVersion, transform, { ...repair, code: 'v1' }], [1, 2]],
+    ['the repair drops the new contract', [firstVersion, direct('b'), repair], [1, 2]],
+    [
+      'the repair has it as a step',
+      [programRelease, legacyMigration, { ...repair, steps: { gone: ['version 2'] } }],
+      [1, 2]
+    ],
     [
       'the other channel gets the upgrade to the new contract',
-      [first, beta(1), stable(1, direct('b')), joining],
+      [firstVersion, beta(1), stable(1, direct('b')), joining],
       [3, 2]
     ]
   ])('needs no decision if %s', (_, versions, builtOn) => {
-    expect(undecidedSourceVersions(createLog(...versions), builtOn, [])).toEqual([])
+    expect(findAmbiguousSourceVersions(createLog(...versions), builtOn, [])).toEqual([])
   })
 })

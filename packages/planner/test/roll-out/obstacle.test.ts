@@ -1,14 +1,14 @@
-import { InstarError, restartMsMax } from '@instar/core'
+import { InstarError, updateDowntimeMsMax } from '@instar/core'
 import type { NeighbourStatus } from '@instar/node/control'
 import { describe, expect, it } from 'vitest'
-import { assertNotForked, isFork, obstacleOf, pendingPeersOf } from '../../src/roll-out/obstacle.js'
+import { assertNotForked, findRollOutBlocker, isForkError, listPendingPeers } from '../../src/roll-out/obstacle.js'
 import {
   beta,
   containing,
   createLog,
   createStatus,
   failedAt,
-  first,
+  firstVersion,
   inBeta,
   onTrial,
   patch,
@@ -17,26 +17,27 @@ import {
   stable,
   transform,
   update,
-  type Progress,
-  type Situation,
-  type Version
+  type AnnouncedProgress,
+  type StatusOptions,
+  type VersionSpec
 } from '../builders.js'
 
-const find = (later: Version[], peers: NeighbourStatus[], situation?: Situation) =>
-  obstacleOf(createLog(first, ...later), createStatus({ peers, ...situation }))
+const find = (later: VersionSpec[], peers: NeighbourStatus[], situation?: StatusOptions) =>
+  findRollOutBlocker(createLog(firstVersion, ...later), createStatus({ peers, ...situation }))
 
 /** A peer at version 1 that announces this about version 2. */
-const waiting = (more?: Partial<Progress>) => peerAt(1, { versions: [{ version: 2, phase: 'waiting', ...more }] })
+const waiting = (more?: Partial<AnnouncedProgress>) =>
+  peerAt(1, { versions: [{ version: 2, phase: 'waiting', ...more }] })
 const blocked = waiting({ needs: 'machine', reason: 'the disk is full' })
 const crashing = peerAt(2, { versions: [{ version: 2, phase: 'committed', hasFailed: true }] })
 
 it('waits for the live peers that have not committed a version, or at which it has failed since', () => {
   const status = createStatus({ peers: [onTrial(2), crashing, peerAt(2), silent(peerAt(1))] })
-  expect(pendingPeersOf(createLog(first, patch), status, 2).map(each => each.peer)).toEqual(['ada', 'ben'])
+  expect(listPendingPeers(createLog(firstVersion, patch), status, 2).map(each => each.peer)).toEqual(['ada', 'ben'])
 })
 
 it('does not wait for the peers of another channel', () => {
-  expect(pendingPeersOf(createLog(first, beta(1)), createStatus({ peers: [peerAt(1)] }), 2)).toEqual([])
+  expect(listPendingPeers(createLog(firstVersion, beta(1)), createStatus({ peers: [peerAt(1)] }), 2)).toEqual([])
 })
 
 describe('a roll-out', () => {
@@ -142,7 +143,7 @@ describe('a blocked peer', () => {
     }
   )
 
-  it.each<Partial<Progress>>([
+  it.each<Partial<AnnouncedProgress>>([
     { hasFailed: true },
     { doubt: 'slow' },
     { needs: 'verdict' },
@@ -154,7 +155,7 @@ describe('a blocked peer', () => {
   })
 })
 
-it.each<[string, Version[], NeighbourStatus, string, number]>([
+it.each<[string, VersionSpec[], NeighbourStatus, string, number]>([
   ['an earlier patch', [patch, patch], failedAt(2), 'run instar peer approve 3 there', 1],
   ['an earlier transform', [transform, patch], failedAt(2), 'release again with --supersedes 2.', 0],
   ['a resumed version', [patch], failedAt(2, { isExcused: true }), 'which lets the peer skip version 2', 0],
@@ -170,13 +171,13 @@ it.each<[string, Version[], NeighbourStatus, string, number]>([
 })
 
 describe('a peer without an upgrade', () => {
-  const repair: Version = { supersedes: [2], withoutUpgradeFrom: [2] }
-  const toSnapshot: Version = { ...repair, reverts: 'snapshot' }
-  const approval: Progress = { version: 3, phase: 'waiting', code: 'approval', reason: 'it needs an approval' }
-  const findAfter = (later: Version[], ...versions: Progress[]) =>
+  const repair: VersionSpec = { supersedes: [2], withoutUpgradeFrom: [2] }
+  const toSnapshot: VersionSpec = { ...repair, reverts: 'snapshot' }
+  const approval: AnnouncedProgress = { version: 3, phase: 'waiting', code: 'approval', reason: 'it needs an approval' }
+  const findAfter = (later: VersionSpec[], ...versions: AnnouncedProgress[]) =>
     find([transform, ...later], [peerAt(2, { versions })])
 
-  it.each<[string, Version[], Progress[], string]>([
+  it.each<[string, VersionSpec[], AnnouncedProgress[], string]>([
     ['version 3 has no upgrade from it', [repair], [{ ...approval, needs: 'config' }], '--from 2=<module>'],
     [
       'the rollback failed',
@@ -224,8 +225,8 @@ describe('an update of Instar', () => {
   })
 
   it('stops when a peer has not come back from its restart', () => {
-    expect(find([update()], [silentFor(restartMsMax - 1)])).toBeUndefined()
-    expect(find([update()], [silentFor(restartMsMax)])).toMatchObject({
+    expect(find([update()], [silentFor(updateDowntimeMsMax - 1)])).toBeUndefined()
+    expect(find([update()], [silentFor(updateDowntimeMsMax)])).toMatchObject({
       error: containing('Peer …ada has gone silent during the update'),
       next: containing('Start the peer again'),
       patience: 0,
@@ -235,8 +236,8 @@ describe('an update of Instar', () => {
 
   it.each([
     ['trouble of the service', crashing],
-    ['a peer that was silent before', silentFor(restartMsMax, waiting())],
-    ['a peer that has gone silent in another trial', silentFor(restartMsMax, onTrial(3))]
+    ['a peer that was silent before', silentFor(updateDowntimeMsMax, waiting())],
+    ['a peer that has gone silent in another trial', silentFor(updateDowntimeMsMax, onTrial(3))]
   ])('ignores %s', (_, peer) => {
     expect(find([update()], [peer])).toBeUndefined()
   })
@@ -249,6 +250,9 @@ it('refuses any release during a fork, with an error that differs from other con
     code: 'ProposalConflict',
     message: containing('Version 2 is forked')
   })
-  await expect(check([2])).rejects.toSatisfy(isFork)
-  expect([new InstarError('ProposalConflict', 'Too late.'), new Error('forked')].map(isFork)).toEqual([false, false])
+  await expect(check([2])).rejects.toSatisfy(isForkError)
+  expect([new InstarError('ProposalConflict', 'Too late.'), new Error('forked')].map(isForkError)).toEqual([
+    false,
+    false
+  ])
 })

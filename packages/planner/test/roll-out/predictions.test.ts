@@ -2,67 +2,71 @@ import type { NeighbourStatus } from '@instar/node/control'
 import { describe, expect, it } from 'vitest'
 import {
   assertPublishable,
-  canSkip,
-  neededUpdates,
-  pendingCopiesOf,
-  stepHints,
-  stepPlansOf
+  canPeerSkipVersion,
+  describeNeededInstarUpdates,
+  describeStepPlans,
+  findVersionsRelatedToHalt,
+  planStepsPerMember
 } from '../../src/roll-out/predictions.js'
 import {
   beta,
+  betaPeerAt,
   containing,
-  createKnowledge,
   createLog,
+  createPlannerContext,
   createStatus,
   failedAt,
-  first,
-  folder,
+  firstVersion,
   onTrial,
   peerAt,
+  programRelease,
   silent,
   stable,
-  testerAt,
   transform,
   update,
   withSteps,
-  type Situation,
-  type Version
+  type StatusOptions,
+  type VersionSpec
 } from '../builders.js'
 
-const tidied: Version = { steps: { gone: ['1-a'] } }
+const tidied: VersionSpec = { steps: { gone: ['1-a'] } }
 
 describe('a peer at which version 2 has failed', () => {
-  const skips = (later: Version[], peer = failedAt(2), situation?: Situation) =>
-    canSkip(createLog(folder, ...later), createStatus(situation), peer, 2)
+  const skips = (later: VersionSpec[], peer = failedAt(2), situation?: StatusOptions) =>
+    canPeerSkipVersion(createLog(programRelease, ...later), createStatus(situation), peer, 2)
 
-  it.each<[string, Version[]]>([
-    ['the next release', [folder, folder]],
-    ['a release that is yet to come', [folder]],
-    ['a release behind an update of Instar', [folder, update(), folder]],
+  it.each<[string, VersionSpec[]]>([
+    ['the next release', [programRelease, programRelease]],
+    ['a release that is yet to come', [programRelease]],
+    ['a release behind an update of Instar', [programRelease, update(), programRelease]],
     ['a release that has its step too', [withSteps('1-a'), withSteps('1-a')]]
   ])('skips it for %s', (_, later) => {
     expect(skips(later)).toBe(true)
   })
 
   it.each<[string, ...Parameters<typeof skips>]>([
-    ['it has a transform', [transform, folder]],
-    ['the next release has a transform', [folder, transform]],
+    ['it has a transform', [transform, programRelease]],
+    ['the next release has a transform', [programRelease, transform]],
     ['only that version has the file of a needed step', [withSteps('1-a'), tidied]],
-    ['the next release does not read a step of the data', [folder, folder], { ...failedAt(2), extraSteps: ['1-a'] }],
-    ['the next release is halted', [folder, folder], failedAt(2), { halted: [3] }],
-    ['the peer still runs it', [folder, folder], onTrial(2, { phase: 'rollingBack' })],
-    ['the old version does not start either', [folder, folder], failedAt(2, { hasFailed: true })],
-    ['the class of the peer is unknown', [folder, folder], { ...failedAt(2), class: 'Bank' }]
+    [
+      'the next release does not read a step of the data',
+      [programRelease, programRelease],
+      { ...failedAt(2), extraSteps: ['1-a'] }
+    ],
+    ['the next release is halted', [programRelease, programRelease], failedAt(2), { halted: [3] }],
+    ['the peer still runs it', [programRelease, programRelease], onTrial(2, { phase: 'rollingBack' })],
+    ['the old version does not start either', [programRelease, programRelease], failedAt(2, { hasFailed: true })],
+    ['the class of the peer is unknown', [programRelease, programRelease], { ...failedAt(2), class: 'Bank' }]
   ])('cannot skip it if %s', (_, ...args) => {
     expect(skips(...args)).toBe(false)
   })
 })
 
 describe('the plan of the steps', () => {
-  const mended: Version = { steps: { files: { '1-a': '00000000' } } }
+  const mended: VersionSpec = { steps: { files: { '1-a': '00000000' } } }
   const waits = 'At …ada, this release will WAIT, because the data lacks the step 1-a'
 
-  it.each<[string, Version[], Situation, string[]]>([
+  it.each<[string, VersionSpec[], StatusOptions, string[]]>([
     [
       'groups live and silent members',
       [withSteps('1-a', '2-b')],
@@ -110,54 +114,56 @@ describe('the plan of the steps', () => {
     ],
     ['predicts a wait if that release has failed', [withSteps('1-a'), tidied], { peers: [failedAt(2)] }, [waits]]
   ])('%s', (_, later, situation, hints) => {
-    expect(stepHints(createLog(folder, ...later), createStatus(situation))).toEqual(hints.map(containing))
+    expect(describeStepPlans(createLog(programRelease, ...later), createStatus(situation))).toEqual(
+      hints.map(containing)
+    )
   })
 
-  it.each<[string, Version[], NeighbourStatus]>([
-    ['of a service without steps', [folder], peerAt(1)],
-    ['of another channel', [withSteps('1-a')], testerAt(1)],
+  it.each<[string, VersionSpec[], NeighbourStatus]>([
+    ['of a service without steps', [programRelease], peerAt(1)],
+    ['of another channel', [withSteps('1-a')], betaPeerAt(1)],
     ['of an unknown class', [withSteps('1-a')], peerAt(1, { class: 'Bank' })],
-    ['without an upgrade', [folder, { supersedes: [2], withoutUpgradeFrom: [2] }, withSteps('1-a')], peerAt(2)]
+    ['without an upgrade', [programRelease, { supersedes: [2], withoutUpgradeFrom: [2] }, withSteps('1-a')], peerAt(2)]
   ])('leaves out a member %s', (_, later, peer) => {
-    expect(stepPlansOf(createLog(folder, ...later), createStatus({ peers: [peer] }))).toEqual([])
+    expect(planStepsPerMember(createLog(programRelease, ...later), createStatus({ peers: [peer] }))).toEqual([])
   })
 })
 
 describe('the halt of a beta', () => {
   const promotion = { ...withSteps('1-a'), code: 'v2' }
 
-  it.each<[string, Version[], Situation, number[]]>([
+  it.each<[string, VersionSpec[], StatusOptions, number[]]>([
     ['its promotion, and a promotion of that', [{ ...promotion, channels: { v1: 3 } }], {}, [3, 4]],
     ['a promotion that one member has yet to commit', [], { peers: [peerAt(3), onTrial(3)] }, [3]],
-    ['no promotion that all its members have committed', [], { peers: [peerAt(3), testerAt(2)] }, []],
+    ['no promotion that all its members have committed', [], { peers: [peerAt(3), betaPeerAt(2)] }, []],
     ['no halted promotion', [], { halted: [3] }, []],
     ['no superseded promotion', [stable(1, { supersedes: [3] })], {}, []]
   ])('concerns %s', (_, later, situation, promotions) => {
-    const versions = [folder, beta(1, withSteps('1-a')), stable(1, { ...promotion, includes: [2] }), ...later]
-    expect(pendingCopiesOf(2, createKnowledge(versions, situation))).toEqual({ promotions, others: [] })
+    const versions = [programRelease, beta(1, withSteps('1-a')), stable(1, { ...promotion, includes: [2] }), ...later]
+    expect(findVersionsRelatedToHalt(2, createPlannerContext(versions, situation))).toEqual({ promotions, others: [] })
   })
 
   it('names the other releases that have one of its new steps', () => {
     const versions = [
-      folder,
+      programRelease,
       withSteps('1-a'),
       beta(2, withSteps('1-a', '2-b')),
       stable(2, withSteps('1-a', '2-b', '3-c'))
     ]
-    expect(pendingCopiesOf(3, createKnowledge(versions))).toEqual({
+    expect(findVersionsRelatedToHalt(3, createPlannerContext(versions))).toEqual({
       promotions: [],
       others: [{ version: 4, steps: ['2-b'] }]
     })
   })
 })
 
-const needs = (release: string): Version => ({ runtime: `>=${release}` })
+const needs = (release: string): VersionSpec => ({ runtime: `>=${release}` })
 const older = peerAt(1, { instar: '0.3.0', selfUpdate: true })
 
 describe('a member of Instar 0.3.0', () => {
   const publish = 'Publish it with instar release --instar'
 
-  it.each<[string, Version[], string]>([
+  it.each<[string, VersionSpec[], string]>([
     ['without an update', [], publish],
     ['with an update behind the version', [update('0.4.0')], 'The update in version 3 is being rolled out'],
     ['with too old an update', [update('0.3.1')], publish],
@@ -165,27 +171,37 @@ describe('a member of Instar 0.3.0', () => {
     ['with several updates', [update('0.3.1'), update('0.4.0'), update('0.5.0')], 'The update in version 4'],
     ['with a superseded update', [update('0.4.0'), { supersedes: [3] }], publish]
   ])('is named %s, with its remedy', (_, later, remedy) => {
-    expect(neededUpdates(createLog(first, needs('0.4.0'), ...later), [older, peerAt(1, { peer: 'ben' })], [])).toEqual([
+    expect(
+      describeNeededInstarUpdates(
+        createLog(firstVersion, needs('0.4.0'), ...later),
+        [older, peerAt(1, { peer: 'ben' })],
+        []
+      )
+    ).toEqual([
       containing(`Instar needs an update first at …ada: version 2 needs Instar >=0.4.0, not 0.3.0. ${remedy}`)
     ])
   })
 
   it('gets no halted update, and none without selfUpdate', () => {
-    const log = createLog(first, update('0.4.0'), needs('0.4.0'))
-    expect(neededUpdates(log, [older], [2])).toEqual([containing(publish)])
-    expect(neededUpdates(log, [{ ...older, selfUpdate: undefined }], [])).toEqual([containing('selfUpdate is not set')])
+    const log = createLog(firstVersion, update('0.4.0'), needs('0.4.0'))
+    expect(describeNeededInstarUpdates(log, [older], [2])).toEqual([containing(publish)])
+    expect(describeNeededInstarUpdates(log, [{ ...older, selfUpdate: undefined }], [])).toEqual([
+      containing('selfUpdate is not set')
+    ])
   })
 
   it('is not named if it can skip the version', () => {
-    expect(neededUpdates(createLog(first, needs('0.4.0'), { supersedes: [2] }), [older], [])).toEqual([])
+    expect(
+      describeNeededInstarUpdates(createLog(firstVersion, needs('0.4.0'), { supersedes: [2] }), [older], [])
+    ).toEqual([])
   })
 })
 
 describe('a version that needs Instar 0.4.0', () => {
   const publish =
-    (situation: Situation, options = {}) =>
+    (situation: StatusOptions, options = {}) =>
     () =>
-      assertPublishable(createLog(first, needs('0.4.0')), createStatus(situation), options)
+      assertPublishable(createLog(firstVersion, needs('0.4.0')), createStatus(situation), options)
   const refusal = (words: string) =>
     expect.objectContaining({ code: 'OtherRelease', message: containing(words) }) as Error
 

@@ -1,37 +1,37 @@
-import { noClass } from '@instar/core'
+import { noServiceClassName } from '@instar/core'
 import { describe, expect, it } from 'vitest'
 import {
-  admittedPeersOf,
-  allMembersOf,
-  awaitsConsent,
-  badVersionsOf,
-  livePeersOf,
-  newestStableOf,
-  runsService
+  findNewestStableVersion,
+  isAwaitingOperatorApproval,
+  isLocalPeerServing,
+  listAllMembers,
+  listBadVersions,
+  listLiveServiceMembers,
+  listServiceMembers
 } from '../../src/roll-out/roll-out.js'
 import {
   beta,
-  createKnowledge,
   createLog,
+  createPlannerContext,
   createStatus,
   failedAt,
-  first,
+  firstVersion,
   inBeta,
   onTrial,
   patch,
   peerAt,
   silent,
   update,
-  type Progress,
-  type Situation
+  type AnnouncedProgress,
+  type StatusOptions
 } from '../builders.js'
 
 it('counts only admitted peers, and for a roll-out only those with a service', () => {
   const status = createStatus({
     localVersion: 1,
-    peers: [peerAt(1), silent(peerAt(1)), peerAt(1, { class: noClass }), peerAt(1, { admitted: false })]
+    peers: [peerAt(1), silent(peerAt(1)), peerAt(1, { class: noServiceClassName }), peerAt(1, { admitted: false })]
   })
-  const names = [allMembersOf, admittedPeersOf, livePeersOf].map(list =>
+  const names = [listAllMembers, listServiceMembers, listLiveServiceMembers].map(list =>
     list(status)
       .map(each => each.peer)
       .join(' ')
@@ -41,8 +41,8 @@ it('counts only admitted peers, and for a roll-out only those with a service', (
 
 describe('the local peer', () => {
   it('runs the service only if it has joined with a class', () => {
-    const situations = [{ localVersion: 1 }, {}, { localVersion: 1, local: { class: noClass } }]
-    expect(situations.map(createStatus).map(runsService)).toEqual([true, false, false])
+    const situations = [{ localVersion: 1 }, {}, { localVersion: 1, local: { class: noServiceClassName } }]
+    expect(situations.map(createStatus).map(isLocalPeerServing)).toEqual([true, false, false])
   })
 
   const [one, two] = [
@@ -74,7 +74,7 @@ describe('the local peer', () => {
       [{ ...two, reason: 'errors', hasFailed: true, failsCalls: true }, waiting]
     ]
   ])('reports %s', (_, local, versions) => {
-    expect(allMembersOf(createStatus({ localVersion: 2, local }))[0]?.versions).toEqual(versions)
+    expect(listAllMembers(createStatus({ localVersion: 2, local }))[0]?.versions).toEqual(versions)
   })
 })
 
@@ -95,20 +95,20 @@ it.each([
         { version: 4, phase: 'known' }
       ]
     })
-    const log = createLog(first, patch, update(), patch)
-    expect(awaitsConsent(log, peer, version)).toBe(waits)
-    expect(awaitsConsent(log, { ...peer, asks: undefined }, version)).toBe(false)
+    const log = createLog(firstVersion, patch, update(), patch)
+    expect(isAwaitingOperatorApproval(log, peer, version)).toBe(waits)
+    expect(isAwaitingOperatorApproval(log, { ...peer, asks: undefined }, version)).toBe(false)
   }
 )
 
 describe('a version', () => {
-  const findBad = (situation: Situation) =>
-    badVersionsOf(createLog(first, patch, patch, update()), createStatus(situation))
-  const crashing = (version: number, more?: Partial<Progress>) =>
+  const findBad = (situation: StatusOptions) =>
+    listBadVersions(createLog(firstVersion, patch, patch, update()), createStatus(situation))
+  const crashing = (version: number, more?: Partial<AnnouncedProgress>) =>
     peerAt(version, { versions: [{ version, phase: 'committed', hasFailed: true, ...more }] })
   const [doubting, resumed] = [onTrial(2, { doubt: 'few calls' }), failedAt(2, { isExcused: true })]
 
-  it.each<[string, Situation, boolean]>([
+  it.each<[string, StatusOptions, boolean]>([
     ['Version 2 is halted: too slow', { halted: [2], peers: [failedAt(2)] }, false],
     ['Version 2 failed at peer …ben: it crashed', { peers: [doubting, failedAt(2)] }, false],
     ['Version 2 is inconclusive at peer …ben: few calls', { peers: [resumed, doubting] }, false],
@@ -117,7 +117,7 @@ describe('a version', () => {
     expect(findBad(situation)).toEqual([{ version: 2, channel: 'stable', cause, isResumed }])
   })
 
-  it.each<[string, Situation, number[]]>([
+  it.each<[string, StatusOptions, number[]]>([
     ['stays bad when the failed peer goes silent', { peers: [silent(failedAt(2))] }, [2]],
     ['is not bad for failed calls after the commit', { peers: [crashing(3, { failsCalls: true })] }, []],
     ['is bad if it crashes as the newest release', { peers: [crashing(3)] }, [3]],
@@ -132,22 +132,22 @@ describe('a version', () => {
   })
 
   it('is bad only in the channel in which it has failed', () => {
-    const { log, status } = createKnowledge([first, patch, beta(2)], { peers: [inBeta(failedAt(2))] })
-    expect(badVersionsOf(log, status)).toEqual([])
-    expect(badVersionsOf(log, status, 'beta')).toMatchObject([{ version: 2 }])
+    const { log, status } = createPlannerContext([firstVersion, patch, beta(2)], { peers: [inBeta(failedAt(2))] })
+    expect(listBadVersions(log, status)).toEqual([])
+    expect(listBadVersions(log, status, 'beta')).toMatchObject([{ version: 2 }])
   })
 
   it('is bad in a beta without members only if it is the newest', () => {
-    expect(badVersionsOf(createLog(first, beta(1), beta(2)), createStatus({ halted: [2, 3] }), 'beta')).toMatchObject([
-      { version: 3 }
-    ])
+    expect(
+      listBadVersions(createLog(firstVersion, beta(1), beta(2)), createStatus({ halted: [2, 3] }), 'beta')
+    ).toMatchObject([{ version: 3 }])
   })
 })
 
-it.each<[Situation, number]>([
+it.each<[StatusOptions, number]>([
   [{}, 3],
   [{ halted: [3] }, 3],
   [{ halted: [2], reverted: [3] }, 2]
 ])('with %j, the newest stable version is %i', (situation, version) => {
-  expect(newestStableOf(createLog(first, patch, patch, beta(3)), createStatus(situation))).toBe(version)
+  expect(findNewestStableVersion(createLog(firstVersion, patch, patch, beta(3)), createStatus(situation))).toBe(version)
 })

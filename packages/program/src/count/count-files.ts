@@ -4,16 +4,16 @@
 
 import { lstatSync, readdirSync } from 'node:fs'
 import type { DatabaseSync } from 'node:sqlite'
-import { isTransient } from '@instar/core'
+import { isTransientDataName } from '@instar/core'
 import type { CounterLine } from './counter-output.js'
-import { classifyDatabaseTree, countOrdinaryFiles, isRepository, isSqliteFile } from './database-files.js'
-import { countCells, countRows, withDatabase } from './sqlite-tables.js'
+import { classifyDatabaseTree, countNonDatabaseFiles, isGitRepository, isSqliteFile } from './database-files.js'
+import { countSqliteCells, countSqliteRows, withSqliteDatabase } from './sqlite-tables.js'
 
 /** The input of the counter process. Each entry has a name for the inventory, and a path in the sandbox. */
-export interface CounterOrder {
+export interface CounterRequest {
   readonly folders: ReadonlyArray<{ readonly name: string; readonly path: string }>
   /** SQLite files outside these folders. */
-  readonly databases: CounterOrder['folders']
+  readonly databases: CounterRequest['folders']
   /** The search of the folders ends after this time, or after this many folders. */
   readonly searchMs: number
   readonly foldersMax: number
@@ -30,30 +30,30 @@ type Report = (line: CounterLine) => void
 const largeTableRows = 100_000
 
 /** Counts files, and the rows and cells of SQLite databases. It does not follow symbolic links. */
-export function countFiles(order: CounterOrder, report: Report): void {
-  const files = [...searchFolders(order, report), ...order.databases.map(toEntry)]
+export function countFilesAndRows(request: CounterRequest, report: Report): void {
+  const files = [...searchFolders(request, report), ...request.databases.map(toEntry)]
     .map(each => ({ ...each, bytes: lstatSync(each.path).size }))
     .sort((a, b) => a.bytes - b.bytes)
   report({ kind: 'searched', databases: files.map(each => each.name) })
   const large: Array<{ file: Entry; table: string; rows: number }> = []
   const reportCells = (database: DatabaseSync, { name }: Entry, table: string): void =>
-    attempt(() => report({ kind: 'cells', name, table, columns: countCells(database, table) }))
+    ignoreErrors(() => report({ kind: 'cells', name, table, columns: countSqliteCells(database, table) }))
   for (const file of files)
-    attempt(() =>
-      withDatabase(file.path, database => {
-        const tables = countRows(database)
+    ignoreErrors(() =>
+      withSqliteDatabase(file.path, database => {
+        const tables = countSqliteRows(database)
         report({ kind: 'rows', name: file.name, tables })
-        for (const { name: table, rows } of tables.filter(each => !isTransient(each.name)))
+        for (const { name: table, rows } of tables.filter(each => !isTransientDataName(each.name)))
           if (rows > largeTableRows) large.push({ file, table, rows })
           else reportCells(database, file, table)
       })
     )
   for (const { file, table } of large.sort((a, b) => a.rows - b.rows))
-    attempt(() => withDatabase(file.path, database => reportCells(database, file, table)))
+    ignoreErrors(() => withSqliteDatabase(file.path, database => reportCells(database, file, table)))
 }
 
 /** Reports the number of files in each folder, and returns the SQLite files. The search is breadth-first, because most databases are near the top. */
-function searchFolders({ folders, searchMs, foldersMax }: CounterOrder, report: Report): Entry[] {
+function searchFolders({ folders, searchMs, foldersMax }: CounterRequest, report: Report): Entry[] {
   const endMs = performance.now() + searchMs
   const isLate = (): boolean => performance.now() > endMs
   const [queue, databases, unfinished] = [folders.map(toEntry), new Array<Entry>(), new Set<string>()]
@@ -64,7 +64,7 @@ function searchFolders({ folders, searchMs, foldersMax }: CounterOrder, report: 
     // identify this database.
     if (tree === 'unsupported') report({ kind: tree, name })
     if (tree !== undefined) return 'done'
-    if (isRepository(names)) {
+    if (isGitRepository(names)) {
       // Git packs its objects and references, so a repository counts as one file of its parent folder.
       report({ kind: 'files', name: name.replace(/\/[^/]+$/, ''), files: 1 })
       return 'done'
@@ -75,14 +75,14 @@ function searchFolders({ folders, searchMs, foldersMax }: CounterOrder, report: 
       const entry = { name: name + own.toString(), path: Buffer.concat([path, own]) }
       const stats = lstatSync(entry.path)
       const isDatabase = stats.isFile() && isSqliteFile(entry.path, stats.size)
-      if (isTransient(entry.name)) {
+      if (isTransientDataName(entry.name)) {
         // Report a skipped database as a gap, because a file with a temporary-looking name, such as `index.db`, can be the only database.
         if (isDatabase) report({ kind: 'transient', name: entry.name })
       } else if (stats.isDirectory()) queue.push(entry)
       else if (isDatabase) databases.push(entry)
       else if (stats.isFile()) files.push(own.toString().slice(1))
     }
-    report({ kind: 'files', name, files: countOrdinaryFiles(files) })
+    report({ kind: 'files', name, files: countNonDatabaseFiles(files) })
     return 'done'
   }
   for (const [i, folder] of queue.entries())
@@ -95,11 +95,11 @@ function searchFolders({ folders, searchMs, foldersMax }: CounterOrder, report: 
   return databases
 }
 
-function toEntry({ name, path }: CounterOrder['folders'][number]): Entry {
+function toEntry({ name, path }: CounterRequest['folders'][number]): Entry {
   return { name, path: Buffer.from(path) }
 }
 
-function attempt(work: () => void): void {
+function ignoreErrors(work: () => void): void {
   try {
     work()
   } catch {

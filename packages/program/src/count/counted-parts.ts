@@ -2,18 +2,28 @@
 // its files, because the service would look newly installed.
 
 import { existsSync } from 'node:fs'
-import { foldersOf, isTransient, processesOf, type DataCount, type Loss, type ProgramPlan } from '@instar/core'
-import { isInside, sizeWithin } from '@instar/disk'
+import {
+  isTransientDataName,
+  listFolderVolumes,
+  listProgramProcesses,
+  type DataCount,
+  type DataLoss,
+  type ProgramPlan
+} from '@instar/core'
+import { isInsideFolder, measureTreeBytes } from '@instar/disk'
 import { dataFolderOf } from '../files/binding.js'
-import { rootNameOf } from '../files/roots.js'
-import type { Environment } from '../launch/environment.js'
+import { computeRootVolumeName } from '../files/roots.js'
+import type { ProgramEnvironment } from '../launch/environment.js'
 import { toPrintableName } from './counter-output.js'
-import type { CountedPart } from './file-inventory.js'
-import type { Gap } from './inventory.js'
+import type { CountedFolder } from './file-inventory.js'
+import type { InventoryGap } from './inventory.js'
 import { findRootDatabases } from './root-databases.js'
 
 /** The upgrade whose data a rehearsal counts on a copy. `volumes` are the volumes of the live program. */
-export interface CountedUpgrade extends Pick<Environment, 'stateDirectory' | 'overlays' | 'volumes' | 'folderOf'> {
+export interface CountedUpgrade extends Pick<
+  ProgramEnvironment,
+  'stateDirectory' | 'overlays' | 'volumes' | 'folderOf'
+> {
   readonly old: ProgramPlan
   readonly next: ProgramPlan
 }
@@ -21,14 +31,14 @@ export interface CountedUpgrade extends Pick<Environment, 'stateDirectory' | 'ov
 /** Lists the folders to count before or after the migration. Volumes that have no copy are returned as gaps. */
 export async function listCountedParts(upgrade: CountedUpgrade, moment: 'before' | 'after') {
   const { old, next, stateDirectory, volumes, overlays } = upgrade
-  const [parts, gaps] = [new Array<CountedPart>(), new Array<Gap>()]
+  const [parts, gaps] = [new Array<CountedFolder>(), new Array<InventoryGap>()]
   for (const name of new Set((moment === 'before' ? [old, next] : [next]).flatMap(listVisibleVolumes))) {
-    if (isTransient(name)) continue
+    if (isTransientDataName(name)) continue
     const directory = name === 'data' ? stateDirectory : volumes?.copyDirectoryOf(name)
     if (directory === undefined || !existsSync(directory)) gaps.push({ name, cause: 'a kept volume has no copy' })
     else parts.push({ name, folder: dataFolderOf(directory), overlay: overlays?.get(name) })
   }
-  for (const { name, folder, databases } of await searchRoots(upgrade, next)) {
+  for (const { name, folder, databases } of await listRootsWithDatabases(upgrade, next)) {
     const only = databases?.flatMap(each => (each.isSqlite ? each.path : []))
     if (only === undefined) gaps.push({ name, cause: 'its files cannot be read' })
     else if (databases?.length !== 0) parts.push({ name, folder, only })
@@ -37,8 +47,10 @@ export async function listCountedParts(upgrade: CountedUpgrade, moment: 'before'
 }
 
 /** Whether a folder holds enough data for the count to detect a loss. That takes at least three files, or one SQLite page. */
-export async function canLoseData({ folder, overlay, only }: CountedPart): Promise<boolean> {
-  return overlay !== undefined || only !== undefined || ((await sizeWithin(folder, { left: 2 })) ?? Infinity) >= 512
+export async function isLargeEnoughForLoss({ folder, overlay, only }: CountedFolder): Promise<boolean> {
+  return (
+    overlay !== undefined || only !== undefined || ((await measureTreeBytes(folder, { left: 2 })) ?? Infinity) >= 512
+  )
 }
 
 /**
@@ -46,11 +58,11 @@ export async function canLoseData({ folder, overlay, only }: CountedPart): Promi
  * this after the migration.
  */
 export async function findAbandonedDatabases(upgrade: CountedUpgrade): Promise<Pick<DataCount, 'losses' | 'gaps'>> {
-  const [losses, gaps] = [new Array<Loss>(), new Array<string>()]
-  for (const { name, root, databases } of await searchRoots(upgrade, upgrade.old)) {
+  const [losses, gaps] = [new Array<DataLoss>(), new Array<string>()]
+  for (const { name, root, databases } of await listRootsWithDatabases(upgrade, upgrade.old)) {
     if (databases === undefined) gaps.push(`${name} was not counted, because its files cannot be read`)
     for (const { path, bytes } of databases ?? [])
-      if (!seesInRoot(upgrade.next, root, path))
+      if (!isVisibleInRoot(upgrade.next, root, path))
         losses.push({ kind: 'database', name: toPrintableName(name + path).slice(0, 200), before: bytes, after: 0 })
   }
   return { losses, gaps }
@@ -59,8 +71,10 @@ export async function findAbandonedDatabases(upgrade: CountedUpgrade): Promise<P
 /** Lists the volumes that a program can see. An image sees only the volumes that it mounts, or names in a placeholder. */
 function listVisibleVolumes(program: ProgramPlan): string[] {
   const isMounted = (name: string): boolean =>
-    processesOf(program).some(({ image }) => !image || Object.values(image.mounts ?? {}).some(it => it.volume === name))
-  return ['data', ...foldersOf(program)].filter(
+    listProgramProcesses(program).some(
+      ({ image }) => !image || Object.values(image.mounts ?? {}).some(it => it.volume === name)
+    )
+  return ['data', ...listFolderVolumes(program)].filter(
     name => isMounted(name) || JSON.stringify(program).includes(`{${name}}`)
   )
 }
@@ -69,23 +83,25 @@ function listVisibleVolumes(program: ProgramPlan): string[] {
  * Lists the root file systems of a program, each with the databases that the program can see there. `databases` is undefined if the search
  * has failed.
  */
-async function searchRoots({ volumes, folderOf }: CountedUpgrade, program: ProgramPlan) {
+async function listRootsWithDatabases({ volumes, folderOf }: CountedUpgrade, program: ProgramPlan) {
   const roots = []
   const seen = new Set<string>()
-  for (const process of processesOf(program)) {
-    const root = rootNameOf(program, process)
+  for (const process of listProgramProcesses(program)) {
+    const root = computeRootVolumeName(program, process)
     if (root === undefined || volumes === undefined || seen.has(root)) continue
     seen.add(root)
     const folder = dataFolderOf(volumes.copyDirectoryOf(root))
     const all = await findRootDatabases(folder, () => folderOf(process.bundle)).catch(() => undefined)
-    const databases = all?.filter(each => seesInRoot(program, root, each.path))
+    const databases = all?.filter(each => isVisibleInRoot(program, root, each.path))
     roots.push({ name: `${process.name}:`, root, folder, databases })
   }
   return roots
 }
 
-function seesInRoot(program: ProgramPlan, root: string, path: string): boolean {
-  return processesOf(program).some(
-    each => rootNameOf(program, each) === root && !Object.keys(each.image?.mounts ?? {}).some(to => isInside(to, path))
+function isVisibleInRoot(program: ProgramPlan, root: string, path: string): boolean {
+  return listProgramProcesses(program).some(
+    each =>
+      computeRootVolumeName(program, each) === root &&
+      !Object.keys(each.image?.mounts ?? {}).some(to => isInsideFolder(to, path))
   )
 }

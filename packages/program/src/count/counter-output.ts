@@ -1,9 +1,9 @@
 // The counter process opens files that the service has written, so the peer does not trust its output. All messages for the user are
 // defined in this file, and never taken from that output (R23).
 
-import { isTransient } from '@instar/core'
+import { isTransientDataName } from '@instar/core'
 import * as z from 'zod'
-import type { ColumnInventory, Gap, Inventory, TableInventory } from './inventory.js'
+import type { ColumnInventory, DataInventory, InventoryGap, TableInventory } from './inventory.js'
 
 const name = z.string().transform(toPrintableName)
 const amount = z.int().min(0).max(1e12)
@@ -47,8 +47,8 @@ export function parseCounterLine(text: string): CounterLine | undefined {
  * @param parts the names of all folders and files that the counter was asked to count
  * @param failure why the counter has exited early
  */
-export function toInventory(lines: readonly CounterLine[], parts: readonly string[], failure?: string): Inventory {
-  const [folders, gaps] = [new Map<string, number>(), new Array<Gap>()]
+export function toInventory(lines: readonly CounterLine[], parts: readonly string[], failure?: string): DataInventory {
+  const [folders, gaps] = [new Map<string, number>(), new Array<InventoryGap>()]
   const rows = new Map<string, ReadonlyArray<Omit<TableInventory, 'columns'>>>()
   const cells = new Map<string, readonly ColumnInventory[]>()
   let found: readonly string[] | undefined
@@ -63,7 +63,7 @@ export function toInventory(lines: readonly CounterLine[], parts: readonly strin
   const withColumns = (database: string, table: Omit<TableInventory, 'columns'>): TableInventory => {
     const name = `${database}/${table.name}`
     // Limit the gap to the table's columns, so that its rows are still compared.
-    if (!cells.has(name) && !isTransient(table.name))
+    if (!cells.has(name) && !isTransientDataName(table.name))
       gaps.push({ name: `${name}.*`, cause: failure ?? 'SQLite cannot read these columns' })
     return { ...table, columns: cells.get(name) ?? [] }
   }

@@ -5,7 +5,7 @@ import { closeSync, constants, openSync, readSync } from 'node:fs'
 const sqliteHeader = 'SQLite format 3\0'
 
 /** The marker files of each database system. A folder that has all markers of one system belongs to that database, together with its subfolders. */
-const treeMarkers = {
+const databaseTreeMarkers = {
   PostgreSQL: ['PG_VERSION'],
   MariaDB: ['aria_log_control'],
   MySQL: ['ibdata1'],
@@ -19,10 +19,10 @@ const treeMarkers = {
 }
 
 /** These files mark LevelDB and RocksDB, Badger, and Lucene. Such a database has no subfolders, so any subfolders are counted as other data. */
-const flatMarker = /^(MANIFEST-\d+|KEYREGISTRY|segments_[\da-z]+)$/
+const flatDatabaseMarker = /^(MANIFEST-\d+|KEYREGISTRY|segments_[\da-z]+)$/
 
 /** The logs and segments of SQLite, Redis, etcd, InfluxDB and others, and the files that exist only while a server runs. */
-const ownFile = /-(wal|shm|journal)$|\.(aof|aof\.manifest|rdb|wal|snap|snap\.db|sst|ldb|tsm|pid)$/
+const databaseInternalFile = /-(wal|shm|journal)$|\.(aof|aof\.manifest|rdb|wal|snap|snap\.db|sst|ldb|tsm|pid)$/
 
 /** The systems whose folders leave no gap in the count. SQL servers are counted through their tables, and a search index can be rebuilt. */
 const coveredSystems = ['PostgreSQL', 'MariaDB', 'MySQL', 'Bleve']
@@ -32,27 +32,29 @@ const coveredSystems = ['PostgreSQL', 'MariaDB', 'MySQL', 'Bleve']
  * count. Undefined for an ordinary folder.
  */
 export function classifyDatabaseTree(names: readonly string[]): 'covered' | 'unsupported' | undefined {
-  const found = Object.entries(treeMarkers).find(([, markers]) => markers.every(each => names.includes(each)))
+  const found = Object.entries(databaseTreeMarkers).find(([, markers]) => markers.every(each => names.includes(each)))
   return found && (coveredSystems.includes(found[0]) ? 'covered' : 'unsupported')
 }
 
 /** Whether a folder with these entries is a Git repository. */
-export function isRepository(names: readonly string[]): boolean {
+export function isGitRepository(names: readonly string[]): boolean {
   return ['HEAD', 'objects', 'refs'].every(each => names.includes(each))
 }
 
 /** Counts those files of one folder that belong to no database. */
-export function countOrdinaryFiles(names: readonly string[]): number {
-  return names.some(each => flatMarker.test(each)) ? 0 : names.filter(each => !ownFile.test(each)).length
+export function countNonDatabaseFiles(names: readonly string[]): number {
+  return names.some(each => flatDatabaseMarker.test(each))
+    ? 0
+    : names.filter(each => !databaseInternalFile.test(each)).length
 }
 
 /** Whether a regular file of this size is a SQLite database. Such a file consists of whole pages, so most others need not be opened. */
 export function isSqliteFile(path: string | Buffer, bytes: number): boolean {
-  return bytes > 0 && bytes % 512 === 0 && loadHeader(path) === sqliteHeader
+  return bytes > 0 && bytes % 512 === 0 && loadFileHeader(path) === sqliteHeader
 }
 
 /** Returns the first 16 bytes of a regular file, as Latin-1. */
-export function loadHeader(path: string | Buffer): string {
+export function loadFileHeader(path: string | Buffer): string {
   const file = openSync(path, constants.O_RDONLY | constants.O_NOFOLLOW | constants.O_NONBLOCK)
   try {
     const header = Buffer.alloc(sqliteHeader.length)

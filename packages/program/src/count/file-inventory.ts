@@ -3,18 +3,24 @@
 import { realpathSync } from 'node:fs'
 import { createInterface } from 'node:readline'
 import { fileURLToPath } from 'node:url'
-import { durationWords, invariant, messageOf, toClause } from '@instar/core'
+import { formatDuration, invariant, messageOf, stripFullStop } from '@instar/core'
 import { fileHelper } from '@instar/disk'
-import { describeProcessExit, type Namespaces, type Reach, type RootLayers, type RunningCommand } from '@instar/sandbox'
-import { useFileHelper } from '../helper/file-helper.js'
+import {
+  describeProcessExit,
+  type RootLayers,
+  type RunningCommand,
+  type SandboxAccess,
+  type SharedNamespaces
+} from '@instar/sandbox'
+import { enableFileHelper } from '../helper/file-helper.js'
 import type { ProgramJob } from '../launch/environment.js'
-import { untilExit } from '../launch/job.js'
-import type { CounterOrder } from './count-files.js'
+import { awaitCommandExit } from '../launch/job.js'
+import type { CounterRequest } from './count-files.js'
 import { parseCounterLine, toInventory, type CounterLine } from './counter-output.js'
-import type { Inventory } from './inventory.js'
+import type { DataInventory } from './inventory.js'
 
 /** One copied folder whose files a rehearsal counts: the data folder, a volume, or an image's root. */
-export interface CountedPart {
+export interface CountedFolder {
   /** The prefix of this folder's paths in the inventory. */
   readonly name: string
   readonly folder: string
@@ -37,29 +43,29 @@ const counterPath = '/instar/counter.mjs'
  */
 export async function takeFileInventory(
   job: CounterJob,
-  parts: readonly CountedPart[],
+  parts: readonly CountedFolder[],
   limitMs = countMsMax
-): Promise<Inventory> {
+): Promise<DataInventory> {
   if (parts.length === 0) return toInventory([], [])
   const [lines, late] = [new Array<CounterLine>(), AbortSignal.timeout(limitMs)]
-  let namespaces: Namespaces | undefined
+  let namespaces: SharedNamespaces | undefined
   let failure: string | undefined
   try {
     namespaces = await mountOverlays(job, parts)
     // Create an empty `hosts` file, because every sandbox in these namespaces mounts it.
     namespaces?.write('hosts', '')
-    const reach = toReach(parts, namespaces)
+    const reach = toCounterAccess(parts, namespaces)
     // Run as an `exec`, whose output appears in no log or error message, and is not discarded by a muted launcher.
     const command = { argv: [process.execPath, counterPath], env: {}, source: 'exec' } as const
     const counter = await job.launcher.start({ ...command, reach, version: job.version })
-    const reading = exchange(counter, toOrder(parts, limitMs), lines)
-    const exit = await untilExit(counter, AbortSignal.any([job.signal, late])).finally(() => reading)
+    const reading = sendRequestAndCollect(counter, toCounterRequest(parts, limitMs), lines)
+    const exit = await awaitCommandExit(counter, AbortSignal.any([job.signal, late])).finally(() => reading)
     if (exit.code !== 0) failure = `the counting process failed (${describeProcessExit(exit)})`
   } catch (thrown) {
     job.signal.throwIfAborted()
     failure = late.aborted
-      ? `the count took longer than ${durationWords(limitMs)}`
-      : `the counting process failed (${toClause(messageOf(thrown, 300))})`
+      ? `the count took longer than ${formatDuration(limitMs)}`
+      : `the counting process failed (${stripFullStop(messageOf(thrown, 300))})`
   } finally {
     await namespaces?.close()
   }
@@ -68,13 +74,16 @@ export async function takeFileInventory(
 }
 
 /** Opens namespaces with the overlays mounted. Returns undefined if the counter needs neither an overlay nor the containers' user namespace. */
-async function mountOverlays({ launcher }: CounterJob, parts: readonly CountedPart[]): Promise<Namespaces | undefined> {
+async function mountOverlays(
+  { launcher }: CounterJob,
+  parts: readonly CountedFolder[]
+): Promise<SharedNamespaces | undefined> {
   const roots = new Map(parts.flatMap(({ name, overlay }) => (overlay ? [[name, overlay] as const] : [])))
-  const users = fileHelper && (await useFileHelper())
+  const users = fileHelper && (await enableFileHelper())
   return roots.size > 0 || users ? launcher.openNamespaces({ roots, users, isVolatile: true }) : undefined
 }
 
-function toReach(parts: readonly CountedPart[], namespaces: Namespaces | undefined): Reach {
+function toCounterAccess(parts: readonly CountedFolder[], namespaces: SharedNamespaces | undefined): SandboxAccess {
   const script = realpathSync(fileURLToPath(new URL('../../dist/bundled/counter-process.js', import.meta.url)))
   const plain = parts.flatMap(({ folder, overlay }, i) => (overlay ? [] : { from: folder, to: toPartPath(i) }))
   return {
@@ -86,7 +95,7 @@ function toReach(parts: readonly CountedPart[], namespaces: Namespaces | undefin
   }
 }
 
-function toOrder(parts: readonly CountedPart[], limitMs: number): CounterOrder {
+function toCounterRequest(parts: readonly CountedFolder[], limitMs: number): CounterRequest {
   return {
     folders: parts.flatMap(({ name, only }, i) => (only ? [] : { name, path: toPartPath(i) })),
     databases: parts.flatMap(({ name, only = [] }, i) =>
@@ -105,12 +114,12 @@ function toPartPath(index: number): string {
  * Sends the request to the counter, and adds its results to `lines` until the output ends. Never rejects, because the exit code reports any
  * failure.
  */
-function exchange(counter: RunningCommand, order: CounterOrder, lines: CounterLine[]): Promise<void> {
+function sendRequestAndCollect(counter: RunningCommand, request: CounterRequest, lines: CounterLine[]): Promise<void> {
   const { stdin, stdout, stderr } = counter.streams
   invariant(stdin !== null && stdout !== null && stderr !== null, 'an exec has all three streams')
   const ignore = (): void => undefined
   let bytes = 0
-  stdin.on('error', ignore).end(JSON.stringify(order))
+  stdin.on('error', ignore).end(JSON.stringify(request))
   stderr.on('error', ignore).resume()
   stdout.on('data', (chunk: Buffer) => {
     bytes += chunk.length

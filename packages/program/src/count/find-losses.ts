@@ -9,22 +9,22 @@
 
 import { posix } from 'node:path'
 import {
+  dataLossKinds,
   isDeclaredLoss,
-  isTransient,
-  lossKinds,
+  isTransientDataName,
   toOneLine,
-  type CountOrder,
   type DataCount,
-  type Loss
+  type DataCountRequest,
+  type DataLoss
 } from '@instar/core'
-import type { Gap, Inventory, TableInventory } from './inventory.js'
+import type { DataInventory, InventoryGap, TableInventory } from './inventory.js'
 
 interface Table extends TableInventory {
   readonly database: string
 }
 
 /** A table before the migration, and the table that has its name afterwards. */
-interface Pair {
+interface TablePair {
   readonly old: Table
   readonly next: Table
 }
@@ -38,17 +38,22 @@ const limits = { losses: 200, gaps: 10, characters: 200 }
 const backupPath = /backup|[._-](bak|old|orig)(?![a-z])/i
 
 /** Compares the data before a migration with the data after it. Undeclared losses come first, and the largest first within a kind. */
-export function compareInventories(before: Inventory, after: Inventory, { declared }: CountOrder): DataCount {
+export function compareInventories(
+  before: DataInventory,
+  after: DataInventory,
+  { declared }: DataCountRequest
+): DataCount {
   const gaps = [...before.gaps, ...after.gaps]
-  const isDeclared = (name: string): boolean => isDeclaredLoss(declared, toShown(name))
+  const isDeclared = (name: string): boolean => isDeclaredLoss(declared, toDisplayName(name))
   const [tables, folders] = [listTables(before, gaps), listFolders(before, gaps)]
   // Compare the folders with declared losses separately, so that they neither cause nor hide another loss.
   const ofFolders = [false, true].flatMap(side => {
     const select = (all: Folders) => all.filter(([path]) => isDeclared(path) === side)
     return findLostFiles(select(folders), select(listFolders(after, gaps)))
   })
-  const ofTables = findLostRows(tables, listTables(after, gaps), isDeclared, hasUncountedNewcomer(before, after))
-  const rank = (loss: Loss): number => lossKinds.indexOf(loss.kind) + (isDeclared(loss.name) ? lossKinds.length : 0)
+  const ofTables = findLostRows(tables, listTables(after, gaps), isDeclared, mayHaveMovedToUncounted(before, after))
+  const rank = (loss: DataLoss): number =>
+    dataLossKinds.indexOf(loss.kind) + (isDeclared(loss.name) ? dataLossKinds.length : 0)
   return {
     counted: { tables: tables.length, rows: sumRows(tables), files: sum(folders.map(([, files]) => files)) },
     gaps: describeGaps(gaps),
@@ -58,22 +63,22 @@ export function compareInventories(before: Inventory, after: Inventory, { declar
   }
 }
 
-function listTables({ databases }: Inventory, gaps: readonly Gap[]): Table[] {
+function listTables({ databases }: DataInventory, gaps: readonly InventoryGap[]): Table[] {
   return databases
     .flatMap(({ name, tables }) => tables.map(table => ({ ...table, database: name })))
-    .filter(table => !isTransient(table.name) && !isInGap(toPath(table), gaps))
+    .filter(table => !isTransientDataName(table.name) && !isInGap(toPath(table), gaps))
 }
 
-function listFolders({ folders }: Inventory, gaps: readonly Gap[]): Folders {
+function listFolders({ folders }: DataInventory, gaps: readonly InventoryGap[]): Folders {
   return [...folders].filter(([path]) => !isInGap(path, gaps))
 }
 
-function isInGap(path: string, gaps: readonly Gap[]): boolean {
+function isInGap(path: string, gaps: readonly InventoryGap[]): boolean {
   return gaps.some(({ name }) => name === '' || path === name || path.startsWith(`${name}/`))
 }
 
 /** Whether rows may have moved to a table or database that only one of the two counts has read. */
-function hasUncountedNewcomer(before: Inventory, after: Inventory): boolean {
+function mayHaveMovedToUncounted(before: DataInventory, after: DataInventory): boolean {
   const known = [...listTables(before, []).map(toPath), ...before.gaps.map(each => each.name)]
   return after.gaps.some(gap => !known.some(path => isInGap(path, [gap])))
 }
@@ -83,11 +88,11 @@ function findLostRows(
   after: readonly Table[],
   isDeclared: (name: string) => boolean,
   isTotalUnknown: boolean
-): Loss[] {
+): DataLoss[] {
   const { pairs, gone, added } = pairTables(before, after)
   const moved = findMovedTables(pairs, gone, added)
   const shrunk = pairs.flatMap(pair =>
-    compareTables(pair, added).filter(loss => !isExplained(loss, moved.get(pair.old)))
+    compareTables(pair, added).filter(loss => !isExplainedByMove(loss, moved.get(pair.old)))
   )
   // Rule 5 reports only the dropped tables, because rule 1 already reports the tables that have shrunk.
   const total = (tables: readonly Table[]): number => sumRows(tables.filter(each => !isDeclared(each.name)))
@@ -97,7 +102,7 @@ function findLostRows(
   const dropped = gone
     .filter(each => each.rows > 0 && !moved.has(each) && !backups.has(each))
     .filter(each => isHalved || isDeclared(each.name))
-  return [...shrunk, ...dropped.map(({ name, rows }): Loss => ({ kind: 'rows', name, before: rows, after: 0 }))]
+  return [...shrunk, ...dropped.map(({ name, rows }): DataLoss => ({ kind: 'rows', name, before: rows, after: 0 }))]
 }
 
 /**
@@ -107,7 +112,7 @@ function findLostRows(
 function pairTables(before: readonly Table[], after: readonly Table[]) {
   const databases = new Set(before.map(each => each.database))
   const byName = Map.groupBy(before, each => each.name.toLowerCase())
-  const pairs = after.flatMap((next): Pair[] => {
+  const pairs = after.flatMap((next): TablePair[] => {
     const namesakes = byName.get(next.name.toLowerCase()) ?? []
     if (databases.has(next.database)) {
       const candidates = namesakes.filter(each => each.database === next.database)
@@ -129,7 +134,11 @@ function pairTables(before: readonly Table[], after: readonly Table[]) {
  * the rows of one added table, or of all added tables together. Each added table explains only one move. A child table gets its parent's
  * fraction.
  */
-function findMovedTables(pairs: readonly Pair[], gone: readonly Table[], added: readonly Table[]): Map<Table, number> {
+function findMovedTables(
+  pairs: readonly TablePair[],
+  gone: readonly Table[],
+  added: readonly Table[]
+): Map<Table, number> {
   const unclaimed = added.map(each => each.rows)
   const claim = (rows: number): boolean => {
     const at = unclaimed.indexOf(rows)
@@ -153,19 +162,19 @@ function findMovedTables(pairs: readonly Pair[], gone: readonly Table[], added: 
  * Whether moved rows explain a loss. A small new table can match the number of missing rows by chance, so a move explains at most ten times
  * the fraction that has moved.
  */
-function isExplained({ kind, before, after }: Loss, movedShare = 0): boolean {
+function isExplainedByMove({ kind, before, after }: DataLoss, movedShare = 0): boolean {
   return (kind === 'variety' ? 1 : 1 - after / before) <= 10 * movedShare
 }
 
 /** Finds lost rows and cells in one table, by rules 1 and 2 at the top of this file. */
-function compareTables({ old, next }: Pair, added: readonly Table[]): Loss[] {
-  if (losesTenth(old.rows, next.rows)) return [{ kind: 'rows', name: old.name, before: old.rows, after: next.rows }]
-  return old.columns.flatMap(({ name, filled, varies }): Loss[] => {
+function compareTables({ old, next }: TablePair, added: readonly Table[]): DataLoss[] {
+  if (hasLostTenth(old.rows, next.rows)) return [{ kind: 'rows', name: old.name, before: old.rows, after: next.rows }]
+  return old.columns.flatMap(({ name, filled, varies }): DataLoss[] => {
     const findColumn = (table: Table) => table.columns.find(each => each.name === name)
     const column = findColumn(next)
     if (column === undefined) return []
     const found = { name: `${old.name}.${name}`, before: filled, after: column.filled }
-    if (!losesTenth(filled, column.filled))
+    if (!hasLostTenth(filled, column.filled))
       return filled >= 10 && varies && !column.varies ? [{ kind: 'variety', ...found }] : []
     const isSplitOff = added.some(each => findColumn(each)?.filled === filled - column.filled)
     return isSplitOff ? [] : [{ kind: 'cells', ...found }]
@@ -182,14 +191,15 @@ const subfoldersMax = 3
  * Finds folders that have lost files (rule 4). A folder's count includes its subfolders, and each loss is reported for the deepest folders
  * that explain it.
  */
-function findLostFiles(oldFolders: Folders, nextFolders: Folders): Loss[] {
+function findLostFiles(oldFolders: Folders, nextFolders: Folders): DataLoss[] {
   const [old, next] = [sumSubfolders(oldFolders), sumSubfolders(nextFolders)]
   const missing = (old.get('.') ?? 0) - (next.get('.') ?? 0)
   if (missing <= 0) return []
-  const isLost = (before: number, after: number) => before >= 3 && losesTenth(before, Math.max(after, before - missing))
+  const isLost = (before: number, after: number) =>
+    before >= 3 && hasLostTenth(before, Math.max(after, before - missing))
   const children = Map.groupBy(old.keys(), path => (path === '.' ? '' : posix.dirname(path)))
-  const searchBelow = (parent: string): Loss[] =>
-    (children.get(parent) ?? []).flatMap((name): Loss[] => {
+  const searchBelow = (parent: string): DataLoss[] =>
+    (children.get(parent) ?? []).flatMap((name): DataLoss[] => {
       const [before = 0, after = 0] = [old.get(name), next.get(name)]
       const inner = searchBelow(name)
       const isRestLost = isLost(
@@ -212,24 +222,26 @@ function sumSubfolders(folders: Folders): Map<string, number> {
 }
 
 /** Merges the losses of tables that have the same name in several databases. */
-function mergeByName(losses: readonly Loss[]): Loss[] {
-  const merged = new Map<string, Loss>()
+function mergeByName(losses: readonly DataLoss[]): DataLoss[] {
+  const merged = new Map<string, DataLoss>()
   for (const loss of losses) {
-    const [kind, name] = [loss.kind, toShown(loss.name)]
+    const [kind, name] = [loss.kind, toDisplayName(loss.name)]
     const { before = 0, after = 0 } = merged.get(`${kind} ${name}`) ?? {}
     merged.set(`${kind} ${name}`, { kind, name, before: before + loss.before, after: after + loss.after })
   }
   return [...merged.values()]
 }
 
-function describeGaps(gaps: readonly Gap[]): string[] {
-  const clauses = gaps.map(({ name, cause }) => `${toShown(name) || 'the copy'} was not counted, because ${cause}`)
+function describeGaps(gaps: readonly InventoryGap[]): string[] {
+  const clauses = gaps.map(
+    ({ name, cause }) => `${toDisplayName(name) || 'the copy'} was not counted, because ${cause}`
+  )
   const distinct = [...new Set(clauses)]
   const more = distinct.length - limits.gaps
   return more > 1 ? [...distinct.slice(0, limits.gaps), `${more} further parts were not counted`] : distinct
 }
 
-function toShown(name: string): string {
+function toDisplayName(name: string): string {
   return toOneLine(name).slice(0, limits.characters)
 }
 
@@ -237,7 +249,7 @@ function toPath({ database, name }: Table): string {
   return `${database}/${name}`
 }
 
-function losesTenth(before: number, after: number): boolean {
+function hasLostTenth(before: number, after: number): boolean {
   return before > 0 && 10 * (before - after) >= before
 }
 

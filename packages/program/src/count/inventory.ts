@@ -1,11 +1,11 @@
 // An inventory records the numbers of rows, cells and files in a copy of a program's data at one moment. It contains none of the stored values.
 
 /** The counts of rows and files in a copy of a program's data. Each path begins with `data` or the name of a volume, as in `data/uploads`. */
-export interface Inventory {
+export interface DataInventory {
   readonly databases: readonly DatabaseInventory[]
   /** The number of files directly in each folder, by path. A database's own files and all transient paths are left out. */
   readonly folders: ReadonlyMap<string, number>
-  readonly gaps: readonly Gap[]
+  readonly gaps: readonly InventoryGap[]
 }
 
 /** One SQLite file, or one database of a server. */
@@ -37,7 +37,7 @@ export interface ColumnInventory {
 }
 
 /** A part of the data that could not be counted. The comparison leaves it out on both sides. */
-export interface Gap {
+export interface InventoryGap {
   /**
    * What was not counted: a database, `<database>/<table>`, a service, or the path of a folder. The gap also covers all names below
    * `<name>/`. An empty name covers all data.

@@ -2,10 +2,10 @@
 
 import { createHash } from 'node:crypto'
 import { createReadStream, lstatSync } from 'node:fs'
-import { isTransient } from '@instar/core'
+import { isTransientDataName } from '@instar/core'
 import { fileHelper } from '@instar/disk'
-import { resolveInRoot } from '@instar/sandbox'
-import { writtenFilesIn } from '../files/roots.js'
+import { resolvePathInRoot } from '@instar/sandbox'
+import { listFilesWrittenToRoot } from '../files/roots.js'
 import { isSqliteFile } from './database-files.js'
 
 /** A database file in a container's root file system, identified by its path there. */
@@ -20,10 +20,11 @@ export interface RootDatabase {
  * Matches the paths of database files. It excludes /etc, where such files are lookup tables that a start script compiles, such as the mail
  * aliases.
  */
-const databaseName = /^(?!\/etc\/).*(\.(db|db3|sqlite3?|duckdb|mdb|bolt)|\/(pg_control|ibdata1|WiredTiger\.wt))$/i
+const databasePathPattern =
+  /^(?!\/etc\/).*(\.(db|db3|sqlite3?|duckdb|mdb|bolt)|\/(pg_control|ibdata1|WiredTiger\.wt))$/i
 
 /** Package managers, mail servers and other tools of the system rebuild these databases. */
-const systemPaths = [
+const systemDatabasePaths = [
   /^\/var\/(lib|spool)\/(apt|dpkg|rpm|dnf|yum|PackageKit|command-not-found|[mp]locate|misc|sss|postfix|exim4?|fail2ban)\//,
   /^\/usr\/lib\/sysimage\//,
   /\/(\.npm|\.pki|\.mozilla|nssdb|\.config\/(chromium|google-chrome|libreoffice))\//,
@@ -33,16 +34,16 @@ const systemPaths = [
 /** Lists the databases in a copy of a container's root file system that differ from the image's files. No program may be running on that copy. */
 export async function findRootDatabases(root: string, findImage: () => Promise<string>): Promise<RootDatabase[]> {
   if (fileHelper) return fileHelper.call('findRootDatabases', root, findImage)
-  const [files, found] = [await writtenFilesIn(root), new Array<RootDatabase>()]
+  const [files, found] = [await listFilesWrittenToRoot(root), new Array<RootDatabase>()]
   let image: string | undefined
   for (const { path, bytes } of files) {
-    if (isTransient(path) || systemPaths.some(each => each.test(path))) continue
+    if (isTransientDataName(path) || systemDatabasePaths.some(each => each.test(path))) continue
     const isSqlite = isSqliteFile(root + path, bytes)
-    if (!isSqlite && !databaseName.test(path)) continue
+    if (!isSqlite && !databasePathPattern.test(path)) continue
     const logBytes = files.find(each => each.path === `${path}-wal`)?.bytes ?? 0
     image ??= await findImage()
     // Compare the contents, because the overlay also copies up a file if only its owner or time has changed.
-    if (logBytes > 0 || !(await hasSameContent(root + path, bytes, image + resolveInRoot(image, path))))
+    if (logBytes > 0 || !(await hasSameContent(root + path, bytes, image + resolvePathInRoot(image, path))))
       found.push({ path, bytes: bytes + logBytes, isSqlite })
   }
   return found

@@ -6,7 +6,7 @@ import { dirname } from 'node:path'
 import type { ServerProcess } from '@instar/sandbox'
 
 /** The exit codes of the login script when it could not log in. The database clients themselves use lower codes. */
-export const clientExits = { noClient: 70, noLogin: 71, starting: 72 } as const
+export const clientExitCodes = { noClient: 70, noLogin: 71, starting: 72 } as const
 
 /** The options with which psql prints only the values, and stops at an error. */
 export const psqlOptions = [
@@ -21,7 +21,10 @@ export const psqlOptions = [
 type Server = Pick<ServerProcess, 'executable' | 'ports' | 'sockets'>
 
 /** Returns the command that logs in to one database of a PostgreSQL server. */
-export function buildPostgresqlClient({ executable = '', ports, sockets }: Server, database = 'postgres'): string[] {
+export function buildPostgresqlClientCommand(
+  { executable = '', ports, sockets }: Server,
+  database = 'postgres'
+): string[] {
   const addresses = [
     ...sockets.flatMap(path => /^(.+)\/\.s\.PGSQL\.(\d+)$/.exec(path)?.slice(1).join(':') ?? []),
     ...ports.map(port => `127.0.0.1:${port}`)
@@ -32,7 +35,7 @@ export function buildPostgresqlClient({ executable = '', ports, sockets }: Serve
 }
 
 /** Returns the command that logs in to one database of a MariaDB or MySQL server. */
-export function buildMariadbClient(
+export function buildMariadbClientCommand(
   { executable = '', ports, sockets }: Server,
   database = 'information_schema'
 ): string[] {
@@ -56,7 +59,7 @@ setting() {
 
 /** The login script for PostgreSQL. It tries the superuser first, who can read all tables. */
 const postgresqlScript = `${preamble}
-command -v psql > /dev/null || exit ${clientExits.noClient}
+command -v psql > /dev/null || exit ${clientExitCodes.noClient}
 admin=$(setting POSTGRESQL_POSTGRES_PASSWORD POSTGRES_POSTGRES_PASSWORD POSTGRESQL_ADMIN_PASSWORD)
 user=$(setting POSTGRES_USER POSTGRES_USERNAME POSTGRESQL_USERNAME POSTGRESQL_USER PGUSER)
 password=$(setting POSTGRES_PASSWORD POSTGRESQL_PASSWORD PGPASSWORD)
@@ -69,17 +72,17 @@ login() {
 for address; do
   export PGHOST="\${address%:*}" PGPORT="\${address##*:}" PGCONNECT_TIMEOUT=10
   pg_isready --quiet --username="\${user:-postgres}" --dbname="$database"
-  [ $? != 1 ] || exit ${clientExits.starting}
+  [ $? != 1 ] || exit ${clientExitCodes.starting}
   [ -z "$admin" ] || login postgres "$admin"
   [ -z "$user" ] || login "$user" "$password"
   login postgres "$password"
   login "" "$password"
 done
-exit ${clientExits.noLogin}`
+exit ${clientExitCodes.noLogin}`
 
 /** The login script for MariaDB and MySQL. It tries root first, because other users see only their own databases. */
 const mariadbScript = `${preamble}
-client=$(command -v mariadb || command -v mysql) || exit ${clientExits.noClient}
+client=$(command -v mariadb || command -v mysql) || exit ${clientExitCodes.noClient}
 admin=$(setting MARIADB_ROOT_USER MYSQL_ROOT_USER)
 admin_password=$(setting MARIADB_ROOT_PASSWORD MYSQL_ROOT_PASSWORD)
 user=$(setting MARIADB_USER MYSQL_USER)
@@ -96,4 +99,4 @@ for address; do
   login "\${admin:-root}" ""
   [ -z "$user" ] || login "$user" "$password"
 done
-exit ${clientExits.noLogin}`
+exit ${clientExitCodes.noLogin}`

@@ -7,20 +7,31 @@
 
 import { addAbortSignal } from 'node:stream'
 import { setTimeout as delay } from 'node:timers/promises'
-import { hasContainers, isTransient } from '@instar/core'
-import { freeBytes, spareBytes } from '@instar/disk'
-import { hasAddress, type RunningCommand, type ServerProcess } from '@instar/sandbox'
-import type { Environment } from '../launch/environment.js'
-import { untilExit } from '../launch/job.js'
+import { hasContainers, isTransientDataName } from '@instar/core'
+import { computeDiskReserveBytes, measureFreeDiskBytes } from '@instar/disk'
+import { isServerListening, type RunningCommand, type ServerProcess } from '@instar/sandbox'
+import type { ProgramEnvironment } from '../launch/environment.js'
+import { awaitCommandExit } from '../launch/job.js'
 import type { ProgramProcesses, ReadyProcess } from '../processes/program-processes.js'
 import type { ProgramRunner } from '../processes/program-runner.js'
-import type { DatabaseInventory, Gap, Inventory } from './inventory.js'
-import { buildMariadbClient, buildPostgresqlClient, clientExits, psqlOptions } from './server-clients.js'
-import { buildCounts, parseCatalog, parseCounts, parseDatabaseNames, toTableName } from './server-tables.js'
-import { mariadb, postgresql, type Dialect } from './sql-dialects.js'
+import type { DatabaseInventory, DataInventory, InventoryGap } from './inventory.js'
+import {
+  buildMariadbClientCommand,
+  buildPostgresqlClientCommand,
+  clientExitCodes,
+  psqlOptions
+} from './server-clients.js'
+import {
+  buildCountStatements,
+  parseDatabaseNames,
+  parseTableCatalog,
+  parseTableCounts,
+  toTableName
+} from './server-tables.js'
+import { mariadbDialect, postgresqlDialect, type SqlDialect } from './sql-dialects.js'
 
 /** The part of an inventory that comes from database servers. */
-export interface ServerInventory extends Pick<Inventory, 'databases' | 'gaps'> {
+export interface ServerInventory extends Pick<DataInventory, 'databases' | 'gaps'> {
   /**
    * The names of the processes that had crashed. Only the other count, before or after the migration, shows whether they were database
    * servers; see `listCrashGaps`.
@@ -29,8 +40,8 @@ export interface ServerInventory extends Pick<Inventory, 'databases' | 'gaps'> {
 }
 
 /** How to run queries on one database server, and within which limits. */
-export interface ServerAccess {
-  readonly dialect: Dialect
+export interface DatabaseServerAccess {
+  readonly dialect: SqlDialect
   /** Starts a client that runs the statements on its standard input. */
   readonly start: (database?: string) => Promise<Pick<RunningCommand, 'streams' | 'exited' | 'kill'>>
   /** Returns the free space for the files that an overlay copies up during the count. Absent if the count copies none. */
@@ -40,7 +51,7 @@ export interface ServerAccess {
   bytesLeft: number
 }
 
-type Counted = DatabaseInventory | Gap
+type DatabaseCountResult = DatabaseInventory | InventoryGap
 
 const postgresqlNames = ['postgres', 'postmaster', 'initdb']
 const serverNames = [...postgresqlNames, 'mariadbd', 'mysqld']
@@ -52,7 +63,7 @@ const unreadableTablesMax = 20
 const pollMs = 250
 
 /** The causes of gaps. None quotes the output of a client. */
-const causes = {
+const gapCauses = {
   noClient: 'the database server has no client beside it',
   noLogin: 'the database server accepts no login from its environment variables',
   starting: 'the database server was still starting',
@@ -67,9 +78,9 @@ const causes = {
   notStarted: 'the database client could not be started'
 } as const
 
-class NotCounted extends Error {
-  constructor(readonly reason: keyof typeof causes) {
-    super(causes[reason])
+class NotCountedError extends Error {
+  constructor(readonly reason: keyof typeof gapCauses) {
+    super(gapCauses[reason])
   }
 }
 
@@ -81,13 +92,13 @@ export async function takeServerInventory(
   { environment, started }: ProgramRunner,
   signal: AbortSignal
 ): Promise<ServerInventory> {
-  const all: Counted[] = []
+  const all: DatabaseCountResult[] = []
   for (const { name, startClient } of environment.databaseCopies) {
     const start = () => startClient(['psql', ...psqlOptions])
-    all.push(...(await countDatabase({ dialect: postgresql, start, signal, bytesLeft: outputBytesMax }, name)))
+    all.push(...(await countDatabase({ dialect: postgresqlDialect, start, signal, bytesLeft: outputBytesMax }, name)))
   }
   if (started !== undefined)
-    for (const run of started.processes.runs) all.push(...(await countProcess(started.processes, run, signal)))
+    for (const run of started.processes.runs) all.push(...(await countServerOfProcess(started.processes, run, signal)))
   return {
     databases: all.filter(each => 'tables' in each),
     gaps: all.filter(each => 'cause' in each),
@@ -99,30 +110,34 @@ export async function takeServerInventory(
  * Returns a gap for each database in `other` whose server had crashed during this count. Other crashed processes get no gap, because that
  * could hide a loss.
  */
-export function listCrashGaps({ crashed = [] }: ServerInventory, other: ServerInventory): Gap[] {
+export function listCrashGaps({ crashed = [] }: ServerInventory, other: ServerInventory): InventoryGap[] {
   return other.databases
     .filter(({ name }) => crashed.some(process => name.startsWith(`${process}/`)))
-    .map(({ name }) => ({ name, cause: causes.crashed }))
+    .map(({ name }) => ({ name, cause: gapCauses.crashed }))
 }
 
 /** Counts one database of a server, and reports it under `name`. Each unreadable table is reported as a separate gap. Never rejects. */
-export async function countDatabase(access: ServerAccess, name: string, database?: string): Promise<Counted[]> {
+export async function countDatabase(
+  access: DatabaseServerAccess,
+  name: string,
+  database?: string
+): Promise<DatabaseCountResult[]> {
   const { dialect, measureRoomBytes, signal } = access
-  const count = async (): Promise<Counted[]> => {
-    const catalog = assertParsed(parseCatalog(await query(access, dialect.catalog, database)))
-    const wanted = catalog.filter(each => !isTransient(toTableName(each)))
+  const count = async (): Promise<DatabaseCountResult[]> => {
+    const catalog = assertParsed(parseTableCatalog(await runStatements(access, dialect.catalog, database)))
+    const wanted = catalog.filter(each => !isTransientDataName(toTableName(each)))
     const tables = wanted.filter(each => each.isUnreadable !== true)
     const gaps = wanted
       .filter(each => each.isUnreadable)
-      .map(each => ({ name: `${name}/${toTableName(each)}`, cause: causes.unreadable }))
-    if (gaps.length > unreadableTablesMax) throw new NotCounted('unreadable')
+      .map(each => ({ name: `${name}/${toTableName(each)}`, cause: gapCauses.unreadable }))
+    if (gaps.length > unreadableTablesMax) throw new NotCountedError('unreadable')
     if (tables.length === 0) return [{ name, tables: [] }, ...gaps]
     // Skip the count if its copies could fill the disk, because that would abort the whole rehearsal.
     if (measureRoomBytes !== undefined && dialect.copiedBytes !== undefined)
-      if (Number(await query(access, dialect.copiedBytes, database)) > (await measureRoomBytes()))
-        throw new NotCounted('noRoom')
-    const output = await query(access, buildCounts(dialect, tables).join('\n'), database)
-    return [{ name, tables: assertParsed(parseCounts(output, tables)) }, ...gaps]
+      if (Number(await runStatements(access, dialect.copiedBytes, database)) > (await measureRoomBytes()))
+        throw new NotCountedError('noRoom')
+    const output = await runStatements(access, buildCountStatements(dialect, tables).join('\n'), database)
+    return [{ name, tables: assertParsed(parseTableCounts(output, tables)) }, ...gaps]
   }
   try {
     // Retry once, because the program may have dropped a table between the catalog query and the count.
@@ -136,57 +151,64 @@ export async function countDatabase(access: ServerAccess, name: string, database
 }
 
 /** Counts the server that a process runs, if there is one. A ready process may still be creating or recovering its databases. */
-async function countProcess(processes: ProgramProcesses, run: ReadyProcess, signal: AbortSignal): Promise<Counted[]> {
+async function countServerOfProcess(
+  processes: ProgramProcesses,
+  run: ReadyProcess,
+  signal: AbortSignal
+): Promise<DatabaseCountResult[]> {
   const { name, readyMs } = run.spec
   const find = async () => (run.over.aborted ? [] : run.command.findServers(serverNames))
   try {
     if ((await find()).length === 0) return []
     for (const begunMs = performance.now(); performance.now() - begunMs < readyMs;) {
-      const [server, other] = (await find()).filter(hasAddress)
-      if (other !== undefined) throw new NotCounted('several')
+      const [server, other] = (await find()).filter(isServerListening)
+      if (other !== undefined) throw new NotCountedError('several')
       if (server !== undefined) {
-        const counted = await countServer(name, listAccesses(processes, run, server, signal))
+        const counted = await countServer(name, listServerAccesses(processes, run, server, signal))
         // Accept the result only if the same server still runs, because images create their first databases through a temporary server.
         if (counted !== undefined && (await find()).some(each => each.pid === server.pid)) return counted
       }
-      if (run.over.aborted) throw new NotCounted('crashed')
+      if (run.over.aborted) throw new NotCountedError('crashed')
       await delay(pollMs, undefined, { signal })
     }
-    throw new NotCounted('starting')
+    throw new NotCountedError('starting')
   } catch (thrown) {
     return [toGap(name, thrown, signal)]
   }
 }
 
 /** Counts all databases of a server, with the first of `accesses` that can log in. Returns undefined while the server starts or stops. */
-async function countServer(name: string, accesses: readonly ServerAccess[]): Promise<Counted[] | undefined> {
+async function countServer(
+  name: string,
+  accesses: readonly DatabaseServerAccess[]
+): Promise<DatabaseCountResult[] | undefined> {
   for (const access of accesses)
     try {
-      const databases = assertParsed(parseDatabaseNames(await query(access, access.dialect.databases)))
-      if (databases.length > databasesMax) throw new NotCounted('tooLarge')
-      const counted: Counted[] = []
+      const databases = assertParsed(parseDatabaseNames(await runStatements(access, access.dialect.databases)))
+      if (databases.length > databasesMax) throw new NotCountedError('tooLarge')
+      const counted: DatabaseCountResult[] = []
       for (const each of databases) counted.push(...(await countDatabase(access, `${name}/${each}`, each)))
       return counted
     } catch (thrown) {
       if (hasReason(thrown, 'starting')) return undefined
       if (!hasReason(thrown, 'noLogin')) return [toGap(name, thrown, access.signal)]
     }
-  return [{ name, cause: causes.noLogin }]
+  return [{ name, cause: gapCauses.noLogin }]
 }
 
 /**
  * Lists the ways to run the client: as the container's user, and then as the server's user. A server from a distribution's package lets
  * only its own user log in without a password.
  */
-function listAccesses(
+function listServerAccesses(
   processes: ProgramProcesses,
   { job }: ReadyProcess,
   server: ServerProcess,
   signal: AbortSignal
-): ServerAccess[] {
+): DatabaseServerAccess[] {
   const [dialect, buildClient] = postgresqlNames.includes(server.name)
-    ? [postgresql, buildPostgresqlClient]
-    : [mariadb, buildMariadbClient]
+    ? [postgresqlDialect, buildPostgresqlClientCommand]
+    : [mariadbDialect, buildMariadbClientCommand]
   const [{ image }, { uid }, plans] = [job.process, server, [job.process]]
   if (image !== undefined && hasContainers(job.process) && uid !== undefined && uid !== (image.uid ?? 0))
     plans.push({ ...job.process, image: { ...image, uid } })
@@ -200,15 +222,15 @@ function listAccesses(
   }))
 }
 
-async function measureOverlayRoomBytes({ overlays }: Environment): Promise<number> {
+async function measureOverlayRoomBytes({ overlays }: ProgramEnvironment): Promise<number> {
   let bytes = Infinity
   for (const { directory } of overlays?.values() ?? [])
-    bytes = Math.min(bytes, (await freeBytes(directory)) - (await spareBytes(directory)))
+    bytes = Math.min(bytes, (await measureFreeDiskBytes(directory)) - (await computeDiskReserveBytes(directory)))
   return bytes
 }
 
 /** Runs statements in a new session, and returns their output. */
-async function query(access: ServerAccess, statements: string, database?: string): Promise<string> {
+async function runStatements(access: DatabaseServerAccess, statements: string, database?: string): Promise<string> {
   const { dialect, signal } = access
   signal.throwIfAborted()
   const client = await access.start(database)
@@ -221,15 +243,15 @@ async function query(access: ServerAccess, statements: string, database?: string
   const collect = async (): Promise<void> => {
     for await (const chunk of stdout === null ? [] : (addAbortSignal(signal, stdout) as AsyncIterable<Buffer>)) {
       access.bytesLeft -= chunk.length
-      if (access.bytesLeft < 0) throw new NotCounted('tooLarge')
+      if (access.bytesLeft < 0) throw new NotCountedError('tooLarge')
       chunks.push(chunk)
     }
   }
   try {
-    const [{ code }] = await Promise.all([untilExit(client, signal), collect()])
+    const [{ code }] = await Promise.all([awaitCommandExit(client, signal), collect()])
     if (code === 0) return Buffer.concat(chunks).toString()
-    const reasons = Object.keys(clientExits) as Array<keyof typeof clientExits>
-    throw new NotCounted(reasons.find(each => clientExits[each] === code) ?? 'failed')
+    const reasons = Object.keys(clientExitCodes) as Array<keyof typeof clientExitCodes>
+    throw new NotCountedError(reasons.find(each => clientExitCodes[each] === code) ?? 'failed')
   } finally {
     await client.kill()
     for (const stream of [stdin, stdout, stderr]) stream?.destroy()
@@ -237,15 +259,15 @@ async function query(access: ServerAccess, statements: string, database?: string
 }
 
 function assertParsed<T>(value: T | undefined): T {
-  if (value === undefined) throw new NotCounted('malformed')
+  if (value === undefined) throw new NotCountedError('malformed')
   return value
 }
 
-function hasReason(thrown: unknown, reason: NotCounted['reason']): boolean {
-  return thrown instanceof NotCounted && thrown.reason === reason
+function hasReason(thrown: unknown, reason: NotCountedError['reason']): boolean {
+  return thrown instanceof NotCountedError && thrown.reason === reason
 }
 
-function toGap(name: string, thrown: unknown, signal: AbortSignal): Gap {
-  if (thrown instanceof NotCounted) return { name, cause: thrown.message }
-  return { name, cause: signal.aborted ? causes.late : causes.notStarted }
+function toGap(name: string, thrown: unknown, signal: AbortSignal): InventoryGap {
+  if (thrown instanceof NotCountedError) return { name, cause: thrown.message }
+  return { name, cause: signal.aborted ? gapCauses.late : gapCauses.notStarted }
 }

@@ -2,7 +2,7 @@
 // untrusted. No statement selects a stored value.
 
 import type { TableInventory } from './inventory.js'
-import { columnKinds, type Dialect } from './sql-dialects.js'
+import { columnKinds, type SqlDialect } from './sql-dialects.js'
 
 /** A table as the catalog of its database describes it. */
 export interface CatalogTable {
@@ -28,13 +28,13 @@ const columnsPerStatement = 100
 /** The longest accepted line of a client's output. Valid lines are much shorter. */
 const lineLengthMax = 4096
 
-/** Parses the output of `Dialect.databases`. Returns undefined if it is malformed. */
+/** Parses the output of `SqlDialect.databases`. Returns undefined if it is malformed. */
 export function parseDatabaseNames(output: string): string[] | undefined {
   return parseLines(output, isIdentifier)?.flat()
 }
 
-/** Parses the output of `Dialect.catalog`. Returns undefined if it is malformed. */
-export function parseCatalog(output: string): CatalogTable[] | undefined {
+/** Parses the output of `SqlDialect.catalog`. Returns undefined if it is malformed. */
+export function parseTableCatalog(output: string): CatalogTable[] | undefined {
   const lines = parseLines(output, isIdentifier)
   if (lines === undefined) return undefined
   const tables = new Map<string, CatalogTable>()
@@ -53,7 +53,7 @@ export function parseCatalog(output: string): CatalogTable[] | undefined {
 }
 
 /** Returns the statements that count these tables. Each prints the number of rows, and then two numbers for each of its columns. */
-export function buildCounts(dialect: Dialect, tables: readonly CatalogTable[]): string[] {
+export function buildCountStatements(dialect: SqlDialect, tables: readonly CatalogTable[]): string[] {
   return tables.flatMap(({ schema, name, columns }) => {
     const table = dialect.quoteTable(schema, name)
     return splitColumns(columns).map(group => {
@@ -63,8 +63,8 @@ export function buildCounts(dialect: Dialect, tables: readonly CatalogTable[]): 
   })
 }
 
-/** Parses the output of `buildCounts`. Returns undefined if it is malformed or incomplete. */
-export function parseCounts(output: string, tables: readonly CatalogTable[]): TableInventory[] | undefined {
+/** Parses the output of `buildCountStatements`. Returns undefined if it is malformed or incomplete. */
+export function parseTableCounts(output: string, tables: readonly CatalogTable[]): TableInventory[] | undefined {
   const lines = parseLines(output, isCount)?.values()
   const counted: TableInventory[] = []
   for (const table of tables) {
@@ -82,7 +82,7 @@ export function parseCounts(output: string, tables: readonly CatalogTable[]): Ta
 }
 
 /** Returns two expressions: the number of filled cells, and 1 if two of them differ. */
-function buildColumnCount(dialect: Dialect, table: string, { name, kind }: Column): string[] {
+function buildColumnCount(dialect: SqlDialect, table: string, { name, kind }: Column): string[] {
   const cell = dialect.quote(name)
   const number = kind === 'boolean' ? `cast(${cell} as integer)` : cell
   const [filled, varies] =

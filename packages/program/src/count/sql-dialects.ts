@@ -7,12 +7,12 @@
 export const columnKinds = ['ordered', 'boolean', 'text', 'other'] as const
 
 /** The statements and expressions of one database system. */
-export interface Dialect {
+export interface SqlDialect {
   /** The statements that begin each session. They print nothing. */
   readonly settings: string
   /** Prints `[name]` for each database. */
   readonly databases: string
-  /** Prints the tables, columns and foreign keys of the session's database; see `parseCatalog`. The default schema is printed as an empty string. */
+  /** Prints the tables, columns and foreign keys of the session's database; see `parseTableCatalog`. The default schema is printed as an empty string. */
   readonly catalog: string
   /** Prints how many bytes an overlay may have to copy up for the count. Absent if the server's start has already copied those files. */
   readonly copiedBytes?: string
@@ -30,7 +30,7 @@ const inBackticks = (name: string): string => `\`${name.replaceAll('`', '``')}\`
  * The SQL for PostgreSQL. A partition or a child table counts as a part of its parent, so a release may repartition a table. That includes
  * the chunks of TimescaleDB.
  */
-export const postgresql: Dialect = {
+export const postgresqlDialect: SqlDialect = {
   // With `row_security` off, a policy causes an error instead of hiding rows. The connection check cancels the statement of a killed
   // client. The join skips the settings that an older server lacks.
   settings: String.raw`set names 'utf8'; set search_path = pg_catalog;
@@ -71,7 +71,7 @@ export const postgresql: Dialect = {
 }
 
 /** The SQL for MariaDB and MySQL. Tables whose engine stores no rows in the server's files are left out. */
-export const mariadb: Dialect = {
+export const mariadbDialect: SqlDialect = {
   // Only MariaDB executes the `M!` comment in this statement. MySQL ignores it.
   settings: `set sql_mode = '', autocommit = 1, sql_big_selects = 1 /*M! , max_statement_time = 0 */;
     set session transaction read only;`,

@@ -5,7 +5,7 @@ import { copyFileSync, lstatSync, mkdtempSync, rmSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { DatabaseSync } from 'node:sqlite'
-import { loadHeader } from './database-files.js'
+import { loadFileHeader } from './database-files.js'
 import type { ColumnInventory, TableInventory } from './inventory.js'
 
 /**
@@ -15,9 +15,9 @@ import type { ColumnInventory, TableInventory } from './inventory.js'
 const copiedBytesMax = 128 * 1024 * 1024
 
 /** Opens a SQLite database that no process has open, and calls `work` with its committed content. Changes none of its files. */
-export function withDatabase<T>(path: Buffer, work: (database: DatabaseSync) => T): T {
+export function withSqliteDatabase<T>(path: Buffer, work: (database: DatabaseSync) => T): T {
   const [journal, log] = [withSuffix(path, '-journal'), withSuffix(path, '-wal')]
-  if (sizeOfFile(journal) === 0 || loadHeader(journal).startsWith('\0')) {
+  if (sizeOfFile(journal) === 0 || loadFileHeader(journal).startsWith('\0')) {
     const uri = `file:${path.toString('hex').replace(/../g, '%$&')}`
     return withConnection(`${uri}?mode=ro&${sizeOfFile(log) > 0 ? 'vfs=unix-none' : 'immutable=1'}`, work)
   }
@@ -33,7 +33,7 @@ export function withDatabase<T>(path: Buffer, work: (database: DatabaseSync) => 
 }
 
 /** Counts the rows of each table that stores rows itself. */
-export function countRows(database: DatabaseSync): Array<Omit<TableInventory, 'columns'>> {
+export function countSqliteRows(database: DatabaseSync): Array<Omit<TableInventory, 'columns'>> {
   const list = (sql: string, ...values: string[]): string[] =>
     database
       .prepare(sql)
@@ -47,11 +47,11 @@ export function countRows(database: DatabaseSync): Array<Omit<TableInventory, 'c
   )
   // A foreign key may spell its table in another letter case.
   const parents = `SELECT DISTINCT name FROM pragma_foreign_key_list(?) JOIN sqlite_schema ON name = "table" COLLATE NOCASE`
-  return names.map(name => ({ name, rows: countRowsIn(database, name), parents: list(parents, name) }))
+  return names.map(name => ({ name, rows: countTableRows(database, name), parents: list(parents, name) }))
 }
 
 /** Counts the filled cells in each column of a table, except for generated columns. */
-export function countCells(database: DatabaseSync, table: string): ColumnInventory[] {
+export function countSqliteCells(database: DatabaseSync, table: string): ColumnInventory[] {
   const columns = database.prepare('SELECT name FROM pragma_table_info(?)').all(table)
   const names = columns.map(row => String(row['name']))
   const from = `FROM ${quote(table)} NOT INDEXED`
@@ -66,7 +66,7 @@ export function countCells(database: DatabaseSync, table: string): ColumnInvento
   })
 }
 
-function countRowsIn(database: DatabaseSync, table: string): number {
+function countTableRows(database: DatabaseSync, table: string): number {
   try {
     return Number(database.prepare(`SELECT count(*) AS n FROM ${quote(table)} NOT INDEXED`).get()?.['n'])
   } catch (thrown) {

@@ -2,7 +2,7 @@
 // saves the rows under the name of the last state. If the new state has saved rows, the peer sets the present ones aside, restores, and
 // runs `afterRestore`. This one rule serves upgrades, rollbacks, old states and backups. Commands see only `work/` or `measuring/`:
 //
-//     contents.json            which state the databases hold; see `Contents`
+//     contents.json            which state the databases hold; see `DatabaseContents`
 //     saved/<state>/<name>     the rows of a state that is out of use. Even an empty folder means that `afterRestore` must run
 //     aside/version-<n>.…      rows that a restore has dropped. Only the operator deletes them
 //     work/, measuring/        the file of the running command
@@ -15,27 +15,27 @@ import { copyFile, link, lstat, mkdir, readdir, readFile, rename } from 'node:fs
 import { basename, dirname, join } from 'node:path'
 import { isDeepStrictEqual } from 'node:util'
 import {
-  databasesOf,
+  ignoreMissingFile,
   InstarError,
+  listDatabaseVolumes,
   maybeParseJson,
   messageOf,
-  toClause,
+  stripFullStop,
   toDatabaseBinding,
-  unlessMissing,
   type ProgramPlan
 } from '@instar/core'
-import { removeDirectory, replaceFile, syncPath } from '@instar/disk'
-import { createRedaction, describeProcessExit, type RunningCommand } from '@instar/sandbox'
-import { stateError } from '@instar/simulator-runtime/host'
-import { directoryOf, findDirectory, partsFileOf } from '../files/directories.js'
-import { configOf, inheritedEnvironment } from '../launch/command-line.js'
+import { removeDirectory, replaceFileAtomically, syncPath } from '@instar/disk'
+import { createRedactor, describeProcessExit, type RunningCommand } from '@instar/sandbox'
+import { toStateDatabaseError } from '@instar/simulator-runtime/host'
+import { findStateFolder, partListPathOf, snapshotPathOf } from '../files/directories.js'
+import { inheritedEnvironment, selectDeclaredConfig } from '../launch/command-line.js'
 import type { ProgramJob } from '../launch/environment.js'
-import { mentionsFullDisk, syncChanges, untilExit } from '../launch/job.js'
-import { launch } from '../launch/launch.js'
-import { assertSucceeded, createPostgresql, type DatabaseTools } from './postgresql.js'
+import { awaitCommandExit, flushChangedFiles, mentionsFullDisk } from '../launch/job.js'
+import { launchProgramCommand } from '../launch/launch.js'
+import { assertDatabaseCommandSucceeded, createPostgresqlTools, type DatabaseTools } from './postgresql.js'
 
 /** Records which state's rows the databases currently hold. */
-interface Contents {
+interface DatabaseContents {
   readonly space: string
   /** The last version that has used the databases. */
   readonly version: number
@@ -59,7 +59,7 @@ export interface OwnDatabase {
 }
 
 /** Saves and restores the databases that only this peer's program uses. Methods throw InstarError DatabaseFailed. */
-export class Databases {
+export class ProgramDatabases {
   readonly #folder: string
   readonly #job: ProgramJob
 
@@ -70,21 +70,21 @@ export class Databases {
 
   /** Makes the databases match a state whose files are in the data folder. Call it before a command runs on that state. */
   enter(space: string): Promise<void> {
-    return this.#onDisk(this.#enter(space))
+    return this.#wrapDiskErrors(this.#enter(space))
   }
 
   async #enter(space: string): Promise<void> {
     const { version, program } = this.#job
     const last = await this.#read()
-    if (last === undefined && program.afterRestore === undefined && databasesOf(program).length === 0) return
-    const saved = this.#savedOf(space)
+    if (last === undefined && program.afterRestore === undefined && listDatabaseVolumes(program).length === 0) return
+    const saved = this.#savedFolderOf(space)
     if (last !== undefined && (last.space !== space || last.phase !== 'used')) {
       const isReturn = existsSync(saved)
       if (last.phase === 'restoring' || (isReturn && last.space !== space)) await this.#restore(last, space)
       else if (last.phase === 'used') await this.#saveForSwitch(last)
-      if (isReturn) await runAfterRestore(this.#job)
+      if (isReturn) await runAfterRestoreCommand(this.#job)
     }
-    const used: Contents = { space, version, program, phase: 'used' }
+    const used: DatabaseContents = { space, version, program, phase: 'used' }
     // Write only if the record has changed, so that an ordinary start also works on a full disk.
     if (!isDeepStrictEqual(last, JSON.parse(JSON.stringify(used)))) await this.#write(used)
     await removeDirectory(saved)
@@ -92,7 +92,7 @@ export class Databases {
 
   /** Saves the rows of a state before its files get a snapshot. @param isRollback also sets the rows aside */
   leave(space: string, isRollback: boolean): Promise<void> {
-    return this.#onDisk(this.#leave(space, isRollback))
+    return this.#wrapDiskErrors(this.#leave(space, isRollback))
   }
 
   async #leave(space: string, isRollback: boolean): Promise<void> {
@@ -102,7 +102,8 @@ export class Databases {
     if (last === undefined) return
     await this.#saveForSwitch(last)
     if (!isRollback) return this.#shareWithOlderStates(space, before?.program)
-    for (const { name } of this.#own(last)) await this.#setAside(join(this.#savedOf(space), name), last.version)
+    for (const { name } of this.#listOwnDatabases(last))
+      await this.#setAside(join(this.#savedFolderOf(space), name), last.version)
   }
 
   /**
@@ -110,32 +111,34 @@ export class Databases {
    * database's newer rows (R26).
    */
   async #shareWithOlderStates(space: string, program: ProgramPlan | undefined): Promise<void> {
-    const added = (await namesIn(this.#savedOf(space))).filter(name => program?.volumes?.[name] === undefined)
+    const added = (await listFolderNames(this.#savedFolderOf(space))).filter(
+      name => program?.volumes?.[name] === undefined
+    )
     for (const name of added)
-      for (const older of await namesIn(dirname(directoryOf(this.#job.stateDirectory, space)))) {
-        const folder = this.#savedOf(older)
+      for (const older of await listFolderNames(dirname(snapshotPathOf(this.#job.stateDirectory, space)))) {
+        const folder = this.#savedFolderOf(older)
         if (existsSync(join(folder, name))) continue
         await mkdir(folder, { recursive: true, mode: 0o700 })
-        await link(join(this.#savedOf(space), name), join(folder, name))
+        await link(join(this.#savedFolderOf(space), name), join(folder, name))
         for (const each of [folder, dirname(folder)]) await syncPath(each)
       }
   }
 
   /** Checks that each database user has the permissions for a restore. It changes nothing. */
   async assertPermitted(): Promise<void> {
-    for (const { name, tools } of this.#own(await this.#read()))
-      await this.#try(cannotRestore(name), () => tools.assertPermitted?.(), withoutRestores)
+    for (const { name, tools } of this.#listOwnDatabases(await this.#read()))
+      await this.#wrapErrors(describeRestoreProblem(name), () => tools.assertPermitted?.(), sharedBindingAdvice)
   }
 
   /**
    * Dumps each database, passes the temporary dump to `use`, and returns how many milliseconds the dumps took. It changes nothing, and runs
    * no command of the new version.
    */
-  async measure(use: (database: OwnDatabase, dump: string) => Promise<void>): Promise<number> {
+  async measureSaveMs(use: (database: OwnDatabase, dump: string) => Promise<void>): Promise<number> {
     let savingMs = 0
-    const builtIn = databasesOf(this.#job.program).filter(([, { kind }]) => kind === 'postgresql')
+    const builtIn = listDatabaseVolumes(this.#job.program).filter(([, { kind }]) => kind === 'postgresql')
     const program = { ...this.#job.program, volumes: Object.fromEntries(builtIn) }
-    for (const database of this.#own(await this.#read(), { ...this.#job, program })) {
+    for (const database of this.#listOwnDatabases(await this.#read(), { ...this.#job, program })) {
       const save = async (file: string): Promise<void> => {
         const begunMs = performance.now()
         await this.#saveTo(file, database.tools)
@@ -151,47 +154,52 @@ export class Databases {
   async backUp(to: string): Promise<string[]> {
     const last = await this.#read()
     if (last === undefined) return []
-    const copy = new Databases(to, this.#job)
-    for (const space of await namesIn(join(this.#folder, 'saved'))) {
-      await mkdir(copy.#savedOf(space), { recursive: true, mode: 0o700 })
-      for (const name of await namesIn(this.#savedOf(space)))
-        await link(join(this.#savedOf(space), name), join(copy.#savedOf(space), name)).catch(unlessMissing)
+    const copy = new ProgramDatabases(to, this.#job)
+    for (const space of await listFolderNames(join(this.#folder, 'saved'))) {
+      await mkdir(copy.#savedFolderOf(space), { recursive: true, mode: 0o700 })
+      for (const name of await listFolderNames(this.#savedFolderOf(space)))
+        await link(join(this.#savedFolderOf(space), name), join(copy.#savedFolderOf(space), name)).catch(
+          ignoreMissingFile
+        )
     }
-    await this.#save(this.#own(last), copy.#savedOf(last.space))
+    await this.#save(this.#listOwnDatabases(last), copy.#savedFolderOf(last.space))
     await copy.#write({ ...last, phase: 'restoring' })
-    return this.#own(last).map(each => each.name)
+    return this.#listOwnDatabases(last).map(each => each.name)
   }
 
   /** Deletes the saved rows of each state that no longer has files or a list of parts. */
   async dropUnused(): Promise<void> {
     const { stateDirectory } = this.#job
-    for (const space of await namesIn(join(this.#folder, 'saved')))
-      if ((await findDirectory(stateDirectory, space)) === undefined && !existsSync(partsFileOf(stateDirectory, space)))
-        await removeDirectory(this.#savedOf(space))
+    for (const space of await listFolderNames(join(this.#folder, 'saved')))
+      if (
+        (await findStateFolder(stateDirectory, space)) === undefined &&
+        !existsSync(partListPathOf(stateDirectory, space))
+      )
+        await removeDirectory(this.#savedFolderOf(space))
   }
 
-  async #saveForSwitch(last: Contents): Promise<void> {
-    await this.#save(this.#own(last), this.#savedOf(last.space), ({ name, tools }, file) =>
-      this.#try(cannotRestore(name), () => tools.assertRestorable?.(file), withoutRestores)
+  async #saveForSwitch(last: DatabaseContents): Promise<void> {
+    await this.#save(this.#listOwnDatabases(last), this.#savedFolderOf(last.space), ({ name, tools }, file) =>
+      this.#wrapErrors(describeRestoreProblem(name), () => tools.assertRestorable?.(file), sharedBindingAdvice)
     )
     await this.#write({ ...last, phase: 'saved' })
   }
 
-  async #restore(last: Contents, space: string): Promise<void> {
+  async #restore(last: DatabaseContents, space: string): Promise<void> {
     const { version, program } = this.#job
-    const [saved, left] = [this.#savedOf(space), this.#savedOf(last.space)]
+    const [saved, left] = [this.#savedFolderOf(space), this.#savedFolderOf(last.space)]
     // After an interrupted restore, also use the last state's dumps. That restore may have emptied a database for which the wanted state has no dump.
     const sources = last.phase === 'restoring' ? [saved, left] : [saved]
-    const due = this.#own(last).flatMap(database => {
+    const due = this.#listOwnDatabases(last).flatMap(database => {
       const source = sources.map(each => join(each, database.name)).find(each => existsSync(each))
       return source === undefined ? [] : { ...database, source }
     })
     for (const database of due)
       if (last.phase === 'restoring' && last.replaceable?.includes(database.address) !== true)
-        await this.#protectUnknown(database)
+        await this.#protectUnknownRows(database)
     const found = await this.#disconnect(due)
     if (last.phase !== 'restoring') {
-      await this.#save(this.#own(last), left)
+      await this.#save(this.#listOwnDatabases(last), left)
       // Set the dump aside first, because the author's restore command can fail after it has dropped the rows.
       for (const { name, tools } of due)
         if (tools.fingerprint === undefined) await this.#setAside(join(left, name), last.version)
@@ -203,10 +211,10 @@ export class Databases {
       const isUntouched = found[address] !== undefined && found[address] === fingerprints?.[address]
       if (!isUntouched || dirname(source) !== left) await this.#restoreFrom(source, database)
     }
-    for (const name of last.space === space ? [] : await namesIn(left))
+    for (const name of last.space === space ? [] : await listFolderNames(left))
       if (existsSync(join(saved, name))) await this.#setAside(join(left, name), last.version)
     // Set aside the dumps that were not restored. The operator has since bound those databases as shared, and may want to restore them by hand.
-    for (const name of await namesIn(saved))
+    for (const name of await listFolderNames(saved))
       if (!due.some(each => each.name === name)) await this.#setAside(join(saved, name), version)
     await this.#write({ space, version, program, phase: 'saved' })
   }
@@ -216,7 +224,7 @@ export class Databases {
     const found: Record<string, string | undefined> = {}
     for (const { name, address, tools } of databases)
       await this.#withFile(name, file =>
-        this.#try(`The database ${name} is not usable`, async () => {
+        this.#wrapErrors(`The database ${name} is not usable`, async () => {
           await tools.disconnect?.()
           found[address] = await tools.fingerprint?.(file)
         })
@@ -230,7 +238,7 @@ export class Databases {
     return this.#withFile(name, async file => {
       // Pass a copy of the dump, because the author's command may change its file.
       await copyFile(source, file, constants.COPYFILE_FICLONE)
-      await this.#try(`The database ${name} could not be restored`, () => tools.restore(file), advice, detail)
+      await this.#wrapErrors(`The database ${name} could not be restored`, () => tools.restore(file), advice, detail)
     })
   }
 
@@ -238,9 +246,9 @@ export class Databases {
    * Protects rows of unknown origin from a restore, because a restored backup may still name the original peer's database. Built-in tools
    * check that the database is empty. Other tools cannot, so their rows are dumped and set aside.
    */
-  async #protectUnknown({ name, tools }: OwnDatabase): Promise<void> {
+  async #protectUnknownRows({ name, tools }: OwnDatabase): Promise<void> {
     const what = `The saved rows need an empty database, so set database.${name} to one with \`instar service config\``
-    if (tools.assertEmpty !== undefined) return this.#try(what, () => tools.assertEmpty?.())
+    if (tools.assertEmpty !== undefined) return this.#wrapErrors(what, () => tools.assertEmpty?.())
     await this.#withFile(name, async file => {
       await this.#saveTo(file, tools)
       await this.#setAside(file, this.#job.version)
@@ -264,7 +272,7 @@ export class Databases {
   }
 
   #saveTo(file: string, tools: DatabaseTools): Promise<void> {
-    return this.#try(`The database ${basename(file)} could not be saved`, async () => {
+    return this.#wrapErrors(`The database ${basename(file)} could not be saved`, async () => {
       await tools.save(file)
       await assertFile(file)
       await syncPath(file)
@@ -287,73 +295,82 @@ export class Databases {
   }
 
   /** Lists the own databases of both the job's version and the last version, so that the first release that declares a database can roll back. */
-  #own(last: Contents | undefined, job = this.#job): OwnDatabase[] {
+  #listOwnDatabases(last: DatabaseContents | undefined, job = this.#job): OwnDatabase[] {
     const { version, program } = last ?? job
-    const all = [{ ...job, version, program, config: configOf(program, job.values) }, job].flatMap(ownDatabasesOf)
+    const all = [{ ...job, version, program, config: selectDeclaredConfig(program, job.values) }, job].flatMap(
+      listOwnDatabases
+    )
     return [...new Map(all.map(each => [each.name, each])).values()]
   }
 
-  async #try(what: string, work: () => Promise<void> | undefined, advice = '', detail = {}): Promise<void> {
+  async #wrapErrors(what: string, work: () => Promise<void> | undefined, advice = '', detail = {}): Promise<void> {
     try {
       await work()
     } catch (cause) {
       this.#job.signal.throwIfAborted()
-      throw new InstarError('DatabaseFailed', `${what}: ${toClause(messageOf(cause))}${advice}.`, { cause, detail })
+      throw new InstarError('DatabaseFailed', `${what}: ${stripFullStop(messageOf(cause))}${advice}.`, {
+        cause,
+        detail
+      })
     }
   }
 
-  /** Converts file-system errors with `stateError`, because a full or failing disk must not count against a version. */
-  #onDisk(work: Promise<void>): Promise<void> {
-    return work.catch((thrown: unknown) => Promise.reject(stateError(thrown, this.#folder)))
+  /** Converts file-system errors with `toStateDatabaseError`, because a full or failing disk must not count against a version. */
+  #wrapDiskErrors(work: Promise<void>): Promise<void> {
+    return work.catch((thrown: unknown) => Promise.reject(toStateDatabaseError(thrown, this.#folder)))
   }
 
-  #savedOf(space: string): string {
-    // `directoryOf` refuses a name that would lead out of the folder.
-    return join(this.#folder, 'saved', basename(directoryOf(this.#job.stateDirectory, space)))
+  #savedFolderOf(space: string): string {
+    // `snapshotPathOf` refuses a name that would lead out of the folder.
+    return join(this.#folder, 'saved', basename(snapshotPathOf(this.#job.stateDirectory, space)))
   }
 
-  async #read(): Promise<Contents | undefined> {
+  async #read(): Promise<DatabaseContents | undefined> {
     const path = join(this.#folder, 'contents.json')
-    const text = await readFile(path, 'utf8').catch(unlessMissing)
-    const contents = maybeParseJson(text ?? '') as Contents | undefined
+    const text = await readFile(path, 'utf8').catch(ignoreMissingFile)
+    const contents = maybeParseJson(text ?? '') as DatabaseContents | undefined
     if (text === undefined || typeof contents?.space === 'string') return contents
     throw new InstarError('DataDirectoryDamaged', `${path} is damaged: restore a backup of this peer.`)
   }
 
-  async #write(contents: Contents): Promise<void> {
+  async #write(contents: DatabaseContents): Promise<void> {
     await mkdir(this.#folder, { recursive: true, mode: 0o700 })
     await syncPath(dirname(this.#folder))
-    await replaceFile(join(this.#folder, 'contents.json'), JSON.stringify(contents), 0o600)
+    await replaceFileAtomically(join(this.#folder, 'contents.json'), JSON.stringify(contents), 0o600)
   }
 }
 
 /** Runs the author's command for data that was restored or copied, if there is one. @throws InstarError HostFailed, DiskFull */
-export async function runAfterRestore(job: ProgramJob): Promise<void> {
+export async function runAfterRestoreCommand(job: ProgramJob): Promise<void> {
   if (job.program.afterRestore === undefined) return
   const begunMs = Date.now()
-  const exit = await untilExit(await launch(job, job.program.afterRestore, { source: 'migration' }), job.signal)
+  const exit = await awaitCommandExit(
+    await launchProgramCommand(job, job.program.afterRestore, { source: 'migration' }),
+    job.signal
+  )
   // Sync the command's changes to disk. The peer next records that the command has run, so a power cut must not undo its work.
-  if (exit.code === 0) return job.isDurable ? syncChanges(job, begunMs) : undefined
+  if (exit.code === 0) return job.isDurable ? flushChangedFiles(job, begunMs) : undefined
   const how = describeProcessExit(exit)
   const message = `The command that version ${job.version} runs after a restore failed: ${how}.`
   throw new InstarError(mentionsFullDisk(exit) ? 'DiskFull' : 'HostFailed', message, { detail: { how } })
 }
 
-function ownDatabasesOf(job: ProgramJob): OwnDatabase[] {
+function listOwnDatabases(job: ProgramJob): OwnDatabase[] {
   const { launcher, values, version, signal } = job
-  const succeed = async (command: RunningCommand): Promise<void> => assertSucceeded(await untilExit(command, signal))
-  return databasesOf(job.program).flatMap(([name, volume]) => {
+  const succeed = async (command: RunningCommand): Promise<void> =>
+    assertDatabaseCommandSucceeded(await awaitCommandExit(command, signal))
+  return listDatabaseVolumes(job.program).flatMap(([name, volume]) => {
     const binding = toDatabaseBinding(values[`database.${name}`])
     if (binding?.isOwn !== true) return []
     const { address, password } = binding
     if (volume.kind === 'database') {
-      const run = (words: readonly string[]) => async (file: string) =>
-        succeed(await launch(job, words, { source: 'migration', file }))
+      const run = (args: readonly string[]) => async (file: string) =>
+        succeed(await launchProgramCommand(job, args, { source: 'migration', file }))
       return { name, address, tools: { save: run(volume.save), restore: run(volume.restore) } }
     }
     const env = { ...inheritedEnvironment(), PGPASSWORD: password, PGCONNECT_TIMEOUT: '10' }
-    const common = { env, cwd: '/', version, source: 'migration', redact: createRedaction(values) } as const
-    const tools = createPostgresql(address, async (argv, file) =>
+    const common = { env, cwd: '/', version, source: 'migration', redact: createRedactor(values) } as const
+    const tools = createPostgresqlTools(address, async (argv, file) =>
       succeed(await launcher.start({ ...common, argv, reach: { write: file === undefined ? [] : [dirname(file)] } }))
     )
     return { name, address, tools }
@@ -362,15 +379,15 @@ function ownDatabasesOf(job: ProgramJob): OwnDatabase[] {
 
 /** Throws unless the dump is a regular file. A symbolic link could make the peer read its own keys. */
 async function assertFile(file: string): Promise<void> {
-  if ((await lstat(file).catch(unlessMissing))?.isFile() !== true) throw new Error('its command wrote no {file}')
+  if ((await lstat(file).catch(ignoreMissingFile))?.isFile() !== true) throw new Error('its command wrote no {file}')
 }
 
-const withoutRestores = '; to go on without rollbacks of its rows, bind the database as shared'
+const sharedBindingAdvice = '; to go on without rollbacks of its rows, bind the database as shared'
 
-function cannotRestore(name: string): string {
+function describeRestoreProblem(name: string): string {
   return `A rollback would fail to restore the database ${name}`
 }
 
-async function namesIn(folder: string): Promise<string[]> {
-  return (await readdir(folder).catch(unlessMissing)) ?? []
+async function listFolderNames(folder: string): Promise<string[]> {
+  return (await readdir(folder).catch(ignoreMissingFile)) ?? []
 }

@@ -6,7 +6,7 @@
 // something.
 
 /** One statement about the database itself, split into the text before and after the database's name. */
-interface Property {
+interface DatabaseProperty {
   readonly head: string
   readonly tail: string
 }
@@ -25,16 +25,19 @@ const settingPattern = new RegExp(`^SET ${identifier}`)
  * @param saved a script of `pg_restore --create`, without objects
  * @param present such a script for the database as it is now
  */
-export function buildPropertiesScript(saved: string, present: string): string {
+export function buildDatabasePropertiesScript(saved: string, present: string): string {
   const [wanted, found] = [findProperties(saved), findProperties(present)]
-  const toStatement = ({ head, tail }: Property): string => `${head} ${found.name} ${tail}`
-  const without = (all: readonly Property[], others: readonly Property[]): Property[] =>
+  const toStatement = ({ head, tail }: DatabaseProperty): string => `${head} ${found.name} ${tail}`
+  const without = (all: readonly DatabaseProperty[], others: readonly DatabaseProperty[]): DatabaseProperty[] =>
     all.filter(each => !others.map(toStatement).includes(toStatement(each)))
   const undone = without(found.settings, wanted.settings).flatMap(toReset)
   const statements = [...undone, ...without(wanted.settings, found.settings)].map(toStatement)
   const grants = wanted.grants.map(toStatement)
-  if (grants.join() !== found.grants.map(toStatement).join()) statements.push(resetRights(databaseRights), ...grants)
-  return [...wanted.syntax, 'set client_min_messages = warning', ...statements.map(unlessRefused), ''].join(';\n')
+  if (grants.join() !== found.grants.map(toStatement).join())
+    statements.push(buildPrivilegeResetSql(databasePrivilegesQuery), ...grants)
+  return [...wanted.syntax, 'set client_min_messages = warning', ...statements.map(wrapWithWarningHandler), ''].join(
+    ';\n'
+  )
 }
 
 function findProperties(script: string) {
@@ -56,7 +59,7 @@ function findProperties(script: string) {
 }
 
 /** Returns the statements that reset a property to its default. The owner needs no reset, because each dump names one. */
-function toReset({ head, tail }: Property): Property[] {
+function toReset({ head, tail }: DatabaseProperty): DatabaseProperty[] {
   if (tail.startsWith('CONNECTION LIMIT')) return [{ head, tail: 'CONNECTION LIMIT = -1' }]
   if (tail.startsWith('IS_TEMPLATE')) return [{ head, tail: 'IS_TEMPLATE = false' }]
   const setting = settingPattern.exec(tail)?.[0]
@@ -67,7 +70,7 @@ function toReset({ head, tail }: Property): Property[] {
  * Wraps a statement so that a missing privilege only causes a warning. So does a missing role or setting, which can happen when a backup is
  * restored on another server.
  */
-function unlessRefused(statement: string): string {
+function wrapWithWarningHandler(statement: string): string {
   const block = `begin ${statement};
     exception when insufficient_privilege or undefined_object or invalid_name or invalid_parameter_value then
     raise warning 'A right or setting of the database was not restored, so ask its administrator: %', sqlerrm; end`
@@ -78,7 +81,7 @@ function unlessRefused(statement: string): string {
  * Returns a statement that resets the privileges of some objects to their initial ACL.
  * @param objects a query that selects the SQL before GRANT, the SQL after the privilege, the owner, and the present and initial ACL
  */
-function resetRights(objects: string): string {
+function buildPrivilegeResetSql(objects: string): string {
   const difference = (verb: string, toGrantee: string, acl: string, other: string): string => `
     for command in select format('%s ${verb} %s %s ${toGrantee}', prefix, privilege_type, target,
         case grantee when 0 then 'public' else grantee::regrole::text end)
@@ -92,20 +95,20 @@ function resetRights(objects: string): string {
   end $$`
 }
 
-const databaseRights = `select '', format('on database %I', datname), datdba, datacl, acldefault('d', datdba)
+const databasePrivilegesQuery = `select '', format('on database %I', datname), datdba, datacl, acldefault('d', datdba)
   from pg_database where datname = current_database()`
 
 /**
  * Selects the database-wide default privileges, which would apply to each restored object. The defaults of a single schema are dropped with
  * that schema.
  */
-const defaultRights = `select 'alter default privileges for role ' || defaclrole::regrole, 'on ' || kind, defaclrole, defaclacl,
+const defaultPrivilegesQuery = `select 'alter default privileges for role ' || defaclrole::regrole, 'on ' || kind, defaclrole, defaclacl,
     acldefault(translate(letter, 'S', 's')::"char", defaclrole)
   from pg_default_acl join (values ('r', 'tables'), ('S', 'sequences'), ('f', 'functions'), ('T', 'types'), ('n', 'schemas'),
     ('L', 'large objects')) as kinds (letter, kind) on letter = defaclobjtype::text where defaclnamespace = 0`
 
 /** Selects the privileges on PostgreSQL's own objects, which a release with a superuser can change. The schema pg_catalog has the id 11. */
-const builtInRights = `select '', target, owner, acl, coalesce(initprivs, acldefault(kind::"char", owner)) from (
+const builtInPrivilegesQuery = `select '', target, owner, acl, coalesce(initprivs, acldefault(kind::"char", owner)) from (
     select tableoid, oid, 0, 'on ' || oid::regclass, 'r', relowner, relacl from pg_class where relnamespace = 11
     union all select pg_class.tableoid, oid, attnum, format('(%I) on %s', attname, oid::regclass), 'c', relowner, attacl
       from pg_class join pg_attribute on attrelid = oid where relnamespace = 11
@@ -117,7 +120,7 @@ const builtInRights = `select '', target, owner, acl, coalesce(initprivs, acldef
   where acl is not null`
 
 /** Resets the default privileges. Run it before a restore creates any object. */
-export const resetDefaultRights = resetRights(defaultRights)
+export const resetDefaultPrivilegesSql = buildPrivilegeResetSql(defaultPrivilegesQuery)
 
 /** Resets the privileges on PostgreSQL's own objects. Run it after all other objects are dropped. */
-export const resetBuiltInRights = resetRights(builtInRights)
+export const resetBuiltInPrivilegesSql = buildPrivilegeResetSql(builtInPrivilegesQuery)

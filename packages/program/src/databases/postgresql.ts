@@ -6,10 +6,14 @@
 // restoring are one transaction. pg_restore cannot join a transaction, so it passes its statements to psql.
 
 import { readFile, writeFile } from 'node:fs/promises'
-import { explainingLine } from '@instar/core'
-import { noLinks } from '@instar/disk'
+import { extractErrorLine } from '@instar/core'
+import { symlinkSafeFs } from '@instar/disk'
 import { describeProcessExit, type ProcessExit } from '@instar/sandbox'
-import { buildPropertiesScript, resetBuiltInRights, resetDefaultRights } from './postgresql-rights.js'
+import {
+  buildDatabasePropertiesScript,
+  resetBuiltInPrivilegesSql,
+  resetDefaultPrivilegesSql
+} from './postgresql-rights.js'
 
 /** The operations that the peer can run on one database. Each method throws if its command fails. */
 export interface DatabaseTools {
@@ -33,36 +37,38 @@ export interface DatabaseTools {
 }
 
 /** Returns the tools for the database at `address`. @param run runs a command with the password, and with access to the folder of `file` */
-export function createPostgresql(
+export function createPostgresqlTools(
   address: string,
-  run: (words: readonly string[], file?: string) => Promise<void>
+  run: (args: readonly string[], file?: string) => Promise<void>
 ): Required<DatabaseTools> {
   const connection = ['--no-password', `--dbname=${address}`]
   const quiet = ['--no-psqlrc', '--quiet', '--output=/dev/null', '--set=ON_ERROR_STOP=1', '--set=VERBOSITY=terse']
-  const psql = (...words: string[]) => ['psql', ...connection, ...quiet, '-c', settings, ...words]
+  const psql = (...args: string[]) => ['psql', ...connection, ...quiet, '-c', sessionSettingsSql, ...args]
   const replace = (file: string, option: string, first: string, last: string, ...more: string[]): Promise<void> => {
-    const emptying = ['begin', first, resetDefaultRights, dropAll, resetBuiltInRights].flatMap(each => ['-c', each])
+    const emptying = ['begin', first, resetDefaultPrivilegesSql, dropAllSql, resetBuiltInPrivilegesSql].flatMap(
+      each => ['-c', each]
+    )
     // Only a superuser may change the settings of an extension that the session has not loaded yet.
-    const before = [...emptying, `--file=${file}.sql`, ...more, '-c', prepareTimescale]
-    return run(['sh', '-ec', pipeDump, 'sh', file, option, ...psql(...before, '--file=-', '-c', last)], file)
+    const before = [...emptying, `--file=${file}.sql`, ...more, '-c', prepareTimescaleSql]
+    return run(['sh', '-ec', pipeDumpScript, 'sh', file, option, ...psql(...before, '--file=-', '-c', last)], file)
   }
   async function query(sql: string, file: string): Promise<string> {
     await run(psql('--no-align', '--tuples-only', `--output=${file}`, '-c', `set names 'utf8'`, '-c', sql), file)
-    return (await noLinks.on(file, pinned => readFile(pinned, 'utf8'))).trim()
+    return (await symlinkSafeFs.on(file, pinned => readFile(pinned, 'utf8'))).trim()
   }
   async function restore(file: string): Promise<void> {
-    await run(['sh', '-ec', printProperties, 'sh', file, ...connection], file)
+    await run(['sh', '-ec', printPropertiesScript, 'sh', file, ...connection], file)
     // The scripts have the encoding of the database.
-    const load = (name: string) => noLinks.on(`${file}.${name}`, pinned => readFile(pinned, 'latin1'))
-    const script = buildPropertiesScript(await load('saved'), await load('present'))
-    await noLinks.on(`${file}.saved`, pinned => writeFile(pinned, script, 'latin1'))
+    const load = (name: string) => symlinkSafeFs.on(`${file}.${name}`, pinned => readFile(pinned, 'latin1'))
+    const script = buildDatabasePropertiesScript(await load('saved'), await load('present'))
+    await symlinkSafeFs.on(`${file}.saved`, pinned => writeFile(pinned, script, 'latin1'))
     const properties = `--file=${file}.saved`
     try {
-      await replace(file, '--single-transaction', lockRestores, assertCommitted, properties)
+      await replace(file, '--single-transaction', lockRestoresSql, assertCommittedSql, properties)
     } catch (thrown) {
       // The failure does not matter if the database already equals the dump. That is common, because a release that fails at its start
       // often changes no row.
-      await run(['sh', '-ec', compareDump, 'sh', file, ...connection], file).catch(() => {
+      await run(['sh', '-ec', compareDumpScript, 'sh', file, ...connection], file).catch(() => {
         throw thrown
       })
       await run(psql('-c', 'begin', properties, '-c', 'commit'), file)
@@ -71,21 +77,21 @@ export function createPostgresql(
   return {
     save: file => run(['pg_dump', ...connection, '--format=custom', '--lock-wait-timeout=10s', `--file=${file}`], file),
     restore,
-    assertPermitted: () => run(psql('-c', failIfAny(obstacles))),
-    assertRestorable: file => replace(file, '--schema-only', forbidCommit, 'rollback'),
+    assertPermitted: () => run(psql('-c', failIfAny(restoreBlockersQuery))),
+    assertRestorable: file => replace(file, '--schema-only', forbidCommitSql, 'rollback'),
     assertEmpty: () => run(psql('-c', failIfAny(`select format('it contains %s', oid::regclass) from ${tables}`))),
-    disconnect: () => run(psql('-c', endSessions)),
-    fingerprint: file => query(`${lockRestores}; ${objectIds}`, file),
+    disconnect: () => run(psql('-c', terminateSessionsSql)),
+    fingerprint: file => query(`${lockRestoresSql}; ${objectIdsQuery}`, file),
     query
   }
 }
 
 /** Throws if a database command has failed, with the most useful line of its error output. */
-export function assertSucceeded(exit: ProcessExit): void {
+export function assertDatabaseCommandSucceeded(exit: ProcessExit): void {
   if (exit.code === 0) return
   // If pg_restore fails, the error of psql is only a consequence.
   const line =
-    /^pg_restore: error: (?!could not write).+/m.exec(exit.lastStderr)?.[0] ?? explainingLine(exit.lastStderr)
+    /^pg_restore: error: (?!could not write).+/m.exec(exit.lastStderr)?.[0] ?? extractErrorLine(exit.lastStderr)
   const error = /\berror: +(.+)/i.exec(line)?.[1] ?? describeProcessExit(exit)
   throw new Error(
     error.replace(/out of shared memory.*/, 'its server has too few locks, so raise max_locks_per_transaction')
@@ -96,7 +102,7 @@ export function assertSucceeded(exit: ProcessExit): void {
  * Writes the schemas and extensions of a dump to a script, and pipes the rest into a command. That rest can be too large for a file.
  * With rows, it needs `--single-transaction` (findings/pg-restore-script-commits-at-large-objects.sh).
  */
-const pipeDump = `dump=$1 option=$2; shift 2
+const pipeDumpScript = `dump=$1 option=$2; shift 2
 pg_restore --list --file="$dump.list" "$dump"
 first='/^[0-9]+; [0-9]+ [0-9]+ (SCHEMA|EXTENSION) /'
 sed -E "$first!d" "$dump.list" > "$dump.first"
@@ -104,34 +110,34 @@ sed -E "$first d" "$dump.list" > "$dump.rest"
 pg_restore --use-list="$dump.first" --file="$dump.sql" "$dump"
 pg_restore --use-list="$dump.rest" "$option" --file=- "$dump" | "$@"`
 
-/** Writes the two scripts that `buildPropertiesScript` compares. */
-const printProperties = `dump=$1; shift
+/** Writes the two scripts that `buildDatabasePropertiesScript` compares. */
+const printPropertiesScript = `dump=$1; shift
 pg_restore --create --list --file="$dump.list" "$dump"
 sed -E '/^[0-9]+; 0 0 ACL - DATABASE /!d' "$dump.list" > "$dump.first"
 pg_restore --create --use-list="$dump.first" --file="$dump.saved" "$dump"
 pg_dump "$@" --create --schema-only --exclude-schema='*' --no-blobs --lock-wait-timeout=10s --file="$dump.present"`
 
 /** Succeeds if a database has exactly the content of a dump. Each script of pg_restore has a random key, which the hash leaves out. */
-const compareDump = String.raw`dump=$1; shift
+const compareDumpScript = String.raw`dump=$1; shift
 pg_dump "$@" --format=custom --lock-wait-timeout=10s --file="$dump.now"
 digest() { { pg_restore --file=- "$1" || echo "$1"; } | { sed -E '/^\\(un)?restrict [[:alnum:]]+$/d' || echo "$1"; } | sha256sum; }
 saved=$(digest "$dump")
 [ "$saved" = "$(digest "$dump.now")" ]`
 
 /** This statement fails inside a transaction, so it detects a restore script that was cut off before its COMMIT. */
-const assertCommitted = 'discard all'
+const assertCommittedSql = 'discard all'
 
 /** Takes an advisory lock, because the server may still be committing the restore of a killed peer. The lock's number is "instar" in ASCII. */
-const lockRestores = `do $$ begin perform pg_advisory_xact_lock(x'696e73746172'::bigint); end $$`
+const lockRestoresSql = `do $$ begin perform pg_advisory_xact_lock(x'696e73746172'::bigint); end $$`
 
 /** Selects the ids of the database and of the schema `public`. The latter changes with each restore, which recreates that schema. */
-const objectIds = `select concat(oid, '.', to_regnamespace('public')::oid) from pg_database where datname = current_database()`
+const objectIdsQuery = `select concat(oid, '.', to_regnamespace('public')::oid) from pg_database where datname = current_database()`
 
 /**
  * Calls `timescaledb_pre_restore`, and makes the commit call `timescaledb_post_restore`. The first function also stops the background jobs,
  * and a failed transaction would leave them stopped. So the script requests their restart, which waits for the end of the transaction.
  */
-const prepareTimescale = `do $$ declare home regnamespace; begin
+const prepareTimescaleSql = `do $$ declare home regnamespace; begin
   select extnamespace into home from pg_extension where extname = 'timescaledb';
   if not found then return; end if;
   perform set_config('search_path', format('_timescaledb_functions, _timescaledb_internal, %s', home), true);
@@ -144,7 +150,7 @@ const prepareTimescale = `do $$ declare home regnamespace; begin
 end $$`
 
 /** Sets the session's settings explicitly, because a release may have changed the database's defaults. */
-const settings = `set search_path = ''; set client_min_messages = error; set lock_timeout = '10s'; set statement_timeout = 0;
+const sessionSettingsSql = `set search_path = ''; set client_min_messages = error; set lock_timeout = '10s'; set statement_timeout = 0;
   set default_transaction_read_only = off; set idle_in_transaction_session_timeout = 0`
 
 const schemas = `pg_namespace where nspname !~ '^pg_' and nspname <> 'information_schema'`
@@ -152,7 +158,7 @@ const schemas = `pg_namespace where nspname !~ '^pg_' and nspname <> 'informatio
 const tables = `pg_class where relkind in ('r', 'p', 'v', 'm', 'f') and relnamespace in (select oid from ${schemas})
   and oid not in (select objid from pg_depend where classid = 'pg_class'::regclass and deptype = 'e')`
 
-const obstacles = `
+const restoreBlockersQuery = `
   select format('the user %I does not own the %s, so change its owner or bind a superuser', current_user, name) from (
     select 'database', datdba from pg_database where datname = current_database()
     union all select 'schema ' || nspname, nspowner from ${schemas}
@@ -166,7 +172,7 @@ const obstacles = `
  * that schema's owner and may lack its grants to all users, so those are preserved. A schema that belongs to an extension can only be
  * dropped with that extension.
  */
-const dropAll = `do $$ declare command text; rights text; begin
+const dropAllSql = `do $$ declare command text; rights text; begin
   if current_setting('server_version_num')::int >= 150000 then
     rights = 'grant usage on schema public to public; alter schema public owner to pg_database_owner';
   else
@@ -185,10 +191,10 @@ const dropAll = `do $$ declare command text; rights text; begin
 end $$`
 
 /** Violates a deferred constraint, which is checked at the commit. So not even a COMMIT in the script can make a test restore permanent. */
-const forbidCommit = `create temporary table attempt (n int unique deferrable initially deferred);
+const forbidCommitSql = `create temporary table attempt (n int unique deferrable initially deferred);
   insert into attempt values (1), (1)`
 
-const endSessions = `select pg_terminate_backend(pid) from pg_stat_activity
+const terminateSessionsSql = `select pg_terminate_backend(pid) from pg_stat_activity
   where datname = current_database() and usename = session_user and pid <> pg_backend_pid()`
 
 function failIfAny(query: string): string {

@@ -5,17 +5,17 @@ import { createReadStream, existsSync } from 'node:fs'
 import { lstat, mkdir, readdir, readlink, realpath, stat } from 'node:fs/promises'
 import { dirname, isAbsolute, join, relative, resolve } from 'node:path'
 import { InstarError, messageOf, type HostPlan } from '@instar/core'
-import { fileHelper, isInside, removeDirectory, syncPath } from '@instar/disk'
-import { findContainerUse } from '@instar/sandbox'
+import { fileHelper, isInsideFolder, removeDirectory, syncPath } from '@instar/disk'
+import { describeContainerUsingFolder } from '@instar/sandbox'
 import { readStateMeta } from '@instar/simulator-runtime/host'
-import { whyNotRestorable } from './attributes.js'
+import { describeUnrestorableEntry } from './attributes.js'
 import { DirectoryCopy } from './copy-directory.js'
-import { findOccupant, isOfService, setOccupant } from './directories.js'
-import { findClaim, removeStamps, writeClaim } from './stamp.js'
-import { bind, bindingFileOf, findBinding } from './binding.js'
+import { findOccupant, isServiceEntry, setOccupant } from './directories.js'
+import { findFolderClaim, removeStamps, writeClaim } from './stamp.js'
+import { bindDataFolder, bindingFileOf, findFolderBinding } from './binding.js'
 
-const prefix = 'adopted.'
-const unfinished = 'adopting'
+const adoptedPrefix = 'adopted.'
+const unfinishedAdoption = 'adopting'
 
 /**
  * Gives the data of an existing service to a peer that has no state yet. The folder itself becomes the peer's data folder. With `copies`,
@@ -38,22 +38,22 @@ export async function adoptDirectory(
     if (!(await stat(source)).isDirectory()) throw new Error('it is a file, so name the folder that contains it')
     await mkdir(stateDirectory, { recursive: true, mode: 0o700 })
     const [root, state] = [await realpath(source), await realpath(stateDirectory)]
-    if (isInside(root, state)) throw new Error('it contains the peer, so name another folder with --data')
-    if (isInside(state, root)) throw new Error("it is inside the peer's state, so move it elsewhere first")
-    await assertUnused(root)
+    if (isInsideFolder(root, state)) throw new Error('it contains the peer, so name another folder with --data')
+    if (isInsideFolder(state, root)) throw new Error("it is inside the peer's state, so move it elsewhere first")
+    await assertFolderUnused(root)
     const before = await listFiles(root, how.copies, how.volumes)
-    await (how.copies ? assertMovable([...before.keys()], [source, root]) : claim(root, state))
+    await (how.copies ? assertNoEmbeddedPaths([...before.keys()], [source, root]) : claimFolder(root, state))
     const data = join(state, 'data')
-    await setOccupant(state, { phase: 'at', space: unfinished })
+    await setOccupant(state, { phase: 'at', space: unfinishedAdoption })
     for (const path of [data, bindingFileOf(state)]) await removeDirectory(path)
     await removeStamps(state)
-    await (how.copies ? mkdir(data, 0o700) : bind(state, root))
+    await (how.copies ? mkdir(data, 0o700) : bindDataFolder(state, root))
     const { signal } = new AbortController()
     if (how.copies) await new DirectoryCopy({ from: root, to: data, signal, isDurable: true }).finish()
     if ([...before].join() !== [...(await listFiles(root, how.copies, how.volumes))].join())
       throw new Error('its files are changing, so stop the service first')
     await syncPath(state)
-    await setOccupant(state, { phase: 'at', space: `${prefix}${how.version}` })
+    await setOccupant(state, { phase: 'at', space: `${adoptedPrefix}${how.version}` })
   } catch (cause) {
     throw new InstarError('BadInput', `The folder ${source} cannot be adopted: ${messageOf(cause)}.`, { cause })
   }
@@ -63,29 +63,29 @@ export async function adoptDirectory(
  * Returns the name of the adopted state, if there is one.
  * @throws InstarError HostFailed if the adoption was interrupted, or the data has another version than the plan
  */
-export function findAdopted(stateDirectory: string, plan: HostPlan): string | undefined {
+export function findAdoptedState(stateDirectory: string, plan: HostPlan): string | undefined {
   const space = findOccupant(stateDirectory)?.space ?? ''
-  if (space !== unfinished && !space.startsWith(prefix)) return undefined
+  if (space !== unfinishedAdoption && !space.startsWith(adoptedPrefix)) return undefined
   const { version } = plan.object
-  if (space === `${prefix}${version}`) return space
-  const flaw =
-    space === unfinished
+  if (space === `${adoptedPrefix}${version}`) return space
+  const problem =
+    space === unfinishedAdoption
       ? 'their adoption was interrupted: repeat the command with --adopt'
-      : `they have version ${space.slice(prefix.length)}, but this peer begins with version ${version}: join again with data of that version and --at-version ${version}`
-  throw new InstarError('HostFailed', `The adopted data cannot be used, because ${flaw}.`)
+      : `they have version ${space.slice(adoptedPrefix.length)}, but this peer begins with version ${version}: join again with data of that version and --at-version ${version}`
+  throw new InstarError('HostFailed', `The adopted data cannot be used, because ${problem}.`)
 }
 
 /** Writes the peer's path into the folder, so that no second peer adopts it. */
-export async function claim(root: string, stateDirectory: string): Promise<void> {
-  const other = findClaim(root)?.owner
-  if (other !== undefined && other !== stateDirectory && findBinding(other)?.folder === root)
+export async function claimFolder(root: string, stateDirectory: string): Promise<void> {
+  const other = findFolderClaim(root)?.owner
+  if (other !== undefined && other !== stateDirectory && findFolderBinding(other)?.folder === root)
     throw new Error(`the peer with the state ${other} uses it, so name another folder or add --copy`)
   await writeClaim(root, stateDirectory, 0)
 }
 
 /** Refuses a folder that a container has mounted (R27), or in which a process has a file open. */
-export async function assertUnused(root: string, containers: 'all' | 'writers' = 'all'): Promise<void> {
-  const use = findContainerUse(root, containers)
+export async function assertFolderUnused(root: string, containers: 'all' | 'writers' = 'all'): Promise<void> {
+  const use = describeContainerUsingFolder(root, containers)
   if (use !== undefined) throw new Error(use)
   await assertNoOpenFiles(root)
 }
@@ -95,13 +95,13 @@ export async function assertNoOpenFiles(root: string): Promise<void> {
   const list = (path: string): Promise<string[]> => readdir(path).catch(() => [])
   for (const pid of (await list('/proc')).filter(name => /^\d+$/.test(name))) {
     const open = (await list(`/proc/${pid}/fd`)).map(fd => readlink(`/proc/${pid}/fd/${fd}`).catch(() => ''))
-    const path = (await Promise.all(open)).find(each => isAbsolute(each) && isInside(root, dirname(each)))
+    const path = (await Promise.all(open)).find(each => isAbsolute(each) && isInsideFolder(root, dirname(each)))
     if (path !== undefined) throw new Error(`process ${pid} has ${path} open, so stop the service first`)
   }
 }
 
 /** Refuses files that contain one of the folder's paths. A service on a copy of such files would keep writing to the original. */
-async function assertMovable(files: readonly string[], paths: readonly string[]): Promise<void> {
+async function assertNoEmbeddedPaths(files: readonly string[], paths: readonly string[]): Promise<void> {
   // Some JSON libraries escape slashes.
   const spellings = [...new Set(paths)].flatMap(path => [path, path.replaceAll('/', '\\/')])
   const overlap = Math.max(...spellings.map(each => Buffer.byteLength(each)))
@@ -124,12 +124,13 @@ async function assertMovable(files: readonly string[], paths: readonly string[])
 async function listFiles(root: string, copies: boolean, volumes: readonly string[] = []): Promise<Map<string, string>> {
   const files = new Map<string, string>()
   const top = await stat(root)
-  const paths = (await readdir(root)).filter(isOfService).map(name => join(root, name))
+  const paths = (await readdir(root)).filter(isServiceEntry).map(name => join(root, name))
   for (const path of paths) {
     const found = await lstat(path)
-    if (found.isSymbolicLink()) await assertCovered(path, root, copies, volumes)
-    const flaw = copies || !(found.isFile() || found.isDirectory()) ? undefined : whyNotRestorable(path, found, top)
-    if (flaw !== undefined) throw new Error(flaw)
+    if (found.isSymbolicLink()) await assertLinkStaysInside(path, root, copies, volumes)
+    const problem =
+      copies || !(found.isFile() || found.isDirectory()) ? undefined : describeUnrestorableEntry(path, found, top)
+    if (problem !== undefined) throw new Error(problem)
     if (found.isFile()) files.set(path, `${found.size} ${found.mtimeMs}`)
     if (!found.isDirectory()) continue
     for (const name of await readdir(path)) paths.push(join(path, name))
@@ -138,19 +139,26 @@ async function listFiles(root: string, copies: boolean, volumes: readonly string
 }
 
 /** Refuses a link that leads neither into the adopted data nor into a volume. */
-async function assertCovered(link: string, root: string, copies: boolean, volumes: readonly string[]): Promise<void> {
+async function assertLinkStaysInside(
+  link: string,
+  root: string,
+  copies: boolean,
+  volumes: readonly string[]
+): Promise<void> {
   const text = await readlink(link)
   const named = resolve(link, '..', text)
   // In a copy, an absolute link would still lead to the original, and a relative one would miss the volume.
   const reachable = copies ? (isAbsolute(text) ? volumes : [root]) : [root, ...volumes]
-  const isIn = (folders: readonly string[], path: string): boolean => folders.some(each => isInside(each, path))
+  const isIn = (folders: readonly string[], path: string): boolean => folders.some(each => isInsideFolder(each, path))
   // The target may be missing, or lead through further links.
   const target = await realpath(link).catch(() => named)
   const isCovered = isIn([root, ...volumes], target)
   if (isCovered && isIn(reachable, named)) return
   const what = `the link ${relative(root, link)} would point out of the ${copies ? 'copy' : 'folder'}`
   if (isCovered)
-    throw new Error(`${what}, so make it point to ${isInside(root, target) ? relative(dirname(link), target) : target}`)
+    throw new Error(
+      `${what}, so make it point to ${isInsideFolder(root, target) ? relative(dirname(link), target) : target}`
+    )
   throw new Error(
     `${what}, to ${target}: replace it by its target, or bind a volume there with --adopt <volume>=<folder>`
   )

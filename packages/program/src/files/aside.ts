@@ -5,27 +5,27 @@ import { randomBytes } from 'node:crypto'
 import { existsSync, lstatSync } from 'node:fs'
 import { dirname } from 'node:path'
 import { setImmediate as nextTurn } from 'node:timers/promises'
-import { InstarError, invariant, sizeWords } from '@instar/core'
-import { fileHelper, freeBytes, noLinks } from '@instar/disk'
-import { listSetAside, makeAsidePath } from '@instar/simulator-runtime/host'
-import { dataFolderOf, storeOf } from './binding.js'
+import { formatSize, InstarError, invariant } from '@instar/core'
+import { fileHelper, measureFreeDiskBytes, symlinkSafeFs } from '@instar/disk'
+import { listSetAsideData, prepareSetAsidePath } from '@instar/simulator-runtime/host'
+import { dataFolderOf, snapshotStoreOf } from './binding.js'
 import { hasSameFiles } from './compare-folders.js'
-import { directoryOf, findDirectory } from './directories.js'
-import { scanOnce } from './scan-directory.js'
+import { findStateFolder, snapshotPathOf } from './directories.js'
+import { scanDirectoryOnce } from './scan-directory.js'
 
 /** Sets the files of a state aside, in a state directory or the directory of a volume. Returns their new path. It is idempotent. */
 export async function setFilesAside(directory: string, space: string, version: number): Promise<string | undefined> {
-  const files = await findDirectory(directory, space)
+  const files = await findStateFolder(directory, space)
   if (files === undefined) return undefined
   invariant(files !== dataFolderOf(directory), 'the state in the data folder is in use')
-  const path = await makeAsidePath(storeOf(directory), space, version)
-  await noLinks.rename(files, path)
-  await noLinks.sync(dirname(path))
+  const path = await prepareSetAsidePath(snapshotStoreOf(directory), space, version)
+  await symlinkSafeFs.rename(files, path)
+  await symlinkSafeFs.sync(dirname(path))
   return path
 }
 
 /** Like {@link setFilesAside}, but also deletes the identical folders that earlier attempts of the same version have set aside. */
-export async function setFilesAsideOnce(
+export async function setFilesAsideDeduplicated(
   directory: string,
   space: string,
   version: number,
@@ -37,9 +37,9 @@ export async function setFilesAsideOnce(
     if (!(await hasSameFiles(path, newest, signal))) continue
     // Rename the folder first, so that a partly deleted folder never looks like valid data. No record names the new path, so the cleanup
     // after a crash deletes it.
-    const doomed = directoryOf(directory, `unused.${randomBytes(8).toString('hex')}`)
-    await noLinks.rename(path, doomed)
-    await noLinks.remove(doomed)
+    const doomed = snapshotPathOf(directory, `unused.${randomBytes(8).toString('hex')}`)
+    await symlinkSafeFs.rename(path, doomed)
+    await symlinkSafeFs.remove(doomed)
   }
 }
 
@@ -50,35 +50,35 @@ export async function setFilesAsideOnce(
  * @param due the states of earlier attempts that are not set aside yet
  * @throws InstarError DiskFull
  */
-export async function assertRoomForRetry(
+export async function assertSpaceToSetAsideAgain(
   directories: readonly string[],
   version: number,
   due: readonly string[]
 ): Promise<void> {
   const bytesByDisk = new Map<number, number>()
   for (const directory of directories) {
-    const paths = [...listAttempts(directory, version), ...due.map(space => directoryOf(directory, space))].filter(
+    const paths = [...listAttempts(directory, version), ...due.map(space => snapshotPathOf(directory, space))].filter(
       existsSync
     )
     if (paths.length === 0) continue
-    const store = storeOf(directory)
-    const [{ dev }, free] = [lstatSync(store), await freeBytes(store)]
-    const used = (bytesByDisk.get(dev) ?? 0) + (await sizeOfChanges(paths, dataFolderOf(directory)))
+    const store = snapshotStoreOf(directory)
+    const [{ dev }, free] = [lstatSync(store), await measureFreeDiskBytes(store)]
+    const used = (bytesByDisk.get(dev) ?? 0) + (await estimateChangedBytes(paths, dataFolderOf(directory)))
     bytesByDisk.set(dev, used)
     if (free < 2 * used)
       throw new InstarError(
         'DiskFull',
-        `Earlier attempts of version ${version} have set ${sizeWords(used)} aside, and the disk has only ${sizeWords(free)} free for another one: free some space, or move away the data that \`instar status\` lists.`,
+        `Earlier attempts of version ${version} have set ${formatSize(used)} aside, and the disk has only ${formatSize(free)} free for another one: free some space, or move away the data that \`instar status\` lists.`,
         { detail: { path: store } }
       )
   }
 }
 
 /** Estimates the disk usage of these dumps and folders. Files that have the same size and modification time in the folder `data` are not counted. */
-export async function sizeOfChanges(paths: readonly string[], data: string): Promise<number> {
-  if (fileHelper) return fileHelper.call('sizeOfChanges', paths, data)
+export async function estimateChangedBytes(paths: readonly string[], data: string): Promise<number> {
+  if (fileHelper) return fileHelper.call('estimateChangedBytes', paths, data)
   // The estimate skips an entry that the service is replacing, or has made unreadable.
-  const scan = (folder: string) => scanOnce(folder, nextTurn, { onError: () => undefined })
+  const scan = (folder: string) => scanDirectoryOnce(folder, nextTurn, { onError: () => undefined })
   const [present, bytesByInode] = [existsSync(data) ? await scan(data) : undefined, new Map<number, number>()]
   for (const each of paths) {
     const top = { path: '', stats: lstatSync(each) }
@@ -92,5 +92,5 @@ export async function sizeOfChanges(paths: readonly string[], data: string): Pro
 }
 
 function listAttempts(directory: string, version: number): string[] {
-  return listSetAside(storeOf(directory)).flatMap(each => (each.version === version ? each.path : []))
+  return listSetAsideData(snapshotStoreOf(directory)).flatMap(each => (each.version === version ? each.path : []))
 }

@@ -7,12 +7,12 @@ import { chmod, lchown, utimes } from 'node:fs/promises'
 import { createRequire } from 'node:module'
 import { errorCodeOf, InstarError, messageOf } from '@instar/core'
 import type * as Xattr from '@napi-rs/xattr'
-import { noLinks } from '@instar/disk'
+import { symlinkSafeFs } from '@instar/disk'
 
 /** The extended attributes that are copied. All others belong to the machine's security policy, or to one kind of file system. */
 const copiedNames = /^(user\.|trusted\.|system\.posix_acl_)/
 /** The attributes of a state's top folder that are not copied, because they describe that particular folder and not the data in it. */
-const namesOfPlace = /^\w+\.(instar|overlay)\./
+const folderSpecificNames = /^\w+\.(instar|overlay)\./
 /**
  * Marks a copy whose top folder has all attributes of the original. Copies made by Instar 0.4.0 have no attributes there, so restoring them
  * must not remove the folder's ACL.
@@ -24,16 +24,20 @@ let addon: typeof Xattr | undefined
 if (process.platform === 'linux' && process.execArgv.includes('--allow-addons')) xattr()
 
 /** Gives `target` the owner, mode, extended attributes and modification time of `source`, which `wanted` describes. */
-export async function copyAttributes(source: Buffer, wanted: Stats, target: Buffer): Promise<void> {
-  const { uid, gid, mode, mtimeMs } = noLinks.at(target, entry => lstatSync(entry))
+export async function copyFileAttributes(source: Buffer, wanted: Stats, target: Buffer): Promise<void> {
+  const { uid, gid, mode, mtimeMs } = symlinkSafeFs.at(target, entry => lstatSync(entry))
   const hasOtherOwner = uid !== wanted.uid || gid !== wanted.gid
   if (hasOtherOwner) await setOwner(target, wanted.uid, wanted.gid)
   if (wanted.isSymbolicLink()) return
   // Keep a directory writable, because later rounds of the copy must still fill it.
-  if ((await replaceExtendedAttributes(target, extendedAttributesOf(source))) || hasOtherOwner || mode !== wanted.mode)
-    await noLinks.on(target, pinned => chmod(pinned, (wanted.mode & 0o7777) | (wanted.isFile() ? 0 : 0o700)))
+  if (
+    (await replaceExtendedAttributes(target, loadExtendedAttributes(source))) ||
+    hasOtherOwner ||
+    mode !== wanted.mode
+  )
+    await symlinkSafeFs.on(target, pinned => chmod(pinned, (wanted.mode & 0o7777) | (wanted.isFile() ? 0 : 0o700)))
   if (wanted.isFile() && Math.abs(mtimeMs - wanted.mtimeMs) > 0.002)
-    await noLinks.on(target, pinned => utimes(pinned, wanted.atimeMs / 1000, wanted.mtimeMs / 1000))
+    await symlinkSafeFs.on(target, pinned => utimes(pinned, wanted.atimeMs / 1000, wanted.mtimeMs / 1000))
 }
 
 /** All attributes of a folder, in a form that JSON can store. */
@@ -45,7 +49,7 @@ export async function setFolderAttributes(folder: Buffer, [uid, gid, mode, exten
   await replaceExtendedAttributes(
     folder,
     extended.filter(([name]) => copiedNames.test(name))
-  ).catch(unlessForeign)
+  ).catch(ignoreOwnershipError)
   await setFolderMode(folder, mode)
 }
 
@@ -54,9 +58,13 @@ export async function setFolderAttributes(folder: Buffer, [uid, gid, mode, exten
  * (R26).
  * @param live which of the two folders the service uses. Any other folder is a copy
  */
-export async function copyAccess(source: string, target: string, live: 'source' | 'target' | 'neither'): Promise<void> {
+export async function copyFolderPermissions(
+  source: string,
+  target: string,
+  live: 'source' | 'target' | 'neither'
+): Promise<void> {
   const [{ uid, gid, mode }, folder] = [lstatSync(source), Buffer.from(target)]
-  const wanted = extendedAttributesOf(Buffer.from(source))
+  const wanted = loadExtendedAttributes(Buffer.from(source))
   await setFolderOwner(folder, uid, gid)
   const isComplete = (live === 'source' || wanted.has(completeMark)) && maybeCopyTopAttributes(wanted, folder)
   // Keep the folder writable unless this process is root, because only root can move the entries of a write-protected folder.
@@ -66,9 +74,9 @@ export async function copyAccess(source: string, target: string, live: 'source' 
 
 /** Tries to give a folder exactly these attributes, and returns whether that succeeded. */
 function maybeCopyTopAttributes(wanted: ReadonlyMap<string, string>, folder: Buffer): boolean {
-  const present = extendedAttributesOf(folder)
+  const present = loadExtendedAttributes(folder)
   return [...new Set([...wanted.keys(), ...present.keys()])]
-    .filter(name => !namesOfPlace.test(name) && wanted.get(name) !== present.get(name))
+    .filter(name => !folderSpecificNames.test(name) && wanted.get(name) !== present.get(name))
     .map(name => maybeSetAttribute(folder, name, wanted.get(name)))
     .every(Boolean)
 }
@@ -77,7 +85,7 @@ function maybeCopyTopAttributes(wanted: ReadonlyMap<string, string>, folder: Buf
 function maybeSetAttribute(path: Buffer, name: string, value: string | undefined): boolean {
   if (process.platform !== 'linux') return false
   try {
-    if (value === undefined) noLinks.at(path, entry => xattr().removeAttributeSync(entry.toString(), name))
+    if (value === undefined) symlinkSafeFs.at(path, entry => xattr().removeAttributeSync(entry.toString(), name))
     else setExtendedAttributes(path, [[name, value]])
     return true
   } catch {
@@ -95,26 +103,26 @@ async function setFolderOwner(folder: Buffer, uid: number, gid: number): Promise
 async function setFolderMode(folder: Buffer, mode: number): Promise<void> {
   // Skip a needless chmod, because each chmod clears the setgid bit if this process is not in the folder's group.
   if (lstatSync(folder).mode !== mode)
-    await noLinks.on(folder, pinned => chmod(pinned, mode & 0o7777)).catch(unlessForeign)
+    await symlinkSafeFs.on(folder, pinned => chmod(pinned, mode & 0o7777)).catch(ignoreOwnershipError)
 }
 
 /** Sets the user and the group of an entry. If this process may not set the user, it tries the group alone. */
 export async function setOwner(path: Buffer, uid: number, gid: number): Promise<void> {
-  await noLinks
+  await symlinkSafeFs
     .at(path, entry =>
       lchown(entry, uid, gid).catch((error: unknown) => {
-        unlessForeign(error)
+        ignoreOwnershipError(error)
         return lchown(entry, -1, gid)
       })
     )
-    .catch(unlessForeign)
+    .catch(ignoreOwnershipError)
 }
 
 /**
  * Ignores errors that mean that this process may not change an owner, which only root can. The service runs as this process's user, so it
  * can use the copy anyway.
  */
-function unlessForeign(error: unknown): void {
+function ignoreOwnershipError(error: unknown): void {
   if (!['EPERM', 'EINVAL'].includes(errorCodeOf(error))) throw error
 }
 
@@ -122,12 +130,12 @@ function unlessForeign(error: unknown): void {
  * Returns the extended attributes of an entry, with hexadecimal values and with ACLs last. Finds attributes only on Linux, and only if the
  * path is valid UTF-8.
  */
-export function extendedAttributesOf(path: Buffer): Map<string, string> {
+export function loadExtendedAttributes(path: Buffer): Map<string, string> {
   if (process.platform !== 'linux' || !isUtf8(path)) return new Map()
   const { listAttributesSync, getAttributeSync } = xattr()
   try {
     // The library does not follow a link at the end of a path.
-    return noLinks.at(path, entry => {
+    return symlinkSafeFs.at(path, entry => {
       const file = entry.toString()
       const names = listAttributesSync(file).filter(name => copiedNames.test(name))
       return new Map(
@@ -145,19 +153,19 @@ export function extendedAttributesOf(path: Buffer): Map<string, string> {
   }
 }
 
-/** Sets attributes that {@link extendedAttributesOf} has returned. */
+/** Sets attributes that {@link loadExtendedAttributes} has returned. */
 export function setExtendedAttributes(path: Buffer, attributes: Iterable<readonly [string, string]>): void {
   for (const [name, value] of attributes)
-    noLinks.at(path, entry => xattr().setAttributeSync(entry.toString(), name, Buffer.from(value, 'hex')))
+    symlinkSafeFs.at(path, entry => xattr().setAttributeSync(entry.toString(), name, Buffer.from(value, 'hex')))
 }
 
-/** Returns the ACLs of an entry, in the form of {@link extendedAttributesOf}. */
+/** Returns the ACLs of an entry, in the form of {@link loadExtendedAttributes}. */
 export function listAcls(path: Buffer): Array<[string, string]> {
-  return [...extendedAttributesOf(path)].filter(([name]) => name.startsWith('system.'))
+  return [...loadExtendedAttributes(path)].filter(([name]) => name.startsWith('system.'))
 }
 
 /** Returns the reason why a rollback could not restore an entry of the folder `root`, with a remedy. Returns `undefined` if it could. */
-export function whyNotRestorable(path: string | Buffer, stats: Stats, root: Stats): string | undefined {
+export function describeUnrestorableEntry(path: string | Buffer, stats: Stats, root: Stats): string | undefined {
   const isFolder = stats.isDirectory()
   if (isFolder && stats.dev !== root.dev)
     return `${path.toString()} is a mount point, so move its files into the data folder`
@@ -173,12 +181,13 @@ export function whyNotRestorable(path: string | Buffer, stats: Stats, root: Stat
 
 /** Replaces the extended attributes of an entry, and returns whether they differed. If so, the caller must set the mode again. */
 async function replaceExtendedAttributes(target: Buffer, wanted: Iterable<[string, string]>): Promise<boolean> {
-  const present = extendedAttributesOf(target)
+  const present = loadExtendedAttributes(target)
   if ([...wanted].join() === [...present].join()) return false
   // Only a writable entry accepts attributes. An ACL can take that right away, which is why ACLs come last.
-  await noLinks.on(target, pinned => chmod(pinned, 0o700))
+  await symlinkSafeFs.on(target, pinned => chmod(pinned, 0o700))
   try {
-    for (const name of present.keys()) noLinks.at(target, entry => xattr().removeAttributeSync(entry.toString(), name))
+    for (const name of present.keys())
+      symlinkSafeFs.at(target, entry => xattr().removeAttributeSync(entry.toString(), name))
     setExtendedAttributes(target, wanted)
   } catch (cause) {
     const what = `The extended attributes for ${target.toString()} cannot be copied (${messageOf(cause)})`
@@ -191,7 +200,7 @@ async function replaceExtendedAttributes(target: Buffer, wanted: Iterable<[strin
 }
 
 /** Loads the native code now, for a process that will lose the right to read the files of Instar. */
-export function loadNativeCode(): void {
+export function preloadXattrAddon(): void {
   if (process.platform === 'linux') xattr()
 }
 

@@ -5,13 +5,13 @@ import { randomBytes } from 'node:crypto'
 import { existsSync, lstatSync, statSync } from 'node:fs'
 import { dirname, join, relative, resolve } from 'node:path'
 import { errorCodeOf, InstarError, maybeParseJson } from '@instar/core'
-import { isInside, noLinks, replaceFile, scratchSuffix } from '@instar/disk'
+import { isInsideFolder, replaceFileAtomically, scratchSuffix, symlinkSafeFs } from '@instar/disk'
 
 /** The name of the file that records which peer uses a folder that was adopted in place. */
-export const claimName = '.instar-peer'
+export const claimFileName = '.instar-peer'
 
 /** A folder that the operator has chosen for a state's files. Its paths contain no symbolic links. */
-interface Binding {
+interface FolderBinding {
   readonly folder: string
   /** Where the folder's disk was mounted when it was bound. */
   readonly mountPoint: string
@@ -20,7 +20,7 @@ interface Binding {
 }
 
 /** The name of the snapshot folder inside a bound folder. A snapshot folder next to a bound folder has this name as its suffix. */
-export const snapshotsName = '.instar-snapshots'
+export const snapshotsFolderName = '.instar-snapshots'
 
 /** Returns the path of a directory's binding file. No service may have write access to it. */
 export function bindingFileOf(directory: string): string {
@@ -28,37 +28,39 @@ export function bindingFileOf(directory: string): string {
 }
 
 /** Returns the folder to which a state directory is bound. Undefined if the files are inside the directory. @throws InstarError StateDamaged */
-export function findBinding(directory: string): Binding | undefined {
+export function findFolderBinding(directory: string): FolderBinding | undefined {
   const path = bindingFileOf(directory)
   // Ignore binding files in the scratch folder. A rehearsal's copy is never bound, and a host could forge such a file.
   if (dirname(path).endsWith(scratchSuffix) || !existsSync(path)) return undefined
-  const binding = maybeParseJson(noLinks.text(path) ?? '') as Binding | undefined
+  const binding = maybeParseJson(symlinkSafeFs.text(path) ?? '') as FolderBinding | undefined
   if (typeof binding?.folder === 'string') return binding
   throw new InstarError('StateDamaged', `The file ${path} names no folder: restore it from a copy.`)
 }
 
 /** Makes `folder` the data folder of an existing directory. Moves no files, so existing snapshots stay where they are. */
-export async function bind(directory: string, folder: string): Promise<void> {
-  const before = findBinding(directory)
-  const used = storeOf(directory)
+export async function bindDataFolder(directory: string, folder: string): Promise<void> {
+  const before = findFolderBinding(directory)
+  const used = snapshotStoreOf(directory)
   // If the snapshot store was inside the old folder, it has moved with that folder.
   const moved =
-    before !== undefined && isInside(before.folder, used) ? [join(folder, relative(before.folder, used))] : []
-  const kept = [...moved, used].find(each => ['files', 'aside'].some(name => noLinks.list(join(each, name)).length > 0))
+    before !== undefined && isInsideFolder(before.folder, used) ? [join(folder, relative(before.folder, used))] : []
+  const kept = [...moved, used].find(each =>
+    ['files', 'aside'].some(name => symlinkSafeFs.list(join(each, name)).length > 0)
+  )
   const isOnOtherDisk = statSync(folder).dev !== statSync(directory).dev
-  const store = kept ?? (isOnOtherDisk ? await makeStore(folder) : undefined)
-  await writeBinding(directory, folder, store === resolve(directory) ? undefined : store)
+  const store = kept ?? (isOnOtherDisk ? await createSnapshotStore(folder) : undefined)
+  await writeFolderBinding(directory, folder, store === resolve(directory) ? undefined : store)
 }
 
 /** Records a binding durably. */
-export function writeBinding(directory: string, folder: string, store?: string): Promise<void> {
-  const binding: Binding = { folder, mountPoint: mountPointOf(folder), store }
-  return replaceFile(bindingFileOf(directory), `${JSON.stringify(binding)}\n`, 0o600)
+export function writeFolderBinding(directory: string, folder: string, store?: string): Promise<void> {
+  const binding: FolderBinding = { folder, mountPoint: findMountPoint(folder), store }
+  return replaceFileAtomically(bindingFileOf(directory), `${JSON.stringify(binding)}\n`, 0o600)
 }
 
 /** Returns the path that a program gets as `{data}`. @throws InstarError StateDamaged */
 export function dataFolderOf(directory: string): string {
-  const path = findBinding(directory)?.folder ?? resolve(directory, 'data')
+  const path = findFolderBinding(directory)?.folder ?? resolve(directory, 'data')
   if (lstatSync(path, { throwIfNoEntry: false })?.isSymbolicLink() !== true) return path
   throw new InstarError(
     'StateDamaged',
@@ -67,38 +69,38 @@ export function dataFolderOf(directory: string): string {
 }
 
 /** Returns the folder that holds the snapshots, and the data that is set aside. */
-export function storeOf(directory: string): string {
-  return findBinding(directory)?.store ?? resolve(directory)
+export function snapshotStoreOf(directory: string): string {
+  return findFolderBinding(directory)?.store ?? resolve(directory)
 }
 
 /** Lists the folders outside a directory that hold its files. None of them lies inside another. */
-export function boundFolders(directory: string): string[] {
-  const { folder, store } = findBinding(directory) ?? {}
+export function listBoundFolders(directory: string): string[] {
+  const { folder, store } = findFolderBinding(directory) ?? {}
   if (folder === undefined) return []
-  return store === undefined || isInside(folder, store) || !existsSync(store) ? [folder] : [folder, store]
+  return store === undefined || isInsideFolder(folder, store) || !existsSync(store) ? [folder] : [folder, store]
 }
 
 /** Returns the top folder of the file system that holds `path`. */
-export function mountPointOf(path: string): string {
+export function findMountPoint(path: string): string {
   const parent = dirname(path)
-  return parent === path || statSync(parent).dev !== statSync(path).dev ? path : mountPointOf(parent)
+  return parent === path || statSync(parent).dev !== statSync(path).dev ? path : findMountPoint(parent)
 }
 
 /**
  * Creates a snapshot store on a folder's disk, next to the folder if possible. The store gets a random name, so the snapshots of a replaced
  * peer stay untouched.
  */
-async function makeStore(folder: string): Promise<string> {
+async function createSnapshotStore(folder: string): Promise<string> {
   const makeIn = async (parent: string): Promise<string> => {
     const store = join(parent, randomBytes(4).toString('hex'))
-    await noLinks.makeFolder(store)
-    for (const path of [parent, dirname(parent)]) await noLinks.sync(path)
+    await symlinkSafeFs.makeFolder(store)
+    for (const path of [parent, dirname(parent)]) await symlinkSafeFs.sync(path)
     return store
   }
   try {
-    if (mountPointOf(folder) !== folder) return await makeIn(folder + snapshotsName)
+    if (findMountPoint(folder) !== folder) return await makeIn(folder + snapshotsFolderName)
   } catch (error) {
     if (!['EACCES', 'EPERM', 'EROFS'].includes(errorCodeOf(error))) throw error
   }
-  return makeIn(join(folder, snapshotsName))
+  return makeIn(join(folder, snapshotsFolderName))
 }

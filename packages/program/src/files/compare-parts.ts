@@ -4,7 +4,7 @@ import { read, readSync, write, writeSync } from 'node:fs'
 import { promisify } from 'node:util'
 
 /** The job of making one open file equal to another of the same size. Several threads can share this job. */
-export interface Comparison {
+export interface FileComparisonJob {
   readonly source: number
   readonly target: number
   readonly size: number
@@ -18,7 +18,7 @@ export interface Comparison {
 
 type Transfer = (file: number, buffer: Buffer, start: number, length: number, at: number) => number | Promise<number>
 
-interface Access {
+interface FileAccessMode {
   readonly chunkBytes: number
   readonly read: Transfer
   readonly write: Transfer
@@ -27,22 +27,22 @@ interface Access {
 const partBytes = 1024 * 1024
 const [readLater, writeLater] = [promisify(read), promisify(write)]
 /** Synchronous I/O, with chunks small enough that two stay in the CPU cache until they are compared. */
-const urgent: Access = { chunkBytes: 256 * 1024, read: readSync, write: writeSync }
-const patient: Access = {
+const syncAccess: FileAccessMode = { chunkBytes: 256 * 1024, read: readSync, write: writeSync }
+const asyncAccess: FileAccessMode = {
   chunkBytes: partBytes,
-  read: async (...words) => (await readLater(...words)).bytesRead,
-  write: async (...words) => (await writeLater(...words)).bytesWritten
+  read: async (...args) => (await readLater(...args)).bytesRead,
+  write: async (...args) => (await writeLater(...args)).bytesWritten
 }
 
 /**
  * Compares the files in parts of 1 MiB, and overwrites the target's blocks that differ. Returns whether it has written any.
  * @param between runs between two parts, and receives whether the last part was written to
  */
-export async function compareParts(
-  { source, target, size, isEmpty, isUrgent, begun }: Comparison,
+export async function writeDifferingBlocks(
+  { source, target, size, isEmpty, isUrgent, begun }: FileComparisonJob,
   between?: (isWritten: boolean) => Promise<void>
 ): Promise<boolean> {
-  const { chunkBytes, read, write } = isUrgent ? urgent : patient
+  const { chunkBytes, read, write } = isUrgent ? syncAccess : asyncAccess
   const [wanted, present] = [Buffer.allocUnsafe(Math.min(size, chunkBytes)), Buffer.alloc(Math.min(size, chunkBytes))]
   // Any difference rewrites a whole block. A new file gets larger blocks, because small holes would fragment it.
   const blockBytes = isEmpty ? 64 * 1024 : 4096
@@ -60,7 +60,7 @@ export async function compareParts(
       const count = Math.min(...(await Promise.all(reads)))
       // The running service has shortened the file. The next round notices that change.
       if (count === 0) return writes > 0
-      for (const range of differingRanges(wanted.subarray(0, count), present.subarray(0, count), blockBytes))
+      for (const range of listDifferingRanges(wanted.subarray(0, count), present.subarray(0, count), blockBytes))
         for (let done = range.start; done < range.end; writes++)
           done += await write(target, wanted, done, range.end - done, at + done)
       at += count
@@ -71,12 +71,12 @@ export async function compareParts(
 }
 
 /** Makes all threads stop after their current part. */
-export function skipRest({ begun, size }: Comparison): void {
+export function cancelFileComparison({ begun, size }: FileComparisonJob): void {
   Atomics.store(begun, 0, Math.ceil(size / partBytes))
 }
 
 /** Lists the runs of blocks in which two buffers of one length differ. */
-function differingRanges(a: Buffer, b: Buffer, blockBytes: number): Array<{ start: number; end: number }> {
+function listDifferingRanges(a: Buffer, b: Buffer, blockBytes: number): Array<{ start: number; end: number }> {
   const ranges: Array<{ start: number; end: number }> = []
   if (a.equals(b)) return ranges
   for (let start = 0; start < a.length; start += blockBytes) {

@@ -2,10 +2,10 @@
 // work alone, and gets the same error.
 
 import { parentPort } from 'node:worker_threads'
-import { compareParts, type Comparison } from './compare-parts.js'
+import { type FileComparisonJob, writeDifferingBlocks } from './compare-parts.js'
 
-parentPort?.on('message', (comparison: Comparison) => {
-  void compareParts(comparison)
+parentPort?.on('message', (comparison: FileComparisonJob) => {
+  void writeDifferingBlocks(comparison)
     .catch(() => 'failed')
     .then(result => parentPort?.postMessage(result))
 })

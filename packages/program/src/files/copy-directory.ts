@@ -1,7 +1,7 @@
 // Copies a directory in rounds, so that its service can keep running until the last round. Each round copies only what has changed.
 // scan-directory.ts finds those changes, and explains the form of the paths.
 //
-// The service can replace any entry by a link at any time. So all access goes through `noLinks`.
+// The service can replace any entry by a link at any time. So all access goes through `symlinkSafeFs`.
 
 import { randomBytes } from 'node:crypto'
 import { linkSync, lstatSync } from 'node:fs'
@@ -9,13 +9,21 @@ import { chmod, link, mkdir, symlink } from 'node:fs/promises'
 import { dirname, resolve } from 'node:path'
 import { setImmediate as nextTurn } from 'node:timers/promises'
 import { errorCodeOf } from '@instar/core'
-import { fileHelper, maybeSyncFileSystem, noLinks, spareBytes, type FileHelper } from '@instar/disk'
-import { copyAccess, copyAttributes } from './attributes.js'
-import { assertRoomFor, chunkBytes, copyContents } from './copy-file.js'
+import { computeDiskReserveBytes, fileHelper, maybeSyncFileSystem, symlinkSafeFs, type FileHelper } from '@instar/disk'
+import { copyFileAttributes, copyFolderPermissions } from './attributes.js'
+import { assertDiskSpaceForCopy, copyFileContents, largeFileBytes } from './copy-file.js'
 import { isWhiteout, makeWhiteout } from './roots.js'
-import { DirectoryScan, fromText, isReplaced, toBytes, unsure, type Entry, type OpenFiles } from './scan-directory.js'
-import { fingerprintOf, type SnapshotBase } from './snapshot-base.js'
-import type { CompareThreads } from './write-differences.js'
+import {
+  DirectoryScan,
+  isEntryReplacedError,
+  latin1PathToBuffer,
+  toLatin1Path,
+  unsureMark,
+  type OpenInodeLookup,
+  type ScannedEntry
+} from './scan-directory.js'
+import { computeFileFingerprint, type SnapshotBase } from './snapshot-base.js'
+import type { CompareThreadPool } from './write-differences.js'
 
 export interface DirectoryCopyInit {
   readonly from: string
@@ -39,30 +47,32 @@ export interface DirectoryCopyInit {
   /** Whether each round syncs its result to the disk, and that of all earlier rounds. */
   readonly isDurable?: boolean
   /** Lists the files that the service has open. Without it, the rounds compare the contents of all files that have changed in the last seconds. */
-  readonly openFiles?: OpenFiles | undefined
-  readonly threads?: CompareThreads | undefined
+  readonly openFiles?: OpenInodeLookup | undefined
+  readonly threads?: CompareThreadPool | undefined
   /** Receives the size of the copy after each part of the work. */
   readonly onProgress?: ((bytes: number) => void) | undefined
 }
 
 /** The size of a copy, and the duration of its last round. */
-export interface CopiedRounds {
+export interface DirectoryCopyResult {
   readonly files: number
   readonly bytes: number
   readonly lastRoundMs: number
 }
 
 const roundsMax = 8
-const briefMs = 10
-const filesAtOnce = 8
-const linksAtOnce = 32
+const quickRoundMs = 10
+const fileConcurrency = 8
+const linkConcurrency = 32
 const singleSyncsMax = 2000
 const flushEveryMs = 200
 /**
  * Frees a copy's memory in the helper process once this object is garbage-collected. Errors are ignored, because they mean that the helper
  * has exited.
  */
-const unused = new FinalizationRegistry(id => void fileHelper?.call('forgetCopy', id).catch(() => undefined))
+const helperCopyFinalizer = new FinalizationRegistry(
+  id => void fileHelper?.call('forgetCopy', id).catch(() => undefined)
+)
 
 /** Copies a directory in rounds, with its contents, hard links and attributes. Sockets and pipes are left out, because they hold no data. */
 export class DirectoryCopy {
@@ -83,51 +93,52 @@ export class DirectoryCopy {
   readonly #to: string
   readonly #helper = fileHelper
   #idInHelper: string | undefined
-  #locked: readonly Entry[] = []
+  #locked: readonly ScannedEntry[] = []
   /** Whether all early flushes have succeeded. Linux reports a write error to only one flush, so the result must be remembered. */
   #flushed = Promise.resolve(true)
   #flushAtMs = Infinity
   #isLast = false
-  #lacksRoom = false
+  #lacksSpace = false
 
   constructor(init: DirectoryCopyInit) {
     this.#init = init
-    this.#from = fromText(resolve(init.from))
-    this.#to = fromText(resolve(init.to))
+    this.#from = toLatin1Path(resolve(init.from))
+    this.#to = toLatin1Path(resolve(init.to))
     this.#scan = new DirectoryScan({
       from: this.#from,
       reserved: init.reserved,
       isLive: init.isLive === true,
       openFiles: async () => this.#init.openFiles?.(),
-      rest: () => this.#rest(),
+      rest: () => this.#yieldToEventLoop(),
       onError: error => this.#assertReplaced(error)
     })
   }
 
   /** Copies while the service runs, until the rounds stop getting shorter. `finish` should then take as long as the last round. */
-  async catchUp(changes?: Partial<DirectoryCopyInit>): Promise<CopiedRounds> {
+  async catchUp(changes?: Partial<DirectoryCopyInit>): Promise<DirectoryCopyResult> {
     this.#init = { ...this.#init, ...changes }
     if (this.#helper) return this.#continueIn(this.#helper, 'catchUp')
     const rounds = this.#init.isLive === true && this.#init.isSuspended !== true ? roundsMax : 1
     for (let round = 1, beforeMs = Infinity; ; round++) {
       const { isQuiet, ...done } = await this.#round()
-      if (round === rounds || isQuiet || done.lastRoundMs < briefMs || done.lastRoundMs > 0.7 * beforeMs) return done
+      if (round === rounds || isQuiet || done.lastRoundMs < quickRoundMs || done.lastRoundMs > 0.7 * beforeMs)
+        return done
       beforeMs = done.lastRoundMs
     }
   }
 
   /** Runs the last round. No process may change the files meanwhile. */
-  async finish(changes?: Partial<DirectoryCopyInit>): Promise<CopiedRounds> {
+  async finish(changes?: Partial<DirectoryCopyInit>): Promise<DirectoryCopyResult> {
     this.#init = { ...this.#init, ...changes }
     if (this.#helper) return this.#continueIn(this.#helper, 'finish')
     this.#isLast = true
-    await copyAccess(this.#init.from, this.#init.to, 'source')
+    await copyFolderPermissions(this.#init.from, this.#init.to, 'source')
     return this.#round()
   }
 
-  #continueIn(helper: FileHelper, step: 'catchUp' | 'finish'): Promise<CopiedRounds> {
+  #continueIn(helper: FileHelper, step: 'catchUp' | 'finish'): Promise<DirectoryCopyResult> {
     const isFirst = this.#idInHelper === undefined
-    if (isFirst) unused.register(this, (this.#idInHelper = randomBytes(8).toString('hex')))
+    if (isFirst) helperCopyFinalizer.register(this, (this.#idInHelper = randomBytes(8).toString('hex')))
     return helper.call('continueCopy', this.#idInHelper, this.#init, step, isFirst)
   }
 
@@ -137,51 +148,52 @@ export class DirectoryCopy {
     await this.#setLockedModes(0o700)
     const gone: string[] = []
     this.#marks.forEach((mark, path) => found.get(path)?.mark[0] === mark[0] || gone.push(path))
-    for (const path of gone) this.#forget(path)
-    const { changed, hardLinks, locked, size } = this.#sort(found.values())
-    const update = (entry: Entry): Promise<void> => this.#update(entry)
-    const { inPlace = [], folders = [], others = [] } = Object.groupBy(changed, each => this.#turnOf(each))
+    for (const path of gone) this.#dropEntry(path)
+    const { changed, hardLinks, locked, size } = this.#classifyEntries(found.values())
+    const update = (entry: ScannedEntry): Promise<void> => this.#update(entry)
+    const { inPlace = [], folders = [], others = [] } = Object.groupBy(changed, each => this.#batchOf(each))
     // Delete and update concurrently. A database deletes its log when it stops, and the disk can free those blocks while the database file
     // is compared.
-    await allEnded([this.#remove(gone.reverse()), this.#each(inPlace, 1, update)])
-    await this.#each(folders, 1, update)
-    const copied = await this.#fit(await this.#share(others, this.#init.base))
+    await awaitAllBeforeThrowing([this.#remove(gone.reverse()), this.#runInBatches(inPlace, 1, update)])
+    await this.#runInBatches(folders, 1, update)
+    const copied = await this.#fitOnDisk(await this.#linkToBase(others, this.#init.base))
     const { small = [], large = [] } = Object.groupBy(copied, each =>
-      each.stats.size > chunkBytes ? 'large' : 'small'
+      each.stats.size > largeFileBytes ? 'large' : 'small'
     )
     const { flushesEarly, isSuspended } = this.#init
     if (flushesEarly && !isSuspended && !this.#isLast) this.#flushAtMs = performance.now() + flushEveryMs
-    await this.#each(large, 1, update)
-    await this.#each(small, filesAtOnce, update)
+    await this.#runInBatches(large, 1, update)
+    await this.#runInBatches(small, fileConcurrency, update)
     await this.#flushed
     this.#flushAtMs = Infinity
-    await this.#each(hardLinks, filesAtOnce, entry => this.#link(entry))
+    await this.#runInBatches(hardLinks, fileConcurrency, entry => this.#link(entry))
     this.#locked = this.#isLast || this.#init.isSuspended === true ? locked : []
     await this.#setLockedModes(0)
     const isQuiet = this.#writes === writesBefore && (this.#init.isDurable !== true || this.#unsynced.size === 0)
     if (this.#init.isDurable === true) await this.#sync()
     this.#bytes = size.bytes
-    await this.#rest()
+    await this.#yieldToEventLoop()
     return { ...size, isQuiet, lastRoundMs: performance.now() - begun }
   }
 
   async #setLockedModes(added: number): Promise<void> {
     for (const { path, stats } of this.#locked)
-      await noLinks.on(this.#target(path), folder => chmod(folder, (stats.mode & 0o7777) | added))
+      await symlinkSafeFs.on(this.#target(path), folder => chmod(folder, (stats.mode & 0o7777) | added))
   }
 
   /** Returns the entries to copy. If they do not fit on the disk, it shares files with the fallback base. @throws InstarError DiskFull */
-  async #fit(entries: readonly Entry[]): Promise<readonly Entry[]> {
+  async #fitOnDisk(entries: readonly ScannedEntry[]): Promise<readonly ScannedEntry[]> {
     const { from, to, leavesRoom, fallbackBase } = this.#init
-    const rest = this.#lacksRoom ? await this.#share(entries, fallbackBase) : entries
-    const added = rest.filter(each => !this.#isOwn(each.path))
+    const rest = this.#lacksSpace ? await this.#linkToBase(entries, fallbackBase) : entries
+    const added = rest.filter(each => !this.#isUnsharedEntry(each.path))
     try {
-      if (leavesRoom === true && !this.#isLast) await assertRoomFor(added, from, to, await spareBytes(to))
+      if (leavesRoom === true && !this.#isLast)
+        await assertDiskSpaceForCopy(added, from, to, await computeDiskReserveBytes(to))
       return rest
     } catch (thrown) {
-      if (this.#lacksRoom || errorCodeOf(thrown) !== 'DiskFull') throw thrown
-      this.#lacksRoom = true
-      return this.#fit(rest)
+      if (this.#lacksSpace || errorCodeOf(thrown) !== 'DiskFull') throw thrown
+      this.#lacksSpace = true
+      return this.#fitOnDisk(rest)
     }
   }
 
@@ -190,26 +202,31 @@ export class DirectoryCopy {
     // Never sync the whole file system in the last round, because paused callers would then wait for the writes of other programs.
     const isWhole = !this.#isLast && paths.length > singleSyncsMax && (await this.#flushed)
     if (!isWhole || !(await maybeSyncFileSystem(this.#init.to)))
-      await this.#each(paths, filesAtOnce, path => noLinks.sync(this.#target(path)))
+      await this.#runInBatches(paths, fileConcurrency, path => symlinkSafeFs.sync(this.#target(path)))
     this.#unsynced.clear()
   }
 
   /** Hard-links the files that are unchanged in the base snapshot. Returns the other entries. */
-  async #share(entries: readonly Entry[], base: SnapshotBase | undefined): Promise<readonly Entry[]> {
+  async #linkToBase(
+    entries: readonly ScannedEntry[],
+    base: SnapshotBase | undefined
+  ): Promise<readonly ScannedEntry[]> {
     if (base === undefined) return entries
     // Do not share large open files. A database may write to its file when it stops, and callers would then wait for a complete copy of it.
-    const isBusy = ({ stats }: Entry): boolean => stats.size > chunkBytes && this.#scan.open?.has(stats.ino) === true
-    const wanted = entries.filter(each => each.stats.isFile() && !this.#isOwn(each.path) && !isBusy(each))
+    const isBusy = ({ stats }: ScannedEntry): boolean =>
+      stats.size > largeFileBytes && this.#scan.open?.has(stats.ino) === true
+    const wanted = entries.filter(each => each.stats.isFile() && !this.#isUnsharedEntry(each.path) && !isBusy(each))
     const rest = new Set(entries)
     for (const [folder, files] of Map.groupBy(wanted, ({ path }) => path.slice(0, path.lastIndexOf('/')))) {
       const shareAll = (from: string, to: string) =>
-        this.#each(files, linksAtOnce, async entry => {
+        this.#runInBatches(files, linkConcurrency, async entry => {
           const name = entry.path.slice(folder.length)
-          if (await this.#isLinked(entry, base, toBytes(from + name), toBytes(to + name))) rest.delete(entry)
+          if (await this.#maybeLinkFile(entry, base, latin1PathToBuffer(from + name), latin1PathToBuffer(to + name)))
+            rest.delete(entry)
         })
       try {
-        await noLinks.on(toBytes(base.path + folder), from =>
-          noLinks.on(this.#target(folder), to => shareAll(from.toString('latin1'), to.toString('latin1')))
+        await symlinkSafeFs.on(latin1PathToBuffer(base.path + folder), from =>
+          symlinkSafeFs.on(this.#target(folder), to => shareAll(from.toString('latin1'), to.toString('latin1')))
         )
       } catch {
         // The base lacks this folder, or the file system has no hard links. The copy reports any other problem.
@@ -219,14 +236,14 @@ export class DirectoryCopy {
     return [...rest]
   }
 
-  async #isLinked(entry: Entry, base: SnapshotBase, existing: Buffer, target: Buffer): Promise<boolean> {
+  async #maybeLinkFile(entry: ScannedEntry, base: SnapshotBase, existing: Buffer, target: Buffer): Promise<boolean> {
     const [{ path, stats }, kept] = [entry, lstatSync(existing, { throwIfNoEntry: false })]
-    const [fingerprint, isNew] = [fingerprintOf(entry), !this.#shared.has(path)]
+    const [fingerprint, isNew] = [computeFileFingerprint(entry), !this.#shared.has(path)]
     if (kept === undefined || (isNew && base.isSetAside(entry, kept))) return false
-    if (!base.knows(fingerprint, stats, kept)) {
-      if (stats.size !== kept.size || (isNew && base.hasOtherNames(entry, kept))) return false
+    if (!base.isEqualByFingerprint(fingerprint, stats, kept)) {
+      if (stats.size !== kept.size || (isNew && base.hasUnknownHardLinks(entry, kept))) return false
       await this.#flush(entry)
-      if (!(await base.equals(entry, this.#source(path), kept, () => this.#rest()))) return false
+      if (!(await base.equals(entry, this.#source(path), kept, () => this.#yieldToEventLoop()))) return false
       if (isNew) this.#unsynced.add(path)
     }
     // Never link two separate files of the data to the same inode.
@@ -235,13 +252,13 @@ export class DirectoryCopy {
     if (isNew) this.#writes++
     this.#shared.set(path, kept.ino)
     this.#sharedInodes.add(kept.ino)
-    this.#note(entry, fingerprint)
+    this.#recordEntry(entry, fingerprint)
     return true
   }
 
   /** Finds the entries that need work, in one pass. `locked` lists the directories on which their owner lacks full permissions. */
-  #sort(entries: Iterable<Entry>) {
-    const [changed, hardLinks, locked]: [Entry[], Entry[], Entry[]] = [[], [], []]
+  #classifyEntries(entries: Iterable<ScannedEntry>) {
+    const [changed, hardLinks, locked]: [ScannedEntry[], ScannedEntry[], ScannedEntry[]] = [[], [], []]
     const size = { files: 0, bytes: 0 }
     for (const entry of entries) {
       const { path, stats, mark } = entry
@@ -249,7 +266,7 @@ export class DirectoryCopy {
         hardLinks.push(entry)
         continue
       }
-      if (mark === unsure || mark !== this.#marks.get(path)) changed.push(entry)
+      if (mark === unsureMark || mark !== this.#marks.get(path)) changed.push(entry)
       if (mark[0] !== 'd') {
         size.files++
         size.bytes += Math.min(stats.size, stats.blocks * 512)
@@ -262,100 +279,102 @@ export class DirectoryCopy {
    * Assigns an entry to a batch. Directories are created before their contents. A large file that the copy already has is updated in place,
    * and so can go first.
    */
-  #turnOf({ path, stats }: Entry): 'inPlace' | 'folders' | 'others' {
+  #batchOf({ path, stats }: ScannedEntry): 'inPlace' | 'folders' | 'others' {
     if (stats.isDirectory()) return 'folders'
-    return stats.size > chunkBytes && this.#isOwn(path) ? 'inPlace' : 'others'
+    return stats.size > largeFileBytes && this.#isUnsharedEntry(path) ? 'inPlace' : 'others'
   }
 
   /** Whether the copy has this entry and may change it, because it is not shared with the base snapshot. */
-  #isOwn(path: string): boolean {
+  #isUnsharedEntry(path: string): boolean {
     return this.#marks.has(path) && !this.#shared.has(path)
   }
 
-  #note(entry: Entry, fingerprint?: number): void {
+  #recordEntry(entry: ScannedEntry, fingerprint?: number): void {
     const { path, stats, mark, isFinal } = entry
     if (!this.#marks.has(path)) this.#unsynced.add(dirname(path))
     if (!this.#marks.has(path) && stats.isFile()) this.#bytes += stats.size
     this.#marks.set(path, mark)
-    if (isFinal === true && stats.isFile()) this.fingerprints.set(path, fingerprint ?? fingerprintOf(entry))
+    if (isFinal === true && stats.isFile()) this.fingerprints.set(path, fingerprint ?? computeFileFingerprint(entry))
     else this.fingerprints.delete(path)
   }
 
-  #forget(path: string): void {
+  #dropEntry(path: string): void {
     for (const each of [this.#marks, this.#shared, this.fingerprints]) each.delete(path)
     this.#unsynced.add(dirname(path))
   }
 
   async #remove(paths: readonly string[]): Promise<void> {
-    for (const path of paths) await noLinks.remove(this.#target(path))
+    for (const path of paths) await symlinkSafeFs.remove(this.#target(path))
   }
 
   /** Brings one entry of the copy up to date. */
-  async #update(entry: Entry): Promise<void> {
+  async #update(entry: ScannedEntry): Promise<void> {
     const { path, stats, mark } = entry
     const target = this.#target(path)
     // Never change a shared file in place, because the base snapshot would change too.
-    if (this.#shared.has(path)) await noLinks.remove(target).then(() => this.#forget(path))
+    if (this.#shared.has(path)) await symlinkSafeFs.remove(target).then(() => this.#dropEntry(path))
     const isNew = !this.#marks.has(path)
     let isWritten = true
     try {
       if (stats.isFile()) isWritten = await this.#copyFile(entry, isNew)
       else if (stats.isSymbolicLink()) {
-        await noLinks.remove(target)
-        await noLinks.at(target, name => symlink(toBytes(mark.slice(mark.indexOf(' ') + 1)), name))
+        await symlinkSafeFs.remove(target)
+        await symlinkSafeFs.at(target, name => symlink(latin1PathToBuffer(mark.slice(mark.indexOf(' ') + 1)), name))
       } else if (isWhiteout(stats)) await makeWhiteout(target)
-      else if (isNew) await noLinks.at(target, name => mkdir(name, 0o700))
+      else if (isNew) await symlinkSafeFs.at(target, name => mkdir(name, 0o700))
     } catch (error) {
       this.#assertReplaced(error)
-      this.#forget(path)
-      return noLinks.remove(target)
+      this.#dropEntry(path)
+      return symlinkSafeFs.remove(target)
     }
-    if (!isWhiteout(stats)) await copyAttributes(this.#source(path), stats, target)
-    this.#note(entry)
+    if (!isWhiteout(stats)) await copyFileAttributes(this.#source(path), stats, target)
+    this.#recordEntry(entry)
     if (isWritten) this.#writes++
     if (isWritten && (stats.isFile() || stats.isDirectory())) this.#unsynced.add(path)
     // A small file is overwritten in place, so its directory does not change.
-    if (isWritten && (!stats.isFile() || stats.size > chunkBytes)) this.#unsynced.add(dirname(path))
+    if (isWritten && (!stats.isFile() || stats.size > largeFileBytes)) this.#unsynced.add(dirname(path))
   }
 
   /** Creates an entry as a hard link to the file whose path is in the entry's mark. */
-  async #link({ path, mark }: Entry): Promise<void> {
+  async #link({ path, mark }: ScannedEntry): Promise<void> {
     const [first, target] = [this.#target(mark.slice(1)), this.#target(path)]
     const [wanted, present] = [first, target].map(each => lstatSync(each, { bigint: true, throwIfNoEntry: false })?.ino)
     // The first name is missing if the running service has just deleted it. The next round notices that change.
     if (wanted === undefined || wanted === present) return
-    await noLinks.remove(target)
-    await noLinks.at(first, existing => noLinks.at(target, name => link(existing, name)))
+    await symlinkSafeFs.remove(target)
+    await symlinkSafeFs.at(first, existing => symlinkSafeFs.at(target, name => link(existing, name)))
     this.#marks.set(path, mark)
     this.#unsynced.add(dirname(path))
   }
 
-  async #copyFile(entry: Entry, isNew: boolean): Promise<boolean> {
+  async #copyFile(entry: ScannedEntry, isNew: boolean): Promise<boolean> {
     const { isDurable = false, isSuspended = false, threads } = this.#init
     const isUrgent = (this.#isLast || isSuspended) && this.#scan.hasGoodTimes
-    const how = { isNew, isUrgent, isDurable, threads, rest: () => this.#rest() }
+    const how = { isNew, isUrgent, isDurable, threads, rest: () => this.#yieldToEventLoop() }
     await this.#flush(entry)
-    return noLinks.on(this.#source(entry.path), file => copyContents(file, entry.stats, this.#target(entry.path), how))
+    return symlinkSafeFs.on(this.#source(entry.path), file =>
+      copyFileContents(file, entry.stats, this.#target(entry.path), how)
+    )
   }
 
   /** Flushes a source file that may be open, if a later round relies on its mark to detect changes. */
-  async #flush({ path, mark, mayBeOpen }: Entry): Promise<void> {
-    if (mayBeOpen === true && mark !== unsure && !this.#isLast) await noLinks.sync(this.#source(path))
+  async #flush({ path, mark, mayBeOpen }: ScannedEntry): Promise<void> {
+    if (mayBeOpen === true && mark !== unsureMark && !this.#isLast) await symlinkSafeFs.sync(this.#source(path))
   }
 
   /** Rethrows an error, unless the running service has just deleted or replaced the entry. The next round notices that change. */
   #assertReplaced(error: unknown): void {
-    if (this.#isLast || !isReplaced(error)) throw error
+    if (this.#isLast || !isEntryReplacedError(error)) throw error
   }
 
-  async #each<T>(items: readonly T[], atOnce: number, work: (item: T) => Promise<void>): Promise<void> {
+  async #runInBatches<T>(items: readonly T[], atOnce: number, work: (item: T) => Promise<void>): Promise<void> {
     for (let at = 0; at < items.length; at += atOnce) {
-      await allEnded(items.slice(at, at + atOnce).map(work))
-      await this.#rest()
+      await awaitAllBeforeThrowing(items.slice(at, at + atOnce).map(work))
+      await this.#yieldToEventLoop()
     }
   }
 
-  async #rest(): Promise<void> {
+  async #yieldToEventLoop(): Promise<void> {
     const { signal, onProgress } = this.#init
     onProgress?.(this.#bytes)
     if (performance.now() > this.#flushAtMs) this.#flushed = this.#flushDisk(this.#flushed)
@@ -371,16 +390,16 @@ export class DirectoryCopy {
   }
 
   #source(path: string): Buffer {
-    return toBytes(this.#from + path)
+    return latin1PathToBuffer(this.#from + path)
   }
 
   #target(path: string): Buffer {
-    return toBytes(path === '/' ? this.#to : this.#to + path)
+    return latin1PathToBuffer(path === '/' ? this.#to : this.#to + path)
   }
 }
 
 /** Waits for all writes before it throws the first error, because the caller then deletes the copy. */
-async function allEnded(running: ReadonlyArray<Promise<void>>): Promise<void> {
+async function awaitAllBeforeThrowing(running: ReadonlyArray<Promise<void>>): Promise<void> {
   await Promise.allSettled(running)
   await Promise.all(running)
 }

@@ -4,19 +4,26 @@
 import { accessSync, constants, existsSync, lstatSync } from 'node:fs'
 import { chmod, lstat, mkdir, readdir } from 'node:fs/promises'
 import { basename, dirname, join } from 'node:path'
-import { errorCodeOf, InstarError, invariant, unlessMissing } from '@instar/core'
-import { fileHelper, noLinks } from '@instar/disk'
-import { claimName, dataFolderOf, findBinding, mountPointOf, snapshotsName, storeOf } from './binding.js'
+import { errorCodeOf, ignoreMissingFile, InstarError, invariant } from '@instar/core'
+import { fileHelper, symlinkSafeFs } from '@instar/disk'
+import {
+  claimFileName,
+  dataFolderOf,
+  findFolderBinding,
+  findMountPoint,
+  snapshotsFolderName,
+  snapshotStoreOf
+} from './binding.js'
 
-const folder = 'files'
+const filesFolder = 'files'
 const ownerOnly = 0o700
 const occupantFolder = 'occupant'
 
 /** The folder in a state directory that holds, for each old state, the list of its parts, such as volumes and databases. */
-export const partsFolder = 'parts'
+export const partListsFolder = 'parts'
 
 /** The state whose files are in the data folder (`at`), or are being moved `in` or `out`. After `gone`, the data folder is empty. */
-export interface Occupant {
+export interface DataFolderOccupant {
   /** The phases `gather` and `place` belong to swap-differences.ts. */
   readonly phase: 'in' | 'at' | 'out' | 'gone' | 'gather' | 'place'
   readonly space: string
@@ -25,10 +32,10 @@ export interface Occupant {
 }
 
 /** The entries at the top of an operator's folder that do not belong to the service. They are never copied, moved or deleted. */
-export const reservedNames: readonly string[] = ['lost+found', claimName, snapshotsName]
+export const reservedNames: readonly string[] = ['lost+found', claimFileName, snapshotsFolderName]
 
 /** Whether an entry at the top of an operator's folder belongs to the service. */
-export function isOfService(name: string): boolean {
+export function isServiceEntry(name: string): boolean {
   return !reservedNames.includes(name)
 }
 
@@ -37,13 +44,13 @@ export function isOfService(name: string): boolean {
  * other folder the service may use those names too (R26).
  */
 export function listReservedNames(directory: string): readonly string[] {
-  if (findBinding(directory) !== undefined) return reservedNames
+  if (findFolderBinding(directory) !== undefined) return reservedNames
   const data = dataFolderOf(directory)
-  return existsSync(data) && mountPointOf(data) === data ? ['lost+found'] : []
+  return existsSync(data) && findMountPoint(data) === data ? ['lost+found'] : []
 }
 
 /** Whether the peer's user lacks the permission to list a folder. */
-export function isClosed(path: string | Buffer): boolean {
+export function isFolderUnreadable(path: string | Buffer): boolean {
   try {
     accessSync(path, constants.R_OK | constants.X_OK)
     return false
@@ -56,70 +63,70 @@ export function isClosed(path: string | Buffer): boolean {
 export function isDataFolderUnused(stateDirectory: string): boolean {
   const reserved = listReservedNames(stateDirectory)
   return (
-    findBinding(stateDirectory) === undefined &&
-    noLinks.list(dataFolderOf(stateDirectory)).every(name => reserved.includes(name))
+    findFolderBinding(stateDirectory) === undefined &&
+    symlinkSafeFs.list(dataFolderOf(stateDirectory)).every(name => reserved.includes(name))
   )
 }
 
 /** Returns the occupant of the data folder, or `undefined` if there is none. */
-export function findOccupant(stateDirectory: string): Occupant | undefined {
-  const [name = ''] = noLinks.list(join(stateDirectory, occupantFolder))
+export function findOccupant(stateDirectory: string): DataFolderOccupant | undefined {
+  const [name = ''] = symlinkSafeFs.list(join(stateDirectory, occupantFolder))
   const [, phase, space, move] =
     /^(in|at|out|gather|place)\.([0-9a-z]+(?:\.[0-9a-z]+)*)(?:-([0-9a-f]+))?$/.exec(name) ?? []
-  return space === undefined ? undefined : { phase: phase as Occupant['phase'], space, move }
+  return space === undefined ? undefined : { phase: phase as DataFolderOccupant['phase'], space, move }
 }
 
 /** Durably records which state is in the data folder, as the name of an empty file. Renaming that file is atomic, and works on a full disk. */
-export async function setOccupant(stateDirectory: string, { phase, space, move }: Occupant): Promise<void> {
+export async function setOccupant(stateDirectory: string, { phase, space, move }: DataFolderOccupant): Promise<void> {
   const record = join(stateDirectory, occupantFolder)
   const path = join(
     record,
-    `${phase}.${basename(directoryOf(stateDirectory, space))}${move === undefined ? '' : `-${move}`}`
+    `${phase}.${basename(snapshotPathOf(stateDirectory, space))}${move === undefined ? '' : `-${move}`}`
   )
-  await noLinks.makeFolder(record)
-  const [before] = noLinks.list(record)
-  await (before === undefined ? noLinks.create(path) : noLinks.rename(join(record, before), path))
-  await noLinks.sync(record)
-  if (before === undefined) await noLinks.sync(stateDirectory)
+  await symlinkSafeFs.makeFolder(record)
+  const [before] = symlinkSafeFs.list(record)
+  await (before === undefined ? symlinkSafeFs.create(path) : symlinkSafeFs.rename(join(record, before), path))
+  await symlinkSafeFs.sync(record)
+  if (before === undefined) await symlinkSafeFs.sync(stateDirectory)
 }
 
 /** Records that all files of a state have arrived in the data folder. */
-export async function settleOccupant(stateDirectory: string, space: string): Promise<void> {
-  const parts = partsFileOf(stateDirectory, space)
-  if (existsSync(parts)) await noLinks.remove(parts).then(() => noLinks.sync(dirname(parts)))
+export async function recordMoveComplete(stateDirectory: string, space: string): Promise<void> {
+  const parts = partListPathOf(stateDirectory, space)
+  if (existsSync(parts)) await symlinkSafeFs.remove(parts).then(() => symlinkSafeFs.sync(dirname(parts)))
   await setOccupant(stateDirectory, { phase: 'at', space })
 }
 
 /** Returns the path of a state's files while they are not in the data folder. Validates the state's name to prevent path traversal. */
-export function directoryOf(stateDirectory: string, space: string): string {
+export function snapshotPathOf(stateDirectory: string, space: string): string {
   invariant(/^[0-9a-z]+(\.[0-9a-z]+)*$/.test(space), `the space name ${space} is not a valid directory name`)
-  return join(storeOf(stateDirectory), folder, space)
+  return join(snapshotStoreOf(stateDirectory), filesFolder, space)
 }
 
 /** Returns the path of the file that lists the parts of a program's state. Only a state that is out of use has such a file. */
-export function partsFileOf(stateDirectory: string, space: string): string {
-  return join(stateDirectory, partsFolder, basename(directoryOf(stateDirectory, space)))
+export function partListPathOf(stateDirectory: string, space: string): string {
+  return join(stateDirectory, partListsFolder, basename(snapshotPathOf(stateDirectory, space)))
 }
 
 /** Creates an empty state directory with owner-only access, and returns its path. Throws if the directory exists. */
-export async function makeDirectory(stateDirectory: string, space: string): Promise<string> {
-  const path = directoryOf(stateDirectory, space)
-  await noLinks.makeFolder(dirname(path))
-  await noLinks.at(path, entry => mkdir(entry, ownerOnly))
+export async function createSnapshotDirectory(stateDirectory: string, space: string): Promise<string> {
+  const path = snapshotPathOf(stateDirectory, space)
+  await symlinkSafeFs.makeFolder(dirname(path))
+  await symlinkSafeFs.at(path, entry => mkdir(entry, ownerOnly))
   return path
 }
 
 /** Returns the directory of a state, or `undefined` if it has none. */
-export async function findDirectory(stateDirectory: string, space: string): Promise<string | undefined> {
+export async function findStateFolder(stateDirectory: string, space: string): Promise<string | undefined> {
   const isOccupant = findOccupant(stateDirectory)?.space === space
-  const path = isOccupant ? dataFolderOf(stateDirectory) : directoryOf(stateDirectory, space)
+  const path = isOccupant ? dataFolderOf(stateDirectory) : snapshotPathOf(stateDirectory, space)
   // Ignore a symbolic link, which could give the program access to files outside its directory.
-  return (await lstat(path).catch(unlessMissing))?.isDirectory() === true ? path : undefined
+  return (await lstat(path).catch(ignoreMissingFile))?.isDirectory() === true ? path : undefined
 }
 
 /** Returns the path of an object's directory. @throws InstarError StateDamaged if it is missing */
-export async function openDirectory(stateDirectory: string, space: string): Promise<string> {
-  const path = await findDirectory(stateDirectory, space)
+export async function requireStateFolder(stateDirectory: string, space: string): Promise<string> {
+  const path = await findStateFolder(stateDirectory, space)
   if (path === undefined)
     throw new InstarError(
       'StateDamaged',
@@ -135,47 +142,47 @@ export async function openDirectory(stateDirectory: string, space: string): Prom
  * @param sinceMs skips the entries that have not changed since this wall clock time
  * @param reserved the names to skip at the top
  */
-export async function syncTree(
+export async function syncChangedEntries(
   path: string | Buffer,
   signal: AbortSignal,
   sinceMs = 0,
   reserved = reservedNames
 ): Promise<void> {
-  if (fileHelper) return fileHelper.call('syncTree', path, signal, sinceMs, reserved)
+  if (fileHelper) return fileHelper.call('syncChangedEntries', path, signal, sinceMs, reserved)
   signal.throwIfAborted()
   const found = lstatSync(path)
   // Ignore missing entries, because a process that is still in its first start may delete some meanwhile.
-  for (const name of found.isDirectory() ? await entriesOf(path, reserved) : [])
-    await syncTree(inside(path, name), signal, sinceMs, []).catch(unlessMissing)
-  if ((found.isDirectory() || found.isFile()) && found.ctimeMs >= sinceMs) await noLinks.sync(path)
+  for (const name of found.isDirectory() ? await listServiceEntries(path, reserved) : [])
+    await syncChangedEntries(joinPathBytes(path, name), signal, sinceMs, []).catch(ignoreMissingFile)
+  if ((found.isDirectory() || found.isFile()) && found.ctimeMs >= sinceMs) await symlinkSafeFs.sync(path)
 }
 
 /** Lists the service's entries in a directory. The names are bytes, because they need not be valid UTF-8. */
-export async function entriesOf(path: string | Buffer, reserved = reservedNames): Promise<Buffer[]> {
-  return (await noLinks.on(path, pinned => readdir(pinned, 'buffer'))).filter(
+export async function listServiceEntries(path: string | Buffer, reserved = reservedNames): Promise<Buffer[]> {
+  return (await symlinkSafeFs.on(path, pinned => readdir(pinned, 'buffer'))).filter(
     name => !reserved.includes(name.toString())
   )
 }
 
 /** Returns the path of an entry of a directory. */
-export function inside(path: string | Buffer, name: Buffer): Buffer {
+export function joinPathBytes(path: string | Buffer, name: Buffer): Buffer {
   return Buffer.concat([Buffer.from(path), Buffer.from('/'), name])
 }
 
 /** Renames an entry. Returns false if the target is on another file system. */
-export async function isRenamed(source: Buffer, target: Buffer): Promise<boolean> {
+export async function maybeRenameEntry(source: Buffer, target: Buffer): Promise<boolean> {
   const found = lstatSync(source)
   // Linux moves a directory to another parent only if the directory is writable.
   const isProtected = found.isDirectory() && (found.mode & 0o200) === 0
-  if (isProtected) await noLinks.on(source, folder => chmod(folder, found.mode | 0o200))
+  if (isProtected) await symlinkSafeFs.on(source, folder => chmod(folder, found.mode | 0o200))
   let path = source
   try {
-    await noLinks.rename(source, target)
+    await symlinkSafeFs.rename(source, target)
     path = target
   } catch (error) {
     if (errorCodeOf(error) !== 'EXDEV') throw error
   }
-  if (isProtected) await noLinks.on(path, folder => chmod(folder, found.mode))
+  if (isProtected) await symlinkSafeFs.on(path, folder => chmod(folder, found.mode))
   return path === target
 }
 

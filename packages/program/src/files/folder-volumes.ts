@@ -13,48 +13,61 @@
 
 import { accessSync, constants, existsSync, realpathSync, statSync } from 'node:fs'
 import { dirname, isAbsolute, join } from 'node:path'
-import { errorCodeOf, foldersOf, InstarError, sizeWords, withKept, type Program } from '@instar/core'
-import { isInside, noLinks, scratchSuffix, type DataPaths } from '@instar/disk'
-import { findContainerUse, isSubordinateId } from '@instar/sandbox'
+import { errorCodeOf, formatSize, InstarError, listFolderVolumes, withKeptVolumes, type Program } from '@instar/core'
+import { isInsideFolder, scratchSuffix, symlinkSafeFs, type DataPaths } from '@instar/disk'
+import { describeContainerUsingFolder, isSubordinateId } from '@instar/sandbox'
 import type { ConfigValues } from '@instar/simulator-runtime'
-import { listSetAside, type SetAside } from '@instar/simulator-runtime/host'
-import { setFilesAsideOnce } from './aside.js'
-import { bind, boundFolders, dataFolderOf, findBinding, mountPointOf, storeOf } from './binding.js'
+import { listSetAsideData, type SetAsideData } from '@instar/simulator-runtime/host'
+import { setFilesAsideDeduplicated } from './aside.js'
+import {
+  bindDataFolder,
+  dataFolderOf,
+  findFolderBinding,
+  findMountPoint,
+  listBoundFolders,
+  snapshotStoreOf
+} from './binding.js'
 import {
   discardSnapshot,
-  isOccupant,
-  occupy,
-  occupyAll,
-  prepareReturn,
+  isStateInDataFolder,
+  moveStateIntoDataFolder,
   prepareSnapshot,
+  prepareSnapshotRestore,
+  runStepsRetryingOnFullDisk,
   takeSnapshot,
-  type Occupation
+  type OccupantRequest
 } from './data-folder.js'
 import {
-  directoryOf,
   findNextState,
   findOccupant,
-  isClosed,
-  isOfService,
-  partsFileOf,
-  setOccupant
+  isFolderUnreadable,
+  isServiceEntry,
+  partListPathOf,
+  setOccupant,
+  snapshotPathOf
 } from './directories.js'
-import { copyAccessToSnapshots } from './owners.js'
-import { isRoot, isSameProcess, rootNamesOf, writtenFilesIn, type WithImages } from './roots.js'
-import type { OpenFiles } from './scan-directory.js'
+import { copyPermissionsToSnapshots } from './owners.js'
+import {
+  areRootsOfSameProcess,
+  isImageRootVolume,
+  listFilesWrittenToRoot,
+  listRootVolumeNames,
+  type WithImages
+} from './roots.js'
+import type { OpenInodeLookup } from './scan-directory.js'
 import { deleteSnapshot } from './snapshot-base.js'
 import {
-  findStandIn,
-  findWriter,
-  hasSnapshot,
-  loosen,
-  findLooseness,
-  mayHaveFiles,
-  findOwnerState,
-  listSnapshots
+  detachVolumeFromState,
+  findSubstituteState,
+  findVersionInStateName,
+  findVolumeDetachReason,
+  findVolumeOwnerState,
+  hasVolumeSnapshot,
+  listVolumeSnapshots,
+  mayStateHaveFiles
 } from './volume-states.js'
 
-type Declared = (Pick<Program, 'volumes'> & WithImages) | undefined
+type VolumeDeclarations = (Pick<Program, 'volumes'> & WithImages) | undefined
 
 interface Paths extends Pick<DataPaths, 'root' | 'state' | 'volumes'> {
   /** Folders with signing keys. No volume may contain one, because the sandbox does not hide its copies. */
@@ -71,7 +84,7 @@ export interface VolumeMount {
   readonly copy: string | undefined
 }
 
-const prefix = 'folder.'
+const folderSettingPrefix = 'folder.'
 
 /** The folder volumes of one peer. Methods throw InstarError StateDamaged if a folder is unusable. */
 export class FolderVolumes {
@@ -82,7 +95,7 @@ export class FolderVolumes {
   /** The volumes that the last command has used. Their folders must not change until the program has stopped. */
   #inUse: readonly string[] = []
   /** The root file systems that overlapping releases have mounted, and that must not be touched meanwhile. */
-  #spared: readonly string[] = []
+  #excludedRoots: readonly string[] = []
 
   constructor(paths: Paths, config: () => ConfigValues) {
     this.paths = paths
@@ -90,39 +103,46 @@ export class FolderVolumes {
   }
 
   /** Lists the folders that the operator has configured for a program's volumes. If they change, the program must restart. */
-  bindingsOf(program: Declared): Array<string | undefined> {
-    return foldersOf(program).map(name => this.config()[prefix + name])
+  bindingsOf(program: VolumeDeclarations): Array<string | undefined> {
+    return listFolderVolumes(program).map(name => this.config()[folderSettingPrefix + name])
   }
 
   /** Lists the volume folders to mount for a command of this program. */
-  mountsOf(program: Declared): VolumeMount[] {
-    return foldersOf(program).map(name => ({
+  mountsOf(program: VolumeDeclarations): VolumeMount[] {
+    return listFolderVolumes(program).map(name => ({
       name,
-      path: dataFolderOf(this.#realOf(name)),
-      isBound: findBinding(this.#realOf(name)) !== undefined,
+      path: dataFolderOf(this.#liveDirectoryOf(name)),
+      isBound: findFolderBinding(this.#liveDirectoryOf(name)) !== undefined,
       copy: undefined
     }))
   }
 
   /** Returns the directory of a volume. Its files are in the subfolder `data`, unless the operator has named a folder. */
   directoryOf(name: string): string {
-    return this.#realOf(name)
+    return this.#liveDirectoryOf(name)
   }
 
   /** Lists the volumes and roots that a rollback restores: those that neither the authors nor the operator have marked as kept. */
-  rolledBack(program: Declared): string[] {
-    return volumesOf(withKept(program, this.config()), 'rolled back')
+  listRolledBackVolumes(program: VolumeDeclarations): string[] {
+    return listVolumesAndRoots(withKeptVolumes(program, this.config()), 'rolled back')
   }
 
   /** Lists the volumes that the operator has marked as kept, although the authors have not. */
-  markedKept(program: Declared): VolumeMount[] {
-    const names = foldersOf(program, 'rolled back').filter(name => !this.rolledBack(program).includes(name))
+  listKeptByOperator(program: VolumeDeclarations): VolumeMount[] {
+    const names = listFolderVolumes(program, 'rolled back').filter(
+      name => !this.listRolledBackVolumes(program).includes(name)
+    )
     return this.mountsOf(program).filter(each => names.includes(each.name))
   }
 
   /** Lists the folders of the peer, of its volumes and of its keys. */
-  closedFolders(): string[] {
-    return [this.paths.root, ...boundFolders(this.paths.state), ...this.boundFolders(), ...(this.paths.keys ?? [])]
+  listPrivateFolders(): string[] {
+    return [
+      this.paths.root,
+      ...listBoundFolders(this.paths.state),
+      ...this.listWritableFolders(),
+      ...(this.paths.keys ?? [])
+    ]
   }
 
   /** Whether the operator has marked a volume as kept. The mark takes effect only after an interrupted move has finished. */
@@ -131,44 +151,50 @@ export class FolderVolumes {
 
   /** Lists the images' root file systems that belong to a state. */
   roots(): string[] {
-    return this.#names().filter(name => isRoot(name) && findOwnerState(this.#realOf(name)) !== undefined)
+    return this.#names().filter(
+      name => isImageRootVolume(name) && findVolumeOwnerState(this.#liveDirectoryOf(name)) !== undefined
+    )
   }
 
   /** Returns one warning for each earlier image that has written files into its root file system. */
-  async leftBehind(): Promise<string[]> {
+  async describeLeftoverFiles(): Promise<string[]> {
     const unused = this.roots().filter(name => !this.#inUse.includes(name))
-    const sentences = await Promise.all(unused.map(name => describeLeftBehind(dataFolderOf(this.#realOf(name)))))
+    const sentences = await Promise.all(
+      unused.map(name => describeLeftBehind(dataFolderOf(this.#liveDirectoryOf(name))))
+    )
     return sentences.filter(each => each !== undefined)
   }
 
   /** Lists the folders that the peer must be able to write, including those that the operator has only just named. */
-  boundFolders(): string[] {
-    return namesIn(this.config()).flatMap(name => {
-      const [folder, directory] = [this.#wanted(name, this.config()), this.#realOf(name)]
-      return [folder, ...boundFolders(directory).slice(1)]
+  listWritableFolders(): string[] {
+    return listBoundVolumeNames(this.config()).flatMap(name => {
+      const [folder, directory] = [this.#configuredFolderOf(name, this.config()), this.#liveDirectoryOf(name)]
+      return [folder, ...listBoundFolders(directory).slice(1)]
     })
   }
 
   /** Lists the files that rollbacks have set aside, in all volumes. The roots of images come last, because they seldom hold data. */
-  listSetAside(): SetAside[] {
+  listSetAside(): SetAsideData[] {
     return this.#names()
-      .sort((a, b) => Number(isRoot(a)) - Number(isRoot(b)))
-      .flatMap(name => listSetAside(storeOf(this.#realOf(name))))
+      .sort((a, b) => Number(isImageRootVolume(a)) - Number(isImageRootVolume(b)))
+      .flatMap(name => listSetAsideData(snapshotStoreOf(this.#liveDirectoryOf(name))))
   }
 
   /** Checks that all volume folders of a program are usable, and changes nothing. */
-  assertUsable(program: Declared): void {
-    for (const name of foldersOf(program)) this.#assertUsable(name)
+  assertUsable(program: VolumeDeclarations): void {
+    for (const name of listFolderVolumes(program)) this.#assertUsable(name)
   }
 
   /** Checks the bindings that `values` would change. @throws InstarError BadInput */
   assertBindable(values: ConfigValues): void {
     const present = this.config()
-    for (const name of namesIn({ ...present, ...values })) {
-      if (values[prefix + name] === present[prefix + name]) continue
-      const flaw = this.#flawOf(name, values) ?? findContainerUse(this.#wanted(name, values), 'writers')
-      if (flaw !== undefined)
-        throw new InstarError('BadInput', `The folder of the volume ${name} was not changed, because ${flaw}.`)
+    for (const name of listBoundVolumeNames({ ...present, ...values })) {
+      if (values[folderSettingPrefix + name] === present[folderSettingPrefix + name]) continue
+      const problem =
+        this.#validateBinding(name, values) ??
+        describeContainerUsingFolder(this.#configuredFolderOf(name, values), 'writers')
+      if (problem !== undefined)
+        throw new InstarError('BadInput', `The folder of the volume ${name} was not changed, because ${problem}.`)
     }
   }
 
@@ -176,56 +202,59 @@ export class FolderVolumes {
    * Excludes the root file systems of these programs from all changes until the next call, because the programs keep running while the
    * state changes. The roots are brought up to date later, as after a crash.
    */
-  spare(...programs: readonly Declared[]): void {
-    this.#spared = programs.flatMap(each => rootNamesOf(each))
+  excludeRunningRoots(...programs: readonly VolumeDeclarations[]): void {
+    this.#excludedRoots = programs.flatMap(each => listRootVolumeNames(each))
   }
 
   /** Assigns the root file systems of a running program to another state. It moves no files. */
-  async passRoots(program: Declared, space: string): Promise<void> {
-    for (const directory of rootNamesOf(program).map(name => this.directoryOf(name)))
-      if (findOwnerState(directory) !== space) await setOccupant(directory, { phase: 'at', space })
+  async reassignRoots(program: VolumeDeclarations, space: string): Promise<void> {
+    for (const directory of listRootVolumeNames(program).map(name => this.directoryOf(name)))
+      if (findVolumeOwnerState(directory) !== space) await setOccupant(directory, { phase: 'at', space })
   }
 
   /** Whether `restore` would move files. */
   mustRestore(space: string): boolean {
-    return this.#names().some(name => !this.isMarkedKept(name) && hasSnapshot(this.directoryOf(name), space))
+    return this.#names().some(name => !this.isMarkedKept(name) && hasVolumeSnapshot(this.directoryOf(name), space))
   }
 
   /** Restores each volume's snapshot of a state, if it has one. No command may be running. */
-  async restore({ space, keep, failed = [] }: Occupation, signal: AbortSignal): Promise<void> {
-    const names = this.#names().filter(each => !this.isMarkedKept(each) && hasSnapshot(this.directoryOf(each), space))
+  async restore({ space, keep, failed = [] }: OccupantRequest, signal: AbortSignal): Promise<void> {
+    const names = this.#names().filter(
+      each => !this.isMarkedKept(each) && hasVolumeSnapshot(this.directoryOf(each), space)
+    )
     const stepOf = (name: string) => async () => {
-      await this.settle(name)
+      await this.applyBinding(name)
       const directory = this.directoryOf(name)
-      const isRecorded = findWriter(findOccupant(directory)?.space ?? '') === undefined
-      await occupy(directory, isRecorded ? { space, keep, failed } : { space }, signal)
+      const isRecorded = findVersionInStateName(findOccupant(directory)?.space ?? '') === undefined
+      await moveStateIntoDataFolder(directory, isRecorded ? { space, keep, failed } : { space }, signal)
     }
-    await occupyAll(names.map(stepOf))
+    await runStepsRetryingOnFullDisk(names.map(stepOf))
   }
 
   /** Prepares all volumes for a command of `program` on a state. No command may be running. */
   async enter(
-    program: Declared,
+    program: VolumeDeclarations,
     { version, space }: { version: number; space: string },
     signal: AbortSignal
   ): Promise<void> {
-    for (const name of volumesOf(program)) await this.settle(name)
-    this.#inUse = volumesOf(program)
+    for (const name of listVolumesAndRoots(program)) await this.applyBinding(name)
+    this.#inUse = listVolumesAndRoots(program)
     await this.restore({ space }, signal)
     for (const name of this.#names()) {
       const directory = this.directoryOf(name)
       const isAbsent = !this.#inUse.includes(name) && !this.isMarkedKept(name)
       if (isAbsent) await this.#undoNewerContent(name, space, signal)
-      const from = findOwnerState(directory)
+      const from = findVolumeOwnerState(directory)
       // Delete a kept volume's snapshot of this state. It would overwrite the volume as soon as the operator removed the `kept` mark.
-      if (this.isMarkedKept(name)) await noLinks.remove(directoryOf(directory, space))
-      if (from === space || (isRoot(name) && !this.#inUse.includes(name))) continue
+      if (this.isMarkedKept(name)) await symlinkSafeFs.remove(snapshotPathOf(directory, space))
+      if (from === space || (isImageRootVolume(name) && !this.#inUse.includes(name))) continue
       if (isAbsent && from !== undefined && this.#isOfOtherState(directory, from, space)) continue
-      if (!this.rolledBack(program).includes(name)) await loosen(directory, version, isAbsent ? 'dropped' : 'kept')
+      if (!this.listRolledBackVolumes(program).includes(name))
+        await detachVolumeFromState(directory, version, isAbsent ? 'dropped' : 'kept')
       else if (from === undefined) await setOccupant(directory, { phase: 'at', space })
       else {
         // This finishes an interrupted move, and deletes an interrupted snapshot.
-        await occupy(directory, { space: from }, signal)
+        await moveStateIntoDataFolder(directory, { space: from }, signal)
         await takeSnapshot(directory, { from, to: space }, signal)
       }
     }
@@ -237,15 +266,15 @@ export class FolderVolumes {
    */
   async #undoNewerContent(name: string, space: string, signal: AbortSignal): Promise<void> {
     const directory = this.directoryOf(name)
-    const isAfterBackup = findLooseness(directory) === 'newer'
-    const wanted = isAfterBackup ? 'none' : findStandIn(directory, space)
-    if (wanted === undefined || isOccupant(directory, wanted)) return
-    await this.settle(name)
+    const isAfterBackup = findVolumeDetachReason(directory) === 'newer'
+    const wanted = isAfterBackup ? 'none' : findSubstituteState(directory, space)
+    if (wanted === undefined || isStateInDataFolder(directory, wanted)) return
+    await this.applyBinding(name)
     // The backup has replaced the states of these snapshots, so delete them. None of them may be used as a substitute.
-    for (const each of isAfterBackup ? listSnapshots(directory) : [])
-      if (findNextState([each], space) !== undefined && !mayHaveFiles(this.paths.state, each))
-        await noLinks.remove(directoryOf(directory, each))
-    await occupy(directory, { space: wanted }, signal)
+    for (const each of isAfterBackup ? listVolumeSnapshots(directory) : [])
+      if (findNextState([each], space) !== undefined && !mayStateHaveFiles(this.paths.state, each))
+        await symlinkSafeFs.remove(snapshotPathOf(directory, each))
+    await moveStateIntoDataFolder(directory, { space: wanted }, signal)
   }
 
   /**
@@ -254,25 +283,35 @@ export class FolderVolumes {
    */
   #isOfOtherState(directory: string, owner: string, space: string): boolean {
     const { state } = this.paths
-    if (findNextState([owner], space) !== undefined || existsSync(partsFileOf(state, owner))) return true
-    return !mayHaveFiles(state, owner) && findNextState(listSnapshots(directory), owner) !== undefined
+    if (findNextState([owner], space) !== undefined || existsSync(partListPathOf(state, owner))) return true
+    return !mayStateHaveFiles(state, owner) && findNextState(listVolumeSnapshots(directory), owner) !== undefined
   }
 
   /** Copies in advance the volumes of the running state `space` that an upgrade to `program` will snapshot. @throws InstarError DiskFull */
-  async prepareSnapshots(program: Declared, space: string, signal: AbortSignal, openFiles?: OpenFiles): Promise<void> {
-    await this.#settleUnused([program])
-    for (const name of this.rolledBack(program)) {
+  async prepareSnapshots(
+    program: VolumeDeclarations,
+    space: string,
+    signal: AbortSignal,
+    openFiles?: OpenInodeLookup
+  ): Promise<void> {
+    await this.#bindUnusedVolumes([program])
+    for (const name of this.listRolledBackVolumes(program)) {
       const directory = this.directoryOf(name)
-      if (findOwnerState(directory) === undefined) await setOccupant(directory, { phase: 'at', space })
+      if (findVolumeOwnerState(directory) === undefined) await setOccupant(directory, { phase: 'at', space })
       // Pass no open files for a root file system, because processes see its files through an overlay, with different inode numbers.
-      await prepareSnapshot(directory, this.isDurable, signal, isRoot(name) ? {} : { openFiles })
+      await prepareSnapshot(directory, this.isDurable, signal, isImageRootVolume(name) ? {} : { openFiles })
     }
   }
 
   /** Does most of a later `restore` while the program runs. @throws InstarError DiskFull */
-  async prepareRestore(space: string, signal: AbortSignal, openFiles: OpenFiles): Promise<void> {
+  async prepareRestore(space: string, signal: AbortSignal, openFiles: OpenInodeLookup): Promise<void> {
     for (const name of this.#names().filter(each => !this.isMarkedKept(each)))
-      await prepareReturn(this.directoryOf(name), space, signal, isRoot(name) ? undefined : openFiles)
+      await prepareSnapshotRestore(
+        this.directoryOf(name),
+        space,
+        signal,
+        isImageRootVolume(name) ? undefined : openFiles
+      )
   }
 
   /** Lists the directories of the volumes and roots that are parts of the state in use. */
@@ -280,7 +319,7 @@ export class FolderVolumes {
     return this.#inUse
       .filter(name => !this.isMarkedKept(name))
       .map(name => this.directoryOf(name))
-      .filter(each => findOwnerState(each) !== undefined)
+      .filter(each => findVolumeOwnerState(each) !== undefined)
   }
 
   /** Lists the directories of all volumes. */
@@ -292,16 +331,18 @@ export class FolderVolumes {
    * Lists the volumes that a rehearsal of these programs must copy, each with its real directory and that of its copy. Each copy is on the
    * same disk as its volume.
    */
-  async beginCopy(programs: readonly Declared[]): Promise<Array<{ name: string; real: string; copy: string }>> {
+  async beginCopy(
+    programs: readonly VolumeDeclarations[]
+  ): Promise<Array<{ name: string; real: string; copy: string }>> {
     await this.discardCopy()
-    await this.#settleUnused(programs)
-    const names = new Set(programs.flatMap(each => this.rolledBack(each)))
-    return Array.from(names, name => ({ name, real: this.#realOf(name), copy: this.copyDirectoryOf(name) }))
+    await this.#bindUnusedVolumes(programs)
+    const names = new Set(programs.flatMap(each => this.listRolledBackVolumes(each)))
+    return Array.from(names, name => ({ name, real: this.#liveDirectoryOf(name), copy: this.copyDirectoryOf(name) }))
   }
 
   /** Deletes the rehearsal's copies of all volumes. */
   async discardCopy(): Promise<void> {
-    for (const name of this.#names()) await noLinks.remove(dirname(this.copyDirectoryOf(name)))
+    for (const name of this.#names()) await symlinkSafeFs.remove(dirname(this.copyDirectoryOf(name)))
   }
 
   /** Sets aside the files of an unused state in all volumes and roots. */
@@ -309,9 +350,9 @@ export class FolderVolumes {
     for (const name of this.#names()) {
       const directory = this.directoryOf(name)
       const isInFolder = findOccupant(directory)?.space === space
-      if (isInFolder && (!isRoot(name) || this.#inUse.includes(name))) continue
-      if (isInFolder) await occupy(directory, { space: 'none' }, signal)
-      await setFilesAsideOnce(directory, space, version, signal)
+      if (isInFolder && (!isImageRootVolume(name) || this.#inUse.includes(name))) continue
+      if (isInFolder) await moveStateIntoDataFolder(directory, { space: 'none' }, signal)
+      await setFilesAsideDeduplicated(directory, space, version, signal)
     }
   }
 
@@ -325,32 +366,38 @@ export class FolderVolumes {
     signal: AbortSignal = new AbortController().signal
   ): Promise<void> {
     const { state } = this.paths
-    const ended = [...(await this.#endRoots()), ...this.#outdatedRoots()]
-    for (const directory of this.#names().map(name => this.#realOf(name))) {
-      const standIns = [...named].filter(each => mayHaveFiles(state, each)).map(each => findStandIn(directory, each))
-      for (const space of listSnapshots(directory)) {
-        if (findOccupant(directory)?.space === space || named.has(space) || mayHaveFiles(state, space)) continue
+    const ended = [...(await this.#retireUnusedRoots()), ...this.#outdatedRoots()]
+    for (const directory of this.#names().map(name => this.#liveDirectoryOf(name))) {
+      const standIns = [...named]
+        .filter(each => mayStateHaveFiles(state, each))
+        .map(each => findSubstituteState(directory, each))
+      for (const space of listVolumeSnapshots(directory)) {
+        if (findOccupant(directory)?.space === space || named.has(space) || mayStateHaveFiles(state, space)) continue
         const version =
-          findWriter(space) ?? listSetAside(storeOf(state)).find(({ path }) => path.endsWith(`.${space}`))?.version
-        if (version !== undefined) await setFilesAsideOnce(directory, space, version, signal)
-        else if (!standIns.includes(space)) await deleteSnapshot(directory, directoryOf(directory, space))
+          findVersionInStateName(space) ??
+          listSetAsideData(snapshotStoreOf(state)).find(({ path }) => path.endsWith(`.${space}`))?.version
+        if (version !== undefined) await setFilesAsideDeduplicated(directory, space, version, signal)
+        else if (!standIns.includes(space)) await deleteSnapshot(directory, snapshotPathOf(directory, space))
       }
     }
     for (const directory of ended)
-      if (['files', 'aside'].every(name => noLinks.list(join(directory, name)).length === 0))
-        await noLinks.remove(directory)
+      if (['files', 'aside'].every(name => symlinkSafeFs.list(join(directory, name)).length === 0))
+        await symlinkSafeFs.remove(directory)
   }
 
   /** Turns the files of each unused root into a snapshot, if its state has been deleted. Returns the directories of those roots. */
-  async #endRoots(): Promise<string[]> {
+  async #retireUnusedRoots(): Promise<string[]> {
     const ended = []
-    for (const name of this.#names().filter(each => isRoot(each) && !this.#inUse.includes(each))) {
-      const directory = this.#realOf(name)
-      const owner = findOwnerState(directory)
+    for (const name of this.#names().filter(each => isImageRootVolume(each) && !this.#inUse.includes(each))) {
+      const directory = this.#liveDirectoryOf(name)
+      const owner = findVolumeOwnerState(directory)
       // A root that has never had a state belongs to a version that is being rehearsed.
-      if (!existsSync(join(directory, 'occupant')) || (owner !== undefined && mayHaveFiles(this.paths.state, owner)))
+      if (
+        !existsSync(join(directory, 'occupant')) ||
+        (owner !== undefined && mayStateHaveFiles(this.paths.state, owner))
+      )
         continue
-      await occupy(directory, { space: 'none' }, new AbortController().signal)
+      await moveStateIntoDataFolder(directory, { space: 'none' }, new AbortController().signal)
       ended.push(directory)
     }
     return ended
@@ -363,14 +410,15 @@ export class FolderVolumes {
   #outdatedRoots(): string[] {
     const space = findOccupant(this.paths.state)?.space
     const unused = this.roots().filter(
-      name => !this.#inUse.includes(name) && findOwnerState(this.#realOf(name)) === space
+      name => !this.#inUse.includes(name) && findVolumeOwnerState(this.#liveDirectoryOf(name)) === space
     )
     // Each overlay mount modifies the work folder, so that folder's time is the root's last use.
-    const usedMs = (name: string) => statSync(join(this.#realOf(name), 'work'), { throwIfNoEntry: false })?.mtimeMs ?? 0
-    const isLater = (other: string, name: string) => isSameProcess(other, name) && usedMs(other) > usedMs(name)
+    const usedMs = (name: string) =>
+      statSync(join(this.#liveDirectoryOf(name), 'work'), { throwIfNoEntry: false })?.mtimeMs ?? 0
+    const isLater = (other: string, name: string) => areRootsOfSameProcess(other, name) && usedMs(other) > usedMs(name)
     return unused
       .filter(name => usedMs(name) > 0 && unused.some(other => isLater(other, name)))
-      .map(name => this.#realOf(name))
+      .map(name => this.#liveDirectoryOf(name))
   }
 
   /**
@@ -379,109 +427,115 @@ export class FolderVolumes {
    *
    * @param version the version of the present files
    */
-  async loosenAll(
+  async detachAll(
     version: number,
     backup: { readonly version: number; readonly space: string | undefined }
   ): Promise<void> {
-    for (const directory of this.#names().map(name => this.#realOf(name))) {
+    for (const directory of this.#names().map(name => this.#liveDirectoryOf(name))) {
       const space = findOccupant(directory)?.space ?? ''
-      const isDroppedLater = findLooseness(directory) === 'dropped' && (findWriter(space) ?? 0) > backup.version
-      if (findOwnerState(directory) === undefined && !isDroppedLater) continue
-      await loosen(directory, version, space === backup.space ? 'dropped' : 'newer')
+      const isDroppedLater =
+        findVolumeDetachReason(directory) === 'dropped' && (findVersionInStateName(space) ?? 0) > backup.version
+      if (findVolumeOwnerState(directory) === undefined && !isDroppedLater) continue
+      await detachVolumeFromState(directory, version, space === backup.space ? 'dropped' : 'newer')
     }
   }
 
-  async #settleUnused(programs: readonly Declared[]): Promise<void> {
-    for (const name of programs.flatMap(each => volumesOf(each)))
-      if (!this.#inUse.includes(name)) await this.settle(name)
+  async #bindUnusedVolumes(programs: readonly VolumeDeclarations[]): Promise<void> {
+    for (const name of programs.flatMap(each => listVolumesAndRoots(each)))
+      if (!this.#inUse.includes(name)) await this.applyBinding(name)
   }
 
   /** Binds a volume to the folder that the operator has configured, or else to a folder inside the peer's directory. */
-  protected async settle(name: string): Promise<void> {
-    const [directory, values] = [this.#realOf(name), this.config()]
+  protected async applyBinding(name: string): Promise<void> {
+    const [directory, values] = [this.#liveDirectoryOf(name), this.config()]
     this.#assertUsable(name)
-    const folder = this.#wanted(name, values)
+    const folder = this.#configuredFolderOf(name, values)
     if (!existsSync(directory) || !existsSync(folder)) {
-      await noLinks.makeFolder(join(directory, 'data'))
-      for (const path of [directory, this.paths.volumes, this.paths.root]) await noLinks.sync(path)
+      await symlinkSafeFs.makeFolder(join(directory, 'data'))
+      for (const path of [directory, this.paths.volumes, this.paths.root]) await symlinkSafeFs.sync(path)
     }
-    if (folder === this.#present(name)) return noLinks.makeFolder(storeOf(directory))
+    if (folder === this.#currentFolderOf(name)) return symlinkSafeFs.makeFolder(snapshotStoreOf(directory))
     await discardSnapshot(directory)
-    await bind(directory, folder)
-    await copyAccessToSnapshots(directory)
+    await bindDataFolder(directory, folder)
+    await copyPermissionsToSnapshots(directory)
   }
 
   #assertUsable(name: string): void {
-    const flaw = this.#flawOf(name, this.config())
-    if (flaw !== undefined) throw new InstarError('StateDamaged', `The volume ${name} cannot be used, because ${flaw}.`)
+    const problem = this.#validateBinding(name, this.config())
+    if (problem !== undefined)
+      throw new InstarError('StateDamaged', `The volume ${name} cannot be used, because ${problem}.`)
   }
 
   /** Returns the reason why a volume cannot use the folder that `values` configure, with a remedy. Undefined if it can. */
-  #flawOf(name: string, values: ConfigValues): string | undefined {
-    const [folder, before] = [this.#wanted(name, values), this.#present(name)]
-    if (values[prefix + name] !== undefined) {
-      const others = namesIn(values).flatMap(each => (each === name ? [] : this.#wanted(each, values)))
-      const flaw = flawOfFolder(folder, [this.paths.root, ...boundFolders(this.paths.state), ...others])
-      if (flaw !== undefined) return flaw
-      const keys = this.paths.keys?.find(each => existsSync(each) && isInside(folder, realpathSync.native(each)))
+  #validateBinding(name: string, values: ConfigValues): string | undefined {
+    const [folder, before] = [this.#configuredFolderOf(name, values), this.#currentFolderOf(name)]
+    if (values[folderSettingPrefix + name] !== undefined) {
+      const others = listBoundVolumeNames(values).flatMap(each =>
+        each === name ? [] : this.#configuredFolderOf(each, values)
+      )
+      const problem = validateVolumeFolder(folder, [this.paths.root, ...listBoundFolders(this.paths.state), ...others])
+      if (problem !== undefined) return problem
+      const keys = this.paths.keys?.find(each => existsSync(each) && isInsideFolder(folder, realpathSync.native(each)))
       if (keys !== undefined) return `the service could read the keys in ${keys}: move them out of ${folder}`
     }
     if (hasFiles(folder)) return undefined
     if (hasFiles(before))
       return `its files are in ${before}, and ${folder} is empty: stop the peer, and move them there first`
-    const binding = findBinding(this.#realOf(name))
-    if (binding?.folder !== folder || !existsSync(folder) || binding.mountPoint === mountPointOf(folder))
+    const binding = findFolderBinding(this.#liveDirectoryOf(name))
+    if (binding?.folder !== folder || !existsSync(folder) || binding.mountPoint === findMountPoint(folder))
       return undefined
     return `${folder} is empty, and its disk has changed: mount the disk at ${binding.mountPoint} again, or put the files back`
   }
 
-  #wanted(name: string, values: ConfigValues): string {
-    const named = values[prefix + name]
-    if (named === undefined) return join(this.#realOf(name), 'data')
+  #configuredFolderOf(name: string, values: ConfigValues): string {
+    const named = values[folderSettingPrefix + name]
+    if (named === undefined) return join(this.#liveDirectoryOf(name), 'data')
     return isAbsolute(named) && existsSync(named) ? realpathSync.native(named) : named
   }
 
-  #present(name: string): string {
-    return findBinding(this.#realOf(name))?.folder ?? join(this.#realOf(name), 'data')
+  #currentFolderOf(name: string): string {
+    return findFolderBinding(this.#liveDirectoryOf(name))?.folder ?? join(this.#liveDirectoryOf(name), 'data')
   }
 
   #names(): string[] {
-    const all = existsSync(this.paths.volumes) ? noLinks.list(this.paths.volumes) : []
-    return all.filter(name => /^\w+$/.test(name) && !this.#spared.includes(name))
+    const all = existsSync(this.paths.volumes) ? symlinkSafeFs.list(this.paths.volumes) : []
+    return all.filter(name => /^\w+$/.test(name) && !this.#excludedRoots.includes(name))
   }
 
-  #realOf(name: string): string {
+  #liveDirectoryOf(name: string): string {
     return join(this.paths.volumes, name)
   }
 
   /** Returns the directory of a volume's copy in a rehearsal. */
   copyDirectoryOf(name: string): string {
-    return join(storeOf(this.#realOf(name)), `copy${scratchSuffix}`, name)
+    return join(snapshotStoreOf(this.#liveDirectoryOf(name)), `copy${scratchSuffix}`, name)
   }
 }
 
-function volumesOf(program: Declared, which?: 'rolled back'): string[] {
-  return [...foldersOf(program, which), ...rootNamesOf(program)]
+function listVolumesAndRoots(program: VolumeDeclarations, which?: 'rolled back'): string[] {
+  return [...listFolderVolumes(program, which), ...listRootVolumeNames(program)]
 }
 
 async function describeLeftBehind(root: string): Promise<string | undefined> {
-  const files = await writtenFilesIn(root)
+  const files = await listFilesWrittenToRoot(root)
   if (files.length === 0) return undefined
-  const size = sizeWords(files.reduce((sum, each) => sum + each.bytes, 0))
+  const size = formatSize(files.reduce((sum, each) => sum + each.bytes, 0))
   const some = files.slice(0, 3).map(each => JSON.stringify(each.path.slice(0, 200)))
   return `An earlier image has written ${size} outside its volumes, such as ${some.join(', ')}. The running version does not see these files. They stay in ${root} as long as the old state does. If they are data, ask the authors for a volume there.`
 }
 
-function namesIn(values: ConfigValues): string[] {
-  return Object.keys(values).flatMap(key => (key.startsWith(prefix) ? key.slice(prefix.length) : []))
+function listBoundVolumeNames(values: ConfigValues): string[] {
+  return Object.keys(values).flatMap(key =>
+    key.startsWith(folderSettingPrefix) ? key.slice(folderSettingPrefix.length) : []
+  )
 }
 
-function flawOfFolder(folder: string, taken: readonly string[]): string | undefined {
+function validateVolumeFolder(folder: string, taken: readonly string[]): string | undefined {
   if (!isAbsolute(folder)) return `${folder} is a relative path: write one such as /srv/media`
   if (!existsSync(folder) || !statSync(folder).isDirectory())
     return `there is no folder ${folder}: create it, or mount its disk`
   // Refuse nested folders. A rollback of the outer folder would move the inner one, and a service could replace the inner one with a symbolic link.
-  const other = taken.find(each => isInside(each, folder) || isInside(folder, each))
+  const other = taken.find(each => isInsideFolder(each, folder) || isInsideFolder(folder, each))
   if (other !== undefined) return `${folder} overlaps with ${other}: name a folder outside it`
   try {
     accessSync(folder, constants.R_OK | constants.W_OK)
@@ -495,5 +549,7 @@ function flawOfFolder(folder: string, taken: readonly string[]): string | undefi
 }
 
 function hasFiles(folder: string): boolean {
-  return existsSync(folder) && (isClosed(folder) || noLinks.list(realpathSync(folder)).some(isOfService))
+  return (
+    existsSync(folder) && (isFolderUnreadable(folder) || symlinkSafeFs.list(realpathSync(folder)).some(isServiceEntry))
+  )
 }

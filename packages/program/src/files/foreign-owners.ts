@@ -5,14 +5,14 @@
 import { lstatSync, readdirSync, type Stats } from 'node:fs'
 import { setImmediate as nextTurn } from 'node:timers/promises'
 import { errorCodeOf } from '@instar/core'
-import { fileHelper, noLinks } from '@instar/disk'
-import { currentUser, findIdMaps, idMax } from '@instar/sandbox'
+import { fileHelper, symlinkSafeFs } from '@instar/disk'
+import { containerIdMax, currentUser, findIdMaps } from '@instar/sandbox'
 import { dataFolderOf } from './binding.js'
-import { isOfService } from './directories.js'
+import { isServiceEntry } from './directories.js'
 import type { VolumesJob } from './mounted-volumes.js'
-import { fromText, isReplaced, toBytes } from './scan-directory.js'
+import { isEntryReplacedError, latin1PathToBuffer, toLatin1Path } from './scan-directory.js'
 
-const entriesPerTurn = 100
+const entriesPerBatch = 100
 
 /** Returns a warning for each folder of a program's state with an owner that a copy cannot preserve. Ends early when `signal` aborts. */
 export async function findOwnerWarnings(
@@ -20,13 +20,16 @@ export async function findOwnerWarnings(
   signal: AbortSignal
 ): Promise<string[]> {
   if (currentUser().uid === 0) return []
-  const directories = [stateDirectory, ...(volumes?.rolledBack(program).map(name => volumes.directoryOf(name)) ?? [])]
+  const directories = [
+    stateDirectory,
+    ...(volumes?.listRolledBackVolumes(program).map(name => volumes.directoryOf(name)) ?? [])
+  ]
   const [warnings, isForeign] = [new Array<string>(), createOwnerTest()]
   for (const folder of directories.map(dataFolderOf)) {
-    const path = await findEntry(fromText(folder), isForeign, signal)
+    const path = await findEntry(toLatin1Path(folder), isForeign, signal)
     if (path !== undefined)
       warnings.push(
-        `A rollback or a backup cannot keep the owner or group of some files, such as ${JSON.stringify(toBytes(path).toString())}, because the peer's user may not set them. Give these files to that user with chown, or keep their volume.`
+        `A rollback or a backup cannot keep the owner or group of some files, such as ${JSON.stringify(latin1PathToBuffer(path).toString())}, because the peer's user may not set them. Give these files to that user with chown, or keep their volume.`
       )
   }
   return warnings
@@ -36,23 +39,26 @@ function createOwnerTest(): (stats: Stats) => boolean {
   const [user, groups] = [currentUser(), process.getgroups?.() ?? []]
   const maps = fileHelper && findIdMaps(user)
   if (maps === undefined) return ({ uid, gid }) => uid !== user.uid || !groups.includes(gid)
-  const isMapped = (id: number, { own, first }: (typeof maps)[0]) => id === own || (id >= first && id < first + idMax)
+  const isMapped = (id: number, { own, first }: (typeof maps)[0]) =>
+    id === own || (id >= first && id < first + containerIdMax)
   return ({ uid, gid }) => !isMapped(uid, maps[0]) || !isMapped(gid, maps[1])
 }
 
 async function findEntry(top: string, isWanted: (stats: Stats) => boolean, signal: AbortSignal) {
   const paths = [top]
   for (let count = 1, path; !signal.aborted && (path = paths.pop()) !== undefined; count++) {
-    if (count % entriesPerTurn === 0) await nextTurn()
+    if (count % entriesPerBatch === 0) await nextTurn()
     try {
-      const stats = lstatSync(toBytes(path))
+      const stats = lstatSync(latin1PathToBuffer(path))
       // Skip the top folder, because a rollback never moves or copies it.
       if (path !== top && isWanted(stats)) return path
-      for (const name of stats.isDirectory() ? noLinks.on(toBytes(path), each => readdirSync(each, 'latin1')) : [])
-        if (path !== top || isOfService(name)) paths.push(`${path}/${name}`)
+      for (const name of stats.isDirectory()
+        ? symlinkSafeFs.on(latin1PathToBuffer(path), each => readdirSync(each, 'latin1'))
+        : [])
+        if (path !== top || isServiceEntry(name)) paths.push(`${path}/${name}`)
     } catch (error) {
       // The running service has replaced the entry, or a container has made its folder unreadable.
-      if (!isReplaced(error) && errorCodeOf(error) !== 'EACCES') throw error
+      if (!isEntryReplacedError(error) && errorCodeOf(error) !== 'EACCES') throw error
     }
   }
   return undefined

@@ -14,11 +14,11 @@ import {
 } from 'node:fs'
 import { constants, copyFile } from 'node:fs/promises'
 import { dirname, join } from 'node:path'
-import { imageEntriesOf, imageTreePath, type ImageEntry } from '@instar/core'
-import { fileHelper, noLinks, replaceFile, syncTree } from '@instar/disk'
-import { renameEntries } from './data-folder.js'
-import { entriesOf, listReservedNames } from './directories.js'
-import type { Owner } from './owners.js'
+import { imageTreePath, iterateImageEntries, type ImageEntry } from '@instar/core'
+import { fileHelper, replaceFileAtomically, symlinkSafeFs, syncFolderTree } from '@instar/disk'
+import { moveEntriesByRename } from './data-folder.js'
+import { listReservedNames, listServiceEntries } from './directories.js'
+import type { FileOwner } from './owners.js'
 
 /** A volume that is mounted at one path of a container. */
 export interface MountedVolume {
@@ -29,29 +29,29 @@ export interface MountedVolume {
   readonly image: string
   readonly path: string
   /** The container's user, unless that is root. */
-  readonly user: Owner | undefined
+  readonly user: FileOwner | undefined
   readonly isReadOnly: boolean
   /** Whether the operator has bound the volume to a folder outside the peer's directory. */
   readonly isBound: boolean
   readonly fills: boolean
 }
 
-/** The file in a volume's directory with the random id that names the temporary folders of {@link fillVolume}. */
+/** The file in a volume's directory with the random id that names the temporary folders of {@link populateVolumeFromImage}. */
 const fillingIdName = 'filling-id'
 
 /** Creates the overlay layer with all entries of an image that do not belong to root. It is renamed into place only when it is complete. */
-export async function makeOwnedLayer(image: string, layer: string): Promise<void> {
+export async function createNonRootLayer(image: string, layer: string): Promise<void> {
   if (existsSync(layer)) return
-  if (fileHelper) return fileHelper.call('makeOwnedLayer', image, layer)
+  if (fileHelper) return fileHelper.call('createNonRootLayer', image, layer)
   const [wanted, next] = [new Set<string>(), `${layer}.new`]
-  for (const each of entriesOfImage(image))
+  for (const each of loadImageEntries(image))
     if (each.kind === 'hardlink' ? wanted.has(each.target) : each.owner !== undefined)
       for (let { path } = each; path !== '.'; path = dirname(path)) wanted.add(path)
-  await noLinks.remove(next)
-  await noLinks.makeFolder(next)
+  await symlinkSafeFs.remove(next)
+  await symlinkSafeFs.makeFolder(next)
   await copyEntries(image, path => (wanted.has(path) ? join(next, path) : undefined))
-  await syncTree(next)
-  await noLinks.rename(next, layer)
+  await syncFolderTree(next)
+  await symlinkSafeFs.rename(next, layer)
 }
 
 /**
@@ -61,51 +61,55 @@ export async function makeOwnedLayer(image: string, layer: string): Promise<void
  * The files first go into a temporary folder, which is renamed once it is complete. Both names contain a random id that only the peer
  * knows, so no file of the service can look like an interrupted copy (R26).
  */
-export async function fillVolume(volume: MountedVolume): Promise<void> {
-  if (fileHelper) return fileHelper.call('fillVolume', volume)
+export async function populateVolumeFromImage(volume: MountedVolume): Promise<void> {
+  if (fileHelper) return fileHelper.call('populateVolumeFromImage', volume)
   const { folder, directory, image, path, fills, isReadOnly, isBound } = volume
   if (isBound && isReadOnly) return
   const [record, reserved] = [join(directory, fillingIdName), listReservedNames(directory)]
-  const recorded = /^[0-9a-f]{16}$/.exec(noLinks.text(record) ?? '')?.[0]
+  const recorded = /^[0-9a-f]{16}$/.exec(symlinkSafeFs.text(record) ?? '')?.[0]
   const id = recorded ?? randomBytes(8).toString('hex')
   const [unfinished, complete] = [join(folder, `.instar-filling-${id}`), join(folder, `.instar-filled-${id}`)]
-  if (existsSync(unfinished)) await noLinks.remove(unfinished)
+  if (existsSync(unfinished)) await symlinkSafeFs.remove(unfinished)
   const isCopied = existsSync(complete)
-  if (isCopied ? !fills : (await entriesOf(folder, reserved)).length > 0 || statSync(folder).uid !== 0) return
+  if (isCopied ? !fills : (await listServiceEntries(folder, reserved)).length > 0 || statSync(folder).uid !== 0) return
   if (fills && !isCopied) {
-    if (recorded === undefined) await noLinks.at(record, file => replaceFile(file.toString(), id, 0o600))
-    await noLinks.makeFolder(unfinished)
+    if (recorded === undefined)
+      await symlinkSafeFs.at(record, file => replaceFileAtomically(file.toString(), id, 0o600))
+    await symlinkSafeFs.makeFolder(unfinished)
     await copyEntries(image, each =>
       `/${each}`.startsWith(`${path}/`) ? join(unfinished, each.slice(path.length)) : undefined
     )
-    await syncTree(unfinished)
-    await noLinks.rename(unfinished, complete)
-    await noLinks.sync(folder)
+    await syncFolderTree(unfinished)
+    await symlinkSafeFs.rename(unfinished, complete)
+    await symlinkSafeFs.sync(folder)
   }
   // If the service has created an entry with the same name meanwhile, the image's entry gets a `.stray` suffix.
-  if (fills) await renameEntries(complete, folder, 'out', reserved)
-  const { owner, mode } = accessOf(volume)
+  if (fills) await moveEntriesByRename(complete, folder, 'out', reserved)
+  const { owner, mode } = resolveVolumeOwnerAndMode(volume)
   if (owner !== undefined && !isReadOnly) lchownSync(folder, ...owner)
   // Change a bound folder's mode only if it is the default 755. Any other mode is the operator's choice (R26).
   if (!isBound || (statSync(folder).mode & 0o7777) === 0o755)
     chmodSync(folder, isReadOnly ? 0o755 : isBound ? mode & ~0o002 : mode)
-  if (fills) await noLinks.remove(complete).then(() => noLinks.sync(folder))
+  if (fills) await symlinkSafeFs.remove(complete).then(() => symlinkSafeFs.sync(folder))
 }
 
 /** Returns the owner and the mode that a container expects of a volume. The owner is undefined for root. */
-export function accessOf({ image, path, user }: MountedVolume): { owner: Owner | undefined; mode: number } {
-  for (const each of entriesOfImage(image))
+export function resolveVolumeOwnerAndMode({ image, path, user }: MountedVolume): {
+  owner: FileOwner | undefined
+  mode: number
+} {
+  for (const each of loadImageEntries(image))
     if (each.kind === 'folder' && `/${each.path}` === path) return { owner: user ?? each.owner, mode: each.mode }
   return { owner: user, mode: 0o755 }
 }
 
 /** Reads the list of an image's entries. The peer validated the list when it built the root, so no path leads through a symbolic link. */
-function entriesOfImage(image: string): Iterable<ImageEntry> {
-  return imageEntriesOf(readFileSync(join(image, '../files', imageTreePath)))
+function loadImageEntries(image: string): Iterable<ImageEntry> {
+  return iterateImageEntries(readFileSync(join(image, '../files', imageTreePath)))
 }
 
 async function copyEntries(image: string, placeOf: (path: string) => string | undefined): Promise<void> {
-  for (const entry of entriesOfImage(image)) {
+  for (const entry of loadImageEntries(image)) {
     const [to, first] = [placeOf(entry.path), entry.kind === 'hardlink' ? placeOf(entry.target) : undefined]
     if (to === undefined) continue
     if (first !== undefined) linkSync(first, to)

@@ -1,7 +1,7 @@
 import { existsSync } from 'node:fs'
 import { join } from 'node:path'
-import { processesOf, type ProgramPlan } from '@instar/core'
-import { isInside, type DataPaths } from '@instar/disk'
+import { listProgramProcesses, type ProgramPlan } from '@instar/core'
+import { isInsideFolder, type DataPaths } from '@instar/disk'
 import { dataFolderOf } from './binding.js'
 import type { FolderVolumes } from './folder-volumes.js'
 
@@ -17,7 +17,7 @@ export interface VolumesJob {
 }
 
 /** Returns the folders that a job may change, by the names of their volumes. */
-export function foldersOfJob({
+export function listJobWritableFolders({
   program,
   stateDirectory,
   outsideAccess,
@@ -36,9 +36,9 @@ export function foldersOfJob({
  * first whose image has files or an owner at that path.
  */
 export async function listMountedVolumes(job: VolumesJob, { root, images }: DataPaths) {
-  const folders = foldersOfJob(job)
+  const folders = listJobWritableFolders(job)
   const mounted = []
-  for (const process of processesOf(job.program)) {
+  for (const process of listProgramProcesses(job.program)) {
     const { mounts = {}, uid = 0, gid = 0, container } = process.image ?? {}
     const [image, user] = [await job.folderOf(process.bundle), uid === 0 ? undefined : ([uid, gid] as const)]
     for (const [path, { volume = '', subpath, readOnly: isReadOnly = false }] of Object.entries(mounts)) {
@@ -46,7 +46,7 @@ export async function listMountedVolumes(job: VolumesJob, { root, images }: Data
       if (folder === undefined || subpath !== undefined) continue
       const rank = Number(fills) + Number(existsSync(join(images, process.bundle, path)))
       const directory = (volume === 'data' ? undefined : job.volumes?.directoryOf(volume)) ?? job.stateDirectory
-      const isBound = !isInside(root, folder)
+      const isBound = !isInsideFolder(root, folder)
       mounted.push({ rank, isBound, process, folder, directory, image, path, user, isReadOnly, fills })
     }
   }

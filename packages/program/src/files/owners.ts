@@ -5,45 +5,51 @@ import { open } from 'node:fs/promises'
 import { join } from 'node:path'
 import { setImmediate as nextTurn } from 'node:timers/promises'
 import { errorCodeOf } from '@instar/core'
-import { fileHelper, isInside, noLinks, syncTree, type DataPaths } from '@instar/disk'
-import { idMax, isSubordinateId, type IdMap } from '@instar/sandbox'
-import { assertUnused } from './adopted.js'
-import { copyAccess, extendedAttributesOf, listAcls, setExtendedAttributes, setOwner } from './attributes.js'
-import { dataFolderOf, storeOf } from './binding.js'
-import { findDirectory, isClosed, reservedNames } from './directories.js'
-import { toBytes } from './scan-directory.js'
+import { fileHelper, isInsideFolder, symlinkSafeFs, syncFolderTree, type DataPaths } from '@instar/disk'
+import { containerIdMax, isSubordinateId, type IdMap } from '@instar/sandbox'
+import { assertFolderUnused } from './adopted.js'
+import {
+  copyFolderPermissions,
+  listAcls,
+  loadExtendedAttributes,
+  setExtendedAttributes,
+  setOwner
+} from './attributes.js'
+import { dataFolderOf, snapshotStoreOf } from './binding.js'
+import { findStateFolder, isFolderUnreadable, reservedNames } from './directories.js'
+import { latin1PathToBuffer } from './scan-directory.js'
 
 /** The user id and group id that own a file. */
-export type Owner = readonly [uid: number, gid: number]
-type Access = readonly [...Owner, mode: number, ...acls: Array<[name: string, hex: string]>]
+export type FileOwner = readonly [uid: number, gid: number]
+type FilePermissions = readonly [...FileOwner, mode: number, ...acls: Array<[name: string, hex: string]>]
 /** One line of a backup's list of owners. The volume's name is empty for the data folder. */
-type Listed = readonly [volume: string, space: string, path: string, ...Access]
+type OwnersListEntry = readonly [volume: string, space: string, path: string, ...FilePermissions]
 
 /**
  * Recursively changes the owner of a folder's entries, and syncs the change to disk.
  * @param from changes only the entries of this user. Default: the entries of all users but the new owner
  * @param mayOpen whether the folder's mode may change. The mode of a bound folder is the operator's choice (R26)
  */
-export async function giveFiles(folder: string, [uid, gid]: Owner, from?: number, mayOpen = false): Promise<void> {
-  if (fileHelper) return fileHelper.call('giveFiles', folder, [uid, gid], from, mayOpen)
-  const changed = await changeAccess(folder, ({ mode, ...found }, path) => {
+export async function chownTree(folder: string, [uid, gid]: FileOwner, from?: number, mayOpen = false): Promise<void> {
+  if (fileHelper) return fileHelper.call('chownTree', folder, [uid, gid], from, mayOpen)
+  const changed = await changePermissionsInTree(folder, ({ mode, ...found }, path) => {
     if (from === undefined ? found.uid === uid : found.uid !== from) return undefined
     // The peer created this folder for a single user. Widen its mode, so that the other users of a container can enter it.
     return [uid, gid, path === '' && uid === 0 && mayOpen ? mode | 0o055 : mode]
   })
-  if (changed > 0) await syncTree(folder)
+  if (changed > 0) await syncFolderTree(folder)
 }
 
 /**
  * Copies the permissions of a volume's folder to its snapshots. Call it after the volume is bound to another folder. Otherwise a rollback
  * would give that folder the permissions of the earlier one (R26).
  */
-export async function copyAccessToSnapshots(directory: string): Promise<void> {
-  if (fileHelper) return fileHelper.call('copyAccessToSnapshots', directory)
-  const [folder, files] = [dataFolderOf(directory), join(storeOf(directory), 'files')]
-  for (const snapshot of noLinks.list(files).map(space => join(files, space))) {
+export async function copyPermissionsToSnapshots(directory: string): Promise<void> {
+  if (fileHelper) return fileHelper.call('copyPermissionsToSnapshots', directory)
+  const [folder, files] = [dataFolderOf(directory), join(snapshotStoreOf(directory), 'files')]
+  for (const snapshot of symlinkSafeFs.list(files).map(space => join(files, space))) {
     const { uid } = lstatSync(snapshot)
-    await copyAccess(folder, snapshot, 'source')
+    await copyFolderPermissions(folder, snapshot, 'source')
     // Restore the snapshot's own user, because an earlier release may run as another user.
     await setOwner(Buffer.from(snapshot), uid, -1)
   }
@@ -54,7 +60,7 @@ export async function copyAccessToSnapshots(directory: string): Promise<void> {
  * root, and can be repeated after an interruption.
  * @throws if a process uses one of the folders
  */
-export async function shiftOwners(
+export async function shiftOwnerIds(
   folders: readonly string[],
   way: 'in' | 'out',
   [users, groups]: readonly [IdMap, IdMap]
@@ -62,26 +68,26 @@ export async function shiftOwners(
   // The peer's own id can also occur among Docker's ids. So root's id is shifted in a separate pass, and an attribute records that the
   // other ids are done. Each pass covers all folders, because they can share files through hard links.
   const pass = async (folder: string, shift: (id: number, map: IdMap) => number): Promise<void> => {
-    await changeAccess(folder, ({ uid, gid, mode }, path) => [
+    await changePermissionsInTree(folder, ({ uid, gid, mode }, path) => [
       shift(uid, users),
       shift(gid, groups),
       mode,
-      ...shiftAcls(below(folder, path), (id, isUser) => shift(id, isUser ? users : groups))
+      ...shiftAcls(joinBytePath(folder, path), (id, isUser) => shift(id, isUser ? users : groups))
     ])
-    await syncTree(folder)
+    await syncFolderTree(folder)
   }
   const mark = (folder: string, text: string) =>
     setExtendedAttributes(Buffer.from(folder), [[shiftMark, Buffer.from(text).toString('hex')]])
   const [first, second] = passes[way]
   const repeated = new Set<string>()
   for (const folder of folders) {
-    await assertUnused(folder)
-    const last = lastShiftOf(Buffer.from(folder))
+    await assertFolderUnused(folder)
+    const last = loadShiftMark(Buffer.from(folder))
     if (last === way) repeated.add(folder)
     // Without the attribute, inspect the ids to detect an earlier shift. A restored folder lacks the attribute, and so does a parent or
     // subfolder of a shifted folder.
     if (last === '' && way === 'in')
-      await changeAccess(folder, ({ uid }) =>
+      await changePermissionsInTree(folder, ({ uid }) =>
         passes.out[1](uid, users) === uid ? undefined : void repeated.add(folder)
       )
   }
@@ -106,21 +112,27 @@ function shiftAcls(path: Buffer, shift: (id: number, isUser: boolean) => number)
 
 const shiftMark = 'user.instar.shifted'
 const passes = {
-  in: [(id, { first }) => (id > 0 && id <= idMax ? first + id - 1 : id), (id, { own }) => (id === 0 ? own : id)],
+  in: [
+    (id, { first }) => (id > 0 && id <= containerIdMax ? first + id - 1 : id),
+    (id, { own }) => (id === 0 ? own : id)
+  ],
   out: [
     (id, { own }) => (id === own ? 0 : id),
-    (id, { first }) => (id >= first && id < first + idMax ? id - first + 1 : id)
+    (id, { first }) => (id >= first && id < first + containerIdMax ? id - first + 1 : id)
   ]
 } as const satisfies Record<string, ReadonlyArray<(id: number, map: IdMap) => number>>
 
 /** Whether the owners of a folder have already been shifted to the subordinate ids of a peer's containers. */
-export function isShifted(folder: string): boolean {
+export function hasShiftedOwnerIds(folder: string): boolean {
   if (!existsSync(folder)) return false
-  return isSubordinateId(lstatSync(folder).uid) || (!isClosed(folder) && lastShiftOf(Buffer.from(folder)) === 'in')
+  return (
+    isSubordinateId(lstatSync(folder).uid) ||
+    (!isFolderUnreadable(folder) && loadShiftMark(Buffer.from(folder)) === 'in')
+  )
 }
 
-function lastShiftOf(folder: Buffer): string {
-  return Buffer.from(extendedAttributesOf(folder).get(shiftMark) ?? '', 'hex').toString()
+function loadShiftMark(folder: Buffer): string {
+  return Buffer.from(loadExtendedAttributes(folder).get(shiftMark) ?? '', 'hex').toString()
 }
 
 /** Records the owners, modes and ACLs of a backup's copy in a list. Then makes all its files readable for the peer's user, who archives them. */
@@ -128,21 +140,21 @@ export async function moveOwnersToList(copy: DataPaths): Promise<void> {
   if (fileHelper) return fileHelper.call('moveOwnersToList', copy)
   // Without the helper process, an ordinary user has copied only its own files, so there are no owners to record.
   if (process.geteuid?.() !== 0) return
-  for (const volume of ['', ...noLinks.list(copy.volumes)]) {
+  for (const volume of ['', ...symlinkSafeFs.list(copy.volumes)]) {
     const files = join(directoryIn(copy, volume), 'files')
-    for (const space of noLinks.list(files))
-      await changeAccess(
+    for (const space of symlinkSafeFs.list(files))
+      await changePermissionsInTree(
         join(files, space),
         (found, path) => {
           const { uid, gid, mode } = found
           // Clear setuid and setgid, because the copy gets another owner, and would run as that user.
           const opened = found.isDirectory() ? mode | 0o700 : (mode | 0o400) & ~0o6000
           // The archive has the ACLs too, but with the subordinate ids of this machine.
-          const acls = listAcls(below(join(files, space), path))
+          const acls = listAcls(joinBytePath(join(files, space), path))
           if (uid === 0 && gid === 0 && opened === mode && acls.length === 0) return undefined
           appendFileSync(
             copy.owners,
-            `${JSON.stringify([volume, space, path, uid, gid, mode, ...acls] satisfies Listed)}\n`
+            `${JSON.stringify([volume, space, path, uid, gid, mode, ...acls] satisfies OwnersListEntry)}\n`
           )
           return [0, 0, opened]
         },
@@ -157,15 +169,16 @@ export async function applyOwnersList(paths: DataPaths): Promise<void> {
   if (fileHelper) return fileHelper.call('applyOwnersList', paths)
   const folders = new Map<string, string | undefined>()
   for await (const line of (await open(paths.owners)).readLines()) {
-    const [volume, space, path, ...access] = JSON.parse(line) as Listed
+    const [volume, space, path, ...access] = JSON.parse(line) as OwnersListEntry
     const key = `${volume} ${space}`
-    if (!folders.has(key)) folders.set(key, await findDirectory(directoryIn(paths, volume), space))
+    if (!folders.has(key)) folders.set(key, await findStateFolder(directoryIn(paths, volume), space))
     const folder = folders.get(key)
-    if (folder !== undefined && isInside(folder, join(folder, path))) setAccess(below(folder, path), access)
+    if (folder !== undefined && isInsideFolder(folder, join(folder, path)))
+      setPermissions(joinBytePath(folder, path), access)
   }
-  for (const folder of folders.values()) if (folder !== undefined) await syncTree(folder)
-  await noLinks.remove(paths.owners)
-  await noLinks.sync(paths.root)
+  for (const folder of folders.values()) if (folder !== undefined) await syncFolderTree(folder)
+  await symlinkSafeFs.remove(paths.owners)
+  await symlinkSafeFs.sync(paths.root)
 }
 
 function directoryIn({ state, volumes }: DataPaths, volume: string): string {
@@ -176,33 +189,39 @@ function directoryIn({ state, volumes }: DataPaths, volume: string): string {
  * Applies `change` to the owner and mode of each entry below a folder. Visits a hard-linked file only once, and stays on one file system.
  * Returns the number of changed entries.
  */
-async function changeAccess(
+async function changePermissionsInTree(
   folder: string,
-  change: (found: Stats, path: string) => Access | undefined,
+  change: (found: Stats, path: string) => FilePermissions | undefined,
   reserved = reservedNames
 ): Promise<number> {
   const [paths, seen, { dev }] = [[''], new Set<number>(), lstatSync(folder)]
   let changed = 0
   for (let path; (path = paths.pop()) !== undefined;) {
     await nextTurn()
-    const found = noLinks.at(below(folder, path), entry => lstatSync(entry))
+    const found = symlinkSafeFs.at(joinBytePath(folder, path), entry => lstatSync(entry))
     if (found.dev !== dev || seen.has(found.ino)) continue
     if (found.nlink > 1) seen.add(found.ino)
     const access = change(found, path)
-    if (access && access.join() !== [found.uid, found.gid, found.mode].join() && setAccess(below(folder, path), access))
+    if (
+      access &&
+      access.join() !== [found.uid, found.gid, found.mode].join() &&
+      setPermissions(joinBytePath(folder, path), access)
+    )
       changed++
-    for (const name of found.isDirectory() ? noLinks.on(below(folder, path), each => readdirSync(each, 'latin1')) : [])
+    for (const name of found.isDirectory()
+      ? symlinkSafeFs.on(joinBytePath(folder, path), each => readdirSync(each, 'latin1'))
+      : [])
       if (path !== '' || !reserved.includes(name)) paths.push(`${path}/${name}`)
   }
   return changed
 }
 
-function setAccess(path: Buffer, [uid, gid, mode, ...acls]: Access): boolean {
+function setPermissions(path: Buffer, [uid, gid, mode, ...acls]: FilePermissions): boolean {
   try {
-    noLinks.at(path, entry => lchownSync(entry, uid, gid))
+    symlinkSafeFs.at(path, entry => lchownSync(entry, uid, gid))
     setExtendedAttributes(path, acls)
     // Set the mode last, because a change of owner clears the setuid and setgid bits.
-    if (lstatSync(path).mode !== mode) noLinks.on(path, pinned => chmodSync(pinned, mode))
+    if (lstatSync(path).mode !== mode) symlinkSafeFs.on(path, pinned => chmodSync(pinned, mode))
     return true
   } catch (error) {
     // The entry belongs to a user outside the containers, is a symbolic link without a mode, or was deleted by the operator.
@@ -211,6 +230,6 @@ function setAccess(path: Buffer, [uid, gid, mode, ...acls]: Access): boolean {
   }
 }
 
-function below(folder: string, path: string): Buffer {
-  return Buffer.concat([Buffer.from(folder), toBytes(path)])
+function joinBytePath(folder: string, path: string): Buffer {
+  return Buffer.concat([Buffer.from(folder), latin1PathToBuffer(path)])
 }

@@ -10,7 +10,7 @@ import { readdir, rename } from 'node:fs/promises'
 import { dirname, join } from 'node:path'
 import { promisify } from 'node:util'
 import type { ProcessPlan, ProgramPlan } from '@instar/core'
-import { fileHelper, noLinks } from '@instar/disk'
+import { fileHelper, symlinkSafeFs } from '@instar/disk'
 
 /** The fields of a program or its plan that name images. */
 export type WithImages = Pick<ProgramPlan, 'name'> &
@@ -19,7 +19,7 @@ export type WithImages = Pick<ProgramPlan, 'name'> &
 type WithImage = Pick<ProcessPlan, 'image'> & { readonly bundle?: string }
 
 /** Whether a volume is the root file system of an image. Such names begin with an underscore, and those of declared volumes with a letter. */
-export function isRoot(name: string): boolean {
+export function isImageRootVolume(name: string): boolean {
   return name.startsWith('_')
 }
 
@@ -27,7 +27,7 @@ export function isRoot(name: string): boolean {
  * Returns the name of the volume for a process's root file system, if the process has an image. A process that uses the main process's
  * files shares its root.
  */
-export function rootNameOf(
+export function computeRootVolumeName(
   program: WithImages,
   { name, image, bundle = '' }: WithImage & Pick<ProcessPlan, 'name'>
 ): string | undefined {
@@ -39,14 +39,14 @@ export function rootNameOf(
 }
 
 /** Whether two roots belong to processes with the same name. */
-export function isSameProcess(root: string, other: string): boolean {
+export function areRootsOfSameProcess(root: string, other: string): boolean {
   return root.replace(/[^_]+$/, '') === other.replace(/[^_]+$/, '')
 }
 
 /** Lists the names of all roots of a program. */
-export function rootNamesOf(program: WithImages = {}): string[] {
+export function listRootVolumeNames(program: WithImages = {}): string[] {
   const all = Object.entries({ ...program.processes, [program.name ?? 'main']: program })
-  return all.flatMap(([name, process]) => rootNameOf(program, { ...process, name }) ?? [])
+  return all.flatMap(([name, process]) => computeRootVolumeName(program, { ...process, name }) ?? [])
 }
 
 /** Whether an entry is an overlay whiteout, which marks a file of the image as deleted. */
@@ -56,7 +56,7 @@ export function isWhiteout(stats: Stats): boolean {
 
 /** Creates an overlay whiteout with `mknod`, because Node has no function for it. This needs no privileges. */
 export function makeWhiteout(path: Buffer): Promise<void> {
-  return noLinks.at(path, async entry => {
+  return symlinkSafeFs.at(path, async entry => {
     // Use a temporary name, because the real name may not be valid in a command line.
     const [cwd, name] = [dirname(entry.toString()), `.whiteout${randomBytes(8).toString('hex')}`]
     await promisify(execFile)('mknod', [name, 'c', '0', '0'], { cwd }).catch((cause: unknown) => {
@@ -68,18 +68,18 @@ export function makeWhiteout(path: Buffer): Promise<void> {
 }
 
 /** Matches folders for temporary files, caches and logs, which programs expect to lose. */
-const passing = /^(\/var)?\/(tmp|run|cache|log)$|\/(\.cache|__pycache__)$/
+const transientPaths = /^(\/var)?\/(tmp|run|cache|log)$|\/(\.cache|__pycache__)$/
 const entriesMax = 10_000
 
 /** Lists the non-empty files that a program has written into a root file system, largest first. For a very large root, the list is incomplete. */
-export async function writtenFilesIn(root: string): Promise<Array<{ path: string; bytes: number }>> {
-  if (fileHelper) return fileHelper.call('writtenFilesIn', root)
+export async function listFilesWrittenToRoot(root: string): Promise<Array<{ path: string; bytes: number }>> {
+  if (fileHelper) return fileHelper.call('listFilesWrittenToRoot', root)
   const files = []
   const paths = ['']
   for (const path of paths) {
     const found = lstatSync(root + path, { throwIfNoEntry: false })
     if (found?.isFile() === true && found.size > 0) files.push({ path, bytes: found.size })
-    if (found?.isDirectory() !== true || passing.test(path) || paths.length > entriesMax) continue
+    if (found?.isDirectory() !== true || transientPaths.test(path) || paths.length > entriesMax) continue
     for (const name of await readdir(root + path).catch(() => [])) paths.push(`${path}/${name}`)
   }
   return files.sort((a, b) => b.bytes - a.bytes)

@@ -4,27 +4,27 @@
 // still hide a write, and each has a defence:
 // - Linux updates the time only at the first write to a page of an `mmap`. So the copy flushes an open file before reading it. The flush
 //   makes the next write a first write again.
-// - That works only on some file systems. On all others, every file is `unsure`.
-// - The time is coarse. So an entry that has only just changed is `unsure`.
-// - A long write sets the time only at its start. So a recently changed file is `unsure`, unless the service has closed it.
+// - That works only on some file systems. On all others, every file is `unsureMark`.
+// - The time is coarse. So an entry that has only just changed is `unsureMark`.
+// - A long write sets the time only at its start. So a recently changed file is `unsureMark`, unless the service has closed it.
 //
-// The service can replace any entry by a link at any time. So a scan reads everything through `noLinks`.
+// The service can replace any entry by a link at any time. So a scan reads everything through `symlinkSafeFs`.
 //
 // Paths are strings with one character per byte here, because file names need not be valid UTF-8.
 
 import { lstatSync, readdirSync, readlinkSync, statSync, type Stats } from 'node:fs'
 import { statfs } from 'node:fs/promises'
 import { errorCodeOf, InstarError } from '@instar/core'
-import { noLinks } from '@instar/disk'
-import { extendedAttributesOf, whyNotRestorable } from './attributes.js'
+import { symlinkSafeFs } from '@instar/disk'
+import { describeUnrestorableEntry, loadExtendedAttributes } from './attributes.js'
 import { reservedNames } from './directories.js'
 import { isWhiteout } from './roots.js'
 
 /** Returns the inode numbers of all files that the service has open or mapped for writing, or undefined if they are unknown. */
-export type OpenFiles = () => Promise<ReadonlySet<number> | undefined>
+export type OpenInodeLookup = () => Promise<ReadonlySet<number> | undefined>
 
 /** One entry of a scanned directory, with its metadata from before its contents were read. */
-export interface Entry {
+export interface ScannedEntry {
   /** The path relative to the scanned directory, with a leading slash. */
   readonly path: string
   readonly stats: Stats
@@ -39,7 +39,7 @@ export interface Entry {
   readonly isFinal?: boolean
 }
 
-interface Scanned extends Entry {
+interface CachedEntry extends ScannedEntry {
   /** The absolute path. It is set only if the next scan may reuse this entry while its `stats` are unchanged. */
   readonly source: string | Buffer | undefined
   /** The paths of a directory's entries. */
@@ -51,7 +51,7 @@ interface ScanInit {
   /** The top-level names to skip. Default: the names that Instar reserves in an operator's folder. */
   readonly reserved?: readonly string[] | undefined
   readonly isLive: boolean
-  readonly openFiles: OpenFiles | undefined
+  readonly openFiles: OpenInodeLookup | undefined
   /** Selects the folders to enter. If it is set, the scan gives the kind `x` to sockets, pipes, and the folders that it cannot or need not enter. */
   readonly enters?: (path: string) => boolean
   /** Runs after each part of the work. */
@@ -61,25 +61,25 @@ interface ScanInit {
 }
 
 /** The working state of one scan. */
-interface Round {
+interface ScanRound {
   readonly isLast: boolean
   readonly begunMs: number
   readonly hasGoodTimes: boolean
   readonly open: ReadonlySet<number> | undefined
   readonly root: Stats
-  readonly found: Map<string, Scanned>
+  readonly found: Map<string, CachedEntry>
   /** For each file with several hard links, the first path at which the scan found it. */
   readonly firstNames: Map<string, string>
 }
 
 /** The mark of a file whose changes the scan may miss, so that it must always be treated as changed. */
-export const unsure = 'f'
+export const unsureMark = 'f'
 /** The clock of file times ticks every 10 ms at the slowest, but a busy virtual machine can miss some ticks. */
-const coarseMs = 100
+const timestampResolutionMs = 100
 const recentMs = 10_000
 /** The magic numbers of ext4, XFS and Btrfs. */
-const tracksMappedWrites = new Set([0xef53, 0x58465342, 0x9123683e])
-const entriesPerRest = 500
+const mmapTrackingFileSystems = new Set([0xef53, 0x58465342, 0x9123683e])
+const entriesPerBatch = 500
 
 /**
  * Scans a directory for changes. Calls are paused during the last scan, so speed matters. The scan makes only one system call for an
@@ -87,7 +87,7 @@ const entriesPerRest = 500
  */
 export class DirectoryScan {
   readonly #init: ScanInit
-  #last = new Map<string, Scanned>()
+  #last = new Map<string, CachedEntry>()
   #steps = 0
   /** Whether the last scan was on a local file system whose timestamps reflect all changes. */
   hasGoodTimes = false
@@ -99,15 +99,15 @@ export class DirectoryScan {
   }
 
   /** Lists all entries, parents first. @param isLast whether no process can change the files any more */
-  async next(isLast: boolean): Promise<ReadonlyMap<string, Entry>> {
+  async next(isLast: boolean): Promise<ReadonlyMap<string, ScannedEntry>> {
     const { from, openFiles, onError } = this.#init
-    const hasGoodTimes = tracksMappedWrites.has((await statfs(toBytes(from))).type)
+    const hasGoodTimes = mmapTrackingFileSystems.has((await statfs(latin1PathToBuffer(from))).type)
     this.hasGoodTimes = hasGoodTimes
     // Take the time before listing the open files. A write that began earlier has then either ended, or its file is in that list.
     const begunMs = Date.now()
     const open = (this.open = isLast ? undefined : await openFiles?.())
-    const root = statSync(toBytes(from))
-    const round: Round = { isLast, begunMs, hasGoodTimes, open, root, found: new Map(), firstNames: new Map() }
+    const root = statSync(latin1PathToBuffer(from))
+    const round: ScanRound = { isLast, begunMs, hasGoodTimes, open, root, found: new Map(), firstNames: new Map() }
     await this.#scanFolder(round, { path: '', stats: root, mark: '', source: undefined })
     // The loop also visits the entries that it adds.
     for (const entry of round.found.values())
@@ -115,22 +115,22 @@ export class DirectoryScan {
     return (this.#last = round.found)
   }
 
-  async #scanFolder(round: Round, folder: Scanned): Promise<void> {
+  async #scanFolder(round: ScanRound, folder: CachedEntry): Promise<void> {
     const { from, rest, onError } = this.#init
     const paths = folder.children ?? this.#list(folder)
-    const entries: Array<Scanned | undefined> = []
+    const entries: Array<CachedEntry | undefined> = []
     for (const path of paths) {
-      if (++this.#steps % entriesPerRest === 0) await rest()
-      entries.push(ifUnchanged(this.#last.get(path)))
+      if (++this.#steps % entriesPerBatch === 0) await rest()
+      entries.push(reuseIfUnchanged(this.#last.get(path)))
     }
     if (entries.includes(undefined))
-      await noLinks.on(toBytes(from + folder.path), async pinned => {
+      await symlinkSafeFs.on(latin1PathToBuffer(from + folder.path), async pinned => {
         const prefix = pinned.toString('latin1')
         for (const [i, path] of paths.entries()) {
           if (entries[i] !== undefined) continue
-          if (++this.#steps % entriesPerRest === 0) await rest()
+          if (++this.#steps % entriesPerBatch === 0) await rest()
           try {
-            entries[i] = this.#describe(round, path, toBytes(prefix + path.slice(folder.path.length)))
+            entries[i] = this.#describe(round, path, latin1PathToBuffer(prefix + path.slice(folder.path.length)))
           } catch (error) {
             onError(error)
           }
@@ -139,37 +139,39 @@ export class DirectoryScan {
     for (const entry of entries) if (entry !== undefined) round.found.set(entry.path, entry)
   }
 
-  #list(folder: Scanned): readonly string[] {
+  #list(folder: CachedEntry): readonly string[] {
     const { reserved = reservedNames } = this.#init
-    return noLinks.on(toBytes(this.#init.from + folder.path), pinned => {
+    return symlinkSafeFs.on(latin1PathToBuffer(this.#init.from + folder.path), pinned => {
       const names = readdirSync(pinned, 'latin1').filter(each => folder.path !== '' || !reserved.includes(each))
       const paths = names.map(name => `${folder.path}/${name}`)
-      if (isSame(statSync(pinned), folder.stats)) folder.children = paths
+      if (hasSameStats(statSync(pinned), folder.stats)) folder.children = paths
       return paths
     })
   }
 
   /** Reads the metadata of one entry, and computes its mark. Returns undefined for a socket or a pipe. */
-  #describe(round: Round, path: string, pinned: Buffer): Scanned | undefined {
+  #describe(round: ScanRound, path: string, pinned: Buffer): CachedEntry | undefined {
     const { from, isLive, enters } = this.#init
     const stats = lstatSync(pinned)
     const { dev, ino, size, ctimeMs, mode, uid, gid, nlink } = stats
-    const isSure = round.hasGoodTimes && (round.isLast || isSettled(stats, round))
-    const entry = (mark: string, isLasting = isSure): Scanned => ({
+    const isSure = round.hasGoodTimes && (round.isLast || hasReliableChangeTime(stats, round))
+    const entry = (mark: string, isLasting = isSure): CachedEntry => ({
       path,
       stats,
       mark,
       mayBeOpen: isLive && !round.isLast && round.open?.has(ino) !== false,
-      isFinal: isSure && round.begunMs - ctimeMs >= (ctimeMs % 1000 === 0 ? recentMs : coarseMs),
-      source: isLasting ? toArgument(from + path) : undefined
+      isFinal: isSure && round.begunMs - ctimeMs >= (ctimeMs % 1000 === 0 ? recentMs : timestampResolutionMs),
+      source: isLasting ? toFsPath(from + path) : undefined
     })
     if (stats.isSymbolicLink()) return entry(`l${uid}:${gid} ${readlinkSync(pinned, 'latin1')}`)
     if (stats.isDirectory()) {
-      const flaw = isLive || enters ? whyNotRestorable(toBytes(from + path), stats, round.root) : undefined
-      const isShut = flaw !== undefined || ((mode & 0o100) === 0 && process.geteuid?.() !== 0)
+      const problem =
+        isLive || enters ? describeUnrestorableEntry(latin1PathToBuffer(from + path), stats, round.root) : undefined
+      const isShut = problem !== undefined || ((mode & 0o100) === 0 && process.geteuid?.() !== 0)
       if (enters && dev === round.root.dev && (isShut || !enters(path))) return entry('x')
-      if (flaw !== undefined) throw new InstarError('AccessDenied', `A rollback could not restore the data: ${flaw}.`)
-      return entry(`d${mode} ${uid} ${gid} ${[...extendedAttributesOf(toBytes(from + path))].join()}`)
+      if (problem !== undefined)
+        throw new InstarError('AccessDenied', `A rollback could not restore the data: ${problem}.`)
+      return entry(`d${mode} ${uid} ${gid} ${[...loadExtendedAttributes(latin1PathToBuffer(from + path))].join()}`)
     }
     if (!stats.isFile() && !isWhiteout(stats)) return enters && entry('x')
     const inode = `${dev} ${ino} ${size} ${ctimeMs}`
@@ -177,49 +179,49 @@ export class DirectoryScan {
     if (first !== undefined) return entry(`h${first}`, false)
     // Skip inode numbers above 2^53. JavaScript rounds them, so different files could look like the same file.
     if (nlink > 1 && Number.isSafeInteger(ino)) round.firstNames.set(inode, path)
-    return entry(isWhiteout(stats) ? 'w' : isSure || !isLive ? `f${inode}` : unsure, isSure && nlink === 1)
+    return entry(isWhiteout(stats) ? 'w' : isSure || !isLive ? `f${inode}` : unsureMark, isSure && nlink === 1)
   }
 }
 
 /** Lists all entries below a folder, including those with reserved names. By default, it rejects if it cannot read an entry. */
-export function scanOnce(
+export function scanDirectoryOnce(
   folder: string,
   rest: ScanInit['rest'],
   options?: Partial<Pick<ScanInit, 'reserved' | 'onError'>>
-): Promise<ReadonlyMap<string, Entry>> {
+): Promise<ReadonlyMap<string, ScannedEntry>> {
   const onError = (error: unknown): never => {
     throw error
   }
-  const init = { from: fromText(folder), isLive: false, openFiles: undefined, reserved: [], rest, onError }
+  const init = { from: toLatin1Path(folder), isLive: false, openFiles: undefined, reserved: [], rest, onError }
   return new DirectoryScan({ ...init, ...options }).next(true)
 }
 
 /** Converts a path with one character per byte to a buffer for the file system. */
-export function toBytes(path: string): Buffer {
+export function latin1PathToBuffer(path: string): Buffer {
   return Buffer.from(path, 'latin1')
 }
 
 /** Converts an ordinary path to a string with one character per byte of its UTF-8 encoding. */
-export function fromText(path: string): string {
+export function toLatin1Path(path: string): string {
   return Buffer.from(path).toString('latin1')
 }
 
 /** Whether an error can mean that the running service has just deleted or replaced an entry. */
-export function isReplaced(error: unknown): boolean {
+export function isEntryReplacedError(error: unknown): boolean {
   return ['ENOENT', 'ENOTDIR', 'EISDIR', 'EINVAL', 'ELOOP'].includes(errorCodeOf(error))
 }
 
 /** Returns an ASCII path as a string, which takes less memory. Any other path must be a buffer, because Node would encode a string as UTF-8. */
-function toArgument(path: string): string | Buffer {
-  return /[\x80-\xff]/.test(path) ? toBytes(path) : path
+function toFsPath(path: string): string | Buffer {
+  return /[\x80-\xff]/.test(path) ? latin1PathToBuffer(path) : path
 }
 
 /** Whether every further change of an entry is certain to give it a different change time (ctime). */
-function isSettled(stats: Stats, { begunMs, open }: Round): boolean {
+function hasReliableChangeTime(stats: Stats, { begunMs, open }: ScanRound): boolean {
   const ageMs = begunMs - stats.ctimeMs
   if (ageMs >= recentMs || stats.ctimeMs - Date.now() >= recentMs) return true
   // With small inodes, ext4 stores only whole seconds.
-  if (ageMs < coarseMs || stats.ctimeMs % 1000 === 0) return false
+  if (ageMs < timestampResolutionMs || stats.ctimeMs % 1000 === 0) return false
   return !stats.isFile() || open?.has(stats.ino) === false
 }
 
@@ -227,15 +229,15 @@ function isSettled(stats: Stats, { begunMs, open }: Round): boolean {
  * Returns the entry of the last scan if its metadata is unchanged. The check may follow a symbolic link in a parent folder. That is
  * harmless, because it can only confirm what an earlier scan has found.
  */
-function ifUnchanged(entry: Scanned | undefined): Scanned | undefined {
+function reuseIfUnchanged(entry: CachedEntry | undefined): CachedEntry | undefined {
   try {
-    return entry?.source !== undefined && isSame(lstatSync(entry.source), entry.stats) ? entry : undefined
+    return entry?.source !== undefined && hasSameStats(lstatSync(entry.source), entry.stats) ? entry : undefined
   } catch {
     // Treat the entry as changed. The scan then reads it again, and reports the error.
     return undefined
   }
 }
 
-function isSame(a: Stats, b: Stats): boolean {
+function hasSameStats(a: Stats, b: Stats): boolean {
   return a.ctimeMs === b.ctimeMs && a.ino === b.ino && a.dev === b.dev && a.size === b.size
 }

@@ -11,13 +11,13 @@
 import { lstatSync, opendirSync, statSync, type Stats } from 'node:fs'
 import { open, realpath, writeFile } from 'node:fs/promises'
 import { dirname, join } from 'node:path'
-import { closing, InstarError, maybeParseJson } from '@instar/core'
-import { fileHelper, noLinks, replaceFile, writeSynced } from '@instar/disk'
-import { isClosed, isOfService } from './directories.js'
-import { claimName, dataFolderOf, findBinding, storeOf } from './binding.js'
+import { InstarError, maybeParseJson, useAndClose } from '@instar/core'
+import { fileHelper, replaceFileAtomically, symlinkSafeFs, writeSynced } from '@instar/disk'
+import { isFolderUnreadable, isServiceEntry } from './directories.js'
+import { claimFileName, dataFolderOf, findFolderBinding, snapshotStoreOf } from './binding.js'
 
 /** What the peer observes about its data folder, without reading the service's files. */
-interface Sight {
+interface FolderObservation {
   /**
    * Distinguishes this folder from another one at the same path. A stamp records it only while the service may be running, because the
    * service may then empty the folder.
@@ -26,13 +26,13 @@ interface Sight {
   readonly hasFiles: boolean
 }
 
-interface Stamp extends Sight {
+interface Stamp extends FolderObservation {
   readonly count: number
 }
 
 /** Returns the last stamp. Undefined if there is none, or if it is damaged. */
 export function findStamp(stateDirectory: string): Stamp | undefined {
-  const stamp = maybeParseJson(noLinks.text(join(stateDirectory, 'stamp', 'last')) ?? '') as Stamp | undefined
+  const stamp = maybeParseJson(symlinkSafeFs.text(join(stateDirectory, 'stamp', 'last')) ?? '') as Stamp | undefined
   return Number.isSafeInteger(stamp?.count) ? stamp : undefined
 }
 
@@ -43,32 +43,36 @@ export function findStamp(stateDirectory: string): Stamp | undefined {
 export async function writeStamp(stateDirectory: string, service: 'running' | 'stopped'): Promise<void> {
   const [folder, data] = [join(stateDirectory, 'stamp'), dataFolderOf(stateDirectory)]
   const count = (findStamp(stateDirectory)?.count ?? 0) + 1
-  const { identity, hasFiles } = sightOf(data)
+  const { identity, hasFiles } = observeFolder(data)
   if (isAdopted(stateDirectory)) await writeClaim(data, await realpath(stateDirectory), count)
   // Recreate the snapshot store, which is missing if the operator has accepted a new disk.
-  for (const each of [folder, storeOf(stateDirectory)]) await noLinks.makeFolder(each)
+  for (const each of [folder, snapshotStoreOf(stateDirectory)]) await symlinkSafeFs.makeFolder(each)
   const stamp: Stamp = { count, hasFiles, identity: service === 'running' ? identity : undefined }
-  await noLinks.at(join(folder, 'last'), file => replaceFile(file.toString(), JSON.stringify(stamp), 0o600))
-  const [name, ...others] = namesOf(stateDirectory).map(each => join(folder, `${each}`))
-  for (const other of others) await noLinks.remove(other)
-  await (name === undefined ? noLinks.create(join(folder, `${count}`)) : noLinks.rename(name, join(folder, `${count}`)))
-  await noLinks.sync(folder)
+  await symlinkSafeFs.at(join(folder, 'last'), file =>
+    replaceFileAtomically(file.toString(), JSON.stringify(stamp), 0o600)
+  )
+  const [name, ...others] = listStampFileNumbers(stateDirectory).map(each => join(folder, `${each}`))
+  for (const other of others) await symlinkSafeFs.remove(other)
+  await (name === undefined
+    ? symlinkSafeFs.create(join(folder, `${count}`))
+    : symlinkSafeFs.rename(name, join(folder, `${count}`)))
+  await symlinkSafeFs.sync(folder)
 }
 
 /** Deletes all stamps. Call it when the peer's data is replaced. */
 export function removeStamps(stateDirectory: string): Promise<void> {
-  return noLinks.remove(join(stateDirectory, 'stamp'))
+  return symlinkSafeFs.remove(join(stateDirectory, 'stamp'))
 }
 
 /** Whether the last stamp still describes the data folder of a running service. */
 export function isStampCurrent(stateDirectory: string): boolean {
-  const [stamp, sight] = [findStamp(stateDirectory), sightOf(dataFolderOf(stateDirectory))]
+  const [stamp, sight] = [findStamp(stateDirectory), observeFolder(dataFolderOf(stateDirectory))]
   return stamp?.hasFiles === sight.hasFiles && stamp.identity === sight.identity
 }
 
 /** Refuses a peer's directory over which an older copy was written. @throws InstarError DataDirectoryDamaged */
-export function assertNotMixed(stateDirectory: string): void {
-  const names = namesOf(stateDirectory)
+export function assertNotOverwrittenByOlderCopy(stateDirectory: string): void {
+  const names = listStampFileNumbers(stateDirectory)
   if (names.length < 2 || Math.max(...names) <= (findStamp(stateDirectory)?.count ?? Infinity)) return
   throw new InstarError(
     'DataDirectoryDamaged',
@@ -80,15 +84,15 @@ export function assertNotMixed(stateDirectory: string): void {
  * Returns a message for the operator if the service must not run on the data folder, such as when its disk is not mounted.
  * @param isInUse whether the service has been using this same folder since the last stamp
  */
-export function dataFolderProblem(stateDirectory: string, isInUse = false): string | undefined {
+export function findDataFolderProblem(stateDirectory: string, isInUse = false): string | undefined {
   const [stamp, data] = [findStamp(stateDirectory), dataFolderOf(stateDirectory)]
   const isClaimed = isAdopted(stateDirectory)
   if (!isClaimed && stamp?.hasFiles !== true) return undefined
-  const { identity, hasFiles } = sightOf(data)
+  const { identity, hasFiles } = observeFolder(data)
   const remedy = 'mount its disk or put it back, and the peer goes on by itself.'
   const accept = 'To use the folder as it is now, run `instar peer restore --as-is`.'
   if (identity === undefined) return `The data folder ${data} is missing: ${remedy}`
-  const claim = isClaimed ? findClaim(data) : undefined
+  const claim = isClaimed ? findFolderClaim(data) : undefined
   if ((isClaimed ? claim === undefined : !hasFiles) && !isInUse && identity !== stamp?.identity)
     return `The data folder ${data} is ${hasFiles ? 'not the one that this peer has used' : 'empty'}: ${remedy} ${accept}`
   if (stamp === undefined || claim?.count === undefined || [0, 1].includes(claim.count - stamp.count)) return undefined
@@ -96,8 +100,8 @@ export function dataFolderProblem(stateDirectory: string, isInUse = false): stri
 }
 
 /** Reads the claim file of an adopted folder, which names the state directory that uses the folder, and its last stamp. */
-export function findClaim(folder: string): { readonly owner: string; readonly count?: number } | undefined {
-  const [owner, count = ''] = noLinks.text(join(folder, claimName))?.split('\n') ?? []
+export function findFolderClaim(folder: string): { readonly owner: string; readonly count?: number } | undefined {
+  const [owner, count = ''] = symlinkSafeFs.text(join(folder, claimFileName))?.split('\n') ?? []
   if (owner === undefined) return undefined
   return /^\d+$/.test(count) ? { owner, count: Number(count) } : { owner }
 }
@@ -109,45 +113,45 @@ export function findClaim(folder: string): { readonly owner: string; readonly co
 export async function writeClaim(folder: string, owner: string, count: number): Promise<void> {
   if (fileHelper) return fileHelper.call('writeClaim', folder, owner, count)
   const bytes = Buffer.from(`${owner}\n${count}\n`)
-  const path = join(folder, claimName)
+  const path = join(folder, claimFileName)
   // Recreate the file unless it is a regular one. The service may have put a link, a pipe or a folder there.
-  if (noLinks.text(path) === undefined) {
-    await noLinks.remove(path)
-    await noLinks.at(path, name => writeFile(name, bytes, { flag: 'wx' }))
+  if (symlinkSafeFs.text(path) === undefined) {
+    await symlinkSafeFs.remove(path)
+    await symlinkSafeFs.at(path, name => writeFile(name, bytes, { flag: 'wx' }))
   }
-  await closing(await noLinks.on(path, pinned => open(pinned, 'r+')), file =>
+  await useAndClose(await symlinkSafeFs.on(path, pinned => open(pinned, 'r+')), file =>
     writeSynced(file, () => file.writeFile(bytes).then(() => file.truncate(bytes.length)))
   )
-  await noLinks.sync(folder)
+  await symlinkSafeFs.sync(folder)
 }
 
 /** Identifies a folder across reboots, which can change the number of its device. */
-export function identityOf({ ino, birthtimeMs }: Stats): string {
+export function computeFolderIdentity({ ino, birthtimeMs }: Stats): string {
   return `${ino} ${birthtimeMs}`
 }
 
-function sightOf(folder: string): Sight {
+function observeFolder(folder: string): FolderObservation {
   const found = statSync(folder, { throwIfNoEntry: false })
   if (found?.isDirectory() !== true) return { hasFiles: false }
   // Assume that an unreadable folder has files, because a container restricts a folder's permissions when it stores its data there.
-  if (isClosed(folder)) return { identity: identityOf(found), hasFiles: true }
-  const entries = noLinks.on(folder, pinned => opendirSync(pinned))
+  if (isFolderUnreadable(folder)) return { identity: computeFolderIdentity(found), hasFiles: true }
+  const entries = symlinkSafeFs.on(folder, pinned => opendirSync(pinned))
   try {
     let entry = entries.readSync()
-    while (entry !== null && !isOfService(entry.name)) entry = entries.readSync()
-    return { identity: identityOf(found), hasFiles: entry !== null }
+    while (entry !== null && !isServiceEntry(entry.name)) entry = entries.readSync()
+    return { identity: computeFolderIdentity(found), hasFiles: entry !== null }
   } finally {
     entries.closeSync()
   }
 }
 
 function isAdopted(stateDirectory: string): boolean {
-  return findBinding(stateDirectory) !== undefined
+  return findFolderBinding(stateDirectory) !== undefined
 }
 
-function namesOf(stateDirectory: string): number[] {
+function listStampFileNumbers(stateDirectory: string): number[] {
   const folder = join(stateDirectory, 'stamp')
   return lstatSync(folder, { throwIfNoEntry: false })?.isDirectory() === true
-    ? noLinks.list(folder).map(Number).filter(Number.isSafeInteger)
+    ? symlinkSafeFs.list(folder).map(Number).filter(Number.isSafeInteger)
     : []
 }

@@ -7,14 +7,14 @@
 import { existsSync, lstatSync } from 'node:fs'
 import { dirname, join } from 'node:path'
 import { InstarError, maybeParseJson, type HostPlan, type StateMeta } from '@instar/core'
-import { noLinks, replaceFile, sizeWithin } from '@instar/disk'
-import { stateError, withCopyFor } from '@instar/simulator-runtime/host'
-import { findBinding, mountPointOf, storeOf } from './binding.js'
-import { sizesOfSnapshots } from './data-folder.js'
-import { directoryOf, findOccupant, partsFileOf } from './directories.js'
+import { measureTreeBytes, replaceFileAtomically, symlinkSafeFs } from '@instar/disk'
+import { toStateDatabaseError, useRetainedStateForRollback } from '@instar/simulator-runtime/host'
+import { findFolderBinding, findMountPoint, snapshotStoreOf } from './binding.js'
+import { measureSnapshotSizes } from './data-folder.js'
+import { findOccupant, partListPathOf, snapshotPathOf } from './directories.js'
 
 /** The folders of a peer that hold the parts of its states, as in `dataPaths`. */
-export interface PartPaths {
+export interface StatePartPaths {
   readonly state: string
   readonly volumes: string
   readonly databases: string
@@ -23,7 +23,7 @@ export interface PartPaths {
 }
 
 /** The size of each part of a state. A folder's size is its number of top-level entries, because a rollback cannot wait for a deep scan. */
-interface Parts {
+interface StatePartSizes {
   readonly data: number
   readonly folders: Readonly<Record<string, number>>
   /** The bytes of each dump. */
@@ -36,30 +36,37 @@ interface Parts {
  * @param left the state whose snapshots were just taken. Without it, the function never fails, so that a program can start on a full disk
  * @throws InstarError DiskFull, StateDamaged
  */
-export async function recordParts(paths: PartPaths, left?: string): Promise<void> {
+export async function recordStateParts(paths: StatePartPaths, left?: string): Promise<void> {
   const { state } = paths
   try {
     const inUse = findOccupant(state)?.space
-    for (const space of noLinks.list(join(storeOf(state), 'files'))) {
-      const file = partsFileOf(state, space)
+    for (const space of symlinkSafeFs.list(join(snapshotStoreOf(state), 'files'))) {
+      const file = partListPathOf(state, space)
       if (space === inUse || (space !== left && existsSync(file))) continue
-      await noLinks.makeFolder(dirname(file))
-      const list = JSON.stringify(partsOf(paths, space))
-      const writes = [noLinks.at(file, path => replaceFile(path.toString(), list, 0o600)), noLinks.sync(state)]
+      await symlinkSafeFs.makeFolder(dirname(file))
+      const list = JSON.stringify(measureParts(paths, space))
+      const writes = [
+        symlinkSafeFs.at(file, path => replaceFileAtomically(path.toString(), list, 0o600)),
+        symlinkSafeFs.sync(state)
+      ]
       await Promise.allSettled(writes)
       await Promise.all(writes)
     }
   } catch (thrown) {
     // On an ordinary start, ignore the error. The next start writes the missing lists.
-    if (left !== undefined) throw stateError(thrown, state)
+    if (left !== undefined) throw toStateDatabaseError(thrown, state)
   }
 }
 
-/** Verifies the state to which a plan rolls back. Call it while the running version still serves. @throws see {@link assertParts} */
-export function assertRollbackParts(paths: PartPaths, { rollBack, object }: HostPlan, meta: StateMeta): void {
+/** Verifies the state to which a plan rolls back. Call it while the running version still serves. @throws see {@link assertStateComplete} */
+export function assertRollbackStateComplete(
+  paths: StatePartPaths,
+  { rollBack, object }: HostPlan,
+  meta: StateMeta
+): void {
   if (rollBack !== 'copy') return
-  const { before } = withCopyFor(meta, object)
-  if (before?.current === object.version) assertParts(paths, before.spaces.object)
+  const { before } = useRetainedStateForRollback(meta, object)
+  if (before?.current === object.version) assertStateComplete(paths, before.spaces.object)
 }
 
 /**
@@ -67,9 +74,9 @@ export function assertRollbackParts(paths: PartPaths, { rollBack, object }: Host
  *
  * @throws InstarError StateDamaged if a part's disk is not mounted, and HostFailed if a part is gone
  */
-export function assertParts(paths: PartPaths, space: string): void {
-  const file = partsFileOf(paths.state, space)
-  const listed = maybeParseJson(noLinks.text(file) ?? '') as Partial<Parts> | undefined
+export function assertStateComplete(paths: StatePartPaths, space: string): void {
+  const file = partListPathOf(paths.state, space)
+  const listed = maybeParseJson(symlinkSafeFs.text(file) ?? '') as Partial<StatePartSizes> | undefined
   const { data = 0, folders = {}, databases = {} } = listed ?? {}
   const refuse = (part: string, path: string, isUnmounted = false): never => {
     // Without any snapshot of the data folder, there is no state to return to.
@@ -82,13 +89,13 @@ export function assertParts(paths: PartPaths, space: string): void {
     throw new InstarError(isUnmounted ? 'StateDamaged' : 'HostFailed', message)
   }
   const assertFolder = (part: string, directory: string, count: number): void => {
-    if (!hasFolder(directory, space, count)) refuse(part, directoryOf(directory, space), isUnmounted(directory))
+    if (!hasFolder(directory, space, count)) refuse(part, snapshotPathOf(directory, space), isUnmounted(directory))
   }
   if (findOccupant(paths.state) !== undefined) assertFolder('the data folder', paths.state, data)
   for (const [name, count] of Object.entries(folders))
     if (paths.isMarkedKept?.(name) !== true) assertFolder(`the folder ${name}`, join(paths.volumes, name), count)
   for (const [name, bytes] of Object.entries(databases)) {
-    const path = join(savedOf(paths, space), name)
+    const path = join(dumpFolderOf(paths, space), name)
     if (bytesOf(path) !== bytes) refuse(`the database ${name}`, path)
   }
 }
@@ -98,7 +105,7 @@ export function assertParts(paths: PartPaths, space: string): void {
  *
  * @param directories the state directory, and those of the volumes and roots
  */
-export async function sizesOfStates(
+export async function measureStateSizes(
   directories: readonly string[],
   databases: string | undefined,
   spaces: readonly string[]
@@ -106,38 +113,38 @@ export async function sizesOfStates(
   const [ofDumps, seen] = [new Array<number>(), new Set<number>()]
   if (databases !== undefined)
     for (const space of spaces)
-      ofDumps.push((await sizeWithin(savedOf({ databases }, space), { left: Infinity }, seen)) ?? 0)
+      ofDumps.push((await measureTreeBytes(dumpFolderOf({ databases }, space), { left: Infinity }, seen)) ?? 0)
   const parts = [ofDumps]
-  for (const each of directories) parts.push(await sizesOfSnapshots(each, spaces))
+  for (const each of directories) parts.push(await measureSnapshotSizes(each, spaces))
   return spaces.map((_, i) => parts.reduce((sum, sizes) => sum + (sizes[i] ?? 0), 0))
 }
 
-function partsOf(paths: PartPaths, space: string): Parts {
-  const countOf = (directory: string): number => noLinks.list(directoryOf(directory, space)).length
-  const volumes = noLinks.list(paths.volumes).filter(name => /^\w+$/.test(name))
+function measureParts(paths: StatePartPaths, space: string): StatePartSizes {
+  const countOf = (directory: string): number => symlinkSafeFs.list(snapshotPathOf(directory, space)).length
+  const volumes = symlinkSafeFs.list(paths.volumes).filter(name => /^\w+$/.test(name))
   const folders = volumes.filter(name =>
-    noLinks.list(join(storeOf(join(paths.volumes, name)), 'files')).includes(space)
+    symlinkSafeFs.list(join(snapshotStoreOf(join(paths.volumes, name)), 'files')).includes(space)
   )
-  const saved = savedOf(paths, space)
+  const saved = dumpFolderOf(paths, space)
   return {
     data: countOf(paths.state),
     folders: Object.fromEntries(folders.map(name => [name, countOf(join(paths.volumes, name))])),
-    databases: Object.fromEntries(noLinks.list(saved).map(name => [name, bytesOf(join(saved, name)) ?? 0]))
+    databases: Object.fromEntries(symlinkSafeFs.list(saved).map(name => [name, bytesOf(join(saved, name)) ?? 0]))
   }
 }
 
 function hasFolder(directory: string, space: string, count: number): boolean {
   if (findOccupant(directory)?.space === space) return true
-  const path = directoryOf(directory, space)
-  return lstatSync(path, { throwIfNoEntry: false })?.isDirectory() === true && noLinks.list(path).length >= count
+  const path = snapshotPathOf(directory, space)
+  return lstatSync(path, { throwIfNoEntry: false })?.isDirectory() === true && symlinkSafeFs.list(path).length >= count
 }
 
 function isUnmounted(directory: string): boolean {
-  const binding = findBinding(directory)
-  return binding !== undefined && (!existsSync(binding.folder) || mountPointOf(binding.folder) !== binding.mountPoint)
+  const binding = findFolderBinding(directory)
+  return binding !== undefined && (!existsSync(binding.folder) || findMountPoint(binding.folder) !== binding.mountPoint)
 }
 
-function savedOf({ databases }: Pick<PartPaths, 'databases'>, space: string): string {
+function dumpFolderOf({ databases }: Pick<StatePartPaths, 'databases'>, space: string): string {
   return join(databases, 'saved', space)
 }
 

@@ -14,35 +14,48 @@ import { basename, dirname, join } from 'node:path'
 import { setImmediate as nextTurn } from 'node:timers/promises'
 import { promisify } from 'node:util'
 import { errorCodeOf, invariant } from '@instar/core'
-import { noLinks, syncTree } from '@instar/disk'
+import { symlinkSafeFs, syncFolderTree } from '@instar/disk'
 import pLimit from 'p-limit'
 import {
-  copyAccess,
-  copyAttributes,
-  extendedAttributesOf,
+  copyFileAttributes,
+  copyFolderPermissions,
+  loadExtendedAttributes,
   setFolderAttributes,
   type FolderAttributes
 } from './attributes.js'
-import { dataFolderOf, storeOf } from './binding.js'
+import { dataFolderOf, snapshotStoreOf } from './binding.js'
 import { DirectoryCopy } from './copy-directory.js'
-import { assertRoomFor, copyContents } from './copy-file.js'
+import { assertDiskSpaceForCopy, copyFileContents } from './copy-file.js'
 import {
-  directoryOf,
-  isRenamed,
+  createSnapshotDirectory,
   listReservedNames,
-  makeDirectory,
+  maybeRenameEntry,
+  recordMoveComplete,
   setOccupant,
-  settleOccupant,
-  type Occupant
+  snapshotPathOf,
+  type DataFolderOccupant
 } from './directories.js'
-import { DirectoryScan, fromText, isReplaced, toBytes, type Entry, type OpenFiles } from './scan-directory.js'
-import { fingerprintOf, large, markAsLeft, remember, SnapshotBase } from './snapshot-base.js'
+import {
+  DirectoryScan,
+  isEntryReplacedError,
+  latin1PathToBuffer,
+  toLatin1Path,
+  type OpenInodeLookup,
+  type ScannedEntry
+} from './scan-directory.js'
+import {
+  cacheSnapshotFingerprints,
+  computeFileFingerprint,
+  largeFolderThresholds,
+  markAsRolledBack,
+  SnapshotBase
+} from './snapshot-base.js'
 
-type Entries = ReadonlyMap<string, Entry>
+type Entries = ReadonlyMap<string, ScannedEntry>
 /** The data folder is side 1, and the snapshot is side 2. */
 type Side = 1 | 2
 
-interface Differences {
+interface SwapPlan {
   /** The topmost paths that differ. While an entry is gathered, its index in this list is its name. */
   readonly moved: string[]
   /** The folders that differ only in their attributes. */
@@ -52,15 +65,15 @@ interface Differences {
 }
 
 /** Reserves disk space for the plan and the folders of a swap, so that the swap can run on a full disk. With 0 bytes, it releases that space. */
-export async function reserveRoomForSwap(directory: string, bytes: number): Promise<void> {
-  const path = join(storeOf(directory), 'reserve')
-  await noLinks.remove(path)
-  if (bytes > 0) await noLinks.create(path, randomBytes(bytes).toString('base64').slice(0, bytes))
+export async function reserveDiskSpaceForSwap(directory: string, bytes: number): Promise<void> {
+  const path = join(snapshotStoreOf(directory), 'reserve')
+  await symlinkSafeFs.remove(path)
+  if (bytes > 0) await symlinkSafeFs.create(path, randomBytes(bytes).toString('base64').slice(0, bytes))
 }
 
 /** Deletes the file copies that were prepared for a swap. Do not call it while a swap is unfinished. */
-export function discardSwap(directory: string): Promise<void> {
-  return noLinks.remove(workFolderOf(directory))
+export function discardSnapshotSwap(directory: string): Promise<void> {
+  return symlinkSafeFs.remove(workFolderOf(directory))
 }
 
 /** Restores a snapshot by swapping only the entries that differ from the data folder. Neither side may be assigned to another state meanwhile. */
@@ -71,20 +84,20 @@ export class SnapshotSwap {
   readonly #base: SnapshotBase
   readonly #scan: DirectoryScan
   /** The entries that are known to equal the snapshot's. Object identity is enough, because a scan returns the same object for an unchanged entry. */
-  readonly #equal = new WeakSet<Entry>()
+  readonly #equal = new WeakSet<ScannedEntry>()
   readonly #fingerprints = new Map<string, number>()
   readonly #copied = new Set<number>()
   #kept: Entries = new Map()
-  #names: ReadonlyMap<number, Entry[]> = new Map()
+  #names: ReadonlyMap<number, ScannedEntry[]> = new Map()
   #signal: AbortSignal
   #readsAll = false
 
-  constructor(directory: string, space: string, signal: AbortSignal, openFiles?: OpenFiles) {
+  constructor(directory: string, space: string, signal: AbortSignal, openFiles?: OpenInodeLookup) {
     this.space = space
     this.#directory = directory
     this.#signal = signal
-    this.#data = fromText(dataFolderOf(directory))
-    this.#base = new SnapshotBase(directory, directoryOf(directory, space))
+    this.#data = toLatin1Path(dataFolderOf(directory))
+    this.#base = new SnapshotBase(directory, snapshotPathOf(directory, space))
     const enters = (path: string): boolean => isFolder(this.#kept.get(path))
     const reserved = listReservedNames(directory)
     this.#scan = new DirectoryScan({
@@ -94,22 +107,28 @@ export class SnapshotSwap {
       openFiles,
       enters,
       rest: this.#rest,
-      onError
+      onError: ignoreReplacedEntry
     })
   }
 
   /**
    * Reads the snapshot. Call it first.
    *
-   * @param savesRoom compares contents if a crash has lost the fingerprints. Otherwise each interrupted attempt would leave a whole copy
+   * @param savesSpace compares contents if a crash has lost the fingerprints. Otherwise each interrupted attempt would leave a whole copy
    * of the data, which the next snapshot cannot share (R24)
    */
-  async open(savesRoom = false): Promise<this> {
-    this.#readsAll = savesRoom && !this.#base.hasFingerprints
-    const init = { from: this.#base.path, isLive: false, openFiles: undefined, rest: this.#rest, onError }
+  async open(savesSpace = false): Promise<this> {
+    this.#readsAll = savesSpace && !this.#base.hasFingerprints
+    const init = {
+      from: this.#base.path,
+      isLive: false,
+      openFiles: undefined,
+      rest: this.#rest,
+      onError: ignoreReplacedEntry
+    }
     const reserved = listReservedNames(this.#directory)
     this.#kept = await new DirectoryScan({ ...init, reserved, enters: () => true }).next(true)
-    this.#names = namesByInode(this.#kept)
+    this.#names = groupHardLinks(this.#kept)
     return this
   }
 
@@ -119,7 +138,9 @@ export class SnapshotSwap {
    */
   get isNeeded(): boolean {
     const all = [...this.#kept.values()]
-    const isLarge = all.length > large.entries || all.reduce((sum, each) => sum + each.stats.size, 0) > large.bytes
+    const isLarge =
+      all.length > largeFolderThresholds.entries ||
+      all.reduce((sum, each) => sum + each.stats.size, 0) > largeFolderThresholds.bytes
     return (isLarge && (this.#base.hasFingerprints || this.#readsAll)) || all.some(each => this.#isShared(each))
   }
 
@@ -127,7 +148,10 @@ export class SnapshotSwap {
   async prepare(): Promise<void> {
     const differences = await this.#compare(false)
     await this.#copy(differences)
-    await reserveRoomForSwap(this.#directory, 2 * roomOf(differences) + JSON.stringify(differences).length)
+    await reserveDiskSpaceForSwap(
+      this.#directory,
+      2 * estimateSwapBytes(differences) + JSON.stringify(differences).length
+    )
   }
 
   /**
@@ -144,28 +168,30 @@ export class SnapshotSwap {
     const [work, to] = [workFolderOf(directory), isKept ? before : `unused.${move}`]
     // Delete first, because a failed migration may have filled the disk.
     for (const path of before === undefined ? differences.moved : [])
-      await inOpenFolder(this.#data + path, noLinks.remove)
+      await withWritableParent(this.#data + path, symlinkSafeFs.remove)
     await this.#copy(differences)
-    await noLinks.create(join(work, move), JSON.stringify({ ...differences, to }))
+    await symlinkSafeFs.create(join(work, move), JSON.stringify({ ...differences, to }))
     // Create an empty folder under the outgoing state's name, which marks that this state has files.
-    await syncAll([join(work, move), work, dirname(work), dirname(await makeDirectory(directory, to))])
+    await syncAll([join(work, move), work, dirname(work), dirname(await createSnapshotDirectory(directory, to))])
     // The next step cannot be undone, so first check that the disk has enough space.
-    await reserveRoomForSwap(directory, roomOf(differences)).finally(() => reserveRoomForSwap(directory, 0))
+    await reserveDiskSpaceForSwap(directory, estimateSwapBytes(differences)).finally(() =>
+      reserveDiskSpaceForSwap(directory, 0)
+    )
     const occupant = { phase: 'gather', space: this.space, move } as const
     await setOccupant(directory, occupant)
-    await continueSwap(directory, occupant, signal)
-    remember(directory, directoryOf(directory, to), this.#fingerprints.values())
+    await continueSnapshotSwap(directory, occupant, signal)
+    cacheSnapshotFingerprints(directory, snapshotPathOf(directory, to), this.#fingerprints.values())
   }
 
-  async #compare(isLast: boolean): Promise<Differences> {
+  async #compare(isLast: boolean): Promise<SwapPlan> {
     const found = await this.#scan.next(isLast)
-    const names = namesByInode(found)
-    const { moved, folders, copied }: Differences = { moved: [], folders: [], copied: [] }
+    const names = groupHardLinks(found)
+    const { moved, folders, copied }: SwapPlan = { moved: [], folders: [], copied: [] }
     for (const entry of found.values()) {
       if (this.#equal.has(entry)) continue
       const [kept, all = [entry]] = [this.#kept.get(entry.path), names.get(entry.stats.ino)]
       // All hard links of a file stay or move together.
-      const isEqual = all[0] === entry && (await this.#isEqual(entry, all).catch(onError))
+      const isEqual = all[0] === entry && (await this.#isEqual(entry, all).catch(ignoreReplacedEntry))
       if (isEqual === true) for (const each of all) this.#equal.add(each)
       else if (!kept || !isFolder(kept) || !isFolder(entry)) moved.push(entry.path)
       else folders.push([entry.path, attributesOf(this.#base.path, kept), attributesOf(this.#data, entry)])
@@ -183,7 +209,7 @@ export class SnapshotSwap {
     return { moved, folders, copied }
   }
 
-  async #isEqual(entry: Entry, names: readonly Entry[]): Promise<boolean> {
+  async #isEqual(entry: ScannedEntry, names: readonly ScannedEntry[]): Promise<boolean> {
     const [{ path, stats, mark }, kept] = [entry, this.#kept.get(entry.path)]
     if (kept === undefined) return false
     if (!stats.isFile()) return /^[dl]/.test(mark) && mark === kept.mark
@@ -193,39 +219,39 @@ export class SnapshotSwap {
       names.some(each => this.#kept.get(each.path)?.stats.ino !== kept.stats.ino)
     )
       return false
-    const [fingerprint, source] = [fingerprintOf(entry), toBytes(this.#data + path)]
-    if (!this.#base.knows(fingerprint, stats, kept.stats)) {
+    const [fingerprint, source] = [computeFileFingerprint(entry), latin1PathToBuffer(this.#data + path)]
+    if (!this.#base.isEqualByFingerprint(fingerprint, stats, kept.stats)) {
       // It is quicker to move an unshared file than to read it.
       if (!(this.#isShared(kept) || this.#readsAll) || stats.nlink !== names.length) return false
-      if (entry.mayBeOpen) await noLinks.sync(source)
+      if (entry.mayBeOpen) await symlinkSafeFs.sync(source)
       if (!(await this.#base.equals(entry, source, kept.stats, this.#rest))) return false
-      await noLinks.sync(source)
+      await symlinkSafeFs.sync(source)
     }
     if (entry.isFinal) this.#fingerprints.set(path, fingerprint)
     return true
   }
 
-  async #copy({ copied }: Differences): Promise<void> {
+  async #copy({ copied }: SwapPlan): Promise<void> {
     const work = workFolderOf(this.#directory)
     const inodes = [...new Set(copied.map(([, inode]) => inode))].filter(each => !this.#copied.has(each))
     const entries = inodes.flatMap(each => this.#names.get(each)?.[0] ?? [])
-    await reserveRoomForSwap(this.#directory, 0)
-    await noLinks.makeFolder(join(work, 'copies'))
+    await reserveDiskSpaceForSwap(this.#directory, 0)
+    await symlinkSafeFs.makeFolder(join(work, 'copies'))
     if (entries.length === 0) return
-    await assertRoomFor(entries, directoryOf(this.#directory, this.space), work, 0)
+    await assertDiskSpaceForCopy(entries, snapshotPathOf(this.#directory, this.space), work, 0)
     const how = { isNew: true, isUrgent: false, isDurable: true, rest: this.#rest }
     const targets = []
     for (const { path, stats } of entries) {
-      const [source, target] = [toBytes(this.#base.path + path), Buffer.from(`${work}/copies/${stats.ino}`)]
-      await noLinks.on(source, file => copyContents(file, stats, target, how))
-      await copyAttributes(source, stats, target)
+      const [source, target] = [latin1PathToBuffer(this.#base.path + path), Buffer.from(`${work}/copies/${stats.ino}`)]
+      await symlinkSafeFs.on(source, file => copyFileContents(file, stats, target, how))
+      await copyFileAttributes(source, stats, target)
       targets.push(target)
     }
-    await (this.#copied.size === 0 ? syncTree(work) : syncAll([...targets, join(work, 'copies')]))
+    await (this.#copied.size === 0 ? syncFolderTree(work) : syncAll([...targets, join(work, 'copies')]))
     for (const each of inodes) this.#copied.add(each)
   }
 
-  #isShared({ stats }: Entry): boolean {
+  #isShared({ stats }: ScannedEntry): boolean {
     return stats.isFile() && stats.nlink > (this.#names.get(stats.ino)?.length ?? 1)
   }
 
@@ -236,115 +262,126 @@ export class SnapshotSwap {
 }
 
 /** Runs or resumes the phases `gather` and `place` of a swap (steps 2 and 3 at the top of this file). */
-export async function continueSwap(directory: string, occupant: Occupant, signal: AbortSignal): Promise<void> {
+export async function continueSnapshotSwap(
+  directory: string,
+  occupant: DataFolderOccupant,
+  signal: AbortSignal
+): Promise<void> {
   const { phase, space, move = '' } = occupant
-  const [data, snapshot, work] = [dataFolderOf(directory), directoryOf(directory, space), workFolderOf(directory)]
+  const [data, snapshot, work] = [dataFolderOf(directory), snapshotPathOf(directory, space), workFolderOf(directory)]
   const [leaving, coming] = [`.instar-leaving-${move}`, `.instar-coming-${move}`]
-  const plan = JSON.parse(noLinks.on(join(work, move), file => readFileSync(file, 'utf8'))) as Differences & {
+  const plan = JSON.parse(symlinkSafeFs.on(join(work, move), file => readFileSync(file, 'utf8'))) as SwapPlan & {
     to: string
   }
   if (phase === 'gather') {
-    const changed = [...(await gather(data, leaving, plan, 1)), ...(await gather(snapshot, leaving, plan, 2))]
+    const changed = [
+      ...(await gatherEntries(data, leaving, plan, 1)),
+      ...(await gatherEntries(snapshot, leaving, plan, 2))
+    ]
     for (const [name, copy] of plan.copied) {
-      const path = `${fromText(snapshot)}/${leaving}/${name}`
+      const path = `${toLatin1Path(snapshot)}/${leaving}/${name}`
       const replace = (target: Buffer): void => {
         rmSync(target, { force: true })
-        noLinks.at(`${work}/copies/${copy}`, source => linkSync(source, target))
+        symlinkSafeFs.at(`${work}/copies/${copy}`, source => linkSync(source, target))
       }
-      await inOpenFolder(path, file => noLinks.at(file, replace))
+      await withWritableParent(path, file => symlinkSafeFs.at(file, replace))
       changed.push(dirname(path))
     }
-    await syncAll([...new Set(changed)].map(toBytes))
+    await syncAll([...new Set(changed)].map(latin1PathToBuffer))
     await setOccupant(directory, { phase: 'place', space, move })
   }
   if (existsSync(snapshot)) {
-    await noLinks.remove(join(work, 'copies'))
-    await cross(join(data, leaving), join(snapshot, coming), signal)
-    await cross(join(snapshot, leaving), join(data, coming), signal)
-    const changed = [...(await place(data, coming, plan, 1)), ...(await place(snapshot, coming, plan, 2))]
-    await syncAll([...new Set(changed)].map(toBytes))
-    for (const root of [data, snapshot]) await noLinks.remove(join(root, coming))
-    if (plan.to !== `unused.${move}`) await markAsLeft(snapshot)
+    await symlinkSafeFs.remove(join(work, 'copies'))
+    await moveToOtherSide(join(data, leaving), join(snapshot, coming), signal)
+    await moveToOtherSide(join(snapshot, leaving), join(data, coming), signal)
+    const changed = [...(await placeEntries(data, coming, plan, 1)), ...(await placeEntries(snapshot, coming, plan, 2))]
+    await syncAll([...new Set(changed)].map(latin1PathToBuffer))
+    for (const root of [data, snapshot]) await symlinkSafeFs.remove(join(root, coming))
+    if (plan.to !== `unused.${move}`) await markAsRolledBack(snapshot)
     await syncAll([data, snapshot])
-    await noLinks.rename(snapshot, directoryOf(directory, plan.to))
+    await symlinkSafeFs.rename(snapshot, snapshotPathOf(directory, plan.to))
   }
-  await noLinks.sync(dirname(snapshot))
-  await settleOccupant(directory, space)
-  await discardSwap(directory)
+  await symlinkSafeFs.sync(dirname(snapshot))
+  await recordMoveComplete(directory, space)
+  await discardSnapshotSwap(directory)
 }
 
 /** Moves the differing entries of one side into a folder at its top. Returns the folders that need a sync. */
-async function gather(root: string, name: string, { moved }: Differences, side: Side): Promise<string[]> {
-  const [top, into] = [fromText(root), fromText(join(root, name))]
-  await noLinks.makeFolder(join(root, name))
-  await copyAccess(root, join(root, name), side === 1 ? 'source' : 'neither')
-  const done = new Set(noLinks.list(toBytes(into)))
+async function gatherEntries(root: string, name: string, { moved }: SwapPlan, side: Side): Promise<string[]> {
+  const [top, into] = [toLatin1Path(root), toLatin1Path(join(root, name))]
+  await symlinkSafeFs.makeFolder(join(root, name))
+  await copyFolderPermissions(root, join(root, name), side === 1 ? 'source' : 'neither')
+  const done = new Set(symlinkSafeFs.list(latin1PathToBuffer(into)))
   for (const [i, path] of moved.entries())
-    if (!done.has(`${i}`) && exists(below(top, path)))
-      await inOpenFolder(below(top, path), entry => moveEntry(entry, toBytes(`${into}/${i}`)))
+    if (!done.has(`${i}`) && exists(joinUnderRoot(top, path)))
+      await withWritableParent(joinUnderRoot(top, path), entry => moveEntry(entry, latin1PathToBuffer(`${into}/${i}`)))
   return [top, into]
 }
 
 /** Moves a folder from the data folder to the snapshot, or the reverse. Between file systems, it is copied. */
-async function cross(from: string, to: string, signal: AbortSignal): Promise<void> {
-  if (!existsSync(from) || (!existsSync(to) && (await isRenamed(Buffer.from(from), Buffer.from(to))))) return
+async function moveToOtherSide(from: string, to: string, signal: AbortSignal): Promise<void> {
+  if (!existsSync(from) || (!existsSync(to) && (await maybeRenameEntry(Buffer.from(from), Buffer.from(to))))) return
   if (!existsSync(to)) {
-    await noLinks.remove(`${to}.new`)
-    await noLinks.makeFolder(`${to}.new`)
+    await symlinkSafeFs.remove(`${to}.new`)
+    await symlinkSafeFs.makeFolder(`${to}.new`)
     await new DirectoryCopy({ from, to: `${to}.new`, signal, isDurable: true }).finish()
-    await copyAccess(from, `${to}.new`, 'neither')
-    await noLinks.rename(`${to}.new`, to)
+    await copyFolderPermissions(from, `${to}.new`, 'neither')
+    await symlinkSafeFs.rename(`${to}.new`, to)
   }
-  await noLinks.sync(dirname(to))
-  await noLinks.remove(from)
-  await noLinks.sync(dirname(from))
+  await symlinkSafeFs.sync(dirname(to))
+  await symlinkSafeFs.remove(from)
+  await symlinkSafeFs.sync(dirname(from))
 }
 
 /**
  * Moves the gathered entries to their paths, and returns the folders that need a sync. An entry that another process has created meanwhile
  * gets a `.stray` suffix.
  */
-async function place(root: string, name: string, { moved, folders }: Differences, side: Side): Promise<string[]> {
-  const [top, from] = [fromText(root), fromText(join(root, name))]
+async function placeEntries(root: string, name: string, { moved, folders }: SwapPlan, side: Side): Promise<string[]> {
+  const [top, from] = [toLatin1Path(root), toLatin1Path(join(root, name))]
   if (!exists(from)) return []
-  const waiting = new Set(noLinks.list(toBytes(from)))
-  for (const [i, path] of moved.map(each => below(top, each)).entries()) {
+  const waiting = new Set(symlinkSafeFs.list(latin1PathToBuffer(from)))
+  for (const [i, path] of moved.map(each => joinUnderRoot(top, each)).entries()) {
     if (!waiting.has(`${i}`)) continue
-    await inOpenFolder(path, async entry => {
-      if (exists(path)) await moveEntry(entry, toBytes(`${path}.stray-${randomBytes(4).toString('hex')}`))
-      await moveEntry(toBytes(`${from}/${i}`), entry)
+    await withWritableParent(path, async entry => {
+      if (exists(path)) await moveEntry(entry, latin1PathToBuffer(`${path}.stray-${randomBytes(4).toString('hex')}`))
+      await moveEntry(latin1PathToBuffer(`${from}/${i}`), entry)
     })
   }
-  for (const each of folders) await setFolderAttributes(toBytes(below(top, each[0])), each[side])
-  await copyAccess(join(root, name), root, side === 1 ? 'target' : 'neither')
-  return [top, ...folders.map(([path]) => below(top, path)), ...moved.map(path => dirname(below(top, path)))]
+  for (const each of folders) await setFolderAttributes(latin1PathToBuffer(joinUnderRoot(top, each[0])), each[side])
+  await copyFolderPermissions(join(root, name), root, side === 1 ? 'target' : 'neither')
+  return [
+    top,
+    ...folders.map(([path]) => joinUnderRoot(top, path)),
+    ...moved.map(path => dirname(joinUnderRoot(top, path)))
+  ]
 }
 
 async function moveEntry(from: Buffer, to: Buffer): Promise<void> {
   try {
     // Rename synchronously, which is much faster, because calls are paused meanwhile.
-    noLinks.at(from, source => noLinks.at(to, target => renameSync(source, target)))
+    symlinkSafeFs.at(from, source => symlinkSafeFs.at(to, target => renameSync(source, target)))
   } catch {
     // Fall back to the slower rename, which handles a write-protected folder, and reports any other error.
-    invariant(await isRenamed(from, to), 'a folder is on the file system of its parent')
+    invariant(await maybeRenameEntry(from, to), 'a folder is on the file system of its parent')
   }
 }
 
-function attributesOf(root: string, { path, stats }: Entry): FolderAttributes {
-  return [stats.uid, stats.gid, stats.mode, [...extendedAttributesOf(toBytes(root + path))]]
+function attributesOf(root: string, { path, stats }: ScannedEntry): FolderAttributes {
+  return [stats.uid, stats.gid, stats.mode, [...loadExtendedAttributes(latin1PathToBuffer(root + path))]]
 }
 
 /** Changes an entry, even if its folder is write-protected. */
-async function inOpenFolder(path: string, work: (entry: Buffer) => unknown): Promise<void> {
+async function withWritableParent(path: string, work: (entry: Buffer) => unknown): Promise<void> {
   await nextTurn()
   try {
-    await work(toBytes(path))
+    await work(latin1PathToBuffer(path))
   } catch (error) {
     if (errorCodeOf(error) !== 'EACCES') throw error
-    const { mode } = lstatSync(toBytes(dirname(path)))
-    await noLinks.on(toBytes(dirname(path)), async folder => {
+    const { mode } = lstatSync(latin1PathToBuffer(dirname(path)))
+    await symlinkSafeFs.on(latin1PathToBuffer(dirname(path)), async folder => {
       await chmod(folder, mode | 0o700)
-      await Promise.resolve(toBytes(path))
+      await Promise.resolve(latin1PathToBuffer(path))
         .then(work)
         .finally(() => chmod(folder, mode))
     })
@@ -352,43 +389,43 @@ async function inOpenFolder(path: string, work: (entry: Buffer) => unknown): Pro
 }
 
 /** Groups by inode the entries of all files that have several hard links, inside or outside this folder. */
-function namesByInode(entries: Entries): Map<number, Entry[]> {
+function groupHardLinks(entries: Entries): Map<number, ScannedEntry[]> {
   const linked = [...entries.values()].filter(({ stats }) => stats.nlink > 1 && stats.isFile())
   return Map.groupBy(linked, each => each.stats.ino)
 }
 
 async function syncAll(paths: ReadonlyArray<string | Buffer>): Promise<void> {
-  // Open each path synchronously. With hundreds of folders, the three thread-pool calls of `noLinks.sync` would take longer than the disk writes.
+  // Open each path synchronously. With hundreds of folders, the three thread-pool calls of `symlinkSafeFs.sync` would take longer than the disk writes.
   const sync = (pinned: Buffer): Promise<void> => {
     const file = openSync(pinned, 'r')
     return promisify(fsync)(file).finally(() => closeSync(file))
   }
-  await pLimit(16).map(paths, path => noLinks.on(path, sync))
+  await pLimit(16).map(paths, path => symlinkSafeFs.on(path, sync))
 }
 
 /** Ignores the error of an entry that the running service has just replaced, because the next comparison sees that entry. */
-function onError(error: unknown): undefined {
-  if (!isReplaced(error)) throw error
+function ignoreReplacedEntry(error: unknown): undefined {
+  if (!isEntryReplacedError(error)) throw error
 }
 
-/** Joins a path from the swap plan to its root. A host could forge the plan, but the path stays inside the root, because `noLinks` refuses `..`. */
-function below(root: string, path: string): string {
+/** Joins a path from the swap plan to its root. A host could forge the plan, but the path stays inside the root, because `symlinkSafeFs` refuses `..`. */
+function joinUnderRoot(root: string, path: string): string {
   return `${root}/${path.slice(1)}`
 }
 
 function exists(path: string): boolean {
-  return lstatSync(toBytes(path), { throwIfNoEntry: false }) !== undefined
+  return lstatSync(latin1PathToBuffer(path), { throwIfNoEntry: false }) !== undefined
 }
 
-function isFolder(entry: Entry | undefined): boolean {
+function isFolder(entry: ScannedEntry | undefined): boolean {
   return entry?.mark[0] === 'd'
 }
 
 /** Estimates by how many bytes a swap makes the directories grow. */
-function roomOf({ moved }: Differences): number {
+function estimateSwapBytes({ moved }: SwapPlan): number {
   return 32 * 1024 + 64 * moved.length
 }
 
 function workFolderOf(directory: string): string {
-  return join(storeOf(directory), 'swap')
+  return join(snapshotStoreOf(directory), 'swap')
 }

@@ -10,9 +10,9 @@ import { truncate } from 'node:fs/promises'
 import { availableParallelism } from 'node:os'
 import { Worker } from 'node:worker_threads'
 import { syncPath } from '@instar/disk'
-import { compareParts, skipRest, type Comparison } from './compare-parts.js'
+import { cancelFileComparison, writeDifferingBlocks, type FileComparisonJob } from './compare-parts.js'
 
-export interface Differences {
+export interface WriteDifferencesInit {
   readonly source: Buffer
   readonly target: Buffer
   /** The size that the target gets. */
@@ -22,18 +22,18 @@ export interface Differences {
   /** Whether the caller will sync the target. An urgent copy then starts to flush it early. */
   readonly isDurable: boolean
   /** Threads that speed up an urgent copy of a large file. An earlier copy that is not urgent starts them, so that they are ready. */
-  readonly threads?: CompareThreads | undefined
+  readonly threads?: CompareThreadPool | undefined
   /** Runs after each MiB. */
   readonly rest: () => Promise<void>
 }
 
 /** The smallest file for which threads are used. A smaller file takes only a few milliseconds. */
-const sharedBytesMin = 16 * 1024 * 1024
+const parallelBytesMin = 16 * 1024 * 1024
 /** More threads would not help, because memory bandwidth is the limit. */
 const threadsMax = 3
 
 /** Makes the target equal to the source by writing only the blocks that differ. Returns whether it has changed the target. */
-export async function writeDifferences(init: Differences): Promise<boolean> {
+export async function writeFileDifferences(init: WriteDifferencesInit): Promise<boolean> {
   const files: number[] = []
   try {
     files.push(openSync(init.source, 'r'))
@@ -41,15 +41,18 @@ export async function writeDifferences(init: Differences): Promise<boolean> {
     const [{ size, isUrgent }, [source = 0, target = 0]] = [init, files]
     const sizeBefore = fstatSync(target).size
     if (sizeBefore !== size) await truncate(init.target, size)
-    return (await compare(init, { source, target, size, isEmpty: sizeBefore === 0, isUrgent })) || sizeBefore !== size
+    return (
+      (await compareAndWrite(init, { source, target, size, isEmpty: sizeBefore === 0, isUrgent })) ||
+      sizeBefore !== size
+    )
   } finally {
     for (const file of files) closeSync(file)
   }
 }
 
-async function compare(init: Differences, files: Omit<Comparison, 'begun'>): Promise<boolean> {
+async function compareAndWrite(init: WriteDifferencesInit, files: Omit<FileComparisonJob, 'begun'>): Promise<boolean> {
   const { isUrgent, isDurable, rest } = init
-  const threads = init.size < sharedBytesMin ? undefined : init.threads
+  const threads = init.size < parallelBytesMin ? undefined : init.threads
   if (!isUrgent) threads?.start()
   const comparison = { ...files, begun: new Int32Array(new (threads ? SharedArrayBuffer : ArrayBuffer)(4)) }
   const helping = Promise.all(isUrgent ? (threads?.help(comparison) ?? []) : [])
@@ -65,19 +68,19 @@ async function compare(init: Differences, files: Omit<Comparison, 'begun'>): Pro
     )
     return rest()
   }
-  const isWritten = await compareParts(comparison, between).finally(async () => {
-    skipRest(comparison)
+  const isWritten = await writeDifferingBlocks(comparison, between).finally(async () => {
+    cancelFileComparison(comparison)
     await helping
     await flushed
   })
   const results = await helping
   // A thread that has failed may have left its part unfinished.
-  if (results.includes('failed')) await compare({ ...init, threads: undefined }, files)
+  if (results.includes('failed')) await compareAndWrite({ ...init, threads: undefined }, files)
   return isWritten || results.some(each => each !== false)
 }
 
-/** Threads for `writeDifferences`, which work on one file at a time. Call `close` in the end. */
-export class CompareThreads {
+/** Threads for `writeFileDifferences`, which work on one file at a time. Call `close` in the end. */
+export class CompareThreadPool {
   readonly #count: number
   #all: Worker[] | undefined
   readonly #ready = new Set<Worker>()
@@ -103,7 +106,7 @@ export class CompareThreads {
   }
 
   /** Sends a comparison to all ready threads. Returns a promise for each: whether the thread has written, or `failed`. None of them rejects. */
-  help(comparison: Comparison): Array<Promise<boolean | 'failed'>> {
+  help(comparison: FileComparisonJob): Array<Promise<boolean | 'failed'>> {
     return Array.from(this.#ready, thread => {
       thread.postMessage(comparison)
       return once(thread, 'message').then(
@@ -113,7 +116,7 @@ export class CompareThreads {
     })
   }
 
-  /** Terminates the threads in the background. No `writeDifferences` may be in progress. */
+  /** Terminates the threads in the background. No `writeFileDifferences` may be in progress. */
   close(): void {
     for (const thread of this.#all ?? []) void thread.terminate()
     this.#ready.clear()

@@ -6,7 +6,7 @@ import { InstarError, messageOf, type ErrorCode } from '@instar/core'
 type Callable = (...args: never[]) => unknown
 
 /** A message between the two processes: a call, its result or error, or a notification that one of its signals has aborted. */
-export type Message = { readonly id: number } & (
+export type IpcMessage = { readonly id: number } & (
   | { readonly kind: 'call'; readonly name: string; readonly args: unknown }
   | { readonly kind: 'result'; readonly value: unknown }
   | { readonly kind: 'error'; readonly error: Error & Pick<InstarError, 'detail'> & { code: ErrorCode } }
@@ -14,14 +14,14 @@ export type Message = { readonly id: number } & (
 )
 
 /** One end of an RPC connection between two processes. The transport must support structured cloning. */
-export class Channel {
-  readonly #send: (message: Message) => void
+export class IpcChannel {
+  readonly #send: (message: IpcMessage) => void
   readonly #functions: Map<string, Callable>
   readonly #sent = new Map<number, PromiseWithResolvers<unknown>>()
   readonly #received = new Map<number, AbortController>()
   #lastId = 0
 
-  constructor(send: (message: Message) => void, functions: Readonly<Record<string, Callable>> = {}) {
+  constructor(send: (message: IpcMessage) => void, functions: Readonly<Record<string, Callable>> = {}) {
     this.#send = send
     this.#functions = new Map(Object.entries(functions))
   }
@@ -35,7 +35,7 @@ export class Channel {
   async call(name: string, args: readonly unknown[]): Promise<unknown> {
     const [id, outcome] = [++this.#lastId, Promise.withResolvers()]
     const [callbacks, signals] = [new Array<string>(), new Array<AbortSignal>()]
-    const plain = replaceIn(args, value => {
+    const plain = replaceDeep(args, value => {
       if (value instanceof AbortSignal) return { $signal: signals.push(value) }
       if (typeof value !== 'function') return undefined
       const $callback = `${id}.${callbacks.length}`
@@ -59,9 +59,9 @@ export class Channel {
   }
 
   /** Handles a message from the other process. */
-  receive(message: Message): void {
+  receive(message: IpcMessage): void {
     const { id } = message
-    if (message.kind === 'call') return void this.#run(id, message.name, message.args)
+    if (message.kind === 'call') return void this.#serveCall(id, message.name, message.args)
     if (message.kind === 'abort') return this.#received.get(id)?.abort()
     if (message.kind === 'result') return this.#sent.get(id)?.resolve(message.value)
     const { name, code, message: text, detail } = message.error
@@ -70,16 +70,16 @@ export class Channel {
   }
 
   /** Rejects all pending calls. Call it when the other process has exited. */
-  fail(error: Error): void {
+  rejectPending(error: Error): void {
     for (const each of this.#sent.values()) each.reject(error)
   }
 
-  async #run(id: number, name: string, plain: unknown): Promise<void> {
+  async #serveCall(id: number, name: string, plain: unknown): Promise<void> {
     const stop = new AbortController()
     this.#received.set(id, stop)
-    const args = replaceIn(plain, value => {
+    const args = replaceDeep(plain, value => {
       const { $signal, $callback } = Object(value) as { $signal?: number; $callback?: string }
-      return $signal ? stop.signal : $callback && ((...words: unknown[]) => this.call($callback, words))
+      return $signal ? stop.signal : $callback && ((...callbackArgs: unknown[]) => this.call($callback, callbackArgs))
     })
     try {
       // The function may be missing, because a callback can be invoked after the call that passed it has ended.
@@ -94,10 +94,10 @@ export class Channel {
 }
 
 /** Deep-copies arrays and plain objects. If `replace` returns anything but undefined for a value, the copy has that result instead. */
-function replaceIn(value: unknown, replace: (value: unknown) => unknown): unknown {
+function replaceDeep(value: unknown, replace: (value: unknown) => unknown): unknown {
   const other = replace(value)
   if (other !== undefined) return other
-  if (Array.isArray(value)) return value.map(each => replaceIn(each, replace))
+  if (Array.isArray(value)) return value.map(each => replaceDeep(each, replace))
   if (value?.constructor !== Object) return value
-  return Object.fromEntries(Object.entries(value).map(([key, each]) => [key, replaceIn(each, replace)]))
+  return Object.fromEntries(Object.entries(value).map(([key, each]) => [key, replaceDeep(each, replace)]))
 }

@@ -2,17 +2,17 @@ import { spawn, spawnSync, type ChildProcess } from 'node:child_process'
 import { fileURLToPath } from 'node:url'
 import { InstarError } from '@instar/core'
 import { fileHelper, setFileHelper, type FileHelper } from '@instar/disk'
-import { assertSpawned, enterUserNamespace, systemPath } from '@instar/sandbox'
-import { hideDescriptors } from '@instar/simulator-runtime/confinement'
-import { Channel, type Message } from './channel.js'
+import { assertSpawned, ensureUserNamespacePrefix, systemPath } from '@instar/sandbox'
+import { maskInheritedFileDescriptors } from '@instar/simulator-runtime/confinement'
+import { IpcChannel, type IpcMessage } from './channel.js'
 
 /**
  * Enables the helper process through which the peer accesses the files of containers. Returns the command prefix that enters their user
  * namespace.
  * @throws with advice for the operator
  */
-export async function useFileHelper(): Promise<string[]> {
-  const users = await enterUserNamespace()
+export async function enableFileHelper(): Promise<string[]> {
+  const users = await ensureUserNamespacePrefix()
   if (fileHelper === undefined && process.geteuid?.() !== 0) setFileHelper(new HelperProcess(users))
   return users
 }
@@ -22,22 +22,22 @@ const env = { PATH: systemPath() }
 /** The peer's client of the file helper. It spawns the helper process at the first call, and again after that process has exited. */
 class HelperProcess implements FileHelper {
   #users: readonly string[]
-  #running: { readonly child: ChildProcess; readonly channel: Channel } | undefined
+  #running: { readonly child: ChildProcess; readonly channel: IpcChannel } | undefined
 
   constructor(users: readonly string[]) {
     this.#users = users
   }
 
   async call<T>(name: string, ...args: unknown[]): Promise<T> {
-    this.#users = await enterUserNamespace()
+    this.#users = await ensureUserNamespacePrefix()
     const { child, channel } = (this.#running ??= this.#start())
     child.ref()
     return (await channel.call(name, args).finally(() => channel.isIdle && child.unref())) as T
   }
 
-  runSync(folder: number, words: readonly string[]): string | undefined {
+  runSync(folder: number, argv: readonly string[]): string | undefined {
     const stdio = ['ignore', 'pipe', 'ignore', folder] as const
-    const { status, stdout } = spawnSync('env', [...this.#users, ...words], {
+    const { status, stdout } = spawnSync('env', [...this.#users, ...argv], {
       env,
       stdio: [...stdio],
       maxBuffer: Infinity
@@ -51,14 +51,14 @@ class HelperProcess implements FileHelper {
       env,
       detached: true,
       serialization: 'advanced',
-      stdio: ['ignore', 'ignore', 'ignore', 'ipc', ...hideDescriptors(4)]
+      stdio: ['ignore', 'ignore', 'ignore', 'ipc', ...maskInheritedFileDescriptors(4)]
     })
-    const channel = new Channel(message => child.send(message))
-    assertSpawned(child).on('message', (message: Message) => channel.receive(message))
+    const channel = new IpcChannel(message => child.send(message))
+    assertSpawned(child).on('message', (message: IpcMessage) => channel.receive(message))
     child.channel?.unref()
     child.once('exit', (code, signal) => {
       this.#running = undefined
-      channel.fail(
+      channel.rejectPending(
         new InstarError('ProcessNotStarted', `The helper for files has ended (${code ?? signal}): try again.`)
       )
     })

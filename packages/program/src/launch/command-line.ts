@@ -1,17 +1,17 @@
 import {
-  databasesOf,
-  defined,
-  listensAt,
-  mainEndpoint,
+  listDatabaseVolumes,
+  listensAtEndpoint,
+  mainEndpointName,
+  omitUndefined,
   toDatabaseBinding,
   type ProcessPlan,
   type ProgramPlan
 } from '@instar/core'
-import type { Command } from '@instar/sandbox'
+import type { LaunchCommand } from '@instar/sandbox'
 import type { ConfigValues } from '@instar/simulator-runtime'
 import type { BoundEndpoint } from '../network/ports.js'
 
-interface Values {
+interface CommandLineValues {
   readonly process: ProcessPlan
   readonly data: string
   readonly folders: ReadonlyArray<{ readonly name: string; readonly path: string }>
@@ -34,10 +34,13 @@ interface DatabaseValues {
 }
 
 /** The only variables that a program inherits. The rest of the peer's environment can contain secrets. */
-const inherited = ['PATH', 'HOME', 'LANG', 'LC_ALL', 'TZ', 'TMPDIR']
+const inheritedVariables = ['PATH', 'HOME', 'LANG', 'LC_ALL', 'TZ', 'TMPDIR']
 
 /** Returns only those configuration values that the program has declared. */
-export function configOf({ config: names }: Pick<ProgramPlan, 'config'>, values: ConfigValues): ConfigValues {
+export function selectDeclaredConfig(
+  { config: names }: Pick<ProgramPlan, 'config'>,
+  values: ConfigValues
+): ConfigValues {
   return Object.fromEntries(Object.entries(values).filter(([name]) => names.includes(name)))
 }
 
@@ -45,7 +48,10 @@ export function configOf({ config: names }: Pick<ProgramPlan, 'config'>, values:
  * Fills in the placeholders of a command, and builds its environment. Other text in braces is left unchanged, because it may be JSON or a
  * template.
  */
-export function toCommandLine(words: readonly string[], values: Values): Pick<Command, 'argv' | 'env'> {
+export function buildCommandLine(
+  words: readonly string[],
+  values: CommandLineValues
+): Pick<LaunchCommand, 'argv' | 'env'> {
   const { data, config, fillMembers = text => text } = values
   const known = new Map(
     Object.entries({
@@ -65,8 +71,10 @@ export function toCommandLine(words: readonly string[], values: Values): Pick<Co
   const fill = (word: string): string => fillPlaceholders(fillMembers(word), known, values.configNames)
   const isUnset = (text: string): boolean => values.configNames.some(name => text === `{${name}}` && !known.has(name))
   const { image, env = {} } = values.process
-  const hasPort = values.endpoints.some(each => each.name === mainEndpoint && listensAt(values.process, each))
-  const implied = { ...config, ...defined({ PORT: hasPort ? known.get(mainEndpoint) : undefined }) }
+  const hasPort = values.endpoints.some(
+    each => each.name === mainEndpointName && listensAtEndpoint(values.process, each)
+  )
+  const implied = { ...config, ...omitUndefined({ PORT: hasPort ? known.get(mainEndpointName) : undefined }) }
   return {
     argv: words.map(fill),
     env: {
@@ -102,17 +110,17 @@ function fillPlaceholders(
 }
 
 /** Returns the peer's environment variables that a program's commands inherit, such as `PATH`. */
-export function inheritedEnvironment(): Command['env'] {
-  return Object.fromEntries(inherited.map(name => [name, process.env[name]]))
+export function inheritedEnvironment(): LaunchCommand['env'] {
+  return Object.fromEntries(inheritedVariables.map(name => [name, process.env[name]]))
 }
 
 /**
  * Returns the placeholders and environment variables with the URLs of a program's databases. Passwords go only into the environment,
  * because all users can read a command line.
  */
-export function databaseValuesOf(program: ProgramPlan, values: ConfigValues): DatabaseValues {
+export function buildDatabaseValues(program: ProgramPlan, values: ConfigValues): DatabaseValues {
   const { placeholders, env }: DatabaseValues = { placeholders: {}, env: {} }
-  const databases = databasesOf(program)
+  const databases = listDatabaseVolumes(program)
   for (const [name, { kind }] of databases) {
     const binding = toDatabaseBinding(values[`database.${name}`])
     if (binding === undefined) continue

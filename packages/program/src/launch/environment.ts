@@ -4,14 +4,14 @@
 import type { HostPlan, ProcessPlan, ProgramPlan } from '@instar/core'
 import type { Launcher, RootLayers } from '@instar/sandbox'
 import type { ConfigValues } from '@instar/simulator-runtime'
-import type { ContainerFiles } from '../files/containers.js'
+import type { ContainerFileOwnership } from '../files/containers.js'
 import type { FolderVolumes } from '../files/folder-volumes.js'
-import type { PartPaths } from '../files/state-parts.js'
+import type { StatePartPaths } from '../files/state-parts.js'
 import type { DatabaseWatch } from '../network/database-watch.js'
-import type { MemberList, MemberSource } from '../network/member-view.js'
-import { Ports, type BoundEndpoint } from '../network/ports.js'
+import type { MemberSource, ProgramMemberList } from '../network/member-view.js'
+import { PortAllocator, type BoundEndpoint } from '../network/ports.js'
 import type { DatabaseCopy } from '../network/program-network.js'
-import type { StartFacts } from '../supervisor/process-specs.js'
+import type { ProcessSpecsInit } from '../supervisor/process-specs.js'
 import type { ProcessHistory } from './process-history.js'
 
 /** The last lines of output of a program or migration that failed. */
@@ -27,7 +27,7 @@ export interface ProgramOutput {
 }
 
 /** The components and folders of a peer that are needed to run its program. */
-interface PeerParts {
+interface PeerDependencies {
   readonly launcher: Pick<
     Launcher,
     'start' | 'prepare' | 'discardPrepared' | 'openFiles' | 'sandbox' | 'openNamespaces' | 'whyUnenforced'
@@ -39,9 +39,9 @@ interface PeerParts {
   readonly databases?: string | undefined
   readonly databaseWatch?: DatabaseWatch | undefined
   /** The folders that hold the parts of each state, such as the data folder and the volumes. */
-  readonly parts?: PartPaths | undefined
+  readonly parts?: StatePartPaths | undefined
   readonly volumes?: FolderVolumes | undefined
-  readonly containers?: ContainerFiles | undefined
+  readonly containers?: ContainerFileOwnership | undefined
   readonly history?: ProcessHistory | undefined
   /** Lists the names of the configuration values that any version declares. */
   readonly declaredNames?: (() => readonly string[]) | undefined
@@ -51,7 +51,7 @@ interface PeerParts {
 }
 
 /** Where a program's commands run and what they can access: either the live data, or the isolated copy of a rehearsal. */
-export interface Environment extends PeerParts {
+export interface ProgramEnvironment extends PeerDependencies {
   /** The state directory under whose paths commands see their data. A rehearsal mounts its copy at the paths of the live data. */
   readonly shownDirectory: string
   /** Whether commands may write, or only read, the folders that no snapshot covers: the operator's mounts, and kept volumes. */
@@ -65,13 +65,13 @@ export interface Environment extends PeerParts {
   /** The temporary database servers that the program can reach in a rehearsal. Empty for the live program. */
   readonly databaseCopies: readonly DatabaseCopy[]
   /** Assigns a host and a port to each endpoint of a program. */
-  readonly bindEndpoints: Ports['bind']
+  readonly bindEndpoints: PortAllocator['bind']
   /** Selects the endpoints that are published on a port of the machine. */
   readonly publish: (endpoints: readonly BoundEndpoint[]) => readonly BoundEndpoint[]
   /** Returns the database bindings (`database.<name>`) that commands get. A rehearsal replaces the real ones with those of its copies. */
   readonly bindDatabases: (values: ConfigValues) => ConfigValues
   /** Returns the members that the commands of a job may call. */
-  readonly listMembers: (job: ProgramJob) => Promise<MemberList | undefined>
+  readonly listMembers: (job: ProgramJob) => Promise<ProgramMemberList | undefined>
   /** Returns the command line that starts a job's process. */
   readonly chooseCommand: (job: ProgramJob) => readonly string[]
   /** A hook that runs after the files of a state are in place, and before the commands of a job start. */
@@ -79,7 +79,7 @@ export interface Environment extends PeerParts {
 }
 
 /** The context for running the commands of one program version: its environment, its limits and the operator's configuration values. */
-export interface ProgramJob extends Environment, Pick<StartFacts, 'upgrade'> {
+export interface ProgramJob extends ProgramEnvironment, Pick<ProcessSpecsInit, 'upgrade'> {
   readonly program: ProgramPlan
   /** The process whose files and environment variables the commands get. Default: the main process. */
   readonly process: ProcessPlan
@@ -97,7 +97,7 @@ export interface ProgramJob extends Environment, Pick<StartFacts, 'upgrade'> {
 }
 
 /** Returns the environment of the live program, which runs on the real data and serves the peer's callers. */
-export function createLiveEnvironment(parts: PeerParts, ports = new Ports()): Environment {
+export function createLiveEnvironment(parts: PeerDependencies, ports = new PortAllocator()): ProgramEnvironment {
   const { stateDirectory, members } = parts
   return {
     ...parts,

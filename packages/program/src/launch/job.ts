@@ -1,11 +1,17 @@
 // Helpers that all commands of a job share: timeouts, preparing volumes, flushing files, and reporting failures.
 
-import { defined, InstarError, processesOf, raiseWords, withDependencies } from '@instar/core'
+import {
+  formatRaiseTimeoutHint,
+  InstarError,
+  listInStartOrder,
+  listProgramProcesses,
+  omitUndefined
+} from '@instar/core'
 import type { ProcessExit, RunningCommand } from '@instar/sandbox'
-import { stateError, unbuildable } from '@instar/simulator-runtime/host'
+import { toStateBuildError, toStateDatabaseError } from '@instar/simulator-runtime/host'
 import { dataFolderOf } from '../files/binding.js'
-import { syncTree } from '../files/directories.js'
-import type { Environment, ProgramJob, ProgramOutput } from './environment.js'
+import { syncChangedEntries } from '../files/directories.js'
+import type { ProgramEnvironment, ProgramJob, ProgramOutput } from './environment.js'
 
 /** Returns the name of a job's process for use in messages, or undefined if the program has only one process. */
 export function findProcessLabel({ program, process }: ProgramJob): string | undefined {
@@ -14,35 +20,37 @@ export function findProcessLabel({ program, process }: ProgramJob): string | und
 
 /** Lists the names of the processes on which a job's process depends, directly or indirectly. */
 export function listDependencies({ program, process }: ProgramJob): string[] {
-  return withDependencies([process], processesOf(program)).flatMap(({ name }) => (name === process.name ? [] : name))
+  return listInStartOrder([process], listProgramProcesses(program)).flatMap(({ name }) =>
+    name === process.name ? [] : name
+  )
 }
 
 /** Lists the directories that hold a program's files: the state directory, and the directory of each volume. */
-export function listPartDirectories({ stateDirectory, volumes }: Environment): string[] {
+export function listPartDirectories({ stateDirectory, volumes }: ProgramEnvironment): string[] {
   return [stateDirectory, ...(volumes?.directories() ?? [])]
 }
 
 /** Flushes the files that a command has changed since the wall clock time `begunMs`. */
-export async function syncChanges(job: ProgramJob, begunMs: number): Promise<void> {
+export async function flushChangedFiles(job: ProgramJob, begunMs: number): Promise<void> {
   const { stateDirectory, signal } = job
   // The margin is needed because some file systems round modification times down to two seconds.
   const sinceMs = begunMs - 2000
-  await syncTree(dataFolderOf(stateDirectory), signal, sinceMs)
+  await syncChangedEntries(dataFolderOf(stateDirectory), signal, sinceMs)
   // Kept volumes are skipped, because they can be too large to scan while callers wait.
   for (const { name, path, copy = path } of job.volumes?.mountsOf(job.program) ?? [])
-    if (job.volumes?.rolledBack(job.program).includes(name)) await syncTree(copy, signal, sinceMs)
+    if (job.volumes?.listRolledBackVolumes(job.program).includes(name)) await syncChangedEntries(copy, signal, sinceMs)
 }
 
 /** Runs `work` with a job whose signal aborts after the timeout `transformMs`. @throws InstarError TransformTimeout */
-export async function withinLimit<T>(job: ProgramJob, work: (limited: ProgramJob) => Promise<T>): Promise<T> {
+export async function withTransformTimeout<T>(job: ProgramJob, work: (limited: ProgramJob) => Promise<T>): Promise<T> {
   const { transformMs } = job.limits
   const late = new AbortController()
   const timer = setTimeout(() => late.abort(), transformMs)
   try {
     return await work({ ...job, signal: AbortSignal.any([job.signal, late.signal]) })
   } catch (cause) {
-    if (!late.signal.aborted) throw stateError(cause, job.stateDirectory)
-    const what = `Preparing the data for version ${job.version} took longer than ${transformMs} ms ${raiseWords('transformMs')}. The old state is unchanged.`
+    if (!late.signal.aborted) throw toStateDatabaseError(cause, job.stateDirectory)
+    const what = `Preparing the data for version ${job.version} took longer than ${transformMs} ms ${formatRaiseTimeoutHint('transformMs')}. The old state is unchanged.`
     throw new InstarError('TransformTimeout', what, { cause })
   } finally {
     clearTimeout(timer)
@@ -50,9 +58,9 @@ export async function withinLimit<T>(job: ProgramJob, work: (limited: ProgramJob
 }
 
 /** Prepares the folder volumes so that the job's commands can run on the state `space`. @throws InstarError DiskFull, StateDamaged */
-export async function enterVolumes(job: ProgramJob, space: string): Promise<void> {
+export async function prepareVolumes(job: ProgramJob, space: string): Promise<void> {
   await job.volumes?.enter(job.program, { version: job.version, space }, job.signal).catch((thrown: unknown) => {
-    throw unbuildable(thrown, (thrown as { path?: string }).path ?? job.stateDirectory)
+    throw toStateBuildError(thrown, (thrown as { path?: string }).path ?? job.stateDirectory)
   })
 }
 
@@ -60,13 +68,17 @@ export async function enterVolumes(job: ProgramJob, space: string): Promise<void
  * Reports a failed command's last lines of output, which `instar why` shows. They can contain private data, so they are never sent to other
  * peers.
  */
-export function reportFailure(job: ProgramJob, source: ProgramOutput['source'], { lastLines = [] }: ProcessExit): void {
-  const named = defined({ process: source === 'program' ? findProcessLabel(job) : undefined })
+export function reportFailureOutput(
+  job: ProgramJob,
+  source: ProgramOutput['source'],
+  { lastLines = [] }: ProcessExit
+): void {
+  const named = omitUndefined({ process: source === 'program' ? findProcessLabel(job) : undefined })
   job.onFailed?.({ version: job.version, source, ...named, rehearsal: false, lines: [...lastLines] })
 }
 
 /** Waits until a command exits. If `signal` aborts, kills the command and throws. */
-export async function untilExit(
+export async function awaitCommandExit(
   command: Pick<RunningCommand, 'exited' | 'kill'>,
   signal: AbortSignal
 ): Promise<ProcessExit> {

@@ -1,23 +1,30 @@
-// Launches the commands of a program. `describeLaunch` builds a description of each command, which the environment's launcher then runs.
+// Launches the commands of a program. `buildLaunchCommand` builds a description of each command, which the environment's launcher then runs.
 
 import { dirname } from 'node:path'
-import { defined, InstarError, processesOf, requiredConfigOf, stopMsDefault, toConfigCommand } from '@instar/core'
-import { createRedaction, type Command, type Reach, type RunningCommand } from '@instar/sandbox'
-import { viewOfMembers } from '../network/member-view.js'
+import {
+  defaultStopTimeoutMs,
+  formatConfigCommand,
+  InstarError,
+  listProgramProcesses,
+  listRequiredConfigNames,
+  omitUndefined
+} from '@instar/core'
+import { createRedactor, type LaunchCommand, type RunningCommand, type SandboxAccess } from '@instar/sandbox'
+import { buildMemberView } from '../network/member-view.js'
 import { hasPrivateNetwork } from '../network/ports.js'
 import {
-  assertMachineFits,
-  networkFilesOf,
-  openNetworkOfCommand,
+  assertAddressesAndDevicesUsable,
+  buildEtcNetworkFiles,
+  openCommandNetwork,
   type ProgramNetwork
 } from '../network/program-network.js'
-import { databaseValuesOf, toCommandLine } from './command-line.js'
+import { buildCommandLine, buildDatabaseValues } from './command-line.js'
 import type { ProgramJob } from './environment.js'
 import { findProcessLabel } from './job.js'
-import { machineZone, ownVariablesOf } from './own-settings.js'
-import { assertMountsUsable, viewOfProgram } from './program-view.js'
+import { collectOperatorVariables, findMachineTimeZone } from './own-settings.js'
+import { assertMountsUsable, buildProgramView } from './program-view.js'
 
-interface LaunchOptions extends Pick<Command, 'source' | 'group' | 'afterwards' | 'inside' | 'terminal'> {
+interface LaunchOptions extends Pick<LaunchCommand, 'source' | 'group' | 'afterwards' | 'inside' | 'terminal'> {
   /** The value of `{file}`. The command may write to its folder. */
   readonly file?: string
   /** The program's private network, if it is already open. Otherwise, a program that needs one gets a temporary network for this command. */
@@ -25,16 +32,16 @@ interface LaunchOptions extends Pick<Command, 'source' | 'group' | 'afterwards' 
 }
 
 /** Starts one of a program's commands. */
-export async function launch(
+export async function launchProgramCommand(
   job: ProgramJob,
   words: readonly string[],
   options: LaunchOptions
 ): Promise<RunningCommand> {
-  const own = options.network === undefined ? await openNetworkOfCommand(job) : undefined
-  if (own === undefined) return job.launcher.start(await describeLaunch(job, words, options))
+  const own = options.network === undefined ? await openCommandNetwork(job) : undefined
+  if (own === undefined) return job.launcher.start(await buildLaunchCommand(job, words, options))
   try {
     return await job.launcher.start(
-      await describeLaunch(job, words, { ...options, network: own, afterwards: own.close })
+      await buildLaunchCommand(job, words, { ...options, network: own, afterwards: own.close })
     )
   } catch (thrown) {
     await own.close()
@@ -49,8 +56,8 @@ export async function launch(
  */
 export async function prepareSandboxes(job: ProgramJob): Promise<void> {
   if (hasPrivateNetwork(job.program)) return
-  for (const process of processesOf(job.program))
-    await describeLaunch({ ...job, process }, process.run, { source: 'program' }).then(
+  for (const process of listProgramProcesses(job.program))
+    await buildLaunchCommand({ ...job, process }, process.run, { source: 'program' }).then(
       command => job.launcher.prepare(command),
       // The error can be ignored here, because the real start will report it.
       () => undefined
@@ -62,34 +69,39 @@ export async function prepareSandboxes(job: ProgramJob): Promise<void> {
  * running program, so that a failure causes no outage (R27).
  * @throws InstarError ConfigNeeded, ProcessNotStarted, StateDamaged
  */
-export async function assertLaunchable(job: ProgramJob, processes = processesOf(job.program)): Promise<void> {
+export async function assertLaunchable(job: ProgramJob, processes = listProgramProcesses(job.program)): Promise<void> {
   assertConfigured(job)
   job.volumes?.assertUsable(job.program)
   if (job.launcher.sandbox !== undefined) for (const process of processes) assertMountsUsable({ ...job, process })
-  await assertMachineFits(job, processes)
+  await assertAddressesAndDevicesUsable(job, processes)
 }
 
 function assertConfigured({ program, values, version }: ProgramJob): void {
-  const missing = requiredConfigOf(program).find(name => values[name] === undefined)
+  const missing = listRequiredConfigNames(program).find(name => values[name] === undefined)
   if (missing !== undefined)
     throw new InstarError(
       'ConfigNeeded',
-      `${missing} is not set for version ${version}: use \`${toConfigCommand(missing)}\`.`
+      `${missing} is not set for version ${version}: use \`${formatConfigCommand(missing)}\`.`
     )
 }
 
-async function describeLaunch(
+async function buildLaunchCommand(
   job: ProgramJob,
   words: readonly string[],
   { source, group, network, file, afterwards, inside, terminal }: LaunchOptions
-): Promise<Command> {
+): Promise<LaunchCommand> {
   const { version, config } = job
   assertConfigured(job)
-  const members = await viewOfMembers(job, () => job.listMembers(job))
-  const { cwd, data, folders, previous, reach } = await viewOfProgram(job, words, file && dirname(file), members.read)
+  const members = await buildMemberView(job, () => job.listMembers(job))
+  const { cwd, data, folders, previous, reach } = await buildProgramView(
+    job,
+    words,
+    file && dirname(file),
+    members.read
+  )
   const bindings = Object.entries(job.values).filter(([name]) => name.startsWith('database.'))
-  const databases = databaseValuesOf(job.program, job.bindDatabases(job.values))
-  const { argv, env } = toCommandLine(words, {
+  const databases = buildDatabaseValues(job.program, job.bindDatabases(job.values))
+  const { argv, env } = buildCommandLine(words, {
     process: job.process,
     data,
     folders,
@@ -101,32 +113,32 @@ async function describeLaunch(
     file,
     fillMembers: members.fill
   })
-  const own = ownVariablesOf(job)
-  const implied = { TZ: job.process.image?.container && machineZone()?.name, TERM: terminal && 'xterm' }
+  const own = collectOperatorVariables(job)
+  const implied = { TZ: job.process.image?.container && findMachineTimeZone()?.name, TERM: terminal && 'xterm' }
   return {
     // `instar exec` in an image fills in no placeholders: the operator may mean braces literally, and an image has its own paths.
     argv: source === 'exec' && job.process.image ? words : argv,
     terminal,
-    reach: { ...reach, namespaces: network?.namespaces, container: network && containerOf(job, network) },
+    reach: { ...reach, namespaces: network?.namespaces, container: network && buildContainerSettings(job, network) },
     inside,
     afterwards,
     group,
     process: source === 'program' ? findProcessLabel(job) : undefined,
-    env: { ...defined(implied), ...env, ...own },
+    env: { ...omitUndefined(implied), ...env, ...own },
     cwd,
     version,
     source,
-    stopMs: source === 'program' ? (job.process.stopMs ?? stopMsDefault) : undefined,
-    redact: createRedaction({ ...config, ...own, ...Object.fromEntries(bindings) })
+    stopMs: source === 'program' ? (job.process.stopMs ?? defaultStopTimeoutMs) : undefined,
+    redact: createRedactor({ ...config, ...own, ...Object.fromEntries(bindings) })
   }
 }
 
-function containerOf(job: ProgramJob, { networkOf }: ProgramNetwork): Reach['container'] {
+function buildContainerSettings(job: ProgramJob, { networkOf }: ProgramNetwork): SandboxAccess['container'] {
   const { process, config } = job
   const container = process.image?.container
   if (container === undefined) return undefined
   const network = networkOf(process.name)
   const secrets = Object.entries(container.secrets ?? {}).map(([path, name]) => [path, config[name] ?? ''] as const)
-  const files = { ...networkFilesOf(job, process, network === 'machine'), ...Object.fromEntries(secrets) }
+  const files = { ...buildEtcNetworkFiles(job, process, network === 'machine'), ...Object.fromEntries(secrets) }
   return { ...container, network, files }
 }

@@ -1,7 +1,7 @@
-import { processesOf, type ProgramPlan } from '@instar/core'
+import { listProgramProcesses, type ProgramPlan } from '@instar/core'
 import type { Launcher } from '@instar/sandbox'
 
-const kinds = [
+const limitKinds = [
   { field: 'memoryBytes', controller: 'memory', key: 'mem_limit' },
   { field: 'pids', controller: 'pids', key: 'pids_limit' },
   { field: 'milliCpus', controller: 'cpu', key: 'cpus' }
@@ -10,8 +10,10 @@ const kinds = [
 /** Returns warnings for `instar status` about container resource limits that the kernel does not enforce, one warning for each cause. */
 export function describeUnenforcedLimits(program: ProgramPlan, launcher: Pick<Launcher, 'whyUnenforced'>): string[] {
   const byReason = new Map<string, string[]>()
-  for (const { field, controller, key } of kinds) {
-    const names = processesOf(program).flatMap(({ name, image }) => (image?.container?.limits?.[field] ? name : []))
+  for (const { field, controller, key } of limitKinds) {
+    const names = listProgramProcesses(program).flatMap(({ name, image }) =>
+      image?.container?.limits?.[field] ? name : []
+    )
     const reason = names.length === 0 ? undefined : launcher.whyUnenforced(controller)
     if (reason !== undefined) byReason.set(reason, [...(byReason.get(reason) ?? []), `${key} (${names.join(', ')})`])
   }

@@ -8,22 +8,22 @@
 import { existsSync, lstatSync, readlinkSync, realpathSync, statSync } from 'node:fs'
 import { basename, dirname, join, resolve } from 'node:path'
 import {
-  getsImportedValue,
-  importRecordPrefix,
+  envImportSourcePrefix,
   InstarError,
   isComposeProgram,
-  processesOf,
+  listProgramProcesses,
   type ProcessPlan,
   type Program,
+  type ProgramEnvFields,
   type ProgramPlan,
-  type WithEnvFiles
+  receivesImportedEnvValue
 } from '@instar/core'
-import { isInside, realPathOf } from '@instar/disk'
-import { allPathsOf, resolveInRoot, type Launcher } from '@instar/sandbox'
+import { isInsideFolder, resolveRealPath } from '@instar/disk'
+import { listPathAliases, resolvePathInRoot, type Launcher } from '@instar/sandbox'
 import type { ConfigValues } from '@instar/simulator-runtime'
 
 /** A file or folder of the machine that the operator bind-mounts into a program's sandbox. */
-export interface OwnMount {
+export interface OperatorMount {
   /** The name of the configuration value that defines the mount. */
   readonly name: string
   readonly from: string
@@ -31,8 +31,8 @@ export interface OwnMount {
   readonly isWritable: boolean
 }
 
-interface Reader {
-  readonly program: Pick<Program, 'config'> & WithEnvFiles
+interface ProcessConfigContext {
+  readonly program: Pick<Program, 'config'> & ProgramEnvFields
   readonly process: Pick<ProcessPlan, 'name' | 'env'>
   readonly values: ConfigValues
   /** Lists the names of the configuration values that any version declares. */
@@ -40,7 +40,7 @@ interface Reader {
 }
 
 /** Returns the process in a name such as `env.<process>.NAME` or `mount.<process>.<name>`. Undefined if the value applies to all processes. */
-export function processNamedBy(name: string): string | undefined {
+export function extractProcessName(name: string): string | undefined {
   return /^(?:env|mount)\.(.+)\.\w+$/.exec(name)?.[1]
 }
 
@@ -48,24 +48,29 @@ export function processNamedBy(name: string): string | undefined {
  * Returns the environment variables that the operator has set for a process. A value that the authors declare in any version is passed only
  * where they use it.
  */
-export function ownVariablesOf({ program, process, values, declaredNames }: Reader): Record<string, string> {
+export function collectOperatorVariables({
+  program,
+  process,
+  values,
+  declaredNames
+}: ProcessConfigContext): Record<string, string> {
   const declared = [...program.config, ...(declaredNames?.() ?? []).filter(name => process.env?.[name] === undefined)]
   const isPassed = (name: string): boolean => {
-    const file = values[importRecordPrefix + name]
+    const file = values[envImportSourcePrefix + name]
     if (file === undefined || !isComposeProgram(program)) return !declared.includes(name)
-    return !program.config.includes(name) && getsImportedValue(program, process, name, file)
+    return !program.config.includes(name) && receivesImportedEnvValue(program, process, name, file)
   }
   const forAll = Object.entries(values).filter(([name]) => !name.includes('.') && isPassed(name))
   const forOne = Object.entries(values).filter(
-    ([name]) => name.startsWith('env.') && processNamedBy(name) === process.name
+    ([name]) => name.startsWith('env.') && extractProcessName(name) === process.name
   )
   return Object.fromEntries([...forAll, ...forOne].map(([name, value]) => [name.replace(/.*\./, ''), value]))
 }
 
 /** Lists the operator's mounts for one process or, without `process`, all of them. @throws InstarError BadInput if a value is malformed */
-export function ownMountsOf(values: ConfigValues, process?: string): OwnMount[] {
+export function listOperatorMounts(values: ConfigValues, process?: string): OperatorMount[] {
   return Object.entries(values).flatMap(([name, text]) => {
-    if (!name.startsWith('mount.') || (process !== undefined && (processNamedBy(name) ?? process) !== process))
+    if (!name.startsWith('mount.') || (process !== undefined && (extractProcessName(name) ?? process) !== process))
       return []
     const [, from, to = '/', access] = /^(\/[^:\0]+):(\/[^:\0]+)(?::(r[ow]))?$/.exec(text) ?? []
     if (from !== undefined && resolve(to) !== '/')
@@ -81,8 +86,8 @@ export function ownMountsOf(values: ConfigValues, process?: string): OwnMount[] 
  * Returns why a mount is impossible and how to fix it, or undefined if the mount is valid.
  * @param closed the folders of the peer and its keys, which no mount may overlap
  */
-export function flawOfMount(
-  { from }: OwnMount,
+export function validateOperatorMount(
+  { from }: OperatorMount,
   values: ConfigValues,
   closed: readonly string[],
   writable: readonly string[] = []
@@ -90,23 +95,27 @@ export function flawOfMount(
   if (!existsSync(from)) return `${from} does not exist: create it, or mount its disk`
   const paths = [from, realpathSync.native(from)]
   const shown = closed
-    .flatMap(allPathsOf)
-    .find(each => paths.some(path => isInside(each, path) || isInside(path, each)))
+    .flatMap(listPathAliases)
+    .find(each => paths.some(path => isInsideFolder(each, path) || isInsideFolder(path, each)))
   if (shown !== undefined) return `${from} overlaps with ${shown}: name a path outside it`
   // The path must not lead through a folder that the service can write. The service could replace it with a symbolic link to any other path.
-  const open = [...closed, ...writable, ...ownMountsOf(values).flatMap(each => (each.isWritable ? each.from : []))]
+  const open = [
+    ...closed,
+    ...writable,
+    ...listOperatorMounts(values).flatMap(each => (each.isWritable ? each.from : []))
+  ]
   const outer = open
-    .flatMap(each => [each, realPathOf(each)])
-    .find(each => [...paths, ...stepsTo(from)].some(path => path !== each && isInside(each, path)))
+    .flatMap(each => [each, resolveRealPath(each)])
+    .find(each => [...paths, ...listTraversedPaths(from)].some(path => path !== each && isInsideFolder(each, path)))
   return outer && `${from} leads through ${outer}, which the service can change: mount only the outer folder`
 }
 
 /** Lists each folder and symbolic link that Linux traverses when it resolves an existing path. */
-function stepsTo(path: string): string[] {
+function listTraversedPaths(path: string): string[] {
   if (path === '/') return []
-  const step = join(realPathOf(dirname(path)), basename(path))
-  const further = lstatSync(step).isSymbolicLink() ? stepsTo(resolve(dirname(step), readlinkSync(step))) : []
-  return [...stepsTo(dirname(path)), step, ...further]
+  const step = join(resolveRealPath(dirname(path)), basename(path))
+  const further = lstatSync(step).isSymbolicLink() ? listTraversedPaths(resolve(dirname(step), readlinkSync(step))) : []
+  return [...listTraversedPaths(dirname(path)), step, ...further]
 }
 
 /**
@@ -114,28 +123,28 @@ function stepsTo(path: string): string[] {
  * @throws InstarError BadInput if the peer has no sandbox, or if a mount would put a file over a folder of an image, or a folder over a
  *   file
  */
-export async function assertMountsFit(
+export async function assertMountsCompatible(
   job: { program: ProgramPlan; folderOf: (bundle: string) => Promise<string>; launcher: Pick<Launcher, 'sandbox'> },
   values: ConfigValues
 ): Promise<void> {
-  const [first] = job.launcher.sandbox === undefined ? ownMountsOf(values) : []
+  const [first] = job.launcher.sandbox === undefined ? listOperatorMounts(values) : []
   if (first)
     throw new InstarError(
       'BadInput',
       `The mount at ${first.to} needs the sandbox, which this peer lacks: leave it out.`
     )
-  for (const process of processesOf(job.program).filter(each => each.image))
-    for (const { from, to } of ownMountsOf(values, process.name)) {
+  for (const process of listProgramProcesses(job.program).filter(each => each.image))
+    for (const { from, to } of listOperatorMounts(values, process.name)) {
       const root = await job.folderOf(process.bundle)
-      const paths = [from, root + resolveInRoot(root, to)].filter(each => existsSync(each))
+      const paths = [from, root + resolvePathInRoot(root, to)].filter(each => existsSync(each))
       const [own, covered = own] = paths.map(each => (statSync(each).isDirectory() ? 'folder' : 'file'))
-      const words = `${from} is a ${own}, but ${to} is a ${covered} in ${process.name}: choose another path.`
-      if (own !== covered) throw new InstarError('BadInput', words)
+      const message = `${from} is a ${own}, but ${to} is a ${covered} in ${process.name}: choose another path.`
+      if (own !== covered) throw new InstarError('BadInput', message)
     }
 }
 
 /** Serializes all configuration values, variables and mounts that a process uses. If the result changes, the process must restart. */
-export function inputsOf(reader: Reader & { readonly process: ProcessPlan }): string {
+export function serializeProcessConfig(reader: ProcessConfigContext & { readonly process: ProcessPlan }): string {
   const { program, process, values } = reader
   const text = JSON.stringify([process.run, process.env, process.ready])
   const secrets = Object.values(process.image?.container?.secrets ?? {})
@@ -143,14 +152,14 @@ export function inputsOf(reader: Reader & { readonly process: ProcessPlan }): st
     !process.image || secrets.includes(name) || new RegExp(`\\{${name}\\b`).test(text)
   return JSON.stringify([
     program.config.filter(reads).map(name => values[name]),
-    ownVariablesOf(reader),
-    ownMountsOf(values, process.name)
+    collectOperatorVariables(reader),
+    listOperatorMounts(values, process.name)
   ])
 }
 
 /** Returns the name of the machine's time zone and its zoneinfo file, which many images lack. Undefined for UTC. */
-export function machineZone(): { readonly name: string; readonly file: string } | undefined {
-  const linked = /\/zoneinfo\/(.+)/.exec(realPathOf('/etc/localtime'))?.[1]
+export function findMachineTimeZone(): { readonly name: string; readonly file: string } | undefined {
+  const linked = /\/zoneinfo\/(.+)/.exec(resolveRealPath('/etc/localtime'))?.[1]
   const name = process.env['TZ'] ?? linked ?? new Intl.DateTimeFormat().resolvedOptions().timeZone
   const file = `/usr/share/zoneinfo/${name}`
   return !/^$|UTC$/.test(name) && existsSync(file) ? { name, file } : undefined

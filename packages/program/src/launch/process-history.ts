@@ -1,9 +1,9 @@
 import { createHash } from 'node:crypto'
 import { writeFileSync } from 'node:fs'
 import { maybeParseJson, type ProcessPlan } from '@instar/core'
-import { noLinks } from '@instar/disk'
+import { symlinkSafeFs } from '@instar/disk'
 import * as z from 'zod'
-import type { Observation } from '../supervisor/process-specs.js'
+import type { ProcessObservation } from '../supervisor/process-specs.js'
 
 const processSchema = z.object({
   name: z.string(),
@@ -25,23 +25,23 @@ export class ProcessHistory {
 
   constructor(path: string) {
     this.#path = path
-    this.#versions = fileSchema.safeParse(maybeParseJson(noLinks.text(path) ?? '')).data ?? []
+    this.#versions = fileSchema.safeParse(maybeParseJson(symlinkSafeFs.text(path) ?? '')).data ?? []
   }
 
   /** Returns what the peer observed of the process with the same name in the given version. */
-  find(version: number | undefined, process: ProcessPlan): Observation | undefined {
+  find(version: number | undefined, process: ProcessPlan): ProcessObservation | undefined {
     const { processes = [] } = this.#versions.find(each => each.version === version) ?? {}
     const found = processes.find(each => each.name === process.name)
-    return found && { ...found, isSame: found.digest === digestOf(process) }
+    return found && { ...found, isSame: found.digest === hashProcessDefinition(process) }
   }
 
   /** Stores the observations of all processes of a version. Once a process has listened on a port, it stays recorded as listening. */
-  store(version: number, all: ReadonlyMap<ProcessPlan, Omit<Observation, 'isSame'>>): void {
+  store(version: number, all: ReadonlyMap<ProcessPlan, Omit<ProcessObservation, 'isSame'>>): void {
     const processes = Array.from(all, ([process, { listens, endpoints }]) => {
       const earlier = this.find(version, process)
       return {
         name: process.name,
-        digest: digestOf(process),
+        digest: hashProcessDefinition(process),
         listens: listens || earlier?.listens === true,
         endpoints: endpoints ?? earlier?.endpoints
       }
@@ -50,14 +50,14 @@ export class ProcessHistory {
     this.#versions = [{ version, processes }, ...others].slice(0, versionsMax)
     try {
       const text = JSON.stringify(this.#versions)
-      if (text !== noLinks.text(this.#path)) writeFileSync(this.#path, text, { mode: 0o600 })
+      if (text !== symlinkSafeFs.text(this.#path)) writeFileSync(this.#path, text, { mode: 0o600 })
     } catch {
       // A failed write is ignored, because a program must be able to start on a full disk.
     }
   }
 }
 
-function digestOf({ bundle, run, env, image }: ProcessPlan): string {
+function hashProcessDefinition({ bundle, run, env, image }: ProcessPlan): string {
   return createHash('sha256')
     .update(JSON.stringify([bundle, run, env, image]))
     .digest('base64url')

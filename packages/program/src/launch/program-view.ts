@@ -2,18 +2,18 @@ import { lstatSync, realpathSync } from 'node:fs'
 import { realpath } from 'node:fs/promises'
 import { constants } from 'node:os'
 import { join } from 'node:path'
-import { getsDataFolder, InstarError, releasePath, type ProcessPlan, type ProgramPlan } from '@instar/core'
-import { resolveInRoot, userOf, type ImageRoot, type Launcher, type Reach } from '@instar/sandbox'
+import { InstarError, sandboxReleasePath, usesDataFolder, type ProcessPlan, type ProgramPlan } from '@instar/core'
+import { resolveImageUser, resolvePathInRoot, type ImageRoot, type Launcher, type SandboxAccess } from '@instar/sandbox'
 import type { ConfigValues } from '@instar/simulator-runtime'
-import { dataFolderOf, findBinding, snapshotsName } from '../files/binding.js'
-import { isClosed, isDataFolderUnused } from '../files/directories.js'
+import { dataFolderOf, findFolderBinding, snapshotsFolderName } from '../files/binding.js'
+import { isDataFolderUnused, isFolderUnreadable } from '../files/directories.js'
 import type { FolderVolumes, VolumeMount } from '../files/folder-volumes.js'
-import { rootNameOf } from '../files/roots.js'
-import { flawOfMount, machineZone, ownMountsOf } from './own-settings.js'
+import { computeRootVolumeName } from '../files/roots.js'
+import { findMachineTimeZone, listOperatorMounts, validateOperatorMount } from './own-settings.js'
 
 const previousPath = '/instar/previous'
 
-interface Place {
+interface ProgramViewInit {
   readonly launcher: Pick<Launcher, 'sandbox'>
   readonly program: ProgramPlan
   readonly process: ProcessPlan
@@ -32,7 +32,7 @@ interface ProgramView {
   readonly data: string
   readonly folders: readonly VolumeMount[]
   readonly previous: string | undefined
-  readonly reach: Reach
+  readonly reach: SandboxAccess
 }
 
 /**
@@ -40,8 +40,8 @@ interface ProgramView {
  * @param work an additional folder in which the command may write
  * @param shown additional folders that the command may read
  */
-export async function viewOfProgram(
-  place: Place,
+export async function buildProgramView(
+  place: ProgramViewInit,
   words: readonly string[],
   work?: string,
   shown: ReadonlyArray<{ readonly from: string; readonly to: string }> = []
@@ -53,13 +53,13 @@ export async function viewOfProgram(
   const data = dataFolderOf(shownDirectory)
   const folders = place.volumes?.mountsOf(program) ?? []
   if (launcher.sandbox === undefined) return { cwd: release, data, folders, previous, reach: {} }
-  const root = rootNameOf(program, place.process)
+  const root = computeRootVolumeName(program, place.process)
   const files = await realpath(release)
-  const read = [{ from: files, to: releasePath }, ...shown]
+  const read = [{ from: files, to: sandboxReleasePath }, ...shown]
   if (previous !== undefined) read.push({ from: await realpath(previous), to: previousPath })
   const write: typeof read = []
   // During an overlap, the peer copies and moves the data folder while programs run. The folder is then read-only, because a write could get lost.
-  const isReadOnly = program.overlap === true && !getsDataFolder(program) && isDataFolderUnused(shownDirectory)
+  const isReadOnly = program.overlap === true && !usesDataFolder(program) && isDataFolderUnused(shownDirectory)
   const ofData = isReadOnly ? read : write
   ofData.push({ from: dataFolderOf(stateDirectory), to: data })
   if (work !== undefined) write.push({ from: work, to: work })
@@ -69,7 +69,7 @@ export async function viewOfProgram(
     mounts.push({ from: copy ?? path, to: path })
   }
   const live = folders.map(each => each.path)
-  const own = furtherMountsOf(place).map((each, i) => {
+  const own = listExtraMounts(place).map((each, i) => {
     const to = root === undefined ? each.to : `/instar/mounts/${i}`
     ;(each.isWritable ? outside : read).push({ from: realpathSync.native(each.from), to })
     live.push(realpathSync.native(each.from))
@@ -77,38 +77,38 @@ export async function viewOfProgram(
   })
   // The sandbox hides the peer's snapshots, which can lie only in a folder that the operator has bound. In other folders, an entry of that
   // name belongs to the service (R26).
-  const snapshots = [{ path: data, isBound: findBinding(shownDirectory) !== undefined }, ...folders]
+  const snapshots = [{ path: data, isBound: findFolderBinding(shownDirectory) !== undefined }, ...folders]
     .flatMap(each => (each.isBound ? each.path : []))
-    .flatMap(folder => (isClosed(folder) ? [] : join(folder, snapshotsName)))
+    .flatMap(folder => (isFolderUnreadable(folder) ? [] : join(folder, snapshotsFolderName)))
     .filter(path => lstatSync(path, { throwIfNoEntry: false })?.isDirectory())
   const overlays = [{ name: 'data', path: data }, ...folders].filter(each => place.overlays?.has(each.name))
   const reach = { read, write, live, overlays, hide: snapshots }
-  const view = { cwd: releasePath, data, folders, previous: previous && previousPath, reach }
+  const view = { cwd: sandboxReleasePath, data, folders, previous: previous && previousPath, reach }
   if (root === undefined) return view
   const { container, uid = 0, gid = 0 } = place.process.image ?? {}
-  return inImage(
+  return mapViewIntoImage(
     view,
     { ...place.process, words, work, files },
     [...shown.map(({ to }) => ({ from: to, to })), ...own],
-    { name: root, ...(container ? { uid, gid } : userOf(place.process, files)) }
+    { name: root, ...(container ? { uid, gid } : resolveImageUser(place.process, files)) }
   )
 }
 
 /** Validates the operator's mounts for a process. @throws InstarError ProcessNotStarted */
-export function assertMountsUsable({ process, values, volumes, launcher }: Place): void {
-  for (const each of ownMountsOf(values, process.name)) {
-    const flaw = flawOfMount(each, values, volumes?.closedFolders() ?? [], launcher.sandbox?.write)
-    if (flaw !== undefined)
-      throw new InstarError('ProcessNotStarted', `The mount at ${each.to} cannot be used, because ${flaw}.`)
+export function assertMountsUsable({ process, values, volumes, launcher }: ProgramViewInit): void {
+  for (const each of listOperatorMounts(values, process.name)) {
+    const problem = validateOperatorMount(each, values, volumes?.listPrivateFolders() ?? [], launcher.sandbox?.write)
+    if (problem !== undefined)
+      throw new InstarError('ProcessNotStarted', `The mount at ${each.to} cannot be used, because ${problem}.`)
   }
 }
 
 /** Lists the operator's mounts and, for a container, a mount of the machine's time zone file. @throws InstarError ProcessNotStarted */
-function furtherMountsOf(place: Place) {
+function listExtraMounts(place: ProgramViewInit) {
   assertMountsUsable(place)
   const { process, values } = place
-  const mounts = ownMountsOf(values, process.name)
-  const zone = process.image?.container && machineZone()
+  const mounts = listOperatorMounts(values, process.name)
+  const zone = process.image?.container && findMachineTimeZone()
   return zone ? [{ from: zone.file, to: zone.file, isWritable: false }, ...mounts] : mounts
 }
 
@@ -116,7 +116,7 @@ function furtherMountsOf(place: Place) {
  * Maps the folders of a view to their paths inside an image. The image gets only the volumes that it mounts, or that the command names in a
  * placeholder.
  */
-function inImage(
+function mapViewIntoImage(
   view: ProgramView,
   command: ProcessPlan & { words: readonly string[]; work: string | undefined; files: string },
   further: ImageRoot['mounts'],
@@ -136,7 +136,7 @@ function inImage(
       // A mount without a volume is a file that was published with the release. It comes from the bundle, where no process can replace it
       // with a symbolic link.
       return {
-        from: from ?? releasePath + resolveInRoot(files, to),
+        from: from ?? sandboxReleasePath + resolvePathInRoot(files, to),
         to,
         subpath,
         isReadOnly: readOnly === true || !from

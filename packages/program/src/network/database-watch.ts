@@ -2,24 +2,30 @@
 
 import { once } from 'node:events'
 import { connect } from 'node:net'
-import { databasesOf, errorCodeOf, toDatabaseBinding, type DatabasesOutcome, type Program } from '@instar/core'
+import {
+  errorCodeOf,
+  listDatabaseVolumes,
+  toDatabaseBinding,
+  type DatabaseCheckOutcome,
+  type Program
+} from '@instar/core'
 import type { ConfigValues } from '@instar/simulator-runtime'
-import type { Address } from './ports.js'
+import type { HostAndPort } from './ports.js'
 
-type Declared = Pick<Program, 'volumes'>
+type DeclaredVolumes = Pick<Program, 'volumes'>
 
-interface Server {
+interface DatabaseServer {
   readonly name: string
   readonly address: string
   readonly isOwn: boolean
-  readonly place: Address | { readonly path: string }
+  readonly place: HostAndPort | { readonly path: string }
   /** For PostgreSQL: the first message of a session. Any other server only has to accept a connection. */
   readonly greeting: Buffer | undefined
 }
 
-const answerMs = 5000
+const responseTimeoutMs = 5000
 /** These errors have a local cause, such as too many open files. They do not mean that the server is down. */
-const ownFaults = new Set<unknown>(['EMFILE', 'ENFILE', 'ENOMEM', 'ENOBUFS', 'EACCES', 'EPERM'])
+const localErrorCodes = new Set<unknown>(['EMFILE', 'ENFILE', 'ENOMEM', 'ENOBUFS', 'EACCES', 'EPERM'])
 
 /** Finds the databases of a program that are down. */
 export class DatabaseWatch {
@@ -32,9 +38,11 @@ export class DatabaseWatch {
   }
 
   /** Records which shared databases run independently of the program. Call it right before the program starts. Never rejects. */
-  async beforeStart(program: Declared): Promise<void> {
-    const shared = serversOf(program, this.#config()).filter(each => !each.isOwn && !this.#outside.has(each.address))
-    await Promise.all(shared.map(async each => (await answers(each)) && this.#outside.add(each.address)))
+  async beforeStart(program: DeclaredVolumes): Promise<void> {
+    const shared = listDatabaseServers(program, this.#config()).filter(
+      each => !each.isOwn && !this.#outside.has(each.address)
+    )
+    await Promise.all(shared.map(async each => (await isServerResponding(each)) && this.#outside.add(each.address)))
   }
 
   /**
@@ -42,30 +50,36 @@ export class DatabaseWatch {
    * that server for ever. An own (not shared) database is always checked, since the peer must be able to dump it while the program is
    * stopped. Never rejects.
    */
-  async check(program: Declared, only?: 'own'): Promise<DatabasesOutcome> {
+  async check(program: DeclaredVolumes, only?: 'own'): Promise<DatabaseCheckOutcome> {
     const of = 'checkDatabases'
-    for (const server of serversOf(program, this.#config()))
-      if ((server.isOwn || (only === undefined && this.#outside.has(server.address))) && !(await answers(server)))
+    for (const server of listDatabaseServers(program, this.#config()))
+      if (
+        (server.isOwn || (only === undefined && this.#outside.has(server.address))) &&
+        !(await isServerResponding(server))
+      )
         return { of, ok: false, silent: server.name }
     return { of, ok: true }
   }
 }
 
 /** Lists the hosts and ports of a program's databases. */
-export function databaseServersOf(program: Declared, values: ConfigValues): Address[] {
-  return serversOf(program, values).flatMap(({ place }) => ('port' in place ? place : []))
+export function listDatabaseAddresses(program: DeclaredVolumes, values: ConfigValues): HostAndPort[] {
+  return listDatabaseServers(program, values).flatMap(({ place }) => ('port' in place ? place : []))
 }
 
 /** Lists the databases whose URL names exactly one server. */
-function serversOf(program: Declared, values: ConfigValues): Server[] {
-  return databasesOf(program).flatMap(([name, { kind }]) => {
+function listDatabaseServers(program: DeclaredVolumes, values: ConfigValues): DatabaseServer[] {
+  return listDatabaseVolumes(program).flatMap(([name, { kind }]) => {
     const binding = toDatabaseBinding(values[`database.${name}`])
-    const target = binding && targetOf(binding.address, kind === 'postgresql')
+    const target = binding && resolveServerAddress(binding.address, kind === 'postgresql')
     return binding === undefined || target === undefined ? [] : { name, ...binding, ...target }
   })
 }
 
-function targetOf(address: string, isPostgresql: boolean): Pick<Server, 'place' | 'greeting'> | undefined {
+function resolveServerAddress(
+  address: string,
+  isPostgresql: boolean
+): Pick<DatabaseServer, 'place' | 'greeting'> | undefined {
   const form = /^[^:]+:\/\/(?:([^@/]*)@)?(?:\[([^\]]+)\]|([^:/?,]*))(?::(\d+))?(?:\/([^?]*))?(?:\?(.*))?$/
   const match = form.exec(address)
   if (match === null) return undefined
@@ -77,18 +91,18 @@ function targetOf(address: string, isPostgresql: boolean): Pick<Server, 'place' 
   if (!isPlain || !Number.isInteger(number) || number < 1 || number > 65_535) return undefined
   if (!isPostgresql) return host.startsWith('/') ? undefined : { place: { host, port: number }, greeting: undefined }
   const place = host.startsWith('/') ? { path: `${host}/.s.PGSQL.${number}` } : { host, port: number }
-  return { place, greeting: startupMessage(last('user') || 'postgres', last('dbname')) }
+  return { place, greeting: buildStartupMessage(last('user') || 'postgres', last('dbname')) }
 }
 
 /** Returns the StartupMessage of version 3.0 of PostgreSQL's protocol. */
-function startupMessage(user: string, database: string): Buffer {
+function buildStartupMessage(user: string, database: string): Buffer {
   const message = Buffer.from(`\0\0\0\0\0\x03\0\0user\0${user}\0database\0${database}\0\0`)
   message.writeUInt32BE(message.length)
   return message
 }
 
-async function answers({ place, greeting }: Server): Promise<boolean> {
-  const signal = AbortSignal.timeout(answerMs)
+async function isServerResponding({ place, greeting }: DatabaseServer): Promise<boolean> {
+  const signal = AbortSignal.timeout(responseTimeoutMs)
   const socket = connect(place)
   // A proxy accepts the connection even if its server is down, and then closes it. So a close counts as an error.
   socket.on('end', () => socket.destroy(new Error('the connection has ended'))).on('error', () => undefined)
@@ -100,7 +114,7 @@ async function answers({ place, greeting }: Server): Promise<boolean> {
     // The error code 57P03 means that PostgreSQL is starting, recovering or shutting down.
     return !reply.includes('\0C57P03\0')
   } catch (thrown) {
-    return ownFaults.has(errorCodeOf(thrown))
+    return localErrorCodes.has(errorCodeOf(thrown))
   } finally {
     socket.destroy()
   }

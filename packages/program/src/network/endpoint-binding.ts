@@ -17,10 +17,10 @@ export interface EndpointBinding {
   readonly isPublic: boolean
 }
 
-const form = /^(public:)?(?:(?:\[(.+)\]|([\d.]+)):)?(\d{1,5})$/
+const bindingPattern = /^(public:)?(?:(?:\[(.+)\]|([\d.]+)):)?(\d{1,5})$/
 
 /** Returns the endpoint in a configuration name such as `endpoint.<name>` or `port.<name>`. Undefined for other names. */
-export function endpointBoundBy(valueName: string): string | undefined {
+export function extractEndpointName(valueName: string): string | undefined {
   return /^(?:endpoint|port)\.(.*)/.exec(valueName)?.[1]
 }
 
@@ -28,7 +28,7 @@ export function endpointBoundBy(valueName: string): string | undefined {
  * Returns the operator's settings for one endpoint: the address for callers, and the program's own port.
  * @throws InstarError BadInput if a value is malformed
  */
-export function choicesFor(
+export function resolveEndpointSettings(
   name: string,
   values: ConfigValues
 ): { readonly binding: EndpointBinding | undefined; readonly port: number | undefined } {
@@ -42,7 +42,7 @@ export function choicesFor(
 }
 
 function toBinding(name: string, text: string): EndpointBinding {
-  const [, prefix, bracketed, host = bracketed ?? '127.0.0.1', digits] = form.exec(text) ?? []
+  const [, prefix, bracketed, host = bracketed ?? '127.0.0.1', digits] = bindingPattern.exec(text) ?? []
   const port = Number(digits)
   if (isIP(host) !== 0 && port <= 65_535) return { host, port, isPublic: prefix !== undefined }
   throw new InstarError(

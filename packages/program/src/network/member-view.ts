@@ -1,7 +1,13 @@
 import { mkdir } from 'node:fs/promises'
 import { join } from 'node:path'
-import { fillMembers, InstarError, membersPlaceholdersOf, type Labels, type ProgramPlan } from '@instar/core'
-import type { Address } from './ports.js'
+import {
+  expandMembersPlaceholders,
+  findMembersPlaceholders,
+  InstarError,
+  type Labels,
+  type ProgramPlan
+} from '@instar/core'
+import type { HostAndPort } from './ports.js'
 
 /** One entry of the file `{members}`. `endpoints` has a `host:port` for each of the member's endpoints that the program may call. */
 export interface ProgramMember {
@@ -20,7 +26,7 @@ export interface MemberSource {
   /** Opens the member addresses that the code of this version uses, and closes all others. @throws InstarError ProcessNotStarted, DiskFull */
   follow(version: number): Promise<void>
   /** Returns the member addresses that are open now. */
-  addresses(): readonly Address[]
+  addresses(): readonly HostAndPort[]
   /** Returns the entries of the members file. */
   list(): readonly ProgramMember[]
   /** Returns the list for a version as if this peer were the only member. `addressOf` gives the address of an endpoint. */
@@ -32,13 +38,13 @@ const sandboxFolder = '/instar/members'
 /** Linux allows 128 KiB for one argument or variable. The margin is for a variable's name and for other placeholders. */
 const filledBytesMax = 127 * 1024
 
-interface Job {
+interface MemberViewInit {
   readonly launcher: { readonly sandbox?: unknown }
   readonly program: ProgramPlan
 }
 
 /** A snapshot of the member list, and the folder in which the peer keeps the file {@link membersFileName} up to date. */
-export interface MemberList {
+export interface ProgramMemberList {
   readonly folder: string
   readonly list: readonly ProgramMember[]
 }
@@ -55,17 +61,20 @@ interface MemberView {
 }
 
 /** Returns the mount and the placeholder values that give a command the member list. Both are empty unless the program uses such a placeholder. */
-export async function viewOfMembers(job: Job, listMembers: () => Promise<MemberList | undefined>): Promise<MemberView> {
-  const members = membersPlaceholdersOf(job.program).length === 0 ? undefined : await listMembers()
+export async function buildMemberView(
+  job: MemberViewInit,
+  listMembers: () => Promise<ProgramMemberList | undefined>
+): Promise<MemberView> {
+  const members = findMembersPlaceholders(job.program).length === 0 ? undefined : await listMembers()
   if (members === undefined) return { read: [], fill: text => text }
   const { folder, list } = members
   await mkdir(folder, { recursive: true })
   const path = join(job.launcher.sandbox === undefined ? folder : sandboxFolder, membersFileName)
-  return { read: [{ from: folder, to: sandboxFolder }], fill: text => fillFrom(list, path, text) }
+  return { read: [{ from: folder, to: sandboxFolder }], fill: text => expandMemberPlaceholders(list, path, text) }
 }
 
-function fillFrom(list: readonly ProgramMember[], path: string, text: string): string {
-  const filled = fillMembers(text, ({ isSelf, endpoint, form = '%address' }) => {
+function expandMemberPlaceholders(list: readonly ProgramMember[], path: string, text: string): string {
+  const filled = expandMembersPlaceholders(text, ({ isSelf, endpoint, form = '%address' }) => {
     if (endpoint === undefined) return path
     return list
       .filter(each => Object.hasOwn(each.endpoints, endpoint) && (each.isSelf || !isSelf))

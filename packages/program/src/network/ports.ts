@@ -16,23 +16,23 @@ import {
   endpointsOf,
   errorCodeOf,
   hasContainers,
+  ignoreMissingFile,
   InstarError,
-  isDirect,
+  isDirectEndpoint,
   messageOf,
-  unlessMissing,
   type Endpoint,
   type Program
 } from '@instar/core'
-import { onDisk, replaceFile } from '@instar/disk'
+import { replaceFileAtomically, withDiskErrors } from '@instar/disk'
 import { readProc } from '@instar/sandbox'
 import type { ConfigValues } from '@instar/simulator-runtime'
 import pLimit from 'p-limit'
 import * as z from 'zod'
-import { rootNamesOf, type WithImages } from '../files/roots.js'
-import { choicesFor, type EndpointBinding } from './endpoint-binding.js'
+import { listRootVolumeNames, type WithImages } from '../files/roots.js'
+import { type EndpointBinding, resolveEndpointSettings } from './endpoint-binding.js'
 
 /** An IP address or a host name, and a port. */
-export interface Address {
+export interface HostAndPort {
   readonly host: string
   readonly port: number
 }
@@ -40,7 +40,7 @@ export interface Address {
 /** An endpoint with its assigned address at this peer. On the machine, the program is reachable at `host` and `port`. */
 export interface BoundEndpoint extends Endpoint {
   /** Where the program listens in its private network. */
-  readonly inside?: Address | undefined
+  readonly inside?: HostAndPort | undefined
   readonly host: string
   readonly port: number
   readonly binding?: EndpointBinding | undefined
@@ -55,15 +55,15 @@ const [portFirst, portsCount] = [20_000, 10_000]
 const msPerPort = 250
 const fileSchema = z.record(z.string(), z.int().min(1).max(65_535))
 
-type WithNetwork = WithImages & Pick<Program, 'endpoints' | 'privateNetwork'>
+type ProgramNetworkFields = WithImages & Pick<Program, 'endpoints' | 'privateNetwork'>
 
 /** Whether the processes of a program run in their own network namespace. */
-export function hasPrivateNetwork(program: WithNetwork): boolean {
-  return program.privateNetwork === true || rootNamesOf(program).length > 0
+export function hasPrivateNetwork(program: ProgramNetworkFields): boolean {
+  return program.privateNetwork === true || listRootVolumeNames(program).length > 0
 }
 
 /** Returns the port on which the program itself listens. In a private network, it can differ from the machine's port. */
-export function portInside({ inside, port }: BoundEndpoint): number {
+export function innerPortOf({ inside, port }: BoundEndpoint): number {
   return inside?.port ?? port
 }
 
@@ -73,12 +73,12 @@ export function hasSecondPorts(endpoints: readonly BoundEndpoint[]): boolean {
 }
 
 /** Assigns a port to each endpoint of a peer's programs, and reserves the ports that it has chosen. */
-export class Ports {
+export class PortAllocator {
   readonly #path: string | undefined
   readonly #now: () => number
   readonly #claims: Server[] = []
   #chosen = new Map<string, number>()
-  readonly #inTurn = pLimit(1)
+  readonly #serialize = pLimit(1)
 
   /** @param path the file that stores the chosen ports. If it is absent, they are kept only in memory */
   constructor(path?: string, now = Date.now) {
@@ -89,7 +89,7 @@ export class Ports {
   /** Loads the ports that earlier runs have chosen, and reserves them again. @throws InstarError BadConfig */
   async start(): Promise<void> {
     const path = this.#path
-    const text = path && (await onDisk(path, () => readFile(path, 'utf8').catch(unlessMissing)))
+    const text = path && (await withDiskErrors(path, () => readFile(path, 'utf8').catch(ignoreMissingFile)))
     try {
       this.#chosen = new Map(Object.entries(fileSchema.parse(JSON.parse(text ?? '{}'))))
     } catch (cause) {
@@ -114,12 +114,15 @@ export class Ports {
    * @param isSecond selects the second ports, for an overlap, instead of the author's ports and the first ones
    * @throws InstarError ProcessNotStarted, DiskFull
    */
-  bind(program: WithNetwork, values: ConfigValues, isSecond = false): Promise<readonly BoundEndpoint[]> {
-    return this.#inTurn(async () => {
+  bind(program: ProgramNetworkFields, values: ConfigValues, isSecond = false): Promise<readonly BoundEndpoint[]> {
+    return this.#serialize(async () => {
       const isPrivate = hasPrivateNetwork(program)
       const wanted = endpointsOf(program).map(endpoint => {
-        const { binding, port = isPrivate || isSecond ? undefined : endpoint.port } = choicesFor(endpoint.name, values)
-        const own = isDirect(endpoint) ? binding : undefined
+        const { binding, port = isPrivate || isSecond ? undefined : endpoint.port } = resolveEndpointSettings(
+          endpoint.name,
+          values
+        )
+        const own = isDirectEndpoint(endpoint) ? binding : undefined
         return {
           ...endpoint,
           authorsPort: endpoint.port,
@@ -132,11 +135,11 @@ export class Ports {
       const bound: BoundEndpoint[] = []
       for (const { authorsPort, ...each } of wanted) {
         const key = isSecond ? `${each.name}.second` : each.name
-        const port = each.port ?? this.#chosen.get(key) ?? (await this.#choose(each.name, key, given))
+        const port = each.port ?? this.#chosen.get(key) ?? (await this.#allocatePort(each.name, key, given))
         // Loopback is not enough in two cases. Pasta forwards a direct endpoint to the program's outer address, and the peer calls a
         // container over its bridge.
         const inside = {
-          host: isDirect(each) || hasContainers(program) ? '0.0.0.0' : loopback,
+          host: isDirectEndpoint(each) || hasContainers(program) ? '0.0.0.0' : loopback,
           port: authorsPort ?? port
         }
         bound.push({ ...each, port, ...(isPrivate && { inside }), ...(isSecond && { isSecond }) })
@@ -145,18 +148,18 @@ export class Ports {
     })
   }
 
-  async #choose(name: string, key: string, given: ReadonlyArray<number | undefined>): Promise<number> {
+  async #allocatePort(name: string, key: string, given: ReadonlyArray<number | undefined>): Promise<number> {
     const used = new Set([...given, ...this.#chosen.values()])
-    for (const port of candidatesAt(this.#now())) {
+    for (const port of listCandidatePorts(this.#now())) {
       // Reserve the port before testing it. Even a brief test bind of another peer's port could make that peer's program fail.
       if (used.has(port) || !(await this.#claim(port))) continue
-      const obstacle = (await tryTcp(loopback, port)) ?? (await tryUdp(loopback, port))
+      const bindError = (await tryBindTcp(loopback, port)) ?? (await tryBindUdp(loopback, port))
       try {
-        if (obstacle === undefined) await this.#store(new Map(this.#chosen).set(key, port))
+        if (bindError === undefined) await this.#store(new Map(this.#chosen).set(key, port))
       } finally {
         if (!this.#chosen.has(key)) this.#claims.pop()?.close()
       }
-      if (obstacle === undefined) return port
+      if (bindError === undefined) return port
     }
     throw new InstarError(
       'ProcessNotStarted',
@@ -167,7 +170,7 @@ export class Ports {
   async #store(chosen: Map<string, number>): Promise<void> {
     const path = this.#path
     const bytes = Buffer.from(`${JSON.stringify(Object.fromEntries(chosen))}\n`)
-    if (path !== undefined) await onDisk(path, () => replaceFile(path, bytes, 0o600))
+    if (path !== undefined) await withDiskErrors(path, () => replaceFileAtomically(path, bytes, 0o600))
     this.#chosen = chosen
   }
 
@@ -185,11 +188,11 @@ export class Ports {
 }
 
 /** Checks that these ports are free, so that another server cannot be mistaken for the program. @throws InstarError ProcessNotStarted */
-export async function assertFree(endpoints: readonly BoundEndpoint[]): Promise<void> {
+export async function assertPortsFree(endpoints: readonly BoundEndpoint[]): Promise<void> {
   for (const endpoint of endpoints) {
-    const cause = await whyNotFree(endpoint)
+    const cause = await findBindError(endpoint)
     if (cause === undefined) continue
-    const change = `\`instar service endpoint ${isDirect(endpoint) ? 'bind' : 'pin'} ${endpoint.name} <port>\``
+    const change = `\`instar service endpoint ${isDirectEndpoint(endpoint) ? 'bind' : 'pin'} ${endpoint.name} <port>\``
     const remedy =
       errorCodeOf(cause) === 'EADDRINUSE' ? `Stop the process that has it, or run ${change}` : `Run ${change}`
     throw new InstarError('ProcessNotStarted', `The program cannot get its port: ${messageOf(cause)}. ${remedy}.`, {
@@ -199,7 +202,7 @@ export async function assertFree(endpoints: readonly BoundEndpoint[]): Promise<v
 }
 
 /** Returns a warning for each endpoint that should be on loopback only, but at which the running program listens on all addresses. */
-export async function exposureWarnings(endpoints: readonly BoundEndpoint[]): Promise<string[]> {
+export async function listExposedPortWarnings(endpoints: readonly BoundEndpoint[]): Promise<string[]> {
   const warnings = []
   for (const { name, kind, host, port, inside } of endpoints) {
     if (inside !== undefined || host !== loopback) continue
@@ -218,16 +221,16 @@ export async function exposureWarnings(endpoints: readonly BoundEndpoint[]): Pro
 }
 
 /** Returns the error that a server would get at this address, or undefined if the address is free. */
-export function whyNotFree({ kind, host, port }: Pick<BoundEndpoint, 'kind' | 'host' | 'port'>): Promise<unknown> {
-  return kind === 'udp' ? tryUdp(host, port) : tryTcp(host, port)
+export function findBindError({ kind, host, port }: Pick<BoundEndpoint, 'kind' | 'host' | 'port'>): Promise<unknown> {
+  return kind === 'udp' ? tryBindUdp(host, port) : tryBindTcp(host, port)
 }
 
-function tryTcp(host: string, port: number): Promise<unknown> {
+function tryBindTcp(host: string, port: number): Promise<unknown> {
   const server = createServer(socket => socket.destroy())
   return new Promise(resolve => server.on('error', resolve).listen(port, host, () => server.close(resolve)))
 }
 
-function tryUdp(host: string, port: number): Promise<unknown> {
+function tryBindUdp(host: string, port: number): Promise<unknown> {
   const socket = createSocket(isIPv6(host) ? 'udp6' : 'udp4')
   return new Promise(resolve => {
     const end = (error?: Error): void => void socket.close(() => resolve(error))
@@ -236,11 +239,11 @@ function tryUdp(host: string, port: number): Promise<unknown> {
 }
 
 /** Returns the ports to try, in order. Ports outside this machine's ephemeral range come first, even if they lie outside the peer's usual range. */
-function candidatesAt(nowMs: number): number[] {
+function listCandidatePorts(nowMs: number): number[] {
   const [low = 0, high = 0] = readProc('sys/net/ipv4/ip_local_port_range').split(/\s+/).map(Number)
-  const turned = (first: number, count: number): number[] =>
+  const rotate = (first: number, count: number): number[] =>
     Array.from({ length: count }, (_, i) => first + ((Math.floor(nowMs / msPerPort) + i) % count))
-  const usual = turned(portFirst, portsCount)
-  const all = [...usual, ...turned(high + 1, 65_535 - high), ...turned(1024, low - 1024)]
+  const usual = rotate(portFirst, portsCount)
+  const all = [...usual, ...rotate(high + 1, 65_535 - high), ...rotate(1024, low - 1024)]
   return [...all.filter(port => port < low || port > high), ...usual]
 }

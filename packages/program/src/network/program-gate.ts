@@ -1,4 +1,4 @@
-import { InFlightMap, mainEndpoint } from '@instar/core'
+import { InFlightMap, mainEndpointName } from '@instar/core'
 
 /** Permission to send one request directly to the running program. The gate counts the request as running until the lease is released. */
 export interface ProgramLease {
@@ -13,14 +13,14 @@ export interface ProgramLease {
 }
 
 /** The running program that receives requests, and the revision of its contract. */
-interface Target {
+interface GateTarget {
   readonly revision: number
   /** The ports of the endpoints to which the gate passes requests, by endpoint name. */
   readonly ports: ReadonlyMap<string, number>
 }
 
 /** Where a request goes, and how the gate treats it when the program must stop. */
-interface Entry {
+interface RequestOptions {
   /** The endpoint that gets the request. Default: the main endpoint. */
   readonly endpoint?: string | undefined
   /** Marks a GET or HEAD. The peer can retry such a request, so a drain gives it only a short grace period. */
@@ -33,7 +33,7 @@ interface Entry {
   readonly stillMs?: (() => number) | undefined
 }
 
-interface Request extends Entry {
+interface RunningRequest extends RequestOptions {
   readonly onCut: () => void
   isStream: boolean
   /** Whether the request is served by the old release of an overlap, which gets no new requests. */
@@ -41,29 +41,29 @@ interface Request extends Entry {
 }
 
 /** Selects all running requests, or only those that the old (leaving) release of an overlap serves. */
-export type Requests = 'all' | 'leaving'
+export type GateRequestScope = 'all' | 'leaving'
 
 /** The grace period for a GET or HEAD during a drain. It is short, because the request may be a long poll while other callers wait. */
 const readDrainMs = 500
 /** An upload or download that ends within this time is treated as an ordinary request. */
-const briefMs = 500
+const briefTransferMs = 500
 
 /** Lets HTTP requests and TCP connections through to the running program, and queues them while the program is being replaced or restarted. */
 export class ProgramGate {
-  readonly #running = new InFlightMap<Request, true>()
+  readonly #running = new InFlightMap<RunningRequest, true>()
   readonly #waiting = new Set<() => void>()
-  #state: Target | 'holding' | undefined
+  #state: GateTarget | 'holding' | undefined
   /** The target of the last `open`. */
-  #last: Target | undefined
+  #last: GateTarget | undefined
   #isDraining = false
   readonly #onChange = new Set<() => void>()
-  readonly #answers = new Map<string, number>()
+  readonly #responseCounts = new Map<string, number>()
   /** Counts the calls of `open` and `hold`. */
   #changes = 0
 
   /** Returns how many responses the programs have sent to callers at an endpoint. */
-  answersAt(endpoint: string): number {
-    return this.#answers.get(endpoint) ?? 0
+  responseCountAt(endpoint: string): number {
+    return this.#responseCounts.get(endpoint) ?? 0
   }
 
   /**
@@ -73,26 +73,26 @@ export class ProgramGate {
    *
    * @param onCut called if the program must stop before the lease is released
    */
-  enter(revision: number | 'any', onCut: () => void, entry?: Entry): ProgramLease | 'wait' | undefined {
+  enter(revision: number | 'any', onCut: () => void, entry?: RequestOptions): ProgramLease | 'wait' | undefined {
     const passes = this.#isDraining && entry?.isOwn === true && revision === this.#last?.revision
     const state = passes ? this.#last : this.#state
     if (state === 'holding') return 'wait'
     if (state === undefined || (revision !== 'any' && revision !== state.revision)) return undefined
-    const endpoint = entry?.endpoint ?? mainEndpoint
+    const endpoint = entry?.endpoint ?? mainEndpointName
     const port = state.ports.get(endpoint)
     if (port === undefined) return undefined
     const { isRead, onDrain, stillMs } = entry ?? {}
-    const request: Request = { onCut, isRead, onDrain, stillMs, isStream: false, isLeaving: false }
+    const request: RunningRequest = { onCut, isRead, onDrain, stillMs, isStream: false, isLeaving: false }
     this.#running.set(request, true)
     return {
       port,
       streaming: () => {
         request.isStream = true
-        if (this.#state === 'holding' && !request.isLeaving) this.#cut(request)
-        else for (const look of this.#onChange) look()
+        if (this.#state === 'holding' && !request.isLeaving) this.#abort(request)
+        else for (const recheck of this.#onChange) recheck()
       },
       answered: () => {
-        if (!request.isLeaving) this.#answers.set(endpoint, this.answersAt(endpoint) + 1)
+        if (!request.isLeaving) this.#responseCounts.set(endpoint, this.responseCountAt(endpoint) + 1)
       },
       release: () => void this.#release(request)
     }
@@ -115,7 +115,7 @@ export class ProgramGate {
   }
 
   /** Lets the waiting requests continue. Without a target program, all requests go to the host process. */
-  open(target?: Target): void {
+  open(target?: GateTarget): void {
     this.#state = this.#last = target
     this.#changes++
     for (const wake of this.#waiting) wake()
@@ -133,8 +133,8 @@ export class ProgramGate {
   }
 
   /** Waits until the old release of an overlap has no request, stream or connection left, for at most `timeoutMs`. */
-  awaitLeaving(timeoutMs: number, signal: AbortSignal): Promise<void> {
-    const left = new Set(this.#requests('leaving'))
+  awaitLeavingRequests(timeoutMs: number, signal: AbortSignal): Promise<void> {
+    const left = new Set(this.#listRequests('leaving'))
     const isDone = (): boolean => {
       for (const request of left) {
         if (this.#running.get(request) !== undefined) return false
@@ -147,10 +147,10 @@ export class ProgramGate {
 
   /** Drains the requests of the old release of an overlap, as {@link drain} does. New requests still pass. */
   async drainLeaving(drainMs: number): Promise<void> {
-    const requests = this.#requests('leaving')
-    this.#askToEnd(requests)
+    const requests = this.#listRequests('leaving')
+    this.#beginDrain(requests)
     const [reads, others] = [requests.filter(each => each.isRead), requests.filter(each => each.isRead !== true)]
-    await Promise.all([this.#end(others, drainMs), this.#end(reads, Math.min(drainMs, readDrainMs))])
+    await Promise.all([this.#awaitOrAbort(others, drainMs), this.#awaitOrAbort(reads, Math.min(drainMs, readDrainMs))])
   }
 
   /**
@@ -161,34 +161,36 @@ export class ProgramGate {
     const target = this.#state
     this.hold()
     const changes = this.#changes
-    const obstacle = await findObstacle()
+    const blocker = await findObstacle()
     // Reopen only if the gate is unchanged, because the program may have exited in the meantime.
-    if (obstacle !== undefined && target !== 'holding' && this.#changes === changes) this.open(target)
-    return obstacle
+    if (blocker !== undefined && target !== 'holding' && this.#changes === changes) this.open(target)
+    return blocker
   }
 
   /** Waits up to `drainMs` for the currently running requests to finish. New requests still pass, and no request is aborted. */
-  async awaitRunning(drainMs: number, signal: AbortSignal): Promise<void> {
-    const requests = this.#requests().filter(each => each.onDrain === undefined)
-    await this.#ended(requests, drainMs, signal)
+  async awaitRunningRequests(drainMs: number, signal: AbortSignal): Promise<void> {
+    const requests = this.#listRequests().filter(each => each.onDrain === undefined)
+    await this.#awaitEnded(requests, drainMs, signal)
   }
 
   /**
    * Waits until no upload or download is in progress, for at most `transfersMs`. New requests still pass, and their transfers count too. A
    * transfer that has been idle for `drainMs` is ignored.
-   * @param onWait called once, when a transfer first outlasts `briefMs`
+   * @param onWait called once, when a transfer first outlasts `briefTransferMs`
    */
   async awaitTransfers(
     { transfersMs, drainMs }: { readonly transfersMs: number; readonly drainMs: number },
     signal: AbortSignal,
     onWait: () => void,
-    which: Requests = 'all'
+    which: GateRequestScope = 'all'
   ): Promise<void> {
     const untilMs = performance.now() + transfersMs
-    let earlier: readonly Request[] = []
+    let earlier: readonly RunningRequest[] = []
     while (!signal.aborted && performance.now() < untilMs) {
-      const moving = this.#requests(which).filter(each => !each.isStream && (each.stillMs?.() ?? Infinity) < drainMs)
-      await this.#ended(moving, Math.min(briefMs, untilMs - performance.now()), signal)
+      const moving = this.#listRequests(which).filter(
+        each => !each.isStream && (each.stillMs?.() ?? Infinity) < drainMs
+      )
+      await this.#awaitEnded(moving, Math.min(briefTransferMs, untilMs - performance.now()), signal)
       const left = moving.filter(each => this.#running.get(each) !== undefined)
       // A busy program always has some brief transfers, so the loop checks for new transfers only after it has waited for a long one.
       if (left.length === 0 && !moving.some(each => earlier.includes(each))) return
@@ -197,44 +199,48 @@ export class ProgramGate {
     }
   }
 
-  /** Aborts the uploads and downloads that are still active after `briefMs`. New requests still pass. */
-  async cutTransfers(signal: AbortSignal, which: Requests = 'all'): Promise<void> {
-    const isMoving = (each: Request): boolean => !each.isStream && (each.stillMs?.() ?? Infinity) < briefMs / 2
-    const transfers = this.#requests(which).filter(isMoving)
-    await this.#ended(transfers, briefMs, signal)
-    if (!signal.aborted) for (const request of transfers.filter(isMoving)) this.#cut(request)
+  /** Aborts the uploads and downloads that are still active after `briefTransferMs`. New requests still pass. */
+  async abortTransfers(signal: AbortSignal, which: GateRequestScope = 'all'): Promise<void> {
+    const isMoving = (each: RunningRequest): boolean =>
+      !each.isStream && (each.stillMs?.() ?? Infinity) < briefTransferMs / 2
+    const transfers = this.#listRequests(which).filter(isMoving)
+    await this.#awaitEnded(transfers, briefTransferMs, signal)
+    if (!signal.aborted) for (const request of transfers.filter(isMoving)) this.#abort(request)
   }
 
   /** Queues new requests and aborts streams. Reads get a short grace period and other requests get `drainMs`, after which they are aborted too. */
   async drain(drainMs: number): Promise<void> {
     this.hold()
-    this.#askToEnd(this.#requests())
+    this.#beginDrain(this.#listRequests())
     const begun = performance.now()
     this.#isDraining = true
     // Wake the queued requests, because the program's requests to itself may now pass. All others are queued again.
     for (const wake of [...this.#waiting]) wake()
-    await this.#end(
-      this.#requests().filter(each => each.isRead !== true),
+    await this.#awaitOrAbort(
+      this.#listRequests().filter(each => each.isRead !== true),
       drainMs
     )
     this.#isDraining = false
-    await this.#end(this.#requests(), Math.max(0, Math.min(drainMs, readDrainMs) - (performance.now() - begun)))
+    await this.#awaitOrAbort(
+      this.#listRequests(),
+      Math.max(0, Math.min(drainMs, readDrainMs) - (performance.now() - begun))
+    )
   }
 
-  #askToEnd(requests: readonly Request[]): void {
+  #beginDrain(requests: readonly RunningRequest[]): void {
     for (const request of requests) {
-      if (request.isStream) this.#cut(request)
+      if (request.isStream) this.#abort(request)
       else request.onDrain?.()
     }
   }
 
-  async #end(requests: readonly Request[], timeoutMs: number): Promise<void> {
-    await this.#ended(requests, timeoutMs)
-    for (const request of requests) this.#cut(request)
+  async #awaitOrAbort(requests: readonly RunningRequest[], timeoutMs: number): Promise<void> {
+    await this.#awaitEnded(requests, timeoutMs)
+    for (const request of requests) this.#abort(request)
   }
 
   /** Resolves when each of these requests has ended or has become a stream, or after the timeout. */
-  #ended(requests: readonly Request[], timeoutMs: number, signal?: AbortSignal): Promise<void> {
+  #awaitEnded(requests: readonly RunningRequest[], timeoutMs: number, signal?: AbortSignal): Promise<void> {
     const isDone = (): boolean => requests.every(each => each.isStream || this.#running.get(each) === undefined)
     return this.#until(isDone, timeoutMs, signal)
   }
@@ -243,31 +249,31 @@ export class ProgramGate {
     return new Promise(resolve => {
       const finish = (): void => {
         clearTimeout(timer)
-        this.#onChange.delete(look)
+        this.#onChange.delete(recheck)
         signal?.removeEventListener('abort', finish)
         resolve()
       }
-      const look = (): void => {
+      const recheck = (): void => {
         if (signal?.aborted === true || isDone()) finish()
       }
       const timer = setTimeout(finish, timeoutMs)
-      this.#onChange.add(look)
+      this.#onChange.add(recheck)
       signal?.addEventListener('abort', finish)
-      look()
+      recheck()
     })
   }
 
-  #requests(which: Requests = 'all'): Request[] {
+  #listRequests(which: GateRequestScope = 'all'): RunningRequest[] {
     return Array.from(this.#running, ([request]) => request).filter(each => which === 'all' || each.isLeaving)
   }
 
-  #cut(request: Request): void {
+  #abort(request: RunningRequest): void {
     if (this.#release(request)) request.onCut()
   }
 
-  #release(request: Request): boolean {
+  #release(request: RunningRequest): boolean {
     const wasRunning = this.#running.delete(request)
-    for (const look of this.#onChange) look()
+    for (const recheck of this.#onChange) recheck()
     return wasRunning
   }
 }

@@ -18,23 +18,36 @@ import { hostname, networkInterfaces } from 'node:os'
 import {
   hasContainers,
   InstarError,
-  isDirect,
-  mainEndpoint,
+  isDirectEndpoint,
+  listProgramProcesses,
+  mainEndpointName,
   messageOf,
-  processesOf,
-  type Container,
+  type ContainerDeclaration,
   type ProcessPlan,
   type ProgramPlan
 } from '@instar/core'
-import type { DirectPort, Launcher, Namespaces, RootLayers, RunningCommand } from '@instar/sandbox'
-import type { ContainerFiles } from '../files/containers.js'
+import type { ForwardedPort, Launcher, RootLayers, RunningCommand, SharedNamespaces } from '@instar/sandbox'
+import type { ContainerFileOwnership } from '../files/containers.js'
 import type { FolderVolumes } from '../files/folder-volumes.js'
-import { rootNameOf } from '../files/roots.js'
-import { useFileHelper } from '../helper/file-helper.js'
-import { hasPrivateNetwork, loopback, portInside, type BoundEndpoint } from './ports.js'
-import { Doors, hostLines, listenInside, readOrEmpty, relayDatagrams, type DoorsJob } from './relays.js'
-import { relay } from './sockets.js'
-import { addressOf, gateway, isInternal, listHostNames, planBridges } from './topology.js'
+import { computeRootVolumeName } from '../files/roots.js'
+import { enableFileHelper } from '../helper/file-helper.js'
+import { hasPrivateNetwork, innerPortOf, loopback, type BoundEndpoint } from './ports.js'
+import {
+  forwardFromNamespace,
+  loadMachineHosts,
+  PortForwards,
+  readTextOrEmpty,
+  relayDatagrams,
+  type PortForwardsInit
+} from './relays.js'
+import { relayConnections } from './sockets.js'
+import {
+  bridgeGatewayAddress,
+  isInternalContainer,
+  listHostNames,
+  planBridges,
+  resolveProcessAddress
+} from './topology.js'
 
 /** A temporary server with a copy of one of the program's databases, for a rehearsal. */
 export interface DatabaseCopy {
@@ -48,7 +61,7 @@ export interface DatabaseCopy {
 }
 
 /** The fields of a job that are needed to open its program's network. */
-interface NetworkJob extends DoorsJob {
+interface NetworkJob extends PortForwardsInit {
   readonly launcher: Pick<Launcher, 'openNamespaces' | 'sandbox'>
   readonly version: number
   readonly folderOf: (bundle: string) => Promise<string>
@@ -57,23 +70,23 @@ interface NetworkJob extends DoorsJob {
   readonly databaseCopies: readonly DatabaseCopy[]
   readonly overlays?: ReadonlyMap<string, RootLayers> | undefined
   readonly volumes?: FolderVolumes | undefined
-  readonly containers?: ContainerFiles | undefined
+  readonly containers?: ContainerFileOwnership | undefined
 }
 
 /** The private network that the commands of one program share. Its namespaces also hold the mounted root file systems of their images. */
 export interface ProgramNetwork {
-  readonly namespaces: Namespaces
+  readonly namespaces: SharedNamespaces
   /** The port of the machine's loopback that leads to the main endpoint. */
   readonly mainPort: number | undefined
   /** Returns the network namespace of a container, or `machine` if the container uses the machine's network. */
-  readonly networkOf: (process: string) => Namespaces | 'machine'
+  readonly networkOf: (process: string) => SharedNamespaces | 'machine'
   /** Connects directly to the program, and rejects if the program is not listening. A relayed port would accept the connection even then. */
   readonly connect: (endpoint: BoundEndpoint) => Promise<Socket>
   /** Kills the commands that still run, and waits until the ports and the root file systems are free. Never rejects. */
   readonly close: () => Promise<void>
 }
 
-const udpQuietMs = 120_000
+const udpIdleTimeoutMs = 120_000
 
 /**
  * Opens the private network of a program. Returns undefined if the program uses the machine's network. Only one network may be open for a
@@ -81,25 +94,25 @@ const udpQuietMs = 120_000
  *
  * @throws InstarError ProcessNotStarted
  */
-export async function openNetwork(job: NetworkJob): Promise<ProgramNetwork | undefined> {
+export async function openProgramNetwork(job: NetworkJob): Promise<ProgramNetwork | undefined> {
   if (job.hasUplink && !hasPrivateNetwork(job.program)) return undefined
-  return open(job, job.publish(await job.endpoints()), await rootsOf(job))
+  return openPrivateNetwork(job, job.publish(await job.endpoints()), await collectRootLayers(job))
 }
 
-/** Like {@link openNetwork}, but for a single command such as a migration, which needs no endpoints. */
-export async function openNetworkOfCommand(job: NetworkJob): Promise<ProgramNetwork | undefined> {
+/** Like {@link openProgramNetwork}, but for a single command such as a migration, which needs no endpoints. */
+export async function openCommandNetwork(job: NetworkJob): Promise<ProgramNetwork | undefined> {
   const { program, databaseCopies, overlays = new Map() } = job
   const isNeeded = hasPrivateNetwork(program) || databaseCopies.length + overlays.size > 0
-  return isNeeded ? open(job, [], await rootsOf(job)) : undefined
+  return isNeeded ? openPrivateNetwork(job, [], await collectRootLayers(job)) : undefined
 }
 
 /**
  * Checks that this machine can set up the private network that a program needs. Another program may be running meanwhile.
  * @throws InstarError ProcessNotStarted
  */
-export async function assertNetworkPossible(job: NetworkJob): Promise<void> {
-  await assertMachineFits(job)
-  if (job.hasUplink && hasPrivateNetwork(job.program)) await (await open(job, [], new Map())).close()
+export async function assertPrivateNetworkAvailable(job: NetworkJob): Promise<void> {
+  await assertAddressesAndDevicesUsable(job)
+  if (job.hasUplink && hasPrivateNetwork(job.program)) await (await openPrivateNetwork(job, [], new Map())).close()
 }
 
 /**
@@ -107,24 +120,31 @@ export async function assertNetworkPossible(job: NetworkJob): Promise<void> {
  * It starts no process.
  * @throws InstarError ProcessNotStarted
  */
-export async function assertMachineFits(job: NetworkJob, processes = processesOf(job.program)): Promise<void> {
+export async function assertAddressesAndDevicesUsable(
+  job: NetworkJob,
+  processes = listProgramProcesses(job.program)
+): Promise<void> {
   if (!hasPrivateNetwork(job.program)) return
   const endpoint = (await job.endpoints()).find(each => isIPv6(each.host) && each.host !== '::')
   if (endpoint !== undefined)
-    throw refusal(job, `that has only IPv4: run \`instar service endpoint bind ${endpoint.name}\` with an IPv4 address`)
+    throw createUnsupportedMachineError(
+      job,
+      `that has only IPv4: run \`instar service endpoint bind ${endpoint.name}\` with an IPv4 address`
+    )
   const devices = processes.flatMap(each => Object.values(each.image?.container?.devices ?? {}))
   const missing = devices.find(path => !existsSync(path))
-  if (missing !== undefined) throw refusal(job, `this machine has no device ${missing}: connect it, or load its driver`)
+  if (missing !== undefined)
+    throw createUnsupportedMachineError(job, `this machine has no device ${missing}: connect it, or load its driver`)
 }
 
-async function open(
+async function openPrivateNetwork(
   job: NetworkJob,
   endpoints: readonly BoundEndpoint[],
   roots: ReadonlyMap<string, RootLayers>
 ): Promise<ProgramNetwork> {
   const { program, hasUplink, databaseCopies } = job
   const fail = (cause: unknown): never => {
-    throw refusal(job, messageOf(cause), cause)
+    throw createUnsupportedMachineError(job, messageOf(cause), cause)
   }
   const [namespaces, bridged] = await openNamespaces(job, endpoints, roots).catch(fail)
   const relays: Array<{ close: () => unknown }> = []
@@ -133,30 +153,39 @@ async function open(
     return namespaces.close()
   }
   const connect = (endpoint: BoundEndpoint) =>
-    namespaces.connect(addressOf(program, endpoint.process), portInside(endpoint))
-  const networkOf = (process: string) => bridged.get(addressOf(program, process)) ?? 'machine'
+    namespaces.connect(resolveProcessAddress(program, endpoint.process), innerPortOf(endpoint))
+  const networkOf = (process: string) => bridged.get(resolveProcessAddress(program, process)) ?? 'machine'
   let mainPort: number | undefined
   try {
-    namespaces.write('hosts', hostsOf(program))
+    namespaces.write('hosts', formatHostsFile(program))
     namespaces.write('resolv.conf', '')
     for (const network of [namespaces, ...bridged.values()]) {
-      const doors = new Doors(job, network, network === namespaces && hasContainers(program) ? gateway : undefined)
-      relays.push(doors)
-      if (hasUplink) await doors.open()
+      const forwards = new PortForwards(
+        job,
+        network,
+        network === namespaces && hasContainers(program) ? bridgeGatewayAddress : undefined
+      )
+      relays.push(forwards)
+      if (hasUplink) await forwards.open()
       for (const copy of databaseCopies)
-        relays.push(await listenInside(network, { ...copy, host: loopback }, copy.connect))
+        relays.push(await forwardFromNamespace(network, { ...copy, host: loopback }, copy.connect))
     }
-    for (const endpoint of endpoints.filter(each => !isDirect(each))) {
-      const server = relay(createServer(), () => connect(endpoint))
+    for (const endpoint of endpoints.filter(each => !isDirectEndpoint(each))) {
+      const server = relayConnections(createServer(), () => connect(endpoint))
       relays.push(server)
       await once(server.listen(endpoint.port, loopback), 'listening')
-      if (endpoint.name === mainEndpoint) mainPort = (server.address() as AddressInfo).port
+      if (endpoint.name === mainEndpointName) mainPort = (server.address() as AddressInfo).port
     }
-    for (const endpoint of endpoints.filter(each => isRelayed(program, each))) {
-      const target = { host: addressOf(program, endpoint.process), port: portInside(endpoint) }
-      const door = relayDatagrams(createSocket('udp4'), () => namespaces.bind('0.0.0.0', 0), target, udpQuietMs)
-      relays.push(door)
-      await once(door.bind(endpoint.port, outerHostOf(endpoint)), 'listening')
+    for (const endpoint of endpoints.filter(each => isUdpRelayedByPeer(program, each))) {
+      const target = { host: resolveProcessAddress(program, endpoint.process), port: innerPortOf(endpoint) }
+      const forwarder = relayDatagrams(
+        createSocket('udp4'),
+        () => namespaces.bind('0.0.0.0', 0),
+        target,
+        udpIdleTimeoutMs
+      )
+      relays.push(forwarder)
+      await once(forwarder.bind(endpoint.port, outerHostOf(endpoint)), 'listening')
     }
   } catch (thrown) {
     await close()
@@ -170,23 +199,24 @@ async function openNamespaces(
   { launcher, program, hasUplink }: NetworkJob,
   endpoints: readonly BoundEndpoint[],
   roots: ReadonlyMap<string, RootLayers>
-): Promise<readonly [Namespaces, ReadonlyMap<string, Namespaces>]> {
-  const direct = endpoints.filter(each => isDirect(each) && !isRelayed(program, each))
+): Promise<readonly [SharedNamespaces, ReadonlyMap<string, SharedNamespaces>]> {
+  const direct = endpoints.filter(each => isDirectEndpoint(each) && !isUdpRelayedByPeer(program, each))
   const portsAt = (address: string) =>
-    direct.filter(each => addressOf(program, each.process) === address).flatMap(toDirectPorts)
+    direct.filter(each => resolveProcessAddress(program, each.process) === address).flatMap(toDirectPorts)
   if (!hasContainers(program)) return [await launcher.openNamespaces({ roots, ports: portsAt(loopback) }), new Map()]
-  const users = launcher.sandbox && (await useFileHelper())
-  const hasOwn = ({ networkOf, hostNetwork }: Container = {}) => networkOf === undefined && !(hasUplink && hostNetwork)
-  const names = processesOf(program).flatMap(each => (hasOwn(each.image?.container) ? each.name : []))
+  const users = launcher.sandbox && (await enableFileHelper())
+  const hasOwn = ({ networkOf, hostNetwork }: ContainerDeclaration = {}) =>
+    networkOf === undefined && !(hasUplink && hostNetwork)
+  const names = listProgramProcesses(program).flatMap(each => (hasOwn(each.image?.container) ? each.name : []))
   const first = launcher.openNamespaces({ roots, users })
   const others = planBridges(program, names).map(async member => {
-    const ports = isInternal(program, member.address) ? undefined : portsAt(member.address)
+    const ports = isInternalContainer(program, member.address) ? undefined : portsAt(member.address)
     return [member, await launcher.openNamespaces({ roots: new Map(), users, ports })] as const
   })
   const opened = await Promise.allSettled([first, ...others.map(async each => (await each)[1])])
   try {
     const [shared, ...own] = await Promise.all([first, ...others])
-    await shared.bridge(gateway, new Map(own))
+    await shared.bridge(bridgeGatewayAddress, new Map(own))
     return [shared, new Map(own.map(([{ address }, each]) => [address, each]))]
   } catch (thrown) {
     for (const each of opened) if (each.status === 'fulfilled') await each.value.close()
@@ -199,12 +229,12 @@ async function openNamespaces(
  * reasons. Pasta is not allowed to open a port below 1024. Debian 12's pasta drops replies to callers on loopback if the outer and the
  * inner port differ. A container with only internal networks has no pasta.
  */
-function isRelayed(program: ProgramPlan, endpoint: BoundEndpoint): boolean {
-  if (isInternal(program, addressOf(program, endpoint.process))) return endpoint.kind === 'udp'
+function isUdpRelayedByPeer(program: ProgramPlan, endpoint: BoundEndpoint): boolean {
+  if (isInternalContainer(program, resolveProcessAddress(program, endpoint.process))) return endpoint.kind === 'udp'
   const host = outerHostOf(endpoint)
   const hasLocalCallers = host === loopback || (host === '0.0.0.0' && hasContainers(program))
   return (
-    endpoint.kind === 'udp' && (endpoint.port < 1024 || (hasLocalCallers && endpoint.port !== portInside(endpoint)))
+    endpoint.kind === 'udp' && (endpoint.port < 1024 || (hasLocalCallers && endpoint.port !== innerPortOf(endpoint)))
   )
 }
 
@@ -212,42 +242,44 @@ function outerHostOf({ host }: BoundEndpoint): string {
   return host === '::' ? '0.0.0.0' : host
 }
 
-function refusal({ program, version }: NetworkJob, reason: string, cause?: unknown): InstarError {
-  const what = processesOf(program).some(each => each.image !== undefined) ? 'runs an image' : 'needs a private network'
+function createUnsupportedMachineError({ program, version }: NetworkJob, reason: string, cause?: unknown): InstarError {
+  const what = listProgramProcesses(program).some(each => each.image !== undefined)
+    ? 'runs an image'
+    : 'needs a private network'
   return new InstarError('ProcessNotStarted', `Version ${version} ${what}, but ${reason}.`, {
     cause,
     detail: { reason: 'machine' }
   })
 }
 
-async function rootsOf({ program, volumes, containers, folderOf, overlays }: NetworkJob) {
+async function collectRootLayers({ program, volumes, containers, folderOf, overlays }: NetworkJob) {
   const roots = new Map(overlays)
-  for (const process of processesOf(program)) {
-    const name = rootNameOf(program, process)
+  for (const process of listProgramProcesses(program)) {
+    const name = computeRootVolumeName(program, process)
     if (name === undefined || volumes === undefined) continue
     const image = await folderOf(process.bundle)
-    const owned = hasContainers(program) ? await containers?.layerOf(process.bundle, image) : undefined
+    const owned = hasContainers(program) ? await containers?.ensureOwnedLayer(process.bundle, image) : undefined
     roots.set(name, { image, owned, directory: volumes.directoryOf(name) })
   }
   return roots
 }
 
-function toDirectPorts(endpoint: BoundEndpoint): DirectPort[] {
+function toDirectPorts(endpoint: BoundEndpoint): ForwardedPort[] {
   const { kind, port } = endpoint
   const host = outerHostOf(endpoint)
   const protocols = kind === 'udp' ? (['udp'] as const) : (['tcp', 'udp'] as const)
-  return protocols.map(protocol => ({ protocol, host, port, inner: portInside(endpoint) }))
+  return protocols.map(protocol => ({ protocol, host, port, inner: innerPortOf(endpoint) }))
 }
 
 /** Returns the text of /etc/hosts. The processes come first, so that they take precedence over machines with the same names. */
-function hostsOf(program: ProgramPlan, viewer?: string): string {
+function formatHostsFile(program: ProgramPlan, viewer?: string): string {
   const lines = [[loopback, 'localhost'], ...listHostNames(program, viewer), ['::1', 'localhost']]
-  const others = hostLines().filter(([, ...aliases]) => !lines.some(([, name = '']) => aliases.includes(name)))
+  const others = loadMachineHosts().filter(([, ...aliases]) => !lines.some(([, name = '']) => aliases.includes(name)))
   return toLines([...lines, ...others, [loopback, hostname()]])
 }
 
 /** Returns the contents of a container's /etc/hostname, /etc/hosts and /etc/resolv.conf, by path. */
-export function networkFilesOf(
+export function buildEtcNetworkFiles(
   { program, hasUplink }: NetworkJob,
   { name, image }: ProcessPlan,
   isOfMachine: boolean
@@ -258,16 +290,19 @@ export function networkFilesOf(
     Object.values(networkInterfaces())
       .flat()
       .find(each => each?.family === 'IPv4' && !each.internal)?.address
-  const extra = Object.entries(hosts).map(([host, ip]) => [ip === 'host-gateway' ? (machine() ?? gateway) : ip, host])
-  const first = toLines([...extra, [isOfMachine ? loopback : addressOf(program, name), ownName]])
-  const resolvers = hasUplink ? readOrEmpty('/etc/resolv.conf') : ''
+  const extra = Object.entries(hosts).map(([host, ip]) => [
+    ip === 'host-gateway' ? (machine() ?? bridgeGatewayAddress) : ip,
+    host
+  ])
+  const first = toLines([...extra, [isOfMachine ? loopback : resolveProcessAddress(program, name), ownName]])
+  const resolvers = hasUplink ? readTextOrEmpty('/etc/resolv.conf') : ''
   // A container with only internal networks gets no resolver, so that the lookup of an unknown name fails at once.
-  const relayed = isInternal(program, addressOf(program, name))
+  const relayed = isInternalContainer(program, resolveProcessAddress(program, name))
     ? ''
-    : `nameserver ${gateway}\n${resolvers.replace(/^nameserver.*\n?/m, '')}`
+    : `nameserver ${bridgeGatewayAddress}\n${resolvers.replace(/^nameserver.*\n?/m, '')}`
   return {
     '/etc/hostname': `${ownName}\n`,
-    '/etc/hosts': first + (isOfMachine ? readOrEmpty('/etc/hosts') : hostsOf(program, name)),
+    '/etc/hosts': first + (isOfMachine ? readTextOrEmpty('/etc/hosts') : formatHostsFile(program, name)),
     '/etc/resolv.conf': isOfMachine ? resolvers : relayed
   }
 }

@@ -4,36 +4,36 @@ import { createSocket, type Socket as UdpSocket } from 'node:dgram'
 import { readFileSync } from 'node:fs'
 import { connect, isIP, isIPv6, type Server, type Socket } from 'node:net'
 import { hasContainers, type ProgramPlan } from '@instar/core'
-import type { Namespaces } from '@instar/sandbox'
+import type { SharedNamespaces } from '@instar/sandbox'
 import type { ConfigValues } from '@instar/simulator-runtime'
-import { databaseServersOf } from './database-watch.js'
+import { listDatabaseAddresses } from './database-watch.js'
 import type { MemberSource } from './member-view.js'
-import { loopback, portInside, type Address, type BoundEndpoint } from './ports.js'
-import { relay } from './sockets.js'
-import { isInternal } from './topology.js'
+import { innerPortOf, loopback, type BoundEndpoint, type HostAndPort } from './ports.js'
+import { relayConnections } from './sockets.js'
+import { isInternalContainer } from './topology.js'
 
 /** The fields of a job that determine which of the machine's addresses are forwarded into a private network. */
-export interface DoorsJob {
+export interface PortForwardsInit {
   readonly program: ProgramPlan
   readonly values: ConfigValues
   readonly endpoints: () => Promise<readonly BoundEndpoint[]>
   readonly members?: Pick<MemberSource, 'addresses'> | undefined
 }
 
-const doorsEveryMs = 1000
+const updateEveryMs = 1000
 /** Limits the sockets of one forwarded port, so that a program cannot exhaust the peer's file descriptors. */
-const socketsPerDoorMax = 1024
+const socketsPerForwardMax = 1024
 const dnsPort = 53
-const dnsAnswerMs = 10_000
+const dnsTimeoutMs = 10_000
 
 /** Returns the lines of the machine's /etc/hosts, each as an address and its names. */
-export function hostLines(): string[][] {
-  const lines = readOrEmpty('/etc/hosts').split('\n')
-  return lines.map(line => line.replace(/#.*/, '').trim().split(/\s+/)).filter(words => words.length > 1)
+export function loadMachineHosts(): string[][] {
+  const lines = readTextOrEmpty('/etc/hosts').split('\n')
+  return lines.map(line => line.replace(/#.*/, '').trim().split(/\s+/)).filter(fields => fields.length > 1)
 }
 
 /** Reads a text file such as /etc/hosts, or returns an empty string if that fails. */
-export function readOrEmpty(path: string): string {
+export function readTextOrEmpty(path: string): string {
   try {
     return readFileSync(path, 'utf8')
   } catch {
@@ -46,19 +46,19 @@ export function readOrEmpty(path: string): string {
  * Makes the machine's local databases, member addresses and DNS resolver reachable from one private network. It updates the forwarded ports
  * regularly, because members join, and a machine gets its resolver only once it is online.
  */
-export class Doors {
-  readonly #job: DoorsJob
-  readonly #namespaces: Namespaces
+export class PortForwards {
+  readonly #job: PortForwardsInit
+  readonly #namespaces: SharedNamespaces
   readonly #bridge: string | undefined
   readonly #open = new Map<string, Server | UdpSocket>()
-  #databases: readonly Address[] = []
+  #databases: readonly HostAndPort[] = []
   #ownPorts: readonly number[] = []
   #resolverText = ''
   #timer: NodeJS.Timeout | undefined
   #isClosed = false
 
   /** @param bridge the gateway address, for the namespace that holds the containers' bridges. Only DNS is forwarded there */
-  constructor(job: DoorsJob, namespaces: Namespaces, bridge?: string) {
+  constructor(job: PortForwardsInit, namespaces: SharedNamespaces, bridge?: string) {
     this.#bridge = bridge
     this.#job = job
     this.#namespaces = namespaces
@@ -66,65 +66,67 @@ export class Doors {
 
   async open(): Promise<void> {
     const { program, values, endpoints } = this.#job
-    const hosts = [[loopback, 'localhost'], ...hostLines()]
-    this.#databases = databaseServersOf(program, values).flatMap(({ host, port }) =>
-      (isIP(host) === 0 ? hosts.filter(words => words.includes(host)) : [[host]]).map(([ip = '']) => ({
+    const hosts = [[loopback, 'localhost'], ...loadMachineHosts()]
+    this.#databases = listDatabaseAddresses(program, values).flatMap(({ host, port }) =>
+      (isIP(host) === 0 ? hosts.filter(fields => fields.includes(host)) : [[host]]).map(([ip = '']) => ({
         host: ip,
         port
       }))
     )
-    this.#ownPorts = (await endpoints()).map(portInside)
+    this.#ownPorts = (await endpoints()).map(innerPortOf)
     await this.#update()
   }
 
   close(): void {
     this.#isClosed = true
     clearTimeout(this.#timer)
-    for (const door of this.#open.values()) door.close()
+    for (const listener of this.#open.values()) listener.close()
     this.#open.clear()
   }
 
   async #update(): Promise<void> {
-    const text = readOrEmpty('/etc/resolv.conf')
+    const text = readTextOrEmpty('/etc/resolv.conf')
     if (text !== this.#resolverText) this.#namespaces.write('resolv.conf', text)
     this.#resolverText = text
     const resolvers = (text.match(/(?<=^nameserver\s+)\S+/gm) ?? [loopback]).map(host => ({ host, port: dnsPort }))
     // A port forward would keep the program from listening on the same port at all addresses. That is also why containers send DNS queries
     // to their bridge instead of to loopback.
-    const isPossible = ({ host, port }: Address): boolean => isLoopback(host) && !this.#ownPorts.includes(port)
+    const isPossible = ({ host, port }: HostAndPort): boolean => isLoopback(host) && !this.#ownPorts.includes(port)
     const [network, bridge] = [this.#namespaces, this.#bridge]
     const asked = bridge ? resolvers.slice(0, 1) : hasContainers(this.#job.program) ? [] : resolvers.filter(isPossible)
     const servers = bridge ? [] : [...this.#databases, ...(this.#job.members?.addresses() ?? [])].filter(isPossible)
     // Refuse containers that have only internal networks, because their DNS queries could carry data out.
     const admit = async <T>(sender: string | undefined, open: () => T): Promise<T> =>
-      bridge && isInternal(this.#job.program, sender) ? Promise.reject(new Error('its networks are internal')) : open()
+      bridge && isInternalContainer(this.#job.program, sender)
+        ? Promise.reject(new Error('its networks are internal'))
+        : open()
     const wanted = new Map<string, () => Promise<Server | UdpSocket>>()
     for (const { host, port } of [...servers, ...asked])
       wanted.set(`tcp ${host} ${port}`, () =>
-        listenInside(network, { host: bridge ?? host, port }, caller =>
+        forwardFromNamespace(network, { host: bridge ?? host, port }, caller =>
           admit(caller.remoteAddress, () => connect(port, host))
         )
       )
     for (const each of asked) {
       const open = (sender: string) => admit(sender, () => createSocket(isIPv6(each.host) ? 'udp6' : 'udp4'))
       wanted.set(`udp ${each.host}`, async () =>
-        relayDatagrams(await network.bind(bridge ?? each.host, dnsPort), open, each, dnsAnswerMs)
+        relayDatagrams(await network.bind(bridge ?? each.host, dnsPort), open, each, dnsTimeoutMs)
       )
     }
-    for (const [key, door] of this.#open) if (!wanted.has(key) && this.#open.delete(key)) door.close()
+    for (const [key, listener] of this.#open) if (!wanted.has(key) && this.#open.delete(key)) listener.close()
     for (const [key, make] of wanted) {
       // If the program itself has taken the address, the next update tries again.
-      const door = this.#open.has(key) ? undefined : await make().catch(() => undefined)
-      if (door !== undefined) this.#open.set(key, door)
+      const listener = this.#open.has(key) ? undefined : await make().catch(() => undefined)
+      if (listener !== undefined) this.#open.set(key, listener)
     }
     if (this.#isClosed) this.close()
-    else this.#later()
+    else this.#scheduleUpdate()
   }
 
-  #later(): void {
+  #scheduleUpdate(): void {
     this.#timer = setTimeout(
-      () => void this.#update().catch(() => this.#isClosed || this.#later()),
-      doorsEveryMs
+      () => void this.#update().catch(() => this.#isClosed || this.#scheduleUpdate()),
+      updateEveryMs
     ).unref()
   }
 }
@@ -134,12 +136,15 @@ function isLoopback(host: string): boolean {
 }
 
 /** Listens at an address inside a network namespace, and relays each connection to a socket that `reach` opens. */
-export async function listenInside(
-  network: Namespaces,
-  { host, port }: Address,
+export async function forwardFromNamespace(
+  network: SharedNamespaces,
+  { host, port }: HostAndPort,
   reach: (caller: Socket) => Promise<Socket>
 ): Promise<Server> {
-  return relay(Object.assign(await network.listen(host, port), { maxConnections: socketsPerDoorMax }), reach)
+  return relayConnections(
+    Object.assign(await network.listen(host, port), { maxConnections: socketsPerForwardMax }),
+    reach
+  )
 }
 
 /**
@@ -147,9 +152,9 @@ export async function listenInside(
  * `quietMs` without a datagram from that sender.
  */
 export function relayDatagrams(
-  door: UdpSocket,
+  listener: UdpSocket,
   open: (sender: string) => Promise<UdpSocket>,
-  target: Address,
+  target: HostAndPort,
   quietMs: number
 ): UdpSocket {
   const senders = new Map<string, { readonly socket: Promise<UdpSocket>; readonly timer: NodeJS.Timeout }>()
@@ -163,17 +168,17 @@ export function relayDatagrams(
       .catch(drop)
     senders.delete(key)
   }
-  door.on('error', drop).once('close', () => [...senders.keys()].forEach(key => end(key)))
-  return door.on('message', (datagram, { address, port }) => {
+  listener.on('error', drop).once('close', () => [...senders.keys()].forEach(key => end(key)))
+  return listener.on('message', (datagram, { address, port }) => {
     const key = `${address} ${port}`
     if (!senders.has(key)) {
-      if (senders.size >= socketsPerDoorMax) end(senders.keys().next().value)
+      if (senders.size >= socketsPerForwardMax) end(senders.keys().next().value)
       const socket = open(address).then(async each => {
         each.on('error', drop).on(
           'message',
-          answer =>
+          reply =>
             void Promise.resolve()
-              .then(() => door.send(answer, port, address))
+              .then(() => listener.send(reply, port, address))
               .catch(drop)
         )
         await new Promise<void>(resolve => each.connect(target.port, target.host, resolve))

@@ -27,7 +27,7 @@ export function joinSockets(first: Connection, second: Connection): void {
 }
 
 /** Relays each connection that a server accepts to a socket that `reach` opens. */
-export function relay(server: Server, reach: (caller: Socket) => Promise<Socket>): Server {
+export function relayConnections(server: Server, reach: (caller: Socket) => Promise<Socket>): Server {
   // An error of a listening server affects only one connection, so it is ignored.
   server.on('error', () => undefined)
   return server.on('connection', caller => {

@@ -1,17 +1,17 @@
 import { setTimeout as delay } from 'node:timers/promises'
-import { readyCheckMs } from '@instar/core'
+import { readyCheckTimeoutMs } from '@instar/core'
 import type { ProgramJob } from '../launch/environment.js'
 import type { ProgramGate } from '../network/program-gate.js'
 import type { ProgramProcesses } from './program-processes.js'
-import type { Unready } from './readiness.js'
+import type { ReadinessFailure } from './readiness.js'
 
 /** How long the old release of an overlap may keep running, and whether its stop also waits for its `settled` check. */
-export interface Leave {
+export interface LeaveOptions {
   readonly limitMs: number
   readonly mustSettle: boolean
 }
 
-interface LeavingInit extends Leave {
+interface LeavingInit extends LeaveOptions {
   readonly job: ProgramJob
   readonly processes: ProgramProcesses
   readonly gate: ProgramGate
@@ -23,14 +23,14 @@ const settledEveryMs = 1000
 export class LeavingRelease {
   readonly processes: ProgramProcesses
   readonly #mustSettle: boolean
-  readonly #hurry = new AbortController()
-  readonly #gone: Promise<void>
+  readonly #forceStop = new AbortController()
+  readonly #exited: Promise<void>
 
-  /** @param onGone called when all processes of the release have exited */
-  constructor(init: LeavingInit, onGone: () => void) {
+  /** @param onExited called when all processes of the release have exited */
+  constructor(init: LeavingInit, onExited: () => void) {
     this.processes = init.processes
     this.#mustSettle = init.mustSettle
-    this.#gone = this.#leave(init).then(onGone)
+    this.#exited = this.#drainAndStop(init).then(onExited)
   }
 
   /** Returns a sentence for `instar status` that names the processes that still run, or undefined if all have exited. */
@@ -46,28 +46,28 @@ export class LeavingRelease {
    * Returns the failure of the release's `settled` check, if the release must pass it before it stops. If the check cannot run, the result
    * is undefined.
    */
-  async findWork(): Promise<Unready | undefined> {
-    const { signal } = this.#hurry
+  async findUnfinishedWork(): Promise<ReadinessFailure | undefined> {
+    const { signal } = this.#forceStop
     if (!this.#mustSettle || signal.aborted) return undefined
-    const busy = await this.processes.check('settled', readyCheckMs, signal).catch(() => undefined)
+    const busy = await this.processes.check('settled', readyCheckTimeoutMs, signal).catch(() => undefined)
     return [signal, ...this.processes.runs.map(each => each.over)].some(each => each.aborted) ? undefined : busy
   }
 
   /** Ends the grace period early: drains the remaining requests, and waits until the release's processes have exited. */
   end(): Promise<void> {
-    this.#hurry.abort()
-    return this.#gone
+    this.#forceStop.abort()
+    return this.#exited
   }
 
-  async #leave({ job, processes, gate, limitMs, mustSettle }: LeavingInit): Promise<void> {
-    const [{ signal }, untilMs] = [this.#hurry, performance.now() + limitMs]
+  async #drainAndStop({ job, processes, gate, limitMs, mustSettle }: LeavingInit): Promise<void> {
+    const [{ signal }, untilMs] = [this.#forceStop, performance.now() + limitMs]
     // Workers normally stop at once. If the authors have defined a `settled` check, the workers must finish their jobs first.
-    const dismissing = mustSettle ? undefined : processes.workers().then(workers => processes.stop(workers))
-    await gate.awaitLeaving(limitMs, signal)
+    const stoppingWorkers = mustSettle ? undefined : processes.listWorkers().then(workers => processes.stop(workers))
+    await gate.awaitLeavingRequests(limitMs, signal)
     // Poll the `settled` check, because the last requests may have started a background job.
-    while (performance.now() < untilMs && (await this.findWork()) !== undefined)
+    while (performance.now() < untilMs && (await this.findUnfinishedWork()) !== undefined)
       await delay(settledEveryMs, undefined, { signal }).catch(() => undefined)
-    await Promise.all([gate.drainLeaving(job.limits.drainMs), dismissing])
+    await Promise.all([gate.drainLeaving(job.limits.drainMs), stoppingWorkers])
     await processes.close()
   }
 }

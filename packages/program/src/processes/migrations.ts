@@ -4,13 +4,19 @@ import { delimiter, dirname, posix } from 'node:path'
 import { endpointsOf, InstarError, isStepFile, type ProgramPlan, type UpgradeStep } from '@instar/core'
 import { describeProcessExit } from '@instar/sandbox'
 import type { ProgramJob } from '../launch/environment.js'
-import { listDependencies, mentionsFullDisk, reportFailure, syncChanges, untilExit } from '../launch/job.js'
-import { launch } from '../launch/launch.js'
-import { decideStopAfterSteps, findUnsure } from '../supervisor/queries.js'
+import {
+  awaitCommandExit,
+  flushChangedFiles,
+  listDependencies,
+  mentionsFullDisk,
+  reportFailureOutput
+} from '../launch/job.js'
+import { launchProgramCommand } from '../launch/launch.js'
+import { findPossiblyStartingProcess, selectProcessesToStopAfterSteps } from '../supervisor/queries.js'
 import { ProgramProcesses } from './program-processes.js'
 
 /** One command that converts a program's data, with the job of the release whose files it runs with. */
-export interface Migration {
+export interface MigrationCommand {
   readonly job: ProgramJob
   readonly words: readonly string[]
   /** The name of the file, if the command is a step. */
@@ -18,32 +24,32 @@ export interface Migration {
 }
 
 /** Lists the migration commands of an upgrade, in the order in which they run. @param jobOf gives the job of the new release, or of an earlier one */
-export function migrationsOf(
+export function listMigrationCommands(
   { to, program, included = [], missing = [], isRevert }: Omit<UpgradeStep, 'transform'>,
   jobOf: (release: { readonly version: number; readonly program?: ProgramPlan | undefined }) => ProgramJob
-): Migration[] {
+): MigrationCommand[] {
   const own = jobOf({ version: to, program })
   const steps = missing.flatMap(each => {
     const job = each.version === to ? own : jobOf(each)
-    if (!isStepFile(each.name)) return commandOf(job, 'migrate')
+    if (!isStepFile(each.name)) return selectMigrationCommand(job, 'migrate')
     const path = posix.join(job.program.migrations ?? '', each.name)
     return { job, words: [posix.isAbsolute(path) ? path : `./${path}`], step: each.name }
   })
   return [
-    ...[...included.map(jobOf), own].flatMap(job => commandOf(job, 'migrate')),
+    ...[...included.map(jobOf), own].flatMap(job => selectMigrationCommand(job, 'migrate')),
     ...steps,
-    ...(isRevert ? [] : commandOf(own, 'onUpgrade'))
+    ...(isRevert ? [] : selectMigrationCommand(own, 'onUpgrade'))
   ]
 }
 
 /** Returns a program's `migrate`, `reverse` or `onUpgrade` command as a list of one. The list is empty if the program has no such command. */
-export function commandOf(job: ProgramJob, name: 'migrate' | 'reverse' | 'onUpgrade'): Migration[] {
+export function selectMigrationCommand(job: ProgramJob, name: 'migrate' | 'reverse' | 'onUpgrade'): MigrationCommand[] {
   const words = job.program[name]
   return words === undefined ? [] : [{ job, words }]
 }
 
 /** The result of running the migration commands of an upgrade. */
-export interface Migrated {
+export interface MigrationResult {
   /**
    * Processes of the new version that still run, because a restart could interrupt their migration. The caller starts the remaining
    * processes, or closes all (R25).
@@ -59,7 +65,10 @@ export interface Migrated {
  * @param target the version to which the data is migrated. Only an upgrade with a snapshot can leave processes running
  * @throws InstarError TransformFailed, HostFailed, DiskFull
  */
-export async function runMigrations(migrations: readonly Migration[], target: ProgramJob): Promise<Migrated> {
+export async function runMigrations(
+  migrations: readonly MigrationCommand[],
+  target: ProgramJob
+): Promise<MigrationResult> {
   const [first] = migrations
   if (first === undefined) return { waitedMs: 0 }
   const { signal, previousVersion, upgrade = 'withoutSnapshot' } = target
@@ -72,12 +81,12 @@ export async function runMigrations(migrations: readonly Migration[], target: Pr
   let waitedMs = 0
   try {
     await processes?.start(job, needed)
-    for (const each of migrations.slice(0, count)) await run({ ...each, job }, processes)
+    for (const each of migrations.slice(0, count)) await runMigrationCommand({ ...each, job }, processes)
     if (processes !== undefined && upgrade === 'withSnapshot') {
-      const stopping = decideStopAfterSteps(processes.state)
+      const stopping = selectProcessesToStopAfterSteps(processes.state)
       if (stopping !== 'all' && other === -1 && job.version === target.version) {
         await processes.stop(stopping)
-        await syncChanges(job, begunMs)
+        await flushChangedFiles(job, begunMs)
         return { processes, waitedMs }
       }
       const sinceMs = performance.now()
@@ -89,20 +98,26 @@ export async function runMigrations(migrations: readonly Migration[], target: Pr
     throw thrown
   }
   await processes?.close()
-  await syncChanges(job, begunMs)
+  await flushChangedFiles(job, begunMs)
   const rest = await runMigrations(migrations.slice(count), target)
   return { ...rest, waitedMs: waitedMs + rest.waitedMs }
 }
 
-async function run({ job, words, step }: Migration, processes: ProgramProcesses | undefined): Promise<void> {
+async function runMigrationCommand(
+  { job, words, step }: MigrationCommand,
+  processes: ProgramProcesses | undefined
+): Promise<void> {
   const options = { source: 'migration', network: processes?.network } as const
-  const exit = await untilExit(await launch(step === undefined ? job : withVariables(job), words, options), job.signal)
+  const exit = await awaitCommandExit(
+    await launchProgramCommand(step === undefined ? job : withStepVariables(job), words, options),
+    job.signal
+  )
   if (exit.code === 0) return
-  reportFailure(job, 'migration', exit)
+  reportFailureOutput(job, 'migration', exit)
   const how = describeProcessExit(exit)
   const subject = words === job.program.onUpgrade ? 'command of --on-upgrade' : step ? `step ${step}` : 'migration'
   // Unlike a server's start, a migration is not retried, because it may have done part of its work.
-  const unsure = processes && findUnsure(processes.state, performance.now())
+  const unsure = processes && findPossiblyStartingProcess(processes.state, performance.now())
   const advice = unsure === undefined ? '' : ` The process ${unsure} may not have been ready: give it a health check.`
   throw new InstarError(
     mentionsFullDisk(exit) ? 'DiskFull' : 'TransformFailed',
@@ -112,7 +127,7 @@ async function run({ job, words, step }: Migration, processes: ProgramProcesses 
 }
 
 /** Adds the placeholders as environment variables, such as `INSTAR_DATA` for `{data}`, because a step gets no arguments. */
-function withVariables(job: ProgramJob): ProgramJob {
+function withStepVariables(job: ProgramJob): ProgramJob {
   const { volumes = {}, config, previous } = job.program
   const isImage = job.process.image !== undefined
   const ports = endpointsOf(job.program).map(each => each.name)

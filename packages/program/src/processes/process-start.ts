@@ -2,16 +2,29 @@
 
 import { once as onceEmitted } from 'node:events'
 import { setTimeout as delay } from 'node:timers/promises'
-import { defined, InstarError, isComposeProgram, mayBeWorker, raiseWords, readyMsDefault } from '@instar/core'
+import {
+  defaultReadyTimeoutMs,
+  formatRaiseTimeoutHint,
+  InstarError,
+  isComposeProgram,
+  mayBeUndeclaredWorker,
+  omitUndefined
+} from '@instar/core'
 import { describeProcessExit, type ProcessExit, type RunningCommand } from '@instar/sandbox'
 import type { ProgramJob } from '../launch/environment.js'
 import { mentionsFullDisk, findProcessLabel } from '../launch/job.js'
 import type { ProcessSpec } from '../supervisor/process-specs.js'
-import { subjectOf } from './program-watchdog.js'
-import { findClosedEndpoints, isUnavailable, untilReady, type ReadyCheck, type Unready } from './readiness.js'
+import { describeVersionProcess } from './program-watchdog.js'
+import {
+  findClosedEndpoints,
+  pollUntilReady,
+  respondsWith503,
+  type ReadinessFailure,
+  type ReadyCheck
+} from './readiness.js'
 
 /** A process that has been launched. */
-export interface Launched {
+export interface LaunchedProcess {
   readonly job: ProgramJob
   readonly spec: ProcessSpec
   readonly command: RunningCommand
@@ -24,12 +37,12 @@ export interface Launched {
  */
 type StartOutcome =
   | { readonly outcome: 'ready'; readonly isSure: boolean; readonly signMs: number }
-  | { readonly outcome: 'late'; readonly unready: Unready }
+  | { readonly outcome: 'late'; readonly unready: ReadinessFailure }
   | { readonly outcome: 'exited' }
 
 const workerAdvice = 'If it is a worker, release it with --endpoint none. A server must listen on {port} or $PORT'
 /** A container without a readiness check or a port counts as ready once it has run for this long. */
-const briefMs = 250
+const survivalMs = 250
 /**
  * How long the peer waits for a port after the readiness check has passed. A check can pass too early: `pg_isready` also passes for the
  * temporary server that creates a database.
@@ -37,7 +50,7 @@ const briefMs = 250
 const portAfterCheckMs = 10_000
 
 /** Waits until a process is ready, has exited, or has reached its start timeout. @throws InstarError ProcessNotStarted */
-export async function awaitReady(launched: Launched): Promise<StartOutcome> {
+export async function awaitProcessReady(launched: LaunchedProcess): Promise<StartOutcome> {
   const { job, spec, command, check } = launched
   const over = new AbortController()
   const timer = setTimeout(() => over.abort('late'), spec.readyMs)
@@ -47,10 +60,10 @@ export async function awaitReady(launched: Launched): Promise<StartOutcome> {
   try {
     const unready = job.process.once
       ? await onceEmitted(over.signal, 'abort').then(() => ({ words: 'it was still running', isSilent: false }))
-      : await untilReady(check, over.signal)
+      : await pollUntilReady(check, over.signal)
     if (unready !== undefined) return unlessExited({ outcome: 'late', unready })
     const begunMs = performance.now()
-    const isSure = await awaitSign(launched, over.signal)
+    const isSure = await awaitReadyCondition(launched, over.signal)
     const areOpen = async () => (await findClosedEndpoints(check, spec.expectedEndpoints)).length === 0
     await poll(areOpen, over.signal, portAfterCheckMs)
     return unlessExited({ outcome: 'ready', isSure, signMs: Math.floor(performance.now() - begunMs) })
@@ -60,16 +73,16 @@ export async function awaitReady(launched: Launched): Promise<StartOutcome> {
 }
 
 /** Waits for the process's additional readiness condition, such as an open port. Returns false if its readiness remains uncertain. */
-async function awaitSign({ spec, command, check }: Launched, signal: AbortSignal): Promise<boolean> {
+async function awaitReadyCondition({ spec, command, check }: LaunchedProcess, signal: AbortSignal): Promise<boolean> {
   switch (spec.sign) {
     case 'available':
-      return poll(async () => !(await isUnavailable(check, signal)), signal)
+      return poll(async () => !(await respondsWith503(check, signal)), signal)
     case 'listening':
       return (
-        (await untilListening(command, signal, spec.hasCheck ? portAfterCheckMs : spec.listeningMs)) || spec.hasCheck
+        (await awaitListening(command, signal, spec.hasCheck ? portAfterCheckMs : spec.listeningMs)) || spec.hasCheck
       )
     case 'surviving':
-      return Promise.race([delay(briefMs), command.exited]).then(() => false)
+      return Promise.race([delay(survivalMs), command.exited]).then(() => false)
     case undefined:
       return spec.hasCheck || check.endpoints.length > 0
   }
@@ -81,7 +94,7 @@ export async function isListening(command: RunningCommand): Promise<boolean> {
 }
 
 /** Waits until a process listens on a port. Returns false after the timeout, or if `signal` aborts first. */
-export function untilListening(command: RunningCommand, signal: AbortSignal, timeoutMs?: number): Promise<boolean> {
+export function awaitListening(command: RunningCommand, signal: AbortSignal, timeoutMs?: number): Promise<boolean> {
   return poll(() => isListening(command), signal, timeoutMs)
 }
 
@@ -94,31 +107,35 @@ async function poll(isMet: () => Promise<boolean>, signal: AbortSignal, timeoutM
 }
 
 /** Names a job's process for a message, as in `process worker of version 2`. */
-export function subjectOfJob(job: ProgramJob): string {
-  return subjectOf({ version: job.version, process: findProcessLabel(job) })
+export function describeJobProcess(job: ProgramJob): string {
+  return describeVersionProcess({ version: job.version, process: findProcessLabel(job) })
 }
 
 /** Creates the error for a process that did not become ready. @param late the last result of its readiness check, if the start timed out */
-export function toStartError(job: ProgramJob, exit: ProcessExit, late?: Unready): InstarError {
-  const { once = false, readyMs = readyMsDefault, isMain } = job.process
+export function createProcessStartError(job: ProgramJob, exit: ProcessExit, late?: ReadinessFailure): InstarError {
+  const { once = false, readyMs = defaultReadyTimeoutMs, isMain } = job.process
   const how = describeProcessExit(exit)
-  const advice = late?.isSilent && isMain && mayBeWorker(job.program) ? `. ${workerAdvice}` : ''
+  const advice = late?.isSilent && isMain && mayBeUndeclaredWorker(job.program) ? `. ${workerAdvice}` : ''
   const [what, detail] =
     late === undefined
       ? [
-          `${once ? 'failed' : 'ended before it was ready'}: ${how}${majorAdviceFor(exit)}`,
+          `${once ? 'failed' : 'ended before it was ready'}: ${how}${describePostgresqlAdvice(exit)}`,
           { how, reason: 'programEnded' }
         ]
       : [
-          `was not ${once ? 'done' : 'ready'} within ${readyMs} ms ${raiseWords('limitFactor', isMain || isComposeProgram(job.program) ? '--start-timeout' : 'its `readyMs`')}: ${late.words}${advice}`,
+          `was not ${once ? 'done' : 'ready'} within ${readyMs} ms ${formatRaiseTimeoutHint('limitFactor', isMain || isComposeProgram(job.program) ? '--start-timeout' : 'its `readyMs`')}: ${late.words}${advice}`,
           { timeoutMs: readyMs, reason: 'programLate' }
         ]
-  return new InstarError(mentionsFullDisk(exit) ? 'DiskFull' : 'HostFailed', `The ${subjectOfJob(job)} ${what}.`, {
-    detail: { ...detail, programFailed: true, ...defined({ process: findProcessLabel(job) }) }
-  })
+  return new InstarError(
+    mentionsFullDisk(exit) ? 'DiskFull' : 'HostFailed',
+    `The ${describeJobProcess(job)} ${what}.`,
+    {
+      detail: { ...detail, programFailed: true, ...omitUndefined({ process: findProcessLabel(job) }) }
+    }
+  )
 }
 
-function majorAdviceFor({ lastLines = [] }: ProcessExit): string {
+function describePostgresqlAdvice({ lastLines = [] }: ProcessExit): string {
   const isOtherMajor = /database files are incompatible with server|pg_upgrade/.test(lastLines.join('\n'))
   return isOtherMajor
     ? '. A new major version of PostgreSQL needs a step before its start: see docs/start/postgresql.md'

@@ -5,44 +5,51 @@ import { randomBytes } from 'node:crypto'
 import { addAbortListener, EventEmitter, once } from 'node:events'
 import { setTimeout as delay } from 'node:timers/promises'
 import {
-  defined,
+  defaultStopTimeoutMs,
   hasContainers,
   InstarError,
   invariant,
-  listensAt,
-  mainEndpoint,
-  processesOf,
-  readyCheckMs,
-  stopMsDefault,
-  withDependencies,
+  listensAtEndpoint,
+  listInStartOrder,
+  listProgramProcesses,
+  mainEndpointName,
+  omitUndefined,
+  readyCheckTimeoutMs,
   type ProcessPlan
 } from '@instar/core'
 import { describeProcessExit, type ProcessExit, type RunningCommand, type TerminalSize } from '@instar/sandbox'
 import type { ProgramJob } from '../launch/environment.js'
-import { findProcessLabel, reportFailure } from '../launch/job.js'
-import { launch } from '../launch/launch.js'
-import { inputsOf } from '../launch/own-settings.js'
-import { assertFree, portInside, type BoundEndpoint } from '../network/ports.js'
-import { openNetwork, type ProgramNetwork } from '../network/program-network.js'
-import { specifyProcesses, type Observation, type ProcessSpec } from '../supervisor/process-specs.js'
-import { findStartFailure, isBusy, isMigrating } from '../supervisor/queries.js'
+import { findProcessLabel, reportFailureOutput } from '../launch/job.js'
+import { launchProgramCommand } from '../launch/launch.js'
+import { serializeProcessConfig } from '../launch/own-settings.js'
+import { assertPortsFree, innerPortOf, type BoundEndpoint } from '../network/ports.js'
+import { openProgramNetwork, type ProgramNetwork } from '../network/program-network.js'
+import { buildProcessSpecs, type ProcessObservation, type ProcessSpec } from '../supervisor/process-specs.js'
+import { findFailedProcess, isInFirstStart, isStartingOrStopping } from '../supervisor/queries.js'
 import {
   createSupervisorState,
-  isIn,
-  isUp,
+  isProcessInPhase,
+  isProcessUp,
   selectProcesses,
   type FirstStartOutcome,
-  type Supervised,
+  type SupervisedProcess,
   type SupervisorEffect,
   type SupervisorEvent,
   type SupervisorState
 } from '../supervisor/state.js'
-import { supervise } from '../supervisor/supervise.js'
-import { awaitReady, isListening, subjectOfJob, toStartError, untilListening, type Launched } from './process-start.js'
-import { checkReady, findClosedEndpoints, type ReadyCheck, type Unready } from './readiness.js'
+import { applySupervisorEvent } from '../supervisor/supervise.js'
+import {
+  awaitListening,
+  awaitProcessReady,
+  createProcessStartError,
+  describeJobProcess,
+  isListening,
+  type LaunchedProcess
+} from './process-start.js'
+import { checkReady, findClosedEndpoints, type ReadinessFailure, type ReadyCheck } from './readiness.js'
 
 /** One run of a process that has become ready. */
-export interface ReadyProcess extends Launched {
+export interface ReadyProcess extends LaunchedProcess {
   /** Aborts when the process has exited, or is being stopped. */
   readonly over: AbortSignal
   /** Resolves only after a crash. `cause` is a sentence without a full stop. */
@@ -51,7 +58,7 @@ export interface ReadyProcess extends Launched {
   readonly fail: (cause: string) => void
 }
 
-interface Run extends ReadyProcess {
+interface ProcessRun extends ReadyProcess {
   readonly terminate: () => void
   readonly reportCrash: (isFirstStart: boolean) => void
   /** Whether the last `ready` check has failed, or the process has crashed. */
@@ -61,8 +68,8 @@ interface Run extends ReadyProcess {
 }
 
 /** The last launch of a process. */
-interface Attempt {
-  /** The configuration with which the process was launched; see `inputsOf`. */
+interface LaunchAttempt {
+  /** The configuration with which the process was launched; see `serializeProcessConfig`. */
   inputs?: string
   readonly killed: AbortController
   /** Why the process did not become ready. */
@@ -76,7 +83,7 @@ export type CheckName = 'ready' | 'caughtUp' | 'settled'
  * Common health checks, such as `pg_isready`, time out by themselves after three seconds. A check that fails after this long counts as no
  * response.
  */
-const imageCheckGivesUpMs = 2500
+const imageCheckOwnTimeoutMs = 2500
 
 /** Runs and checks the processes of one version. Do not call `start` or `stop` while one of them is in progress. */
 export class ProgramProcesses {
@@ -89,8 +96,8 @@ export class ProgramProcesses {
   /** Called for each process that becomes ready. */
   onReady: ((process: ReadyProcess) => void) | undefined
   readonly #all: readonly ProcessPlan[]
-  readonly #attempts = new Map<string, Attempt>()
-  readonly #runs = new Map<string, Run>()
+  readonly #attempts = new Map<string, LaunchAttempt>()
+  readonly #runs = new Map<string, ProcessRun>()
   /** The running commands of `instar exec`, by process id. */
   readonly #execs = new Map<number, { readonly command: RunningCommand; readonly end: AbortController }>()
   /** The id of the group that all these processes share, because the operator's resource limits apply to their total. */
@@ -103,10 +110,10 @@ export class ProgramProcesses {
 
   private constructor(job: ProgramJob, endpoints: readonly BoundEndpoint[], network: ProgramNetwork | undefined) {
     this.#job = job
-    this.#all = processesOf(job.program)
+    this.#all = listProgramProcesses(job.program)
     this.endpoints = endpoints
     this.network = network
-    this.state = createSupervisorState(specify(job), job.upgrade === 'withSnapshot')
+    this.state = createSupervisorState(buildJobSpecs(job), job.upgrade === 'withSnapshot')
   }
 
   /**
@@ -115,13 +122,13 @@ export class ProgramProcesses {
    */
   static async open(job: ProgramJob): Promise<ProgramProcesses> {
     const endpoints = await job.endpoints()
-    await assertFree(job.publish(endpoints))
-    return new ProgramProcesses(job, endpoints, await openNetwork(job))
+    await assertPortsFree(job.publish(endpoints))
+    return new ProgramProcesses(job, endpoints, await openProgramNetwork(job))
   }
 
   /** The latest run of each process that should be up, in start order. A run may have ended already. */
   get runs(): readonly ReadyProcess[] {
-    return this.#ordered()
+    return this.#listRuns()
   }
 
   /** The outcome of the first start in an upgrade. Undefined if the first start is over as soon as the processes are ready (R25). */
@@ -131,10 +138,10 @@ export class ProgramProcesses {
 
   /** Warnings for `instar status` about optional endpoints whose ports are closed. */
   get warnings(): string[] {
-    return this.#ordered().flatMap(({ job, closed }) =>
+    return this.#listRuns().flatMap(({ job, closed }) =>
       closed.map(
         each =>
-          `The ${subjectOfJob(job)} has not opened port ${portInside(each)}, so the endpoint ${each.name} takes no callers. If you need it, see \`instar log\`.`
+          `The ${describeJobProcess(job)} has not opened port ${innerPortOf(each)}, so the endpoint ${each.name} takes no callers. If you need it, see \`instar log\`.`
       )
     )
   }
@@ -149,16 +156,16 @@ export class ProgramProcesses {
     this.#job = job
     const names = wanted ?? this.#all.map(each => each.name)
     const cancelling = addAbortListener(job.signal, () => this.#send({ event: 'cancel' }))
-    this.#send({ event: 'start', specs: specify(job).filter(each => names.includes(each.name)) })
-    await this.#until(() => !isBusy(this.state))
+    this.#send({ event: 'start', specs: buildJobSpecs(job).filter(each => names.includes(each.name)) })
+    await this.#until(() => !isStartingOrStopping(this.state))
     cancelling[Symbol.dispose]()
-    await this.#assertStarted(findStartFailure({ ...this.state, processes: selectProcesses(this.state, names) }))
-    if (wanted === undefined) await this.remember()
+    await this.#assertStarted(findFailedProcess({ ...this.state, processes: selectProcesses(this.state, names) }))
+    if (wanted === undefined) await this.recordOpenPorts()
   }
 
   /** Checks that no process has crashed, which can happen while a later process starts. @throws InstarError HostFailed */
-  assertAllRun(): Promise<void> {
-    return this.#assertStarted(this.state.processes.find(each => isIn(each, 'crashed')))
+  assertNoneCrashed(): Promise<void> {
+    return this.#assertStarted(this.state.processes.find(each => isProcessInPhase(each, 'crashed')))
   }
 
   /**
@@ -166,8 +173,8 @@ export class ProgramProcesses {
    * @throws InstarError HostFailed if a process crashes before the whole program has started
    */
   async awaitMigrations(signal: AbortSignal): Promise<void> {
-    await this.#until(() => !this.state.processes.some(isMigrating), signal)
-    if (!this.state.hasStarted) await this.#assertStarted(findStartFailure(this.state))
+    await this.#until(() => !this.state.processes.some(isInFirstStart), signal)
+    if (!this.state.hasStarted) await this.#assertStarted(findFailedProcess(this.state))
   }
 
   /** Stops some processes, and waits until they have exited. Each gets its own grace period, `stopMs`. The next `start` runs them again. */
@@ -175,7 +182,7 @@ export class ProgramProcesses {
     const { state } = this
     this.resume()
     this.#send({ event: 'stop', names })
-    await this.#until(() => !isBusy(state) && !state.execs.some(each => names.includes(each.name)))
+    await this.#until(() => !isStartingOrStopping(state) && !state.execs.some(each => names.includes(each.name)))
     // A process that had finished its work needs no stop, but its run must still be marked as over.
     for (const name of names) this.#runs.get(name)?.terminate()
   }
@@ -187,22 +194,22 @@ export class ProgramProcesses {
   }
 
   /** Records which ports the processes have opened, so that later starts can wait for them. Never rejects. */
-  async remember(): Promise<void> {
+  async recordOpenPorts(): Promise<void> {
     const { history, version, program } = this.#job
-    if (this.#all.length > 1 || hasContainers(program)) history?.store(version, await this.#observe())
+    if (this.#all.length > 1 || hasContainers(program)) history?.store(version, await this.#observePorts())
   }
 
   /** Lists the names of the processes that were launched with a configuration that differs from that of `job`. */
-  outdatedBy(job: ProgramJob): string[] {
+  listOutdated(job: ProgramJob): string[] {
     return this.#all
-      .filter(process => this.#attempts.get(process.name)?.inputs !== inputsOf({ ...job, process }))
+      .filter(process => this.#attempts.get(process.name)?.inputs !== serializeProcessConfig({ ...job, process }))
       .map(each => each.name)
   }
 
   /** Lists the names of the processes that no request can need: they have no port, and no process with a port depends on them. */
-  async workers(): Promise<string[]> {
-    const servers = [...(await this.#observe())].flatMap(([process, { listens }]) => (listens ? process : []))
-    return this.#all.filter(each => !withDependencies(servers, this.#all).includes(each)).map(each => each.name)
+  async listWorkers(): Promise<string[]> {
+    const servers = [...(await this.#observePorts())].flatMap(([process, { listens }]) => (listens ? process : []))
+    return this.#all.filter(each => !listInStartOrder(servers, this.#all).includes(each)).map(each => each.name)
   }
 
   /** Starts a command of `instar exec` beside a process, or in its container. Stopping that process aborts `end`, and kills the command. */
@@ -218,7 +225,7 @@ export class ProgramProcesses {
     const run = this.#runs.get(name)
     const inside = run?.command.runtimePid() === undefined ? undefined : run.command
     const options = { source: 'exec', network: this.network, group: this.#group, inside, terminal } as const
-    const command = await launch(job, words, options)
+    const command = await launchProgramCommand(job, words, options)
     const id = command.pid
     this.#execs.set(id, { command, end })
     this.#send({ event: 'execStarted', id, name })
@@ -230,7 +237,7 @@ export class ProgramProcesses {
   }
 
   /** Kills the commands of `instar exec`. @param why continues a sentence: "The peer has ended the command, because …" */
-  async endExecs(why: string, ids = [...this.#execs.keys()]): Promise<void> {
+  async killExecs(why: string, ids = [...this.#execs.keys()]): Promise<void> {
     for (const { command, end } of ids.flatMap(id => this.#execs.get(id) ?? [])) {
       end.abort(why)
       await command.kill()
@@ -239,45 +246,45 @@ export class ProgramProcesses {
 
   /** Suspends all processes until `resume` is called, or until `signal` aborts. */
   suspend(signal: AbortSignal): void {
-    for (const command of this.#commands().toReversed()) command.suspend(signal)
+    for (const command of this.#listCommands().toReversed()) command.suspend(signal)
   }
 
   resume(): void {
-    for (const command of this.#commands()) command.resume()
+    for (const command of this.#listCommands()) command.resume()
   }
 
   get isSuspended(): boolean {
-    return this.#ordered().some(each => each.command.isSuspended)
+    return this.#listRuns().some(each => each.command.isSuspended)
   }
 
   /** Runs a check. If several processes fail it, returns the failure of the first in start order, because that one may have caused the others. */
-  async check(name: CheckName, timeoutMs: number, signal: AbortSignal): Promise<Unready | undefined> {
-    const runs = this.#ordered().filter(each => name === 'ready' || each.job.process.isMain)
+  async check(name: CheckName, timeoutMs: number, signal: AbortSignal): Promise<ReadinessFailure | undefined> {
+    const runs = this.#listRuns().filter(each => name === 'ready' || each.job.process.isMain)
     const results = await Promise.all(runs.map(each => this.#check(each, name, timeoutMs, signal)))
     return results.find(each => each !== undefined)
   }
 
   /** Runs the `ready` check of one process. @throws if the result is inconclusive, such as while the program is suspended or a dependency is down */
-  async checkAlone({ spec, over }: ReadyProcess): Promise<Unready | undefined> {
-    const run = this.#ordered().find(each => each.spec === spec)
+  async checkProcess({ spec, over }: ReadyProcess): Promise<ReadinessFailure | undefined> {
+    const run = this.#listRuns().find(each => each.spec === spec)
     if (run === undefined) return undefined
-    const assertAwake = (): void => {
-      if (this.isSuspended || !selectProcesses(this.state, [spec.name]).every(isUp))
+    const assertRunning = (): void => {
+      if (this.isSuspended || !selectProcesses(this.state, [spec.name]).every(isProcessUp))
         throw new Error('the program does not run now')
     }
-    assertAwake()
-    const unready = await this.#check(run, 'ready', readyCheckMs, over)
-    for (const needed of this.#ordered().filter(each => unready?.isSilent && spec.needs.includes(each.spec.name)))
-      if (needed.over.aborted || (await this.#check(needed, 'ready', readyCheckMs, over))?.isSilent === true)
+    assertRunning()
+    const unready = await this.#check(run, 'ready', readyCheckTimeoutMs, over)
+    for (const needed of this.#listRuns().filter(each => unready?.isSilent && spec.needs.includes(each.spec.name)))
+      if (needed.over.aborted || (await this.#check(needed, 'ready', readyCheckTimeoutMs, over))?.isSilent === true)
         throw new Error(`it may be waiting for ${needed.spec.name}`)
     run.closed = await findClosedEndpoints(run.check, spec.optionalEndpoints)
-    assertAwake()
+    assertRunning()
     return unready
   }
 
   #send(event: SupervisorEvent): void {
     clearTimeout(this.#timer)
-    for (const effect of supervise(this.state, { ...event, nowMs: performance.now() })) this.#perform(effect)
+    for (const effect of applySupervisorEvent(this.state, { ...event, nowMs: performance.now() })) this.#perform(effect)
     this.#events.emit('changed')
   }
 
@@ -291,7 +298,7 @@ export class ProgramProcesses {
       case 'kill':
         return this.#attempts.get(effect.name)?.killed.abort()
       case 'killExec':
-        return void this.endExecs('its process stops', [effect.id])
+        return void this.killExecs('its process stops', [effect.id])
       case 'reportCrash':
         return this.#runs.get(effect.name)?.reportCrash(effect.isFirstStart)
       case 'reportFirstStart':
@@ -310,31 +317,31 @@ export class ProgramProcesses {
     const { name } = spec
     const job = this.#jobFor(name)
     const [killed, over] = [new AbortController(), new AbortController()]
-    const attempt: Attempt = { killed }
+    const attempt: LaunchAttempt = { killed }
     this.#attempts.set(name, attempt)
     let command: RunningCommand | undefined
     try {
-      attempt.inputs = inputsOf(job)
+      attempt.inputs = serializeProcessConfig(job)
       if (this.#runs.has(name) && this.network === undefined)
-        await assertFree(this.endpoints.filter(each => listensAt(job.process, each)))
+        await assertPortsFree(this.endpoints.filter(each => listensAtEndpoint(job.process, each)))
       const options = { source: 'program', network: this.network, group: this.#group } as const
-      command = await launch(job, job.chooseCommand(job), options)
+      command = await launchProgramCommand(job, job.chooseCommand(job), options)
       addAbortListener(killed.signal, () => void command?.kill())
       if (hasContainers(job.process) && job.process.ready)
-        void untilListening(command, over.signal).then(isOpen => isOpen && this.#send({ event: 'listening', name }))
-      const launched = { job, spec, command, check: this.#describeCheck({ job, spec, command }, 'ready') }
-      const start = await awaitReady(launched)
+        void awaitListening(command, over.signal).then(isOpen => isOpen && this.#send({ event: 'listening', name }))
+      const launched = { job, spec, command, check: this.#buildCheck({ job, spec, command }, 'ready') }
+      const start = await awaitProcessReady(launched)
       if (start.outcome === 'ready' && !killed.signal.aborted) {
         this.portWaitMs = Math.max(this.portWaitMs, start.signMs)
-        this.#follow(launched)
+        this.#trackRun(launched)
         this.#send({ event: 'ready', name, isSure: start.isSure })
         return
       }
       const exit = await command.kill()
       const late = start.outcome === 'late' ? start.unready : undefined
-      attempt.error = toStartError(job, exit, late)
+      attempt.error = createProcessStartError(job, exit, late)
       this.#send(late ? { event: 'startFailed', name } : { event: 'exited', name, isSuccess: exit.code === 0 })
-      if (!killed.signal.aborted && !this.#hasFinished(name)) reportFailure(job, 'program', exit)
+      if (!killed.signal.aborted && !this.#hasFinished(name)) reportFailureOutput(job, 'program', exit)
     } catch (thrown) {
       await command?.kill()
       attempt.error = thrown
@@ -344,14 +351,14 @@ export class ProgramProcesses {
     }
   }
 
-  #follow(launched: Launched): void {
+  #trackRun(launched: LaunchedProcess): void {
     const { job, command } = launched
-    const { name, stopMs = stopMsDefault } = job.process
+    const { name, stopMs = defaultStopTimeoutMs } = job.process
     const over = new AbortController()
     const crash = Promise.withResolvers<Awaited<ReadyProcess['crashed']>>()
     let cause: string | undefined
     let exit: ProcessExit
-    const run: Run = {
+    const run: ProcessRun = {
       ...launched,
       over: over.signal,
       crashed: crash.promise,
@@ -367,7 +374,10 @@ export class ProgramProcesses {
       },
       reportCrash: isFirstStart => {
         run.isUnready = true
-        crash.resolve({ cause: cause ?? `the ${subjectOfJob(job)} ended: ${describeProcessExit(exit)}`, isFirstStart })
+        crash.resolve({
+          cause: cause ?? `the ${describeJobProcess(job)} ended: ${describeProcessExit(exit)}`,
+          isFirstStart
+        })
       }
     }
     void command.exited.then(result => {
@@ -375,7 +385,7 @@ export class ProgramProcesses {
       this.#send({ event: 'exited', name, isSuccess: exit.code === 0 })
       // Report the output of any unready process, not only of a crashed one. If a rollback stops a frozen process, `instar why` must show
       // its output too.
-      if (run.isUnready) reportFailure(job, 'program', exit)
+      if (run.isUnready) reportFailureOutput(job, 'program', exit)
       // A process that has finished its work does not count as down, so its run stays open until the process is stopped.
       if (!this.#hasFinished(name)) over.abort()
     })
@@ -383,26 +393,28 @@ export class ProgramProcesses {
     this.onReady?.(run)
   }
 
-  async #assertStarted(failed: Supervised | undefined): Promise<void> {
+  async #assertStarted(failed: SupervisedProcess | undefined): Promise<void> {
     if (failed === undefined) return
     this.#job.signal.throwIfAborted()
     const { spec, state } = failed
     const lost = state.phase === 'failed' ? state.blocker : spec.name
     if (lost === undefined) throw this.#attempts.get(spec.name)?.error
-    const subject = lost === spec.name ? 'program' : subjectOfJob(this.#jobFor(spec.name))
+    const subject = lost === spec.name ? 'program' : describeJobProcess(this.#jobFor(spec.name))
     const crash = await this.#runs.get(lost)?.crashed
     throw new InstarError('HostFailed', `The ${subject} could not start, because ${crash?.cause}.`, {
       detail: {
         reason: 'programEnded',
         programFailed: true,
-        ...defined({ process: findProcessLabel(this.#jobFor(lost)) })
+        ...omitUndefined({ process: findProcessLabel(this.#jobFor(lost)) })
       }
     })
   }
 
-  async #observe(): Promise<Map<ProcessPlan, Omit<Observation, 'isSame'>>> {
-    const all = new Map<ProcessPlan, Omit<Observation, 'isSame'>>(this.#all.map(each => [each, { listens: false }]))
-    for (const run of this.#ordered().filter(each => !each.over.aborted)) {
+  async #observePorts(): Promise<Map<ProcessPlan, Omit<ProcessObservation, 'isSame'>>> {
+    const all = new Map<ProcessPlan, Omit<ProcessObservation, 'isSame'>>(
+      this.#all.map(each => [each, { listens: false }])
+    )
+    for (const run of this.#listRuns().filter(each => !each.over.aborted)) {
       const { job, spec, check, command } = run
       run.closed = await findClosedEndpoints(check, spec.optionalEndpoints)
       all.set(job.process, {
@@ -413,30 +425,35 @@ export class ProgramProcesses {
     return all
   }
 
-  async #check(run: Run, name: CheckName, timeoutMs: number, signal: AbortSignal): Promise<Unready | undefined> {
-    const unready = await checkReady(this.#describeCheck(run, name), timeoutMs, signal)
+  async #check(
+    run: ProcessRun,
+    name: CheckName,
+    timeoutMs: number,
+    signal: AbortSignal
+  ): Promise<ReadinessFailure | undefined> {
+    const unready = await checkReady(this.#buildCheck(run, name), timeoutMs, signal)
     if (name === 'ready' && !signal.aborted && !this.isSuspended) run.isUnready = unready !== undefined
-    return unready && { ...unready, ...defined({ process: findProcessLabel(run.job) }) }
+    return unready && { ...unready, ...omitUndefined({ process: findProcessLabel(run.job) }) }
   }
 
-  #describeCheck({ job, spec, command }: Omit<Launched, 'check'>, name: CheckName): ReadyCheck {
+  #buildCheck({ job, spec, command }: Omit<LaunchedProcess, 'check'>, name: CheckName): ReadyCheck {
     const { process, program } = job
     const { network } = this
     const inside = hasContainers(process) ? command : undefined
     // The URL path of a `caughtUp` or `settled` check is always requested at the main endpoint, even if another process listens there.
     const endpoints = this.endpoints.flatMap(each => {
-      if (listensAt(process, each)) return each
-      return name !== 'ready' && each.name === mainEndpoint ? { ...each, ready: undefined } : []
+      if (listensAtEndpoint(process, each)) return each
+      return name !== 'ready' && each.name === mainEndpointName ? { ...each, ready: undefined } : []
     })
     return {
       name,
       checkMs: Math.max(program.checkMs ?? 0, process.image?.container?.checkMs ?? 0),
       ready: name === 'ready' ? process.ready : program[name],
-      givesUpMs: process.image && imageCheckGivesUpMs,
+      givesUpMs: process.image && imageCheckOwnTimeoutMs,
       endpoints: endpoints.map(each => ({ ...each, connect: network?.connect })),
       skipped: spec.optionalEndpoints,
       ports: inside?.ports.bind(inside),
-      launch: words => launch(job, words, { source: 'check', network, inside })
+      launch: words => launchProgramCommand(job, words, { source: 'check', network, inside })
     }
   }
 
@@ -447,20 +464,20 @@ export class ProgramProcesses {
   }
 
   #hasFinished(name: string): boolean {
-    return selectProcesses(this.state, [name]).every(each => isIn(each, 'finished'))
+    return selectProcesses(this.state, [name]).every(each => isProcessInPhase(each, 'finished'))
   }
 
-  #commands(): RunningCommand[] {
-    return [...this.#ordered(), ...this.#execs.values()].map(each => each.command)
+  #listCommands(): RunningCommand[] {
+    return [...this.#listRuns(), ...this.#execs.values()].map(each => each.command)
   }
 
-  #ordered(): Run[] {
+  #listRuns(): ProcessRun[] {
     return this.#all.flatMap(({ name }) => (this.#hasFinished(name) ? [] : (this.#runs.get(name) ?? [])))
   }
 }
 
-function specify({ program, upgrade, history, version, previousVersion }: ProgramJob): ProcessSpec[] {
-  return specifyProcesses({
+function buildJobSpecs({ program, upgrade, history, version, previousVersion }: ProgramJob): ProcessSpec[] {
+  return buildProcessSpecs({
     program,
     upgrade,
     previous: process => history?.find(previousVersion, process),

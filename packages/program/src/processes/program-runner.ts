@@ -1,36 +1,41 @@
 import {
-  bundlesOfProgram,
   CallError,
-  defined,
   invariant,
-  mainEndpoint,
+  listPlanPrograms,
+  listProgramBundles,
+  listProgramProcesses,
+  listRequiredConfigNames,
+  mainEndpointName,
   mainProcessOf,
-  processesOf,
-  programsOfPlan,
-  readyCheckMs,
-  requiredConfigOf,
+  omitUndefined,
+  readyCheckTimeoutMs,
   type HostPlan,
   type ObjectPlan,
   type ProgramPlan
 } from '@instar/core'
 import type { ServiceExit } from '@instar/driver'
-import { stateError } from '@instar/simulator-runtime/host'
-import { Databases } from '../databases/databases.js'
-import { isOccupant, occupy, occupyAll, type Occupation } from '../files/data-folder.js'
-import { assertParts, recordParts } from '../files/state-parts.js'
-import { configOf } from '../launch/command-line.js'
-import type { ProgramJob, Environment } from '../launch/environment.js'
-import { enterVolumes, findProcessLabel, withinLimit } from '../launch/job.js'
+import { toStateDatabaseError } from '@instar/simulator-runtime/host'
+import { ProgramDatabases } from '../databases/databases.js'
+import {
+  isStateInDataFolder,
+  moveStateIntoDataFolder,
+  runStepsRetryingOnFullDisk,
+  type OccupantRequest
+} from '../files/data-folder.js'
+import { assertStateComplete, recordStateParts } from '../files/state-parts.js'
+import { selectDeclaredConfig } from '../launch/command-line.js'
+import type { ProgramEnvironment, ProgramJob } from '../launch/environment.js'
+import { findProcessLabel, prepareVolumes, withTransformTimeout } from '../launch/job.js'
 import { assertLaunchable } from '../launch/launch.js'
-import { assertFree, hasSecondPorts, type BoundEndpoint } from '../network/ports.js'
+import { assertPortsFree, hasSecondPorts, type BoundEndpoint } from '../network/ports.js'
 import { ProgramGate } from '../network/program-gate.js'
-import { assertNetworkPossible } from '../network/program-network.js'
-import { decideRestart, hasSurvivors, takesCalls } from '../supervisor/queries.js'
-import { LeavingRelease, type Leave } from './leaving-release.js'
-import { commandOf, runMigrations, type Migrated, type Migration } from './migrations.js'
+import { assertPrivateNetworkAvailable } from '../network/program-network.js'
+import { canServeRequests, decideRestartScope, hasRunningProcess } from '../supervisor/queries.js'
+import { LeavingRelease, type LeaveOptions } from './leaving-release.js'
+import { runMigrations, selectMigrationCommand, type MigrationCommand, type MigrationResult } from './migrations.js'
 import { ProgramProcesses, type CheckName, type ReadyProcess } from './program-processes.js'
-import type { Watchdog } from './program-watchdog.js'
-import type { Unready } from './readiness.js'
+import type { ProgramWatchdog } from './program-watchdog.js'
+import type { ReadinessFailure } from './readiness.js'
 
 /** One run of a program. It lasts from the moment when all its processes are up until one of them exits. */
 export interface RunningProgram {
@@ -42,20 +47,20 @@ export interface RunningProgram {
   readonly over: AbortSignal
 }
 
-interface Current extends RunningProgram {
+interface CurrentProgram extends RunningProgram {
   readonly key: string
   readonly end: () => void
   /** Aborts when the next release of an overlap has taken over. The watchdog then stops checking this release. */
   readonly replaced: AbortController
 }
 
-type Starting = Pick<Current, 'key' | 'processes' | 'replaced'>
+type StartingProgram = Pick<CurrentProgram, 'key' | 'processes' | 'replaced'>
 
 /** The next release of an overlap, which starts while the current release still serves. */
-interface Beside {
+interface NextRelease {
   /** The name of the state on which the current release runs. */
   readonly currentSpace: string
-  ready?: Current
+  ready?: CurrentProgram
 }
 
 /**
@@ -66,7 +71,7 @@ interface Beside {
  */
 export class ProgramRunner {
   readonly gate = new ProgramGate()
-  readonly environment: Environment
+  readonly environment: ProgramEnvironment
   /** Called before a program starts and when its configuration changes, so that the peer can update its listeners. */
   onEndpoints: ((program: ProgramPlan, endpoints: readonly BoundEndpoint[]) => Promise<void>) | undefined
   /** Called when a process has crashed. `isMissing` returns whether that process is still down, and the peer has not stopped the program. */
@@ -75,18 +80,18 @@ export class ProgramRunner {
   onLeft: (() => void) | undefined
   /** Set while a rehearsal uses the unfinished snapshots of this version. */
   rehearsal: { readonly version: number; readonly end: AbortController; readonly ended: Promise<unknown> } | undefined
-  readonly #watchdog: Watchdog | undefined
+  readonly #watchdog: ProgramWatchdog | undefined
   /** Caches the folders of verified bundles, so that a switch need not verify them again while calls wait. */
   readonly #folders = new Map<string, string>()
-  #current: Current | undefined
-  #beside: Beside | undefined
+  #current: CurrentProgram | undefined
+  #beside: NextRelease | undefined
   #leaving: LeavingRelease | undefined
   /** The plan for which the gate was last opened. */
   #released: HostPlan | undefined
   /** The processes that the operator wants to restart. */
   readonly #restarts: string[] = []
 
-  constructor(environment: Environment, watchdog?: Watchdog) {
+  constructor(environment: ProgramEnvironment, watchdog?: ProgramWatchdog) {
     this.environment = environment
     this.#watchdog = watchdog
   }
@@ -102,30 +107,30 @@ export class ProgramRunner {
   }
 
   /** A sentence for `instar status`, while the old release of an overlap still runs. */
-  get leavingWords(): string | undefined {
+  get leavingStatus(): string | undefined {
     return this.#leaving?.describe()
   }
 
   /** Whether any process of the program still runs. */
   get hasSurvivors(): boolean {
-    return this.#current !== undefined && hasSurvivors(this.#current.processes.state)
+    return this.#current !== undefined && hasRunningProcess(this.#current.processes.state)
   }
 
   /** Whether all processes that receive requests through the peer are running. */
   get takesCalls(): boolean {
-    return this.#current !== undefined && takesCalls(this.#current.processes.state)
+    return this.#current !== undefined && canServeRequests(this.#current.processes.state)
   }
 
   /** Creates the job that runs the commands of one version, with the given limits and configuration values. */
-  jobOf(
+  createJob(
     { version, program }: Pick<ObjectPlan, 'version'> & { readonly program: ProgramPlan },
     { limits, values, signal }: Pick<ProgramJob, 'limits' | 'values' | 'signal'>
   ): ProgramJob {
     const { environment } = this
     const folderOf = async (bundle: string): Promise<string> =>
       this.#folders.get(bundle) ?? environment.folderOf(bundle)
-    const endpoints = this.#endpointsOf({ program, values }, false)
-    const config = configOf(program, values)
+    const endpoints = this.#createEndpointBinder({ program, values }, false)
+    const config = selectDeclaredConfig(program, values)
     return {
       ...environment,
       version,
@@ -140,7 +145,7 @@ export class ProgramRunner {
     }
   }
 
-  #endpointsOf(
+  #createEndpointBinder(
     { program, values }: Pick<ProgramJob, 'program' | 'values'>,
     isSecond: boolean
   ): ProgramJob['endpoints'] {
@@ -152,17 +157,17 @@ export class ProgramRunner {
    * containers, and checks that the new ports of `job` are free.
    */
   async prepare(plan: HostPlan, job: ProgramJob): Promise<void> {
-    for (const bundle of programsOfPlan(plan).flatMap(bundlesOfProgram))
+    for (const bundle of listPlanPrograms(plan).flatMap(listProgramBundles))
       this.#folders.set(bundle, await this.environment.folderOf(bundle))
     // Check this first, so that the running program is not stopped for a version that this machine cannot start.
-    if (this.running?.job.version !== job.version) await assertNetworkPossible(job)
-    await job.containers?.prepare(programsOfPlan(plan), job.folderOf)
-    await this.#current?.processes.remember()
+    if (this.running?.job.version !== job.version) await assertPrivateNetworkAvailable(job)
+    await job.containers?.prepare(listPlanPrograms(plan), job.folderOf)
+    await this.#current?.processes.recordOpenPorts()
     if (!this.hasSurvivors) return
     const own = [this.#current, this.#leaving]
       .flatMap(each => each?.processes.endpoints ?? [])
       .flatMap(({ port, binding }) => [port, binding?.port])
-    await assertFree(job.publish(await job.endpoints()).filter(each => !own.includes(each.port)))
+    await assertPortsFree(job.publish(await job.endpoints()).filter(each => !own.includes(each.port)))
   }
 
   /** Makes `reconcile` restart these processes. */
@@ -181,10 +186,13 @@ export class ProgramRunner {
     const [current, marked] = [this.#current, this.#restarts.splice(0)]
     if (current?.job.version !== wanted.version) return false
     const { processes } = current
-    const job = { ...wanted, endpoints: this.#endpointsOf(wanted, hasSecondPorts(processes.endpoints)) }
-    const [isSame, names] = [current.key === (await keyOf(job)), [...marked, ...processes.outdatedBy(job)]]
-    const outdated = processesOf(job.program).filter(each => !isSame || names.includes(each.name))
-    const decision = decideRestart(
+    const job = { ...wanted, endpoints: this.#createEndpointBinder(wanted, hasSecondPorts(processes.endpoints)) }
+    const [isSame, names] = [
+      current.key === (await computeRestartKey(job)),
+      [...marked, ...processes.listOutdated(job)]
+    ]
+    const outdated = listProgramProcesses(job.program).filter(each => !isSame || names.includes(each.name))
+    const decision = decideRestartScope(
       processes.state,
       outdated.map(each => each.name)
     )
@@ -206,7 +214,7 @@ export class ProgramRunner {
     return true
   }
 
-  async #startMissing(job: ProgramJob, current: Current): Promise<void> {
+  async #startMissing(job: ProgramJob, current: CurrentProgram): Promise<void> {
     if (!current.over.aborted) return
     try {
       this.#current = await this.#startProcesses(job, current)
@@ -220,18 +228,18 @@ export class ProgramRunner {
    * Moves the files of a state into the data folder and the volumes. It first stops a program that runs on other files, except during an
    * overlap, because overlapping releases use none of those files.
    */
-  async occupy(occupation: Occupation, signal: AbortSignal): Promise<void> {
+  async activateStateFiles(occupation: OccupantRequest, signal: AbortSignal): Promise<void> {
     const { stateDirectory, volumes, parts } = this.environment
-    if (isOccupant(stateDirectory, occupation.space) && volumes?.mustRestore(occupation.space) !== true) return
+    if (isStateInDataFolder(stateDirectory, occupation.space) && volumes?.mustRestore(occupation.space) !== true) return
     try {
-      if (parts !== undefined) assertParts(parts, occupation.space)
+      if (parts !== undefined) assertStateComplete(parts, occupation.space)
       if (this.#beside === undefined) await this.stop()
-      await occupyAll([
-        () => occupy(stateDirectory, occupation, signal),
+      await runStepsRetryingOnFullDisk([
+        () => moveStateIntoDataFolder(stateDirectory, occupation, signal),
         async () => volumes?.restore(occupation, signal)
       ])
     } catch (thrown) {
-      throw stateError(thrown, stateDirectory)
+      throw toStateDatabaseError(thrown, stateDirectory)
     }
   }
 
@@ -239,9 +247,9 @@ export class ProgramRunner {
    * Prepares the files of a state for the commands of `job`. No program may be running.
    * @param isLeft true if the upgrade only takes a snapshot of this state, so that the containers need no preparation
    */
-  async enter(job: ProgramJob, space: string, isLeft = false): Promise<void> {
-    await this.occupy({ space }, job.signal)
-    await enterVolumes(job, space)
+  async prepareState(job: ProgramJob, space: string, isLeft = false): Promise<void> {
+    await this.activateStateFiles({ space }, job.signal)
+    await prepareVolumes(job, space)
     if (!isLeft) await job.containers?.enter(job)
     await job.onEnter(job)
   }
@@ -252,12 +260,12 @@ export class ProgramRunner {
    * @param migrated the result of the migrations that have just run on that state
    * @throws InstarError
    */
-  async start(job: ProgramJob, space: string, migrated?: Migrated): Promise<RunningProgram> {
+  async start(job: ProgramJob, space: string, migrated?: MigrationResult): Promise<RunningProgram> {
     this.gate.hold()
     try {
       await this.stop()
       await this.onEndpoints?.(job.program, await job.endpoints())
-      if (migrated?.processes === undefined) await this.enterWithDatabases(job, space)
+      if (migrated?.processes === undefined) await this.prepareStateAndDatabases(job, space)
       this.#current = await this.#launch(job, migrated?.processes)
     } catch (thrown) {
       await migrated?.processes?.close()
@@ -269,11 +277,11 @@ export class ProgramRunner {
   }
 
   /** Runs migrations on a state without a snapshot. @throws InstarError */
-  async migrate(job: ProgramJob, space: string, migrations: readonly Migration[]): Promise<void> {
+  async migrate(job: ProgramJob, space: string, migrations: readonly MigrationCommand[]): Promise<void> {
     if (migrations.length === 0) return
     await this.stop()
-    await this.enterWithDatabases(job, space)
-    await withinLimit(job, limited => runMigrations(migrations, limited))
+    await this.prepareStateAndDatabases(job, space)
+    await withTransformTimeout(job, limited => runMigrations(migrations, limited))
   }
 
   /**
@@ -288,7 +296,7 @@ export class ProgramRunner {
     spaces: { readonly current: string; readonly next: string },
     isUpgrade: boolean
   ): Promise<void> {
-    await this.endLeaving()
+    await this.stopLeavingRelease()
     const current = this.#current
     invariant(current !== undefined, 'only a program that was started can overlap')
     const { volumes } = this.environment
@@ -296,31 +304,32 @@ export class ProgramRunner {
     const job = {
       ...next,
       ...(isUpgrade && upgrade),
-      endpoints: this.#endpointsOf(next, !hasSecondPorts(current.processes.endpoints))
+      endpoints: this.#createEndpointBinder(next, !hasSecondPorts(current.processes.endpoints))
     }
-    const beside: Beside = (this.#beside = { currentSpace: spaces.current })
-    volumes?.spare(current.job.program)
-    await enterVolumes({ ...current.job, signal: job.signal }, spaces.current)
-    await enterVolumes(job, spaces.next)
-    if (isUpgrade) await withinLimit(job, limited => runMigrations(commandOf(job, 'onUpgrade'), limited))
+    const beside: NextRelease = (this.#beside = { currentSpace: spaces.current })
+    volumes?.excludeRunningRoots(current.job.program)
+    await prepareVolumes({ ...current.job, signal: job.signal }, spaces.current)
+    await prepareVolumes(job, spaces.next)
+    if (isUpgrade)
+      await withTransformTimeout(job, limited => runMigrations(selectMigrationCommand(job, 'onUpgrade'), limited))
     beside.ready = await this.#launch(job)
-    volumes?.spare(current.job.program, job.program)
-    await beside.ready.processes.assertAllRun()
+    volumes?.excludeRunningRoots(current.job.program, job.program)
+    await beside.ready.processes.assertNoneCrashed()
   }
 
   /** Prepares the files and the databases of the state on which the release from `startBeside` will serve. */
-  async enterBeside(space: string): Promise<void> {
+  async prepareStateBeside(space: string): Promise<void> {
     invariant(this.#beside?.ready !== undefined, 'a release was started beside the current one')
     const job = withoutSignal(this.#beside.ready.job)
-    await job.volumes?.passRoots(job.program, space)
-    await this.enterWithDatabases(job, space)
+    await job.volumes?.reassignRoots(job.program, space)
+    await this.prepareStateAndDatabases(job, space)
   }
 
   /**
    * Makes the release from `startBeside` the current one. New requests are queued until `release` is called. The old release drains and
    * stops in the background.
    */
-  async handOver(leave: Leave): Promise<void> {
+  async handOver(leave: LeaveOptions): Promise<void> {
     const [old, next] = [this.#current, this.#beside?.ready]
     invariant(old !== undefined && next !== undefined, 'two releases run')
     await this.onEndpoints?.(next.job.program, next.processes.endpoints)
@@ -330,17 +339,17 @@ export class ProgramRunner {
     old.replaced.abort()
     old.end()
     old.processes.resume()
-    this.environment.volumes?.spare(old.job.program)
+    this.environment.volumes?.excludeRunningRoots(old.job.program)
     this.#watchAll(next)
     this.#leaving = new LeavingRelease({ ...old, ...leave, gate: this.gate }, () => {
       this.#leaving = undefined
-      this.environment.volumes?.spare()
+      this.environment.volumes?.excludeRunningRoots()
       this.onLeft?.()
     })
   }
 
   /** Drains the old release of an overlap, if there is one, and waits until its processes have exited. */
-  async endLeaving(): Promise<void> {
+  async stopLeavingRelease(): Promise<void> {
     await this.#leaving?.end()
   }
 
@@ -351,21 +360,21 @@ export class ProgramRunner {
     this.#beside = undefined
     await beside.ready?.processes.close()
     const job = this.#current?.job
-    this.environment.volumes?.spare(job?.program)
+    this.environment.volumes?.excludeRunningRoots(job?.program)
     // This undoes what the stopped release has written into its root file systems. If that fails, the next start of any release undoes it.
-    if (job !== undefined) await enterVolumes(withoutSignal(job), beside.currentSpace).catch(() => undefined)
-    this.environment.volumes?.spare()
+    if (job !== undefined) await prepareVolumes(withoutSignal(job), beside.currentSpace).catch(() => undefined)
+    this.environment.volumes?.excludeRunningRoots()
   }
 
-  /** Like {@link enter}, but also brings the program's own (not shared) databases to that state. */
-  async enterWithDatabases(job: ProgramJob, space: string): Promise<void> {
-    await this.enter(job, space)
-    await withinLimit(job, async limited => databasesOf(limited)?.enter(space))
-    if (job.parts !== undefined) await recordParts(job.parts)
+  /** Like {@link prepareState}, but also brings the program's own (not shared) databases to that state. */
+  async prepareStateAndDatabases(job: ProgramJob, space: string): Promise<void> {
+    await this.prepareState(job, space)
+    await withTransformTimeout(job, async limited => createJobDatabases(limited)?.enter(space))
+    if (job.parts !== undefined) await recordStateParts(job.parts)
   }
 
-  async #launch(job: ProgramJob, begun?: ProgramProcesses): Promise<Current> {
-    const key = await keyOf(job)
+  async #launch(job: ProgramJob, begun?: ProgramProcesses): Promise<CurrentProgram> {
+    const key = await computeRestartKey(job)
     void job.databaseWatch?.beforeStart(job.program)
     const processes = begun ?? (await ProgramProcesses.open(job))
     const starting = { key, processes, replaced: new AbortController() }
@@ -375,7 +384,7 @@ export class ProgramRunner {
     })
   }
 
-  async #startProcesses(job: ProgramJob, starting: Starting): Promise<Current> {
+  async #startProcesses(job: ProgramJob, starting: StartingProgram): Promise<CurrentProgram> {
     const { processes } = starting
     await processes.start(job)
     const over = new AbortController()
@@ -383,26 +392,26 @@ export class ProgramRunner {
     for (const process of processes.runs)
       if (process.over.aborted) end()
       else process.over.addEventListener('abort', end, { signal: over.signal })
-    const port = processes.network?.mainPort ?? processes.endpoints.find(each => each.name === mainEndpoint)?.port
+    const port = processes.network?.mainPort ?? processes.endpoints.find(each => each.name === mainEndpointName)?.port
     return { ...starting, job, port, over: over.signal, end }
   }
 
-  #watchAll(starting: Starting): void {
+  #watchAll(starting: StartingProgram): void {
     starting.processes.onReady = process => this.#watch(process, starting)
     for (const process of starting.processes.runs) this.#watch(process, starting)
   }
 
-  #watch(process: ReadyProcess, { processes, replaced }: Starting): void {
+  #watch(process: ReadyProcess, { processes, replaced }: StartingProgram): void {
     const { job, spec, over, fail } = process
     const { endpoints } = process.check
     const { version, program } = job
     if (spec.isCalled) over.addEventListener('abort', () => replaced.signal.aborted || this.gate.hold())
-    const named = defined({ process: findProcessLabel(job) })
+    const named = omitUndefined({ process: findProcessLabel(job) })
     const isMissing = (): boolean => this.#current?.processes.runs.includes(process) === true
     void process.crashed.then(({ cause, ...crash }) => this.onEnded?.({ cause, ...named, crash }, isMissing))
     const watched = { version, ...named, isReplicated: program.replicated === true, restart: fail }
-    const answers = (): number => endpoints.reduce((sum, { name }) => sum + this.gate.answersAt(name), 0)
-    const check = (): Promise<Unready | undefined> => processes.checkAlone(process)
+    const answers = (): number => endpoints.reduce((sum, { name }) => sum + this.gate.responseCountAt(name), 0)
+    const check = (): Promise<ReadinessFailure | undefined> => processes.checkProcess(process)
     void this.#watchdog?.watch({ ...watched, answers, check }, AbortSignal.any([over, replaced.signal]))
   }
 
@@ -411,14 +420,14 @@ export class ProgramRunner {
     const { object, past, future } = (this.#released = plan)
     // An interceptor must see all calls to the main endpoint, so these go through its host process instead of directly to the program.
     const isIntercepted = [...past, ...future].some(each => each.model === 'interceptor')
-    const passed = this.#current?.processes.endpoints.filter(({ name }) => !isIntercepted || name !== mainEndpoint)
+    const passed = this.#current?.processes.endpoints.filter(({ name }) => !isIntercepted || name !== mainEndpointName)
     if (passed === undefined || !this.takesCalls) return
     this.gate.open({ revision: object.revision, ports: new Map(passed.map(({ name, port }) => [name, port])) })
   }
 
   /** Queues new requests, drains the running ones, and waits until all processes of the program have exited. */
   async stop(): Promise<void> {
-    await Promise.all([this.#stopCurrent(), this.stopBeside(), this.endLeaving()])
+    await Promise.all([this.#stopCurrent(), this.stopBeside(), this.stopLeavingRelease()])
   }
 
   async #stopCurrent(): Promise<void> {
@@ -429,7 +438,7 @@ export class ProgramRunner {
     await current.processes.close()
   }
 
-  #drain({ end, processes, job }: Current): Promise<void> {
+  #drain({ end, processes, job }: CurrentProgram): Promise<void> {
     end()
     processes.resume()
     return this.gate.drain(job.limits.drainMs)
@@ -440,27 +449,27 @@ export class ProgramRunner {
    * the old release of an overlap, because the next switch would interrupt its work.
    * @throws if the result is inconclusive, for example because the peer has suspended or stopped the program
    */
-  async check(timeoutMs = readyCheckMs, name: CheckName = 'ready'): Promise<Unready | undefined> {
-    const busy = name === 'settled' ? await this.#leaving?.findWork() : undefined
+  async check(timeoutMs = readyCheckTimeoutMs, name: CheckName = 'ready'): Promise<ReadinessFailure | undefined> {
+    const busy = name === 'settled' ? await this.#leaving?.findUnfinishedWork() : undefined
     if (busy !== undefined) return { ...busy, words: `the previous release still runs, and ${busy.words}` }
     const { running } = this
-    if (running !== undefined && canAnswer(running)) {
+    if (running !== undefined && canRespond(running)) {
       if (name !== 'ready' && running.job.program[name] === undefined) return undefined
       const unready = await running.processes.check(name, timeoutMs, running.over)
-      if (canAnswer(running)) return unready
+      if (canRespond(running)) return unready
     }
     throw new CallError('Upgrading', { message: 'the program does not run now' })
   }
 }
 
 /** Adds the port of the running program to a plan, so that the host process can forward calls to the program. */
-export function withPort(plan: HostPlan, program: RunningProgram | undefined): HostPlan {
-  return { ...plan, object: { ...plan.object, ...defined({ port: program?.port }) } }
+export function withProgramPort(plan: HostPlan, program: RunningProgram | undefined): HostPlan {
+  return { ...plan, object: { ...plan.object, ...omitUndefined({ port: program?.port }) } }
 }
 
 /** Returns the object that saves and restores a job's own (not shared) databases. Undefined if the environment has no folder for dumps. */
-export function databasesOf(job: ProgramJob): Databases | undefined {
-  return job.databases === undefined ? undefined : new Databases(job.databases, job)
+export function createJobDatabases(job: ProgramJob): ProgramDatabases | undefined {
+  return job.databases === undefined ? undefined : new ProgramDatabases(job.databases, job)
 }
 
 /** Returns the job with a signal that never aborts. The original signal belongs to the switch that started the program. */
@@ -468,13 +477,13 @@ function withoutSignal(job: ProgramJob): ProgramJob {
   return { ...job, signal: new AbortController().signal }
 }
 
-function canAnswer({ processes, over }: RunningProgram): boolean {
+function canRespond({ processes, over }: RunningProgram): boolean {
   return !processes.isSuspended && !over.aborted
 }
 
 /** Serializes the settings that all processes share, such as addresses and volume bindings. If the key changes, the whole program must restart. */
-async function keyOf({ version, program, values, volumes, endpoints }: ProgramJob): Promise<string> {
+async function computeRestartKey({ version, program, values, volumes, endpoints }: ProgramJob): Promise<string> {
   const addresses = (await endpoints()).map(({ host, port }) => [host, port])
-  const config = requiredConfigOf({ ...program, config: [] }).map(name => values[name])
+  const config = listRequiredConfigNames({ ...program, config: [] }).map(name => values[name])
   return JSON.stringify([version, program, addresses, volumes?.bindingsOf(program), config])
 }

@@ -1,22 +1,22 @@
 import { setTimeout as delay } from 'node:timers/promises'
-import { backoffMs, durationWords, raiseWords } from '@instar/core'
-import type { Unready } from './readiness.js'
+import { computeBackoffMs, formatDuration, formatRaiseTimeoutHint } from '@instar/core'
+import type { ReadinessFailure } from './readiness.js'
 
 /** A running process of a program, as the watchdog sees it. */
-export interface Watched {
+export interface WatchedProcess {
   readonly version: number
   /** The name of the process. Absent if the program has only one process. */
   readonly process?: string | undefined
   /** Whether the program is a node of a cluster. The watchdog never restarts such a program, because the cluster may be why it does not respond. */
   readonly isReplicated: boolean
   /** Runs the `ready` check. Rejects if the peer could not run the check, which does not count against the program. */
-  readonly check: () => Promise<Unready | undefined>
+  readonly check: () => Promise<ReadinessFailure | undefined>
   /** Returns how many responses the program has sent to callers so far. */
   readonly answers: () => number
   readonly restart: (cause: string) => void
 }
 
-export interface WatchdogInit {
+export interface ProgramWatchdogInit {
   /** The watchdog restarts a process that has not responded at all for this long. */
   readonly silenceMs: number
   /** Called when `problem` has changed. */
@@ -28,20 +28,20 @@ const checksPerSilence = 12
 /** The watchdog reacts only after this many failed checks in a row. One is not enough, because the peer itself may have been stalled. */
 const missesMin = 2
 /** The restart backoff: each restart doubles the time for which a process may be unresponsive, up to this factor. */
-const backOffMax = 16
+const backoffFactorMax = 16
 /** The restart backoff is reset after this many passed checks in a row. */
-const recoveredChecks = 120
+const passesToResetBackoff = 120
 
 /**
  * Polls the `ready` check of each process of the running program. Reports a process that is not ready, and restarts one that does not
  * respond at all.
  */
-export class Watchdog {
-  readonly #init: WatchdogInit
-  readonly #restarts = new Map<Watched['process'], number>()
-  readonly #problems = new Map<Watched['process'], string>()
+export class ProgramWatchdog {
+  readonly #init: ProgramWatchdogInit
+  readonly #restarts = new Map<WatchedProcess['process'], number>()
+  readonly #problems = new Map<WatchedProcess['process'], string>()
 
-  constructor(init: WatchdogInit) {
+  constructor(init: ProgramWatchdogInit) {
     this.#init = init
   }
 
@@ -51,7 +51,7 @@ export class Watchdog {
   }
 
   /** Watches one run of a process until `signal` aborts, or until the watchdog has asked for a restart. Never rejects. */
-  async watch(program: Watched, signal: AbortSignal): Promise<void> {
+  async watch(program: WatchedProcess, signal: AbortSignal): Promise<void> {
     const { silenceMs } = this.#init
     const { process } = program
     let [passes, misses, answers, answeredMs] = [0, 0, program.answers(), performance.now()]
@@ -67,25 +67,25 @@ export class Watchdog {
       if (unready === 'unknown') continue
       if (unready === undefined) {
         misses = 0
-        if (++passes >= recoveredChecks) this.#restarts.delete(process)
+        if (++passes >= passesToResetBackoff) this.#restarts.delete(process)
         this.#report(process, undefined)
         continue
       }
       passes = 0
       if (++misses < missesMin) continue
       const restart = (this.#restarts.get(process) ?? 0) + 1
-      const allowedMs = backoffMs({ retryMinMs: silenceMs, retryMaxMs: silenceMs * backOffMax }, restart)
-      this.#report(process, problemWords(program, unready, allowedMs))
+      const allowedMs = computeBackoffMs({ retryMinMs: silenceMs, retryMaxMs: silenceMs * backoffFactorMax }, restart)
+      this.#report(process, describeUnreadyProcess(program, unready, allowedMs))
       if (program.isReplicated || performance.now() - answeredMs < allowedMs) continue
       this.#restarts.set(process, restart)
       program.restart(
-        `the ${subjectOf(program)} gave no answer for ${durationWords(allowedMs)} ${raiseWords('programSilenceMs')}`
+        `the ${describeVersionProcess(program)} gave no answer for ${formatDuration(allowedMs)} ${formatRaiseTimeoutHint('programSilenceMs')}`
       )
       return
     }
   }
 
-  #report(process: Watched['process'], problem: string | undefined): void {
+  #report(process: WatchedProcess['process'], problem: string | undefined): void {
     if (problem === this.#problems.get(process)) return
     if (problem === undefined) this.#problems.delete(process)
     else this.#problems.set(process, problem)
@@ -94,14 +94,18 @@ export class Watchdog {
 }
 
 /** Names a process in a message, as in `process worker of version 2`. */
-export function subjectOf({ version, process }: Pick<Watched, 'version' | 'process'>): string {
+export function describeVersionProcess({ version, process }: Pick<WatchedProcess, 'version' | 'process'>): string {
   return `${process === undefined ? 'program' : `process ${process}`} of version ${version}`
 }
 
-function problemWords(program: Watched, { words, isSilent }: Unready, allowedMs: number): string {
-  const what = `The ${subjectOf(program)} is not ready: ${words}.`
+function describeUnreadyProcess(
+  program: WatchedProcess,
+  { words, isSilent }: ReadinessFailure,
+  allowedMs: number
+): string {
+  const what = `The ${describeVersionProcess(program)} is not ready: ${words}.`
   if (program.isReplicated) return `${what} The peer does not restart a replicated program: check its cluster.`
   return isSilent
-    ? `${what} The peer restarts it after ${durationWords(allowedMs)} without any answer.`
+    ? `${what} The peer restarts it after ${formatDuration(allowedMs)} without any answer.`
     : `${what} \`instar log\` shows its output.`
 }

@@ -6,19 +6,19 @@ import { connect, type Socket } from 'node:net'
 import { setTimeout as delay } from 'node:timers/promises'
 import {
   errorCodeOf,
+  formatRaiseTimeoutHint,
   InstarError,
-  mainEndpoint,
+  mainEndpointName,
   messageOf,
-  raiseWords,
-  readyCheckMs,
+  readyCheckTimeoutMs,
   unlessAborted,
   type ProgramPlan
 } from '@instar/core'
 import { describeProcessExit, type RunningCommand } from '@instar/sandbox'
-import { askGrpcHealth } from '@instar/simulator-runtime/host'
-import { loopback, portInside, type BoundEndpoint } from '../network/ports.js'
+import { requestGrpcHealth } from '@instar/simulator-runtime/host'
+import { innerPortOf, loopback, type BoundEndpoint } from '../network/ports.js'
 
-interface Checked extends BoundEndpoint {
+interface CheckedEndpoint extends BoundEndpoint {
   /** Connects to the port if it lies in a private network. */
   readonly connect?: ((endpoint: BoundEndpoint) => Promise<Socket>) | undefined
 }
@@ -31,7 +31,7 @@ export interface ReadyCheck extends Pick<ProgramPlan, 'ready'> {
   readonly checkMs?: number | undefined
   /** An image's health check has a timeout of its own. So a check command that fails only after this long counts as no response from the program. */
   readonly givesUpMs?: number | undefined
-  readonly endpoints: readonly Checked[]
+  readonly endpoints: readonly CheckedEndpoint[]
   /** The names of the optional endpoints, which the check skips because they may be closed. */
   readonly skipped?: readonly string[]
   /**
@@ -44,7 +44,7 @@ export interface ReadyCheck extends Pick<ProgramPlan, 'ready'> {
 }
 
 /** The result of a readiness check that has failed. */
-export interface Unready {
+export interface ReadinessFailure {
   readonly words: string
   /** True if the program did not respond at all. False if it responded that it is not ready. */
   readonly isSilent: boolean
@@ -55,9 +55,9 @@ export interface Unready {
 }
 
 /** The encoded response of gRPC's health service for the state SERVING: its only field, with the value 1. */
-const serving = Buffer.from([0x08, 0x01])
+const grpcServingResponse = Buffer.from([0x08, 0x01])
 const loopbackOf: Readonly<Record<string, string>> = { '0.0.0.0': loopback, '::': '::1' }
-const machineFaults = new Set<unknown>(['EMFILE', 'ENFILE', 'ENOMEM', 'ENOBUFS', 'EADDRNOTAVAIL'])
+const localErrorCodes = new Set<unknown>(['EMFILE', 'ENFILE', 'ENOMEM', 'ENOBUFS', 'EADDRNOTAVAIL'])
 
 /**
  * Runs the checks of a program once, and returns the first failure. A check fails as unresponsive after `timeoutMs`, or if `signal` aborts.
@@ -68,9 +68,9 @@ export async function checkReady(
   check: ReadyCheck,
   timeoutMs: number,
   signal: AbortSignal
-): Promise<Unready | undefined> {
+): Promise<ReadinessFailure | undefined> {
   const limitMs = Math.max(timeoutMs, check.checkMs ?? 0)
-  for (const step of stepsOf(check)) {
+  for (const step of generateCheckSteps(check)) {
     const over = new AbortController()
     const timer = setTimeout(() => over.abort('late'), limitMs)
     const following = addAbortListener(signal, () => over.abort())
@@ -78,7 +78,7 @@ export async function checkReady(
       const unready = await step(over.signal)
       if (unready === undefined) continue
       if (!unready.isSilent || over.signal.reason !== 'late') return unready
-      return { ...unready, words: `${unready.words} within ${limitMs} ms ${raiseWords('limitFactor')}` }
+      return { ...unready, words: `${unready.words} within ${limitMs} ms ${formatRaiseTimeoutHint('limitFactor')}` }
     } finally {
       clearTimeout(timer)
       following[Symbol.dispose]()
@@ -87,7 +87,7 @@ export async function checkReady(
   return undefined
 }
 
-function* stepsOf({
+function* generateCheckSteps({
   ready,
   endpoints: all,
   skipped = [],
@@ -95,10 +95,10 @@ function* stepsOf({
   ports,
   givesUpMs = Infinity,
   name = 'ready'
-}: ReadyCheck): Generator<(signal: AbortSignal) => Promise<Unready | undefined>> {
+}: ReadyCheck): Generator<(signal: AbortSignal) => Promise<ReadinessFailure | undefined>> {
   const endpoints = all.filter(each => !skipped.includes(each.name))
   for (const endpoint of endpoints) {
-    const checks = endpoint.name === mainEndpoint ? [endpoint.ready, ready] : [endpoint.ready]
+    const checks = endpoint.name === mainEndpointName ? [endpoint.ready, ready] : [endpoint.ready]
     const paths = checks.filter(each => typeof each === 'string').filter(each => each !== 'port')
     for (const path of paths)
       yield signal => (path === 'grpc' ? checkGrpc(endpoint, signal) : checkPath(endpoint, path, signal))
@@ -113,11 +113,11 @@ function* stepsOf({
 }
 
 /** Repeats the check until it passes, and then returns undefined. If `signal` aborts first, returns the last result. */
-export async function untilReady(check: ReadyCheck, signal: AbortSignal): Promise<Unready | undefined> {
+export async function pollUntilReady(check: ReadyCheck, signal: AbortSignal): Promise<ReadinessFailure | undefined> {
   const begun = performance.now()
-  let last: Unready | undefined
+  let last: ReadinessFailure | undefined
   do {
-    const unready = await checkReady(check, readyCheckMs, signal)
+    const unready = await checkReady(check, readyCheckTimeoutMs, signal)
     if (unready === undefined) return undefined
     // If the abort has cut this check short, keep the earlier result, which explains the failure better.
     if (last === undefined || !signal.aborted) last = unready
@@ -130,8 +130,10 @@ export async function untilReady(check: ReadyCheck, signal: AbortSignal): Promis
 }
 
 /** Whether the main endpoint responds to `GET /` with the status 503. */
-export async function isUnavailable({ endpoints, launch }: ReadyCheck, signal: AbortSignal): Promise<boolean> {
-  const main = endpoints.filter(each => each.name === mainEndpoint && each.kind === 'http' && each.ready === undefined)
+export async function respondsWith503({ endpoints, launch }: ReadyCheck, signal: AbortSignal): Promise<boolean> {
+  const main = endpoints.filter(
+    each => each.name === mainEndpointName && each.kind === 'http' && each.ready === undefined
+  )
   return (await checkReady({ endpoints: main, ready: '/', launch }, 1000, signal))?.status === 503
 }
 
@@ -142,14 +144,18 @@ export async function findClosedEndpoints(
 ): Promise<BoundEndpoint[]> {
   const named = endpoints.filter(each => names.includes(each.name))
   const results = await Promise.all(
-    named.map(each => checkPort(each, AbortSignal.timeout(readyCheckMs), ports).catch(() => undefined))
+    named.map(each => checkPort(each, AbortSignal.timeout(readyCheckTimeoutMs), ports).catch(() => undefined))
   )
   return named.filter((_, i) => results[i] !== undefined)
 }
 
-async function checkPath(endpoint: Checked, path: string, signal: AbortSignal): Promise<Unready | undefined> {
+async function checkPath(
+  endpoint: CheckedEndpoint,
+  path: string,
+  signal: AbortSignal
+): Promise<ReadinessFailure | undefined> {
   const { host, port } = endpoint.inside ?? endpoint
-  const what = `GET ${path} on ${portWords(endpoint)}`
+  const what = `GET ${path} on ${formatPort(endpoint)}`
   try {
     const socket = await connectTo(endpoint, signal)
     const request = get({ host: loopbackOf[host] ?? host, port, path, signal, createConnection: () => socket })
@@ -157,42 +163,44 @@ async function checkPath(endpoint: Checked, path: string, signal: AbortSignal): 
     request.on('error', () => undefined)
     const [response] = (await once(request, 'response', { signal })) as [IncomingMessage]
     const { statusCode = 0 } = response.resume()
-    request.setTimeout(readyCheckMs, () => request.destroy())
+    request.setTimeout(readyCheckTimeoutMs, () => request.destroy())
     return statusCode < 300
       ? undefined
       : { words: `${what} gave the status ${statusCode}`, isSilent: false, status: statusCode }
   } catch (thrown) {
-    return silence(`${what} gave no answer`, thrown)
+    return toNoResponseFailure(`${what} gave no answer`, thrown)
   }
 }
 
-async function checkGrpc(endpoint: Checked, signal: AbortSignal): Promise<Unready | undefined> {
-  const what = `gRPC's health service on ${portWords(endpoint)}`
+async function checkGrpc(endpoint: CheckedEndpoint, signal: AbortSignal): Promise<ReadinessFailure | undefined> {
+  const what = `gRPC's health service on ${formatPort(endpoint)}`
   try {
-    const { status, message } = await askGrpcHealth(await connectTo(endpoint, signal), {}, signal)
+    const { status, message } = await requestGrpcHealth(await connectTo(endpoint, signal), {}, signal)
     if (status !== 'OK') return { words: `${what} gave the status ${status}`, isSilent: false }
-    return message?.equals(serving) === true ? undefined : { words: `${what} did not say SERVING`, isSilent: false }
+    return message?.equals(grpcServingResponse) === true
+      ? undefined
+      : { words: `${what} did not say SERVING`, isSilent: false }
   } catch (thrown) {
-    return silence(`${what} gave no answer`, thrown)
+    return toNoResponseFailure(`${what} gave no answer`, thrown)
   }
 }
 
 async function checkPort(
-  endpoint: Checked,
+  endpoint: CheckedEndpoint,
   signal: AbortSignal,
   ports: ReadyCheck['ports']
-): Promise<Unready | undefined> {
+): Promise<ReadinessFailure | undefined> {
   try {
-    if (endpoint.kind !== 'http' && (await ports?.())?.includes(portInside(endpoint))) return undefined
+    if (endpoint.kind !== 'http' && (await ports?.())?.includes(innerPortOf(endpoint))) return undefined
     const socket = await connectTo(endpoint, signal)
     socket.destroy()
     return undefined
   } catch (thrown) {
-    return silence(`${portWords(endpoint)} accepted no connection`, thrown)
+    return toNoResponseFailure(`${formatPort(endpoint)} accepted no connection`, thrown)
   }
 }
 
-async function connectTo(endpoint: Checked, signal: AbortSignal): Promise<Socket> {
+async function connectTo(endpoint: CheckedEndpoint, signal: AbortSignal): Promise<Socket> {
   const { host, port } = endpoint
   const connecting = endpoint.connect?.(endpoint)
   // Close a connection that succeeds only after the abort. Connecting can hang, because a frozen program's port stops accepting once its
@@ -218,7 +226,7 @@ async function checkCommand(
   command: RunningCommand,
   givesUpMs: number,
   signal: AbortSignal
-): Promise<Unready | undefined> {
+): Promise<ReadinessFailure | undefined> {
   const killing = addAbortListener(signal, () => void command.kill())
   const exit = await command.exited
   killing[Symbol.dispose]()
@@ -228,12 +236,12 @@ async function checkCommand(
     : { words: `${what} failed with ${describeProcessExit(exit)}`, isSilent: exit.uptimeMs >= givesUpMs }
 }
 
-function portWords(endpoint: Checked): string {
-  const [name, port] = [endpoint.name, portInside(endpoint)]
-  return name === mainEndpoint ? `port ${port}` : `port ${port} (${name})`
+function formatPort(endpoint: CheckedEndpoint): string {
+  const [name, port] = [endpoint.name, innerPortOf(endpoint)]
+  return name === mainEndpointName ? `port ${port}` : `port ${port} (${name})`
 }
 
-function silence(words: string, cause: unknown): Unready {
-  if (!machineFaults.has(errorCodeOf(cause))) return { words, isSilent: true }
+function toNoResponseFailure(words: string, cause: unknown): ReadinessFailure {
+  if (!localErrorCodes.has(errorCodeOf(cause))) return { words, isSilent: true }
   throw new InstarError('ProcessNotStarted', `The peer cannot check the program: ${messageOf(cause)}.`, { cause })
 }

@@ -1,11 +1,11 @@
 import { isDeepStrictEqual } from 'node:util'
 
 /** The outcome of one query. */
-export type Answer =
+export type QueryOutcome =
   | { readonly value: unknown; readonly bytes: number }
   | { readonly error: string; readonly code: string }
 
-export interface Comparison {
+export interface QueryComparison {
   /** The number of plain values, such as strings and numbers, that were compared and are equal. */
   readonly values: number
   /** Describes the first difference. */
@@ -17,12 +17,12 @@ export interface Comparison {
  * @param control - a second result from before the upgrade. Parts that already differ between `before` and `control`, such as times, are
  *   ignored.
  */
-export function compare(before: unknown, control: unknown, after: unknown, path = ''): Comparison {
-  if (isContainer(before) && hasSameKeys(before, control)) {
-    if (!hasSameKeys(before, after)) return differs(path, before, after)
+export function compareQueryResults(before: unknown, control: unknown, after: unknown, path = ''): QueryComparison {
+  if (isObjectOrArray(before) && hasSameKeys(before, control)) {
+    if (!hasSameKeys(before, after)) return describeDifference(path, before, after)
     let values = 0
     for (const [key, value] of Object.entries(before)) {
-      const inner = compare(
+      const inner = compareQueryResults(
         value,
         control[key],
         after[key],
@@ -34,27 +34,28 @@ export function compare(before: unknown, control: unknown, after: unknown, path 
     return { values }
   }
   if (!isDeepStrictEqual(before, control)) return { values: 0 }
-  if (!isDeepStrictEqual(before, after)) return differs(path, before, after)
+  if (!isDeepStrictEqual(before, after)) return describeDifference(path, before, after)
   return { values: before === null || before === undefined ? 0 : 1 }
 }
 
-export function isContainer(value: unknown): value is Record<string, unknown> {
+export function isObjectOrArray(value: unknown): value is Record<string, unknown> {
   return typeof value === 'object' && value !== null && !ArrayBuffer.isView(value) && !(value instanceof Date)
 }
 
 /** Returns the beginning of a value as JSON, for a message. */
-export function excerptOf(value: unknown): string {
+export function formatJsonExcerpt(value: unknown): string {
   const text = JSON.stringify(value ?? null, (_, each: unknown) => (typeof each === 'bigint' ? String(each) : each))
   return text.length > 60 ? `${text.slice(0, 60)}…` : text
 }
 
 function hasSameKeys(container: object, other: unknown): other is Record<string, unknown> {
-  if (!isContainer(other) || Array.isArray(container) !== Array.isArray(other)) return false
+  if (!isObjectOrArray(other) || Array.isArray(container) !== Array.isArray(other)) return false
   const keys = Object.keys(container)
   return keys.length === Object.keys(other).length && keys.every(key => Object.hasOwn(other, key))
 }
 
-function differs(path: string, before: unknown, after: unknown): Comparison {
-  const words = (value: unknown): string => (Array.isArray(value) ? `a list of ${value.length}` : excerptOf(value))
-  return { values: 0, difference: `${path} was ${words(before)}, and is ${words(after)} after the rollback` }
+function describeDifference(path: string, before: unknown, after: unknown): QueryComparison {
+  const format = (value: unknown): string =>
+    Array.isArray(value) ? `a list of ${value.length}` : formatJsonExcerpt(value)
+  return { values: 0, difference: `${path} was ${format(before)}, and is ${format(after)} after the rollback` }
 }

@@ -9,46 +9,53 @@ import { randomBytes } from 'node:crypto'
 import { writeFile } from 'node:fs/promises'
 import type { Socket } from 'node:net'
 import { dirname, join } from 'node:path'
-import { databasesOf, messageOf, sizeWords, toClause, toDatabaseBinding, type ProgramPlan } from '@instar/core'
-import { freeBytes, noLinks, spareBytes } from '@instar/disk'
-import type { Namespaces, RunningCommand } from '@instar/sandbox'
+import {
+  formatSize,
+  listDatabaseVolumes,
+  messageOf,
+  stripFullStop,
+  toDatabaseBinding,
+  type ProgramPlan
+} from '@instar/core'
+import { computeDiskReserveBytes, measureFreeDiskBytes, symlinkSafeFs } from '@instar/disk'
+import type { RunningCommand, SharedNamespaces } from '@instar/sandbox'
 import type { ConfigValues } from '@instar/simulator-runtime'
-import { Databases, type OwnDatabase } from '../databases/databases.js'
-import { assertSucceeded, createPostgresql } from '../databases/postgresql.js'
+import { type OwnDatabase, ProgramDatabases } from '../databases/databases.js'
+import { assertDatabaseCommandSucceeded, createPostgresqlTools } from '../databases/postgresql.js'
 import { inheritedEnvironment } from '../launch/command-line.js'
 import type { ProgramJob } from '../launch/environment.js'
-import { untilExit, withinLimit } from '../launch/job.js'
-import { databaseServersOf } from '../network/database-watch.js'
+import { awaitCommandExit, withTransformTimeout } from '../launch/job.js'
+import { listDatabaseAddresses } from '../network/database-watch.js'
 import { loopback } from '../network/ports.js'
 import type { DatabaseCopy } from '../network/program-network.js'
 
-interface Copy extends DatabaseCopy {
-  readonly namespaces: Namespaces
+interface TemporaryServer extends DatabaseCopy {
+  readonly namespaces: SharedNamespaces
   server?: RunningCommand
 }
 
-/** The result of the query `describeServer` at the real database server. */
-interface RealServer extends Readonly<Record<'user' | 'database' | 'roles' | 'settings', string>> {
+/** The result of the query `describeServerQuery` at the real database server. */
+interface RealServerInfo extends Readonly<Record<'user' | 'database' | 'roles' | 'settings', string>> {
   readonly major: number
   readonly bytes: number
 }
 
 /** The copied files and databases of one rehearsal. `databaseCopies` starts empty, and only this module changes it. */
-export interface CopiedData {
+export interface RehearsalData {
   /** The state directory of the copy. */
   readonly stateDirectory: string
-  readonly databaseCopies: Copy[]
+  readonly databaseCopies: TemporaryServer[]
 }
 
 const serverPort = 5432
 /** The loopback port at which a program reaches a database copy, unless the real server has a loopback port to reuse. */
-const doorPortDefault = 25_432
+const forwardedPortDefault = 25_432
 /** The disk space of an empty PostgreSQL server with its write-ahead log. */
-const serverBytes = 200 * 1024 * 1024
+const emptyServerBytes = 200 * 1024 * 1024
 
 /** Returns why a rehearsal cannot copy the databases of these programs, or undefined if it can. The first program must be the new version. */
-export function obstacleToDatabases(programs: readonly ProgramPlan[], values: ConfigValues): string | undefined {
-  for (const [name, { kind }] of programs.flatMap(databasesOf)) {
+export function findDatabaseCopyBlocker(programs: readonly ProgramPlan[], values: ConfigValues): string | undefined {
+  for (const [name, { kind }] of programs.flatMap(listDatabaseVolumes)) {
     if (kind !== 'postgresql') return `the database ${name} is not PostgreSQL, so the peer cannot run a copy of it`
     if (toDatabaseBinding(values[`database.${name}`])?.isOwn !== true)
       return `the database ${name} is shared, and the peer copies only its own databases`
@@ -64,23 +71,23 @@ export function obstacleToDatabases(programs: readonly ProgramPlan[], values: Co
  * @returns how long the switch will take to save and check the databases, and any reason to skip the rehearsal
  * @throws InstarError DatabaseFailed if a real database cannot be saved
  */
-export async function copyDatabases(job: ProgramJob, data: CopiedData, obstacle?: string) {
+export async function copyDatabases(job: ProgramJob, data: RehearsalData, obstacle?: string) {
   await discardDatabaseCopies(data)
   let checkMs = 0
   const copy = async (database: OwnDatabase, dump: string): Promise<void> => {
     if (obstacle !== undefined) return
-    await withinLimit(job, async limited => {
+    await withTransformTimeout(job, async limited => {
       try {
         checkMs += await startCopy(limited, data, database, dump)
       } catch (thrown) {
         await discardDatabaseCopies(data)
         job.signal.throwIfAborted()
-        const why = limited.signal.aborted ? 'that took longer than transformMs' : toClause(messageOf(thrown))
+        const why = limited.signal.aborted ? 'that took longer than transformMs' : stripFullStop(messageOf(thrown))
         obstacle = `the database ${database.name} could not be copied into a temporary server: ${why}`
       }
     })
   }
-  const savingMs = job.databases === undefined ? 0 : await new Databases(job.databases, job).measure(copy)
+  const savingMs = job.databases === undefined ? 0 : await new ProgramDatabases(job.databases, job).measureSaveMs(copy)
   return { savingMs: savingMs + checkMs, obstacle }
 }
 
@@ -88,7 +95,7 @@ export async function copyDatabases(job: ProgramJob, data: CopiedData, obstacle?
  * Replaces the database copies, which a failed release may have changed, with fresh ones. If that is impossible, returns the reason to skip
  * the rehearsal.
  */
-export async function renewDatabaseCopies(job: ProgramJob, data: CopiedData): Promise<string | undefined> {
+export async function renewDatabaseCopies(job: ProgramJob, data: RehearsalData): Promise<string | undefined> {
   if (data.databaseCopies.length === 0) return undefined
   return (await discardDatabaseCopies(data)) ?? (await copyDatabases(job, data)).obstacle
 }
@@ -97,7 +104,7 @@ export async function renewDatabaseCopies(job: ProgramJob, data: CopiedData): Pr
  * Stops the temporary database servers of a rehearsal, and deletes their files. Returns any problem of a server that is not the release's
  * fault, such as a missing extension.
  */
-export async function discardDatabaseCopies(data: CopiedData): Promise<string | undefined> {
+export async function discardDatabaseCopies(data: RehearsalData): Promise<string | undefined> {
   let fault: string | undefined
   const copies = data.databaseCopies.splice(0)
   for (const { name, namespaces, server, connect } of copies) {
@@ -111,7 +118,7 @@ export async function discardDatabaseCopies(data: CopiedData): Promise<string | 
     if (/ERROR: +(extension "\S+" is not available|could not open extension control)/.test(exit?.lastStderr ?? ''))
       fault = `this machine lacks an extension that the new version creates in the database ${name}`
   }
-  if (copies.length > 0) await noLinks.remove(folderOf(data.stateDirectory))
+  if (copies.length > 0) await symlinkSafeFs.remove(serversFolderOf(data.stateDirectory))
   return fault
 }
 
@@ -119,34 +126,39 @@ export async function discardDatabaseCopies(data: CopiedData): Promise<string | 
  * Returns the folder of the temporary servers. It lies outside the copy's state directory, so that it does not count as disk space that the
  * upgrade needs.
  */
-function folderOf(stateDirectory: string): string {
+function serversFolderOf(stateDirectory: string): string {
   return `${stateDirectory}.databases`
 }
 
 /** Starts one temporary server, and restores the dump into it. Returns how many milliseconds the switch's schema check takes on that server. */
-async function startCopy(job: ProgramJob, data: CopiedData, database: OwnDatabase, dump: string) {
+async function startCopy(job: ProgramJob, data: RehearsalData, database: OwnDatabase, dump: string) {
   const { launcher, version, signal } = job
   const { stateDirectory, databaseCopies } = data
-  const described = await database.tools.query?.(describeServer, `${dump}.json`)
+  const described = await database.tools.query?.(describeServerQuery, `${dump}.json`)
   if (described === undefined) return 0
-  const real = JSON.parse(described) as RealServer
+  const real = JSON.parse(described) as RealServerInfo
   // Allow twice the size of the database, because a migration may rewrite all tables.
-  const needed = serverBytes + 2 * real.bytes + (await spareBytes(stateDirectory))
-  const free = await freeBytes(stateDirectory)
-  if (free < needed) throw new Error(`it needs ${sizeWords(needed)} of disk space, and ${sizeWords(free)} are free`)
+  const needed = emptyServerBytes + 2 * real.bytes + (await computeDiskReserveBytes(stateDirectory))
+  const free = await measureFreeDiskBytes(stateDirectory)
+  if (free < needed) throw new Error(`it needs ${formatSize(needed)} of disk space, and ${formatSize(free)} are free`)
 
   const namespaces = await launcher.openNamespaces({ roots: new Map(), isVolatile: true })
   const connect = (): Promise<Socket> => namespaces.connect(loopback, serverPort)
-  const cwd = join(folderOf(stateDirectory), database.name)
+  const cwd = join(serversFolderOf(stateDirectory), database.name)
   const { PATH = '' } = inheritedEnvironment()
   const env = { PATH, PGHOST: loopback, PGUSER: 'instar_rehearsal' }
   const reach = { write: [cwd], namespaces, isRehearsal: true, isUnprivileged: true }
   const startClient = (argv: readonly string[]) =>
     launcher.start({ argv, cwd, version, source: 'exec', env: { ...env, PGDATABASE: real.database }, reach })
-  const copy: Copy = { ...doorOf(job, database, real, databaseCopies), namespaces, connect, startClient }
+  const copy: TemporaryServer = {
+    ...chooseCopyAddress(job, database, real, databaseCopies),
+    namespaces,
+    connect,
+    startClient
+  }
   databaseCopies.push(copy)
   namespaces.write('hosts', `${loopback} localhost\n`)
-  await noLinks.makeFolder(cwd)
+  await symlinkSafeFs.makeFolder(cwd)
   for (const name of ['roles', 'settings'] as const) await writeFile(join(cwd, name), real[name])
 
   // Debian and Red Hat install the server's executables outside the PATH. Restoring the dump needs the pg_restore from the PATH, which may
@@ -162,13 +174,16 @@ async function startCopy(job: ProgramJob, data: CopiedData, database: OwnDatabas
       reach: { ...reach, write: [cwd, ...write] }
     })
   const run = async (argv: readonly string[], path = PATH): Promise<void> =>
-    assertSucceeded(await untilExit(await start(argv, path, dirname(dump)), signal))
-  await run(['sh', '-ec', createServer, 'sh', `${real.major}`], ofServer)
+    assertDatabaseCommandSucceeded(await awaitCommandExit(await start(argv, path, dirname(dump)), signal))
+  await run(['sh', '-ec', createServerScript, 'sh', `${real.major}`], ofServer)
   copy.server = await start(['postgres', '-D', 'data', ...serverOptions], ofServer)
-  await Promise.race([copy.server.exited.then(assertSucceeded), run(['sh', '-ec', createDatabase, 'sh', dump])])
-  const tools = createPostgresql(urlOf(real, serverPort), words => run(words))
+  await Promise.race([
+    copy.server.exited.then(assertDatabaseCommandSucceeded),
+    run(['sh', '-ec', createDatabaseScript, 'sh', dump])
+  ])
+  const tools = createPostgresqlTools(urlOf(real, serverPort), words => run(words))
   await tools.restore(dump).catch((cause: unknown) => {
-    throw new Error(`${toClause(messageOf(cause))}; a rollback may fail in the same way`, { cause })
+    throw new Error(`${stripFullStop(messageOf(cause))}; a rollback may fail in the same way`, { cause })
   })
   // Without planner statistics, the migration would be slower than on the real server.
   await tools.query('analyze', `${dump}.analyzed`)
@@ -181,9 +196,14 @@ async function startCopy(job: ProgramJob, data: CopiedData, database: OwnDatabas
  * Chooses the port and the URL of a database copy. If the real server is on loopback, the copy gets the same port, because the program's
  * own settings may name it.
  */
-function doorOf({ values }: ProgramJob, { name, address }: OwnDatabase, real: RealServer, others: readonly Copy[]) {
-  const [server] = databaseServersOf({ volumes: { [name]: { kind: 'postgresql' } } }, values)
-  let port = server?.host === loopback || server?.host === 'localhost' ? server.port : doorPortDefault
+function chooseCopyAddress(
+  { values }: ProgramJob,
+  { name, address }: OwnDatabase,
+  real: RealServerInfo,
+  others: readonly TemporaryServer[]
+) {
+  const [server] = listDatabaseAddresses({ volumes: { [name]: { kind: 'postgresql' } } }, values)
+  let port = server?.host === loopback || server?.host === 'localhost' ? server.port : forwardedPortDefault
   while (others.some(each => each.port === port)) port++
   const url = urlOf(real, port, `:${randomBytes(12).toString('hex')}`).replace(/^\w+/, address.replace(/:.*/, ''))
   // Drop the real URL's parameters, which may name sockets and certificates. A URL that had a query string keeps one, because a program may
@@ -191,11 +211,11 @@ function doorOf({ values }: ProgramJob, { name, address }: OwnDatabase, real: Re
   return { name, port, binding: `own:${url}${address.includes('?') ? '?sslmode=disable' : ''}` }
 }
 
-function urlOf({ user, database }: RealServer, port: number, secret = ''): string {
+function urlOf({ user, database }: RealServerInfo, port: number, secret = ''): string {
   return `postgresql://${encodeURIComponent(user)}${secret}@${loopback}:${port}/${encodeURIComponent(database)}`
 }
 
-const createServer = `postgres --version 2> /dev/null | grep -Eq "[)] $1[^0-9]" ||
+const createServerScript = `postgres --version 2> /dev/null | grep -Eq "[)] $1[^0-9]" ||
   { echo "error: the server of PostgreSQL $1 is missing, so install it on this machine" >&2; exit 1; }
 initdb --pgdata=data --username="$PGUSER" --auth=trust --encoding=UTF8 --no-locale --no-sync
 cat settings >> data/postgresql.conf`
@@ -214,7 +234,7 @@ const serverOptions = [
  * A shell script that creates the roles and the empty database. With an empty `--use-list`, pg_restore creates only the database, with its
  * owner, locale and settings.
  */
-const createDatabase = `until psql --no-psqlrc --dbname=template1 -c '' 2> /dev/null; do sleep 0.05; done
+const createDatabaseScript = `until psql --no-psqlrc --dbname=template1 -c '' 2> /dev/null; do sleep 0.05; done
 psql --no-psqlrc --dbname=template1 --set=ON_ERROR_STOP=1 --file=roles
 pg_restore --dbname=template1 --create --clean --if-exists --no-tablespaces --exit-on-error --use-list=/dev/null "$1"`
 
@@ -223,7 +243,7 @@ pg_restore --dbname=template1 --create --clean --if-exists --no-tablespaces --ex
  * reveal themselves through their own settings. The copy preloads those that the database uses, and also timescaledb and pg_cron, which a
  * migration could not create otherwise.
  */
-const describeServer = String.raw`select json_build_object(
+const describeServerQuery = String.raw`select json_build_object(
   'user', session_user, 'database', current_database(), 'bytes', pg_database_size(current_database()),
   'major', current_setting('server_version_num')::int / 10000,
   'roles', array_to_string(array(

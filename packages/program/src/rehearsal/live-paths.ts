@@ -7,35 +7,38 @@ import { join } from 'node:path'
 import { messageOf, type ProgramPlan } from '@instar/core'
 import { findIsolationFailure, systemPath } from '@instar/sandbox'
 import type { ProgramJob } from '../launch/environment.js'
-import { untilExit } from '../launch/job.js'
-import { ownMountsOf } from '../launch/own-settings.js'
+import { awaitCommandExit } from '../launch/job.js'
+import { listOperatorMounts } from '../launch/own-settings.js'
 
 /** How likely it is that a release failed in a rehearsal because it needs one of the machine's sockets or named pipes. */
-export type SocketNeed = 'likely' | 'possible' | 'none'
+export type SocketNeedEstimate = 'likely' | 'possible' | 'none'
 
 /** The search for sockets ends after this many entries of one folder and its subfolders. */
 const searchedEntriesMax = 10_000
-const aboutSockets = /connection refused|ECONNREFUSED|ENXIO|no such device or address|\b(socket|sock|fifo)\b/i
+const socketErrorPattern = /connection refused|ECONNREFUSED|ENXIO|no such device or address|\b(socket|sock|fifo)\b/i
 
 /** Lists the real paths that a rehearsal of these programs shares with live processes. */
-export function listLivePaths({ launcher, volumes, values }: ProgramJob, programs: readonly ProgramPlan[]): string[] {
+export function listSharedLivePaths(
+  { launcher, volumes, values }: ProgramJob,
+  programs: readonly ProgramPlan[]
+): string[] {
   const kept = programs.flatMap(
-    each => volumes?.mountsOf(each).filter(({ name }) => !volumes.rolledBack(each).includes(name)) ?? []
+    each => volumes?.mountsOf(each).filter(({ name }) => !volumes.listRolledBackVolumes(each).includes(name)) ?? []
   )
-  const mounted = ownMountsOf(values).map(each => each.from)
+  const mounted = listOperatorMounts(values).map(each => each.from)
   const paths = [...kept.map(each => each.path), ...mounted, ...(launcher.sandbox?.granted ?? [])]
   return [...new Set(paths.filter(each => existsSync(each)).map(each => realpathSync.native(each)))]
 }
 
 /** Starts a test sandbox that mounts these live paths. If it cannot isolate them, returns the reason to skip the rehearsal. */
-export async function findObstacleToIsolation(job: ProgramJob, live: readonly string[]): Promise<string | undefined> {
+export async function findIsolationBlocker(job: ProgramJob, live: readonly string[]): Promise<string | undefined> {
   if (live.length === 0) return undefined
   const { launcher, version, signal } = job
   const reach = { isRehearsal: true, live, read: live.map(path => ({ from: path, to: path })) }
   // Only a failure of the isolation matters here. The rehearsal's own commands will report all other errors.
   const error = await launcher
     .start({ argv: ['true'], env: { PATH: systemPath() }, reach, version, source: 'check' })
-    .then(async command => (await untilExit(command, signal)).lastStderr, messageOf)
+    .then(async command => (await awaitCommandExit(command, signal)).lastStderr, messageOf)
   return findIsolationFailure(error)
 }
 
@@ -47,9 +50,9 @@ export async function estimateSocketNeed(
   live: readonly string[],
   failure: { readonly message: string; readonly isTimeout: boolean },
   entriesMax = searchedEntriesMax
-): Promise<SocketNeed> {
+): Promise<SocketNeedEstimate> {
   const results = await Promise.all(live.map(path => searchSockets(path, entriesMax)))
-  const isNamed = aboutSockets.test(failure.message)
+  const isNamed = socketErrorPattern.test(failure.message)
   if (results.includes('found')) return isNamed ? 'likely' : 'possible'
   return results.includes('unknown') && (isNamed || failure.isTimeout) ? 'possible' : 'none'
 }

@@ -1,7 +1,7 @@
 import type { RunningCommand } from '@instar/sandbox'
-import type { Environment } from '../launch/environment.js'
+import type { ProgramEnvironment } from '../launch/environment.js'
 
-type Launcher = Environment['launcher']
+type Launcher = ProgramEnvironment['launcher']
 
 /**
  * The launcher for all commands on a rehearsal's copy, which can suppress their output. A program can store replayed credentials in the

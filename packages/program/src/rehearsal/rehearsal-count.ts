@@ -2,41 +2,46 @@
 // Database servers are queried while the release still runs. The files are counted after it has stopped.
 
 import { setTimeout as delay } from 'node:timers/promises'
-import { durationWords, isDeclaredLoss, type CountOrder, type DataCount } from '@instar/core'
-import { canLoseData, findAbandonedDatabases, listCountedParts, type CountedUpgrade } from '../count/counted-parts.js'
+import { formatDuration, isDeclaredLoss, type DataCount, type DataCountRequest } from '@instar/core'
+import {
+  findAbandonedDatabases,
+  isLargeEnoughForLoss,
+  listCountedParts,
+  type CountedUpgrade
+} from '../count/counted-parts.js'
 import { takeFileInventory } from '../count/file-inventory.js'
 import { compareInventories } from '../count/find-losses.js'
-import type { Inventory } from '../count/inventory.js'
+import type { DataInventory } from '../count/inventory.js'
 import { listCrashGaps, takeServerInventory, type ServerInventory } from '../count/server-inventory.js'
 import type { ProgramRunner } from '../processes/program-runner.js'
-import { isMigrating } from '../supervisor/queries.js'
-import { jobOf, whyUnsettled } from '../switch/switch-steps.js'
-import type { OnCopy } from './rehearsal-copy.js'
+import { isInFirstStart } from '../supervisor/queries.js'
+import { createVersionJob, runSettledCheck } from '../switch/switch-steps.js'
+import type { RehearsalContext } from './rehearsal-copy.js'
 
 /** How long a release gets to pass its `settled` check. The old release gets less time, because it has just passed the check on the real data. */
 const settleMsMax = { old: 10_000, next: 60_000 }
 const settledEveryMs = 250
 /** How long the count waits for a release without a `settled` check. Some programs open their port first, and migrate right afterwards. */
-const uncheckedMs = 1000
+const settleDelayMs = 1000
 /**
  * How long the count waits for a first start to end. Without a health check, a first start lasts for the whole start timeout, which would
  * delay a good release too much.
  */
-const firstStartMs = 2000
+const firstStartWaitMs = 2000
 const earlyGap = 'later changes in the first start were not counted, because a service has no health check'
-const serversMsMax = 60_000
-const abandonedMax = 100
+const serverCountMsMax = 60_000
+const abandonedDatabasesMax = 100
 
 /** Whether the count is enabled, and the rehearsal's copy has data that a release could lose. */
-export async function isWorthCounting(init: OnCopy): Promise<boolean> {
+export async function shouldCountData(init: RehearsalContext): Promise<boolean> {
   if (init.counts === undefined) return false
   const { parts } = await listCountedParts(toCountedUpgrade(init), 'before')
-  const answers = await Promise.all(parts.map(each => canLoseData(each).catch(() => true)))
-  return init.databaseCopies.length > 0 || answers.includes(true)
+  const results = await Promise.all(parts.map(each => isLargeEnoughForLoss(each).catch(() => true)))
+  return init.databaseCopies.length > 0 || results.includes(true)
 }
 
 /** Waits until the old release has finished its startup work, and then counts the rows in its database servers. */
-export async function observeOld(init: OnCopy, runner: ProgramRunner): Promise<ServerInventory> {
+export async function countOldReleaseRows(init: RehearsalContext, runner: ProgramRunner): Promise<ServerInventory> {
   init.onProgress({ stage: 'counting the data' })
   await awaitSettled(runner, settleMsMax.old, init.signal)
   return countAtServers(init, runner)
@@ -46,28 +51,28 @@ export async function observeOld(init: OnCopy, runner: ProgramRunner): Promise<S
  * Waits until the new release has finished its migrations, and then counts the rows in its database servers. `isEarly` means that a process
  * was still in its first start.
  */
-export async function observeNext(
-  init: OnCopy,
+export async function countNewReleaseRows(
+  init: RehearsalContext,
   runner: ProgramRunner
 ): Promise<ServerInventory & { isEarly?: boolean }> {
   const [{ signal, overlays }, processes] = [init, runner.started?.processes]
   init.onProgress({ stage: 'counting the data' })
-  const late = AbortSignal.timeout(overlays === undefined ? init.plan.limits.transformMs : firstStartMs)
+  const late = AbortSignal.timeout(overlays === undefined ? init.plan.limits.transformMs : firstStartWaitMs)
   // A crash is ignored here, because the trial evaluates crashes.
   await processes?.awaitMigrations(AbortSignal.any([signal, late])).catch(() => signal.throwIfAborted())
   if (await awaitSettled(runner, settleMsMax.next, signal))
     return {
-      isEarly: late.aborted && processes?.state.processes.some(isMigrating) === true,
+      isEarly: late.aborted && processes?.state.processes.some(isInFirstStart) === true,
       ...(await countAtServers(init, runner))
     }
   // Do not count a release that has not settled, because an unfinished migration can look like data loss.
-  const cause = `the new release did not pass its \`settled\` check within ${durationWords(settleMsMax.next)}`
+  const cause = `the new release did not pass its \`settled\` check within ${formatDuration(settleMsMax.next)}`
   return { databases: [], gaps: [{ name: '', cause }] }
 }
 
-async function countAtServers({ signal }: OnCopy, runner: ProgramRunner): Promise<ServerInventory> {
+async function countAtServers({ signal }: RehearsalContext, runner: ProgramRunner): Promise<ServerInventory> {
   const late = new AbortController()
-  const timer = setTimeout(() => late.abort(), serversMsMax)
+  const timer = setTimeout(() => late.abort(), serverCountMsMax)
   const observed = await takeServerInventory(runner, AbortSignal.any([signal, late.signal]))
   clearTimeout(timer)
   signal.throwIfAborted()
@@ -79,7 +84,11 @@ async function countAtServers({ signal }: OnCopy, runner: ProgramRunner): Promis
  *
  * @param old absent if the old release has not run on this copy
  */
-export async function beginCount(init: OnCopy, order: CountOrder, old: ServerInventory | undefined) {
+export async function beginDataCount(
+  init: RehearsalContext,
+  order: DataCountRequest,
+  old: ServerInventory | undefined
+) {
   const before = await takeInventory(init, 'before', old)
   return async (next: ServerInventory): Promise<DataCount> => {
     const cause = 'the running release has not run on the copy'
@@ -96,8 +105,8 @@ export async function beginCount(init: OnCopy, order: CountOrder, old: ServerInv
  * Completes a count with the databases in the old image's files that a new image or mount hides. This needs no running program, so even a
  * skipped rehearsal finds them.
  */
-export async function completeCount(
-  init: OnCopy,
+export async function completeDataCount(
+  init: RehearsalContext,
   {
     count,
     skipped,
@@ -110,7 +119,7 @@ export async function completeCount(
   // List undeclared losses first, so that the limit cuts off the declared ones.
   const losses = [false, true]
     .flatMap(side => all.filter(each => isDeclaredLoss(declared, each.name) === side))
-    .slice(0, abandonedMax)
+    .slice(0, abandonedDatabasesMax)
   if (skipped !== undefined) return losses.length === 0 ? undefined : { counted: {}, gaps, losses }
   const rest = count ?? (await listOnlyGaps(upgrade, init.counts))
   return {
@@ -121,22 +130,26 @@ export async function completeCount(
 }
 
 /** Whether a count shows an undeclared data loss that might not occur in a second run of the migration. */
-export function hasDoubtfulLoss(count: DataCount | undefined, order: CountOrder | undefined): boolean {
+export function hasUnconfirmedDataLoss(count: DataCount | undefined, order: DataCountRequest | undefined): boolean {
   const declared = order?.declared ?? []
   return count?.losses.some(each => each.kind !== 'database' && !isDeclaredLoss(declared, each.name)) === true
 }
 
 /** Whether a count shows an undeclared data loss, but was taken during a first start. An unfinished migration can look like data loss. */
-export function hasEarlyLoss(count: DataCount | undefined, order: CountOrder | undefined): boolean {
-  return count?.gaps.includes(earlyGap) === true && hasDoubtfulLoss(count, order)
+export function hasLossDuringFirstStart(count: DataCount | undefined, order: DataCountRequest | undefined): boolean {
+  return count?.gaps.includes(earlyGap) === true && hasUnconfirmedDataLoss(count, order)
 }
 
-async function listOnlyGaps(upgrade: CountedUpgrade, order: CountOrder): Promise<DataCount> {
-  const empty: Inventory = { databases: [], folders: new Map(), gaps: [] }
+async function listOnlyGaps(upgrade: CountedUpgrade, order: DataCountRequest): Promise<DataCount> {
+  const empty: DataInventory = { databases: [], folders: new Map(), gaps: [] }
   return compareInventories({ ...empty, gaps: (await listCountedParts(upgrade, 'before')).gaps }, empty, order)
 }
 
-async function takeInventory(init: OnCopy, moment: 'before' | 'after', observed?: ServerInventory): Promise<Inventory> {
+async function takeInventory(
+  init: RehearsalContext,
+  moment: 'before' | 'after',
+  observed?: ServerInventory
+): Promise<DataInventory> {
   const { launcher, signal, plan } = init
   init.onProgress({ stage: 'counting the data' })
   const { parts, gaps } = await listCountedParts(toCountedUpgrade(init), moment)
@@ -150,17 +163,17 @@ async function takeInventory(init: OnCopy, moment: 'before' | 'after', observed?
 
 /** Waits until the program's `settled` check passes. Returns false if the program exits first, or after `limitMs`. */
 async function awaitSettled(runner: ProgramRunner, limitMs: number, signal: AbortSignal): Promise<boolean> {
-  if (runner.started?.job.program.settled === undefined) return delay(uncheckedMs, true, { signal })
+  if (runner.started?.job.program.settled === undefined) return delay(settleDelayMs, true, { signal })
   const endMs = performance.now() + limitMs
-  while ((await whyUnsettled(runner)) !== undefined) {
+  while ((await runSettledCheck(runner)) !== undefined) {
     if (runner.running === undefined || performance.now() > endMs) return false
     await delay(settledEveryMs, undefined, { signal })
   }
   return true
 }
 
-function toCountedUpgrade(init: OnCopy): CountedUpgrade {
+function toCountedUpgrade(init: RehearsalContext): CountedUpgrade {
   const { stateDirectory, overlays, serving, plan } = init
-  const { volumes, folderOf, program: next } = jobOf(init, plan.object)
-  return { stateDirectory, overlays, volumes, folderOf, next, old: jobOf(init, serving.plan.object).program }
+  const { volumes, folderOf, program: next } = createVersionJob(init, plan.object)
+  return { stateDirectory, overlays, volumes, folderOf, next, old: createVersionJob(init, serving.plan.object).program }
 }

@@ -4,23 +4,23 @@ import { randomUUID } from 'node:crypto'
 import { existsSync } from 'node:fs'
 import { mkdir, rename, writeFile } from 'node:fs/promises'
 import { dirname, join } from 'node:path'
-import { invariant, mainEndpoint, rehearsalCommandOf, type ProgramPlan } from '@instar/core'
-import type { Command } from '@instar/sandbox'
-import { runAfterRestore } from '../databases/databases.js'
+import { invariant, mainEndpointName, rehearsalCommandOf, type ProgramPlan } from '@instar/core'
+import type { LaunchCommand } from '@instar/sandbox'
+import { runAfterRestoreCommand } from '../databases/databases.js'
 import { dataFolderOf } from '../files/binding.js'
 import { FolderVolumes, type VolumeMount } from '../files/folder-volumes.js'
-import type { Environment, ProgramJob } from '../launch/environment.js'
-import { withinLimit } from '../launch/job.js'
-import { membersFileName, type MemberList, type MemberSource } from '../network/member-view.js'
-import { loopback, portInside } from '../network/ports.js'
+import type { ProgramEnvironment, ProgramJob } from '../launch/environment.js'
+import { withTransformTimeout } from '../launch/job.js'
+import { membersFileName, type MemberSource, type ProgramMemberList } from '../network/member-view.js'
+import { innerPortOf, loopback } from '../network/ports.js'
 
-type Copy = Pick<Environment, 'stateDirectory' | 'overlays' | 'databaseCopies'>
+type CopyFields = Pick<ProgramEnvironment, 'stateDirectory' | 'overlays' | 'databaseCopies'>
 
 /**
  * Returns the environment for running a program on a copy of the live data. It picks each shared field of `live` explicitly, so that a
  * field added later cannot leak in.
  */
-export function createRehearsalEnvironment(live: Environment, copy: Copy): Environment {
+export function createRehearsalEnvironment(live: ProgramEnvironment, copy: CopyFields): ProgramEnvironment {
   const { folderOf, containers, history, declaredNames, members } = live
   const { stateDirectory, overlays, databaseCopies } = copy
   let isEntered = false
@@ -43,8 +43,8 @@ export function createRehearsalEnvironment(live: Environment, copy: Copy): Envir
     // Only the main endpoint is published, on any free port, so that the host process can send queries to it.
     publish: endpoints =>
       endpoints
-        .filter(each => each.name === mainEndpoint)
-        .map(each => ({ ...each, port: 0, inside: { host: loopback, port: portInside(each) } })),
+        .filter(each => each.name === mainEndpointName)
+        .map(each => ({ ...each, port: 0, inside: { host: loopback, port: innerPortOf(each) } })),
     bindDatabases: () => Object.fromEntries(databaseCopies.map(each => [`database.${each.name}`, each.binding])),
     listMembers: async job => members && listOnlySelf(members, job),
     chooseCommand: ({ program, process }) => {
@@ -54,7 +54,7 @@ export function createRehearsalEnvironment(live: Environment, copy: Copy): Envir
     },
     // The copy is treated like restored data, so the program's `afterRestore` command runs on it once.
     onEnter: async job => {
-      if (!isEntered) await withinLimit(job, runAfterRestore)
+      if (!isEntered) await withTransformTimeout(job, runAfterRestoreCommand)
       isEntered = true
     },
     onFailed: output => live.onFailed?.({ ...output, rehearsal: true })
@@ -77,12 +77,12 @@ class VolumeCopies extends FolderVolumes {
   }
 
   /** Does nothing, because the copy of a volume must never be bound to an operator's folder. */
-  protected override settle(): Promise<void> {
+  protected override applyBinding(): Promise<void> {
     return Promise.resolve()
   }
 }
 
-function isolateLauncher(launcher: Environment['launcher']): Environment['launcher'] {
+function isolateLauncher(launcher: ProgramEnvironment['launcher']): ProgramEnvironment['launcher'] {
   invariant(launcher.sandbox !== undefined, 'a program is rehearsed only in a sandbox')
   return {
     sandbox: launcher.sandbox,
@@ -96,7 +96,7 @@ function isolateLauncher(launcher: Environment['launcher']): Environment['launch
   }
 }
 
-function isolateCommand({ reach, env, source, ...command }: Command): Command {
+function isolateCommand({ reach, env, source, ...command }: LaunchCommand): LaunchCommand {
   const container = reach?.container && { ...reach.container, devices: undefined }
   return {
     ...command,
@@ -109,9 +109,9 @@ function isolateCommand({ reach, env, source, ...command }: Command): Command {
 }
 
 /** Returns a member list in which the program is the only member. Its addresses lead directly to its own ports. */
-async function listOnlySelf(members: MemberSource, job: ProgramJob): Promise<MemberList> {
+async function listOnlySelf(members: MemberSource, job: ProgramJob): Promise<ProgramMemberList> {
   const folder = join(dirname(job.stateDirectory), 'members')
-  const ports = new Map((await job.endpoints()).map(each => [each.name, portInside(each)]))
+  const ports = new Map((await job.endpoints()).map(each => [each.name, innerPortOf(each)]))
   const list = members.listAlone(job.version, name => `${loopback}:${ports.get(name)}`)
   await mkdir(folder, { recursive: true })
   // Replace the file atomically, because another process of the program may be reading it.

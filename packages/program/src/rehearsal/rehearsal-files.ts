@@ -3,21 +3,27 @@
 
 import { existsSync, statSync } from 'node:fs'
 import { join } from 'node:path'
-import { programsOfPlan } from '@instar/core'
-import { noLinks, sizeOfFolder } from '@instar/disk'
-import type { Served, StateRehearsal } from '@instar/driver'
+import { listPlanPrograms } from '@instar/core'
+import { measureFolderBytes, symlinkSafeFs } from '@instar/disk'
+import type { ServedPlan, StateRehearsalRequest } from '@instar/driver'
 import type { RootLayers } from '@instar/sandbox'
 import { dataFolderOf } from '../files/binding.js'
-import { DirectoryCopy, type CopiedRounds } from '../files/copy-directory.js'
-import { isLarge, makeUpperFolder, prepareSnapshot, sizeOfData, unfinishedFilesOf } from '../files/data-folder.js'
+import { DirectoryCopy, type DirectoryCopyResult } from '../files/copy-directory.js'
+import {
+  createOverlayUpperFolder,
+  isDataFolderLarge,
+  measureDataFolderBytes,
+  pendingSnapshotPathOf,
+  prepareSnapshot
+} from '../files/data-folder.js'
 import { listReservedNames, setOccupant } from '../files/directories.js'
-import type { Environment } from '../launch/environment.js'
+import type { ProgramEnvironment } from '../launch/environment.js'
 import { listPartDirectories } from '../launch/job.js'
 import type { ProgramRunner, RunningProgram } from '../processes/program-runner.js'
 
-interface Rehearsed extends Pick<StateRehearsal, 'plan' | 'onProgress'> {
+interface CopyFilesInit extends Pick<StateRehearsalRequest, 'plan' | 'onProgress'> {
   readonly runner: ProgramRunner
-  readonly serving: Served
+  readonly serving: ServedPlan
   /** The directory of the copy. */
   readonly stateDirectory: string
   /** Receives the overlays that the copy uses. If it is undefined, all folders are copied. */
@@ -28,30 +34,30 @@ interface Rehearsed extends Pick<StateRehearsal, 'plan' | 'onProgress'> {
 const suspendMsMax = 10_000
 
 /** Copies the files in rounds. The last round suspends the program, so that the copy is as consistent as the files after a crash. */
-export async function copyFiles(init: Rehearsed, { processes }: RunningProgram, signal: AbortSignal) {
+export async function copyFilesForRehearsal(init: CopyFilesInit, { processes }: RunningProgram, signal: AbortSignal) {
   const { runner, plan, serving, stateDirectory, overlays } = init
   const { volumes, launcher, stateDirectory: real } = runner.environment
-  const programs = [plan, serving.plan].flatMap(programsOfPlan)
+  const programs = [plan, serving.plan].flatMap(listPlanPrograms)
   const folders = [...((await volumes?.beginCopy(programs)) ?? []), { name: 'data', real, copy: stateDirectory }]
   const overlay = async (name: string, lower: string, directory: string, from: string): Promise<void> => {
     overlays?.set(name, { image: lower, directory, isOfData: true })
-    await makeUpperFolder(directory, from)
+    await createOverlayUpperFolder(directory, from)
   }
   overlays?.clear()
   // A volume that only the operator has marked as kept gets an overlay, because the program's authors expect it to be writable.
-  for (const { name, path } of overlays ? programs.flatMap(each => volumes?.markedKept(each) ?? []) : [])
+  for (const { name, path } of overlays ? programs.flatMap(each => volumes?.listKeptByOperator(each) ?? []) : [])
     await overlay(name, path, join(stateDirectory, 'kept', name), path)
   const onProgress = (done: number): void => init.onProgress({ stage: 'copying', done })
-  const rounds = new Map<string, (isSuspended: boolean) => Promise<CopiedRounds>>()
+  const rounds = new Map<string, (isSuspended: boolean) => Promise<DirectoryCopyResult>>()
   for (const { name, real: directory, copy } of folders) {
     const [from, to] = [dataFolderOf(directory), dataFolderOf(copy)]
-    if (overlays !== undefined && (await isLarge(directory))) {
-      await overlay(name, unfinishedFilesOf(directory), copy, from)
+    if (overlays !== undefined && (await isDataFolderLarge(directory))) {
+      await overlay(name, pendingSnapshotPathOf(directory), copy, from)
       const how = { onProgress, openFiles: () => launcher.openFiles(), isDurable: false }
       rounds.set(name, isSuspended => prepareSnapshot(directory, true, signal, { ...how, isSuspended }))
       continue
     }
-    await noLinks.makeFolder(to)
+    await symlinkSafeFs.makeFolder(to)
     const reserved = listReservedNames(directory)
     const plain = new DirectoryCopy({ from, to, reserved, signal, isLive: true, leavesRoom: true, onProgress })
     rounds.set(name, isSuspended => (isSuspended ? plain.finish() : plain.catchUp()))
@@ -77,17 +83,17 @@ export async function copyFiles(init: Rehearsed, { processes }: RunningProgram, 
 }
 
 /** Returns the total size in bytes of a copy's data folder and volumes (R26). */
-export async function sizeOfCopiedData(copy: Environment): Promise<number> {
+export async function sizeOfCopiedData(copy: ProgramEnvironment): Promise<number> {
   let bytes = 0
-  for (const each of listPartDirectories(copy)) bytes += await sizeOfData(each)
+  for (const each of listPartDirectories(copy)) bytes += await measureDataFolderBytes(each)
   return bytes
 }
 
 /** Returns the bytes that a copy and its snapshots use on the disk of the data folder. The core checks the free space of that disk. */
-export async function sizeOfCopyOnDisk(copy: Environment): Promise<number> {
+export async function sizeOfCopyOnDisk(copy: ProgramEnvironment): Promise<number> {
   const { dev } = statSync(copy.stateDirectory)
   let bytes = 0
   for (const each of listPartDirectories(copy))
-    if (existsSync(each) && statSync(each).dev === dev) bytes += await sizeOfFolder(each)
+    if (existsSync(each) && statSync(each).dev === dev) bytes += await measureFolderBytes(each)
   return bytes
 }

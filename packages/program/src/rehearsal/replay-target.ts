@@ -2,24 +2,24 @@
 
 import { createConnection } from 'node:net'
 import { InstarError, invariant, messageOf, type HostPlan } from '@instar/core'
-import type { Visited, ReplayTarget, SampledRead } from '@instar/driver'
-import type { Namespaces } from '@instar/sandbox'
+import type { IsolatedHost, ReplayTarget, SampledRead } from '@instar/driver'
+import type { SharedNamespaces } from '@instar/sandbox'
 import { loopback } from '../network/ports.js'
-import { listenInside } from '../network/relays.js'
-import { withPort, type ProgramRunner } from '../processes/program-runner.js'
+import { forwardFromNamespace } from '../network/relays.js'
+import { withProgramPort, type ProgramRunner } from '../processes/program-runner.js'
 import type { MutingLauncher } from './muting-launcher.js'
 
 /** Loads the code of a plan in an isolated host process, runs `work`, and stops that process. `isMuted` suppresses its output and its errors. */
-export type Visit = <T>(
+export type WithIsolatedHost = <T>(
   plan: HostPlan,
   signal: AbortSignal,
-  work: (code: Visited) => T | Promise<T>,
+  work: (code: IsolatedHost) => T | Promise<T>,
   isMuted?: boolean,
-  network?: Namespaces
+  network?: SharedNamespaces
 ) => Promise<T>
 
-interface Replaying {
-  readonly visit: Visit
+interface ReplayTargetInit {
+  readonly visit: WithIsolatedHost
   readonly launcher: MutingLauncher
   readonly signal: AbortSignal
 }
@@ -28,8 +28,8 @@ interface Replaying {
  * Gives `work` a target for sending reads to the started program, and to its translators if a read needs them. Their output is muted,
  * because it could contain replayed credentials.
  */
-export async function withTarget<T>(
-  { visit, signal, launcher }: Replaying,
+export async function withReplayTarget<T>(
+  { visit, signal, launcher }: ReplayTargetInit,
   { started }: ProgramRunner,
   plan: HostPlan,
   reads: readonly SampledRead[],
@@ -46,7 +46,13 @@ export async function withTarget<T>(
   if (!needsHost) return work({ connect })
   let working: Promise<T> | undefined
   const visiting = withNetworkTo(launcher, started.port, network =>
-    visit(withPort(plan, started), signal, host => (working = work({ connect, host })), reads.length > 0, network)
+    visit(
+      withProgramPort(plan, started),
+      signal,
+      host => (working = work({ connect, host })),
+      reads.length > 0,
+      network
+    )
   )
   // If a read has crashed the host process, its error quotes the muted output. Return the result of `work` instead, which shows the missing
   // responses.
@@ -57,7 +63,7 @@ export async function withTarget<T>(
 async function withNetworkTo<T>(
   launcher: MutingLauncher,
   port: number | undefined,
-  work: (network: Namespaces) => Promise<T>
+  work: (network: SharedNamespaces) => Promise<T>
 ): Promise<T> {
   const fail = (cause: unknown): never => {
     throw new InstarError('ProcessNotStarted', `The translators get no private network: ${messageOf(cause)}.`, {
@@ -69,8 +75,8 @@ async function withNetworkTo<T>(
     network.write('hosts', `${loopback} localhost\n`)
     if (port === undefined) return await work(network)
     const address = { host: loopback, port }
-    const door = await listenInside(network, address, async () => createConnection(address)).catch(fail)
-    return await work(network).finally(() => door.close())
+    const forwarder = await forwardFromNamespace(network, address, async () => createConnection(address)).catch(fail)
+    return await work(network).finally(() => forwarder.close())
   } finally {
     await network.close()
   }

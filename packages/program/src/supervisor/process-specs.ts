@@ -5,20 +5,20 @@
 // until they listen on a port.
 
 import {
+  defaultReadyTimeoutMs,
   endpointsOf,
   hasContainers,
-  hasOwnCheck,
-  isDirect,
-  listensAt,
-  processesOf,
-  readyMsDefault,
-  withDependencies,
+  hasCustomReadyCheck,
+  isDirectEndpoint,
+  listensAtEndpoint,
+  listInStartOrder,
+  listProgramProcesses,
   type ProcessPlan,
   type ProgramPlan
 } from '@instar/core'
 
 /** What the peer observed of a process in an earlier run, such as which ports it opened. */
-export interface Observation {
+export interface ProcessObservation {
   /** Whether the process had the same files, command and environment as now. */
   readonly isSame: boolean
   readonly listens: boolean
@@ -27,14 +27,14 @@ export interface Observation {
 }
 
 /** The inputs from which the start rules of a program's processes are derived. */
-export interface StartFacts {
+export interface ProcessSpecsInit {
   readonly program: ProgramPlan
   /** Set if this start is part of an upgrade, so that the data comes from another version. Such a start may migrate the data. */
   readonly upgrade?: 'withSnapshot' | 'withoutSnapshot' | undefined
   /** Returns the observation of a process under the version that last ran on the data. */
-  readonly previous: (process: ProcessPlan) => Observation | undefined
+  readonly previous: (process: ProcessPlan) => ProcessObservation | undefined
   /** Returns the observation of a process from an earlier run of this same version. */
-  readonly own: (process: ProcessPlan) => Observation | undefined
+  readonly own: (process: ProcessPlan) => ProcessObservation | undefined
 }
 
 /**
@@ -45,7 +45,7 @@ export interface StartFacts {
  * - `listening`: the process opens any port.
  * - `surviving`: the process runs for a moment.
  */
-type ReadySign = 'available' | 'listening' | 'surviving'
+type ReadyCondition = 'available' | 'listening' | 'surviving'
 
 /** The rules for one start of a process. All lists contain names of processes or endpoints. */
 export interface ProcessSpec {
@@ -58,7 +58,7 @@ export interface ProcessSpec {
   readonly retriesFor: readonly string[]
   readonly readyMs: number
   readonly hasCheck: boolean
-  readonly sign: ReadySign | undefined
+  readonly sign: ReadyCondition | undefined
   /** How long the peer waits for the process to open a port, if the process has no readiness check. */
   readonly listeningMs: number
   /** The endpoints that may stay closed. */
@@ -76,9 +76,9 @@ export interface ProcessSpec {
 }
 
 /** Returns the start rules for all processes of a program. Each process is listed after its dependencies. */
-export function specifyProcesses(facts: StartFacts): ProcessSpec[] {
-  const all = processesOf(facts.program)
-  const traits = all.map(process => describeProcess(facts, process, all))
+export function buildProcessSpecs(facts: ProcessSpecsInit): ProcessSpec[] {
+  const all = listProgramProcesses(facts.program)
+  const traits = all.map(process => buildProcessSpec(facts, process, all))
   const isStack = hasContainers(facts.program)
   const unordered = isStack ? traits.filter(each => each.needs.length === 0) : []
   return traits.map(({ process, rank, ...spec }) => {
@@ -93,21 +93,21 @@ export function specifyProcesses(facts: StartFacts): ProcessSpec[] {
   })
 }
 
-function describeProcess(facts: StartFacts, process: ProcessPlan, all: readonly ProcessPlan[]) {
-  const { name, once = false, isMain, readyMs = readyMsDefault } = process
+function buildProcessSpec(facts: ProcessSpecsInit, process: ProcessPlan, all: readonly ProcessPlan[]) {
+  const { name, once = false, isMain, readyMs = defaultReadyTimeoutMs } = process
   const container = process.image?.container
   const [previous, own] = [facts.previous(process), facts.own(process)]
-  const endpoints = endpointsOf(facts.program).filter(each => listensAt(process, each))
+  const endpoints = endpointsOf(facts.program).filter(each => listensAtEndpoint(process, each))
   // An optional endpoint becomes required if its port was open under the previous version.
   const optional = endpoints.filter(each => each.optional && previous?.endpoints?.[each.name] !== true)
   const expected = optional.filter(each => own?.endpoints?.[each.name] ?? previous?.endpoints?.[each.name] ?? true)
-  const withNeeds = withDependencies([process], all)
+  const withNeeds = listInStartOrder([process], all)
   // Even an unchanged process may migrate if a dependency has changed, because that dependency can put new code into a shared volume.
   const mayMigrate = facts.upgrade !== undefined && !withNeeds.every(each => facts.previous(each)?.isSame)
-  const kind: Kind = {
+  const kind: ProcessTraits = {
     isMain,
     isContainer: container !== undefined,
-    hasCheck: hasOwnCheck(process),
+    hasCheck: hasCustomReadyCheck(process),
     hasEndpoint: endpoints.length > 0,
     listens: (previous ?? own)?.listens ?? container?.exposes === true
   }
@@ -122,26 +122,31 @@ function describeProcess(facts: StartFacts, process: ProcessPlan, all: readonly 
     hasCheck: kind.hasCheck,
     rank: startsAtOnce ? 0 : rankForStart(kind),
     needs: withNeeds.filter(each => each !== process).map(each => each.name),
-    sign: chooseSign(kind),
+    sign: chooseReadyCondition(kind),
     // Limit the wait for a process that the peer has never observed. A new worker often uses the image of a server, but never opens the exposed port.
-    listeningMs: (previous ?? own) === undefined ? Math.min(readyMs, readyMsDefault) : readyMs,
+    listeningMs: (previous ?? own) === undefined ? Math.min(readyMs, defaultReadyTimeoutMs) : readyMs,
     optionalEndpoints: optional.map(each => each.name),
     expectedEndpoints: expected.map(each => each.name),
     mayFinish: once || (container !== undefined && !container.restarts && !isMain && !kind.hasEndpoint),
-    isCalled: endpoints.some(each => !isDirect(each)),
+    isCalled: endpoints.some(each => !isDirectEndpoint(each)),
     firstStartMs: hidesMigration ? readyMs : 0
   }
 }
 
-type Kind = Readonly<Record<'isMain' | 'isContainer' | 'hasCheck' | 'hasEndpoint' | 'listens', boolean>>
+type ProcessTraits = Readonly<Record<'isMain' | 'isContainer' | 'hasCheck' | 'hasEndpoint' | 'listens', boolean>>
 
 /** Returns the rank in the guessed start order: internal servers first, then workers, and then the services with endpoints. */
-function rankForStart({ hasEndpoint, isMain, listens }: Kind): number {
+function rankForStart({ hasEndpoint, isMain, listens }: ProcessTraits): number {
   if (hasEndpoint) return isMain ? 4 : 3
   return listens ? 1 : 2
 }
 
-function chooseSign({ hasEndpoint, listens, isContainer, hasCheck }: Kind): ReadySign | undefined {
+function chooseReadyCondition({
+  hasEndpoint,
+  listens,
+  isContainer,
+  hasCheck
+}: ProcessTraits): ReadyCondition | undefined {
   if (listens && !hasEndpoint) return 'listening'
   if (hasCheck || !isContainer) return undefined
   return hasEndpoint ? 'available' : 'surviving'

@@ -9,7 +9,7 @@
 import type { ProcessSpec } from './process-specs.js'
 
 /** The states in which a process is neither running nor about to start. */
-export type RestingState =
+export type InactiveProcessState =
   | { readonly phase: 'stopped' }
   /** The process has completed its work, and has exited with code 0. */
   | { readonly phase: 'finished' }
@@ -20,7 +20,7 @@ export type RestingState =
 
 /** The lifecycle state of one supervised process. */
 export type ProcessState =
-  | RestingState
+  | InactiveProcessState
   /** The process waits for its dependencies, or for its retry delay to pass. */
   | { readonly phase: 'queued'; readonly retryAtMs?: number }
   | { readonly phase: 'starting'; readonly mayRetry: boolean; readonly headStartEndsMs: number }
@@ -29,10 +29,10 @@ export type ProcessState =
   | { readonly phase: 'running' }
   /** The process stops as soon as its dependents and its `instar exec` commands have ended. */
   | { readonly phase: 'retiring' }
-  | { readonly phase: 'stopping'; readonly next: RestingState }
+  | { readonly phase: 'stopping'; readonly next: InactiveProcessState }
 
 /** One process under supervision. */
-export interface Supervised {
+export interface SupervisedProcess {
   spec: ProcessSpec
   state: ProcessState
   /** Until this time, the process may still be starting, because no check has confirmed that it is ready. */
@@ -42,7 +42,7 @@ export interface Supervised {
 /** The state of all processes of one program version. It is plain data, which only `applySupervisorEvent` changes. */
 export interface SupervisorState {
   /** All processes, each listed after its dependencies. */
-  readonly processes: readonly Supervised[]
+  readonly processes: readonly SupervisedProcess[]
   /** The running commands of `instar exec`, each with the name of the process beside which it runs. */
   execs: ReadonlyArray<{ readonly id: number; readonly name: string }>
   /**
@@ -105,16 +105,19 @@ export function createSupervisorState(specs: readonly ProcessSpec[], hasSnapshot
 }
 
 /** Whether a process is in one of these phases. */
-export function isIn({ state }: Supervised, ...phases: ReadonlyArray<ProcessState['phase']>): boolean {
+export function isProcessInPhase(
+  { state }: SupervisedProcess,
+  ...phases: ReadonlyArray<ProcessState['phase']>
+): boolean {
   return phases.includes(state.phase)
 }
 
 /** Whether a process is ready, and is meant to keep running. */
-export function isUp(process: Supervised): boolean {
-  return isIn(process, 'migrating', 'running')
+export function isProcessUp(process: SupervisedProcess): boolean {
+  return isProcessInPhase(process, 'migrating', 'running')
 }
 
 /** Returns the processes with these names. */
-export function selectProcesses({ processes }: SupervisorState, names: readonly string[]): Supervised[] {
+export function selectProcesses({ processes }: SupervisorState, names: readonly string[]): SupervisedProcess[] {
   return processes.filter(each => names.includes(each.spec.name))
 }

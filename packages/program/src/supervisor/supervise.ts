@@ -7,19 +7,19 @@
 
 import { invariant } from '@instar/core'
 import type { ProcessSpec } from './process-specs.js'
-import { findStartFailure, isBusy, isMigrating, isUnrepeatable } from './queries.js'
+import { findFailedProcess, hasFailedMigratingStart, isInFirstStart, isStartingOrStopping } from './queries.js'
 import {
-  isIn,
-  isUp,
+  isProcessInPhase,
+  isProcessUp,
   selectProcesses,
-  type RestingState,
-  type Supervised,
+  type InactiveProcessState,
+  type SupervisedProcess,
   type SupervisorEffect,
   type SupervisorEvent,
   type SupervisorState
 } from './state.js'
 
-interface Turn {
+interface SupervisionContext {
   readonly state: SupervisorState
   readonly nowMs: number
   readonly effects: SupervisorEffect[]
@@ -30,22 +30,24 @@ interface Turn {
 const retryAfterMs = 1000
 
 /** Applies one event to `state`, and returns the effects in the order in which they must begin. Equal inputs give equal results. */
-export function supervise(
+export function applySupervisorEvent(
   state: SupervisorState,
   event: SupervisorEvent & { readonly nowMs: number }
 ): SupervisorEffect[] {
-  const turn: Turn = { state, nowMs: event.nowMs, effects: [], hasInterrupted: false }
+  const turn: SupervisionContext = { state, nowMs: event.nowMs, effects: [], hasInterrupted: false }
   applyEvent(turn, event)
   for (const process of state.processes) advance(turn, process)
   state.hasStarted ||=
-    !isBusy(state) && findStartFailure(state) === undefined && !state.processes.some(each => isIn(each, 'stopped'))
+    !isStartingOrStopping(state) &&
+    findFailedProcess(state) === undefined &&
+    !state.processes.some(each => isProcessInPhase(each, 'stopped'))
   concludeFirstStart(turn)
   const deadlines = state.processes.map(findDeadlineMs).filter(atMs => atMs > turn.nowMs)
   if (deadlines.length > 0) turn.effects.push({ effect: 'wake', atMs: Math.min(...deadlines) })
   return turn.effects
 }
 
-function applyEvent(turn: Turn, event: SupervisorEvent): void {
+function applyEvent(turn: SupervisionContext, event: SupervisorEvent): void {
   const { state } = turn
   switch (event.event) {
     case 'start':
@@ -53,20 +55,20 @@ function applyEvent(turn: Turn, event: SupervisorEvent): void {
     case 'cancel':
       return state.processes.forEach(process => abandonStart(turn, process, { phase: 'failed' }))
     case 'stop':
-      return selectProcesses(state, event.names).forEach(process => retire(turn, process))
+      return selectProcesses(state, event.names).forEach(process => requestStop(turn, process))
     case 'listening':
-      return endHeadStart(lookUp(state, event.name))
+      return endHeadStart(lookUpProcess(state, event.name))
     case 'ready':
-      return markReady(turn, lookUp(state, event.name), event.isSure)
+      return markReady(turn, lookUpProcess(state, event.name), event.isSure)
     case 'startFailed': {
-      const process = lookUp(state, event.name)
-      return rest(turn, process, process.state.phase === 'stopping' ? process.state.next : { phase: 'failed' })
+      const process = lookUpProcess(state, event.name)
+      return markInactive(turn, process, process.state.phase === 'stopping' ? process.state.next : { phase: 'failed' })
     }
     case 'exited':
-      return handleExit(turn, lookUp(state, event.name), event.isSuccess)
+      return handleExit(turn, lookUpProcess(state, event.name), event.isSuccess)
     case 'unresponsive': {
-      const process = lookUp(state, event.name)
-      if (isUp(process)) signal(turn, process, 'terminate', toCrash(process))
+      const process = lookUpProcess(state, event.name)
+      if (isProcessUp(process)) sendStopSignal(turn, process, 'terminate', toCrash(process))
       return
     }
     case 'execStarted':
@@ -80,67 +82,73 @@ function applyEvent(turn: Turn, event: SupervisorEvent): void {
   }
 }
 
-function enqueue({ state, nowMs }: Turn, spec: ProcessSpec): void {
-  const process = lookUp(state, spec.name)
-  if (!isIn(process, 'stopped', 'failed', 'crashed') || isUnrepeatable(state, process)) return
+function enqueue({ state, nowMs }: SupervisionContext, spec: ProcessSpec): void {
+  const process = lookUpProcess(state, spec.name)
+  if (!isProcessInPhase(process, 'stopped', 'failed', 'crashed') || hasFailedMigratingStart(state, process)) return
   process.spec = spec
   process.state = { phase: 'queued' }
   process.unsureUntilMs = nowMs + spec.readyMs
 }
 
-function abandonStart(turn: Turn, process: Supervised, next: RestingState): void {
-  if (isIn(process, 'queued')) rest(turn, process, next)
-  else if (isIn(process, 'starting')) signal(turn, process, 'kill', next)
+function abandonStart(turn: SupervisionContext, process: SupervisedProcess, next: InactiveProcessState): void {
+  if (isProcessInPhase(process, 'queued')) markInactive(turn, process, next)
+  else if (isProcessInPhase(process, 'starting')) sendStopSignal(turn, process, 'kill', next)
 }
 
-function retire(turn: Turn, process: Supervised): void {
+function requestStop(turn: SupervisionContext, process: SupervisedProcess): void {
   for (const { id, name } of turn.state.execs)
     if (name === process.spec.name) turn.effects.push({ effect: 'killExec', id })
-  turn.hasInterrupted ||= isMigrating(process)
+  turn.hasInterrupted ||= isInFirstStart(process)
   const next = { phase: 'stopped' } as const
-  if (isUp(process) || isIn(process, 'retiring')) process.state = { phase: 'retiring' }
-  else if (isIn(process, 'starting')) signal(turn, process, 'kill', next)
-  else if (isIn(process, 'stopping')) process.state = { phase: 'stopping', next }
-  else rest(turn, process, next)
+  if (isProcessUp(process) || isProcessInPhase(process, 'retiring')) process.state = { phase: 'retiring' }
+  else if (isProcessInPhase(process, 'starting')) sendStopSignal(turn, process, 'kill', next)
+  else if (isProcessInPhase(process, 'stopping')) process.state = { phase: 'stopping', next }
+  else markInactive(turn, process, next)
 }
 
 /** Lets the processes that yield to this one start now. Its readiness check may be waiting for one of them, since the order is only a guess. */
-function endHeadStart(process: Supervised): void {
+function endHeadStart(process: SupervisedProcess): void {
   if (process.state.phase === 'starting') process.state = { ...process.state, headStartEndsMs: 0 }
 }
 
-function markReady({ nowMs }: Turn, process: Supervised, isSure: boolean): void {
-  if (!isIn(process, 'starting')) return
+function markReady({ nowMs }: SupervisionContext, process: SupervisedProcess, isSure: boolean): void {
+  if (!isProcessInPhase(process, 'starting')) return
   const { firstStartMs, readyMs } = process.spec
   // If `firstStartMs` is 0, the process advances to `running` within this same event.
   process.state = { phase: 'migrating', untilMs: nowMs + firstStartMs }
   process.unsureUntilMs = isSure ? 0 : nowMs + readyMs
 }
 
-function handleExit(turn: Turn, process: Supervised, isSuccess: boolean): void {
+function handleExit(turn: SupervisionContext, process: SupervisedProcess, isSuccess: boolean): void {
   const { state, spec } = process
-  if (state.phase === 'stopping') rest(turn, process, state.next)
-  else if (state.phase === 'retiring') rest(turn, process, { phase: 'stopped' })
-  else if (isSuccess && spec.mayFinish) rest(turn, process, { phase: 'finished' })
-  else if (state.phase !== 'starting') rest(turn, process, toCrash(process))
+  if (state.phase === 'stopping') markInactive(turn, process, state.next)
+  else if (state.phase === 'retiring') markInactive(turn, process, { phase: 'stopped' })
+  else if (isSuccess && spec.mayFinish) markInactive(turn, process, { phase: 'finished' })
+  else if (state.phase !== 'starting') markInactive(turn, process, toCrash(process))
   else if (state.mayRetry) process.state = { phase: 'queued', retryAtMs: turn.nowMs + retryAfterMs }
-  else rest(turn, process, { phase: 'failed' })
+  else markInactive(turn, process, { phase: 'failed' })
 }
 
-function advance(turn: Turn, process: Supervised): void {
+function advance(turn: SupervisionContext, process: SupervisedProcess): void {
   const { state, spec } = process
-  const needs = selectProcesses(turn.state, spec.needs).filter(each => !isUp(each) && !isIn(each, 'finished'))
-  const blocker = needs.find(each => !isIn(each, 'queued', 'starting'))?.spec.name
+  const needs = selectProcesses(turn.state, spec.needs).filter(
+    each => !isProcessUp(each) && !isProcessInPhase(each, 'finished')
+  )
+  const blocker = needs.find(each => !isProcessInPhase(each, 'queued', 'starting'))?.spec.name
   if (blocker !== undefined) abandonStart(turn, process, { phase: 'failed', blocker })
   if (state.phase === 'queued' && needs.length === 0) maybeLaunch(turn, process, state.retryAtMs)
   if (state.phase === 'migrating' && turn.nowMs >= state.untilMs) process.state = { phase: 'running' }
   if (state.phase === 'retiring' && !isInUse(turn.state, spec.name))
-    signal(turn, process, 'terminate', { phase: 'stopped' })
+    sendStopSignal(turn, process, 'terminate', { phase: 'stopped' })
 }
 
-function maybeLaunch({ state, nowMs, effects }: Turn, process: Supervised, retryAtMs: number | undefined): void {
+function maybeLaunch(
+  { state, nowMs, effects }: SupervisionContext,
+  process: SupervisedProcess,
+  retryAtMs: number | undefined
+): void {
   const { spec } = process
-  const hasHeadStart = ({ state: other }: Supervised): boolean =>
+  const hasHeadStart = ({ state: other }: SupervisedProcess): boolean =>
     other.phase === 'queued'
       ? other.retryAtMs === undefined
       : other.phase === 'starting' && nowMs < other.headStartEndsMs
@@ -157,16 +165,21 @@ function maybeLaunch({ state, nowMs, effects }: Turn, process: Supervised, retry
 function isInUse({ processes, execs }: SupervisorState, name: string): boolean {
   return (
     execs.some(each => each.name === name) ||
-    processes.some(each => each.spec.needs.includes(name) && isIn(each, 'retiring', 'stopping'))
+    processes.some(each => each.spec.needs.includes(name) && isProcessInPhase(each, 'retiring', 'stopping'))
   )
 }
 
-function signal({ effects }: Turn, process: Supervised, effect: 'terminate' | 'kill', next: RestingState): void {
+function sendStopSignal(
+  { effects }: SupervisionContext,
+  process: SupervisedProcess,
+  effect: 'terminate' | 'kill',
+  next: InactiveProcessState
+): void {
   process.state = { phase: 'stopping', next }
   effects.push({ effect, name: process.spec.name })
 }
 
-function rest(turn: Turn, process: Supervised, next: RestingState): void {
+function markInactive(turn: SupervisionContext, process: SupervisedProcess, next: InactiveProcessState): void {
   process.state = next
   process.unsureUntilMs = 0
   if (next.phase !== 'crashed') return
@@ -174,26 +187,26 @@ function rest(turn: Turn, process: Supervised, next: RestingState): void {
   turn.effects.push({ effect: 'reportCrash', name: process.spec.name, isFirstStart: next.isFirstStart })
 }
 
-function toCrash(process: Supervised): RestingState {
-  return { phase: 'crashed', isFirstStart: isIn(process, 'migrating') }
+function toCrash(process: SupervisedProcess): InactiveProcessState {
+  return { phase: 'crashed', isFirstStart: isProcessInPhase(process, 'migrating') }
 }
 
 /** Reports the outcome of the first start exactly once. An interrupted first start never counts as finished (R25). */
-function concludeFirstStart({ state, effects, hasInterrupted }: Turn): void {
+function concludeFirstStart({ state, effects, hasInterrupted }: SupervisionContext): void {
   if (state.firstStart !== 'running') return
-  if (!hasInterrupted && (!state.hasStarted || state.processes.some(isMigrating))) return
+  if (!hasInterrupted && (!state.hasStarted || state.processes.some(isInFirstStart))) return
   state.firstStart = hasInterrupted ? 'interrupted' : 'finished'
   effects.push({ effect: 'reportFirstStart', outcome: state.firstStart })
 }
 
 /** Returns the time at which the process next needs a `tick`, or 0 if it has no deadline. */
-function findDeadlineMs({ state }: Supervised): number {
+function findDeadlineMs({ state }: SupervisedProcess): number {
   if (state.phase === 'queued') return state.retryAtMs ?? 0
   if (state.phase === 'starting') return state.headStartEndsMs
   return state.phase === 'migrating' ? state.untilMs : 0
 }
 
-function lookUp(state: SupervisorState, name: string): Supervised {
+function lookUpProcess(state: SupervisorState, name: string): SupervisedProcess {
   const [process] = selectProcesses(state, [name])
   invariant(process !== undefined, `the program has no process ${name}`)
   return process

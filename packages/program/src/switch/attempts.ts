@@ -7,25 +7,25 @@
 
 import { existsSync } from 'node:fs'
 import {
-  databasesOf,
   endpointsOf,
-  foldersOf,
-  grantsOf,
-  isDirect,
-  processesOf,
+  isDirectEndpoint,
+  listDatabaseVolumes,
+  listFolderVolumes,
+  listProgramProcesses,
+  listRequiredGrants,
   toDatabaseBinding,
-  withKept,
+  withKeptVolumes,
   type HostPlan,
   type StateMeta
 } from '@instar/core'
-import { freeBytes, spareBytes } from '@instar/disk'
-import { dueToSetAside, markUnique, spacesOf } from '@instar/simulator-runtime/host'
-import { assertRoomForRetry } from '../files/aside.js'
-import { storeOf } from '../files/binding.js'
-import type { Occupation } from '../files/data-folder.js'
-import type { ProgramJob, Environment } from '../launch/environment.js'
+import { computeDiskReserveBytes, measureFreeDiskBytes } from '@instar/disk'
+import { collectReferencedKeySpaces, listStatesToSetAside, markUniqueWrites } from '@instar/simulator-runtime/host'
+import { assertSpaceToSetAsideAgain } from '../files/aside.js'
+import { snapshotStoreOf } from '../files/binding.js'
+import type { OccupantRequest } from '../files/data-folder.js'
+import type { ProgramEnvironment, ProgramJob } from '../launch/environment.js'
 import { listPartDirectories } from '../launch/job.js'
-import { ownMountsOf } from '../launch/own-settings.js'
+import { listOperatorMounts } from '../launch/own-settings.js'
 
 interface JobAccess extends Pick<ProgramJob, 'program' | 'values'> {
   readonly launcher: Pick<ProgramJob['launcher'], 'sandbox'>
@@ -35,8 +35,8 @@ interface JobAccess extends Pick<ProgramJob, 'program' | 'values'> {
  * Marks the state that an upgrade attempt is about to build as unique, so that a failure sets it aside instead of deleting it. A
  * multi-version upgrade resumes from `walked`, which needs the mark too.
  */
-export function markAttempt(meta: StateMeta, { spaces, current }: StateMeta): StateMeta {
-  const mark = (each: StateMeta): StateMeta => markUnique(each, [spaces.object], current)
+export function markAttemptAsUnique(meta: StateMeta, { spaces, current }: StateMeta): StateMeta {
+  const mark = (each: StateMeta): StateMeta => markUniqueWrites(each, [spaces.object], current)
   return meta.walked === undefined
     ? mark(meta)
     : { ...mark(meta), walked: { ...meta.walked, meta: mark(meta.walked.meta) } }
@@ -48,33 +48,37 @@ export function markAttempt(meta: StateMeta, { spaces, current }: StateMeta): St
  *
  * @returns undefined if the record needs no change
  */
-export function markUnfinished(meta: StateMeta): StateMeta | undefined {
+export function markUnfinishedAsUnique(meta: StateMeta): StateMeta | undefined {
   const { spaces, current } = meta.walked?.meta ?? meta
   if (spaces.object === meta.spaces.object || meta.unique?.[spaces.object] !== undefined) return undefined
-  return markUnique(meta, [spaces.object], current)
+  return markUniqueWrites(meta, [spaces.object], current)
 }
 
 /**
  * Returns which files to activate, keep and set aside in order to return to the recorded state.
  * @param discarded a state whose files are deleted although it is marked as unique
  */
-export function toOccupation(meta: StateMeta, discarded?: string): Occupation {
+export function planReturnToRecordedState(meta: StateMeta, discarded?: string): OccupantRequest {
   const { walked, ...own } = meta
-  const failed = dueToSetAside(own).flatMap(([space]) => (space === walked?.meta.spaces.object ? [] : space))
-  return { space: meta.spaces.object, keep: [...spacesOf(meta)].filter(each => each !== discarded), failed }
+  const failed = listStatesToSetAside(own).flatMap(([space]) => (space === walked?.meta.spaces.object ? [] : space))
+  return {
+    space: meta.spaces.object,
+    keep: [...collectReferencedKeySpaces(meta)].filter(each => each !== discarded),
+    failed
+  }
 }
 
 /**
  * Whether a migration can consume data that a rollback would not restore, such as from a kept volume or from direct callers. Outgoing
  * connections do not count, because every migration may open some.
  */
-export function canTakeOutsideData(job: JobAccess): boolean {
+export function canConsumeOutsideData(job: JobAccess): boolean {
   const { program } = job
   return (
     canWriteOutsideState(job) ||
     listKeptVolumes(job).length > 0 ||
-    grantsOf(program).length > 0 ||
-    endpointsOf(program).some(isDirect)
+    listRequiredGrants(program).length > 0 ||
+    endpointsOf(program).some(isDirectEndpoint)
   )
 }
 
@@ -82,7 +86,7 @@ export function canTakeOutsideData(job: JobAccess): boolean {
 export function canWriteOutsideState(job: JobAccess): boolean {
   const { program, values } = job
   const { sandbox } = job.launcher
-  const mounts = processesOf(program).flatMap(each => Object.values(each.image?.mounts ?? {}))
+  const mounts = listProgramProcesses(program).flatMap(each => Object.values(each.image?.mounts ?? {}))
   const isWritable = (name: string): boolean => {
     const own = mounts.filter(each => each.volume === name)
     return own.length === 0 || own.some(each => each.readOnly !== true)
@@ -90,27 +94,27 @@ export function canWriteOutsideState(job: JobAccess): boolean {
   return (
     sandbox === undefined ||
     sandbox.write.length > 0 ||
-    ownMountsOf(values).some(each => each.isWritable) ||
+    listOperatorMounts(values).some(each => each.isWritable) ||
     listKeptVolumes(job).some(isWritable) ||
-    databasesOf(program).some(([name]) => toDatabaseBinding(values[`database.${name}`])?.isOwn !== true)
+    listDatabaseVolumes(program).some(([name]) => toDatabaseBinding(values[`database.${name}`])?.isOwn !== true)
   )
 }
 
 function listKeptVolumes({ program, values }: JobAccess): string[] {
-  const covered = foldersOf(withKept(program, values), 'rolled back')
-  return foldersOf(program).filter(name => !covered.includes(name))
+  const covered = listFolderVolumes(withKeptVolumes(program, values), 'rolled back')
+  return listFolderVolumes(program).filter(name => !covered.includes(name))
 }
 
 /** Whether any disk with data of the program has less free space than the reserve that the peer leaves for the running service. */
-export async function isAnyDiskFull(environment: Environment): Promise<boolean> {
-  for (const store of listPartDirectories(environment).map(storeOf).filter(existsSync))
-    if ((await freeBytes(store)) < (await spareBytes(store))) return true
+export async function isAnyDiskFull(environment: ProgramEnvironment): Promise<boolean> {
+  for (const store of listPartDirectories(environment).map(snapshotStoreOf).filter(existsSync))
+    if ((await measureFreeDiskBytes(store)) < (await computeDiskReserveBytes(store))) return true
   return false
 }
 
 /** Checks that there is enough disk space to retry an upgrade. A rollback and a first attempt always pass. @throws InstarError DiskFull */
-export async function assertRetryFits(
-  environment: Environment,
+export async function assertDiskSpaceForRetry(
+  environment: ProgramEnvironment,
   { rollBack, steps }: HostPlan,
   meta: StateMeta
 ): Promise<void> {
@@ -120,7 +124,7 @@ export async function assertRetryFits(
     ...(environment.databases === undefined ? [] : [environment.databases])
   ]
   for (const { to } of steps.filter(each => each.from >= meta.current)) {
-    const due = toOccupation(meta).failed?.filter(space => meta.unique?.[space] === to) ?? []
-    await assertRoomForRetry(directories, to, due)
+    const due = planReturnToRecordedState(meta).failed?.filter(space => meta.unique?.[space] === to) ?? []
+    await assertSpaceToSetAsideAgain(directories, to, due)
   }
 }

@@ -4,9 +4,9 @@ import type { Logger } from 'pino'
 import { findOwnerWarnings } from '../files/foreign-owners.js'
 import type { ProgramJob } from '../launch/environment.js'
 import { describeUnenforcedLimits } from '../launch/limit-warnings.js'
-import { exposureWarnings } from '../network/ports.js'
+import { listExposedPortWarnings } from '../network/ports.js'
 import type { ProgramGate } from '../network/program-gate.js'
-import { deleteLeftOvers } from './old-states.js'
+import { deleteUnusedStateFiles } from './old-states.js'
 
 /** How long the deletion of unused files waits for the requests that are running. */
 const delayMsMax = 50
@@ -37,9 +37,9 @@ export class BackgroundCleanup {
     this.done = this.done
       // Yield first, so that the requests that were queued during the switch get their responses before the cleanup begins.
       .then(() => nextTurn())
-      .then(() => this.#gate.awaitRunning(delayMsMax, signal))
-      .then(() => deleteLeftOvers(job, meta, signal))
-      .then(() => this.#findWarnings(job))
+      .then(() => this.#gate.awaitRunningRequests(delayMsMax, signal))
+      .then(() => deleteUnusedStateFiles(job, meta, signal))
+      .then(() => this.#updateWarnings(job))
       .then(() => this.checkOwners(job, signal))
       .catch((err: unknown) => this.#log.warn({ err }, 'old states could not be deleted; the next switch tries again'))
   }
@@ -58,8 +58,11 @@ export class BackgroundCleanup {
     if (!signal.aborted) this.#ownerWarnings = found
   }
 
-  async #findWarnings(job: ProgramJob): Promise<void> {
-    const found = [...(await exposureWarnings(await job.endpoints())), ...((await job.volumes?.leftBehind()) ?? [])]
+  async #updateWarnings(job: ProgramJob): Promise<void> {
+    const found = [
+      ...(await listExposedPortWarnings(await job.endpoints())),
+      ...((await job.volumes?.describeLeftoverFiles()) ?? [])
+    ]
     found.push(...describeUnenforcedLimits(job.program, job.launcher))
     for (const warning of found) if (!this.#warnings.includes(warning)) this.#log.warn(warning)
     this.#warnings = found

@@ -2,20 +2,20 @@
 // rollback. The two must then share nothing that the peer copies, restores or can give to only one of them.
 
 import {
-  databasesOf,
   endpointsOf,
-  obstacleToOverlap,
+  findOverlapBlocker,
+  listDatabaseVolumes,
   toDatabaseBinding,
   type HostPlan,
-  type RehearsedState
+  type StateRehearsalSummary
 } from '@instar/core'
 import { isDataFolderUnused } from '../files/directories.js'
-import { rootNamesOf } from '../files/roots.js'
+import { listRootVolumeNames } from '../files/roots.js'
 import type { ProgramJob } from '../launch/environment.js'
-import { choicesFor } from '../network/endpoint-binding.js'
+import { resolveEndpointSettings } from '../network/endpoint-binding.js'
 
 /** Whether two releases overlap, or why not. Both fields are absent if the authors have not requested an overlap, or if no other release runs. */
-export type OverlapDecision = Pick<RehearsedState, 'overlaps' | 'whyNoOverlap'>
+export type OverlapDecision = Pick<StateRehearsalSummary, 'overlaps' | 'whyNoOverlap'>
 
 /** Decides whether `next`, the program of `plan`, can start while the `running` release still serves. */
 export function decideOverlap(plan: HostPlan, running: ProgramJob | undefined, next: ProgramJob): OverlapDecision {
@@ -24,21 +24,26 @@ export function decideOverlap(plan: HostPlan, running: ProgramJob | undefined, n
   if (newer.program.overlap !== true) return {}
   // Ignore the migration of the older release, because it belongs to an earlier upgrade.
   const migrated = { ...older, program: { ...older.program, migrate: undefined } }
-  const whyNoOverlap = obstacleOfRelease(newer) ?? obstacleOfRelease(migrated) ?? obstacleOfSwitch(plan, running, next)
+  const whyNoOverlap =
+    findReleaseBlocker(newer) ?? findReleaseBlocker(migrated) ?? findSwitchBlocker(plan, running, next)
   return whyNoOverlap === undefined ? { overlaps: true } : { whyNoOverlap }
 }
 
-function obstacleOfRelease({ program, version, values }: ProgramJob): string | undefined {
-  const declared = obstacleToOverlap(program)
+function findReleaseBlocker({ program, version, values }: ProgramJob): string | undefined {
+  const declared = findOverlapBlocker(program)
   if (declared !== undefined) return `version ${version} ${declared}`
-  const own = databasesOf(program).find(([name]) => toDatabaseBinding(values[`database.${name}`])?.isOwn !== false)
+  const own = listDatabaseVolumes(program).find(
+    ([name]) => toDatabaseBinding(values[`database.${name}`])?.isOwn !== false
+  )
   return own && `the database ${own[0]} is not bound as shared`
 }
 
-function obstacleOfSwitch(plan: HostPlan, running: ProgramJob, next: ProgramJob): string | undefined {
+function findSwitchBlocker(plan: HostPlan, running: ProgramJob, next: ProgramJob): string | undefined {
   const steps = plan.rollBack === undefined ? plan.steps.filter(each => each.from >= running.version) : []
   const included = steps.flatMap(each => each.included ?? []).find(each => each.program?.migrate !== undefined)
-  const pinned = endpointsOf(next.program).find(({ name }) => choicesFor(name, next.values).port !== undefined)
+  const pinned = endpointsOf(next.program).find(
+    ({ name }) => resolveEndpointSettings(name, next.values).port !== undefined
+  )
   if (steps.length > 1 || plan.skips === true) return 'the upgrade passes several versions'
   if (included !== undefined) return `the upgrade includes the migration of version ${included.version}`
   if (steps.some(({ missing = [] }) => missing.length > 0)) return 'the data lacks a step'
@@ -48,6 +53,8 @@ function obstacleOfSwitch(plan: HostPlan, running: ProgramJob, next: ProgramJob)
   if (!isDataFolderUnused(next.stateDirectory)) return 'the data folder is adopted, or has files'
   if (pinned !== undefined) return `the operator has pinned the endpoint ${pinned.name}`
   // Releases with the same image share one writable layer, which two overlay mounts at once would corrupt.
-  const isSameImage = rootNamesOf(next.program).some(name => rootNamesOf(running.program).includes(name))
+  const isSameImage = listRootVolumeNames(next.program).some(name =>
+    listRootVolumeNames(running.program).includes(name)
+  )
   return isSameImage ? 'both have the same image, whose files only one of them may change' : undefined
 }

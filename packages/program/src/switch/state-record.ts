@@ -1,35 +1,35 @@
-import { defined, type HostPlan, type StateMeta } from '@instar/core'
-import type { Database, TableVerifier } from '@instar/disk/level'
+import { type HostPlan, omitUndefined, type StateMeta } from '@instar/core'
+import type { BinaryLevelDatabase, TableVerifier } from '@instar/disk/level'
 import {
-  firstRecord,
-  openDatabase,
-  readRecord,
-  settleRecord,
-  stateError,
-  writeRecord,
-  type RecordInit,
-  type StateChange,
-  type StoredMeta
+  createInitialMetaRecord,
+  finaliseMetaRecord,
+  openStateDatabase,
+  readValidatedMetaRecord,
+  toStateDatabaseError,
+  writeMetaRecord,
+  type MetaRecordContext,
+  type StateVersionChange,
+  type StoredMetaRecord
 } from '@instar/simulator-runtime/host'
-import { findAdopted } from '../files/adopted.js'
-import { makeDirectory } from '../files/directories.js'
+import { findAdoptedState } from '../files/adopted.js'
+import { createSnapshotDirectory } from '../files/directories.js'
 
 /** The directory of a state record, and the network to which the record must belong. */
-export interface RecordPlace {
+export interface StateRecordLocation {
   readonly stateDirectory: string
   readonly network: string
   /** Checks the files of the database for damage. */
   readonly tables?: TableVerifier | undefined
 }
 
-interface OpenInit extends RecordPlace {
+interface StateRecordInit extends StateRecordLocation {
   readonly plan: HostPlan
   readonly signal: AbortSignal
   readonly onRecord?: (meta: StateMeta) => void
 }
 
 /** How long to wait for the host process of a killed peer, which may still have the database open. */
-const lockedMs = 10_000
+const lockTimeoutMs = 10_000
 
 /** Whether a plan has translators (simulation objects), which need a host process. */
 export function hasTranslators({ past, future }: HostPlan): boolean {
@@ -42,11 +42,11 @@ export function hasTranslators({ past, future }: HostPlan): boolean {
  * record, or it could redirect the peer with a symbolic link.
  */
 export class StateRecord {
-  readonly init: RecordInit
-  readonly #onRecord: OpenInit['onRecord']
-  #stored: StoredMeta
+  readonly init: MetaRecordContext
+  readonly #onRecord: StateRecordInit['onRecord']
+  #stored: StoredMetaRecord
 
-  private constructor(init: RecordInit, stored: StoredMeta, onRecord: OpenInit['onRecord']) {
+  private constructor(init: MetaRecordContext, stored: StoredMetaRecord, onRecord: StateRecordInit['onRecord']) {
     this.init = init
     this.#stored = stored
     this.#onRecord = onRecord
@@ -58,21 +58,25 @@ export class StateRecord {
    *
    * @throws InstarError StateDamaged, WrongNetwork, DataDirectoryInUse, DiskFull
    */
-  static async open(place: OpenInit, first?: StoredMeta): Promise<StateRecord> {
+  static async open(place: StateRecordInit, first?: StoredMetaRecord): Promise<StateRecord> {
     const { stateDirectory: directory, network, plan, tables, signal } = place
-    const db: Database = await openDatabase(directory, { patience: { ms: lockedMs, signal }, ...defined({ tables }) })
+    const db: BinaryLevelDatabase = await openStateDatabase(directory, {
+      patience: { ms: lockTimeoutMs, signal },
+      ...omitUndefined({ tables })
+    })
     const init = { db, directory, network, plan, signal, random: Math.random, nowMs: Date.now() }
     try {
-      const stored = (await readRecord(init)) ?? (await writeRecord(init, first ?? (await beginState(init))))
+      const stored =
+        (await readValidatedMetaRecord(init)) ?? (await writeMetaRecord(init, first ?? (await createFirstRecord(init))))
       return new StateRecord(init, stored, place.onRecord)
     } catch (error) {
       await db.close()
-      throw stateError(error, directory)
+      throw toStateDatabaseError(error, directory)
     }
   }
 
   /** The record as it is on the disk. */
-  get stored(): StoredMeta {
+  get stored(): StoredMetaRecord {
     return this.#stored
   }
 
@@ -81,18 +85,20 @@ export class StateRecord {
   }
 
   /** Records a change. If this fails, the disk may have either the old or the new record. */
-  async write(change: StateChange, traces?: StateMeta['traces']): Promise<void> {
-    this.#written(await change.record(defined({ traces })))
+  async write(change: StateVersionChange, traces?: StateMeta['traces']): Promise<void> {
+    this.#noteWritten(await change.record(omitUndefined({ traces })))
   }
 
   /** Replaces the record. */
   async replace(meta: StateMeta): Promise<void> {
-    this.#written(await writeRecord(this.init, { ...this.#stored, meta }))
+    this.#noteWritten(await writeMetaRecord(this.init, { ...this.#stored, meta }))
   }
 
   /** Finalizes the record before the program serves calls. If the plan has translators, their host process adds and drops their states itself. */
   async settle(): Promise<StateMeta> {
-    this.#written(await settleRecord(this.init, hasTranslators(this.init.plan) ? undefined : { past: [], future: [] }))
+    this.#noteWritten(
+      await finaliseMetaRecord(this.init, hasTranslators(this.init.plan) ? undefined : { past: [], future: [] })
+    )
     return this.meta
   }
 
@@ -100,15 +106,15 @@ export class StateRecord {
     return this.init.db.close()
   }
 
-  #written(stored: StoredMeta): void {
+  #noteWritten(stored: StoredMetaRecord): void {
     this.#stored = stored
     this.#onRecord?.(stored.meta)
   }
 }
 
-async function beginState(init: RecordInit): Promise<StoredMeta> {
-  const adopted = findAdopted(init.directory, init.plan)
-  const first = firstRecord(init, adopted)
-  if (adopted === undefined) await makeDirectory(init.directory, first.meta.spaces.object)
+async function createFirstRecord(init: MetaRecordContext): Promise<StoredMetaRecord> {
+  const adopted = findAdoptedState(init.directory, init.plan)
+  const first = createInitialMetaRecord(init, adopted)
+  if (adopted === undefined) await createSnapshotDirectory(init.directory, first.meta.spaces.object)
   return first
 }

@@ -5,26 +5,26 @@
 
 import { randomBytes } from 'node:crypto'
 import { invariant, type StateMeta } from '@instar/core'
-import { failedAt, stateError, withCopyFor } from '@instar/simulator-runtime/host'
+import { addFailedStepToError, toStateDatabaseError, useRetainedStateForRollback } from '@instar/simulator-runtime/host'
 import { prepareSandboxes } from '../launch/launch.js'
 import { decideOverlap } from './overlap.js'
 import type { StateRecord } from './state-record.js'
 import {
-  applyChanges,
-  assertSettled,
-  awaitWork,
-  commandsOf,
-  convert,
-  copyAhead,
-  describeUpgrade,
-  discardSnapshots,
-  finish,
-  jobOf,
-  openRecord,
-  prepare,
-  whyUnsettled,
-  type ProgramSwitch,
-  type Switching
+  applyVersionChanges,
+  assertSettledCheckPassed,
+  awaitInFlightWork,
+  buildUpgradeJobFields,
+  convertProgramData,
+  copyFilesAheadOfSwitch,
+  createVersionJob,
+  discardPreparedSnapshots,
+  finishProgramSwitch,
+  listStepMigrations,
+  openRecordForSwitch,
+  prepareProgramSwitch,
+  runSettledCheck,
+  type ProgramSwitchContext,
+  type ProgramSwitchInit
 } from './switch-steps.js'
 
 /**
@@ -33,22 +33,22 @@ import {
  * open.
  * @throws InstarError
  */
-export async function switchProgram(init: ProgramSwitch): Promise<StateMeta> {
+export async function switchProgram(init: ProgramSwitchInit): Promise<StateMeta> {
   const { plan, runner, signal } = init
-  const job = jobOf(init, plan.object)
+  const job = createVersionJob(init, plan.object)
   let record: StateRecord | undefined
-  const switching: Switching = { ...init, job, onOpen: opened => (record = opened) }
+  const switching: ProgramSwitchContext = { ...init, job, onOpen: opened => (record = opened) }
   try {
-    await prepare(switching)
+    await prepareProgramSwitch(switching)
     const { overlaps, whyNoOverlap } = decideOverlap(plan, init.meta && runner.running?.job, job)
     if (whyNoOverlap !== undefined) init.onNoOverlap?.(whyNoOverlap)
     const meta = await (overlaps === true ? startThenStop(switching) : stopThenStart(switching))
     return (await init.release?.(meta)) ?? meta
   } catch (error) {
     await (record === undefined ? runner.stopBeside() : Promise.all([runner.stop(), record.close()]))
-    await discardSnapshots(runner).catch(() => undefined)
+    await discardPreparedSnapshots(runner).catch(() => undefined)
     signal.throwIfAborted()
-    throw stateError(error, job.stateDirectory)
+    throw toStateDatabaseError(error, job.stateDirectory)
   } finally {
     await job.launcher.discardPrepared()
   }
@@ -58,18 +58,18 @@ export async function switchProgram(init: ProgramSwitch): Promise<StateMeta> {
  * The usual switch: copy files in advance, queue requests, stop the old program, take a snapshot, migrate, start the new program, and write
  * the state record.
  */
-async function stopThenStart(init: Switching): Promise<StateMeta> {
+async function stopThenStart(init: ProgramSwitchContext): Promise<StateMeta> {
   const { runner, clock, job } = init
   if (runner.running !== undefined) await prepareSandboxes(job)
-  await copyAhead(init)
-  await awaitWork(init, 'all')
-  clock.hold()
-  const record = await openRecord(init, () => runner.stop())
+  await copyFilesAheadOfSwitch(init)
+  await awaitInFlightWork(init, 'all')
+  clock.markPauseStart()
+  const record = await openRecordForSwitch(init, () => runner.stop())
   // Each intermediate version starts once too, because many programs convert their files at startup.
-  await applyChanges(init, record, async (change, version) => {
-    const next = { ...version, ...describeUpgrade(init, change) }
+  await applyVersionChanges(init, record, async (change, version) => {
+    const next = { ...version, ...buildUpgradeJobFields(init, change) }
     const space = change.to.spaces.object
-    const migrations = commandsOf(init, change.step)
+    const migrations = listStepMigrations(init, change.step)
     if (change.made === undefined) {
       // A replicated program, which is a node of a cluster, gets no snapshot.
       await runner.stop()
@@ -80,32 +80,32 @@ async function stopThenStart(init: Switching): Promise<StateMeta> {
       // The previous version may still be migrating in its first start, which the stop must not interrupt (R25).
       await runner.started?.processes.awaitMigrations(init.signal)
       await runner.stop()
-      await runner.start(next, space, await convert(init, change, record.meta, migrations))
+      await runner.start(next, space, await convertProgramData(init, change, record.meta, migrations))
     }
   })
-  return finish(init, record)
+  return finishProgramSwitch(init, record)
 }
 
 /**
  * The switch with an overlap (overlap.ts): start the new program, take a snapshot, write the state record, hand over the callers, and stop
  * the old program. Neither release uses the files that the snapshot covers, so the old one serves until the record is written.
  */
-async function startThenStop(init: Switching): Promise<StateMeta> {
+async function startThenStop(init: ProgramSwitchContext): Promise<StateMeta> {
   const { runner, clock, plan } = init
-  await copyAhead(init)
+  await copyFilesAheadOfSwitch(init)
   if (!(await startBeside(init))) return stopThenStart(init)
   // The remaining steps are short, and cannot be aborted. If a halt interrupted them, the old program would have to restart.
   const rest = { ...init, signal: new AbortController().signal }
-  const record = await openRecord(rest)
-  await applyChanges(rest, record, async change => {
-    if (change.made !== undefined) await convert(rest, change, record.meta, [])
-    await runner.enterBeside(change.to.spaces.object)
+  const record = await openRecordForSwitch(rest)
+  await applyVersionChanges(rest, record, async change => {
+    if (change.made !== undefined) await convertProgramData(rest, change, record.meta, [])
+    await runner.prepareStateBeside(change.to.spaces.object)
   })
-  const meta = await finish(init, record)
+  const meta = await finishProgramSwitch(init, record)
   // After a rollback or a repair, the old program gets only `drainMs` for its running requests.
   const { transfersMs = plan.limits.drainMs, mustSettle = false } = plan.patience ?? {}
   await runner.handOver({ limitMs: transfersMs, mustSettle })
-  clock.hold()
+  clock.markPauseStart()
   return meta
 }
 
@@ -114,26 +114,27 @@ async function startThenStop(init: Switching): Promise<StateMeta> {
  *
  * @returns false if a rollback has to stop the running program first
  */
-async function startBeside(init: Switching): Promise<boolean> {
+async function startBeside(init: ProgramSwitchContext): Promise<boolean> {
   const { plan, runner, meta, clock, signal, job } = init
   invariant(meta !== undefined, 'a program that serves has a record')
-  await awaitWork(init, 'leaving')
+  await awaitInFlightWork(init, 'leaving')
   clock.reached('loaded', { startsBeside: true })
   const current = meta.spaces.object
-  const before = plan.rollBack === 'copy' ? withCopyFor(meta, plan.object).before?.spaces.object : current
+  const before =
+    plan.rollBack === 'copy' ? useRetainedStateForRollback(meta, plan.object).before?.spaces.object : current
   // An upgrade uses a temporary name for its state, because the real name is known only once the state record is open.
   const next = (plan.rollBack && before) ?? `beside.${job.version}.${randomBytes(4).toString('hex')}`
   try {
     await runner.startBeside(job, { current, next }, plan.rollBack === undefined && !plan.steps.at(-1)?.isRevert)
   } catch (error) {
-    if (plan.rollBack === undefined) throw failedAt(job.version, error)
+    if (plan.rollBack === undefined) throw addFailedStepToError(job.version, error)
     signal.throwIfAborted()
     // Fall back to stopping first. The bad release may hold what the good one needs, such as a lock, memory or all database connections.
     await runner.stopBeside()
     init.onNoOverlap?.(`version ${job.version} could not start while version ${meta.current} was running`)
     return false
   }
-  if (plan.patience?.mustSettle === true) assertSettled(await whyUnsettled(runner))
+  if (plan.patience?.mustSettle === true) assertSettledCheckPassed(await runSettledCheck(runner))
   signal.throwIfAborted()
   return true
 }

@@ -6,51 +6,63 @@ import {
   InstarError,
   invariant,
   messageOf,
-  readyCheckMs,
+  readyCheckTimeoutMs,
   type HostPlan,
   type ProgramPlan,
   type StateMeta
 } from '@instar/core'
-import type { SwitchClock } from '@instar/driver'
+import type { SwitchStageTimer } from '@instar/driver'
 import type { ConfigValues } from '@instar/simulator-runtime'
 import {
-  changesOf,
-  failedAt,
-  spacesOf,
-  unbuildable,
-  withCopyFor,
-  type StateChange
+  addFailedStepToError,
+  collectReferencedKeySpaces,
+  planStateVersionChanges,
+  toStateBuildError,
+  useRetainedStateForRollback,
+  type StateVersionChange
 } from '@instar/simulator-runtime/host'
-import { addedPaths, discardSnapshot, prepareReturn, prepareSnapshot, takeSnapshot } from '../files/data-folder.js'
-import { findDirectory, findOccupant, openDirectory } from '../files/directories.js'
-import { deleteOtherDirectories, loadFingerprints } from '../files/snapshot-base.js'
-import { assertRollbackParts, recordParts } from '../files/state-parts.js'
-import type { ProgramJob } from '../launch/environment.js'
-import { listPartDirectories, enterVolumes, withinLimit } from '../launch/job.js'
-import { assertLaunchable } from '../launch/launch.js'
-import type { Requests } from '../network/program-gate.js'
-import { assertNetworkPossible } from '../network/program-network.js'
-import { commandOf, migrationsOf, runMigrations, type Migrated, type Migration } from '../processes/migrations.js'
-import { databasesOf, type ProgramRunner } from '../processes/program-runner.js'
 import {
-  assertRetryFits,
-  canTakeOutsideData,
+  discardSnapshot,
+  listPathsAddedSinceSnapshot,
+  prepareSnapshot,
+  prepareSnapshotRestore,
+  takeSnapshot
+} from '../files/data-folder.js'
+import { findOccupant, findStateFolder, requireStateFolder } from '../files/directories.js'
+import { deleteUnreferencedSnapshots, loadFingerprints } from '../files/snapshot-base.js'
+import { assertRollbackStateComplete, recordStateParts } from '../files/state-parts.js'
+import type { ProgramJob } from '../launch/environment.js'
+import { listPartDirectories, prepareVolumes, withTransformTimeout } from '../launch/job.js'
+import { assertLaunchable } from '../launch/launch.js'
+import type { GateRequestScope } from '../network/program-gate.js'
+import { assertPrivateNetworkAvailable } from '../network/program-network.js'
+import {
+  listMigrationCommands,
+  runMigrations,
+  selectMigrationCommand,
+  type MigrationCommand,
+  type MigrationResult
+} from '../processes/migrations.js'
+import { createJobDatabases, type ProgramRunner } from '../processes/program-runner.js'
+import {
+  assertDiskSpaceForRetry,
+  canConsumeOutsideData,
   isAnyDiskFull,
-  markAttempt,
-  markUnfinished,
-  toOccupation
+  markAttemptAsUnique,
+  markUnfinishedAsUnique,
+  planReturnToRecordedState
 } from './attempts.js'
-import { setDueFilesAside } from './old-states.js'
-import { StateRecord, type RecordPlace } from './state-record.js'
+import { setUniqueFilesAside } from './old-states.js'
+import { StateRecord, type StateRecordLocation } from './state-record.js'
 
-export interface ProgramSwitch extends RecordPlace {
+export interface ProgramSwitchInit extends StateRecordLocation {
   readonly plan: HostPlan
   readonly runner: ProgramRunner
   /** The operator's configuration values. */
   readonly values: ConfigValues
   /** The state record from before the switch. If it is absent, no files are copied in advance. */
   readonly meta?: StateMeta | undefined
-  readonly clock: SwitchClock
+  readonly clock: SwitchStageTimer
   readonly signal: AbortSignal
   /** Stops the translators' host process, which must not run while the state record is open. */
   readonly closeHost?: () => Promise<void>
@@ -65,7 +77,7 @@ export interface ProgramSwitch extends RecordPlace {
 }
 
 /** A switch in progress: its inputs, and the job of the target version. */
-export interface Switching extends ProgramSwitch {
+export interface ProgramSwitchContext extends ProgramSwitchInit {
   /** The job of the version to which the switch leads. */
   readonly job: ProgramJob
   /** Called once the state record is open, so that a failed switch can close it. */
@@ -73,21 +85,21 @@ export interface Switching extends ProgramSwitch {
 }
 
 /** Creates the job that runs the commands of one version, with the limits of the plan. */
-export function jobOf(
-  { runner, plan: { limits }, values, signal }: Pick<ProgramSwitch, 'runner' | 'plan' | 'values' | 'signal'>,
+export function createVersionJob(
+  { runner, plan: { limits }, values, signal }: Pick<ProgramSwitchInit, 'runner' | 'plan' | 'values' | 'signal'>,
   { version, program }: { readonly version: number; readonly program?: ProgramPlan | undefined }
 ): ProgramJob {
   invariant(program !== undefined, 'the driver of programs gets only programs')
-  return runner.jobOf({ version, program }, { limits, values, signal })
+  return runner.createJob({ version, program }, { limits, values, signal })
 }
 
 /**
  * Returns the job fields that mark a start as part of an upgrade, so that it may migrate data. They are empty for a rollback, whose start
  * is not expected to migrate.
  */
-export function describeUpgrade(
-  { plan }: ProgramSwitch,
-  { from, made }: StateChange
+export function buildUpgradeJobFields(
+  { plan }: ProgramSwitchInit,
+  { from, made }: StateVersionChange
 ): Pick<ProgramJob, 'upgrade' | 'previousVersion'> {
   if (plan.rollBack !== undefined) return {}
   return { upgrade: made === undefined ? 'withoutSnapshot' : 'withSnapshot', previousVersion: from.current }
@@ -97,21 +109,28 @@ export function describeUpgrade(
  * Checks the preconditions of a switch that do not depend on any running process, such as its configuration. It starts and stops no process
  * (R27).
  */
-export async function assertSwitchable(init: ProgramSwitch): Promise<void> {
+export async function assertSwitchPreconditions(init: ProgramSwitchInit): Promise<void> {
   const { plan, meta } = init
-  const job = jobOf(init, plan.object)
+  const job = createVersionJob(init, plan.object)
   await assertLaunchable(job)
-  if (job.parts !== undefined && meta !== undefined) assertRollbackParts(job.parts, plan, meta)
+  if (job.parts !== undefined && meta !== undefined) assertRollbackStateComplete(job.parts, plan, meta)
 }
 
 /**
  * Unpacks the new release while the old one serves, and detects failures before the old one is stopped. For example, a version change must
  * dump the program's own databases, so their servers must respond.
  */
-export async function prepare({ plan, runner, meta, clock, job, whileClosed }: Switching): Promise<void> {
+export async function prepareProgramSwitch({
+  plan,
+  runner,
+  meta,
+  clock,
+  job,
+  whileClosed
+}: ProgramSwitchContext): Promise<void> {
   await runner.prepare(plan, job)
   // A plain restart skips this check, because a restart is the remedy for a program that has used up the process limit.
-  if (whileClosed !== undefined) await assertNetworkPossible(job)
+  if (whileClosed !== undefined) await assertPrivateNetworkAvailable(job)
   const savesDatabases = whileClosed !== undefined || (meta !== undefined && meta.current !== job.version)
   const outcome = savesDatabases ? await job.databaseWatch?.check(job.program, 'own') : undefined
   if (outcome?.ok === false)
@@ -124,7 +143,7 @@ export async function prepare({ plan, runner, meta, clock, job, whileClosed }: S
  * while calls wait.
  * @throws InstarError DiskFull, StateDamaged
  */
-export async function copyAhead({ plan, runner, meta, clock, signal }: ProgramSwitch): Promise<void> {
+export async function copyFilesAheadOfSwitch({ plan, runner, meta, clock, signal }: ProgramSwitchInit): Promise<void> {
   const { stateDirectory, volumes, isDurable, launcher } = runner.environment
   const isDue = createThrottle({ spanMs: 1000, now: () => performance.now() })
   const onProgress = (snapshotBytes: number): void => {
@@ -137,19 +156,19 @@ export async function copyAhead({ plan, runner, meta, clock, signal }: ProgramSw
     rehearsal?.end.abort()
     await rehearsal?.ended
     for (const each of listPartDirectories(runner.environment)) await loadFingerprints(each)
-    await discardSnapshots(runner, Infinity)
-    const before = meta && plan.rollBack === 'copy' ? withCopyFor(meta, plan.object).before : undefined
+    await discardPreparedSnapshots(runner, Infinity)
+    const before = meta && plan.rollBack === 'copy' ? useRetainedStateForRollback(meta, plan.object).before : undefined
     if (before?.current === plan.object.version) {
       await volumes?.prepareRestore(before.spaces.object, signal, openFiles)
-      await prepareReturn(stateDirectory, before.spaces.object, signal, openFiles)
+      await prepareSnapshotRestore(stateDirectory, before.spaces.object, signal, openFiles)
     }
     if (meta === undefined || step === undefined || step.program?.replicated === true) return
-    await assertRetryFits(runner.environment, plan, meta)
+    await assertDiskSpaceForRetry(runner.environment, plan, meta)
     await volumes?.prepareSnapshots(plan.object.program, meta.spaces.object, signal, openFiles)
     if (findOccupant(stateDirectory) === undefined) return
     await prepareSnapshot(stateDirectory, isDurable, signal, { onProgress, openFiles })
   } catch (thrown) {
-    throw unbuildable(thrown, stateDirectory)
+    throw toStateBuildError(thrown, stateDirectory)
   }
 }
 
@@ -159,35 +178,43 @@ export async function copyAhead({ plan, runner, meta, clock, signal }: ProgramSw
  * @param which `leaving` before an overlap, when only the old release of the previous overlap has to finish
  * @throws InstarError Stopped with the reason `unsettled`, if the program has begun work that the switch must not interrupt
  */
-export async function awaitWork({ plan, runner, clock, signal }: ProgramSwitch, which: Requests): Promise<void> {
+export async function awaitInFlightWork(
+  { plan, runner, clock, signal }: ProgramSwitchInit,
+  which: GateRequestScope
+): Promise<void> {
   const { gate, running } = runner
   const { drainMs } = plan.limits
   // A backup restarts the program with the plan of its last upgrade. That plan's grace periods (`patience`) do not apply to the restart.
   const isRestart = running === undefined || running.job.version === plan.object.version
   const patience = isRestart ? undefined : plan.patience
   // A rollback, a revert or a repair aborts long uploads and downloads instead of waiting for them.
-  if (!isRestart && patience === undefined) await gate.cutTransfers(signal, which)
-  if (plan.rollBack === undefined && which === 'all') await gate.awaitRunning(drainMs, signal)
+  if (!isRestart && patience === undefined) await gate.abortTransfers(signal, which)
+  if (plan.rollBack === undefined && which === 'all') await gate.awaitRunningRequests(drainMs, signal)
   const onWait = (): void => clock.reached('loaded', { awaitsTransfers: true })
   if (patience !== undefined) await gate.awaitTransfers({ ...patience, drainMs }, signal, onWait, which)
   signal.throwIfAborted()
   if (patience?.mustSettle !== true) return
   // Queue requests during the check, so that none can start a job between the check and the stop. A leaving release gets no new requests anyway.
-  assertSettled(await (which === 'all' ? gate.holdDuring(() => whyUnsettled(runner)) : whyUnsettled(runner)))
+  assertSettledCheckPassed(
+    await (which === 'all' ? gate.holdDuring(() => runSettledCheck(runner)) : runSettledCheck(runner))
+  )
 }
 
 /** Runs the program's `settled` check. Returns why it failed, or undefined if it passed. */
-export function whyUnsettled(runner: ProgramRunner): Promise<string | undefined> {
-  return runner.check(readyCheckMs, 'settled').then(each => each?.words, messageOf)
+export function runSettledCheck(runner: ProgramRunner): Promise<string | undefined> {
+  return runner.check(readyCheckTimeoutMs, 'settled').then(each => each?.words, messageOf)
 }
 
 /** Throws if the program's `settled` check has returned a failure message. @throws InstarError Stopped with the reason `unsettled` */
-export function assertSettled(words: string | undefined): void {
-  if (words !== undefined) throw new InstarError('Stopped', words, { detail: { reason: 'unsettled' } })
+export function assertSettledCheckPassed(failure: string | undefined): void {
+  if (failure !== undefined) throw new InstarError('Stopped', failure, { detail: { reason: 'unsettled' } })
 }
 
 /** Stops the translators, and opens the state record. `stop` runs as late as possible, so that the old program keeps serving meanwhile. */
-export async function openRecord(init: Switching, stop?: () => Promise<void>): Promise<StateRecord> {
+export async function openRecordForSwitch(
+  init: ProgramSwitchContext,
+  stop?: () => Promise<void>
+): Promise<StateRecord> {
   const { runner, clock, whileClosed } = init
   const open = async (): Promise<StateRecord> => {
     const record = await StateRecord.open(init)
@@ -208,28 +235,29 @@ export async function openRecord(init: Switching, stop?: () => Promise<void>): P
 }
 
 /** Brings the state to the version of the plan. `apply` performs each version change, which is recorded only after it has succeeded. */
-export async function applyChanges(
-  init: Switching,
+export async function applyVersionChanges(
+  init: ProgramSwitchContext,
   record: StateRecord,
-  apply: (change: StateChange, next: ProgramJob) => Promise<void>
+  apply: (change: StateVersionChange, next: ProgramJob) => Promise<void>
 ): Promise<void> {
   const { plan, clock, job } = init
-  await useRecordedFiles(init, record.meta)
-  const unfinished = markUnfinished(record.meta)
+  await restoreRecordedFiles(init, record.meta)
+  const unfinished = markUnfinishedAsUnique(record.meta)
   if (unfinished !== undefined) await record.replace(unfinished)
-  if (init.meta === undefined) await assertRetryFits(job, plan, record.meta)
-  for (const change of changesOf(record.init, record.stored)) {
+  if (init.meta === undefined) await assertDiskSpaceForRetry(job, plan, record.meta)
+  for (const change of planStateVersionChanges(record.init, record.stored)) {
     const { from, to, step } = change
-    const next = to.current === job.version ? job : jobOf(init, { version: to.current, program: step?.program })
-    const traces = plan.rollBack === 'exact' ? await tracesOf(job, from, to) : undefined
+    const next =
+      to.current === job.version ? job : createVersionJob(init, { version: to.current, program: step?.program })
+    const traces = plan.rollBack === 'exact' ? await collectTrialTraces(job, from, to) : undefined
     // R24: durably mark the state as unique before new code runs, so that a failure sets it aside. A rehearsal skips this, because its data
     // is only a copy.
-    if (change.made !== undefined && job.isDurable) await record.replace(markAttempt(record.meta, to))
+    if (change.made !== undefined && job.isDurable) await record.replace(markAttemptAsUnique(record.meta, to))
     try {
       await apply(change, next)
     } catch (error) {
-      await useRecordedFiles(init, record.meta)
-      throw plan.rollBack === undefined ? failedAt(to.current, error) : error
+      await restoreRecordedFiles(init, record.meta)
+      throw plan.rollBack === undefined ? addFailedStepToError(to.current, error) : error
     }
     await record.write(change, traces)
     if (step !== undefined) clock.reached('transformed', { transform: { to: to.current } })
@@ -240,10 +268,13 @@ export async function applyChanges(
  * Starts the program, unless a version change has already done that, and closes the state record. On newly created data, `onUpgrade` runs
  * before each start until it has succeeded once.
  */
-export async function finish({ runner, job }: Switching, record: StateRecord): Promise<StateMeta> {
+export async function finishProgramSwitch(
+  { runner, job }: ProgramSwitchContext,
+  record: StateRecord
+): Promise<StateMeta> {
   const { isNew, ...setUp } = record.meta
   if (isNew !== undefined) {
-    await runner.migrate(job, setUp.spaces.object, commandOf(job, 'onUpgrade'))
+    await runner.migrate(job, setUp.spaces.object, selectMigrationCommand(job, 'onUpgrade'))
     await record.replace(setUp)
   }
   const meta = await record.settle()
@@ -252,41 +283,41 @@ export async function finish({ runner, job }: Switching, record: StateRecord): P
   } catch (error) {
     // Set the data of a failed attempt aside now, so that the status names it even while no program starts. If the move fails, the next
     // start retries it.
-    await setDueFilesAside(job, meta, job.signal).catch(() => undefined)
+    await setUniqueFilesAside(job, meta, job.signal).catch(() => undefined)
     throw error
   }
   await record.close()
   return meta
 }
 
-/** Deletes the snapshots that `copyAhead` has prepared, unless a rehearsal uses them. @param keptMs see `discardSnapshot` */
-export async function discardSnapshots({ environment, rehearsal }: ProgramRunner, keptMs = 0): Promise<void> {
+/** Deletes the snapshots that `copyFilesAheadOfSwitch` has prepared, unless a rehearsal uses them. @param keptMs see `discardSnapshot` */
+export async function discardPreparedSnapshots({ environment, rehearsal }: ProgramRunner, keptMs = 0): Promise<void> {
   if (rehearsal === undefined) for (const each of listPartDirectories(environment)) await discardSnapshot(each, keptMs)
 }
 
 /** Moves the files of the recorded state into the data folder, which may still hold the files of a failed or interrupted attempt. */
-async function useRecordedFiles({ runner }: ProgramSwitch, meta: StateMeta, discarded?: string): Promise<void> {
-  await runner.occupy(toOccupation(meta, discarded), new AbortController().signal)
-  await openDirectory(runner.environment.stateDirectory, meta.spaces.object)
+async function restoreRecordedFiles({ runner }: ProgramSwitchInit, meta: StateMeta, discarded?: string): Promise<void> {
+  await runner.activateStateFiles(planReturnToRecordedState(meta, discarded), new AbortController().signal)
+  await requireStateFolder(runner.environment.stateDirectory, meta.spaces.object)
 }
 
 /** Takes a snapshot, and runs the migrations of one version change. A migration and its reverse both run with the files of the newer version. */
-export async function convert(
-  init: ProgramSwitch,
-  change: StateChange,
+export async function convertProgramData(
+  init: ProgramSwitchInit,
+  change: StateVersionChange,
   recorded: StateMeta,
-  migrations: readonly Migration[]
-): Promise<Migrated> {
+  migrations: readonly MigrationCommand[]
+): Promise<MigrationResult> {
   const { from, to, step } = change
   const { plan, runner, clock, signal } = init
   const isReverse = plan.rollBack !== undefined
-  const newer = jobOf(init, { version: isReverse ? from.current : to.current, program: step?.program })
-  await runner.occupy({ space: from.spaces.object }, signal)
+  const newer = createVersionJob(init, { version: isReverse ? from.current : to.current, program: step?.program })
+  await runner.activateStateFiles({ space: from.spaces.object }, signal)
   // Delete unused states first. Otherwise a multi-version upgrade could fill the disk with one state for each version.
-  await deleteOtherDirectories(newer.stateDirectory, spacesOf(recorded), signal)
+  await deleteUnreferencedSnapshots(newer.stateDirectory, collectReferencedKeySpaces(recorded), signal)
   clock.reached('transforming', { transform: { to: to.current, done: 0 } })
   try {
-    const job = { ...newer, previousVersion: from.current, ...describeUpgrade(init, change) }
+    const job = { ...newer, previousVersion: from.current, ...buildUpgradeJobFields(init, change) }
     return await snapshotAndMigrate(
       runner,
       job,
@@ -294,8 +325,8 @@ export async function convert(
       migrations
     )
   } catch (error) {
-    if (![newer, ...migrations.map(each => each.job)].some(canTakeOutsideData))
-      await returnOrDiscard(init, recorded, to.spaces.object)
+    if (![newer, ...migrations.map(each => each.job)].some(canConsumeOutsideData))
+      await undoFailedMigration(init, recorded, to.spaces.object)
     throw error
   }
 }
@@ -304,21 +335,21 @@ export async function convert(
  * Undoes a failed migration that had access only to data that the snapshot also has. Its files are deleted instead of set aside if a full
  * disk would keep the old program down (R24, R27).
  */
-async function returnOrDiscard(init: ProgramSwitch, recorded: StateMeta, attempt: string): Promise<void> {
-  const discard = (): Promise<void> => useRecordedFiles(init, recorded, attempt)
+async function undoFailedMigration(init: ProgramSwitchInit, recorded: StateMeta, attempt: string): Promise<void> {
+  const discard = (): Promise<void> => restoreRecordedFiles(init, recorded, attempt)
   if (await isAnyDiskFull(init.runner.environment)) return discard()
-  await useRecordedFiles(init, recorded).catch((error: unknown) => {
+  await restoreRecordedFiles(init, recorded).catch((error: unknown) => {
     if (errorCodeOf(error) !== 'DiskFull') throw error
     return discard()
   })
 }
 
 /** Lists the migration commands of one version change: the forward ones for an upgrade, or the reverse one for a rollback. */
-export function commandsOf(init: ProgramSwitch, step: StateChange['step']): Migration[] {
+export function listStepMigrations(init: ProgramSwitchInit, step: StateVersionChange['step']): MigrationCommand[] {
   if (step === undefined) return []
-  if (init.plan.rollBack === undefined) return migrationsOf(step, each => jobOf(init, each))
+  if (init.plan.rollBack === undefined) return listMigrationCommands(step, each => createVersionJob(init, each))
   invariant(step.program?.reverse !== undefined, 'the core refuses a transform function for a program')
-  return commandOf(jobOf(init, { version: step.from, program: step.program }), 'reverse')
+  return selectMigrationCommand(createVersionJob(init, { version: step.from, program: step.program }), 'reverse')
 }
 
 /** Saves the files and databases of the state `from` as a snapshot. The data folder then becomes the state `to`, and the migrations run on it. */
@@ -326,15 +357,15 @@ export function snapshotAndMigrate(
   runner: ProgramRunner,
   newer: ProgramJob,
   { from, to, isReverse }: { readonly from: string; readonly to: string; readonly isReverse: boolean },
-  migrations: readonly Migration[]
-): Promise<Migrated> {
-  return withinLimit(newer, async job => {
-    await runner.enter(job, from, true)
-    await databasesOf(job)?.leave(from, isReverse)
+  migrations: readonly MigrationCommand[]
+): Promise<MigrationResult> {
+  return withTransformTimeout(newer, async job => {
+    await runner.prepareState(job, from, true)
+    await createJobDatabases(job)?.leave(from, isReverse)
     await takeSnapshot(job.stateDirectory, { from, to }, job.signal)
-    await enterVolumes(job, to)
-    await databasesOf(job)?.enter(to)
-    if (job.parts !== undefined) await recordParts(job.parts, from)
+    await prepareVolumes(job, to)
+    await createJobDatabases(job)?.enter(to)
+    if (job.parts !== undefined) await recordStateParts(job.parts, from)
     await job.containers?.enter(job)
     if (job.program.setsOwners && !isReverse) await job.containers?.setOwners(job)
     return runMigrations(migrations, job)
@@ -342,11 +373,15 @@ export function snapshotAndMigrate(
 }
 
 /** Lists up to five paths that the trial of the new version has added to the files that the old version takes over. */
-async function tracesOf({ stateDirectory }: ProgramJob, from: StateMeta, to: StateMeta): Promise<StateMeta['traces']> {
+async function collectTrialTraces(
+  { stateDirectory }: ProgramJob,
+  from: StateMeta,
+  to: StateMeta
+): Promise<StateMeta['traces']> {
   const old = from.kept?.findLast(each => each.current === to.current)
-  const snapshot = old && (await findDirectory(stateDirectory, old.spaces.object))
-  const files = await openDirectory(stateDirectory, from.spaces.object)
-  const added = snapshot === undefined ? [] : await addedPaths(files, snapshot)
+  const snapshot = old && (await findStateFolder(stateDirectory, old.spaces.object))
+  const files = await requireStateFolder(stateDirectory, from.spaces.object)
+  const added = snapshot === undefined ? [] : await listPathsAddedSinceSnapshot(files, snapshot)
   const earlier = from.traces?.to === to.current ? from.traces.added : []
   return { from: from.current, to: to.current, added: [...new Set([...earlier, ...added])].slice(0, 5) }
 }

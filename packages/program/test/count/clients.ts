@@ -1,15 +1,19 @@
 import { spawn } from 'node:child_process'
 import { once } from 'node:events'
 import { countDatabase } from '../../src/count/server-inventory.js'
-import type { Dialect } from '../../src/count/sql-dialects.js'
+import type { SqlDialect } from '../../src/count/sql-dialects.js'
 
 /**
  * Counts the rows of a database through its real command-line client. Returns one line for each part that could not be counted, and one for
  * each table. `~` marks a column whose values vary.
  */
-export async function countThrough(dialect: Dialect, words: readonly string[], env: Record<string, string>) {
+export async function countRowsWithClient(
+  dialect: SqlDialect,
+  command: readonly string[],
+  env: Record<string, string>
+) {
   const start = async () => {
-    const child = spawn('/usr/bin/env', words, { env: { PATH: '/usr/bin:/usr/sbin', ...env } })
+    const child = spawn('/usr/bin/env', command, { env: { PATH: '/usr/bin:/usr/sbin', ...env } })
     const exited = once(child, 'exit').then(() => ({ code: child.exitCode, signal: null, lastStderr: '', uptimeMs: 0 }))
     return { streams: child, exited, kill: () => exited }
   }

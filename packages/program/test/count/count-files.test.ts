@@ -2,7 +2,7 @@ import { cpSync, mkdirSync, readdirSync, readFileSync, renameSync, rmSync, symli
 import { dirname, join } from 'node:path'
 import { DatabaseSync } from 'node:sqlite'
 import { expect, it } from 'vitest'
-import { countFiles } from '../../src/count/count-files.js'
+import { countFilesAndRows } from '../../src/count/count-files.js'
 import { parseCounterLine, toInventory, type CounterLine } from '../../src/count/counter-output.js'
 import { compareInventories } from '../../src/count/find-losses.js'
 import { createTree } from '../jobs.js'
@@ -12,7 +12,7 @@ const numbers = (count: number) =>
 
 function listLines(path: string, foldersMax = 100): CounterLine[] {
   const lines: CounterLine[] = []
-  countFiles({ folders: [{ name: 'data', path }], databases: [], searchMs: 60_000, foldersMax }, line =>
+  countFilesAndRows({ folders: [{ name: 'data', path }], databases: [], searchMs: 60_000, foldersMax }, line =>
     lines.push(parseCounterLine(JSON.stringify(line))!)
   )
   return lines

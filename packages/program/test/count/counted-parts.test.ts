@@ -3,15 +3,15 @@ import { dirname, join } from 'node:path'
 import type { ProgramPlan } from '@instar/core'
 import { dataPaths } from '@instar/disk'
 import { expect, it } from 'vitest'
-import { canLoseData, findAbandonedDatabases, listCountedParts } from '../../src/count/counted-parts.js'
+import { findAbandonedDatabases, isLargeEnoughForLoss, listCountedParts } from '../../src/count/counted-parts.js'
 import { FolderVolumes } from '../../src/files/folder-volumes.js'
-import { rootNamesOf } from '../../src/files/roots.js'
-import { createTree, image, plainProgram } from '../jobs.js'
+import { listRootVolumeNames } from '../../src/files/roots.js'
+import { createTree, minimalImage, minimalProgram } from '../jobs.js'
 
 type Files = Record<string, string>
 
 const sqlite = (filler = ' '): string => 'SQLite format 3\0'.padEnd(512, filler)
-const old: ProgramPlan = { ...plainProgram, image }
+const old: ProgramPlan = { ...minimalProgram, image: minimalImage }
 const replaced = { ...old, bundle: 'other' }
 
 function write(folder: string, files: Files): string {
@@ -25,7 +25,7 @@ function write(folder: string, files: Files): string {
 function createUpgrade(next: ProgramPlan, written: Files = {}) {
   const paths = dataPaths(createTree('state'))
   const volumes = new FolderVolumes(paths, () => ({}))
-  write(join(volumes.copyDirectoryOf(rootNamesOf(old)[0]!), 'data'), written)
+  write(join(volumes.copyDirectoryOf(listRootVolumeNames(old)[0]!), 'data'), written)
   const shipped = write(createTree(), { 'app/seed': sqlite() })
   return { old, next, volumes, stateDirectory: paths.state, folderOf: () => Promise.resolve(shipped) }
 }
@@ -50,12 +50,12 @@ it('keeps a database with its image, unless a new mount hides it', async () => {
   const find = async (next: ProgramPlan) =>
     (await findAbandonedDatabases(createUpgrade(next, { 'app/notes': sqlite() }))).losses
   expect(await find(old)).toEqual([])
-  expect(await find({ ...old, image: { ...image, mounts: { '/app': { volume: 'data' } } } })).toHaveLength(1)
+  expect(await find({ ...old, image: { ...minimalImage, mounts: { '/app': { volume: 'data' } } } })).toHaveLength(1)
 })
 
 it('counts a dropped volume only before the migration, and reports a kept one as a gap', async () => {
   const volumes = { media: { kind: 'folder' }, films: { kind: 'folder', kept: true } } as const
-  const upgrade = { ...createUpgrade(plainProgram), old: { ...plainProgram, volumes } }
+  const upgrade = { ...createUpgrade(minimalProgram), old: { ...minimalProgram, volumes } }
   mkdirSync(upgrade.volumes.copyDirectoryOf('media'), { recursive: true })
   expect([await listCountedParts(upgrade, 'before'), await listCountedParts(upgrade, 'after')]).toMatchObject([
     { parts: [{ name: 'data' }, { name: 'media' }], gaps: [{ name: 'films' }] },
@@ -65,6 +65,6 @@ it('counts a dropped volume only before the migration, and reports a kept one as
 
 it('needs three files or the size of a database for a loss', async () => {
   const folders = [{ a: 'x', b: 'x' }, { a: '', b: '', c: '' }, { a: sqlite() }] as Files[]
-  const answers = folders.map(files => canLoseData({ name: 'data', folder: write(createTree(), files) }))
+  const answers = folders.map(files => isLargeEnoughForLoss({ name: 'data', folder: write(createTree(), files) }))
   expect(await Promise.all(answers)).toEqual([false, true, true])
 })

@@ -2,7 +2,7 @@ import { cpSync, readdirSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { DatabaseSync } from 'node:sqlite'
 import { dataPaths } from '@instar/disk'
-import { findSandbox, Launcher } from '@instar/sandbox'
+import { detectSandbox, Launcher } from '@instar/sandbox'
 import { pino } from 'pino'
 import { expect, it } from 'vitest'
 import { needs } from '../../../../test/fixtures/needs.js'
@@ -12,7 +12,7 @@ import { createTree } from '../jobs.js'
 
 async function createMutedJob() {
   const paths = dataPaths(createTree())
-  const { sandbox } = await findSandbox(paths)
+  const { sandbox } = await detectSandbox(paths)
   const log = pino({ level: 'silent' })
   const launcher = createMutingLauncher(new Launcher({ directory: paths.commands, log, sandbox }))
   launcher.mute()

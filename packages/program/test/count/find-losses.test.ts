@@ -1,11 +1,11 @@
-import { describeLoss, isTransient } from '@instar/core'
+import { describeDataLoss, isTransientDataName } from '@instar/core'
 import { describe, expect, it } from 'vitest'
 import { compareInventories } from '../../src/count/find-losses.js'
-import type { Inventory, TableInventory } from '../../src/count/inventory.js'
+import type { DataInventory, TableInventory } from '../../src/count/inventory.js'
 
 type Tables = Record<string, number | Partial<TableInventory>>
 
-function databases(all: Record<string, Tables>, ...gaps: string[]): Inventory {
+function databases(all: Record<string, Tables>, ...gaps: string[]): DataInventory {
   const toTable = ([name, table]: [string, Tables[string]]) => ({
     name,
     rows: 100,
@@ -26,12 +26,12 @@ const email = (filled: number, varies = true) => ({ columns: [{ name: 'email', f
 const child = (rows: number, parent = 'posts') => ({ rows, parents: [parent] })
 const shards = (files: number) => Object.fromEntries([1, 2, 3, 4, 5, 6].map(each => [`data/uploads/${each}`, files]))
 
-function listLosses(before: Inventory, after: Inventory, ...declared: string[]): string[] {
-  return compareInventories(before, after, { declared }).losses.map(describeLoss)
+function listLosses(before: DataInventory, after: DataInventory, ...declared: string[]): string[] {
+  return compareInventories(before, after, { declared }).losses.map(describeDataLoss)
 }
 
 describe('the count (R28)', () => {
-  it.each<[string, Inventory, Inventory, string]>([
+  it.each<[string, DataInventory, DataInventory, string]>([
     ['an emptied table', app({ comments: 1204 }), app({ comments: 0 }), 'comments: 1,204 rows before, 0 after'],
     ['exactly a tenth of the rows', app({ posts: 100 }), app({ Posts: 90 }), 'posts: 100 rows before, 90 after'],
     [
@@ -120,7 +120,7 @@ describe('the count (R28)', () => {
     expect(listLosses(before, after)).toEqual([loss])
   })
 
-  it.each<[string, Inventory, Inventory]>([
+  it.each<[string, DataInventory, DataInventory]>([
     ['under a tenth of the rows', app({ posts: 100 }), app({ posts: 91 })],
     ['a renamed table', app({ posts: 100 }), app({ articles: 100 })],
     ['a table that is split in two', app({ posts: 100 }), app({ pages: 30, articles: 70 })],
@@ -175,6 +175,6 @@ describe('the count (R28)', () => {
   it('skips short words only as whole words', () => {
     const transient = ['objectcache', 'mw_job', 'ActivityLogs', 'data/tmp/a', 'search_indexes', 'log2']
     const lasting = ['blog_posts', 'catalog', 'logins', 'blocks', 'templates', 'data/logos']
-    expect([...transient, ...lasting].filter(isTransient)).toEqual(transient)
+    expect([...transient, ...lasting].filter(isTransientDataName)).toEqual(transient)
   })
 })

@@ -5,10 +5,10 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { expect, it, onTestFinished } from 'vitest'
 import { needs } from '../../../../test/fixtures/needs.js'
-import { buildMariadbClient } from '../../src/count/server-clients.js'
-import { mariadb } from '../../src/count/sql-dialects.js'
-import { temporary } from '../files/folders.js'
-import { countThrough } from './clients.js'
+import { buildMariadbClientCommand } from '../../src/count/server-clients.js'
+import { mariadbDialect } from '../../src/count/sql-dialects.js'
+import { createTemporaryFolder } from '../files/folders.js'
+import { countRowsWithClient } from './clients.js'
 
 const schema = `create database shop; use shop; set sql_mode = ansi_quotes;
   create table users (id int primary key, name varchar(9) charset latin1, mood enum ('', 'a'), admin bit, bio text) with system versioning;
@@ -31,8 +31,11 @@ it(
   { ...needs('root', 'the files of .ci/fetch-software'), timeout: 300_000 },
   async () => {
     const { root, sql } = await startMariadb()
-    const client = buildMariadbClient({ executable: '/usr/sbin/mariadbd', ports: [], sockets: ['/socket'] }, 'shop')
-    const count = (env: Record<string, string>) => countThrough(mariadb, ['chroot', root, ...client], env)
+    const client = buildMariadbClientCommand(
+      { executable: '/usr/sbin/mariadbd', ports: [], sockets: ['/socket'] },
+      'shop'
+    )
+    const count = (env: Record<string, string>) => countRowsWithClient(mariadbDialect, ['chroot', root, ...client], env)
     sql(schema)
     expect(await count({})).toEqual(tables)
     sql(`alter user root@localhost identified by 'random'`)
@@ -45,7 +48,7 @@ it(
 )
 
 async function startMariadb() {
-  const root = temporary(tmpdir())
+  const root = createTemporaryFolder(tmpdir())
   execFileSync('tar', ['-xf', join(import.meta.dirname, '../../../../.cache/software/mariadb-trixie.tar'), '-C', root])
   execFileSync('mknod', [join(root, 'dev/null'), 'c', '1', '3'])
   writeFileSync(join(root, 'etc/passwd'), 'root:x:0:0::/:\n')

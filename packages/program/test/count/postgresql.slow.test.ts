@@ -4,10 +4,10 @@ import { join } from 'node:path'
 import { expect, it } from 'vitest'
 import { needs } from '../../../../test/fixtures/needs.js'
 import { passwordPart, startPostgresql } from '../../../../test/fixtures/postgresql-server.js'
-import { buildPostgresqlClient } from '../../src/count/server-clients.js'
-import { postgresql } from '../../src/count/sql-dialects.js'
-import { temporary } from '../files/folders.js'
-import { countThrough } from './clients.js'
+import { buildPostgresqlClientCommand } from '../../src/count/server-clients.js'
+import { postgresqlDialect } from '../../src/count/sql-dialects.js'
+import { createTemporaryFolder } from '../files/folders.js'
+import { countRowsWithClient } from './clients.js'
 
 const schema = String.raw`create extension citext; create type pair as (a int, b int); create schema "o""d\d";
   create table users (id int primary key, name citext, code char(3), admin bool, gone int, bio text);
@@ -35,8 +35,9 @@ it(
     const ports = [Number(new URL(server.create('shop')).port)]
     server.sql('shop', schema)
     const address = { executable: `${server.bin}/postgres`, ports, sockets: [] }
-    const count = (env: Record<string, string>) => countThrough(postgresql, buildPostgresqlClient(address, 'shop'), env)
-    const secret = join(temporary(tmpdir()), 'secret')
+    const count = (env: Record<string, string>) =>
+      countRowsWithClient(postgresqlDialect, buildPostgresqlClientCommand(address, 'shop'), env)
+    const secret = join(createTemporaryFolder(tmpdir()), 'secret')
     writeFileSync(secret, `${passwordPart}@1\n`)
     expect(await count({ POSTGRES_USER: 'app', POSTGRES_PASSWORD_FILE: secret })).toEqual(tables)
     expect(await count({ POSTGRES_USER: 'app', POSTGRES_PASSWORD: 'wrong' })).toEqual([

@@ -1,14 +1,14 @@
 import { PassThrough, Readable } from 'node:stream'
 import { expect, it } from 'vitest'
-import { countDatabase, listCrashGaps, type ServerAccess } from '../../src/count/server-inventory.js'
-import { postgresql } from '../../src/count/sql-dialects.js'
+import { countDatabase, type DatabaseServerAccess, listCrashGaps } from '../../src/count/server-inventory.js'
+import { postgresqlDialect } from '../../src/count/sql-dialects.js'
 
 const catalog = '["column","","notes","text","text"]\n["table","","notes"]\n["parent","","notes","auth","users"]\n'
 const columns = [{ name: 'text', filled: 2, varies: true }]
 const notes = { name: 'db', tables: [{ name: 'notes', rows: 3, parents: ['auth.users'], columns }] }
 
 /** Each client prints the next response, or ends with it as its exit code. */
-function count(responses: ReadonlyArray<string | number | Readable>, more: Partial<ServerAccess> = {}) {
+function count(responses: ReadonlyArray<string | number | Readable>, more: Partial<DatabaseServerAccess> = {}) {
   const left = [...responses]
   const start = async () => {
     const response = left.shift()!
@@ -22,7 +22,7 @@ function count(responses: ReadonlyArray<string | number | Readable>, more: Parti
     }
   }
   return countDatabase(
-    { dialect: postgresql, start, signal: new AbortController().signal, bytesLeft: 1000, ...more },
+    { dialect: postgresqlDialect, start, signal: new AbortController().signal, bytesLeft: 1000, ...more },
     'db'
   )
 }

@@ -10,8 +10,8 @@ import { pino } from 'pino'
 import { expect, it, onTestFinished } from 'vitest'
 import { Launcher } from '@instar/sandbox'
 import { createLiveEnvironment } from '../../src/launch/environment.js'
-import { databasesOf, ProgramRunner } from '../../src/processes/program-runner.js'
-import { commandOf } from '../../src/processes/migrations.js'
+import { createJobDatabases, ProgramRunner } from '../../src/processes/program-runner.js'
+import { selectMigrationCommand } from '../../src/processes/migrations.js'
 import { snapshotAndMigrate } from '../../src/switch/switch-steps.js'
 
 const node = (code: string) => ['{node}', '-e', `const [, url, file] = process.argv; ${code}`, '{db}', '{file}']
@@ -50,15 +50,20 @@ async function setUp(use: 'own' | 'shared') {
     const run = node(`net.createServer().listen(process.env.PORT, '127.0.0.1')`)
     const program = { bundle: '', run, ready: 'port', config: [], ...options }
     const limits = { loadMs: 0, drainMs: 0, transformMs: 60_000, heapMiB: 0 }
-    return runner.jobOf({ version, program }, { limits, values: config, signal })
+    return runner.createJob({ version, program }, { limits, values: config, signal })
   }
   const start = (version: number, options?: Partial<ProgramPlan>) => runner.start(jobOf(version, options), `${version}`)
   const migrate = async (options?: Partial<ProgramPlan>) => {
     const job = jobOf(2, options)
     await runner.stop()
-    await snapshotAndMigrate(runner, job, { from: '1', to: '2', isReverse: false }, commandOf(job, 'migrate'))
+    await snapshotAndMigrate(
+      runner,
+      job,
+      { from: '1', to: '2', isReverse: false },
+      selectMigrationCommand(job, 'migrate')
+    )
   }
-  const rows = databasesOf(jobOf(1))!
+  const rows = createJobDatabases(jobOf(1))!
   const aside = async () =>
     Promise.all((await readdir(path('databases/aside'))).map(name => readFile(path(`databases/aside/${name}`), 'utf8')))
   return { database, rows, runner, path, start, migrate, aside }

@@ -5,20 +5,20 @@ import { promisify } from 'node:util'
 import { expect, it } from 'vitest'
 import { needs } from '../../../../test/fixtures/needs.js'
 import { startPostgresql } from '../../../../test/fixtures/postgresql-server.js'
-import { createPostgresql } from '../../src/databases/postgresql.js'
-import { temporary } from '../files/folders.js'
+import { createPostgresqlTools } from '../../src/databases/postgresql.js'
+import { createTemporaryFolder } from '../files/folders.js'
 
 const options = { ...needs('PostgreSQL'), timeout: 120_000 }
 
 async function setUp() {
   const server = await startPostgresql()
-  const [dump, log] = [join(temporary(tmpdir()), 'db'), new Array<string>()]
+  const [dump, log] = [join(createTemporaryFolder(tmpdir()), 'db'), new Array<string>()]
   const env = { PATH: `${server.bin}:${process.env['PATH']!}` }
   const run = async (words: readonly string[]) =>
     void log.push((await promisify(execFile)('env', words, { env })).stderr)
   server.sql('postgres', 'create role reports; create role "odd; ""röle"', 'postgres')
   const create = (name: string) => {
-    const tools = createPostgresql(server.create(name), run)
+    const tools = createPostgresqlTools(server.create(name), run)
     const administer = (text: string) => server.sql(name, text, 'postgres')
     const properties = `select concat(datdba::regrole, datconnlimit, unnest(coalesce(datacl, acldefault('d', datdba))))
       from pg_database where datname = '${name}' union select concat(setrole::regrole, unnest(setconfig))

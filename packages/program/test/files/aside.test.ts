@@ -1,11 +1,11 @@
 import { statSync } from 'node:fs'
 import { join } from 'node:path'
-import { listSetAside } from '@instar/simulator-runtime/host'
+import { listSetAsideData } from '@instar/simulator-runtime/host'
 import { describe, expect, it, onTestFinished } from 'vitest'
 import { needs } from '../../../../test/fixtures/needs.js'
 import { mountSmallDisk } from '../../../../test/fixtures/small-disk.js'
-import { assertRoomForRetry, setFilesAsideOnce, sizeOfChanges } from '../../src/files/aside.js'
-import { occupy, prepareSnapshot, takeSnapshot } from '../../src/files/data-folder.js'
+import { assertSpaceToSetAsideAgain, estimateChangedBytes, setFilesAsideDeduplicated } from '../../src/files/aside.js'
+import { moveStateIntoDataFolder, prepareSnapshot, takeSnapshot } from '../../src/files/data-folder.js'
 import { deduplicateAside } from '../../src/files/deduplicate-aside.js'
 import { setOccupant } from '../../src/files/directories.js'
 import { createTree } from '../jobs.js'
@@ -26,11 +26,11 @@ async function create(script: string, diskMiB?: number) {
     await prepareSnapshot(state, true, signal)
     await takeSnapshot(state, { from: 'old', to }, signal)
     shell(join(state, 'data'), changes)
-    await occupy(state, { space: 'old', failed: [to] }, signal)
-    await setFilesAsideOnce(state, to, 2, signal)
+    await moveStateIntoDataFolder(state, { space: 'old', failed: [to] }, signal)
+    await setFilesAsideDeduplicated(state, to, 2, signal)
     await deduplicateAside(state, signal)
   }
-  return { state, attempt, paths: () => listSetAside(state).map(each => each.path) }
+  return { state, attempt, paths: () => listSetAsideData(state).map(each => each.path) }
 }
 
 describe('a failed attempt (R24)', () => {
@@ -60,14 +60,14 @@ describe('a failed attempt (R24)', () => {
         state,
         `mkdir -p files; cp -a data files/${n}; echo ${n} > files/${n}/note; touch -d 2020-01-01 files/${n}/note`
       )
-      await setFilesAsideOnce(state, `${n}`, 2, signal)
+      await setFilesAsideDeduplicated(state, `${n}`, 2, signal)
     }
     await deduplicateAside(state, signal)
     expect(paths().map(path => [statSync(join(path, 'large')).nlink, shell(path, 'cat note')])).toEqual([
       [2, '1\n'],
       [2, '2\n']
     ])
-    expect(await sizeOfChanges(paths(), join(state, 'data'))).toBeLessThan(100_000)
+    expect(await estimateChangedBytes(paths(), join(state, 'data'))).toBeLessThan(100_000)
   })
 
   it('is set aside on a full disk', needs('root'), async () => {
@@ -79,9 +79,9 @@ describe('a failed attempt (R24)', () => {
   it('makes a retry wait before the disk is full, but no other version', needs('root'), async () => {
     const { state, attempt } = await create(':', 8)
     await attempt('head -c 2M /dev/urandom > converted')
-    await assertRoomForRetry([state], 2, [])
+    await assertSpaceToSetAsideAgain([state], 2, [])
     await attempt('head -c 2M /dev/urandom > converted')
-    await expect(assertRoomForRetry([state], 2, [])).rejects.toMatchObject({ code: 'DiskFull' })
-    await assertRoomForRetry([state], 3, [])
+    await expect(assertSpaceToSetAsideAgain([state], 2, [])).rejects.toMatchObject({ code: 'DiskFull' })
+    await assertSpaceToSetAsideAgain([state], 3, [])
   })
 })

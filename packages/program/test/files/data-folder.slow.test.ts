@@ -5,14 +5,19 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { getAttributeSync, listAttributesSync, removeAttributeSync, setAttributeSync } from '@napi-rs/xattr'
 import { describe, expect, it } from 'vitest'
-import { findDirectory, makeDirectory, setOccupant } from '../../src/files/directories.js'
+import { createSnapshotDirectory, findStateFolder, setOccupant } from '../../src/files/directories.js'
 import { adoptDirectory } from '../../src/files/adopted.js'
-import { dataFolderOf, writeBinding } from '../../src/files/binding.js'
-import { isOccupant, occupy, prepareSnapshot, takeSnapshot } from '../../src/files/data-folder.js'
+import { dataFolderOf, writeFolderBinding } from '../../src/files/binding.js'
+import {
+  isStateInDataFolder,
+  moveStateIntoDataFolder,
+  prepareSnapshot,
+  takeSnapshot
+} from '../../src/files/data-folder.js'
 import { removeDirectory } from '@instar/disk'
 import { needs } from '../../../../test/fixtures/needs.js'
 import { budget } from '../../../../test/property-budget.js'
-import { crashAt, listing, shell, skipAhead, temporary } from './folders.js'
+import { advanceClockOneMinute, crashAt, createTemporaryFolder, listFolderTree, shell } from './folders.js'
 
 const { signal } = new AbortController()
 
@@ -22,10 +27,10 @@ describe.each(budget([tmpdir()], [tmpdir(), '/dev/shm'].filter(existsSync)))(
   needs('Linux'),
   parent => {
     async function create(script: string) {
-      const state = join(temporary(tmpdir()), 'state')
-      await writeBinding(state, temporary(parent))
-      await makeDirectory(state, 'old')
-      await occupy(state, { space: 'old' }, signal)
+      const state = join(createTemporaryFolder(tmpdir()), 'state')
+      await writeFolderBinding(state, createTemporaryFolder(parent))
+      await createSnapshotDirectory(state, 'old')
+      await moveStateIntoDataFolder(state, { space: 'old' }, signal)
       const data = dataFolderOf(state)
       shell(data, script)
       return { state, data, snapshot: () => takeSnapshot(state, { from: 'old', to: 'new' }, signal) }
@@ -35,7 +40,7 @@ describe.each(budget([tmpdir()], [tmpdir(), '/dev/shm'].filter(existsSync)))(
       const { state, data, snapshot } = await create(`mkdir -p gone/deep to-file locked; ln -s one link
       for name in one two to-folder gone/deep/x locked/x same-time mode; do echo $name > $name; done
       seq 500000 > large; cp large shrinks; touch -d 2020-01-01 same-time; chmod 555 locked`)
-      skipAhead()
+      advanceClockOneMinute()
       await prepareSnapshot(state, true, signal)
       shell(
         data,
@@ -43,11 +48,11 @@ describe.each(budget([tmpdir()], [tmpdir(), '/dev/shm'].filter(existsSync)))(
       echo SAME-TIME > same-time; touch -d 2020-01-01 same-time; chmod 400 mode; echo > "$(printf 'not-utf8-\\377')"
       echo x | dd of=large bs=1 seek=2000000 conv=notrunc status=none; truncate -s 5 shrinks`
       )
-      const before = listing(data)
+      const before = listFolderTree(data)
       await snapshot()
       shell(data, 'echo new > one; echo > added')
-      await occupy(state, { space: 'old' }, signal)
-      expect(listing(data)).toBe(before)
+      await moveStateIntoDataFolder(state, { space: 'old' }, signal)
+      expect(listFolderTree(data)).toBe(before)
     })
 
     it('gets back the last writes of a service that was busy while its snapshot was prepared', async () => {
@@ -64,20 +69,20 @@ describe.each(budget([tmpdir()], [tmpdir(), '/dev/shm'].filter(existsSync)))(
       }
       await prepareSnapshot(state, true, signal, { onProgress: write, openFiles: () => Promise.resolve(new Set()) })
       write()
-      const before = listing(data)
+      const before = listFolderTree(data)
       await snapshot()
       write()
-      await occupy(state, { space: 'old' }, signal)
-      expect(listing(data)).toBe(before)
+      await moveStateIntoDataFolder(state, { space: 'old' }, signal)
+      expect(listFolderTree(data)).toBe(before)
     })
 
     it('gets back all files if its prepared snapshot was deleted', async () => {
       const { state, data, snapshot } = await create('echo old > file')
-      skipAhead()
+      advanceClockOneMinute()
       await prepareSnapshot(state, true, signal)
       await removeDirectory(join(state, 'snapshot'))
       await snapshot()
-      await occupy(state, { space: 'old' }, signal)
+      await moveStateIntoDataFolder(state, { space: 'old' }, signal)
       expect(readFileSync(join(data, 'file'), 'utf8')).toBe('old\n')
     })
 
@@ -86,24 +91,24 @@ describe.each(budget([tmpdir()], [tmpdir(), '/dev/shm'].filter(existsSync)))(
       const script = `import mmap; f = open('mapped', 'r+b'); m = mmap.mmap(f.fileno(), 0)\nm[:] = b'1'; input('written'); m[:] = b'2'`
       const writer = spawn('python3', ['-uc', script], { cwd: data })
       await once(writer.stdout, 'data')
-      skipAhead()
+      advanceClockOneMinute()
       await prepareSnapshot(state, true, signal).finally(() => writer.stdin.end('\n'))
       await once(writer, 'exit')
       await snapshot()
-      await occupy(state, { space: 'old' }, signal)
+      await moveStateIntoDataFolder(state, { space: 'old' }, signal)
       expect(readFileSync(join(data, 'mapped'), 'utf8')).toBe('2')
     })
 
     it('gets back hard links, also those that changed after its snapshot was prepared', async () => {
       const { state, data, snapshot } = await create('mkdir z; for n in a b c d; do echo $n > $n; ln $n z/$n; done')
-      skipAhead()
+      advanceClockOneMinute()
       await prepareSnapshot(state, true, signal)
       shell(data, 'echo more >> z/a; rm b c; echo other > b; ln -f a z/d; ln d 0')
-      const before = listing(data)
+      const before = listFolderTree(data)
       await snapshot()
       shell(data, 'echo new > a')
-      await occupy(state, { space: 'old' }, signal)
-      expect(listing(data)).toBe(before)
+      await moveStateIntoDataFolder(state, { space: 'old' }, signal)
+      expect(listFolderTree(data)).toBe(before)
     })
 
     it('keeps both folders if another process creates one during an interrupted rollback', async () => {
@@ -112,7 +117,7 @@ describe.each(budget([tmpdir()], [tmpdir(), '/dev/shm'].filter(existsSync)))(
       shell(data, 'rm -r repos')
       await setOccupant(state, { phase: 'in', space: 'old' })
       shell(data, 'mkdir repos; echo stray > repos/log')
-      await occupy(state, { space: 'old' }, signal)
+      await moveStateIntoDataFolder(state, { space: 'old' }, signal)
       expect(shell(data, 'cat repos/file repos.stray-*/log')).toBe('old\nstray\n')
     })
 
@@ -120,11 +125,11 @@ describe.each(budget([tmpdir()], [tmpdir(), '/dev/shm'].filter(existsSync)))(
       for (let step = 1; ; step++) {
         const { state, data, snapshot } = await create('echo first > file')
         await crashAt(step, snapshot)
-        if (isOccupant(state, 'new')) return expect(step).toBeGreaterThan(2)
+        if (isStateInDataFolder(state, 'new')) return expect(step).toBeGreaterThan(2)
         shell(data, 'echo second > file')
         if (isPrepared) await prepareSnapshot(state, true, signal)
         await snapshot()
-        await occupy(state, { space: 'old' }, signal)
+        await moveStateIntoDataFolder(state, { space: 'old' }, signal)
         expect(shell(data, 'cat file'), `step ${step}`).toBe('second\n')
       }
     })
@@ -135,17 +140,17 @@ describe.each(budget([tmpdir()], [tmpdir(), '/dev/shm'].filter(existsSync)))(
         let step = 0
         for (let hasCrashed = true; hasCrashed;) {
           const { state, data, snapshot } = await create('mkdir folder; echo old > folder/file')
-          const expected = new Map([['old', listing(data)]])
+          const expected = new Map([['old', listFolderTree(data)]])
           hasCrashed = await crashAt(++step, async () => {
             await snapshot()
             writeFileSync(join(data, 'folder/file'), 'new')
             mkdirSync(join(data, 'added'))
-            if (keep.includes('new')) expected.set('new', listing(data))
-            await occupy(state, { space: 'old', keep }, signal)
+            if (keep.includes('new')) expected.set('new', listFolderTree(data))
+            await moveStateIntoDataFolder(state, { space: 'old', keep }, signal)
           })
           for (const [space, files] of [...expected].reverse()) {
-            await occupy(state, { space, keep }, signal)
-            expect([await findDirectory(state, space), listing(data)], `step ${step}`).toEqual([data, files])
+            await moveStateIntoDataFolder(state, { space, keep }, signal)
+            expect([await findStateFolder(state, space), listFolderTree(data)], `step ${step}`).toEqual([data, files])
           }
         }
         expect(step).toBeGreaterThan(15)
@@ -156,13 +161,13 @@ describe.each(budget([tmpdir()], [tmpdir(), '/dev/shm'].filter(existsSync)))(
 )
 
 async function adopt(data: string): Promise<string> {
-  const state = join(temporary(tmpdir()), 'state')
+  const state = join(createTemporaryFolder(tmpdir()), 'state')
   await adoptDirectory(data, state, { version: 1, copies: false })
   return state
 }
 
 it('a rollback restores extended attributes and ACLs', needs('Linux'), async () => {
-  const data = temporary(tmpdir())
+  const data = createTemporaryFolder(tmpdir())
   shell(data, 'mkdir folder; touch file folder/plain')
   const [file, folder] = [join(data, 'file'), join(data, 'folder')]
   // The owner and the user 1234 may read, but the group may not.
@@ -172,7 +177,7 @@ it('a rollback restores extended attributes and ACLs', needs('Linux'), async () 
   setAttributeSync(file, 'system.posix_acl_access', acl)
   setAttributeSync(folder, 'system.posix_acl_default', acl)
   const state = await adopt(data)
-  skipAhead()
+  advanceClockOneMinute()
   await prepareSnapshot(state, true, signal)
   removeAttributeSync(folder, 'user.early')
   setAttributeSync(folder, 'user.late', 'two')
@@ -180,14 +185,14 @@ it('a rollback restores extended attributes and ACLs', needs('Linux'), async () 
     [file, folder, join(folder, 'plain')].map(
       path => new Map(listAttributesSync(path).map(name => [name, getAttributeSync(path, name)]))
     )
-  const before = [listing(data), attributes()]
+  const before = [listFolderTree(data), attributes()]
   await takeSnapshot(state, { from: 'adopted.1', to: 'new' }, signal)
-  await occupy(state, { space: 'adopted.1' }, signal)
-  expect([listing(data), attributes()]).toEqual(before)
+  await moveStateIntoDataFolder(state, { space: 'adopted.1' }, signal)
+  expect([listFolderTree(data), attributes()]).toEqual(before)
 })
 
 it('adoption and snapshots refuse a folder that a rollback could not empty', needs('Linux', 'root'), async () => {
-  const data = temporary(tmpdir())
+  const data = createTemporaryFolder(tmpdir())
   const state = await adopt(data)
   shell(data, `chown -R 1234 . ${state}/..; mkdir -m 755 conf`)
   const script = `const { prepareSnapshot } = await import('${import.meta.dirname}/../../dist/files/data-folder.js')

@@ -1,15 +1,15 @@
 import fs from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
-import { coverageWords } from '@instar/core'
+import { describeSnapshotCoverage } from '@instar/core'
 import { dataPaths, removeDirectory } from '@instar/disk'
 import { describe, expect, it, onTestFinished } from 'vitest'
 import { needs } from '../../../../test/fixtures/needs.js'
 import { mountSmallDisk } from '../../../../test/fixtures/small-disk.js'
-import { beginStateBackup, emptyAdoptedFolder, fillDataFolder } from '../../src/files/state-backup.js'
+import { beginStateBackup, emptyAdoptedFolder, restoreDataFolder } from '../../src/files/state-backup.js'
 import { setOccupant } from '../../src/files/directories.js'
 import { FolderVolumes } from '../../src/files/folder-volumes.js'
-import { rootNamesOf } from '../../src/files/roots.js'
+import { listRootVolumeNames } from '../../src/files/roots.js'
 import { crashAt } from './folders.js'
 
 const { signal } = new AbortController()
@@ -122,14 +122,14 @@ it('keeps snapshots beside a folder on another disk, also after a restore', need
   await emptyAdoptedFolder(directory, folder, signal)
   for (const path of [directory, `${directory}.binding`]) await removeDirectory(path)
   fs.renameSync(backup, directory)
-  await fillDataFolder(directory, folder, signal)
+  await restoreDataFolder(directory, folder, signal)
   expect([await run(2), await run(1)]).toEqual(['122', '11'])
   expect(fs.readdirSync(join(disk, 'media.instar-snapshots'))).toHaveLength(2)
 })
 
 it('names a database as covered only if it is own', () => {
   const program = { volumes: { db: { kind: 'postgresql' } } } as const
-  expect([undefined, ['db'], []].map(own => coverageWords(program, own))).toEqual([
+  expect([undefined, ['db'], []].map(own => describeSnapshotCoverage(program, own))).toEqual([
     'covers the data folder and the database db (unless it is bound as shared), but NOT any other data',
     'covers the data folder and the database db, but NOT any other data',
     'covers the data folder, but NOT the shared database db or any other data'
@@ -141,16 +141,20 @@ it('gives a new image an empty root, and keeps the old root as long as its state
   const run = async (version: number, digest: string): Promise<void> => {
     fs.mkdirSync(join(paths.state, `files/v${version}`))
     await volumes.enter({ image: { digest } }, { version, space: `v${version}` }, signal)
-    const [name = ''] = rootNamesOf({ image: { digest } })
+    const [name = ''] = listRootVolumeNames({ image: { digest } })
     fs.appendFileSync(join(volumes.directoryOf(name), 'data/text'), `${version}`)
     await volumes.tidy()
   }
   for (const [i, digest] of ['a', 'b', 'b', 'c'].entries()) await run(i + 1, digest)
-  expect((await volumes.leftBehind()).map(each => /written (\d)/.exec(each)?.[1]).sort()).toEqual(['1', '2'])
+  expect((await volumes.describeLeftoverFiles()).map(each => /written (\d)/.exec(each)?.[1]).sort()).toEqual(['1', '2'])
   for (const space of ['v1', 'v2', 'v3']) fs.rmdirSync(join(paths.state, 'files', space))
   fs.mkdirSync(join(paths.state, 'aside/version-3.v3'), { recursive: true })
   await volumes.tidy()
-  expect([await volumes.leftBehind(), setAside(), fs.readdirSync(paths.volumes).length]).toEqual([[], ['23'], 2])
+  expect([await volumes.describeLeftoverFiles(), setAside(), fs.readdirSync(paths.volumes).length]).toEqual([
+    [],
+    ['23'],
+    2
+  ])
 })
 
 it('keeps only the last unused root if upgrades keep their state', async () => {
@@ -159,12 +163,12 @@ it('keeps only the last unused root if upgrades keep their state', async () => {
   const programs = ['a', 'b', 'c'].map(digest => ({ image: { digest } }))
   for (const [version, program] of programs.entries()) {
     await volumes.enter(program, { version, space: 'same' }, signal)
-    const work = join(volumes.directoryOf(rootNamesOf(program)[0]!), 'work')
+    const work = join(volumes.directoryOf(listRootVolumeNames(program)[0]!), 'work')
     fs.mkdirSync(work)
     fs.utimesSync(work, version + 1, version + 1)
   }
   await volumes.tidy()
-  expect(volumes.roots().sort()).toEqual(programs.slice(1).flatMap(rootNamesOf).sort())
+  expect(volumes.roots().sort()).toEqual(programs.slice(1).flatMap(listRootVolumeNames).sort())
 })
 
 describe('a volume that a restored version lacks (R26)', () => {
@@ -218,7 +222,7 @@ describe('a volume that a restored version lacks (R26)', () => {
     const { paths, volumes, enter, setAside } = await upgraded()
     await enter(4, last)
     for (const space of ['2', '3', '4']) fs.rmdirSync(join(paths.state, 'files', space))
-    await volumes.loosenAll(4, { version: 1, space: '1' })
+    await volumes.detachAll(4, { version: 1, space: '1' })
     await enter(1)
     await volumes.tidy(new Set(['1']))
     expect([await enter(1), await enter(5, rolled), setAside()]).toEqual([undefined, undefined, ['step']])
@@ -229,7 +233,7 @@ describe('a volume that a restored version lacks (R26)', () => {
       const { values, volumes, enter } = await upgraded()
       if (keeper === 'the operator') values['kept.media'] = 'yes'
       if (keeper === 'the newest version') await enter(4, kept)
-      if (source === 'a backup') await volumes.loosenAll(4, { version: 1, space: '1' })
+      if (source === 'a backup') await volumes.detachAll(4, { version: 1, space: '1' })
       expect(await enter(1, keeper === 'the restored version' ? kept : {})).toBe('step')
     })
   })
@@ -239,7 +243,7 @@ it('sets aside the root of a release that has failed beside the running one (R24
   const { volumes, setAside } = create()
   const program = { image: { digest: 'a' } }
   for (const space of ['1', 'beside.2.ab']) await volumes.enter(program, { version: 2, space }, signal)
-  fs.writeFileSync(join(volumes.directoryOf(rootNamesOf(program)[0]!), 'data/text'), 'moved in')
+  fs.writeFileSync(join(volumes.directoryOf(listRootVolumeNames(program)[0]!), 'data/text'), 'moved in')
   await volumes.restore({ space: '1', keep: ['1'] }, signal)
   await volumes.tidy()
   expect(setAside()).toEqual(['moved in'])

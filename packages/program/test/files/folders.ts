@@ -6,20 +6,20 @@ import { removeDirectory } from '@instar/disk'
 import { onTestFinished, vi } from 'vitest'
 
 export const shell = (cwd: string, script: string) => execFileSync('sh', ['-ec', script], { cwd, encoding: 'latin1' })
-export const listing = (folder: string) =>
+export const listFolderTree = (folder: string) =>
   shell(
     folder,
     `(find . -mindepth 1 -printf '%p %y %m %U %l\\n'; find . -type f -printf '%p %n\\n' -exec cksum {} +) | sort`
   )
 
-export function temporary(parent: string): string {
+export function createTemporaryFolder(parent: string): string {
   const path = mkdtempSync(join(parent, 'instar-data-'))
   onTestFinished(() => removeDirectory(path))
   return path
 }
 
 /** Advances the clock by a minute, so that all files look old enough for the snapshot to trust their timestamps. */
-export function skipAhead(): void {
+export function advanceClockOneMinute(): void {
   vi.setSystemTime(Date.now() + 60_000)
   onTestFinished(() => void vi.useRealTimers())
 }

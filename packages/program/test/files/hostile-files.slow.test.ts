@@ -9,12 +9,12 @@ import { removeDirectory, ScratchFolder } from '@instar/disk'
 import { describe, expect, it, onTestFinished } from 'vitest'
 import { needs } from '../../../../test/fixtures/needs.js'
 import { setFilesAside } from '../../src/files/aside.js'
-import { deleteOtherDirectories } from '../../src/files/snapshot-base.js'
-import { findClaim, writeClaim, writeStamp } from '../../src/files/stamp.js'
+import { deleteUnreferencedSnapshots } from '../../src/files/snapshot-base.js'
+import { findFolderClaim, writeClaim, writeStamp } from '../../src/files/stamp.js'
 import { beginStateBackup } from '../../src/files/state-backup.js'
 import { dataFolderOf } from '../../src/files/binding.js'
-import { discardSnapshot, occupy, prepareSnapshot, takeSnapshot } from '../../src/files/data-folder.js'
-import { listSetAside, setAside, openDatabase } from '@instar/simulator-runtime/host'
+import { discardSnapshot, moveStateIntoDataFolder, prepareSnapshot, takeSnapshot } from '../../src/files/data-folder.js'
+import { exportStateToAsideFolder, listSetAsideData, openStateDatabase } from '@instar/simulator-runtime/host'
 
 const { signal } = new AbortController()
 const secret = 'the key of the peer'
@@ -58,17 +58,17 @@ function create() {
 type Operation = (state: string) => Promise<unknown>
 const snapshot: Operation = state => takeSnapshot(state, { from: 'new', to: 'next' }, signal)
 const backup: Operation = async state => (await beginStateBackup(state, join(state, '../backup'), signal))()
-const rollback: Operation = state => occupy(state, { space: 'old' }, signal)
+const rollback: Operation = state => moveStateIntoDataFolder(state, { space: 'old' }, signal)
 const operations: Record<string, Operation> = {
   snapshot,
   backup,
   rollback,
   'snapshot in advance': state => prepareSnapshot(state, true, signal).then(() => snapshot(state)),
-  'rollback that deletes': state => occupy(state, { space: 'old', keep: [] }, signal),
-  restore: state => occupy(state, { space: 'none' }, signal),
-  cleanup: state => deleteOtherDirectories(state, new Set(), signal).then(() => discardSnapshot(state)),
+  'rollback that deletes': state => moveStateIntoDataFolder(state, { space: 'old', keep: [] }, signal),
+  restore: state => moveStateIntoDataFolder(state, { space: 'none' }, signal),
+  cleanup: state => deleteUnreferencedSnapshots(state, new Set(), signal).then(() => discardSnapshot(state)),
   stamp: state => writeStamp(state, 'running').then(() => writeClaim(dataFolderOf(state), state, 1)),
-  start: state => openDatabase(state).then(db => db.close())
+  start: state => openStateDatabase(state).then(db => db.close())
 }
 
 const traps: Record<string, (path: string, outside: string) => unknown> = {
@@ -109,7 +109,7 @@ describe('files that a service controls', needs('Linux'), () => {
       for (const [trap, set] of Object.entries(traps))
         for (const [title, operation] of Object.entries(operations)) {
           const made = create()
-          if (operation === backup) await (await openDatabase(made.state)).close()
+          if (operation === backup) await (await openStateDatabase(made.state)).close()
           if (name === 'snapshot/files') await prepareSnapshot(made.state, true, signal)
           made.replace(name, path => set(path, made.outside))
           await Promise.allSettled([operation(made.state)])
@@ -169,9 +169,9 @@ describe('files that a service controls', needs('Linux'), () => {
     put(`${copy}.binding`, JSON.stringify({ folder: made.outside }))
     expect(dataFolderOf(copy)).toBe(join(copy, 'data'))
     made.replace('aside', path => fs.symlinkSync(made.outside, path))
-    expect(() => listSetAside(made.state)).toThrow('does not follow')
+    expect(() => listSetAsideData(made.state)).toThrow('does not follow')
     made.replace('data/.instar-peer', path => fs.symlinkSync(join(made.outside, 'key'), path))
-    expect(findClaim(join(made.state, 'data'))).toBeUndefined()
+    expect(findFolderClaim(join(made.state, 'data'))).toBeUndefined()
   })
 })
 
@@ -180,9 +180,9 @@ it('sets a state aside only in its own folder, whatever a host has planted or re
   const { state, outside } = subject
   await expect(setFilesAside(state, 'old', '1/../../../../outside/x' as never)).rejects.toThrow('stays in its folder')
   subject.replace('aside/version-2.old.jsonl.partial', path => fs.symlinkSync(join(outside, 'key'), path))
-  const db = await openDatabase(state)
+  const db = await openStateDatabase(state)
   await db.put(Buffer.from('d!old!key'), Buffer.from('value'))
-  await setAside({ db, directory: state }, 'old', 2, signal).finally(() => db.close())
-  expect(listSetAside(state)).toMatchObject([{ version: 2, isComplete: true }])
+  await exportStateToAsideFolder({ db, directory: state }, 'old', 2, signal).finally(() => db.close())
+  expect(listSetAsideData(state)).toMatchObject([{ version: 2, isComplete: true }])
   subject.assertHarmless('setting aside')
 })

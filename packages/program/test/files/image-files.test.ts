@@ -3,7 +3,7 @@ import { dirname, join } from 'node:path'
 import { imageTreePath } from '@instar/core'
 import { describe, expect, it } from 'vitest'
 import { needs } from '../../../../test/fixtures/needs.js'
-import { fillVolume } from '../../src/files/image-files.js'
+import { populateVolumeFromImage } from '../../src/files/image-files.js'
 import { createTree } from '../jobs.js'
 import { crashAt } from './folders.js'
 
@@ -20,18 +20,18 @@ function create() {
 describe('the filling of a volume', needs('root'), () => {
   it('deletes no upload, whatever its name (R26)', async () => {
     const volume = create()
-    await fillVolume(volume)
+    await populateVolumeFromImage(volume)
     const uploads = ['.instar-filling', `.instar-filling-${'0'.repeat(16)}`, 'photo']
     for (const name of uploads) writeFileSync(join(volume.folder, name), '')
-    await fillVolume(volume)
+    await populateVolumeFromImage(volume)
     expect(readdirSync(volume.folder)).toEqual([...uploads, 'a', 'b'].sort())
   })
 
   it('continues after a crash at any step', async () => {
     for (let step = 1, hasCrashed = true; hasCrashed; step++) {
       const volume = create()
-      hasCrashed = await crashAt(step, () => fillVolume(volume))
-      await fillVolume(volume)
+      hasCrashed = await crashAt(step, () => populateVolumeFromImage(volume))
+      await populateVolumeFromImage(volume)
       expect(readdirSync(volume.folder), `step ${step}`).toEqual(['a', 'b'])
     }
   })

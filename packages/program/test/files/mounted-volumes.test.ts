@@ -1,7 +1,7 @@
 import { dataPaths } from '@instar/disk'
 import { expect, it } from 'vitest'
-import { foldersOfJob, listMountedVolumes, type VolumesJob } from '../../src/files/mounted-volumes.js'
-import { createJob, createTree, image } from '../jobs.js'
+import { listJobWritableFolders, listMountedVolumes, type VolumesJob } from '../../src/files/mounted-volumes.js'
+import { createJob, createTree, minimalImage } from '../jobs.js'
 
 const media = { name: 'media', path: '/media', copy: undefined }
 const data = '/peer/state/data'
@@ -18,14 +18,14 @@ it.each<[string, Partial<VolumesJob>, string | undefined, object]>([
     { data }
   ]
 ])('%s', (_, job, copy, expected) => {
-  expect(Object.fromEntries(foldersOfJob({ ...createJob('/peer', {}, [{ ...media, copy }]), ...job }))).toEqual(
-    expected
-  )
+  expect(
+    Object.fromEntries(listJobWritableFolders({ ...createJob('/peer', {}, [{ ...media, copy }]), ...job }))
+  ).toEqual(expected)
 })
 
 it("marks read-only mounts and the operator's folders, and leaves published files out", async () => {
   const mounts = { '/a': { volume: 'data' }, '/b': { volume: 'media', readOnly: true }, '/c': { readOnly: true } }
-  const job = createJob('/peer', { image: { ...image, uid: 70, gid: 71, mounts } }, [media])
+  const job = createJob('/peer', { image: { ...minimalImage, uid: 70, gid: 71, mounts } }, [media])
   expect(await listMountedVolumes(job, dataPaths('/peer'))).toMatchObject([
     { path: '/a', folder: data, isReadOnly: false, isBound: false, image: '/peer/new', user: [70, 71] },
     { path: '/b', folder: '/media', isReadOnly: true, isBound: true }
@@ -35,7 +35,7 @@ it("marks read-only mounts and the operator's folders, and leaves published file
 it('lists those mounts of a volume first whose image has files or an owner there', async () => {
   const root = createTree('images/new/owned', 'images/new/both')
   const mounts = Object.fromEntries(['/bare', '/owned', '/both'].map(path => [path, { volume: 'data' }]))
-  const job = createJob(root, { image: { ...image, mounts, container: { fills: ['/both'] } } })
+  const job = createJob(root, { image: { ...minimalImage, mounts, container: { fills: ['/both'] } } })
   expect(await listMountedVolumes(job, dataPaths(root))).toMatchObject([
     { path: '/both', fills: true, user: undefined },
     { path: '/owned', fills: false },

@@ -4,7 +4,7 @@ import { join } from 'node:path'
 import { removeDirectory } from '@instar/disk'
 import { beforeEach, describe, expect, it, vi } from 'vitest'
 import { needs } from '../../../../test/fixtures/needs.js'
-import { DirectoryScan, unsure, type OpenFiles } from '../../src/files/scan-directory.js'
+import { DirectoryScan, unsureMark, type OpenInodeLookup } from '../../src/files/scan-directory.js'
 
 describe('a scan of a directory', needs('ext4, XFS or Btrfs'), () => {
   let from: string
@@ -18,7 +18,7 @@ describe('a scan of a directory', needs('ext4, XFS or Btrfs'), () => {
     return () => removeDirectory(from).finally(() => vi.useRealTimers())
   })
 
-  function createScan(ageMs: number, openFiles?: OpenFiles): DirectoryScan {
+  function createScan(ageMs: number, openFiles?: OpenInodeLookup): DirectoryScan {
     vi.setSystemTime(statSync(file).ctimeMs + ageMs)
     const onError = (error: unknown) => expect.unreachable(String(error))
     return new DirectoryScan({ from, isLive: true, openFiles, rest: () => Promise.resolve(), onError })
@@ -29,14 +29,14 @@ describe('a scan of a directory', needs('ext4, XFS or Btrfs'), () => {
     () => Promise.resolve(new Set([statSync(file).ino]))
   ]
 
-  it.for<[string, number, OpenFiles | undefined, boolean]>([
+  it.for<[string, number, OpenInodeLookup | undefined, boolean]>([
     ['trusts the time of a closed file after a second', 1000, closed, true],
     ['trusts the time of an open file after a minute', 60_000, open, true],
     ['is unsure of a closed file that has only just changed', 20, closed, false],
     ['is unsure of a recently changed file that is still open', 9000, open, false],
     ['is unsure of a recently changed file that may be open', 9000, () => Promise.resolve(undefined), false]
   ])('%s', async ([, ageMs, openFiles, isSure]) => {
-    expect((await markOf(createScan(ageMs, openFiles))) !== unsure).toBe(isSure)
+    expect((await markOf(createScan(ageMs, openFiles))) !== unsureMark).toBe(isSure)
   })
 
   it('finds a new entry, and a write that keeps the size and the modification time', async () => {

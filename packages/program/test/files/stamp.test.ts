@@ -2,8 +2,13 @@ import { mkdir, mkdtemp, rename, rm, writeFile } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { beforeEach, expect, it } from 'vitest'
-import { claimName } from '../../src/files/binding.js'
-import { assertNotMixed, dataFolderProblem, writeClaim, writeStamp } from '../../src/files/stamp.js'
+import { claimFileName } from '../../src/files/binding.js'
+import {
+  assertNotOverwrittenByOlderCopy,
+  findDataFolderProblem,
+  writeClaim,
+  writeStamp
+} from '../../src/files/stamp.js'
 import { adoptDirectory } from '../../src/files/adopted.js'
 
 let state: string
@@ -20,26 +25,26 @@ beforeEach(async () => {
 
 it('accepts a stamp that a crash has interrupted, and no other difference', async () => {
   await rename(join(state, 'stamp/1'), join(state, 'stamp/0'))
-  expect(() => assertNotMixed(state)).not.toThrow()
+  expect(() => assertNotOverwrittenByOlderCopy(state)).not.toThrow()
   const found = []
   for (const count of [0, 1, 2, 3]) {
     await writeClaim(data, state, count)
-    found.push(dataFolderProblem(state)?.match(/ is (\w+)/)?.[1])
+    found.push(findDataFolderProblem(state)?.match(/ is (\w+)/)?.[1])
   }
   expect(found).toEqual(['older', undefined, undefined, 'newer'])
 })
 
 it('accepts an emptied folder only if the service may have emptied it', async () => {
-  await rm(join(data, claimName))
-  expect(dataFolderProblem(state)).toBeUndefined()
+  await rm(join(data, claimFileName))
+  expect(findDataFolderProblem(state)).toBeUndefined()
   await writeStamp(state, 'stopped')
-  await rm(join(data, claimName))
-  expect(dataFolderProblem(state)).toContain('is empty')
+  await rm(join(data, claimFileName))
+  expect(findDataFolderProblem(state)).toContain('is empty')
 })
 
 it('refuses a mount point that contains stray files', async () => {
   await rename(data, `${data}.away`)
   await mkdir(data)
   await writeFile(join(data, 'stray'), '')
-  expect(dataFolderProblem(state)).toContain('not the one that this peer has used')
+  expect(findDataFolderProblem(state)).toContain('not the one that this peer has used')
 })

@@ -3,10 +3,10 @@ import { tmpdir } from 'node:os'
 import { dirname, join } from 'node:path'
 import { dataPaths } from '@instar/disk'
 import { expect, it, onTestFinished } from 'vitest'
-import { occupy, takeSnapshot } from '../../src/files/data-folder.js'
+import { moveStateIntoDataFolder, takeSnapshot } from '../../src/files/data-folder.js'
 import { FolderVolumes } from '../../src/files/folder-volumes.js'
 import { beginStateBackup } from '../../src/files/state-backup.js'
-import { assertParts, recordParts, sizesOfStates } from '../../src/files/state-parts.js'
+import { assertStateComplete, measureStateSizes, recordStateParts } from '../../src/files/state-parts.js'
 
 const { signal } = new AbortController()
 const program = { volumes: { book: { kind: 'folder' }, media: { kind: 'folder', kept: true } } } as const
@@ -22,14 +22,14 @@ async function upgraded() {
   }
   const volumes = new FolderVolumes(paths, () => ({}))
   write('state/files/old/file')
-  await occupy(paths.state, { space: 'old' }, signal)
+  await moveStateIntoDataFolder(paths.state, { space: 'old' }, signal)
   await volumes.enter(program, { version: 1, space: 'old' }, signal)
   for (const name of ['volumes/book/data/file', 'volumes/media/data/file', 'databases/saved/old/db']) write(name)
   await takeSnapshot(paths.state, { from: 'old', to: 'new' }, signal)
   await volumes.enter(program, { version: 2, space: 'new' }, signal)
-  await recordParts(paths, 'old')
+  await recordStateParts(paths, 'old')
   const remove = (name: string) => rmSync(path(name), { recursive: true })
-  return { paths, path, volumes, write, remove, verify: () => assertParts(paths, 'old') }
+  return { paths, path, volumes, write, remove, verify: () => assertStateComplete(paths, 'old') }
 }
 
 it.each([
@@ -44,7 +44,7 @@ it.each([
   const { paths, remove, verify } = await upgraded()
   verify()
   remove(name)
-  await recordParts(paths)
+  await recordStateParts(paths)
   expect(verify).toThrow(`the snapshot of ${part} is missing or incomplete: put it back at`)
 })
 
@@ -60,7 +60,7 @@ it('needs only the data folder of a state without a list, and lists its parts at
   const { paths, remove, verify } = await upgraded()
   remove('state/parts')
   verify()
-  await recordParts(paths)
+  await recordStateParts(paths)
   remove('volumes/book/files/old')
   expect(verify).toThrow('the folder book')
   for (const name of ['state/parts', 'state/files/old']) remove(name)
@@ -76,7 +76,7 @@ it('keeps the other snapshots while that of the data folder is missing', async (
 
 it('lets an interrupted rollback continue', async () => {
   const { paths, volumes, remove, verify } = await upgraded()
-  await occupy(paths.state, { space: 'old' }, signal)
+  await moveStateIntoDataFolder(paths.state, { space: 'old' }, signal)
   verify()
   await volumes.restore({ space: 'old' }, signal)
   remove('databases/saved/old')
@@ -91,7 +91,7 @@ it('puts the lists into a backup', async () => {
 
 it('counts the data folder, the volumes and the dumps in the size of a state, but no kept folder (R26)', async () => {
   const { paths, volumes } = await upgraded()
-  expect(await sizesOfStates([paths.state, ...volumes.directories()], paths.databases, ['old'])).toEqual([9])
+  expect(await measureStateSizes([paths.state, ...volumes.directories()], paths.databases, ['old'])).toEqual([9])
   expect(volumes.partsInUse()).toEqual([join(paths.volumes, 'book')])
 })
 
@@ -102,7 +102,7 @@ it.each(['lost+found', '.instar-peer', '.instar-snapshots'])(
     write(`state/data/${name}`, 'upload')
     await takeSnapshot(paths.state, { from: 'new', to: 'next' }, signal)
     write(`state/data/${name}`, 'damaged')
-    await occupy(paths.state, { space: 'new' }, signal)
+    await moveStateIntoDataFolder(paths.state, { space: 'new' }, signal)
     await beginStateBackup(paths.state, path('backup'), signal)
     expect(readFileSync(path(`backup/data/${name}`), 'utf8')).toBe('upload')
   }

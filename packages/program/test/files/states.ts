@@ -1,29 +1,29 @@
 import { join } from 'node:path'
 import { expect } from 'vitest'
-import { dataFolderOf, writeBinding } from '../../src/files/binding.js'
+import { dataFolderOf, writeFolderBinding } from '../../src/files/binding.js'
 import * as folder from '../../src/files/data-folder.js'
-import { makeDirectory } from '../../src/files/directories.js'
-import { listing, shell } from './folders.js'
+import { createSnapshotDirectory } from '../../src/files/directories.js'
+import { listFolderTree, shell } from './folders.js'
 
 const { signal } = new AbortController()
-export const openFiles = () => Promise.resolve(new Set<number>())
-export const start = `mkdir -p a/deep b locked; for n in one two a/x a/y a/deep/z b/x locked/x; do echo $n > $n; done
+export const listNoOpenFiles = () => Promise.resolve(new Set<number>())
+export const initialFilesScript = `mkdir -p a/deep b locked; for n in one two a/x a/y a/deep/z b/x locked/x; do echo $n > $n; done
   ln a/x b/twin; ln -s one link; touch -d 2020-01-01 a/x b/x one two; chmod 555 locked`
-export const trial = 'echo ONE > one; touch -d 2020-01-01 one; echo >> a/x; mv a/deep new; chmod 700 b'
+export const trialChangesScript = 'echo ONE > one; touch -d 2020-01-01 one; echo >> a/x; mv a/deep new; chmod 700 b'
 
 /** A data folder with its snapshots. It records a file listing of each state before it leaves that state, so that tests can verify a restore. */
-export class States {
+export class SnapshotFixture {
   readonly kept = new Map<string, string>()
   current = 's0'
   #count = 0
   constructor(readonly state: string) {}
 
   /** Makes a chain of three snapshots: s0, s1 and s2. */
-  static async create(parent: string, script = start, bound?: string): Promise<States> {
-    const states = new States(join(parent, 'state'))
-    if (bound !== undefined) await writeBinding(states.state, bound)
-    await makeDirectory(states.state, 's0')
-    await folder.occupy(states.state, { space: 's0' }, signal)
+  static async create(parent: string, script = initialFilesScript, bound?: string): Promise<SnapshotFixture> {
+    const states = new SnapshotFixture(join(parent, 'state'))
+    if (bound !== undefined) await writeFolderBinding(states.state, bound)
+    await createSnapshotDirectory(states.state, 's0')
+    await folder.moveStateIntoDataFolder(states.state, { space: 's0' }, signal)
     states.run(script)
     for (let i = 0; i < 3; i++) await states.prepare().then(() => states.release())
     return states
@@ -34,11 +34,11 @@ export class States {
   }
 
   prepare() {
-    return folder.prepareSnapshot(this.state, true, signal, { openFiles })
+    return folder.prepareSnapshot(this.state, true, signal, { openFiles: listNoOpenFiles })
   }
 
   note(): void {
-    this.kept.set(this.current, listing(dataFolderOf(this.state)))
+    this.kept.set(this.current, listFolderTree(dataFolderOf(this.state)))
   }
 
   async release(): Promise<void> {
@@ -51,9 +51,9 @@ export class States {
    * that the data folder shares with a snapshot.
    */
   async enter(space: string, where = ''): Promise<void> {
-    await folder.occupy(this.state, { space, keep: [...this.kept.keys()] }, signal)
+    await folder.moveStateIntoDataFolder(this.state, { space, keep: [...this.kept.keys()] }, signal)
     this.current = space
-    expect(listing(dataFolderOf(this.state)), `${space} ${where}`).toBe(this.kept.get(space))
+    expect(listFolderTree(dataFolderOf(this.state)), `${space} ${where}`).toBe(this.kept.get(space))
   }
 
   async checkAll(where = ''): Promise<void> {

@@ -4,18 +4,22 @@ import { existsSync, openSync, statSync, writeSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { describe, expect, it, onTestFinished } from 'vitest'
-import { randomOf, seed } from '../../../../test/draw.js'
+import { createSeededRandom, seed } from '../../../../test/draw.js'
 import { needs } from '../../../../test/fixtures/needs.js'
 import { budget } from '../../../../test/property-budget.js'
 import { mountSmallDisk } from '../../../../test/fixtures/small-disk.js'
 import { dataFolderOf } from '../../src/files/binding.js'
 import * as folder from '../../src/files/data-folder.js'
 import { deduplicateAside } from '../../src/files/deduplicate-aside.js'
-import { directoryOf } from '../../src/files/directories.js'
+import { snapshotPathOf } from '../../src/files/directories.js'
 import { setFilesAside } from '../../src/files/aside.js'
-import { deleteOtherDirectories, maybeDeleteBase, remember } from '../../src/files/snapshot-base.js'
-import { listing, shell, skipAhead, temporary } from './folders.js'
-import { openFiles, start, trial, States } from './states.js'
+import {
+  cacheSnapshotFingerprints,
+  deleteUnreferencedSnapshots,
+  maybeDeleteSnapshotBase
+} from '../../src/files/snapshot-base.js'
+import { advanceClockOneMinute, createTemporaryFolder, listFolderTree, shell } from './folders.js'
+import { initialFilesScript, listNoOpenFiles, SnapshotFixture, trialChangesScript } from './states.js'
 
 const { signal } = new AbortController()
 
@@ -52,35 +56,36 @@ describe.each(budget([tmpdir()], [tmpdir(), '/dev/shm'].filter(existsSync)))(
   'with data in %s',
   needs('Linux'),
   parent => {
-    const create = () => States.create(temporary(tmpdir()), start, temporary(parent))
+    const create = () =>
+      SnapshotFixture.create(createTemporaryFolder(tmpdir()), initialFilesScript, createTemporaryFolder(parent))
 
     it('snapshots share unchanged files, which count once and never change', async () => {
       const states = await create()
-      states.run(trial)
+      states.run(trialChangesScript)
       await states.release()
-      const names = (path: string) => statSync(join(directoryOf(states.state, 's3'), path)).nlink
+      const names = (path: string) => statSync(join(snapshotPathOf(states.state, 's3'), path)).nlink
       expect(['one', 'two', 'b/twin'].map(names)).toEqual([1, 4, 2])
-      expect((await folder.sizesOfSnapshots(states.state, ['s2', 's1']))[1]).toBe(0)
+      expect((await folder.measureSnapshotSizes(states.state, ['s2', 's1']))[1]).toBe(0)
       await states.checkAll()
     })
 
     it('the newest snapshot stays as the base, until there is a newer one', needs('root'), async () => {
-      const disk = temporary(tmpdir())
+      const disk = createTemporaryFolder(tmpdir())
       const mounted = await mountSmallDisk(disk, 8)
       onTestFinished(() => mounted.unmount())
-      const states = await States.create(disk, start, temporary(parent))
-      await deleteOtherDirectories(states.state, new Set(), signal)
+      const states = await SnapshotFixture.create(disk, initialFilesScript, createTemporaryFolder(parent))
+      await deleteUnreferencedSnapshots(states.state, new Set(), signal)
       await states.release()
       expect(statSync(join(states.state, 'base/two')).nlink).toBe(2)
-      await maybeDeleteBase(states.state)
+      await maybeDeleteSnapshotBase(states.state)
       expect(existsSync(join(states.state, 'base'))).toBe(false)
     })
 
     it(`random changes, releases, rollbacks and cleanups keep every state (seed ${seed})`, async () => {
       // With it, the peer relies on all marks. Each change takes longer than a tick of the clock.
-      skipAhead()
+      advanceClockOneMinute()
       for (let run = 0; run < Number(process.env['INSTAR_SNAPSHOT_RUNS'] ?? 3); run++) {
-        const [states, random] = [await create(), randomOf(`${parent} ${run}`)]
+        const [states, random] = [await create(), createSeededRandom(`${parent} ${run}`)]
         const pick = <T>(list: readonly T[]): T => list[Math.floor(random() * list.length)]!
         const change = () =>
           states.run(
@@ -88,16 +93,17 @@ describe.each(budget([tmpdir()], [tmpdir(), '/dev/shm'].filter(existsSync)))(
           )
         const goBack = async (isKept: boolean) => {
           const space = pick([...states.kept.keys()].filter(each => each !== states.current))
-          if (random() < 0.5) await folder.prepareReturn(states.state, space, signal, openFiles).then(change)
+          if (random() < 0.5)
+            await folder.prepareSnapshotRestore(states.state, space, signal, listNoOpenFiles).then(change)
           if (isKept) states.note()
           else states.kept.delete(states.current)
           await states.enter(space, `in run ${run}`)
         }
         const cleanUp = async () => {
           states.kept.delete(pick([...states.kept.keys()]))
-          await deleteOtherDirectories(states.state, new Set(states.kept.keys()), signal)
+          await deleteUnreferencedSnapshots(states.state, new Set(states.kept.keys()), signal)
         }
-        const forget = () => remember(states.state, states.state, [])
+        const forget = () => cacheSnapshotFingerprints(states.state, states.state, [])
         const steps = [change, change, change, change, () => states.prepare(), () => states.release(), cleanUp, forget]
         for (let step = 0; step < 50; step++)
           await (states.kept.size < 2
@@ -112,10 +118,10 @@ describe.each(budget([tmpdir()], [tmpdir(), '/dev/shm'].filter(existsSync)))(
 
 describe('a rollback', needs('root', 'e2fsprogs', 'loop devices'), () => {
   it('works on a full disk, or moves nothing', async () => {
-    const path = temporary(tmpdir())
+    const path = createTemporaryFolder(tmpdir())
     const disk = await mountSmallDisk(path, 8)
     onTestFinished(() => disk.unmount())
-    const states = await States.create(path, `${start}; seq 100000 > large`)
+    const states = await SnapshotFixture.create(path, `${initialFilesScript}; seq 100000 > large`)
     states.run('echo >> large')
     states.note()
     await disk.fill()
@@ -130,17 +136,20 @@ describe('a rollback', needs('root', 'e2fsprogs', 'loop devices'), () => {
 })
 
 it('a failed migration that has filled another folder does not block the rollback', needs('root'), async () => {
-  const path = temporary(tmpdir())
+  const path = createTemporaryFolder(tmpdir())
   const disk = await mountSmallDisk(path, 8)
   onTestFinished(() => disk.unmount())
-  const all = [await States.create(temporary(path), 'seq 100000 > large'), await States.create(temporary(path))]
+  const all = [
+    await SnapshotFixture.create(createTemporaryFolder(path), 'seq 100000 > large'),
+    await SnapshotFixture.create(createTemporaryFolder(path))
+  ]
   all[0]!.run('rm large')
   all[1]!.run('cat /dev/zero > converted 2>&- || :')
-  await folder.occupyAll(all.map(each => () => each.enter('s2')))
+  await folder.runStepsRetryingOnFullDisk(all.map(each => () => each.enter('s2')))
 })
 
 it('no snapshot shares a file that another process had open before a rollback', needs('Linux'), async () => {
-  const states = await States.create(temporary(tmpdir()), ':')
+  const states = await SnapshotFixture.create(createTemporaryFolder(tmpdir()), ':')
   const file = openSync(join(dataFolderOf(states.state), 'log'), 'a')
   await states.release()
   states.note()
@@ -151,9 +160,9 @@ it('no snapshot shares a file that another process had open before a rollback', 
 })
 
 describe('work on data that is set aside (R26)', needs('Linux', 'root'), () => {
-  async function rollBack(parent: string, script = start) {
-    skipAhead()
-    const states = await States.create(parent, script)
+  async function rollBack(parent: string, script = initialFilesScript) {
+    advanceClockOneMinute()
+    const states = await SnapshotFixture.create(parent, script)
     states.note()
     await states.enter('s2')
     return {
@@ -174,30 +183,33 @@ describe('work on data that is set aside (R26)', needs('Linux', 'root'), () => {
     ['release', 'setAside', 'spoil'],
     ['setAside', 'failSwitch', 'release', 'spoil']
   ] as const)('never spoils a later snapshot: %s, %s, %s', async (...steps) => {
-    const { states, ...actions } = await rollBack(temporary(tmpdir()))
+    const { states, ...actions } = await rollBack(createTemporaryFolder(tmpdir()))
     for (const step of steps) await actions[step]()
     states.run('rm one')
     await states.enter(states.kept.has('s2') ? 's2' : 's1')
   })
 
   it('does not cost a whole copy for each attempt (R24)', async () => {
-    const { states, setAside, release } = await rollBack(temporary(tmpdir()))
+    const { states, setAside, release } = await rollBack(createTemporaryFolder(tmpdir()))
     await setAside().then(release)
-    states.run(trial)
+    states.run(trialChangesScript)
     await states.enter('s2')
     await setFilesAside(states.state, 's4', 3)
     const aside = join(states.state, 'aside')
-    const withoutLinkCounts = () => listing(aside).replaceAll(/^\S+ \d+$/gm, '')
+    const withoutLinkCounts = () => listFolderTree(aside).replaceAll(/^\S+ \d+$/gm, '')
     const before = withoutLinkCounts()
     await deduplicateAside(states.state, signal)
     expect([withoutLinkCounts(), shell(aside, 'stat -c %i */two | uniq | wc -l')]).toEqual([before, '1\n'])
   })
 
   it('does not block a repair on a disk without room for another copy', needs('loop devices'), async () => {
-    const path = temporary(tmpdir())
+    const path = createTemporaryFolder(tmpdir())
     const disk = await mountSmallDisk(path, 32)
     onTestFinished(() => disk.unmount())
-    const { states, setAside, spoil, release } = await rollBack(path, `${start}; yes | head -c 10M > large`)
+    const { states, setAside, spoil, release } = await rollBack(
+      path,
+      `${initialFilesScript}; yes | head -c 10M > large`
+    )
     await setAside().then(spoil).then(release)
     states.run('rm one')
     await states.enter('s2')

@@ -4,13 +4,13 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { removeDirectory } from '@instar/disk'
 import { expect, it, onTestFinished, vi } from 'vitest'
-import { skipRest } from '../../src/files/compare-parts.js'
-import { CompareThreads, writeDifferences } from '../../src/files/write-differences.js'
+import { cancelFileComparison } from '../../src/files/compare-parts.js'
+import { CompareThreadPool, writeFileDifferences } from '../../src/files/write-differences.js'
 
 const mebibyte = 1024 * 1024
 
 /** Creates two large files that differ in each MiB, and in their last byte. */
-async function create(threads: CompareThreads) {
+async function create(threads: CompareThreadPool) {
   const folder = mkdtempSync(join(tmpdir(), 'instar-differences-'))
   onTestFinished(() => removeDirectory(folder).finally(() => threads.close()))
   const [source, target] = [Buffer.from(join(folder, 'source')), Buffer.from(join(folder, 'target'))]
@@ -26,20 +26,20 @@ async function create(threads: CompareThreads) {
 }
 
 it('shares a large file among threads, and writes nothing into an equal file', async () => {
-  const { init, isEqual } = await create(new CompareThreads(2))
+  const { init, isEqual } = await create(new CompareThreadPool(2))
   // While this thread rests, the others do all remaining parts.
   const rest = () => vi.waitUntil(isEqual, 30_000).then(() => undefined)
-  expect([await writeDifferences({ ...init, rest }), await writeDifferences(init)]).toEqual([true, false])
+  expect([await writeFileDifferences({ ...init, rest }), await writeFileDifferences(init)]).toEqual([true, false])
   expect(isEqual()).toBe(true)
 })
 
 it('finishes the parts of a thread that has failed', async () => {
-  class Failing extends CompareThreads {
-    override help(comparison: Parameters<CompareThreads['help']>[0]) {
-      skipRest(comparison)
+  class Failing extends CompareThreadPool {
+    override help(comparison: Parameters<CompareThreadPool['help']>[0]) {
+      cancelFileComparison(comparison)
       return super.help({ ...comparison, source: -1, begun: new Int32Array(1) })
     }
   }
   const { init, isEqual } = await create(new Failing(1))
-  expect([await writeDifferences(init), isEqual()]).toEqual([true, true])
+  expect([await writeFileDifferences(init), isEqual()]).toEqual([true, true])
 })

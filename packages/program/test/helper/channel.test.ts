@@ -1,11 +1,11 @@
 import { once } from 'node:events'
 import { InstarError } from '@instar/core'
 import { expect, it } from 'vitest'
-import { Channel } from '../../src/helper/channel.js'
+import { IpcChannel } from '../../src/helper/channel.js'
 
-function callerOf(work: (...args: never[]) => unknown): Channel {
-  const helper = new Channel(message => setImmediate(() => caller.receive(structuredClone(message))), { work })
-  const caller: Channel = new Channel(message => setImmediate(() => helper.receive(structuredClone(message))))
+function callerOf(work: (...args: never[]) => unknown): IpcChannel {
+  const helper = new IpcChannel(message => setImmediate(() => caller.receive(structuredClone(message))), { work })
+  const caller: IpcChannel = new IpcChannel(message => setImmediate(() => helper.receive(structuredClone(message))))
   return caller
 }
 

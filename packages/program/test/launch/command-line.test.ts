@@ -1,14 +1,19 @@
 import { mainProcessOf, type ProgramPlan } from '@instar/core'
 import { afterEach, describe, expect, it, vi } from 'vitest'
-import { configOf, databaseValuesOf, inheritedEnvironment, toCommandLine } from '../../src/launch/command-line.js'
-import { image, plainProgram } from '../jobs.js'
+import {
+  buildCommandLine,
+  buildDatabaseValues,
+  inheritedEnvironment,
+  selectDeclaredConfig
+} from '../../src/launch/command-line.js'
+import { minimalImage, minimalProgram } from '../jobs.js'
 
 const port = { name: 'port', kind: 'http', host: '127.0.0.1', port: 20_000 } as const
 const admin = { ...port, name: 'admin', inside: { host: '10.0.2.100', port: 81 } }
 
-function build(fields: Partial<ProgramPlan>, values: Partial<Parameters<typeof toCommandLine>[1]> = {}) {
-  const process = mainProcessOf({ ...plainProgram, ...fields })
-  return toCommandLine(process.run, {
+function build(fields: Partial<ProgramPlan>, values: Partial<Parameters<typeof buildCommandLine>[1]> = {}) {
+  const process = mainProcessOf({ ...minimalProgram, ...fields })
+  return buildCommandLine(process.run, {
     process,
     data: '/data',
     folders: [{ name: 'media', path: '/media' }],
@@ -62,7 +67,7 @@ describe('the environment', () => {
 
   it('of an image has only its databases, and its own variables that have a value', () => {
     const env = { A: '{SET}', B: '{UNSET}', C: '{UNSET:-x}' }
-    expect(build({ image, env }).env).toEqual({ A: 'a', C: 'x', DB_URL: 'url' })
+    expect(build({ image: minimalImage, env }).env).toEqual({ A: 'a', C: 'x', DB_URL: 'url' })
   })
 
   it('has no PORT if another process listens there', () => {
@@ -76,7 +81,7 @@ describe('the environment', () => {
 })
 
 it('a program gets only the values that it has declared', () => {
-  expect(configOf({ config: ['A', 'B'] }, { A: 'a', C: 'c' })).toEqual({ A: 'a' })
+  expect(selectDeclaredConfig({ config: ['A', 'B'] }, { A: 'a', C: 'c' })).toEqual({ A: 'a' })
 })
 
 describe('a database', () => {
@@ -92,7 +97,7 @@ describe('a database', () => {
     ['of another kind sets no PGPASSWORD', { db: other }, url, secrets],
     ['without a password sets only its URL', { db: postgresql }, address, { DB_URL: address }]
   ])('%s', (_, volumes, bound, env) => {
-    const values = databaseValuesOf({ ...plainProgram, volumes }, { 'database.db': `own:${bound}` })
+    const values = buildDatabaseValues({ ...minimalProgram, volumes }, { 'database.db': `own:${bound}` })
     expect(values).toStrictEqual({ placeholders: { db: address }, env })
   })
 })

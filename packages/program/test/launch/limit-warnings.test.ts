@@ -1,9 +1,12 @@
-import type { Container } from '@instar/core'
+import type { ContainerDeclaration } from '@instar/core'
 import { expect, it } from 'vitest'
 import { describeUnenforcedLimits } from '../../src/launch/limit-warnings.js'
-import { image, plainProgram } from '../jobs.js'
+import { minimalImage, minimalProgram } from '../jobs.js'
 
-const service = (limits: Container['limits']) => ({ ...plainProgram, image: { ...image, container: { limits } } })
+const service = (limits: ContainerDeclaration['limits']) => ({
+  ...minimalProgram,
+  image: { ...minimalImage, container: { limits } }
+})
 const program = { ...service({ memoryBytes: 1, pids: 1 }), processes: { db: service({ pids: 1, milliCpus: 10 }) } }
 
 it('names each limit with its services, in one warning for each cause', () => {

@@ -2,26 +2,28 @@ import { symlinkSync, writeFileSync } from 'node:fs'
 import type { ProgramPlan } from '@instar/core'
 import { describe, expect, it, onTestFinished, vi } from 'vitest'
 import {
-  assertMountsFit,
-  flawOfMount,
-  inputsOf,
-  machineZone,
-  ownMountsOf,
-  ownVariablesOf
+  assertMountsCompatible,
+  collectOperatorVariables,
+  findMachineTimeZone,
+  listOperatorMounts,
+  serializeProcessConfig,
+  validateOperatorMount
 } from '../../src/launch/own-settings.js'
-import { createJob, createTree, image } from '../jobs.js'
+import { createJob, createTree, minimalImage } from '../jobs.js'
 
 describe("an operator's variable", () => {
   it('for one process replaces that for all, and reaches no other process', () => {
     const values = { 'env.main.LOG': 'one', LOG: 'all', A: 'all', 'env.worker.B': 'other', 'mount.main.c': '/a:/b' }
-    expect(ownVariablesOf({ ...createJob('/peer'), values })).toEqual({ LOG: 'one', A: 'all' })
+    expect(collectOperatorVariables({ ...createJob('/peer'), values })).toEqual({ LOG: 'one', A: 'all' })
   })
 
   it('that a version declares goes only where the authors use it', () => {
     const own = { values: { NEW: 'a', OLD: 'b', USED: 'c' }, declaredNames: () => ['OLD', 'USED'] }
-    expect(ownVariablesOf({ ...createJob('/peer', { config: ['NEW'], env: { USED: '' } }), ...own })).toEqual({
-      USED: 'c'
-    })
+    expect(collectOperatorVariables({ ...createJob('/peer', { config: ['NEW'], env: { USED: '' } }), ...own })).toEqual(
+      {
+        USED: 'c'
+      }
+    )
   })
 })
 
@@ -46,9 +48,11 @@ describe('a value from a .env file', () => {
     ['reaches each service of a release that lists no env_file', {}, true],
     ['overrides a variable of a single image', { name: undefined, env: { DIR: '/data' } }, true]
   ])('%s', (_, fields, isPassed) => {
-    const job = createJob('/peer', { name: 'web', image: { ...image, container: {} }, ...fields })
+    const job = createJob('/peer', { name: 'web', image: { ...minimalImage, container: {} }, ...fields })
     const values = { DIR: '/srv', 'env._file.DIR': '/shop/db/.env' }
-    expect(ownVariablesOf({ ...job, values, declaredNames: () => ['DIR'] })).toEqual(isPassed ? { DIR: '/srv' } : {})
+    expect(collectOperatorVariables({ ...job, values, declaredNames: () => ['DIR'] })).toEqual(
+      isPassed ? { DIR: '/srv' } : {}
+    )
   })
 })
 
@@ -58,19 +62,19 @@ describe("an operator's mount", () => {
     ['/srv/a:/in:ro', false],
     ['/srv/a:/in:rw', true]
   ])('%s is writable: %s', (text, isWritable) => {
-    expect(ownMountsOf({ 'mount.a': text, OTHER: text })).toEqual([
+    expect(listOperatorMounts({ 'mount.a': text, OTHER: text })).toEqual([
       { name: 'mount.a', from: '/srv/a', to: '/in', isWritable }
     ])
   })
 
   it.each(['/a', 'a/b:/c', '/a:b', '/a:/b/..', '/a:/b:rwx'])('%s is refused', text => {
-    expect(() => ownMountsOf({ 'mount.a': text })).toThrow('mount.a must be two absolute paths')
+    expect(() => listOperatorMounts({ 'mount.a': text })).toThrow('mount.a must be two absolute paths')
   })
 
   it('reaches only the process that it names', () => {
     const values = { 'mount.all': '/a:/all', 'mount.web.one': '/a:/web', 'mount.db.one': '/a:/db' }
-    expect(ownMountsOf(values, 'web').map(each => each.to)).toEqual(['/all', '/web'])
-    expect(ownMountsOf(values)).toHaveLength(3)
+    expect(listOperatorMounts(values, 'web').map(each => each.to)).toEqual(['/all', '/web'])
+    expect(listOperatorMounts(values)).toHaveLength(3)
   })
 
   it.each([
@@ -88,20 +92,22 @@ describe("an operator's mount", () => {
     for (const [link, target] of Object.entries(links)) symlinkSync(target, `${root}/${link}`)
     const values = { 'mount.a': `${root}/read:/a`, 'mount.b': `${root}/written:/b:rw` }
     const mount = { name: 'mount.c', from: `${root}/${path}`, to: '/c', isWritable: false }
-    const flaw = flawOfMount(mount, values, [`${root}/peer/keys`], [`${root}/granted`])
+    const flaw = validateOperatorMount(mount, values, [`${root}/peer/keys`], [`${root}/granted`])
     expect(flaw?.replaceAll(root, '~').split(':')[0]).toBe(expected && `~/${path} ${expected}`)
   })
 
   it('needs the sandbox', async () => {
     const job = { ...createJob('/peer'), launcher: { sandbox: undefined } }
-    await expect(assertMountsFit(job, { 'mount.a': '/a:/b' })).rejects.toThrow('The mount at /b needs the sandbox')
+    await expect(assertMountsCompatible(job, { 'mount.a': '/a:/b' })).rejects.toThrow(
+      'The mount at /b needs the sandbox'
+    )
   })
 
   it('cannot put a file over a folder of an image', async () => {
     const root = createTree('new/etc', 'folder')
     writeFileSync(`${root}/file`, '')
-    const mount = (text: string, fields: Partial<ProgramPlan> = { image }) =>
-      assertMountsFit(createJob(root, fields), { 'mount.a': `${root}/${text}` })
+    const mount = (text: string, fields: Partial<ProgramPlan> = { image: minimalImage }) =>
+      assertMountsCompatible(createJob(root, fields), { 'mount.a': `${root}/${text}` })
     await Promise.all([mount('folder:/etc'), mount('file:/etc/file'), mount('file:/etc', {})])
     await expect(mount('file:/etc')).rejects.toThrow('file is a file, but /etc is a folder in main')
   })
@@ -109,19 +115,24 @@ describe("an operator's mount", () => {
 
 it.each<[string, Partial<ProgramPlan>, string, boolean]>([
   ['a program restarts for each declared value', {}, 'KEY', true],
-  ['an image restarts for a value that it names', { image, env: { A: '{KEY:-x}' } }, 'KEY', true],
-  ['an image restarts for a secret', { image: { ...image, container: { secrets: { '/key': 'KEY' } } } }, 'KEY', true],
-  ['an image does not restart for another value', { image, env: { A: '{KEYS}' } }, 'KEY', false],
+  ['an image restarts for a value that it names', { image: minimalImage, env: { A: '{KEY:-x}' } }, 'KEY', true],
+  [
+    'an image restarts for a secret',
+    { image: { ...minimalImage, container: { secrets: { '/key': 'KEY' } } } },
+    'KEY',
+    true
+  ],
+  ['an image does not restart for another value', { image: minimalImage, env: { A: '{KEYS}' } }, 'KEY', false],
   ['a process restarts for its variable', {}, 'env.main.A', true],
   ['a process restarts for its mount', {}, 'mount.main.a', true],
   ["a process does not restart for another one's mount", {}, 'mount.worker.a', false]
 ])('%s', (_, fields, name, restarts) => {
   const job = createJob('/peer', { config: ['KEY'], ...fields })
-  expect(inputsOf({ ...job, values: { [name]: '/a:/b' } }) !== inputsOf(job)).toBe(restarts)
+  expect(serializeProcessConfig({ ...job, values: { [name]: '/a:/b' } }) !== serializeProcessConfig(job)).toBe(restarts)
 })
 
 it.each(['', 'UTC', 'Etc/UTC', 'No/Where'])('a container gets no file for the time zone %j', name => {
   vi.stubEnv('TZ', name)
   onTestFinished(() => void vi.unstubAllEnvs())
-  expect(machineZone()).toBeUndefined()
+  expect(findMachineTimeZone()).toBeUndefined()
 })

@@ -1,6 +1,6 @@
 import { tmpdir } from 'node:os'
 import { expect, test } from 'vitest'
-import { viewOfMembers } from '../../src/network/member-view.js'
+import { buildMemberView } from '../../src/network/member-view.js'
 
 test('a list that is too long for one argument gets an error that names the file instead', async () => {
   const list = Array.from({ length: 10_000 }, (_, i) => ({
@@ -12,7 +12,7 @@ test('a list that is too long for one argument gets an error that names the file
     endpoints: { port: '127.43.123.192:63214' }
   }))
   const program = { config: [], run: ['{members.port}'] } as never
-  const { fill } = await viewOfMembers({ launcher: {}, program }, async () => ({ folder: tmpdir(), list }))
+  const { fill } = await buildMemberView({ launcher: {}, program }, async () => ({ folder: tmpdir(), list }))
   expect(fill('{members.self.port}')).toBe('127.43.123.192:63214')
   expect(() => fill('--peers={members.port}')).toThrow(/10000 members, --peers=.* reads the file \{members\}/)
 })

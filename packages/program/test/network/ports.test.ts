@@ -3,13 +3,13 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { expect, it, onTestFinished } from 'vitest'
 import { needs } from '../../../../test/fixtures/needs.js'
-import { Ports } from '../../src/network/ports.js'
+import { PortAllocator } from '../../src/network/ports.js'
 
 /** All peers of these tests start their search at the same port. */
 const nowMs = Date.now() + 60_000
 
-async function start(path?: string): Promise<Ports> {
-  const ports = new Ports(path, () => nowMs)
+async function start(path?: string): Promise<PortAllocator> {
+  const ports = new PortAllocator(path, () => nowMs)
   onTestFinished(() => ports.stop())
   await ports.start()
   return ports
@@ -21,7 +21,7 @@ async function newFile(): Promise<string> {
   return join(folder, 'ports.json')
 }
 
-const portOf = async (ports: Ports) => (await ports.bind({}, {}))[0]!.port
+const portOf = async (ports: PortAllocator) => (await ports.bind({}, {}))[0]!.port
 
 it('gives peers different ports outside the ephemeral range, although no program listens', needs('Linux'), async () => {
   const ports = await Promise.all(Array.from({ length: 8 }, () => start().then(portOf)))
@@ -53,7 +53,7 @@ it("prefers the operator's port to the author's, and moves only a direct endpoin
     c: { kind: 'direct', port: 3 }
   } as const
   const values = { 'endpoint.a': 'public:0.0.0.0:10', 'port.b': '20', 'endpoint.c': '[::]:30' }
-  expect(await new Ports().bind({ endpoints }, values)).toMatchObject([
+  expect(await new PortAllocator().bind({ endpoints }, values)).toMatchObject([
     { host: '127.0.0.1', port: 1, binding: { host: '0.0.0.0', port: 10, isPublic: true } },
     { host: '127.0.0.1', port: 20 },
     { host: '::', port: 30 }

@@ -1,11 +1,15 @@
-import type { Container, ProgramPlan } from '@instar/core'
+import type { ContainerDeclaration, ProgramPlan } from '@instar/core'
 import { expect, it } from 'vitest'
-import { addressOf, isInternal, listHostNames, planBridges } from '../../src/network/topology.js'
-import { image, plainProgram } from '../jobs.js'
+import { isInternalContainer, listHostNames, planBridges, resolveProcessAddress } from '../../src/network/topology.js'
+import { minimalImage, minimalProgram } from '../jobs.js'
 
-const service = (container: Container) => ({ bundle: 'own', run: ['serve'], image: { ...image, container } })
+const service = (container: ContainerDeclaration) => ({
+  bundle: 'own',
+  run: ['serve'],
+  image: { ...minimalImage, container }
+})
 const program: ProgramPlan = {
-  ...plainProgram,
+  ...minimalProgram,
   ...service({ networks: { default: ['site'], back: ['api'] } }),
   name: 'web',
   processes: {
@@ -33,11 +37,13 @@ it.each([
 })
 
 it('a container that shares an internal network has no way out either', () => {
-  const internal = ['web', 'db', 'exporter', 'proxy'].filter(name => isInternal(program, addressOf(program, name)))
+  const internal = ['web', 'db', 'exporter', 'proxy'].filter(name =>
+    isInternalContainer(program, resolveProcessAddress(program, name))
+  )
   expect(internal).toEqual(['db', 'exporter'])
 })
 
 it('processes that are no containers find each other on loopback', () => {
-  const names = listHostNames({ ...plainProgram, processes: { worker: { run: ['work'] } } })
+  const names = listHostNames({ ...minimalProgram, processes: { worker: { run: ['work'] } } })
   expect(names.join(' ')).toBe('127.0.0.1,main 127.0.0.1,worker')
 })

@@ -7,8 +7,8 @@ import { pino } from 'pino'
 import { beforeEach, expect, it, vi } from 'vitest'
 import { createLiveEnvironment, type ProgramOutput } from '../../src/launch/environment.js'
 import { ProgramRunner } from '../../src/processes/program-runner.js'
-import { Watchdog } from '../../src/processes/program-watchdog.js'
-import { commandOf } from '../../src/processes/migrations.js'
+import { ProgramWatchdog } from '../../src/processes/program-watchdog.js'
+import { selectMigrationCommand } from '../../src/processes/migrations.js'
 import { snapshotAndMigrate } from '../../src/switch/switch-steps.js'
 
 /** Notes its start and its end in `{data}/order`. It is ready a moment after its start, and does not start while its file `broken` exists. */
@@ -48,7 +48,7 @@ beforeEach(async () => {
   const write = (line: string) => void log.push((JSON.parse(line) as { msg: string }).msg)
   const launcher = new Launcher({ directory: join(folder, 'commands'), log: pino({}, { write }) })
   const place = { launcher, folderOf: () => Promise.resolve(folder), stateDirectory: folder }
-  const watchdog = new Watchdog({ silenceMs: 1200, onChange: () => undefined })
+  const watchdog = new ProgramWatchdog({ silenceMs: 1200, onChange: () => undefined })
   runner = new ProgramRunner(createLiveEnvironment({ ...place, onFailed: output => failed.push(output) }), watchdog)
   return async () => {
     await runner.stop()
@@ -59,7 +59,7 @@ beforeEach(async () => {
 function jobWith(options: Partial<ProgramPlan> = {}) {
   const limits = { loadMs: 0, drainMs: 0, transformMs: 60_000, heapMiB: 0 }
   const { signal } = new AbortController()
-  return runner.jobOf({ version: 1, program: { ...stack, ...options } }, { limits, values: {}, signal })
+  return runner.createJob({ version: 1, program: { ...stack, ...options } }, { limits, values: {}, signal })
 }
 
 const nextEnd = () => new Promise(resolve => (runner.onEnded = resolve))
@@ -128,7 +128,12 @@ it('blames the database that dies while another process waits for it', async () 
 
 it('runs a migration while the processes before the main process run', async () => {
   const job = jobWith({ migrate: ['sh', '-c', 'echo "migrate-$NAME" >> {data}/order'] })
-  await snapshotAndMigrate(runner, job, { from: 'old', to: 'new', isReverse: false }, commandOf(job, 'migrate'))
+  await snapshotAndMigrate(
+    runner,
+    job,
+    { from: 'old', to: 'new', isReverse: false },
+    selectMigrationCommand(job, 'migrate')
+  )
   expect(await order()).toBe('+db setup migrate-app -db')
 })
 

@@ -7,12 +7,12 @@ import type { HostPlan, ProgramPlan } from '@instar/core'
 import { dataPaths } from '@instar/disk'
 import { pino } from 'pino'
 import { beforeEach, expect, it, onTestFinished, vi } from 'vitest'
-import { Launcher, findSandbox } from '@instar/sandbox'
+import { detectSandbox, Launcher } from '@instar/sandbox'
 import type { ProgramLease } from '../../src/network/program-gate.js'
 import { ProgramRunner } from '../../src/processes/program-runner.js'
 import { createRehearsalEnvironment } from '../../src/rehearsal/rehearsal-environment.js'
 import { createLiveEnvironment, type ProgramJob } from '../../src/launch/environment.js'
-import { commandOf } from '../../src/processes/migrations.js'
+import { selectMigrationCommand } from '../../src/processes/migrations.js'
 import { snapshotAndMigrate } from '../../src/switch/switch-steps.js'
 import { needs } from '../../../../test/fixtures/needs.js'
 
@@ -50,7 +50,7 @@ beforeEach(async () => {
 /** Gives the runner a sandbox, with the folder `granted`. The other tests need the process ids that their programs report. */
 async function useSandbox(): Promise<void> {
   await mkdir(join(folder, 'granted'))
-  const { sandbox } = await findSandbox(dataPaths(folder), { read: [join(folder, 'granted')] })
+  const { sandbox } = await detectSandbox(dataPaths(folder), { read: [join(folder, 'granted')] })
   const launcher = new Launcher({ directory: join(folder, 'commands'), log: pino({ level: 'silent' }), sandbox })
   runner = new ProgramRunner(
     createLiveEnvironment({ launcher, folderOf: () => Promise.resolve(folder), stateDirectory: folder })
@@ -68,7 +68,7 @@ function jobWith(
 ): ProgramJob {
   const program = { bundle: '', run, ready: '/', config: ['NAME'], ...options }
   const limits = { loadMs: 0, drainMs, transformMs: 60_000, heapMiB: 0 }
-  return at.jobOf({ version: 1, program }, { limits, values, signal })
+  return at.createJob({ version: 1, program }, { limits, values, signal })
 }
 
 async function started(job: ProgramJob) {
@@ -112,7 +112,7 @@ it('serves while old requests end, and does not wait `drainMs` for a long poll',
   const [onCut, onPollCut, onEnded] = [vi.fn(), vi.fn(), vi.fn()]
   runner.release(plan)
   const old = runner.gate.enter(1, onCut, { isRead: true }) as ProgramLease
-  const ended = runner.gate.awaitRunning(3_600_000, signal).then(onEnded)
+  const ended = runner.gate.awaitRunningRequests(3_600_000, signal).then(onEnded)
   expect(runner.gate.enter(1, onPollCut, { isRead: true })).toHaveProperty('port')
   await started(job)
   expect(onEnded).not.toHaveBeenCalled()
@@ -225,7 +225,7 @@ it('keeps a rehearsed migration from the Unix sockets of other services', needs(
       at,
       jobWith(options, { at }),
       { from: 'old', to: 'new', isReverse: false },
-      commandOf(jobWith(options, { at }), 'migrate')
+      selectMigrationCommand(jobWith(options, { at }), 'migrate')
     )
   await migrate(runner)
   await mkdir(join(folder, 'copy/files/old'), { recursive: true })
@@ -250,7 +250,7 @@ it('gives a program its time to save after a crash of the peer, even if it was s
   const job = jobWith({ run: ['{node}', '-e', `process.on('SIGTERM', () => setTimeout(${save}, 300)); ${server}`] })
   await started(job)
   runner.running!.processes.suspend(signal)
-  await new Launcher({ directory: join(folder, 'commands'), log: pino({ level: 'silent' }) }).endLeftOvers(0)
+  await new Launcher({ directory: join(folder, 'commands'), log: pino({ level: 'silent' }) }).stopLeftoverProcesses(0)
   expect(await readFile(join(folder, 'data/data'), 'utf8')).toBe('saved')
 })
 

@@ -1,13 +1,16 @@
 import { expect, it } from 'vitest'
-import { Watchdog, type Watched } from '../../src/processes/program-watchdog.js'
+import { ProgramWatchdog, type WatchedProcess } from '../../src/processes/program-watchdog.js'
 
 const silent = () => Promise.resolve({ words: 'no answer', isSilent: true })
 
 function create() {
   const problems: unknown[] = []
-  const watchdog: Watchdog = new Watchdog({ silenceMs: 12, onChange: () => problems.push(watchdog.problem) })
+  const watchdog: ProgramWatchdog = new ProgramWatchdog({
+    silenceMs: 12,
+    onChange: () => problems.push(watchdog.problem)
+  })
   /** Watches a program for up to 500 checks, far longer than the allowed silence. Returns the cause of its restart. */
-  async function watch({ check = silent, ...given }: Partial<Watched> = {}) {
+  async function watch({ check = silent, ...given }: Partial<WatchedProcess> = {}) {
     const over = new AbortController()
     let cause: string | undefined
     let checks = 0
@@ -33,7 +36,7 @@ it('allows twice the silence after each restart, until the program has recovered
   expect(await watch()).toContain('no answer for 12 ms')
 })
 
-it.for<[string, Partial<Watched>]>([
+it.for<[string, Partial<WatchedProcess>]>([
   ['is replicated', { isReplicated: true }],
   ['answers that it is not ready', { check: () => Promise.resolve({ words: '503', isSilent: false }) }],
   ['still answers its callers', { answers: () => performance.now() }]

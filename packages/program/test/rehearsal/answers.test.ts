@@ -1,10 +1,10 @@
 import { expect, it } from 'vitest'
-import { compare } from '../../src/rehearsal/answers.js'
+import { compareQueryResults } from '../../src/rehearsal/answers.js'
 
 it('ignores a value that changes by itself, and still compares the values beside it', () => {
   const at = (now: number, text: string) => ({ now, notes: [{ text }] })
-  expect(compare(at(1, 'a'), at(2, 'a'), at(3, 'a'))).toEqual({ values: 1 })
-  expect(compare(at(1, 'a'), at(2, 'a'), at(3, 'b')).difference).toBe(
+  expect(compareQueryResults(at(1, 'a'), at(2, 'a'), at(3, 'a'))).toEqual({ values: 1 })
+  expect(compareQueryResults(at(1, 'a'), at(2, 'a'), at(3, 'b')).difference).toBe(
     '.notes[0].text was "a", and is "b" after the rollback'
   )
 })
@@ -19,10 +19,10 @@ it.each([
   [new Date(1), new Date(2)],
   [1n, 2n]
 ])('finds the difference between %o and %o', (before, after) => {
-  expect(compare(before, before, after).difference).toBeDefined()
+  expect(compareQueryResults(before, before, after).difference).toBeDefined()
 })
 
 it('counts zero values in an empty answer', () => {
   const empty = { notes: [], next: null }
-  expect(compare(empty, empty, empty)).toEqual({ values: 0 })
+  expect(compareQueryResults(empty, empty, empty)).toEqual({ values: 0 })
 })

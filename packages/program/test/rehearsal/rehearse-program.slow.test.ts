@@ -5,8 +5,8 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import type { HostPlan, ProgramPlan } from '@instar/core'
 import { dataPaths, ScratchFolder } from '@instar/disk'
-import { SwitchClock, wasKilled, type SampledRead } from '@instar/driver'
-import { findSandbox, Launcher } from '@instar/sandbox'
+import { isKilledProcessError, SwitchStageTimer, type SampledRead } from '@instar/driver'
+import { detectSandbox, Launcher } from '@instar/sandbox'
 import { pino } from 'pino'
 import { expect, it, onTestFinished } from 'vitest'
 import { needs } from '../../../../test/fixtures/needs.js'
@@ -37,7 +37,7 @@ async function rehearse(migrate: string[], { program: parts, values = {}, reads 
   const log = pino({}, { write: line => lines.push(line) })
   const runner = new ProgramRunner(
     createLiveEnvironment({
-      launcher: new Launcher({ directory: paths.commands, log, sandbox: (await findSandbox(paths)).sandbox }),
+      launcher: new Launcher({ directory: paths.commands, log, sandbox: (await detectSandbox(paths)).sandbox }),
       folderOf: () => Promise.resolve(release),
       stateDirectory: paths.state,
       onFailed: output => lines.push(...output.lines),
@@ -60,7 +60,7 @@ async function rehearse(migrate: string[], { program: parts, values = {}, reads 
   const planOf = (version: number, steps: object[]) =>
     ({ object: { version, revision: 1, program }, steps, past: [], future: [], limits }) as unknown as HostPlan
   const shared = { runner, network: '', values, signal: new AbortController().signal, plan: planOf(1, []) }
-  const meta = await switchProgram({ ...shared, stateDirectory: paths.state, clock: new SwitchClock() })
+  const meta = await switchProgram({ ...shared, stateDirectory: paths.state, clock: new SwitchStageTimer() })
 
   const result = await rehearseProgram({
     ...shared,
@@ -91,7 +91,10 @@ it.for([
   ['exit 1', false]
 ] as const)('reports whether a failed migration was killed: %s', needs('bubblewrap'), async ([script, isKilled]) => {
   const { result } = await rehearse(['sh', '-c', script])
-  expect(result.ok ? 'passed' : [result.error.code, wasKilled(result.error)]).toEqual(['TransformFailed', isKilled])
+  expect(result.ok ? 'passed' : [result.error.code, isKilledProcessError(result.error)]).toEqual([
+    'TransformFailed',
+    isKilled
+  ])
 })
 
 it.for([

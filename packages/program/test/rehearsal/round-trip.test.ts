@@ -1,11 +1,11 @@
-import type { RoundTripPlans } from '@instar/core'
-import type { Visited, SampledRead } from '@instar/driver'
+import type { RollbackTestPlans } from '@instar/core'
+import type { IsolatedHost, SampledRead } from '@instar/driver'
 import { encodeValue } from '@instar/simulator-runtime/codec'
 import { expect, it } from 'vitest'
-import { makeRoundTrip, type WithProgram } from '../../src/rehearsal/round-trip.js'
+import { testExactRollback, type WithProgram } from '../../src/rehearsal/round-trip.js'
 
 const plan = { object: { version: 1, revision: 1 } }
-const plans = { before: plan, upgraded: plan, back: { ...plan } } as RoundTripPlans
+const plans = { before: plan, upgraded: plan, back: { ...plan } } as RollbackTestPlans
 const read = { route: 'GET /', send: async () => ({ status: 200, contentType: '', body: Buffer.from('page') }) }
 
 it.for([
@@ -15,10 +15,10 @@ it.for([
   const withProgram: WithProgram = (started, work) => {
     const facades = [{ role: 'object', methods: [{ name: 'last', kind: 'query' }] }]
     const call = started === plans.back ? afterRollback : async () => encodeValue('none')
-    return work({ connect: () => undefined, host: { plan, facades, call } as unknown as Visited })
+    return work({ connect: () => undefined, host: { plan, facades, call } as unknown as IsolatedHost })
   }
   const run = async (reads: unknown[]) =>
-    (await makeRoundTrip(plans, reads as SampledRead[], withProgram, new AbortController().signal)).failures.join()
+    (await testExactRollback(plans, reads as SampledRead[], withProgram, new AbortController().signal)).failures.join()
   expect(await run([])).toContain('a-session')
   expect(await run([read])).toBe(`last() ${words} after the rollback`)
 })

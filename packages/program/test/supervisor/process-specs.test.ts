@@ -1,13 +1,13 @@
 import { expect, it } from 'vitest'
 import type { ProcessSpec } from '../../src/supervisor/process-specs.js'
-import { checked, specifyStack, unchanged, type Service, type StackOptions } from './stacks.js'
+import { buildStackSpecs, unchangedService, withReadyCheck, type Service, type StackOptions } from './stacks.js'
 
 const upgrade = 'withSnapshot'
 const server = { container: { exposes: true } }
 const port = { kind: 'http' } as const
 
 function column(field: keyof ProcessSpec, services: Record<string, Service>, options?: StackOptions) {
-  return Object.fromEntries(specifyStack(services, options).map(each => [each.name, each[field]]))
+  return Object.fromEntries(buildStackSpecs(services, options).map(each => [each.name, each[field]]))
 }
 
 it('starts internal servers first, then workers, then services with callers, and the main one last', () => {
@@ -23,7 +23,7 @@ it('starts internal servers first, then workers, then services with callers, and
 })
 
 it('starts an unchanged service of an upgrade at once, and one that may open the ports of a shared network', () => {
-  const services = { app: unchanged, db: server, guest: { container: { networkOf: 'app' } } }
+  const services = { app: unchangedService, db: server, guest: { container: { networkOf: 'app' } } }
   expect(column('yieldsTo', services, { upgrade })).toEqual({ app: [], db: ['app', 'guest'], guest: [] })
 })
 
@@ -34,17 +34,17 @@ it('guesses no order for a program without containers, and retries only for the 
 })
 
 it('retries a container for each service that does not depend on it, unless it runs once or may migrate (R25)', () => {
-  const services = { app: { after: ['db'] }, db: unchanged, job: { ...unchanged, once: true as const } }
+  const services = { app: { after: ['db'] }, db: unchangedService, job: { ...unchangedService, once: true as const } }
   expect(column('retriesFor', services)).toEqual({ app: ['db', 'job'], db: ['job'], job: [] })
   expect(column('retriesFor', services, { upgrade })).toEqual({ app: [], db: ['job'], job: [] })
 })
 
 it('gives a first start its period only in a container without a check that has changed, or depends on a change (R25)', () => {
   const services = {
-    app: { ...unchanged, after: ['code'], readyMs: 5000 },
+    app: { ...unchangedService, after: ['code'], readyMs: 5000 },
     code: { once: true as const },
-    db: checked,
-    cache: unchanged,
+    db: withReadyCheck,
+    cache: unchangedService,
     worker: { ready: 'port', previous: { isSame: false, listens: false } }
   }
   const none = { app: 0, code: 0, db: 0, cache: 0, worker: 0 }
@@ -57,10 +57,10 @@ it('waits for a port if a service has listened before, or else if its image expo
   const [listened, silent] = [true, false].map(listens => ({ isSame: true, listens }))
   const services = {
     app: server,
-    fresh: { ...server, ...checked },
+    fresh: { ...server, ...withReadyCheck },
     known: { previous: listened, own: silent! },
     quiet: { ...server, own: silent! },
-    job: checked
+    job: withReadyCheck
   }
   const signs = { app: 'available', fresh: 'listening', known: 'listening', quiet: 'surviving' }
   expect(column('sign', services)).toEqual(signs)
@@ -103,7 +103,7 @@ it.for([
   ([, before, now, optionalEndpoints, expectedEndpoints]) => {
     const seen = (tls?: boolean) => ({ isSame: true, listens: true, endpoints: tls === undefined ? tls : { tls } })
     const endpoints = { port, tls: { kind: 'tcp', optional: true } } as const
-    const [app] = specifyStack({ app: { previous: seen(before), own: seen(now) } }, { endpoints })
+    const [app] = buildStackSpecs({ app: { previous: seen(before), own: seen(now) } }, { endpoints })
     expect(app).toMatchObject({ optionalEndpoints, expectedEndpoints })
   }
 )

@@ -7,8 +7,8 @@ import { assert, expect, it } from 'vitest'
 import { propertyRuns, propertyTimeout } from '../../../../test/property-budget.js'
 import * as ask from '../../src/supervisor/queries.js'
 import { createSupervisorState, type SupervisorEffect, type SupervisorEvent } from '../../src/supervisor/state.js'
-import { supervise } from '../../src/supervisor/supervise.js'
-import { checked, specifyStack, unchanged, type Service } from './stacks.js'
+import { applySupervisorEvent } from '../../src/supervisor/supervise.js'
+import { buildStackSpecs, unchangedService, withReadyCheck, type Service } from './stacks.js'
 
 const names = ['db', 'cache', 'app', 'worker']
 const periodMs = 60_000
@@ -29,7 +29,10 @@ type Action = (typeof faults)[number] | 'progress'
 
 const service = (i: number) =>
   fc
-    .tuple(fc.subarray(names.slice(0, i)), fc.subarray<Service>([checked, unchanged, { container: { exposes: true } }]))
+    .tuple(
+      fc.subarray(names.slice(0, i)),
+      fc.subarray<Service>([withReadyCheck, unchangedService, { container: { exposes: true } }])
+    )
     .map(([after, traits]): Service => traits.reduce((all, each) => ({ ...all, ...each }), { after }))
 const action = fc.oneof({ arbitrary: fc.constant('progress' as const), weight: 2 }, fc.constantFrom(...faults))
 const stories = fc.record({
@@ -67,7 +70,7 @@ class Boot {
     this.#isUpgrading = !isComplete
     this.#state = createSupervisorState(this.#specify(), !isComplete)
     const stopAfterSteps = (): void => {
-      const decision = rules.decideStopAfterSteps(this.#state)
+      const decision = rules.selectProcessesToStopAfterSteps(this.#state)
       this.#send({ event: 'stop', names: decision === 'all' ? [...this.#live.keys()] : decision })
     }
     if (story.hasSteps && !isComplete) this.#agenda.push(() => this.#start(this.#needs('app')), stopAfterSteps)
@@ -84,7 +87,7 @@ class Boot {
   act(action: Action, pick: number): void {
     const name = [...this.#live.keys()][pick % this.#live.size] ?? ''
     const [phase, named] = [this.#live.get(name), names[pick % names.length]!]
-    const isIdle = this.#agenda.length === 0 && !ask.isBusy(this.#state)
+    const isIdle = this.#agenda.length === 0 && !ask.isStartingOrStopping(this.#state)
     if (action === 'progress') this.#progress(pick)
     else if (action === 'wait') this.#tick(Math.min(this.#wakeMs ?? Infinity, this.#nowMs + pick * 10_000))
     else if (action === 'reboot') this.isOver = true
@@ -117,10 +120,10 @@ class Boot {
     if (action === 'exec') {
       this.#execs.set(++this.#lastExec, { name })
       this.#send({ event: 'execStarted', id: this.#lastExec, name })
-    } else if (action === 'backup' && this.#rules.decideBackup(this.#state) === 'stop') {
+    } else if (action === 'backup' && this.#rules.decideStopForBackup(this.#state) === 'stop') {
       assert(this.isComplete && this.#execs.size === 0, 'a backup copies data that is being changed')
       this.#close()
-    } else if (action === 'restart' && this.#rules.decideRestart(this.#state, [name]) === 'outdated') {
+    } else if (action === 'restart' && this.#rules.decideRestartScope(this.#state, [name]) === 'outdated') {
       assert(this.isComplete, 'a restart interrupts a first start')
       this.#send({ event: 'stop', names: [name] })
     }
@@ -133,7 +136,7 @@ class Boot {
     if (id !== undefined && this.#execs.delete(id)) this.#send({ event: 'execEnded', id })
     else if (phase === 'ending') this.#exit(name, true)
     else if (phase === 'starting') this.#becomeReady(name)
-    else if (!ask.isBusy(this.#state)) this.#start(names)
+    else if (!ask.isStartingOrStopping(this.#state)) this.#start(names)
     else this.#tick(this.#wakeMs ?? assert.fail('the supervisor waits for nothing'))
   }
 
@@ -153,9 +156,10 @@ class Boot {
   }
 
   #drive(): void {
-    const isWaiting = () => ask.isBusy(this.#state) || [...this.#execs.values()].some(each => each.isKilled)
+    const isWaiting = () =>
+      ask.isStartingOrStopping(this.#state) || [...this.#execs.values()].some(each => each.isKilled)
     while (this.#agenda.length > 0 && !isWaiting())
-      if (!this.#isClosing && ask.findStartFailure(this.#state) !== undefined) this.#close()
+      if (!this.#isClosing && ask.findFailedProcess(this.#state) !== undefined) this.#close()
       else this.#agenda.shift()?.()
   }
 
@@ -172,7 +176,7 @@ class Boot {
 
   #send(event: SupervisorEvent): void {
     this.#wakeMs = undefined
-    for (const effect of supervise(this.#state, { ...event, nowMs: this.#nowMs })) this.#perform(effect)
+    for (const effect of applySupervisorEvent(this.#state, { ...event, nowMs: this.#nowMs })) this.#perform(effect)
   }
 
   #perform(effect: SupervisorEffect): void {
@@ -235,7 +239,7 @@ class Boot {
   }
 
   #specify() {
-    return specifyStack(this.#story.services, { upgrade: this.#isUpgrading ? 'withSnapshot' : undefined })
+    return buildStackSpecs(this.#story.services, { upgrade: this.#isUpgrading ? 'withSnapshot' : undefined })
   }
 
   #needs(name: string): string[] {
@@ -272,12 +276,12 @@ it(
 )
 
 it.for<[Partial<typeof ask>, string]>([
-  [{ decideStopAfterSteps: () => 'all' }, 'a migration gets a second start'],
+  [{ selectProcessesToStopAfterSteps: () => 'all' }, 'a migration gets a second start'],
   [
-    { decideBackup: ({ execs }) => (execs.length > 0 ? 'refuse' : 'stop') },
+    { decideStopForBackup: ({ execs }) => (execs.length > 0 ? 'refuse' : 'stop') },
     'a backup copies data that is being changed'
   ],
-  [{ decideRestart: () => 'outdated' }, 'a restart interrupts a first start']
+  [{ decideRestartScope: () => 'outdated' }, 'a restart interrupts a first start']
 ])('the search finds a planted mistake: $1', ([mistake, breach]) => {
   const property = fc.property(stories, each => play(each, { ...ask, ...mistake }))
   expect(fc.check(property, { numRuns: 2000, endOnFailure: true }).errorInstance).toHaveProperty('message', breach)

@@ -1,15 +1,15 @@
 import { describe, expect, it } from 'vitest'
 import * as ask from '../../src/supervisor/queries.js'
 import { createSupervisorState, type SupervisorEvent } from '../../src/supervisor/state.js'
-import { supervise } from '../../src/supervisor/supervise.js'
-import { checked, specifyStack, unchanged, type Service, type StackOptions } from './stacks.js'
+import { applySupervisorEvent } from '../../src/supervisor/supervise.js'
+import { buildStackSpecs, unchangedService, withReadyCheck, type Service, type StackOptions } from './stacks.js'
 
 /** Each method sends one event, and returns the effects as one line. `wakeMs` has the request for a tick. */
 function supervised(services: Record<string, Service>, options: StackOptions = {}) {
-  const state = createSupervisorState(specifyStack(services, options), options.upgrade === 'withSnapshot')
+  const state = createSupervisorState(buildStackSpecs(services, options), options.upgrade === 'withSnapshot')
   const clock: { nowMs: number; wakeMs?: number | undefined } = { nowMs: 0 }
   const send = (event: SupervisorEvent): string => {
-    const effects = supervise(state, { ...event, nowMs: clock.nowMs })
+    const effects = applySupervisorEvent(state, { ...event, nowMs: clock.nowMs })
     clock.wakeMs = effects.find(each => each.effect === 'wake')?.atMs
     return effects
       .filter(each => each.effect !== 'wake')
@@ -17,7 +17,7 @@ function supervised(services: Record<string, Service>, options: StackOptions = {
       .join(', ')
   }
   const start = (names = Object.keys(services)): string => {
-    const specs = specifyStack(services, state.hasStarted ? { ...options, upgrade: undefined } : options)
+    const specs = buildStackSpecs(services, state.hasStarted ? { ...options, upgrade: undefined } : options)
     return send({ event: 'start', specs: specs.filter(each => names.includes(each.name)) })
   }
   return {
@@ -28,7 +28,7 @@ function supervised(services: Record<string, Service>, options: StackOptions = {
     ready: (name: string, isSure = true) => send({ event: 'ready', name, isSure }),
     exit: (name: string, code = 1) => send({ event: 'exited', name, isSuccess: code === 0 }),
     stop: (...names: string[]) => send({ event: 'stop', names }),
-    failure: () => ask.findStartFailure(state),
+    failure: () => ask.findFailedProcess(state),
     at: (nowMs: number): string => {
       clock.nowMs = nowMs
       return send({ event: 'tick' })
@@ -57,8 +57,13 @@ describe('a start', () => {
       worker: { after: ['setup'] }
     })
     expect([start(), ready('db'), exit('setup', 0)]).toEqual(['launch db', 'launch setup', 'launch app, launch worker'])
-    expect([ready('app'), ask.isBusy(state), state.hasStarted]).toEqual(['', true, false])
-    expect([ready('worker'), ask.isBusy(state), state.hasStarted, wakeMs()]).toEqual(['', false, true, undefined])
+    expect([ready('app'), ask.isStartingOrStopping(state), state.hasStarted]).toEqual(['', true, false])
+    expect([ready('worker'), ask.isStartingOrStopping(state), state.hasStarted, wakeMs()]).toEqual([
+      '',
+      false,
+      true,
+      undefined
+    ])
     expect(start()).toBe('')
   })
 
@@ -83,7 +88,10 @@ describe('a start', () => {
     expect([ready('cache'), ready('db', false), exit('app'), wakeMs()]).toEqual(['', 'launch app', '', 1000])
     expect([at(999), at(1000), wakeMs(), exit('app'), failure()]).toEqual(['', 'launch app', undefined, '', undefined])
     expect([at(60_000), exit('app'), failure()?.spec.name]).toEqual(['launch app', '', 'app'])
-    expect([ask.findUnsure(state, 59_999), ask.findUnsure(state, 60_000)]).toEqual(['db', undefined])
+    expect([ask.findPossiblyStartingProcess(state, 59_999), ask.findPossiblyStartingProcess(state, 60_000)]).toEqual([
+      'db',
+      undefined
+    ])
   })
 
   it('retries a process that the peer has put before the one that it needs', () => {
@@ -108,8 +116,8 @@ describe('a start', () => {
   it('lets an independent process finish its start after a failure', () => {
     const { start, send, ready, state, failure } = supervised({ ...chain, cache: {} })
     start()
-    expect([send({ event: 'startFailed', name: 'db' }), ask.isBusy(state)]).toEqual(['', true])
-    expect([ready('cache'), ask.isBusy(state), state.hasStarted, failure()?.spec.name]).toEqual([
+    expect([send({ event: 'startFailed', name: 'db' }), ask.isStartingOrStopping(state)]).toEqual(['', true])
+    expect([ready('cache'), ask.isStartingOrStopping(state), state.hasStarted, failure()?.spec.name]).toEqual([
       '',
       false,
       false,
@@ -147,26 +155,26 @@ describe('a running program', () => {
 
   it('takes calls until a process with callers is down', () => {
     const { exit, state } = running(chain)
-    const after = (name: string) => [exit(name, 0), ask.takesCalls(state), ask.hasSurvivors(state)]
+    const after = (name: string) => [exit(name, 0), ask.canServeRequests(state), ask.hasRunningProcess(state)]
     expect(after('worker')).toEqual(['', true, true])
     expect(after('app')).toEqual(['reportCrash app false', false, true])
-    expect([...after('db'), ask.decideRestart(state, [])]).toEqual(['', false, false, 'all'])
+    expect([...after('db'), ask.decideRestartScope(state, [])]).toEqual(['', false, false, 'all'])
   })
 
   it('restarts as a whole only if all processes are outdated, and refuses a backup during a command', () => {
     const { state, send } = running(chain)
-    expect([['db'], Object.keys(chain)].map(names => ask.decideRestart(state, names))).toEqual(['outdated', 'all'])
+    expect([['db'], Object.keys(chain)].map(names => ask.decideRestartScope(state, names))).toEqual(['outdated', 'all'])
     send({ event: 'execStarted', id: 1, name: 'db' })
-    expect(ask.decideBackup(state)).toBe('refuse')
+    expect(ask.decideStopForBackup(state)).toBe('refuse')
   })
 })
 
 describe('a first start (R25)', () => {
-  const services = { db: unchanged, backend: { after: ['db'] }, app: { ...checked, after: ['backend'] } }
+  const services = { db: unchangedService, backend: { after: ['db'] }, app: { ...withReadyCheck, after: ['backend'] } }
 
   it('delays backups and restarts until its period has passed', () => {
     const { state, at, wakeMs } = running(services, upgrade)
-    const decisions = () => [ask.decideBackup(state), ask.decideRestart(state, ['db'])]
+    const decisions = () => [ask.decideStopForBackup(state), ask.decideRestartScope(state, ['db'])]
     expect([wakeMs(), at(59_999), ...decisions()]).toEqual([60_000, '', 'wait', 'later'])
     expect([at(60_000), ...decisions(), at(70_000)]).toEqual(['reportFirstStart finished', 'stop', 'outdated', ''])
   })
@@ -196,17 +204,17 @@ describe('a first start (R25)', () => {
   })
 
   it('delays nothing if all changed services have checks, or if there is no snapshot', () => {
-    expect(ask.decideBackup(running({ db: unchanged, app: checked }, upgrade).state)).toBe('stop')
-    expect(ask.decideBackup(running(services, { upgrade: 'withoutSnapshot' }).state)).toBe('stop')
+    expect(ask.decideStopForBackup(running({ db: unchangedService, app: withReadyCheck }, upgrade).state)).toBe('stop')
+    expect(ask.decideStopForBackup(running(services, { upgrade: 'withoutSnapshot' }).state)).toBe('stop')
   })
 
   it('continues from the steps to the start of the program, while the other dependencies restart', () => {
-    const { start, ready, state } = supervised({ ...services, cache: checked, idle: {} }, upgrade)
+    const { start, ready, state } = supervised({ ...services, cache: withReadyCheck, idle: {} }, upgrade)
     start(['db', 'cache'])
     for (const name of ['db', 'cache']) ready(name)
-    expect(ask.decideStopAfterSteps(state)).toBe('all')
+    expect(ask.selectProcessesToStopAfterSteps(state)).toBe('all')
     expect([start(['db', 'backend']), ready('backend')]).toEqual(['launch backend', ''])
-    expect([ask.decideStopAfterSteps(state), start()]).toEqual([['cache'], 'launch app, launch idle'])
+    expect([ask.selectProcessesToStopAfterSteps(state), start()]).toEqual([['cache'], 'launch app, launch idle'])
   })
 
   it('is not repeated after a crash during the steps', () => {
@@ -214,7 +222,7 @@ describe('a first start (R25)', () => {
     start(['backend'])
     ready('backend')
     exit('backend')
-    expect([ask.decideStopAfterSteps(state), start(), ready('app')]).toEqual([[], 'launch app', ''])
+    expect([ask.selectProcessesToStopAfterSteps(state), start(), ready('app')]).toEqual([[], 'launch app', ''])
     expect(failure()?.spec.name).toBe('backend')
   })
 })

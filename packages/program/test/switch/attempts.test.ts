@@ -1,17 +1,17 @@
 import type { ProgramPlan, StateMeta } from '@instar/core'
-import type { Sandbox } from '@instar/sandbox'
-import { dueToSetAside } from '@instar/simulator-runtime/host'
+import type { SandboxConfig } from '@instar/sandbox'
+import { listStatesToSetAside } from '@instar/simulator-runtime/host'
 import { describe, expect, it } from 'vitest'
 import {
-  canTakeOutsideData,
+  canConsumeOutsideData,
   canWriteOutsideState,
-  markAttempt,
-  markUnfinished,
-  toOccupation
+  markAttemptAsUnique,
+  markUnfinishedAsUnique,
+  planReturnToRecordedState
 } from '../../src/switch/attempts.js'
-import { image, plainProgram } from '../jobs.js'
+import { minimalImage, minimalProgram } from '../jobs.js'
 
-const createLauncher = (write: readonly string[] = []) => ({ sandbox: { write } as Sandbox })
+const createLauncher = (write: readonly string[] = []) => ({ sandbox: { write } as SandboxConfig })
 const stateAt = (current: number): StateMeta => ({
   format: 1,
   network: '',
@@ -23,17 +23,17 @@ const stateAt = (current: number): StateMeta => ({
 })
 
 describe('an upgrade that has failed at its second version (R24)', () => {
-  const marked = markUnfinished(
-    markAttempt({ ...stateAt(1), walked: { className: '', meta: stateAt(2) } }, stateAt(3))
+  const marked = markUnfinishedAsUnique(
+    markAttemptAsUnique({ ...stateAt(1), walked: { className: '', meta: stateAt(2) } }, stateAt(3))
   )!
   const { walked, ...givenUp } = marked
 
   it('keeps the state from which it resumes', () => {
-    expect(toOccupation(marked)).toEqual({ space: 's1', keep: ['s1', 's2', 's3'], failed: ['s3'] })
+    expect(planReturnToRecordedState(marked)).toEqual({ space: 's1', keep: ['s1', 's2', 's3'], failed: ['s3'] })
   })
 
   it('sets both states aside if it is given up, and only the failed one if it resumes', () => {
-    expect([givenUp, walked!.meta].map(each => Object.fromEntries(dueToSetAside(each)))).toEqual([
+    expect([givenUp, walked!.meta].map(each => Object.fromEntries(listStatesToSetAside(each)))).toEqual([
       { s2: 2, s3: 3 },
       { s3: 3 }
     ])
@@ -43,11 +43,11 @@ describe('an upgrade that has failed at its second version (R24)', () => {
 describe('the files of a failed migration (R24)', () => {
   const volumes = { media: { kind: 'folder' }, db: { kind: 'postgresql' } } as const
   const values = { 'mount.a': '/a:/a', 'database.db': 'own:postgresql://host/db' }
-  const job = { program: { ...plainProgram, volumes }, values, launcher: createLauncher() }
+  const job = { program: { ...minimalProgram, volumes }, values, launcher: createLauncher() }
   const declaring = (fields: Partial<ProgramPlan>) => ({ program: { ...job.program, ...fields } })
 
   it('may be deleted if a rollback covers all that it can write', () => {
-    expect(canTakeOutsideData(job)).toBe(false)
+    expect(canConsumeOutsideData(job)).toBe(false)
   })
 
   it.each([
@@ -58,14 +58,18 @@ describe('the files of a failed migration (R24)', () => {
     ['a volume that the operator keeps', { values: { ...values, 'kept.media': 'yes' } }],
     ['a kept volume', declaring({ volumes: { media: { kind: 'folder', kept: true } } })],
     ['a direct endpoint', declaring({ endpoints: { sync: { kind: 'direct' } } })],
-    ['a grant', declaring({ image: { ...image, container: { hostNetwork: true } } })]
+    ['a grant', declaring({ image: { ...minimalImage, container: { hostNetwork: true } } })]
   ])('stay with %s', (_, change) => {
-    expect(canTakeOutsideData({ ...job, ...change })).toBe(true)
+    expect(canConsumeOutsideData({ ...job, ...change })).toBe(true)
   })
 })
 
 it.each([true, false])('a snapshot covers all writes only if a kept volume is read-only: %s (R25)', readOnly => {
   const volumes = { media: { kind: 'folder', kept: true } } as const
-  const program = { ...plainProgram, volumes, image: { ...image, mounts: { '/media': { volume: 'media', readOnly } } } }
+  const program = {
+    ...minimalProgram,
+    volumes,
+    image: { ...minimalImage, mounts: { '/media': { volume: 'media', readOnly } } }
+  }
   expect(canWriteOutsideState({ program, values: {}, launcher: createLauncher() })).toBe(!readOnly)
 })

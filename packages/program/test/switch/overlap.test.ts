@@ -2,12 +2,12 @@ import { mkdir, mkdtemp, rm, writeFile } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { mainProcessOf, type HostPlan, type ProgramPlan } from '@instar/core'
-import type { Sandbox } from '@instar/sandbox'
+import type { SandboxConfig } from '@instar/sandbox'
 import { afterEach, beforeEach, expect, it } from 'vitest'
-import { writeBinding } from '../../src/files/binding.js'
+import { writeFolderBinding } from '../../src/files/binding.js'
 import { decideOverlap } from '../../src/switch/overlap.js'
 import type { ProgramJob } from '../../src/launch/environment.js'
-import { viewOfProgram } from '../../src/launch/program-view.js'
+import { buildProgramView } from '../../src/launch/program-view.js'
 
 let folder: string
 let stateDirectory: string
@@ -72,14 +72,18 @@ it.each<[string, Fields, Fields?, HostPlan['rollBack']?]>([
 
 it.each([
   ['has files', () => writeFile(join(stateDirectory, 'data/file'), '')],
-  ['is adopted', () => writeBinding(stateDirectory, join(stateDirectory, 'data'))]
+  ['is adopted', () => writeFolderBinding(stateDirectory, join(stateDirectory, 'data'))]
 ])('either overlaps or lets the program write, depending on whether the data folder %s', async (_, use) => {
   const program = programOf({ overlap: true })
-  const launcher = { sandbox: {} as Sandbox }
+  const launcher = { sandbox: {} as SandboxConfig }
   const place = { launcher, program, process: mainProcessOf(program), stateDirectory, folderOf: async () => folder }
   const writable = async () =>
-    (await viewOfProgram({ ...place, shownDirectory: stateDirectory, outsideAccess: 'write', values: {} }, program.run))
-      .reach.write?.length
+    (
+      await buildProgramView(
+        { ...place, shownDirectory: stateDirectory, outsideAccess: 'write', values: {} },
+        program.run
+      )
+    ).reach.write?.length
   expect([decide({}), await writable()]).toEqual([{ overlaps: true }, 0])
   await use()
   expect([decide({}), await writable()]).toEqual([{ whyNoOverlap: 'the data folder is adopted, or has files' }, 1])

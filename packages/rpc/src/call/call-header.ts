@@ -44,7 +44,7 @@ export interface CallHeader {
   readonly kind?: CallKind
   /** Number of peers that the call has passed through, at least 1. Absent if a client made the call. */
   readonly hops?: number
-  /** The chain of methods that led to this call, for error messages; at most 200 bytes. See `extendTrail` in the core. */
+  /** The chain of methods that led to this call, for error messages; at most 200 bytes. See `extendCallTrail` in the core. */
   readonly trail?: string
   /** A W3C trace context (format version 00). A peer that runs a release before 0.5.0 rejects a header with this field. */
   readonly traceparent?: string | undefined
@@ -79,8 +79,8 @@ const noChainId = '0000000000000000'
 class TextField {
   readonly #encoding: 'utf8' | 'hex'
   readonly #assertValid: (text: string) => void
-  #read: Converted | undefined
-  #written: Converted | undefined
+  #read: EncodedText | undefined
+  #written: EncodedText | undefined
 
   /** @param assertValid validates a text before it is written, and throws if the text is invalid */
   constructor(encoding: 'utf8' | 'hex', assertValid: (text: string) => void) {
@@ -112,7 +112,7 @@ class TextField {
   }
 }
 
-interface Converted {
+interface EncodedText {
   readonly text: string
   readonly bytes: Uint8Array
 }

@@ -1,4 +1,4 @@
-import { defined, CallError, isCallErrorCode, isHttpAnswer, parseBoundedJson } from '@instar/core'
+import { CallError, isCallErrorCode, isHttpErrorResponse, omitUndefined, parseBoundedJson } from '@instar/core'
 
 const failureBytesMax = 16 * 1024
 const textCharactersMax = 1000
@@ -6,7 +6,7 @@ const textCharactersMax = 1000
 /**
  * Encodes a call error as JSON: `{ code, message, executed, … }`. Long texts are cut, because receivers refuse errors that are too large.
  */
-export function encodeFailure(error: CallError): Uint8Array {
+export function encodeCallError(error: CallError): Uint8Array {
   const { message, reason, ...rest } = error.detail
   return Buffer.from(
     JSON.stringify({
@@ -19,7 +19,7 @@ export function encodeFailure(error: CallError): Uint8Array {
 }
 
 /** Decodes a call error. Never throws: malformed bytes and unknown error codes become `Failed` with `executed: unknown`. */
-export function decodeFailure(payload: Uint8Array): CallError {
+export function decodeCallError(payload: Uint8Array): CallError {
   const json = parseBoundedJson(payload, { bytesMax: failureBytesMax, depthMax: 3, itemsMax: 64 })
   const fields = json.verdict === 'accept' && isRecord(json.value) ? json.value : {}
   const { code, message, executed, isStored, retryAfterMs, served, newest, by, reason, http } = fields
@@ -32,12 +32,12 @@ export function decodeFailure(payload: Uint8Array): CallError {
   return new CallError(code, {
     message: text,
     executed: executed === 'no' ? 'no' : 'unknown',
-    ...defined({
+    ...omitUndefined({
       isStored: isStored === true ? (true as const) : undefined,
       retryAfterMs: isCount(retryAfterMs) ? retryAfterMs : undefined,
       served: isRange(served) ? served : undefined,
       newest: isCount(newest) ? newest : undefined,
-      http: isHttpAnswer(http) ? http : undefined,
+      http: isHttpErrorResponse(http) ? http : undefined,
       by: isCount(by) ? by : undefined,
       reason: typeof reason === 'string' ? reason.slice(0, textCharactersMax) : undefined
     })

@@ -1,12 +1,28 @@
-import { withTimeout } from '../channel/with-timeout.js'
+import { signalWithTimeout } from '../channel/with-timeout.js'
 import type { CallHeader, CallKind } from '../call/call-header.js'
 import type { Channel } from '../channel/channel.js'
-import type { Hello } from '../hello/hello.js'
-import { CallerSessions, type RequestId, type OpenSession, type Session, type SessionRequest } from './session.js'
-import { backoffMs, CallError, canRun, isRetryable, toCallError, type CallErrorCode } from '@instar/core'
+import type { RpcHello } from '../hello/hello.js'
+import {
+  type CallerSession,
+  CallerSessionPool,
+  type OpenSession,
+  type RequestId,
+  type ReservedRequest
+} from './session.js'
+import {
+  CallError,
+  computeBackoffMs,
+  isRetryable,
+  satisfiesRuntime,
+  toCallError,
+  type CallErrorCode
+} from '@instar/core'
 
 /** A call to an object. The target peer is not part of the call, because a retry may go to a different peer. */
-export interface Call extends Pick<CallHeader, 'className' | 'version' | 'method' | 'hops' | 'trail' | 'traceparent'> {
+export interface RpcCall extends Pick<
+  CallHeader,
+  'className' | 'version' | 'method' | 'hops' | 'trail' | 'traceparent'
+> {
   readonly args: Uint8Array
   /** Whether the method is a query, command or flow. Omit it if unknown. */
   readonly kind?: CallKind
@@ -17,12 +33,12 @@ export interface Call extends Pick<CallHeader, 'className' | 'version' | 'method
    * Lets the caller choose the class and version for each attempt: the function calls `send` with its choice. By default, every attempt
    * uses the call's own class and version.
    */
-  readonly address?: (send: (at: Address) => Promise<Uint8Array>) => Promise<Uint8Array>
+  readonly address?: (send: (at: CallTarget) => Promise<Uint8Array>) => Promise<Uint8Array>
 }
 
-type Address = Pick<CallHeader, 'className' | 'version'>
+type CallTarget = Pick<CallHeader, 'className' | 'version'>
 
-export interface CallerInit {
+export interface RpcCallerInit {
   /**
    * Returns a channel to the peer, and opens one if necessary. `hello` is the other end's handshake message, and is absent only on a peer's
    * channel to itself.
@@ -31,7 +47,7 @@ export interface CallerInit {
   readonly reach: (
     peer: string,
     options: { readonly signal?: AbortSignal | undefined; readonly withinMs: number }
-  ) => Promise<{ readonly channel: Pick<Channel, 'request'>; readonly hello?: Pick<Hello, 'instar'> }>
+  ) => Promise<{ readonly channel: Pick<Channel, 'request'>; readonly hello?: Pick<RpcHello, 'instar'> }>
   /** Returns the peer's chain id for this version, if known. The chain id identifies the version's history (§6). */
   readonly chainIdAt: (peer: string, version: number) => string | undefined
   /** Uses `send` to open a session at a peer, and returns the session's name. Sessions deduplicate retried commands (§12). */
@@ -39,12 +55,12 @@ export interface CallerInit {
 }
 
 /** Calls the objects of remote peers, handling sessions, call headers and retries. Both peers and clients use it. */
-export class Caller {
+export class RpcCaller {
   readonly counters = createRetryCounters()
-  readonly #init: CallerInit
-  readonly #sessions = new CallerSessions()
+  readonly #init: RpcCallerInit
+  readonly #sessions = new CallerSessionPool()
 
-  constructor(init: CallerInit) {
+  constructor(init: RpcCallerInit) {
     this.#init = init
   }
 
@@ -54,10 +70,10 @@ export class Caller {
    * @param peers returns the peers to try, best first. Once a command may have run at one peer, all retries go to that peer
    * @throws CallError
    */
-  call(peers: () => readonly string[], call: Call): Promise<Uint8Array> {
+  call(peers: () => readonly string[], call: RpcCall): Promise<Uint8Array> {
     return callWithRetry(({ peer, request, remainingMs }) => this.#send(peer, call, remainingMs, request), {
       peers,
-      numberingAt: call.kind === 'query' ? undefined : peer => this.#numberingAt(peer, call),
+      numberingAt: call.kind === 'query' ? undefined : peer => this.#createNumbering(peer, call),
       deadlineMs: call.remainingMs,
       counters: this.counters,
       signal: call.signal
@@ -65,26 +81,27 @@ export class Caller {
   }
 
   /** Sends a call without retries. The optional `request` gives the call's session and sequence number. @throws CallError */
-  send(peer: string, call: Call, request?: RequestId): Promise<Uint8Array> {
+  send(peer: string, call: RpcCall, request?: RequestId): Promise<Uint8Array> {
     return this.#send(peer, call, call.remainingMs, request)
   }
 
-  #send(peer: string, call: Call, remainingMs: number, request?: RequestId): Promise<Uint8Array> {
+  #send(peer: string, call: RpcCall, remainingMs: number, request?: RequestId): Promise<Uint8Array> {
     if (call.address === undefined) return this.#sendAt(call, peer, call, remainingMs, request)
     const endMs = performance.now() + remainingMs
     return call.address(at => this.#sendAt(at, peer, call, Math.max(1, endMs - performance.now()), request))
   }
 
   async #sendAt(
-    { className, version }: Address,
+    { className, version }: CallTarget,
     peer: string,
-    call: Call,
+    call: RpcCall,
     remainingMs: number,
     request?: RequestId
   ): Promise<Uint8Array> {
     const { method, signal, hops = 0, trail = '' } = call
     const { channel, hello } = await this.#init.reach(peer, { signal, withinMs: remainingMs })
-    const isTraced = call.traceparent !== undefined && (hello === undefined || canRun('>=0.5.0', hello.instar))
+    const isTraced =
+      call.traceparent !== undefined && (hello === undefined || satisfiesRuntime('>=0.5.0', hello.instar))
     // List every header field explicitly, because object spreads would cost 10 % of the caller's processor time.
     const header = {
       version,
@@ -103,9 +120,9 @@ export class Caller {
     return channel.request(header, call.args, call)
   }
 
-  #numberingAt(peer: string, call: Call): Numbering {
+  #createNumbering(peer: string, call: RpcCall): SessionNumbering {
     return {
-      session: this.#sessions.of(peer, call.kind),
+      session: this.#sessions.sessionFor(peer, call.kind),
       // Open the session with the same version as the call. If the peer does not serve that version, opening fails with the error that the
       // call would have got.
       open: remainingMs =>
@@ -114,7 +131,7 @@ export class Caller {
   }
 }
 
-export interface Attempt {
+export interface CallAttempt {
   readonly peer: string
   /** The call's session and sequence number. Absent for a query. */
   readonly request?: RequestId
@@ -125,7 +142,7 @@ export interface RetryInit {
   /** Returns the peers to try, best first, at least one. Called before each round. @throws CallError if no peer is known */
   readonly peers: () => readonly string[]
   /** Returns the session that deduplicates retries of the call at a peer (§12). Absent for a query, which may safely run twice. */
-  readonly numberingAt?: ((peer: string) => Numbering) | undefined
+  readonly numberingAt?: ((peer: string) => SessionNumbering) | undefined
   readonly deadlineMs: number
   readonly signal?: AbortSignal | undefined
   readonly counters?: RetryCounters
@@ -134,8 +151,8 @@ export interface RetryInit {
 }
 
 /** The session that assigns a call's sequence number, and a function that opens the session if necessary. */
-export interface Numbering {
-  readonly session: Session
+export interface SessionNumbering {
+  readonly session: CallerSession
   readonly open: (remainingMs: number) => ReturnType<OpenSession>
 }
 
@@ -159,7 +176,7 @@ export function createRetryCounters(): RetryCounters {
 }
 
 /** Errors which mean that the call did not run and may succeed at another peer. */
-export const errorsOfOnePeer: ReadonlySet<CallErrorCode> = new Set([
+export const failoverErrorCodes: ReadonlySet<CallErrorCode> = new Set([
   'NotYet',
   'Upgrading',
   'Busy',
@@ -184,28 +201,28 @@ export const errorsOfOnePeer: ReadonlySet<CallErrorCode> = new Set([
  *
  * @throws CallError the last error, with `executed: unknown` if any attempt may have run
  */
-export function callWithRetry<T>(send: (attempt: Attempt) => Promise<T>, init: RetryInit): Promise<T> {
+export function callWithRetry<T>(send: (attempt: CallAttempt) => Promise<T>, init: RetryInit): Promise<T> {
   return new RetriedCall(send, init).run()
 }
 
 class RetriedCall<T> {
-  readonly #send: (attempt: Attempt) => Promise<T>
+  readonly #send: (attempt: CallAttempt) => Promise<T>
   readonly #init: RetryInit
   readonly #counters: RetryCounters
   readonly #deadline: number
   /** The peers that this round still has to try. The first one is being tried now. */
   #peers: readonly string[] = []
   /** Errors of the peers that were tried in this round. */
-  #refusals: CallError[] = []
+  #rejections: CallError[] = []
   #executed: 'no' | 'unknown' = 'no'
-  #numbering: Numbering | undefined
-  #request: SessionRequest | undefined
+  #numbering: SessionNumbering | undefined
+  #request: ReservedRequest | undefined
   /** The error with which the last round failed. */
   #lastRoundError: CallError | undefined
   #renewals = 0
   #retries = 0
 
-  constructor(send: (attempt: Attempt) => Promise<T>, init: RetryInit) {
+  constructor(send: (attempt: CallAttempt) => Promise<T>, init: RetryInit) {
     this.#send = send
     this.#init = init
     this.#counters = init.counters ?? createRetryCounters()
@@ -221,7 +238,7 @@ class RetriedCall<T> {
         this.#counters.answered++
         return result
       } catch (thrown) {
-        const outcome = this.#outcomeAfter(toCallError(thrown))
+        const outcome = this.#handleFailedAttempt(toCallError(thrown))
         if (outcome !== undefined) await this.#wait(outcome)
       }
     }
@@ -241,28 +258,28 @@ class RetriedCall<T> {
     return this.#send(request === undefined ? { peer, remainingMs } : { peer, remainingMs, request })
   }
 
-  #begin({ session, open }: Numbering): Promise<SessionRequest> {
-    const signal = withTimeout(this.#init.signal, this.#leftMs)
+  #begin({ session, open }: SessionNumbering): Promise<ReservedRequest> {
+    const signal = signalWithTimeout(this.#init.signal, this.#leftMs)
     return session.begin(() => open(Math.max(1, this.#leftMs)), { signal })
   }
 
   /** Returns the error that ends this round of attempts, or undefined if the round continues with another attempt. */
-  #outcomeAfter(error: CallError): CallError | undefined {
+  #handleFailedAttempt(error: CallError): CallError | undefined {
     const { byCode } = this.#counters
     byCode[error.code] = (byCode[error.code] ?? 0) + 1
     if (error.detail.executed === 'unknown') this.#executed = 'unknown'
-    const isRenewed = this.#renews(error)
+    const isRenewed = this.#tryRenewSession(error)
     if (this.#executed === 'no') {
       this.#request?.end()
       this.#request = undefined
     }
     if (isRenewed) return undefined
-    if (this.#request !== undefined || !errorsOfOnePeer.has(error.code)) return error
-    this.#refusals.push(error)
+    if (this.#request !== undefined || !failoverErrorCodes.has(error.code)) return error
+    this.#rejections.push(error)
     this.#peers = this.#peers.slice(1)
     if (this.#peers.length > 0 && !this.#isOver) return undefined
-    const outcome = this.#refusals.find(each => isRetryable(each.code)) ?? this.#refusals[0]
-    this.#refusals = []
+    const outcome = this.#rejections.find(each => isRetryable(each.code)) ?? this.#rejections[0]
+    this.#rejections = []
     this.#peers = []
     return outcome
   }
@@ -270,9 +287,9 @@ class RetriedCall<T> {
   /**
    * Whether to send the call again in a new session. This is possible if the peer has forgotten the old session and the call has not run.
    */
-  #renews(error: CallError): boolean {
+  #tryRenewSession(error: CallError): boolean {
     if (error.code !== 'SessionLost' || this.#request === undefined) return false
-    this.#numbering?.session.lost(this.#request.session)
+    this.#numbering?.session.markLost(this.#request.session)
     if (this.#executed === 'unknown' || ++this.#renewals > renewalsMax || this.#isOver) return false
     this.#counters.sessionsRenewed++
     return true
@@ -285,16 +302,16 @@ class RetriedCall<T> {
   async #wait(outcome: CallError): Promise<void> {
     const { signal, random = Math.random } = this.#init
     const canHelp = isRetryable(outcome.code) && signal?.aborted !== true
-    const delayMs = canHelp ? delayBefore(this.#retries + 1, outcome, this.#leftMs, random) : undefined
+    const delayMs = canHelp ? computeRetryDelayMs(this.#retries + 1, outcome, this.#leftMs, random) : undefined
     if (delayMs === undefined) throw this.#giveUp(outcome)
     this.#retries++
     this.#counters.retries++
-    this.#lastRoundError = this.#mostUseful(outcome)
+    this.#lastRoundError = this.#selectErrorToReport(outcome)
     if (!(await sleep(delayMs, signal))) throw this.#giveUp(outcome)
   }
 
   #giveUp(last: CallError): CallError {
-    const error = this.#mostUseful(last)
+    const error = this.#selectErrorToReport(last)
     this.#request?.end()
     this.#counters.failed++
     if (this.#retries === 0 && error.detail.executed === this.#executed) return error
@@ -304,7 +321,7 @@ class RetriedCall<T> {
   }
 
   /** Chooses the error to report. If the last attempt timed out before it was sent, the previous round's error is more informative. */
-  #mostUseful(error: CallError): CallError {
+  #selectErrorToReport(error: CallError): CallError {
     return error.code === 'DeadlineExceeded' && error.detail.executed === 'no' ? (this.#lastRoundError ?? error) : error
   }
 
@@ -318,11 +335,16 @@ class RetriedCall<T> {
 }
 
 /** Returns the delay before the next round of attempts, in milliseconds. Returns undefined if no time is left for another attempt. */
-function delayBefore(retry: number, error: CallError, remainingMs: number, random: () => number): number | undefined {
+function computeRetryDelayMs(
+  retry: number,
+  error: CallError,
+  remainingMs: number,
+  random: () => number
+): number | undefined {
   const { retryAfterMs } = error.detail
   const wantedMs =
     retryAfterMs === undefined
-      ? backoffMs(retries, retry) * (0.5 + 0.5 * random())
+      ? computeBackoffMs(retryBackoff, retry) * (0.5 + 0.5 * random())
       : Math.min(Math.max(retryAfterMs, 1), retryAfterMsMax) * (1 + 0.25 * random())
   if (wantedMs + attemptMsMin <= remainingMs) return wantedMs
   // The delay would end after the deadline. Make one last attempt just before the deadline, because it is cheap and often succeeds.
@@ -343,7 +365,7 @@ export function sleep(ms: number, signal: AbortSignal | undefined): Promise<bool
   })
 }
 
-const retries = { retryMinMs: 20, retryMaxMs: 1_000 }
+const retryBackoff = { retryMinMs: 20, retryMaxMs: 1_000 }
 /** Upper limit for the retry delay that a peer can request. */
 const retryAfterMsMax = 10_000
 /** The minimum time for an attempt. If less time is left, the call is not sent. */

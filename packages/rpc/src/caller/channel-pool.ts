@@ -1,18 +1,18 @@
-import { CallError, messageOf, shortPeer, unlessAborted } from '@instar/core'
-import { withTimeout } from '../channel/with-timeout.js'
-import type { Greeted } from '../hello/hello.js'
+import { CallError, messageOf, shortenPeerId, unlessAborted } from '@instar/core'
+import { signalWithTimeout } from '../channel/with-timeout.js'
+import type { HelloExchangeResult } from '../hello/hello.js'
 
 export interface ChannelPoolInit {
   /** Opens a stream to the peer and exchanges hellos. If it throws, `get` fails with `Unreachable` and this error as `cause`. */
-  readonly open: (peer: string, signal: AbortSignal) => Promise<Greeted>
+  readonly open: (peer: string, signal: AbortSignal) => Promise<HelloExchangeResult>
   readonly openTimeoutMs?: number
 }
 
 /** Keeps one channel per peer, inbound or outbound. If both ends connect simultaneously, the pool keeps both channels and uses either. */
 export class ChannelPool {
   readonly #init: ChannelPoolInit
-  readonly #channels = new Map<string, Set<Greeted>>()
-  readonly #opening = new Map<string, Promise<Greeted>>()
+  readonly #channels = new Map<string, Set<HelloExchangeResult>>()
+  readonly #opening = new Map<string, Promise<HelloExchangeResult>>()
   readonly #stopping = new AbortController()
 
   constructor(init: ChannelPoolInit) {
@@ -20,13 +20,13 @@ export class ChannelPool {
   }
 
   /** Returns the live channel to the peer, if any. Never opens a new channel. */
-  peek(peer: string): Greeted | undefined {
+  peek(peer: string): HelloExchangeResult | undefined {
     for (const greeted of this.#channels.get(peer) ?? []) if (greeted.channel.open) return greeted
     return undefined
   }
 
   /** Adds a channel that the other end opened. */
-  add(peer: string, greeted: Greeted): void {
+  add(peer: string, greeted: HelloExchangeResult): void {
     const ofPeer = this.#channels.get(peer) ?? new Set()
     this.#channels.set(peer, ofPeer)
     ofPeer.add(greeted)
@@ -45,13 +45,13 @@ export class ChannelPool {
   async get(
     peer: string,
     { signal, withinMs }: { signal?: AbortSignal | undefined; withinMs?: number } = {}
-  ): Promise<Greeted> {
+  ): Promise<HelloExchangeResult> {
     const live = this.peek(peer)
     if (live !== undefined) return live
     if (this.#stopping.signal.aborted) throw new CallError('Unreachable', { message: 'this process is stopping' })
     const attempt = this.#opening.get(peer) ?? this.#open(peer).finally(() => this.#opening.delete(peer))
     this.#opening.set(peer, attempt)
-    const limit = withinMs === undefined ? signal : withTimeout(signal, withinMs)
+    const limit = withinMs === undefined ? signal : signalWithTimeout(signal, withinMs)
     const late = () => new CallError('DeadlineExceeded', { message: `the deadline passed while ${peer} was dialled` })
     return limit === undefined ? attempt : unlessAborted(attempt, limit, late)
   }
@@ -60,7 +60,7 @@ export class ChannelPool {
     return [...this.#channels.keys()].filter(peer => this.peek(peer) !== undefined)
   }
 
-  all(): readonly Greeted[] {
+  all(): readonly HelloExchangeResult[] {
     return [...this.#channels.values()].flatMap(ofPeer => [...ofPeer].filter(greeted => greeted.channel.open))
   }
 
@@ -71,7 +71,7 @@ export class ChannelPool {
   }
 
   /** Opens a channel on behalf of all waiting callers. No single caller's abort signal may cancel the attempt. */
-  async #open(peer: string): Promise<Greeted> {
+  async #open(peer: string): Promise<HelloExchangeResult> {
     const { open, openTimeoutMs = 10_000 } = this.#init
     const controller = new AbortController()
     const onStop = (): void => controller.abort(new Error('this process is stopping'))
@@ -88,7 +88,7 @@ export class ChannelPool {
       return greeted
     } catch (thrown) {
       const error = new CallError('Unreachable', {
-        message: `${shortPeer(peer)} cannot be reached: ${messageOf(thrown)}`
+        message: `${shortenPeerId(peer)} cannot be reached: ${messageOf(thrown)}`
       })
       error.cause = thrown
       throw error

@@ -1,4 +1,4 @@
-import { CallError, messageOf, setNewest } from '@instar/core'
+import { CallError, messageOf, setAndEvictOldest } from '@instar/core'
 import type { CallKind } from '../call/call-header.js'
 
 /** Identifies one request. All attempts of the request have the same session and number (§12). */
@@ -12,7 +12,7 @@ export interface RequestId {
 }
 
 /** A request's sequence number in a session. The number stays reserved until `end` is called. */
-export interface SessionRequest {
+export interface ReservedRequest {
   readonly session: string
   /** Returns the id for the next attempt. `doneBelow` can differ between attempts. */
   id(isRepeat: boolean): RequestId
@@ -35,14 +35,14 @@ export const sessionInFlightMax = 256
  * The caller must open the session explicitly, and the peer refuses requests from unknown sessions. A command therefore cannot run twice
  * even if the peer has forgotten the session.
  */
-export class Session {
+export class CallerSession {
   readonly #waitingMax: number
   /**
    * Callbacks that wake the queued requests. A callback receives a reserved sequence number, or undefined if its request must open the
    * session first.
    */
-  readonly #waiting = new Set<(request?: SessionRequest) => void>()
-  #numbers: Numbers | undefined
+  readonly #waiting = new Set<(request?: ReservedRequest) => void>()
+  #numbers: SequenceWindow | undefined
   #isOpening = false
 
   /** Creates a session. @param init.waitingMax maximum number of requests that can queue for a sequence number */
@@ -56,7 +56,7 @@ export class Session {
   }
 
   /** Reserves a sequence number without waiting. Returns undefined if the session is full or not open. */
-  tryBegin(): SessionRequest | undefined {
+  tryBegin(): ReservedRequest | undefined {
     return this.#waiting.size === 0 && this.#numbers?.hasRoom === true ? this.#reserve(this.#numbers) : undefined
   }
 
@@ -65,24 +65,24 @@ export class Session {
    *
    * @throws CallError with `executed: no`: the error of `open`, DeadlineExceeded if the signal aborts, or Busy if too many requests wait
    */
-  async begin(open: OpenSession, { signal }: { readonly signal?: AbortSignal } = {}): Promise<SessionRequest> {
+  async begin(open: OpenSession, { signal }: { readonly signal?: AbortSignal } = {}): Promise<ReservedRequest> {
     const request = this.tryBegin()
     if (request !== undefined) return request
     if (this.#numbers === undefined && !this.#isOpening) {
       this.#isOpening = true
       return this.#openBy(open)
     }
-    return (await this.#waitForTurn(signal)) ?? this.#openBy(open)
+    return (await this.#waitInQueue(signal)) ?? this.#openBy(open)
   }
 
   /** Call this when the peer has forgotten the named session. The next request opens a new session. */
-  lost(name: string): void {
+  markLost(name: string): void {
     if (this.#numbers?.name !== name) return
     this.#numbers = undefined
     this.#startWaiting()
   }
 
-  #reserve(mine: Numbers): SessionRequest {
+  #reserve(mine: SequenceWindow): ReservedRequest {
     const seq = mine.take()
     return {
       session: mine.name,
@@ -102,9 +102,9 @@ export class Session {
     }
   }
 
-  async #openBy(open: OpenSession): Promise<SessionRequest> {
+  async #openBy(open: OpenSession): Promise<ReservedRequest> {
     try {
-      this.#numbers = new Numbers(await open())
+      this.#numbers = new SequenceWindow(await open())
       return this.#reserve(this.#numbers)
     } catch (thrown) {
       // Report `executed: no`: the peer may have opened a session, but the command itself was never sent.
@@ -116,12 +116,12 @@ export class Session {
     }
   }
 
-  #waitForTurn(signal: AbortSignal | undefined): Promise<SessionRequest | undefined> {
+  #waitInQueue(signal: AbortSignal | undefined): Promise<ReservedRequest | undefined> {
     if (this.#waiting.size >= this.#waitingMax) {
       return Promise.reject(new CallError('Busy', { message: `${this.#waitingMax} requests wait in this session` }))
     }
     return new Promise((resolve, reject) => {
-      const start = (request?: SessionRequest): void => {
+      const start = (request?: ReservedRequest): void => {
         signal?.removeEventListener('abort', onAbort)
         resolve(request)
       }
@@ -141,7 +141,7 @@ export class Session {
 }
 
 /** Hands out the request numbers of one session, starting at 1. */
-class Numbers {
+class SequenceWindow {
   readonly name: string
   #next = 1
   #doneBelow = 1
@@ -184,8 +184,8 @@ class Numbers {
 const sessionsMax = 1024
 
 /** Keeps the sessions of one caller, separately for each peer that it calls (§12). */
-export class CallerSessions {
-  readonly #sessions = new Map<string, Session>()
+export class CallerSessionPool {
+  readonly #sessions = new Map<string, CallerSession>()
 
   /**
    * Returns the session for a call. All commands to one peer share a session, regardless of version. Flows (methods with several steps) and
@@ -193,19 +193,19 @@ export class CallerSessions {
    *
    * @param kind the kind of method, if known
    */
-  of(peer: string, kind: CallKind | undefined): Session {
+  sessionFor(peer: string, kind: CallKind | undefined): CallerSession {
     return kind === 'command' ? this.#at(peer) : this.#idleAt(peer)
   }
 
-  #at(key: string): Session {
+  #at(key: string): CallerSession {
     const known = this.#sessions.get(key)
     if (known !== undefined) return known
-    const session = new Session()
-    setNewest(this.#sessions, key, session, sessionsMax)
+    const session = new CallerSession()
+    setAndEvictOldest(this.#sessions, key, session, sessionsMax)
     return session
   }
 
-  #idleAt(peer: string): Session {
+  #idleAt(peer: string): CallerSession {
     for (let i = 1; ; i++) {
       const session = this.#at(`${peer} #${i}`)
       if (session.isIdle) return session

@@ -21,20 +21,20 @@ const defaultCallerLimits = Object.freeze({
 })
 
 /** The part of a caller's quota that one channel uses. */
-export interface CallerShare {
+export interface ChannelQuota {
   /** Reserves a quota slot for one call, or returns false if no slot is free. Call `endCall` to release the slot. */
-  begin(): boolean
-  ended(): void
+  tryBeginCall(): boolean
+  endCall(): void
   /** Reports how many bytes the channel currently holds. Exceeding a limit closes a caller's channels, possibly including this one. */
-  holds(bytes: number): void
+  reportHeldBytes(bytes: number): void
   /** Call this when the channel has ended. Running calls keep their quota slots until they finish. */
   close(): void
 }
 
-interface Caller {
+interface CallerUsage {
   running: number
   bytes: number
-  readonly channels: Map<CallerShare, { bytes: number; readonly cut: (reason: string) => void }>
+  readonly channels: Map<ChannelQuota, { bytes: number; readonly cut: (reason: string) => void }>
 }
 
 /** The limits of {@link CallerQuotas}, and a listener that is notified when a caller exceeds them. */
@@ -51,7 +51,7 @@ export interface CallerQuotasInit {
 export class CallerQuotas {
   readonly #init: CallerQuotasInit
   readonly #limits: CallerLimits
-  readonly #callers = new Map<string, Caller>()
+  readonly #callers = new Map<string, CallerUsage>()
   #running = 0
   #bytes = 0
 
@@ -61,7 +61,7 @@ export class CallerQuotas {
   }
 
   /** Registers a channel of this caller. @param cut closes the channel when its caller exceeds a byte limit */
-  open(name: string, cut: (reason: string) => void): CallerShare {
+  open(name: string, cut: (reason: string) => void): ChannelQuota {
     const caller = this.#callers.get(name) ?? { running: 0, bytes: 0, channels: new Map() }
     this.#callers.set(name, caller)
     const held = { bytes: 0, cut }
@@ -70,8 +70,8 @@ export class CallerQuotas {
       caller.bytes += by
       this.#bytes += by
     }
-    const share: CallerShare = {
-      begin: () => {
+    const share: ChannelQuota = {
+      tryBeginCall: () => {
         if (!this.#mayBegin(caller)) {
           this.#init.onRefused?.(name, 'Busy')
           return false
@@ -80,28 +80,28 @@ export class CallerQuotas {
         this.#running++
         return true
       },
-      ended: () => {
+      endCall: () => {
         caller.running--
         this.#running--
-        this.#forget(name, caller)
+        this.#removeIfUnused(name, caller)
       },
-      holds: now => {
+      reportHeldBytes: now => {
         const by = now - held.bytes
         if (by === 0 || !caller.channels.has(share)) return
         grow(by)
-        if (by > 0) this.#afterGrowth(name, caller)
+        if (by > 0) this.#enforceByteLimits(name, caller)
       },
       close: () => {
         grow(-held.bytes)
         caller.channels.delete(share)
-        this.#forget(name, caller)
+        this.#removeIfUnused(name, caller)
       }
     }
     caller.channels.set(share, held)
     return share
   }
 
-  #mayBegin(caller: Caller): boolean {
+  #mayBegin(caller: CallerUsage): boolean {
     if (caller.running >= this.#limits.servingMax) return false
     return (
       this.#running < this.#limits.servingAllMax ||
@@ -109,22 +109,22 @@ export class CallerQuotas {
     )
   }
 
-  #cutOff(name: string, caller: Caller, why: string): void {
+  #cutOff(name: string, caller: CallerUsage, why: string): void {
     this.#init.onRefused?.(name, 'SlowReader')
     for (const { cut } of [...caller.channels.values()])
       cut(`${name} holds ${caller.bytes} bytes of answers and calls: ${why}`)
   }
 
-  #afterGrowth(name: string, caller: Caller): void {
+  #enforceByteLimits(name: string, caller: CallerUsage): void {
     if (caller.bytes > this.#limits.bytesMax)
       this.#cutOff(name, caller, `at most ${this.#limits.bytesMax} are kept for one caller`)
     if (this.#bytes <= this.#limits.bytesAllMax) return
-    let most: [string, Caller] = [name, caller]
+    let most: [string, CallerUsage] = [name, caller]
     for (const each of this.#callers) if (each[1].bytes > most[1].bytes) most = each
     this.#cutOff(...most, 'memory is low, and this caller uses the most')
   }
 
-  #forget(name: string, caller: Caller): void {
+  #removeIfUnused(name: string, caller: CallerUsage): void {
     if (caller.channels.size === 0 && caller.running === 0) this.#callers.delete(name)
   }
 }

@@ -1,10 +1,10 @@
 import { type CallHeader, callHeaderBytesMax, writeCallHeader, decodeCallHeader } from '../call/call-header.js'
 import { CallError, InFlightMap, messageOf, toCallError } from '@instar/core'
-import { decodeFailure, encodeFailure } from '../call/failure.js'
-import { frameHeadBytes, frameKind, writeFrameHead, type Frame, type ProtocolFault } from '../frame/frame.js'
+import { decodeCallError, encodeCallError } from '../call/failure.js'
+import { frameHeadBytes, frameKind, writeFrameHead, type ProtocolFault, type RpcFrame } from '../frame/frame.js'
 import type { ChannelLimits } from './limits.js'
 import type { SendQueue, OutgoingFrame } from './send-queue.js'
-import type { CallerShare } from './caller-quotas.js'
+import type { ChannelQuota } from './caller-quotas.js'
 
 /**
  * Handles a call from the other end of a channel, and returns the encoded result. The channel owns the returned bytes.
@@ -32,7 +32,7 @@ export interface IncomingCall {
   readonly remainingMs: number
 }
 
-interface Pending {
+interface PendingCall {
   readonly header: CallHeader
   readonly frame: OutgoingFrame
   readonly deadline: number
@@ -51,14 +51,14 @@ export interface OutgoingCallsInit {
 /** Sends outgoing calls and matches responses to calls by frame id. */
 export class OutgoingCalls {
   readonly #init: OutgoingCallsInit
-  readonly #pending = new InFlightMap<number, Pending>()
-  readonly #deadlines: Deadlines<Pending>
+  readonly #pending = new InFlightMap<number, PendingCall>()
+  readonly #deadlines: DeadlineTimer<PendingCall>
   #lastId = 0
 
   constructor(init: OutgoingCallsInit) {
     this.#init = init
-    this.#deadlines = new Deadlines(this.#pending, init.now, (id, call) =>
-      this.#giveUp(id, call, `no answer to ${nameOf(call.header)} within ${call.header.remainingMs} ms`)
+    this.#deadlines = new DeadlineTimer(this.#pending, init.now, (id, call) =>
+      this.#giveUp(id, call, `no answer to ${describeCall(call.header)} within ${call.header.remainingMs} ms`)
     )
   }
 
@@ -74,7 +74,7 @@ export class OutgoingCalls {
       const deadline = this.#init.now() + header.remainingMs
       const onAbort = (): void => {
         const call = this.#pending.get(id)
-        if (call !== undefined) this.#giveUp(id, call, `the caller of ${nameOf(header)} no longer waits`)
+        if (call !== undefined) this.#giveUp(id, call, `the caller of ${describeCall(header)} no longer waits`)
       }
       signal?.addEventListener('abort', onAbort, { once: true })
       this.#pending.set(id, {
@@ -95,7 +95,7 @@ export class OutgoingCalls {
   }
 
   onFailure(id: number, payload: Uint8Array): void {
-    this.#settle(id)?.reject(decodeFailure(payload))
+    this.#settle(id)?.reject(decodeCallError(payload))
   }
 
   /** Fails all pending calls with `Unreachable`, because the channel has ended. */
@@ -104,7 +104,7 @@ export class OutgoingCalls {
     for (const [id, call] of this.#pending) {
       const executed = this.#init.sendQueue.drop(call.frame) ? 'no' : 'unknown'
       this.#settle(id)
-      call.reject(new CallError('Unreachable', { message: `${nameOf(call.header)}: ${why}`, executed }))
+      call.reject(new CallError('Unreachable', { message: `${describeCall(call.header)}: ${why}`, executed }))
     }
   }
 
@@ -112,18 +112,18 @@ export class OutgoingCalls {
     const { limits, sendQueue } = this.#init
     if (signal?.aborted === true || header.remainingMs <= 0) {
       return new CallError('DeadlineExceeded', {
-        message: `the deadline of ${nameOf(header)} passed before it was sent`
+        message: `the deadline of ${describeCall(header)} passed before it was sent`
       })
     }
     const bytesMax = limits.frameBytesMax - callHeaderBytesMax - 2
     if (body.byteLength > bytesMax) {
       return new CallError('InvalidInput', {
-        message: `the arguments of ${nameOf(header)} are too large: ${body.byteLength} bytes, but the limit is ${bytesMax}`
+        message: `the arguments of ${describeCall(header)} are too large: ${body.byteLength} bytes, but the limit is ${bytesMax}`
       })
     }
     if (this.#pending.size >= limits.pendingMax || sendQueue.bytes > limits.queuedBytesMax) {
       return new CallError('Busy', {
-        message: `too many calls wait to be sent before ${nameOf(header)}`,
+        message: `too many calls wait to be sent before ${describeCall(header)}`,
         retryAfterMs: 50
       })
     }
@@ -145,14 +145,14 @@ export class OutgoingCalls {
   }
 
   /** Stops waiting for the response and sends a cancel frame. The other end may still have run the call. */
-  #giveUp(id: number, call: Pending, message: string): void {
+  #giveUp(id: number, call: PendingCall, message: string): void {
     const neverSent = this.#init.sendQueue.drop(call.frame)
     if (!neverSent) this.#init.sendQueue.pushFrame(frameKind.cancel, id)
     this.#settle(id)
     call.reject(new CallError('DeadlineExceeded', { message, executed: neverSent ? 'no' : 'unknown' }))
   }
 
-  #settle(id: number): Pending | undefined {
+  #settle(id: number): PendingCall | undefined {
     const call = this.#pending.get(id)
     if (call === undefined) return undefined
     this.#pending.delete(id)
@@ -162,7 +162,7 @@ export class OutgoingCalls {
   }
 }
 
-function nameOf(header: CallHeader): string {
+function describeCall(header: CallHeader): string {
   return `${header.className}.${header.method} at version ${header.version}`
 }
 
@@ -172,7 +172,7 @@ const scratch = Buffer.alloc(headerAt + callHeaderBytesMax)
 
 interface IncomingCallsInit extends OutgoingCallsInit {
   /** This channel's part of the caller's quota. Absent if the process sets no quotas. */
-  readonly share: CallerShare | undefined
+  readonly share: ChannelQuota | undefined
   readonly handler: CallHandler | undefined
   readonly isLocal: boolean
 }
@@ -181,15 +181,15 @@ interface IncomingCallsInit extends OutgoingCallsInit {
 export class IncomingCalls {
   readonly #init: IncomingCallsInit
   readonly #running = new InFlightMap<number, RunningCall>()
-  readonly #deadlines: Deadlines<RunningCall>
+  readonly #deadlines: DeadlineTimer<RunningCall>
   /** The number of abandoned calls whose handlers are still running. They count towards `servingMax`. */
   #abandoned = 0
   #bytes = 0
-  #refusal: string | undefined
+  #rejectionReason: string | undefined
 
   constructor(init: IncomingCallsInit) {
     this.#init = init
-    this.#deadlines = new Deadlines(this.#running, init.now, (id, call) => this.#expire(id, call))
+    this.#deadlines = new DeadlineTimer(this.#running, init.now, (id, call) => this.#expire(id, call))
   }
 
   get size(): number {
@@ -202,7 +202,7 @@ export class IncomingCalls {
   }
 
   /** Starts a call, or refuses it. Returns a fault if the frame is malformed. */
-  onCall(frame: Frame): ProtocolFault | undefined {
+  onCall(frame: RpcFrame): ProtocolFault | undefined {
     const { id, payload } = frame
     const headerBytes = ((payload[0] ?? 0) << 8) | (payload[1] ?? 0)
     if (payload.byteLength < 2 + headerBytes || headerBytes > callHeaderBytesMax) {
@@ -213,7 +213,7 @@ export class IncomingCalls {
     if (this.#running.get(id) !== undefined) return { code: 'DuplicateCall', detail: `call ${id} is running already` }
     const header = decoded.value
     const refused = this.#refuse(header)
-    if (refused === undefined) this.#run(id, header, ownBytes(payload, 2 + headerBytes))
+    if (refused === undefined) this.#run(id, header, copyIfSmall(payload, 2 + headerBytes))
     else this.#sendFailure(id, refused)
     return undefined
   }
@@ -225,7 +225,7 @@ export class IncomingCalls {
 
   /** Refuses all further calls. Running calls continue. */
   refuseAll(why: string): void {
-    this.#refusal = why
+    this.#rejectionReason = why
   }
 
   /** Aborts all running calls, because the channel has ended. */
@@ -236,16 +236,16 @@ export class IncomingCalls {
 
   #refuse(header: CallHeader): CallError | undefined {
     const { handler, limits, share } = this.#init
-    if (this.#refusal !== undefined) return new CallError('Unreachable', { message: this.#refusal })
+    if (this.#rejectionReason !== undefined) return new CallError('Unreachable', { message: this.#rejectionReason })
     if (handler === undefined) {
       return new CallError('UnknownMethod', { message: 'this end of the connection answers no calls' })
     }
     if (header.remainingMs <= 0) {
       return new CallError('DeadlineExceeded', {
-        message: `the deadline of ${nameOf(header)} passed before it arrived`
+        message: `the deadline of ${describeCall(header)} passed before it arrived`
       })
     }
-    if (this.#running.size + this.#abandoned >= limits.servingMax || share?.begin() === false) {
+    if (this.#running.size + this.#abandoned >= limits.servingMax || share?.tryBeginCall() === false) {
       return new CallError('Busy', {
         message: `too many calls of this caller are running; the limit is ${limits.servingMax}`,
         retryAfterMs: 50
@@ -269,18 +269,19 @@ export class IncomingCalls {
     }
     result.then(
       value => this.#finish(id, call, body, value),
-      (thrown: unknown) => this.#finish(id, call, body, toCallError(thrown, `${nameOf(header)} failed: `))
+      (thrown: unknown) => this.#finish(id, call, body, toCallError(thrown, `${describeCall(header)} failed: `))
     )
   }
 
   #finish(id: number, call: RunningCall, body: Uint8Array, value: Uint8Array | CallError): void {
     const { share, limits, sendQueue, onSettled } = this.#init
     this.#bytes -= body.byteLength
-    share?.ended()
+    share?.endCall()
     if (this.#running.get(id) === call) {
       this.#running.delete(id)
       if (value instanceof CallError) this.#sendFailure(id, value)
-      else if (value.byteLength > limits.frameBytesMax) this.#sendFailure(id, tooLarge(call.header, value, limits))
+      else if (value.byteLength > limits.frameBytesMax)
+        this.#sendFailure(id, resultTooLargeError(call.header, value, limits))
       else sendQueue.pushFrame(frameKind.reply, id, value)
     } else {
       this.#abandoned--
@@ -289,7 +290,7 @@ export class IncomingCalls {
   }
 
   #expire(id: number, call: RunningCall): void {
-    const message = `${nameOf(call.header)} took longer than its deadline`
+    const message = `${describeCall(call.header)} took longer than its deadline`
     this.#abandon(id, call, message)
     this.#sendFailure(id, new CallError('DeadlineExceeded', { message, executed: 'unknown' }))
   }
@@ -301,7 +302,7 @@ export class IncomingCalls {
   }
 
   #sendFailure(id: number, error: CallError): void {
-    this.#init.sendQueue.pushFrame(frameKind.failure, id, encodeFailure(error))
+    this.#init.sendQueue.pushFrame(frameKind.failure, id, encodeCallError(error))
   }
 }
 
@@ -364,15 +365,15 @@ class RunningCall implements IncomingCall, Cancellation {
  * Copies small arguments, because a view would keep the whole received chunk in memory until the call ends. `Buffer.from` uses Node's buffer pool,
  * which causes fewer garbage collections than one allocation per call.
  */
-function ownBytes(payload: Uint8Array, from: number): Uint8Array {
+function copyIfSmall(payload: Uint8Array, from: number): Uint8Array {
   const body = payload.subarray(from)
   return body.byteLength <= copiedBytesMax ? Buffer.from(body) : body
 }
 const copiedBytesMax = 16 * 1024
 
-function tooLarge(header: CallHeader, value: Uint8Array, { frameBytesMax }: ChannelLimits): CallError {
+function resultTooLargeError(header: CallHeader, value: Uint8Array, { frameBytesMax }: ChannelLimits): CallError {
   return new CallError('OutOfContract', {
-    message: `the result of ${nameOf(header)} is too large to send: ${value.byteLength} bytes, but the limit is ${frameBytesMax}`,
+    message: `the result of ${describeCall(header)} is too large to send: ${value.byteLength} bytes, but the limit is ${frameBytesMax}`,
     executed: 'unknown'
   })
 }
@@ -381,7 +382,7 @@ function tooLarge(header: CallHeader, value: Uint8Array, { frameBytesMax }: Chan
  * Tracks the deadlines of all entries of a map with a single timer. The timer is set to the earliest deadline, and the map is searched only
  * when the timer fires. One timer per call would be wasteful, because most calls complete long before their deadline.
  */
-export class Deadlines<T extends { readonly deadline: number }> {
+export class DeadlineTimer<T extends { readonly deadline: number }> {
   readonly #entries: Iterable<[number, T]>
   readonly #now: () => number
   readonly #onExpired: (id: number, entry: T) => void

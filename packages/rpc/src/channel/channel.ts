@@ -1,9 +1,16 @@
 import { CallError, InstarError, messageOf, TokenBucket, parseBoundedJson } from '@instar/core'
 import type { CallHeader } from '../call/call-header.js'
-import { FrameDecoder, frameKind, type Frame, type FrameKind, type ProtocolFault, type Chunk } from '../frame/frame.js'
+import {
+  FrameDecoder,
+  frameKind,
+  type FrameKind,
+  type ProtocolFault,
+  type ReceivedChunk,
+  type RpcFrame
+} from '../frame/frame.js'
 import type { FrameTransport } from '../transport/frame-transport.js'
 import { type CallHandler, type Cancellation, IncomingCalls, OutgoingCalls } from './calls.js'
-import type { CallerQuotas, CallerShare } from './caller-quotas.js'
+import type { CallerQuotas, ChannelQuota } from './caller-quotas.js'
 import { defaultChannelLimits, type ChannelLimits } from './limits.js'
 import { SendQueue } from './send-queue.js'
 import { waitAtMost } from './with-timeout.js'
@@ -32,13 +39,13 @@ export interface RequestOptions {
   readonly signal?: Cancellation
 }
 
-type ChannelEndCode = 'closed' | 'goodbye' | 'broken' | 'protocol' | 'silent' | 'stalled'
+type ChannelCloseCode = 'closed' | 'goodbye' | 'broken' | 'protocol' | 'silent' | 'stalled'
 
 /** Why a channel ended. The codes `closed` and `goodbye` mean a normal end; all other codes mean a failure. */
-export interface ChannelEnd {
-  readonly code: ChannelEndCode
+export interface ChannelCloseReason {
+  readonly code: ChannelCloseCode
   readonly message: string
-  readonly goodbye?: Goodbye
+  readonly goodbye?: GoodbyeFrame
 }
 
 /** One framed stream that carries calls in both directions at the same time. */
@@ -48,12 +55,12 @@ export class Channel {
   readonly #now: () => number
   readonly #name: string
   readonly #limits: ChannelLimits
-  readonly #ended = Promise.withResolvers<ChannelEnd>()
+  readonly #ended = Promise.withResolvers<ChannelCloseReason>()
   /** Resolves when the channel has ended for any reason. Never rejects. */
   readonly closed = this.#ended.promise
-  #end: ChannelEnd | undefined
+  #end: ChannelCloseReason | undefined
   #closing: Promise<void> | undefined
-  #receivedGoodbye: Goodbye | undefined
+  #receivedGoodbye: GoodbyeFrame | undefined
   #paused = false
   #lastSentFrames = 0
   #lastSentAt: number
@@ -62,7 +69,7 @@ export class Channel {
   #onQuiet: (() => void) | undefined
   readonly #sendQueue: SendQueue
   readonly #outgoing: OutgoingCalls
-  readonly #share: CallerShare | undefined
+  readonly #share: ChannelQuota | undefined
   readonly #incoming: IncomingCalls
   readonly #hellos: TokenBucket
   readonly #decoder: FrameDecoder
@@ -81,7 +88,7 @@ export class Channel {
       sendBytes: limits.sendBytes,
       now,
       isBusy: () => this.#outgoing.size + this.#incoming.size > 1,
-      onFlushed: () => this.#adjustReading()
+      onFlushed: () => this.#applyBackpressure()
     })
     const share = init.quotas?.open(name, reason => this.#finish({ code: 'stalled', message: reason }))
     this.#init = init
@@ -140,7 +147,7 @@ export class Channel {
   }
 
   /** Sends a goodbye frame, waits at most `limits.closeMs` for running calls in both directions, and closes. Idempotent. */
-  close(goodbye: Goodbye = { code: 'Closing', message: 'the connection is no longer needed' }): Promise<void> {
+  close(goodbye: GoodbyeFrame = { code: 'Closing', message: 'the connection is no longer needed' }): Promise<void> {
     this.#closing ??= this.#closeNow(goodbye, this.#limits.closeMs)
     return this.#closing
   }
@@ -150,21 +157,21 @@ export class Channel {
     this.#finish({ code: 'broken', message: reason })
   }
 
-  #onData(chunk: Chunk): void {
+  #onData(chunk: ReceivedChunk): void {
     this.#lastReceivedAt = this.#now()
     if (this.#end !== undefined) return
-    const wrong = this.#decoder.push(chunk)
-    if (wrong !== undefined) this.#failProtocol(wrong)
-    this.#adjustReading()
+    const fault = this.#decoder.push(chunk)
+    if (fault !== undefined) this.#failProtocol(fault)
+    this.#applyBackpressure()
   }
 
-  #onFrame(frame: Frame): void {
+  #onFrame(frame: RpcFrame): void {
     this.#framesReceived++
     if (this.#end !== undefined) return
     switch (frame.kind) {
       case frameKind.call: {
-        const wrong = this.#incoming.onCall(frame)
-        if (wrong !== undefined) this.#failProtocol(wrong)
+        const fault = this.#incoming.onCall(frame)
+        if (fault !== undefined) this.#failProtocol(fault)
         return
       }
       case frameKind.reply:
@@ -203,7 +210,7 @@ export class Channel {
   }
 
   #onSettled(): void {
-    this.#adjustReading()
+    this.#applyBackpressure()
     if (this.#onQuiet !== undefined && this.#outgoing.size === 0 && this.#incoming.size === 0) this.#onQuiet()
   }
 
@@ -211,8 +218,8 @@ export class Channel {
    * Applies backpressure: pauses reading if unsent responses, or the arguments of running calls, use too many bytes. Resumes when both are
    * at most half of their limits.
    */
-  #adjustReading(): void {
-    this.#share?.holds(this.#sendQueue.bytes + this.#incoming.bytes + this.#decoder.buffered)
+  #applyBackpressure(): void {
+    this.#share?.reportHeldBytes(this.#sendQueue.bytes + this.#incoming.bytes + this.#decoder.buffered)
     // Check whether the channel has ended, because the previous call closes it if the caller is over its quota.
     if (this.#end !== undefined) return
     const { queuedBytesMax, servingBytesMax } = this.#limits
@@ -231,10 +238,10 @@ export class Channel {
   #startHeartbeat(): NodeJS.Timeout | undefined {
     const spans = [this.#limits.keepaliveMs, this.#limits.silenceMs, this.#limits.stallMs].filter(ms => ms > 0)
     if (spans.length === 0) return undefined
-    return setInterval(() => this.#beat(), Math.max(10, Math.min(...spans) / 3)).unref()
+    return setInterval(() => this.#onHeartbeat(), Math.max(10, Math.min(...spans) / 3)).unref()
   }
 
-  #beat(): void {
+  #onHeartbeat(): void {
     const { stallMs, silenceMs, keepaliveMs } = this.#limits
     const { frames, fullSince, bytes } = this.#sendQueue
     const time = this.#now()
@@ -251,12 +258,12 @@ export class Channel {
     }
   }
 
-  #failProtocol(wrong: ProtocolFault): void {
-    this.#finish({ code: 'protocol', message: `${this.#name} broke the protocol: ${wrong.code}, ${wrong.detail}` })
+  #failProtocol(fault: ProtocolFault): void {
+    this.#finish({ code: 'protocol', message: `${this.#name} broke the protocol: ${fault.code}, ${fault.detail}` })
   }
 
   /** Ends the channel. All shutdown paths go through this function. */
-  #finish(reason: ChannelEnd): void {
+  #finish(reason: ChannelCloseReason): void {
     if (this.#end !== undefined) return
     this.#end = reason
     clearInterval(this.#heartbeat)
@@ -287,7 +294,7 @@ export class Channel {
     }
   }
 
-  async #closeNow(goodbye: Goodbye, waitMs: number): Promise<void> {
+  async #closeNow(goodbye: GoodbyeFrame, waitMs: number): Promise<void> {
     this.#incoming.refuseAll('the connection is closing')
     this.#push(frameKind.goodbye, encodeGoodbye(goodbye))
     if (waitMs > 0 && (this.#outgoing.size > 0 || this.#incoming.size > 0))
@@ -300,17 +307,17 @@ export class Channel {
 const pingBytesMax = 64
 
 /** The last frame that a sender writes to a channel. It gives the reason for closing. */
-export interface Goodbye {
+export interface GoodbyeFrame {
   readonly code: string
   readonly message: string
 }
 
-export function encodeGoodbye({ code, message }: Goodbye): Uint8Array {
+export function encodeGoodbye({ code, message }: GoodbyeFrame): Uint8Array {
   return Buffer.from(JSON.stringify({ code, message: message.slice(0, 500) }))
 }
 
 /** Parses the payload of a goodbye frame. Never throws. A malformed payload becomes a goodbye with the message "no reason given". */
-export function parseGoodbye(payload: Uint8Array): Goodbye {
+export function parseGoodbye(payload: Uint8Array): GoodbyeFrame {
   const json = parseBoundedJson(payload, { bytesMax: 4096, depthMax: 2, itemsMax: 16 })
   const fields = (json.verdict === 'accept' ? json.value : null) as Partial<Record<string, unknown>> | null
   const { code, message } = typeof fields === 'object' && fields !== null ? fields : {}

@@ -61,7 +61,7 @@ export class SendQueue {
     if (frame.state !== 'queued') return false
     this.bytes -= frame.head.byteLength + (frame.body?.byteLength ?? 0)
     frame.state = 'dropped'
-    frame.head = nothing
+    frame.head = emptyBytes
     frame.body = undefined
     return true
   }
@@ -137,11 +137,11 @@ export class SendQueue {
       }
     }
     this.bytes -= total
-    this.#forgetSent()
-    return batch.pieces()
+    this.#removeSentFrames()
+    return batch.toChunks()
   }
 
-  #forgetSent(): void {
+  #removeSentFrames(): void {
     if (this.#first === this.#queue.length) {
       this.#queue = []
       this.#first = 0
@@ -154,32 +154,32 @@ export class SendQueue {
 
 /** Joins small chunks into one buffer. Large chunks stay separate, because copying them would cost more than an additional write. */
 class Batch {
-  readonly #pieces: Uint8Array[] = []
+  readonly #chunks: Uint8Array[] = []
   #small: Uint8Array[] = []
 
   add(source: Uint8Array, from: number, to: number): void {
-    const piece = from === 0 && to === source.byteLength ? source : source.subarray(from, to)
-    if (piece.byteLength < passedOnBytesMin) {
-      this.#small.push(piece)
+    const chunk = from === 0 && to === source.byteLength ? source : source.subarray(from, to)
+    if (chunk.byteLength < zeroCopyBytesMin) {
+      this.#small.push(chunk)
       return
     }
     this.#joinSmall()
-    this.#pieces.push(piece)
+    this.#chunks.push(chunk)
   }
 
-  pieces(): readonly Uint8Array[] {
+  toChunks(): readonly Uint8Array[] {
     this.#joinSmall()
-    return this.#pieces
+    return this.#chunks
   }
 
   #joinSmall(): void {
     const [only] = this.#small
     if (only === undefined) return
-    this.#pieces.push(this.#small.length === 1 ? only : Buffer.concat(this.#small))
+    this.#chunks.push(this.#small.length === 1 ? only : Buffer.concat(this.#small))
     this.#small = []
   }
 }
 
-const passedOnBytesMin = 16 * 1024
+const zeroCopyBytesMin = 16 * 1024
 
-const nothing = new Uint8Array(0)
+const emptyBytes = new Uint8Array(0)

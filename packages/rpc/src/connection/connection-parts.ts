@@ -3,12 +3,18 @@ import { noise, type NoiseComponents } from '@libp2p/noise'
 import { yamux } from '@libp2p/yamux'
 import type { ConnectionEncrypter, MessageStream, StreamMuxerFactory, Transport } from '@libp2p/interface'
 import { tcp } from '@libp2p/tcp'
-import { boundFirstBytes, boundStreams, guardFrames } from './frame-guard.js'
-import { connectionLimits, relayedPerConnectionMax } from './limits.js'
-import { combineWrites, readByPackets } from './packets.js'
+import { guardYamuxFrames, limitInboundStreams, limitInitialStreamBytes } from './frame-guard.js'
+import { relayedPerConnectionMax, yamuxLimits } from './limits.js'
+import { combineWrites, installPacketDecoder } from './packets.js'
 import { noiseCrypto } from './noise-crypto.js'
-import { createPassiveRelayTransport, wrapHandlers, wrapHandshakes, wrapMuxers, wrapSend } from './private-fields.js'
-import { holdWindowUpdates } from './window-updates.js'
+import {
+  createPassiveRelayTransport,
+  wrapHandshakes,
+  wrapMuxers,
+  wrapSend,
+  wrapStreamHandlers
+} from './private-fields.js'
+import { delayWindowUpdates } from './window-updates.js'
 
 /**
  * Creates the libp2p modules that peers and clients connect with: TCP, circuit relay, Noise and Yamux. The wrappers in this folder reduce
@@ -16,9 +22,9 @@ import { holdWindowUpdates } from './window-updates.js'
  * @param isOwnRelay - whether this process accepts inbound connections through the given relay. By default, it accepts no relayed
  *   connection
  */
-export function connectionParts(isOwnRelay: (relay: string) => boolean = () => false) {
+export function createConnectionModules(isOwnRelay: (relay: string) => boolean = () => false) {
   return {
-    transports: [tcp({ dialOpts: socketOptions, listenOpts: socketOptions }), relayedTransport(isOwnRelay)],
+    transports: [tcp({ dialOpts: socketOptions, listenOpts: socketOptions }), createRelayTransportFactory(isOwnRelay)],
     connectionEncrypters: [createEncrypter],
     streamMuxers: [createMuxerFactory()]
   }
@@ -31,10 +37,10 @@ const socketOptions = { noDelay: true, highWaterMark: 256 * 1024 }
  * Creates the factory of libp2p's circuit relay transport, with relay discovery disabled. A peer chooses its relays itself, and a client
  * needs no relay of its own.
  */
-function relayedTransport(isOwnRelay: (relay: string) => boolean) {
+function createRelayTransportFactory(isOwnRelay: (relay: string) => boolean) {
   return (components: CircuitRelayTransportComponents): Transport =>
     createPassiveRelayTransport(
-      wrapHandlers(
+      wrapStreamHandlers(
         components,
         accept => (stream, relay) =>
           isOwnRelay(relay.remotePeer.toString())
@@ -45,11 +51,11 @@ function relayedTransport(isOwnRelay: (relay: string) => boolean) {
 }
 
 function createEncrypter(components: NoiseComponents): ConnectionEncrypter {
-  return wrapHandshakes(noise({ crypto: noiseCrypto })(components), combineWrites, readByPackets)
+  return wrapHandshakes(noise({ crypto: noiseCrypto })(components), combineWrites, installPacketDecoder)
 }
 
 function createMuxerFactory(): () => StreamMuxerFactory {
-  const { inboundStreamsMax, windowBytesMax, unreadBytesMax } = connectionLimits
+  const { inboundStreamsMax, windowBytesMax, unreadBytesMax } = yamuxLimits
   const create = yamux({
     maxInboundStreams: inboundStreamsMax + relayedPerConnectionMax,
     // These pings only prevent the socket's idle timeout of two minutes. Separate pings detect dead connections.
@@ -60,7 +66,9 @@ function createMuxerFactory(): () => StreamMuxerFactory {
     wrapMuxers(
       create(),
       createMuxer => connection =>
-        boundStreams(boundFirstBytes(createMuxer(guardFrames(holdWindowUpdates(dropLateWrites(connection))))))
+        limitInboundStreams(
+          limitInitialStreamBytes(createMuxer(guardYamuxFrames(delayWindowUpdates(dropLateWrites(connection)))))
+        )
     )
 }
 

@@ -20,13 +20,13 @@ export class DialFailure extends Error {
   readonly failures: readonly AddressFailure[]
 
   constructor(failures: readonly AddressFailure[]) {
-    super(failures.length === 0 ? 'no address is known' : failureWords(failures))
+    super(failures.length === 0 ? 'no address is known' : formatDialFailures(failures))
     this.failures = failures
   }
 }
 
 /** Formats failed dials as one line that lists each address with its error. Peer ids are left out. */
-export function failureWords(failures: readonly AddressFailure[]): string {
+export function formatDialFailures(failures: readonly AddressFailure[]): string {
   const placeOf = (address: string) =>
     `${relayAddressOf(address) === undefined ? '' : 'the relay '}${address.replace(/\/p2p\/.*/, '')}`
   return [...new Set(failures.map(({ address, error }) => `${placeOf(address)} (${error})`))].join(', ')
@@ -35,18 +35,18 @@ export function failureWords(failures: readonly AddressFailure[]): string {
 /** The timeout for dialling one address, including the handshake. */
 export const dialTimeoutMs = 9000
 /** The delay before the next address is dialled: while the current address has not responded, and after its handshake has begun. */
-const headStartMs = { silent: 300, answering: 5000 }
+const nextDialDelayMs = { silent: 300, answering: 5000 }
 
-interface Attempt {
+interface DialAttempt {
   readonly outcome: Promise<Connection | AddressFailure>
-  isAnswering(): boolean
+  isResponding(): boolean
 }
 
 /** Opens the connections of a libp2p node. Concurrent callers share one dial per address. */
 export class Connector {
   readonly #node: Libp2p
-  readonly #attempts = new Map<string, Attempt>()
-  /** One callback for each running `#race`. Whenever a connection opens, each callback checks whether its peer is now connected. */
+  readonly #attempts = new Map<string, DialAttempt>()
+  /** One callback for each running `#raceDials`. Whenever a connection opens, each callback checks whether its peer is now connected. */
   readonly #races = new Set<() => void>()
 
   constructor(node: Libp2p) {
@@ -57,7 +57,7 @@ export class Connector {
   }
 
   /** Returns the best open connection to a peer: a direct one if possible, and the newest, because an older one may have died unnoticed. */
-  best(peer: string): Connection | undefined {
+  findBestConnection(peer: string): Connection | undefined {
     const open = this.#node.getConnections(peerIdFromString(peer)).filter(({ status }) => status === 'open')
     return open.findLast(({ direct }) => direct) ?? open.at(-1)
   }
@@ -68,20 +68,20 @@ export class Connector {
    */
   connect(peer: string, addresses: readonly string[]): Promise<Connection> {
     const ordered = new Set([...addresses.filter(isDirect), ...addresses])
-    return this.#race([...ordered], () => this.best(peer))
+    return this.#raceDials([...ordered], () => this.findBestConnection(peer))
   }
 
   /** Like {@link connect}, but uses no relay. */
   connectDirectly(peer: string, addresses: readonly string[]): Promise<Connection> {
-    return this.#race(addresses.filter(isDirect), () => this.#direct(peer))
+    return this.#raceDials(addresses.filter(isDirect), () => this.#findDirectConnection(peer))
   }
 
-  #direct(peer: string): Connection | undefined {
-    const best = this.best(peer)
+  #findDirectConnection(peer: string): Connection | undefined {
+    const best = this.findBestConnection(peer)
     return best?.direct === true ? best : undefined
   }
 
-  async #race(addresses: readonly string[], existing: () => Connection | undefined): Promise<Connection> {
+  async #raceDials(addresses: readonly string[], existing: () => Connection | undefined): Promise<Connection> {
     const won = Promise.withResolvers<Connection>()
     // The peer may open an inbound connection while a dial to one of its addresses is still pending.
     const check = (): void => {
@@ -90,15 +90,15 @@ export class Connector {
     }
     check()
     this.#races.add(check)
-    const outcomes: Array<Attempt['outcome']> = []
+    const outcomes: Array<DialAttempt['outcome']> = []
     for (const address of addresses) {
       if (existing() !== undefined) break
-      const attempt = this.#attempt(address)
+      const attempt = this.#dialAddress(address)
       outcomes.push(attempt.outcome)
       const ended = attempt.outcome.then(outcome => ('error' in outcome ? undefined : won.resolve(outcome)))
       const allow = (ms: number) => Promise.race([won.promise, ended, wait(ms, undefined, { ref: false })])
-      await allow(headStartMs.silent)
-      if (attempt.isAnswering()) await allow(headStartMs.answering)
+      await allow(nextDialDelayMs.silent)
+      if (attempt.isResponding()) await allow(nextDialDelayMs.answering)
     }
     const first = await Promise.race([won.promise, Promise.all(outcomes)])
     this.#races.delete(check)
@@ -106,29 +106,29 @@ export class Connector {
     return first
   }
 
-  #attempt(address: string): Attempt {
-    const underWay = this.#attempts.get(address)
-    if (underWay !== undefined) return underWay
+  #dialAddress(address: string): DialAttempt {
+    const pending = this.#attempts.get(address)
+    if (pending !== undefined) return pending
     const relay = relayAddressOf(address)
-    let toRelay: Attempt | undefined
-    let isAnswering = false
-    const dial = async (): Attempt['outcome'] => {
-      if (relay !== undefined && this.#direct(relay.slice(relay.lastIndexOf('/') + 1)) === undefined) {
-        toRelay = this.#attempt(relay)
+    let toRelay: DialAttempt | undefined
+    let isResponding = false
+    const dial = async (): DialAttempt['outcome'] => {
+      if (relay !== undefined && this.#findDirectConnection(relay.slice(relay.lastIndexOf('/') + 1)) === undefined) {
+        toRelay = this.#dialAddress(relay)
         const outcome = await toRelay.outcome
         if ('error' in outcome) return { address, error: outcome.error }
       }
-      isAnswering = relay !== undefined
+      isResponding = relay !== undefined
       return this.#node.dial(multiaddr(address), {
         force: true,
         signal: AbortSignal.timeout(dialTimeoutMs),
-        onProgress: ({ type }) => void (isAnswering ||= type.startsWith('upgrader:'))
+        onProgress: ({ type }) => void (isResponding ||= type.startsWith('upgrader:'))
       })
     }
     const outcome = dial()
-      .catch((thrown: unknown) => ({ address, error: errorWords(thrown) }))
+      .catch((thrown: unknown) => ({ address, error: describeDialError(thrown) }))
       .finally(() => this.#attempts.delete(address))
-    const attempt = { outcome, isAnswering: () => isAnswering || toRelay?.isAnswering() === true }
+    const attempt = { outcome, isResponding: () => isResponding || toRelay?.isResponding() === true }
     this.#attempts.set(address, attempt)
     return attempt
   }
@@ -150,7 +150,7 @@ const knownErrors: ReadonlyArray<readonly [RegExp, string]> = [
   [/ECONNRESET|EPIPE|Unexpected ?EOF|reset|closed/i, 'closed by the other end']
 ]
 
-function errorWords(thrown: unknown): string {
+function describeDialError(thrown: unknown): string {
   const text = thrown instanceof AggregateError ? thrown.errors.join() : String(thrown)
   return knownErrors.find(([pattern]) => pattern.test(text))?.[1] ?? messageOf(thrown, 100)
 }

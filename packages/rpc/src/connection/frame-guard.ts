@@ -1,8 +1,8 @@
 import { TokenBucket } from '@instar/core'
 import type { MessageStream, Stream, StreamMessageEvent, StreamMuxer } from '@libp2p/interface'
 import { readUint32 } from '../frame/frame.js'
-import { handOverBuffer } from '../frame/free-buffers.js'
-import { connectionLimits, relayProtocols } from './limits.js'
+import { offerBufferOwnership } from '../frame/free-buffers.js'
+import { relayProtocols, yamuxLimits } from './limits.js'
 import { filterInboundData } from './private-fields.js'
 
 /**
@@ -13,9 +13,12 @@ import { filterInboundData } from './private-fields.js'
  *
  * Call this before the muxer is created, because the guard must see each message first.
  */
-export function guardFrames(connection: MessageStream, now: () => number = () => performance.now()): MessageStream {
+export function guardYamuxFrames(
+  connection: MessageStream,
+  now: () => number = () => performance.now()
+): MessageStream {
   const inspect = createFrameInspector(now)
-  connection.maxWriteBufferLength = connectionLimits.unsentBytesMax
+  connection.maxWriteBufferLength = yamuxLimits.unsentBytesMax
   connection.addEventListener('message', (event: StreamMessageEvent) => {
     const fault = inspect(event.data)
     if (fault === undefined) return
@@ -30,8 +33,8 @@ export function guardFrames(connection: MessageStream, now: () => number = () =>
  * Limits how many bytes the other end can send on two kinds of stream: streams without a protocol yet, and streams of libp2p's built-in
  * protocols. libp2p buffers up to 4 MiB for each such stream, so many connections could exhaust the memory.
  */
-export function boundFirstBytes<T extends StreamMuxer>(muxer: T): T {
-  const { firstBytesMax } = connectionLimits
+export function limitInitialStreamBytes<T extends StreamMuxer>(muxer: T): T {
+  const { firstBytesMax } = yamuxLimits
   filterInboundData(muxer, stream => {
     let total = 0
     return bytes => {
@@ -45,14 +48,14 @@ export function boundFirstBytes<T extends StreamMuxer>(muxer: T): T {
 }
 
 /** Resets the streams that exceed `inboundStreamsMax`. Yamux's own limit is higher, because it also counts relayed connections. */
-export function boundStreams<T extends StreamMuxer>(muxer: T): T {
+export function limitInboundStreams<T extends StreamMuxer>(muxer: T): T {
   const relayed: readonly string[] = Object.values(relayProtocols)
   const counts = ({ direction, protocol }: Stream) => direction === 'inbound' && !relayed.includes(protocol)
   filterInboundData(muxer, stream => {
-    const hasRoom = muxer.streams.filter(counts).length < connectionLimits.inboundStreamsMax
+    const isWithinLimit = muxer.streams.filter(counts).length < yamuxLimits.inboundStreamsMax
     // The muxer must register the stream first, or it would miss the stream's end.
-    if (!hasRoom) queueMicrotask(() => stream.abort(new Error('too many streams')))
-    return () => hasRoom
+    if (!isWithinLimit) queueMicrotask(() => stream.abort(new Error('too many streams')))
+    return () => isWithinLimit
   })
   return muxer
 }
@@ -66,15 +69,15 @@ export function boundStreams<T extends StreamMuxer>(muxer: T): T {
  */
 export function createFrameInspector(
   now: () => number
-): (pieces: Uint8Array | Iterable<Uint8Array>) => string | undefined {
-  const { windowBytesMax, opensPerSecond, opensAtOnce } = connectionLimits
+): (chunks: Uint8Array | Iterable<Uint8Array>) => string | undefined {
+  const { windowBytesMax, opensPerSecond, opensAtOnce } = yamuxLimits
   const head = new Uint8Array(headerBytes)
   let filled = 0
   /** Bytes of the current frame's body that have not arrived yet. */
   let body = 0
   const allowance = new TokenBucket(opensPerSecond, opensAtOnce, now())
 
-  function faultOf(): string | undefined {
+  function validateHeader(): string | undefined {
     const length = readUint32(head, 8)
     if (head[1] === kinds.data) {
       if (length > windowBytesMax) return `a frame of ${length} bytes, at most ${windowBytesMax} fit its window`
@@ -86,32 +89,32 @@ export function createFrameInspector(
     return undefined
   }
 
-  function read(piece: Uint8Array): string | undefined {
+  function read(chunk: Uint8Array): string | undefined {
     let bodies = 0
-    for (let at = 0; at < piece.byteLength;) {
+    for (let at = 0; at < chunk.byteLength;) {
       if (body > 0) {
-        const skipped = Math.min(body, piece.byteLength - at)
+        const skipped = Math.min(body, chunk.byteLength - at)
         body -= skipped
         at += skipped
-        if (++bodies === 1 && at === piece.byteLength) handOverBuffer(piece)
+        if (++bodies === 1 && at === chunk.byteLength) offerBufferOwnership(chunk)
         continue
       }
-      const part = Math.min(headerBytes - filled, piece.byteLength - at)
-      head.set(piece.subarray(at, at + part), filled)
+      const part = Math.min(headerBytes - filled, chunk.byteLength - at)
+      head.set(chunk.subarray(at, at + part), filled)
       filled += part
       at += part
       if (filled < headerBytes) return undefined
       filled = 0
-      const fault = faultOf()
+      const fault = validateHeader()
       if (fault !== undefined) return fault
     }
     return undefined
   }
 
-  return pieces => {
-    if (pieces instanceof Uint8Array) return read(pieces)
-    for (const piece of pieces) {
-      const fault = read(piece)
+  return chunks => {
+    if (chunks instanceof Uint8Array) return read(chunks)
+    for (const chunk of chunks) {
+      const fault = read(chunk)
       if (fault !== undefined) return fault
     }
     return undefined

@@ -2,7 +2,7 @@
  * Yamux limits for each connection, which keep a hostile peer from tying up more than a few megabytes. Normal traffic stays far below these
  * limits.
  */
-export const connectionLimits = Object.freeze({
+export const yamuxLimits = Object.freeze({
   /**
    * How many streams the other end can have open at the same time, apart from relayed connections. Further streams are reset. All protocols of Instar together need fewer
    * than 20.

@@ -11,7 +11,7 @@ export const noiseCrypto: ICryptoInterface = {
 
   chaCha20Poly1305Encrypt(plaintext, nonce, ad, key) {
     if (plaintext.byteLength < nativeBytesMin) return asCrypto.chaCha20Poly1305Encrypt(plaintext, nonce, ad, key)
-    const cipher = createCipheriv(algorithm, keyObjectOf(key), nonce, { authTagLength: tagBytes })
+    const cipher = createCipheriv(algorithm, toKeyObject(key), nonce, { authTagLength: tagBytes })
     if (ad.byteLength > 0) cipher.setAAD(ad, { plaintextLength: plaintext.byteLength })
     if (plaintext instanceof Uint8Array) {
       const sealed = cipher.update(plaintext)
@@ -31,7 +31,7 @@ export const noiseCrypto: ICryptoInterface = {
       return asCrypto.chaCha20Poly1305Decrypt(ciphertext, nonce, ad, key, dst)
     }
     const end = ciphertext.byteLength - tagBytes
-    const decipher = createDecipheriv(algorithm, keyObjectOf(key), nonce, { authTagLength: tagBytes })
+    const decipher = createDecipheriv(algorithm, toKeyObject(key), nonce, { authTagLength: tagBytes })
     if (ad.byteLength > 0) decipher.setAAD(ad, { plaintextLength: end })
     decipher.setAuthTag(ciphertext.subarray(end))
     const opened = decipher.update(dst?.byteLength === end ? dst : ciphertext.subarray(0, end))
@@ -49,7 +49,7 @@ const nativeBytesMin = 400
 const keyObjects = new WeakMap<Uint8Array, KeyObject>()
 
 /** Converts key bytes to a `KeyObject`. Results are cached by array identity, because Noise always keeps a key in the same array. */
-function keyObjectOf(key: Uint8Array): KeyObject {
+function toKeyObject(key: Uint8Array): KeyObject {
   let made = keyObjects.get(key)
   if (made === undefined) {
     made = createSecretKey(key)

@@ -1,8 +1,8 @@
 import type { MessageStream } from '@libp2p/interface'
-import { freeBuffer, isFreeable } from '../frame/free-buffers.js'
+import { freeBuffer, isFreeableBuffer } from '../frame/free-buffers.js'
 import { replacePacketDecoder, socketOf, wrapSend } from './private-fields.js'
 
-type Pieces = Uint8Array | Iterable<Uint8Array>
+type Chunks = Uint8Array | Iterable<Uint8Array>
 
 /**
  * Splits received bytes into Noise packets: `u16be length | bytes`. A packet that arrives within one chunk is returned as a view, not
@@ -10,35 +10,35 @@ type Pieces = Uint8Array | Iterable<Uint8Array>
  *
  * The decoder owns the received chunks, and frees the large ones.
  */
-export function createPacketDecoder(): (pieces: Pieces) => Generator<Uint8Array> {
+export function createPacketDecoder(): (chunks: Chunks) => Generator<Uint8Array> {
   /** The first byte of a length field whose second byte has not arrived yet. */
   let high: number | undefined
   /** The buffer for a packet that spans several received chunks. */
   let held: Uint8Array | undefined
   let filled = 0
 
-  function* cut(piece: Uint8Array): Generator<Uint8Array> {
-    const willFree = isFreeable(piece)
+  function* splitChunk(chunk: Uint8Array): Generator<Uint8Array> {
+    const willFree = isFreeableBuffer(chunk)
     let at = 0
-    while (at < piece.byteLength) {
+    while (at < chunk.byteLength) {
       if (held === undefined) {
-        if (high === undefined && piece.byteLength - at === 1) {
-          high = piece[at]
+        if (high === undefined && chunk.byteLength - at === 1) {
+          high = chunk[at]
           break
         }
-        const length = ((high ?? piece[at++] ?? 0) << 8) | (piece[at++] ?? 0)
+        const length = ((high ?? chunk[at++] ?? 0) << 8) | (chunk[at++] ?? 0)
         high = undefined
         if (length === 0) continue
         // Noise may decrypt a short packet in place. So a short packet is copied if its chunk will be freed.
-        if (length <= piece.byteLength - at && (length >= lentBytesMin || !willFree)) {
-          yield piece.subarray(at, at + length)
+        if (length <= chunk.byteLength - at && (length >= pooledPacketBytesMin || !willFree)) {
+          yield chunk.subarray(at, at + length)
           at += length
           continue
         }
-        held = length < lentBytesMin ? Buffer.allocUnsafe(length) : borrow().subarray(0, length)
+        held = length < pooledPacketBytesMin ? Buffer.allocUnsafe(length) : takePooledBuffer().subarray(0, length)
         filled = 0
       }
-      const part = piece.subarray(at, at + held.byteLength - filled)
+      const part = chunk.subarray(at, at + held.byteLength - filled)
       held.set(part, filled)
       filled += part.byteLength
       at += part.byteLength
@@ -46,15 +46,15 @@ export function createPacketDecoder(): (pieces: Pieces) => Generator<Uint8Array>
         const whole = held
         held = undefined
         yield whole
-        if (whole.byteLength >= lentBytesMin) spare = whole.buffer
+        if (whole.byteLength >= pooledPacketBytesMin) pooledBuffer = whole.buffer
       }
     }
-    if (willFree) freeBuffer(piece)
+    if (willFree) freeBuffer(chunk)
   }
 
-  return function* (pieces) {
-    if (pieces instanceof Uint8Array) yield* cut(pieces)
-    else for (const piece of pieces) yield* cut(piece)
+  return function* (chunks) {
+    if (chunks instanceof Uint8Array) yield* splitChunk(chunks)
+    else for (const chunk of chunks) yield* splitChunk(chunk)
   }
 }
 
@@ -62,13 +62,13 @@ export function createPacketDecoder(): (pieces: Pieces) => Generator<Uint8Array>
  * Packets of at least this length are reassembled in one buffer that all connections reuse. `noiseCrypto` must not decrypt such a packet in
  * place.
  */
-export const lentBytesMin = 16 * 1024
+export const pooledPacketBytesMin = 16 * 1024
 const packetBytesMax = 0xffff
-let spare: ArrayBufferLike | undefined
+let pooledBuffer: ArrayBufferLike | undefined
 
-function borrow(): Buffer {
-  const buffer = spare === undefined ? Buffer.allocUnsafeSlow(packetBytesMax) : Buffer.from(spare)
-  spare = undefined
+function takePooledBuffer(): Buffer {
+  const buffer = pooledBuffer === undefined ? Buffer.allocUnsafeSlow(packetBytesMax) : Buffer.from(pooledBuffer)
+  pooledBuffer = undefined
   return buffer
 }
 
@@ -76,7 +76,7 @@ function borrow(): Buffer {
  * Gives a Noise connection a faster packet decoder. The original decoder throws and catches an error whenever it runs out of bytes, which
  * doubles the cost of a short packet.
  */
-export function readByPackets(secured: MessageStream): MessageStream {
+export function installPacketDecoder(secured: MessageStream): MessageStream {
   replacePacketDecoder(secured, createPacketDecoder())
   return secured
 }
@@ -90,17 +90,17 @@ export function combineWrites(connection: MessageStream): MessageStream {
   const socket = socketOf(connection)
   return wrapSend(connection, send => data => {
     if (data instanceof Uint8Array) return send(data)
-    if (socket === undefined || data.byteLength < gatheredBytesMin) return send(data.subarray())
+    if (socket === undefined || data.byteLength < vectoredWriteBytesMin) return send(data.subarray())
     socket.cork()
     try {
       return send(data)
     } finally {
       socket.uncork()
       const isWritten = socket.writableLength === 0 && connection.writeBufferLength === 0
-      if (isWritten) for (const piece of data) if (isFreeable(piece)) freeBuffer(piece)
+      if (isWritten) for (const chunk of data) if (isFreeableBuffer(chunk)) freeBuffer(chunk)
     }
   })
 }
 
 /** Below this message size, copying into one buffer is cheaper than a vectored write. */
-const gatheredBytesMin = 16 * 1024
+const vectoredWriteBytesMin = 16 * 1024

@@ -1,7 +1,7 @@
 import { setImmediate } from 'node:timers/promises'
 import { unlessAborted } from '@instar/core'
 import type { Connection } from '@libp2p/interface'
-import { maybePingByFrame, onReceivedBytes } from './private-fields.js'
+import { maybeSendYamuxPing, onReceivedBytes } from './private-fields.js'
 
 /**
  * A ping opens a stream for this protocol, which no node supports. Every libp2p node, even a client, responds with a rejection, which
@@ -13,7 +13,7 @@ const pingProtocol = '/instar/ping'
  * Pings a connection and waits for the response, which proves that the other end has received all earlier bytes. Returns false if it does
  * not respond in time.
  */
-export async function roundTrip(connection: Connection, withinMs: number): Promise<boolean> {
+export async function awaitRoundTrip(connection: Connection, withinMs: number): Promise<boolean> {
   try {
     const stream = await connection.newStream(pingProtocol, { signal: AbortSignal.timeout(withinMs) })
     stream.abort(new Error('the ping is over'))
@@ -30,18 +30,18 @@ export async function roundTrip(connection: Connection, withinMs: number): Promi
 export async function closeIfSilent(connection: Connection, silenceMs: number): Promise<void> {
   let arrivals = 0
   const stopCounting = onReceivedBytes(connection, () => arrivals++)
-  const hasAnswered = await answersPing(connection, silenceMs)
+  const hasResponded = await sendPing(connection, silenceMs)
   // If this process was suspended, the pong may still be unread in the socket. Let the event loop read it first.
   await setImmediate()
   stopCounting()
-  if (!hasAnswered && arrivals === 0) connection.abort(new Error(`silent for ${silenceMs} ms`))
+  if (!hasResponded && arrivals === 0) connection.abort(new Error(`silent for ${silenceMs} ms`))
 }
 
 /** The most bytes that pings alone cause between two traffic checks. It covers the pings of both ends and Yamux's keep-alive. */
 const pingBytesMax = 150
 
 /** Returns a function that reports whether the connection has received traffic other than pings since the function's last call. */
-export function watchTraffic(connection: Connection): () => boolean {
+export function createTrafficDetector(connection: Connection): () => boolean {
   let bytes = Infinity
   onReceivedBytes(connection, ({ data }) => (bytes += data.byteLength))
   return () => {
@@ -55,10 +55,10 @@ export function watchTraffic(connection: Connection): () => boolean {
  * Pings a connection, and returns whether the other end responded in time. It prefers a Yamux ping frame, which costs much less than a
  * stream. While an earlier frame has no pong yet, it opens a stream, which shows the other end that this end is alive.
  */
-function answersPing(connection: Connection, withinMs: number): Promise<boolean> {
-  const answer = maybePingByFrame(connection)
-  if (answer === undefined) return roundTrip(connection, withinMs)
-  return unlessAborted(answer, AbortSignal.timeout(withinMs)).then(
+function sendPing(connection: Connection, withinMs: number): Promise<boolean> {
+  const pong = maybeSendYamuxPing(connection)
+  if (pong === undefined) return awaitRoundTrip(connection, withinMs)
+  return unlessAborted(pong, AbortSignal.timeout(withinMs)).then(
     () => true,
     () => false
   )

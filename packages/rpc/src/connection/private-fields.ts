@@ -56,7 +56,10 @@ export function wrapMuxers(
 }
 
 /** Returns a copy of libp2p's components whose registrar wraps each stream handler that a module registers. */
-export function wrapHandlers<T extends Pick<Components, 'registrar'>>(components: T, wrap: Wrap<StreamHandler>): T {
+export function wrapStreamHandlers<T extends Pick<Components, 'registrar'>>(
+  components: T,
+  wrap: Wrap<StreamHandler>
+): T {
   const registrar = Object.create(components.registrar) as Components['registrar']
   registrar.handle = (protocol, handler, options) => components.registrar.handle(protocol, wrap(handler), options)
   return Object.create(components, { registrar: { value: registrar } }) as T
@@ -75,7 +78,7 @@ export function createPassiveRelayTransport(components: Components): Transport {
 }
 
 /** A libp2p service that lists the addresses on which the node listens, including those that libp2p has not confirmed. */
-export function listeningService({ transportManager }: Pick<Components, 'transportManager'>): {
+export function createListenAddressService({ transportManager }: Pick<Components, 'transportManager'>): {
   addresses(): string[]
 } {
   return { addresses: () => transportManager.getAddrs().map(String) }
@@ -105,7 +108,7 @@ interface Yamux {
  * Sends a Yamux ping frame, and resolves when the pong arrives. Returns undefined while an earlier ping has no pong yet. There is no
  * timeout, because Yamux closes the connection if it receives the pong for a cancelled ping.
  */
-export function maybePingByFrame({ muxer }: Connection & { readonly muxer?: Yamux }): Promise<unknown> | undefined {
+export function maybeSendYamuxPing({ muxer }: Connection & { readonly muxer?: Yamux }): Promise<unknown> | undefined {
   return muxer?.activePing === undefined ? muxer?.ping?.() : undefined
 }
 
@@ -152,7 +155,7 @@ export function filterInboundData(
 }
 
 /** Limits the flow-control window of one stream: the bytes that the other end can still send after the stream has paused. */
-export function limitWindow(stream: YamuxStream, bytesMax: number): void {
+export function limitStreamWindow(stream: YamuxStream, bytesMax: number): void {
   if (stream.maxStreamWindowSize !== undefined)
     stream.maxStreamWindowSize = Math.min(stream.maxStreamWindowSize, bytesMax)
 }
@@ -166,10 +169,10 @@ interface Gossipsub {
   readonly gossip?: Map<string, unknown>
   sendRpc?: (peer: string, frame: GossipFrame) => boolean
   handleReceivedRpc?: (peer: PeerId, frame: GossipFrame) => Promise<void>
-  pipePeerReadStream?: (peer: PeerId, input: GossipInput) => Promise<void>
+  pipePeerReadStream?: (peer: PeerId, input: GossipInboundStream) => Promise<void>
   readonly protocols?: string[]
-  readonly streamsOutbound?: ReadonlyMap<string, GossipOutput>
-  readonly streamsInbound?: ReadonlyMap<string, GossipInput>
+  readonly streamsOutbound?: ReadonlyMap<string, GossipOutboundStream>
+  readonly streamsInbound?: ReadonlyMap<string, GossipInboundStream>
   readonly allowedTopics?: ReadonlySet<string>
   acceptFrom?(peer: string): boolean
 }
@@ -184,12 +187,12 @@ export interface GossipFrame {
 }
 
 /** The stream on which gossipsub sends its frames to one neighbour. */
-export interface GossipOutput {
+export interface GossipOutboundStream {
   readonly rawStream: Pick<Stream, 'protocol' | 'writableNeedsDrain' | 'writeStatus'>
   push: (frame: Uint8Array) => void
 }
 
-interface GossipInput {
+interface GossipInboundStream {
   readonly rawStream: Stream
   source: AsyncIterable<{ subarray(): Uint8Array }>
 }
@@ -208,7 +211,7 @@ export interface GossipLayer {
    * Runs once for each outbound stream, whatever its protocol. The returned link sends all frames to that neighbour, and is notified of all
    * frames from it.
    */
-  createLink(stream: GossipOutput['rawStream'], send: (frame: GossipFrame) => boolean): FrameLink
+  createLink(stream: GossipOutboundStream['rawStream'], send: (frame: GossipFrame) => boolean): FrameLink
   /** Converts each message that arrives over a standard gossipsub protocol, before the link and gossipsub process it. */
   convertReceived(message: GossipFrame['messages'][number]): GossipFrame['messages'][number]
   /** Returns the id of a converted message, as gossipsub's `msgIdToStrFn` would. */
@@ -229,7 +232,7 @@ export function addGossipLayer(pubsub: object, layer: GossipLayer): void {
   const read = gossipsub.pipePeerReadStream?.bind(pubsub)
   invariant(!!(protocols && streamsOutbound && send && handle && read), 'gossipsub has the fields that a layer needs')
   protocols.unshift(layer.protocol)
-  const links = new WeakMap<GossipOutput, FrameLink>()
+  const links = new WeakMap<GossipOutboundStream, FrameLink>()
   const findLink = (peer: string): FrameLink | undefined => {
     const output = streamsOutbound.get(peer)
     if (output === undefined || links.has(output)) return output && links.get(output)
@@ -258,7 +261,7 @@ export function addGossipLayer(pubsub: object, layer: GossipLayer): void {
   }
 }
 
-async function* decodeFrames({ source, rawStream }: GossipInput, decode: Wrap<Uint8Array>) {
+async function* decodeFrames({ source, rawStream }: GossipInboundStream, decode: Wrap<Uint8Array>) {
   try {
     for await (const bytes of source) yield decode(bytes.subarray())
   } catch (thrown) {
@@ -271,7 +274,7 @@ async function* decodeFrames({ source, rawStream }: GossipInput, decode: Wrap<Ui
  * Removes a message from gossipsub's cache of seen messages, so that gossipsub validates the next duplicate again. `id` is the result of
  * its `msgIdToStrFn`.
  */
-export function forgetGossip(pubsub: object, id: string): void {
+export function evictSeenGossipMessage(pubsub: object, id: string): void {
   const { seenCache }: Gossipsub = pubsub
   seenCache?.entries?.delete(id)
 }
@@ -280,7 +283,7 @@ export function forgetGossip(pubsub: object, id: string): void {
  * Stops gossipsub from recording which peers have sent each message, which takes 500 bytes for two minutes. A message then changes only the
  * peer score of its first sender.
  */
-export function skipDeliveryRecords(pubsub: object): void {
+export function disableGossipDeliveryRecords(pubsub: object): void {
   const records = (pubsub as Gossipsub).score?.deliveryRecords
   if (records !== undefined) records.ensureRecord = () => ({ status: 0, peers: new Set() })
 }
@@ -291,7 +294,7 @@ export function gossipScoreOf(pubsub: object, peer: string): number {
 }
 
 /** Lets gossipsub offer its recent messages (IHAVE) to neighbours outside the mesh only at heartbeats at which `isDue` returns true. */
-export function gateGossipOffers(pubsub: object, isDue: () => boolean): void {
+export function throttleGossipOffers(pubsub: object, isDue: () => boolean): void {
   const gossipsub: Gossipsub = pubsub
   const offer = gossipsub.emitGossip?.bind(pubsub)
   gossipsub.emitGossip = peers => {
@@ -304,13 +307,13 @@ export function gateGossipOffers(pubsub: object, isDue: () => boolean): void {
  * subscriptions, IWANT requests and mesh changes, so gossip flows as soon as they are accepted. Throws if a private field of gossipsub is
  * missing.
  */
-export function gateGossip(pubsub: object, mayGet: (peer: string) => boolean): void {
+export function restrictGossipRecipients(pubsub: object, mayReceive: (peer: string) => boolean): void {
   const gossipsub: Gossipsub = pubsub
   const send = gossipsub.sendRpc?.bind(pubsub)
   const offers = gossipsub.gossip
   invariant(send !== undefined && offers !== undefined, 'gossipsub sends all frames through `sendRpc`')
   gossipsub.sendRpc = (peer, frame) => {
-    if (mayGet(peer)) return send(peer, frame)
+    if (mayReceive(peer)) return send(peer, frame)
     offers.delete(peer)
     const { subscriptions, control: { graft = [], prune = [], iwant = [] } = {} } = frame
     const control = { graft, prune, iwant, ihave: [], idontwant: [] }

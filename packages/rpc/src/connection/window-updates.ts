@@ -7,9 +7,9 @@ import { wrapSend } from './private-fields.js'
  * Delays Yamux window updates until the next outgoing frame. By default, Yamux sends an update after every read, which costs two extra
  * packets per short call.
  *
- * The delay never blocks the other end: an update is sent as soon as it reaches {@link heldBytesMax}, half of the smallest window.
+ * The delay never blocks the other end: an update is sent as soon as it reaches {@link delayedWindowBytesMax}, half of the smallest window.
  */
-export function holdWindowUpdates(connection: MessageStream): MessageStream {
+export function delayWindowUpdates(connection: MessageStream): MessageStream {
   /** The size in bytes of each stream's delayed window update, by stream id. */
   const held = new Map<number, number>()
 
@@ -17,11 +17,11 @@ export function holdWindowUpdates(connection: MessageStream): MessageStream {
     const stream = readUint32(frame, 4)
     const bytes = (held.get(stream) ?? 0) + readUint32(frame, 8)
     held.set(stream, bytes)
-    return bytes < heldBytesMax && held.size <= streamsMax
+    return bytes < delayedWindowBytesMax && held.size <= streamsMax
   }
 
   function release(list: Uint8ArrayList): Uint8ArrayList {
-    for (const [stream, bytes] of held) list.append(windowUpdate(stream, bytes))
+    for (const [stream, bytes] of held) list.append(encodeWindowUpdate(stream, bytes))
     held.clear()
     return list
   }
@@ -38,7 +38,7 @@ export function holdWindowUpdates(connection: MessageStream): MessageStream {
 }
 
 /** A delayed window update is flushed at this size. It is half of Yamux's smallest window, so the other end can keep sending. */
-export const heldBytesMax = 128 * 1024
+export const delayedWindowBytesMax = 128 * 1024
 const streamsMax = 64
 
 const headerBytes = 12
@@ -49,7 +49,7 @@ function isPlainWindowUpdate(frame: Uint8Array): boolean {
   return frame.byteLength === headerBytes && frame[1] === windowUpdateType && frame[2] === 0 && frame[3] === 0
 }
 
-function windowUpdate(stream: number, bytes: number): Uint8Array {
+function encodeWindowUpdate(stream: number, bytes: number): Uint8Array {
   const frame = new Uint8Array(headerBytes)
   frame[1] = windowUpdateType
   writeUint32(frame, 4, stream)

@@ -1,4 +1,4 @@
-import { freeBuffer, takeOverBuffer } from './free-buffers.js'
+import { claimBufferOwnership, freeBuffer } from './free-buffers.js'
 
 /**
  * The kinds of RPC frame. A frame is `u32be length of the rest | u8 kind | u32be id | payload`. A response has the `id` of its request.
@@ -25,7 +25,7 @@ export const frameKind = {
 
 export type FrameKind = (typeof frameKind)[keyof typeof frameKind]
 
-export interface Frame {
+export interface RpcFrame {
   readonly kind: FrameKind
   readonly id: number
   /** A view of the received bytes. Copy the payload if you keep it for a long time. */
@@ -73,16 +73,16 @@ export function readUint32(source: Uint8Array, at: number): number {
 /** Splits a stream of bytes into frames. A frame that arrives within one chunk is passed on as a view, without copying. */
 export class FrameDecoder {
   readonly #payloadBytesMax: number
-  readonly #onFrame: (frame: Frame) => void
+  readonly #onFrame: (frame: RpcFrame) => void
   /**
    * The bytes `held[0 … filled)` are the beginning of an incomplete frame. The buffer doubles when it is full, up to the frame's length, so
    * that many tiny chunks cost only linear time.
    */
-  #held: Uint8Array = nothing
+  #held: Uint8Array = emptyBuffer
   #filled = 0
   #fault: ProtocolFault | undefined
 
-  constructor(payloadBytesMax: number, onFrame: (frame: Frame) => void) {
+  constructor(payloadBytesMax: number, onFrame: (frame: RpcFrame) => void) {
     this.#payloadBytesMax = payloadBytesMax
     this.#onFrame = onFrame
   }
@@ -96,9 +96,9 @@ export class FrameDecoder {
    * Takes received bytes and calls `onFrame` for each complete frame. On malformed input, returns a fault and ignores further bytes.
    *
    * A forged length field cannot force a large allocation: the buffer grows to at most 128 KiB or twice the bytes received for the frame,
-   * whichever is larger. A buffer that was handed over (`handOverBuffer`) may be empty afterwards.
+   * whichever is larger. A buffer that was handed over (`offerBufferOwnership`) may be empty afterwards.
    */
-  push(chunk: Chunk): ProtocolFault | undefined {
+  push(chunk: ReceivedChunk): ProtocolFault | undefined {
     if (this.#fault !== undefined) return this.#fault
     if (chunk instanceof Uint8Array) this.#pushPiece(chunk)
     else for (const piece of chunk) if (!this.#hasFailed()) this.#pushPiece(piece)
@@ -106,7 +106,7 @@ export class FrameDecoder {
   }
 
   /** Total length of the frame that starts at `at`. Undefined if its head is incomplete or malformed. */
-  #frameBytes(source: Uint8Array, at: number, end: number): number | undefined {
+  #readFrameLength(source: Uint8Array, at: number, end: number): number | undefined {
     if (end - at < frameHeadBytes) return undefined
     const rest = readUint32(source, at)
     const kind = source[at + 4] as number
@@ -124,7 +124,7 @@ export class FrameDecoder {
 
   #fail(code: string, detail: string): void {
     this.#fault = { code, detail }
-    this.#held = nothing
+    this.#held = emptyBuffer
     this.#filled = 0
   }
 
@@ -135,18 +135,18 @@ export class FrameDecoder {
 
   #emit(source: Uint8Array, at: number, total: number): void {
     this.#onFrame({
-      kind: source[at + 4] as Frame['kind'],
+      kind: source[at + 4] as RpcFrame['kind'],
       id: readUint32(source, at + 5),
       payload: source.subarray(at + frameHeadBytes, at + total)
     })
   }
 
   /** Buffers the bytes from `at` to `end`. @param total length of the frame, if it is known */
-  #keep(source: Uint8Array, at: number, end: number, total = 0): void {
+  #appendToBuffer(source: Uint8Array, at: number, end: number, total = 0): void {
     const needed = this.#filled + end - at
     if (needed > this.#held.byteLength) {
-      // Allocate space for the whole frame up front, up to `reservedBytesMax`. Fewer allocations mean fewer garbage collections.
-      const bytes = Math.max(needed, Math.min(total, Math.max(reservedBytesMax, needed * 2)), 512)
+      // Allocate space for the whole frame up front, up to `preallocatedBytesMax`. Fewer allocations mean fewer garbage collections.
+      const bytes = Math.max(needed, Math.min(total, Math.max(preallocatedBytesMax, needed * 2)), 512)
       const grown = new Uint8Array(Buffer.allocUnsafeSlow(bytes).buffer)
       grown.set(this.#held.subarray(0, this.#filled))
       this.#held = grown
@@ -156,19 +156,19 @@ export class FrameDecoder {
   }
 
   /** Adds bytes to the buffered frame and emits it when it is complete. Returns the number of bytes consumed from `piece`. */
-  #complete(piece: Uint8Array): number {
+  #continueFrame(piece: Uint8Array): number {
     let taken = 0
     if (this.#filled < frameHeadBytes) {
       taken = Math.min(frameHeadBytes - this.#filled, piece.byteLength)
-      this.#keep(piece, 0, taken)
+      this.#appendToBuffer(piece, 0, taken)
     }
-    const total = this.#frameBytes(this.#held, 0, this.#filled)
+    const total = this.#readFrameLength(this.#held, 0, this.#filled)
     if (total === undefined) return piece.byteLength
     const more = Math.min(total - this.#filled, piece.byteLength - taken)
-    this.#keep(piece, taken, taken + more, total)
+    this.#appendToBuffer(piece, taken, taken + more, total)
     if (this.#filled === total) {
       const whole = this.#held
-      this.#held = nothing
+      this.#held = emptyBuffer
       this.#filled = 0
       this.#emit(whole, 0, total)
     }
@@ -176,12 +176,12 @@ export class FrameDecoder {
   }
 
   #pushPiece(piece: Uint8Array): void {
-    let mayFree = takeOverBuffer(piece)
-    let at = this.#filled > 0 ? this.#complete(piece) : 0
+    let mayFree = claimBufferOwnership(piece)
+    let at = this.#filled > 0 ? this.#continueFrame(piece) : 0
     while (!this.#hasFailed() && at < piece.byteLength) {
-      const total = this.#frameBytes(piece, at, piece.byteLength)
+      const total = this.#readFrameLength(piece, at, piece.byteLength)
       if (total === undefined || at + total > piece.byteLength) {
-        if (!this.#hasFailed()) this.#keep(piece, at, piece.byteLength, total)
+        if (!this.#hasFailed()) this.#appendToBuffer(piece, at, piece.byteLength, total)
         break
       }
       // The frame's payload is a view into `piece`, so that buffer must not be freed.
@@ -193,9 +193,9 @@ export class FrameDecoder {
   }
 }
 
-const nothing = new Uint8Array(0)
+const emptyBuffer = new Uint8Array(0)
 /** The maximum bytes allocated for a frame before its payload arrives, whatever length the frame declares. */
-const reservedBytesMax = 128 * 1024
+const preallocatedBytesMax = 128 * 1024
 
 /** Received bytes: one array, or a list of arrays such as libp2p's `Uint8ArrayList`. */
-export type Chunk = Uint8Array | (Iterable<Uint8Array> & { readonly byteLength: number })
+export type ReceivedChunk = Uint8Array | (Iterable<Uint8Array> & { readonly byteLength: number })

@@ -9,7 +9,7 @@ const freedBytesMin = 16 * 1024
 const handedOver = new WeakSet<ArrayBufferLike>()
 
 /** Whether a view is large and covers its whole buffer. A partial view may share the buffer with bytes that are still in use. */
-export function isFreeable(view: Uint8Array): boolean {
+export function isFreeableBuffer(view: Uint8Array): boolean {
   return view.byteLength >= freedBytesMin && view.byteLength === view.buffer.byteLength
 }
 
@@ -18,12 +18,12 @@ export function freeBuffer({ buffer }: Uint8Array): void {
   if (buffer instanceof ArrayBuffer) buffer.transfer(0)
 }
 
-/** Declares that only one reader will get a view of these received bytes. That reader can then call {@link takeOverBuffer} and free the buffer. */
-export function handOverBuffer(received: Uint8Array): void {
-  if (isFreeable(received)) handedOver.add(received.buffer)
+/** Declares that only one reader will get a view of these received bytes. That reader can then call {@link claimBufferOwnership} and free the buffer. */
+export function offerBufferOwnership(received: Uint8Array): void {
+  if (isFreeableBuffer(received)) handedOver.add(received.buffer)
 }
 
 /** Returns true if the caller now owns the buffer of a view, and may free it. Only the first caller can become the owner. */
-export function takeOverBuffer(view: Uint8Array): boolean {
+export function claimBufferOwnership(view: Uint8Array): boolean {
   return view.byteLength >= freedBytesMin && handedOver.delete(view.buffer)
 }

@@ -1,17 +1,17 @@
 import {
+  accept,
+  CallError,
+  InstarError,
+  type Json,
+  omitUndefined,
   parseBoundedJson,
   reject,
-  accept,
-  type Json,
-  type Verdict,
-  CallError,
-  defined,
-  InstarError,
-  unlessAborted
+  unlessAborted,
+  type Verdict
 } from '@instar/core'
 import * as z from 'zod'
 import type { CallHandler } from '../channel/calls.js'
-import { Channel, type ChannelEnd, type ChannelInit } from '../channel/channel.js'
+import { Channel, type ChannelCloseReason, type ChannelInit } from '../channel/channel.js'
 
 /** The size limit of a hello. It fits the largest certificate with full lists of versions, addresses, strangers and revoked peers. */
 const helloBytesMax = 28 * 1024
@@ -58,17 +58,17 @@ const helloSchema = z.object({
  * The first frame that each end of a channel sends: its identity, versions and formats. Unknown fields are ignored for forward
  * compatibility.
  */
-export type Hello = Readonly<z.infer<typeof helloSchema>>
+export type RpcHello = Readonly<z.infer<typeof helloSchema>>
 
 /** Encodes a hello. @throws RangeError if it is larger than receivers accept */
-export function encodeHello(hello: Hello): Uint8Array {
+export function encodeHello(hello: RpcHello): Uint8Array {
   const bytes = Buffer.from(JSON.stringify(hello))
   if (bytes.byteLength > helloBytesMax) throw new RangeError(`a hello of ${bytes.byteLength} bytes is too large`)
   return bytes
 }
 
 /** Reads a hello from the wire. Never throws. */
-export function parseHello(payload: Uint8Array): Verdict<Hello> {
+export function parseHello(payload: Uint8Array): Verdict<RpcHello> {
   const json: Verdict<Json> = parseBoundedJson(payload, { bytesMax: helloBytesMax, depthMax: 8, itemsMax: 2000 })
   if (json.verdict !== 'accept') return json
   const parsed = helloSchema.safeParse(json.value)
@@ -76,22 +76,22 @@ export function parseHello(payload: Uint8Array): Verdict<Hello> {
   return accept(parsed.data)
 }
 
-export interface GreetInit extends Omit<ChannelInit, 'onHello' | 'onCall'> {
+export interface HelloExchangeInit extends Omit<ChannelInit, 'onHello' | 'onCall'> {
   /** Handles an incoming call. The last argument is the caller's latest hello. */
-  readonly onCall?: (...call: [...Parameters<CallHandler>, hello: Hello]) => ReturnType<CallHandler>
-  readonly hello: Hello
+  readonly onCall?: (...call: [...Parameters<CallHandler>, hello: RpcHello]) => ReturnType<CallHandler>
+  readonly hello: RpcHello
   /** If given, this end first waits for the other end's hello, and then sends this function's result instead of `hello`. Only one end may set it. */
-  readonly answer?: (theirs: Hello) => Hello
+  readonly answer?: (theirs: RpcHello) => RpcHello
   /** Called whenever the other end sends an updated hello. */
-  readonly onUpdate?: (hello: Hello) => void
+  readonly onUpdate?: (hello: RpcHello) => void
   readonly signal?: AbortSignal
   readonly timeoutMs?: number
 }
 
-export interface Greeted {
+export interface HelloExchangeResult {
   readonly channel: Channel
   /** The latest handshake message from the other end. */
-  readonly hello: Hello
+  readonly hello: RpcHello
   /** The highest wire format version that both ends support (§16). */
   readonly format: number
 }
@@ -102,13 +102,13 @@ export interface Greeted {
  *
  * @throws InstarError WrongNetwork, Unreachable, Timeout
  */
-export async function greet(init: GreetInit): Promise<Greeted> {
+export async function exchangeHellos(init: HelloExchangeInit): Promise<HelloExchangeResult> {
   const { hello: local, answer, onCall, onUpdate, signal, timeoutMs = 10_000, ...channelInit } = init
   const name = init.name ?? 'the other end'
-  const greeting = Promise.withResolvers<Greeted>()
+  const greeting = Promise.withResolvers<HelloExchangeResult>()
   // Prevent an unhandled rejection if the channel ends before the `await` below, which still throws the error.
   greeting.promise.catch(() => undefined)
-  let greeted: { channel: Channel; hello: Hello; format: number } | undefined
+  let greeted: { channel: Channel; hello: RpcHello; format: number } | undefined
 
   const afterHello: CallHandler | undefined =
     onCall &&
@@ -118,10 +118,10 @@ export async function greet(init: GreetInit): Promise<Greeted> {
     })
   const channel = new Channel({
     ...channelInit,
-    ...defined({ onCall: afterHello }),
+    ...omitUndefined({ onCall: afterHello }),
     onHello(payload) {
       try {
-        const hello = check(local, payload, name)
+        const hello = validateHello(local, payload, name)
         if (greeted === undefined) {
           if (answer !== undefined) channel.sendHello(encodeHello(answer(hello.hello)))
           greeted = { channel, ...hello }
@@ -147,17 +147,17 @@ export async function greet(init: GreetInit): Promise<Greeted> {
   } catch (thrown) {
     // Abort the channel, unless we rejected the other end's handshake. After a rejection, the channel is already closing with a `goodbye`
     // frame.
-    if (!(thrown instanceof InstarError && refusals.has(thrown.code))) channel.abort('the greeting failed')
+    if (!(thrown instanceof InstarError && rejectionCodes.has(thrown.code))) channel.abort('the greeting failed')
     throw thrown
   } finally {
     clearTimeout(timer)
   }
 }
 
-const refusals: ReadonlySet<string> = new Set(['WrongNetwork', 'BadInput'])
+const rejectionCodes: ReadonlySet<string> = new Set(['WrongNetwork', 'BadInput'])
 
 /** Checks the hello of the other end. @throws InstarError WrongNetwork, BadInput */
-function check(local: Hello, payload: Uint8Array, name: string): { hello: Hello; format: number } {
+function validateHello(local: RpcHello, payload: Uint8Array, name: string): { hello: RpcHello; format: number } {
   const parsed = parseHello(payload)
   if (parsed.verdict !== 'accept') {
     throw new InstarError('BadInput', `${name} sent a hello that cannot be read: ${parsed.detail}`)
@@ -179,7 +179,7 @@ function check(local: Hello, payload: Uint8Array, name: string): { hello: Hello;
   return { hello, format }
 }
 
-function toError(end: ChannelEnd, name: string): InstarError {
+function toError(end: ChannelCloseReason, name: string): InstarError {
   if (end.goodbye?.code === 'WrongNetwork') {
     return new InstarError('WrongNetwork', `${name} refused: ${end.goodbye.message}`)
   }

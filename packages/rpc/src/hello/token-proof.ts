@@ -16,32 +16,32 @@ export function createTokenSecret(): string {
 }
 
 /** Derives a token's public key from its secret. The admission document identifies the token by this key. @throws InstarError BadInput */
-export function tokenKeyOf(secret: string): string {
-  const { x = '' } = privateKeyOf(secret).export({ format: 'jwk' })
+export function deriveTokenPublicKey(secret: string): string {
+  const { x = '' } = derivePrivateKey(secret).export({ format: 'jwk' })
   return Buffer.from(x, 'base64url').toString('hex')
 }
 
 /** Creates a proof that is valid only for the client with this peer id. @throws InstarError BadInput */
-export function proveToken(secret: string, network: string, client: string): TokenProof {
-  const signature = sign(undefined, signedText(network, client), privateKeyOf(secret))
-  return { key: tokenKeyOf(secret), signature: signature.toString('hex') }
+export function createTokenProof(secret: string, network: string, client: string): TokenProof {
+  const signature = sign(undefined, buildProofMessage(network, client), derivePrivateKey(secret))
+  return { key: deriveTokenPublicKey(secret), signature: signature.toString('hex') }
 }
 
 /** Whether a proof belongs to the client with this authenticated peer id. */
-export function isTokenProven({ key, signature }: TokenProof, network: string, client: string): boolean {
+export function isTokenProofValid({ key, signature }: TokenProof, network: string, client: string): boolean {
   const x = Buffer.from(key, 'hex').toString('base64url')
   const publicKey = createPublicKey({ format: 'jwk', key: { kty: 'OKP', crv: 'Ed25519', x } })
-  return verify(undefined, signedText(network, client), publicKey, Buffer.from(signature, 'hex'))
+  return verify(undefined, buildProofMessage(network, client), publicKey, Buffer.from(signature, 'hex'))
 }
 
-function signedText(network: string, client: string): Uint8Array {
+function buildProofMessage(network: string, client: string): Uint8Array {
   return Buffer.from(`/instar/token-proof/1\n${network}\n${client}`)
 }
 
 /** The bytes that precede an Ed25519 seed in PKCS#8 (RFC 8410). */
 const pkcs8Prefix = Buffer.from('302e020100300506032b657004220420', 'hex')
 
-function privateKeyOf(secret: string): KeyObject {
+function derivePrivateKey(secret: string): KeyObject {
   if (!tokenSecretPattern.test(secret))
     throw new InstarError('BadInput', `A token has 50 characters and begins with "${tokenPrefix}": copy all of it.`)
   const seed = Buffer.from(secret.slice(tokenPrefix.length), 'base64url')

@@ -14,7 +14,7 @@ import { isMainThread } from 'node:worker_threads'
  * Whether a transport favours speed or low memory use. With `memory`, minor garbage collections are more frequent, and major ones are not
  * postponed.
  */
-export type Priority = 'speed' | 'memory'
+export type TransportPriority = 'speed' | 'memory'
 
 const mebibyte = 1024 * 1024
 const checkEveryBytes = mebibyte / 4
@@ -22,17 +22,17 @@ const checkEveryBytes = mebibyte / 4
  * A minor garbage collection starts when all buffers together have grown by this much. A buffer that survives two minor collections is
  * freed only by a major one.
  */
-const minorAfterBytes = { speed: 32 * mebibyte, memory: 4 * mebibyte }
+const minorGcThresholdBytes = { speed: 32 * mebibyte, memory: 4 * mebibyte }
 /** Major garbage collections are postponed once buffers have grown by this much. V8 itself allows at least this much growth between two of them. */
-const busyAfterBytes = 8 * mebibyte
+const busyThresholdBytes = 8 * mebibyte
 /** The most garbage that may wait for a major collection. V8 itself decides for a heap that is larger than this. */
-const majorAfterBytesMax = 96 * mebibyte
+const garbageBytesMax = 96 * mebibyte
 /**
  * The maximum heap growth before a major garbage collection, in multiples of the heap size. A host has a small heap, so with V8's own
  * maximum of 3, major collections would begin before minor ones.
  */
-const growthInHeapsMax = 10
-/** The usual heap growth limit applies again once buffers have not grown by `busyAfterBytes` for this long. */
+const heapGrowthFactorMax = 10
+/** The usual heap growth limit applies again once buffers have not grown by `busyThresholdBytes` for this long. */
 const quietMs = 1000
 
 let isEnabled = false
@@ -40,27 +40,27 @@ let uncheckedBytes = 0
 /** The lowest total size of all buffers since this module last ran a garbage collection. V8's own collections lower it too. */
 let lowestBytes = Infinity
 let collect: NodeJS.GCFunction | undefined
-const wanted = { buffers: 0, usual: 0 }
+const requestedHeapGrowth = { buffers: 0, usual: 0 }
 let growthPercent = 0
-let quiet: NodeJS.Timeout | undefined
+let quietTimer: NodeJS.Timeout | undefined
 
-/** Lets {@link maybeCollectBuffers} change V8's flags in this process. */
-export function enableBufferCollection(): void {
+/** Lets {@link maybeRunBufferGc} change V8's flags in this process. */
+export function enableBufferGc(): void {
   isEnabled = true
 }
 
 /** Counts bytes that a transport has sent or received, and runs a minor garbage collection if many buffers were allocated. Never throws. */
-export function maybeCollectBuffers(bytes: number, priority: Priority = 'speed'): void {
+export function maybeRunBufferGc(bytes: number, priority: TransportPriority = 'speed'): void {
   uncheckedBytes += bytes
   if (uncheckedBytes < checkEveryBytes || !isEnabled) return
   uncheckedBytes = 0
   try {
     const { external_memory: nowBytes, used_heap_size: heapBytes } = getHeapStatistics()
     lowestBytes = Math.min(lowestBytes, nowBytes)
-    if (priority === 'speed' && nowBytes - lowestBytes >= busyAfterBytes) postponeMajorCollections(heapBytes)
-    if (nowBytes - lowestBytes < minorAfterBytes[priority]) return
+    if (priority === 'speed' && nowBytes - lowestBytes >= busyThresholdBytes) postponeMajorCollections(heapBytes)
+    if (nowBytes - lowestBytes < minorGcThresholdBytes[priority]) return
     lowestBytes = nowBytes
-    collect ??= findCollector()
+    collect ??= exposeGc()
     collect({ type: 'minor' })
   } catch {
     // A sandboxed process or another JavaScript runtime may forbid these V8 functions. Without them, calls still work but are slower.
@@ -69,7 +69,7 @@ export function maybeCollectBuffers(bytes: number, priority: Priority = 'speed')
 }
 
 /** Returns V8's function `gc`. It exists only in a context that is created while the flag `--expose-gc` is set. */
-function findCollector(): NodeJS.GCFunction {
+function exposeGc(): NodeJS.GCFunction {
   if (globalThis.gc !== undefined) return globalThis.gc
   setFlagsFromString('--expose-gc')
   try {
@@ -81,16 +81,16 @@ function findCollector(): NodeJS.GCFunction {
 
 function postponeMajorCollections(heapBytes: number): void {
   // Round down to whole multiples of the heap size, so that V8's flag rarely changes.
-  setHeapGrowth({ buffers: 100 * Math.min(growthInHeapsMax, Math.floor(majorAfterBytesMax / heapBytes)) })
-  quiet ??= setTimeout(setHeapGrowth, quietMs, { buffers: 0 }).unref()
-  quiet.refresh()
+  setHeapGrowth({ buffers: 100 * Math.min(heapGrowthFactorMax, Math.floor(garbageBytesMax / heapBytes)) })
+  quietTimer ??= setTimeout(setHeapGrowth, quietMs, { buffers: 0 }).unref()
+  quietTimer.refresh()
 }
 
 /** Sets by how many percent the heap may grow after the next major collection. `buffers` overrides `usual`. If both are 0, V8 decides. */
-export function setHeapGrowth(change: Partial<typeof wanted>): void {
+export function setHeapGrowth(change: Partial<typeof requestedHeapGrowth>): void {
   // Only the main thread sets the flag. It applies to all threads, and a worker could exit before its timer has reset the flag.
   if (!isMainThread || process.execArgv.some(each => /^--heap.growing.percent/.test(each))) return
-  const { buffers, usual } = Object.assign(wanted, change)
+  const { buffers, usual } = Object.assign(requestedHeapGrowth, change)
   const percent = buffers === 0 ? usual : buffers
   if (percent !== growthPercent) setFlagsFromString(`--heap-growing-percent=${percent}`)
   growthPercent = percent

@@ -1,7 +1,7 @@
-import type { Chunk } from '../frame/frame.js'
+import type { ReceivedChunk } from '../frame/frame.js'
 
 export interface TransportEvents {
-  data(chunk: Chunk): void
+  data(chunk: ReceivedChunk): void
   /** Called when the transport accepts bytes again, after `send` returned false. */
   drain(): void
   /** The transport's last event, called when it ends. `error` is set if the connection failed. */

@@ -1,8 +1,8 @@
 import type { Stream } from '@libp2p/interface'
 import { messageOf } from '@instar/core'
 import { Uint8ArrayList } from 'uint8arraylist'
-import { connectionLimits } from '../connection/limits.js'
-import { maybeCollectBuffers, type Priority } from './buffer-garbage.js'
+import { yamuxLimits } from '../connection/limits.js'
+import { maybeRunBufferGc, type TransportPriority } from './buffer-garbage.js'
 import type { FrameTransport, TransportEvents } from './frame-transport.js'
 
 /**
@@ -11,11 +11,11 @@ import type { FrameTransport, TransportEvents } from './frame-transport.js'
  */
 export class Libp2pTransport implements FrameTransport {
   readonly #stream: Stream
-  readonly #priority: Priority
+  readonly #priority: TransportPriority
   #events: TransportEvents | undefined
   #ended = false
 
-  constructor(stream: Stream, priority: Priority = 'speed') {
+  constructor(stream: Stream, priority: TransportPriority = 'speed') {
     this.#stream = stream
     this.#priority = priority
   }
@@ -26,7 +26,7 @@ export class Libp2pTransport implements FrameTransport {
     this.#stream.maxReadBufferLength = Math.max(this.#stream.maxReadBufferLength, windowBytesMax)
     this.#stream.addEventListener('message', ({ data }) => {
       this.#events?.data(data)
-      maybeCollectBuffers(data.byteLength, this.#priority)
+      maybeRunBufferGc(data.byteLength, this.#priority)
     })
     this.#stream.addEventListener('drain', () => this.#onDrain())
     // The other end has closed its sending side. End the transport, because a channel needs both directions.
@@ -37,7 +37,7 @@ export class Libp2pTransport implements FrameTransport {
 
   send(pieces: readonly Uint8Array[]): boolean {
     const list = new Uint8ArrayList(...pieces)
-    maybeCollectBuffers(list.byteLength, this.#priority)
+    maybeRunBufferGc(list.byteLength, this.#priority)
     try {
       return this.#stream.send(list)
     } catch (thrown) {
@@ -88,6 +88,6 @@ export class Libp2pTransport implements FrameTransport {
 }
 
 /** The size of a stream's read buffer: the largest flow-control window, plus room for one more frame. */
-const windowBytesMax = connectionLimits.windowBytesMax + 64 * 1024
+const windowBytesMax = yamuxLimits.windowBytesMax + 64 * 1024
 
 const closeTimeoutMs = 2_000

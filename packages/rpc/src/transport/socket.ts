@@ -1,6 +1,6 @@
 import type { Socket } from 'node:net'
-import { handOverBuffer } from '../frame/free-buffers.js'
-import { maybeCollectBuffers } from './buffer-garbage.js'
+import { offerBufferOwnership } from '../frame/free-buffers.js'
+import { maybeRunBufferGc } from './buffer-garbage.js'
 import type { FrameTransport, TransportEvents } from './frame-transport.js'
 
 /** Uses a connected TCP or unix socket as a transport. */
@@ -23,8 +23,8 @@ export class SocketTransport implements FrameTransport {
     this.#socket.on('end', () => this.#end())
     this.#socket.on('close', () => this.#end())
     this.#socket.on('data', (chunk: Uint8Array) => {
-      maybeCollectBuffers(chunk.byteLength)
-      handOverBuffer(chunk)
+      maybeRunBufferGc(chunk.byteLength)
+      offerBufferOwnership(chunk)
       this.#events?.data(chunk)
     })
     if (this.#socket.destroyed) queueMicrotask(() => this.#end())
@@ -35,7 +35,7 @@ export class SocketTransport implements FrameTransport {
     if (pieces.length > 1) this.#socket.cork()
     let room = true
     for (const piece of pieces) {
-      maybeCollectBuffers(piece.byteLength)
+      maybeRunBufferGc(piece.byteLength)
       room = this.#socket.write(piece)
     }
     // `cork` and `uncork` combine all pieces into one system call.

@@ -2,7 +2,7 @@ import { Duplex } from 'node:stream'
 import type { CallErrorCode } from '@instar/core'
 
 /** The kinds of frame in a tunnel. A frame's `id` identifies the tunnelled connection. */
-export const tunnelFrame = {
+export const tunnelFrameKind = {
   /** Requests a new connection. The payload is the connection's label. */
   open: 1,
   accept: 2,
@@ -22,24 +22,24 @@ export const tunnelFrame = {
   outcome: 8
 } as const
 
-/** One of {@link tunnelFrame}. */
-export type TunnelFrame = (typeof tunnelFrame)[keyof typeof tunnelFrame]
+/** One of {@link tunnelFrameKind}. */
+export type TunnelFrameKind = (typeof tunnelFrameKind)[keyof typeof tunnelFrameKind]
 
 /** The outcome of a call: `ok` or an error code. It counts towards the caller's error rate. */
 export type CallOutcome = 'ok' | CallErrorCode
 
 /** The tunnel's operations that one {@link TunnelSocket} uses. */
-export interface SocketLink {
-  send(kind: TunnelFrame, payload?: Uint8Array): void
+export interface TunnelSocketLink {
+  send(kind: TunnelFrameKind, payload?: Uint8Array): void
   /** Whether the tunnel accepts more data now. If not, the tunnel calls this socket's `flush` once it does. */
-  hasRoom(): boolean
-  forget(): void
+  canSend(): boolean
+  unregister(): void
 }
 
 /** The flow-control window of one connection: the most bytes that can be in flight or unread at the receiver. */
 const windowBytes = 256 * 1024
 /** The largest payload of a frame. */
-export const partBytesMax = 64 * 1024
+export const tunnelPayloadBytesMax = 64 * 1024
 /** Each frame costs this much flow-control credit on top of its payload, so that tiny frames cannot fill the receiver's memory. */
 const frameCostBytes = 256
 
@@ -51,20 +51,20 @@ export class TunnelSocket extends Duplex {
   bytesWritten = 0
   /** Whether the other end has closed the connection without a clean end. The received bytes and the event `end` still follow. */
   isReset = false
-  /** Receives what the other end passes to {@link report}. */
+  /** Receives what the other end passes to {@link reportOutcome}. */
   onOutcome: ((outcome: CallOutcome, method: string) => void) | undefined
-  readonly #link: SocketLink
+  readonly #link: TunnelSocketLink
   #credit = windowBytes
   /** The flow-control credit for received bytes that this end has not yet returned to the sender. */
-  #owed = 0
+  #unreturnedCredit = 0
   #unsent: { bytes: Buffer; readonly done: (error?: Error) => void } | undefined
   readonly #outcomes: string[] = []
-  #hasEnd = false
-  #isGone = false
+  #hasReceivedEnd = false
+  #isClosed = false
   #timeoutMs = 0
   #activeAtMs = performance.now()
 
-  constructor(link: SocketLink) {
+  constructor(link: TunnelSocketLink) {
     super({ allowHalfOpen: true })
     this.#link = link
     // Ignore the event `error`, because users of the socket detect a failure through the event `close`.
@@ -72,7 +72,7 @@ export class TunnelSocket extends Duplex {
   }
 
   /** Reports the outcome of a call to the caller's peer. The report is sent together with the next data. */
-  report(outcome: CallOutcome, method: string): void {
+  reportOutcome(outcome: CallOutcome, method: string): void {
     this.#outcomes.push(`${outcome} ${method.slice(0, 200)}`)
   }
 
@@ -95,23 +95,23 @@ export class TunnelSocket extends Duplex {
   }
 
   /** Handles a received frame of this connection. Returns false if the frame breaks the protocol. */
-  receive(kind: TunnelFrame, payload: Uint8Array): boolean {
-    if (kind === tunnelFrame.data) return this.#takeData(payload)
-    if (kind === tunnelFrame.credit) {
+  receive(kind: TunnelFrameKind, payload: Uint8Array): boolean {
+    if (kind === tunnelFrameKind.data) return this.#receiveData(payload)
+    if (kind === tunnelFrameKind.credit) {
       if (payload.byteLength !== 4) return false
       this.#credit += Buffer.from(payload).readUInt32BE()
       this.flush()
       return this.#credit <= windowBytes
     }
-    if (kind !== tunnelFrame.end && kind !== tunnelFrame.close) return false
-    if (!this.#hasEnd) {
-      this.isReset = kind === tunnelFrame.close
+    if (kind !== tunnelFrameKind.end && kind !== tunnelFrameKind.close) return false
+    if (!this.#hasReceivedEnd) {
+      this.isReset = kind === tunnelFrameKind.close
       this.push(null)
     }
-    this.#hasEnd = true
-    if (kind === tunnelFrame.end) return true
+    this.#hasReceivedEnd = true
+    if (kind === tunnelFrameKind.end) return true
     // As with TCP, the received bytes can still be read, and a write fails.
-    this.#isGone = true
+    this.#isClosed = true
     if (this.readableEnded) this.destroy()
     else this.once('end', () => this.destroy())
     this.flush()
@@ -122,17 +122,17 @@ export class TunnelSocket extends Duplex {
   flush(): void {
     const unsent = this.#unsent
     if (unsent === undefined) return
-    while (unsent.bytes.byteLength > 0 && !this.#isGone) {
-      if (this.#credit <= 0 || !this.#link.hasRoom()) return
-      const part = unsent.bytes.subarray(0, partBytesMax)
-      unsent.bytes = unsent.bytes.subarray(partBytesMax)
+    while (unsent.bytes.byteLength > 0 && !this.#isClosed) {
+      if (this.#credit <= 0 || !this.#link.canSend()) return
+      const part = unsent.bytes.subarray(0, tunnelPayloadBytesMax)
+      unsent.bytes = unsent.bytes.subarray(tunnelPayloadBytesMax)
       this.#credit -= part.byteLength + frameCostBytes
       this.bytesWritten += part.byteLength
       this.#activeAtMs = performance.now()
-      this.#link.send(tunnelFrame.data, part)
+      this.#link.send(tunnelFrameKind.data, part)
     }
     this.#unsent = undefined
-    unsent.done(this.#isGone ? new Error('the other end has closed the connection') : undefined)
+    unsent.done(this.#isClosed ? new Error('the other end has closed the connection') : undefined)
   }
 
   /** Sends pending call outcomes and checks the idle timeout. Call it every few seconds. */
@@ -144,11 +144,11 @@ export class TunnelSocket extends Duplex {
   }
 
   override _read(): void {
-    if (this.#owed < windowBytes / 4 || this.#isGone) return
+    if (this.#unreturnedCredit < windowBytes / 4 || this.#isClosed) return
     const payload = Buffer.allocUnsafe(4)
-    payload.writeUInt32BE(this.#owed)
-    this.#owed = 0
-    this.#link.send(tunnelFrame.credit, payload)
+    payload.writeUInt32BE(this.#unreturnedCredit)
+    this.#unreturnedCredit = 0
+    this.#link.send(tunnelFrameKind.credit, payload)
   }
 
   override _writev(chunks: Array<{ chunk: Buffer }>, done: (error?: Error) => void): void {
@@ -159,22 +159,22 @@ export class TunnelSocket extends Duplex {
   }
 
   override _final(done: () => void): void {
-    if (!this.#isGone) this.#link.send(tunnelFrame.end)
+    if (!this.#isClosed) this.#link.send(tunnelFrameKind.end)
     done()
   }
 
   override _destroy(error: Error | null, done: (error: Error | null) => void): void {
     this.#sendOutcomes()
-    if (!this.#isGone) this.#link.send(tunnelFrame.close)
-    this.#isGone = true
-    this.#link.forget()
+    if (!this.#isClosed) this.#link.send(tunnelFrameKind.close)
+    this.#isClosed = true
+    this.#link.unregister()
     this.flush()
     done(error)
   }
 
-  #takeData(payload: Uint8Array): boolean {
-    if (this.#hasEnd || this.#owed >= windowBytes || payload.byteLength === 0) return false
-    this.#owed += payload.byteLength + frameCostBytes
+  #receiveData(payload: Uint8Array): boolean {
+    if (this.#hasReceivedEnd || this.#unreturnedCredit >= windowBytes || payload.byteLength === 0) return false
+    this.#unreturnedCredit += payload.byteLength + frameCostBytes
     this.bytesRead += payload.byteLength
     this.#activeAtMs = performance.now()
     // Copy the payload, because a view would keep the whole received packet in memory.
@@ -185,6 +185,6 @@ export class TunnelSocket extends Duplex {
   #sendOutcomes(): void {
     if (this.#outcomes.length === 0) return
     for (const each of this.#outcomes.splice(0))
-      if (!this.#isGone) this.#link.send(tunnelFrame.outcome, Buffer.from(each))
+      if (!this.#isClosed) this.#link.send(tunnelFrameKind.outcome, Buffer.from(each))
   }
 }

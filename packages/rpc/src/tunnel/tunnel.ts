@@ -6,14 +6,14 @@
 // connection. So a caller whose connection is refused knows that its request has not run.
 
 import { CallError, isCallErrorCode, messageOf } from '@instar/core'
-import { decodeFailure, encodeFailure } from '../call/failure.js'
+import { decodeCallError, encodeCallError } from '../call/failure.js'
 import { SendQueue } from '../channel/send-queue.js'
-import { FrameDecoder, type Frame } from '../frame/frame.js'
+import { FrameDecoder, type RpcFrame } from '../frame/frame.js'
 import type { FrameTransport } from '../transport/frame-transport.js'
-import { partBytesMax, tunnelFrame, TunnelSocket } from './tunnel-socket.js'
+import { tunnelFrameKind, tunnelPayloadBytesMax, TunnelSocket } from './tunnel-socket.js'
 
 /** A function that receives the socket of an accepted tunnel connection. */
-export type Acceptor = (socket: TunnelSocket) => void
+export type TunnelSocketHandler = (socket: TunnelSocket) => void
 
 export interface TunnelInit {
   readonly transport: FrameTransport
@@ -21,13 +21,13 @@ export interface TunnelInit {
    * Decides whether to accept a connection with this label. It rejects with a CallError to refuse the connection. Absent at the end that
    * opens connections.
    */
-  readonly onOpen?: (label: Uint8Array) => Promise<Acceptor>
+  readonly onOpen?: (label: Uint8Array) => Promise<TunnelSocketHandler>
 }
 
 /** The maximum number of connections in one tunnel. */
 const connectionsMax = 1024
 /** Backpressure: connections stop writing while the tunnel has this many unsent bytes. */
-const fullBytes = 256 * 1024
+const highWaterMarkBytes = 256 * 1024
 /** The tunnel is aborted above this many unsent bytes. That happens only if the other end keeps sending requests without reading the responses. */
 const unsentBytesMax = 8 * 1024 * 1024
 const tickMs = 5000
@@ -45,10 +45,10 @@ export class Tunnel {
   readonly #queue: SendQueue
   readonly #sockets = new Map<number, TunnelSocket>()
   /** The connections that this end has requested, and that the other end has not yet accepted or refused. */
-  readonly #asked = new Map<number, (answer: TunnelSocket | CallError) => void>()
+  readonly #pendingOutbound = new Map<number, (response: TunnelSocket | CallError) => void>()
   /** The connections that the other end has requested, and that this end has not yet accepted or refused. */
-  readonly #deciding = new Set<number>()
-  readonly #waiting = new Set<TunnelSocket>()
+  readonly #pendingInbound = new Set<number>()
+  readonly #blockedSockets = new Set<TunnelSocket>()
   readonly #timer: NodeJS.Timeout
   #lastId = 0
   #sentAtMs = performance.now()
@@ -60,13 +60,14 @@ export class Tunnel {
     this.#init = init
     this.#queue = new SendQueue({
       transport,
-      sendBytes: 2 * partBytesMax,
+      sendBytes: 2 * tunnelPayloadBytesMax,
       now: () => performance.now(),
       isBusy: () => true,
-      onFlushed: () => this.#wake()
+      onFlushed: () => this.#flushBlockedSockets()
     })
-    const decoder = new FrameDecoder(partBytesMax, frame => {
-      if (this.#isOpen && !this.#take(frame)) this.abort(`the other end sent a wrong frame of kind ${frame.kind}`)
+    const decoder = new FrameDecoder(tunnelPayloadBytesMax, frame => {
+      if (this.#isOpen && !this.#handleFrame(frame))
+        this.abort(`the other end sent a wrong frame of kind ${frame.kind}`)
     })
     this.#timer = setInterval(() => this.#tick(), tickMs).unref()
     transport.listen({
@@ -90,16 +91,16 @@ export class Tunnel {
    * arrives.
    * @returns a function that cancels the request, after which the callback does not run
    */
-  open(label: Uint8Array, onAnswer: (answer: TunnelSocket | CallError) => void): () => void {
+  open(label: Uint8Array, onResponse: (response: TunnelSocket | CallError) => void): () => void {
     // An id has 32 bits. A tunnel that has used them all ends, and the next connection opens a new one.
     if (this.#lastId === 2 ** 32 - 1) this.abort('it has used all numbers')
     const id = ++this.#lastId
     if (this.#isOpen) {
-      this.#asked.set(id, onAnswer)
-      this.#queue.pushFrame(tunnelFrame.open, id, label)
-    } else onAnswer(new CallError('Unreachable', { message: 'the connection has just ended' }))
+      this.#pendingOutbound.set(id, onResponse)
+      this.#queue.pushFrame(tunnelFrameKind.open, id, label)
+    } else onResponse(new CallError('Unreachable', { message: 'the connection has just ended' }))
     return () => {
-      if (this.#asked.delete(id)) this.#queue.pushFrame(tunnelFrame.close, id)
+      if (this.#pendingOutbound.delete(id)) this.#queue.pushFrame(tunnelFrameKind.close, id)
     }
   }
 
@@ -120,45 +121,45 @@ export class Tunnel {
     clearInterval(this.#timer)
     const error = new CallError('Unreachable', { message: reason })
     for (const socket of this.#sockets.values()) socket.destroy(error)
-    for (const onAnswer of this.#asked.values()) onAnswer(error)
-    this.#asked.clear()
-    this.#deciding.clear()
+    for (const onResponse of this.#pendingOutbound.values()) onResponse(error)
+    this.#pendingOutbound.clear()
+    this.#pendingInbound.clear()
     this.#queue.clear()
     this.#init.transport.abort(error)
     this.#ended.resolve(undefined)
   }
 
   /** Handles a received frame. Returns false if the frame violates the protocol. */
-  #take({ kind, id, payload }: Frame): boolean {
-    if (kind === tunnelFrame.open) return this.#decide(id, payload)
+  #handleFrame({ kind, id, payload }: RpcFrame): boolean {
+    if (kind === tunnelFrameKind.open) return this.#handleOpen(id, payload)
     const socket = this.#sockets.get(id)
     if (socket !== undefined)
-      return kind === tunnelFrame.outcome ? takeOutcome(socket, payload) : socket.receive(kind, payload)
-    const onAnswer = this.#asked.get(id)
-    if (kind === tunnelFrame.close) this.#deciding.delete(id)
+      return kind === tunnelFrameKind.outcome ? handleOutcome(socket, payload) : socket.receive(kind, payload)
+    const onResponse = this.#pendingOutbound.get(id)
+    if (kind === tunnelFrameKind.close) this.#pendingInbound.delete(id)
     // This end has closed the connection, and the other end has not noticed yet.
-    if (onAnswer === undefined) return true
-    if (kind !== tunnelFrame.accept && kind !== tunnelFrame.close) return false
-    this.#asked.delete(id)
-    onAnswer(kind === tunnelFrame.accept ? this.#addSocket(id) : decodeFailure(payload))
+    if (onResponse === undefined) return true
+    if (kind !== tunnelFrameKind.accept && kind !== tunnelFrameKind.close) return false
+    this.#pendingOutbound.delete(id)
+    onResponse(kind === tunnelFrameKind.accept ? this.#addSocket(id) : decodeCallError(payload))
     return true
   }
 
-  #decide(id: number, label: Uint8Array): boolean {
+  #handleOpen(id: number, label: Uint8Array): boolean {
     const { onOpen } = this.#init
     if (onOpen === undefined || id <= this.#lastId) return false
     this.#lastId = id
     const refuse = (thrown: unknown): void => {
       const error = thrown instanceof CallError ? thrown : new CallError('Unreachable', { message: messageOf(thrown) })
-      if (this.#deciding.delete(id)) this.#queue.pushFrame(tunnelFrame.close, id, encodeFailure(error))
+      if (this.#pendingInbound.delete(id)) this.#queue.pushFrame(tunnelFrameKind.close, id, encodeCallError(error))
     }
-    const accept = (acceptor: Acceptor): void => {
-      if (!this.#deciding.delete(id)) return
-      this.#queue.pushFrame(tunnelFrame.accept, id)
+    const accept = (acceptor: TunnelSocketHandler): void => {
+      if (!this.#pendingInbound.delete(id)) return
+      this.#queue.pushFrame(tunnelFrameKind.accept, id)
       acceptor(this.#addSocket(id))
     }
-    this.#deciding.add(id)
-    if (this.#sockets.size + this.#deciding.size <= connectionsMax) onOpen(label).then(accept, refuse)
+    this.#pendingInbound.add(id)
+    if (this.#sockets.size + this.#pendingInbound.size <= connectionsMax) onOpen(label).then(accept, refuse)
     else refuse(new CallError('Busy', { message: `the caller has ${connectionsMax} open connections to it` }))
     return true
   }
@@ -168,13 +169,13 @@ export class Tunnel {
       send: (kind, payload) => {
         if (this.#isOpen) this.#queue.pushFrame(kind, id, payload)
       },
-      hasRoom: () => {
-        if (this.#queue.bytes >= fullBytes) this.#waiting.add(socket)
-        return this.#queue.bytes < fullBytes
+      canSend: () => {
+        if (this.#queue.bytes >= highWaterMarkBytes) this.#blockedSockets.add(socket)
+        return this.#queue.bytes < highWaterMarkBytes
       },
-      forget: () => {
+      unregister: () => {
         this.#sockets.delete(id)
-        this.#waiting.delete(socket)
+        this.#blockedSockets.delete(socket)
       }
     })
     this.#sockets.set(id, socket)
@@ -182,10 +183,10 @@ export class Tunnel {
   }
 
   /** Lets the waiting connections write, in the order in which they began to wait. */
-  #wake(): void {
-    for (const socket of this.#waiting) {
-      if (this.#queue.bytes >= fullBytes) return
-      this.#waiting.delete(socket)
+  #flushBlockedSockets(): void {
+    for (const socket of this.#blockedSockets) {
+      if (this.#queue.bytes >= highWaterMarkBytes) return
+      this.#blockedSockets.delete(socket)
       socket.flush()
     }
   }
@@ -195,12 +196,12 @@ export class Tunnel {
     for (const socket of this.#sockets.values()) socket.tick(nowMs)
     if (this.#queue.frames !== this.#sentFrames) [this.#sentFrames, this.#sentAtMs] = [this.#queue.frames, nowMs]
     if (this.#init.onOpen !== undefined || nowMs - this.#sentAtMs < idleMs) return
-    if (this.#sockets.size + this.#asked.size === 0) this.abort('it is not needed')
-    else this.#queue.pushFrame(tunnelFrame.ping, 0)
+    if (this.#sockets.size + this.#pendingOutbound.size === 0) this.abort('it is not needed')
+    else this.#queue.pushFrame(tunnelFrameKind.ping, 0)
   }
 }
 
-function takeOutcome(socket: TunnelSocket, payload: Uint8Array): boolean {
+function handleOutcome(socket: TunnelSocket, payload: Uint8Array): boolean {
   const [, code = '', method = ''] = /^(\w+) ([\w./-]{0,200})/.exec(Buffer.from(payload).toString('latin1')) ?? []
   // A later release may send codes that this one does not know.
   if (code === 'ok' || isCallErrorCode(code)) socket.onOutcome?.(code, method)

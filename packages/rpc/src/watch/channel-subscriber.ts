@@ -4,32 +4,32 @@ import pLimit from 'p-limit'
 import type { CallHeader } from '../call/call-header.js'
 import type { Channel, RequestOptions } from '../channel/channel.js'
 import {
-  decodeUpdates,
-  encodeNumbers,
-  encodeOpening,
+  decodeSubscriptionUpdates,
+  encodeSubscribeBody,
+  encodeSubscriptionNumbers,
   pullMethod,
   subscriptionsPerMessageMax,
   unwatchMethod,
   watchMethod,
-  type EncodedEvent,
-  type Opening,
-  type Update
+  type EncodedWatchEvent,
+  type SubscribeBody,
+  type SubscriptionUpdate
 } from './messages.js'
 
 /** A query to watch over one channel. */
-interface Query extends Omit<Opening, 'number'> {
+interface ChannelSubscription extends Omit<SubscribeBody, 'number'> {
   readonly header: Pick<CallHeader, 'className' | 'version' | 'chainId' | 'remainingMs'>
   /** Ends the subscription. */
   readonly signal: AbortSignal
-  readonly onEvent: (event: EncodedEvent) => void
+  readonly onEvent: (event: EncodedWatchEvent) => void
 }
 
 /**
  * The maximum number of `$watch` calls in flight. Each counts as a running call until its first result, so this limit leaves most of the
  * caller's quota for commands.
  */
-const openingMax = 64
-const busyPauseMs = 50
+const pendingWatchesMax = 64
+const busyRetryDelayMs = 50
 /**
  * The call header of `$pull` and `$unwatch`. It names no class, because the peer does not route these calls. It has the longest deadline,
  * because the channel's pings detect a dead peer.
@@ -39,10 +39,10 @@ const unroutedHeader = { className: '', version: 1, seq: 0, doneBelow: 0, remain
 /** The caller's end of all subscriptions of one channel. One outstanding `$pull` fetches the updates of all of them. */
 export class ChannelSubscriber {
   readonly #channel: Pick<Channel, 'request'>
-  readonly #receivers = new Map<number, (outcome: Update['outcome']) => void>()
-  readonly #limit = pLimit(openingMax)
+  readonly #receivers = new Map<number, (outcome: SubscriptionUpdate['outcome']) => void>()
+  readonly #limit = pLimit(pendingWatchesMax)
   /** The ended subscriptions that the next `$unwatch` reports. */
-  readonly #ended: number[] = []
+  readonly #closedSubscriptions: number[] = []
   #pulling: AbortController | undefined
   #lastNumber = 0
 
@@ -51,20 +51,20 @@ export class ChannelSubscriber {
   }
 
   /** Opens a subscription, and resolves after its first event. `ended` resolves with the error that later ends the subscription. @throws CallError */
-  subscribe(query: Query): Promise<{ readonly ended: Promise<CallError> }> {
+  subscribe(query: ChannelSubscription): Promise<{ readonly ended: Promise<CallError> }> {
     const deadlineMs = performance.now() + query.header.remainingMs
     return this.#limit(() => this.#open(query, Math.ceil(deadlineMs - performance.now())))
   }
 
   async #open(
-    { header, signal, onEvent, ...opening }: Query,
+    { header, signal, onEvent, ...opening }: ChannelSubscription,
     remainingMs: number
   ): Promise<{ ended: Promise<CallError> }> {
     const number = (this.#lastNumber = (this.#lastNumber + 1) % 2 ** 32)
-    const body = encodeOpening({ ...opening, number })
+    const body = encodeSubscribeBody({ ...opening, number })
     const ended = Promise.withResolvers<CallError>()
     const onAbort = (): void => receive(new CallError('Unreachable', { message: 'the subscription was closed here' }))
-    const receive = (outcome: Update['outcome']): void => {
+    const receive = (outcome: SubscriptionUpdate['outcome']): void => {
       if (!this.#receivers.has(number)) return
       if (!(outcome instanceof CallError)) return onEvent(outcome)
       signal.removeEventListener('abort', onAbort)
@@ -72,8 +72,8 @@ export class ChannelSubscriber {
       ended.resolve(outcome)
     }
     // An update from a pending `$pull` can arrive before the reply to `$watch`. Buffer it until that first result is delivered.
-    let early: Update['outcome'] | undefined
-    this.#receivers.set(number, outcome => (early = supersede(early, outcome)))
+    let early: SubscriptionUpdate['outcome'] | undefined
+    this.#receivers.set(number, outcome => (early = coalesceUpdates(early, outcome)))
     signal.addEventListener('abort', onAbort)
     try {
       const call = { ...header, method: watchMethod, seq: 0, doneBelow: 0, remainingMs }
@@ -106,18 +106,19 @@ export class ChannelSubscriber {
 
   #close(number: number): void {
     this.#receivers.delete(number)
-    if (this.#ended.push(number) === 1) setImmediate(() => this.#reportEnded())
+    if (this.#closedSubscriptions.push(number) === 1) setImmediate(() => this.#sendUnwatch())
     if (this.#receivers.size > 0) return
     this.#pulling?.abort()
     this.#pulling = undefined
   }
 
-  #reportEnded(): void {
+  #sendUnwatch(): void {
     // The request fails only if the channel has ended or the caller is not admitted. The peer then ends the subscriptions itself.
-    while (this.#ended.length > 0)
-      this.#request(unwatchMethod, encodeNumbers(this.#ended.splice(0, subscriptionsPerMessageMax))).catch(
-        () => undefined
-      )
+    while (this.#closedSubscriptions.length > 0)
+      this.#request(
+        unwatchMethod,
+        encodeSubscriptionNumbers(this.#closedSubscriptions.splice(0, subscriptionsPerMessageMax))
+      ).catch(() => undefined)
   }
 
   /** Sends a request, and retries it while the peer responds `Busy` because other calls use up the caller's quota. */
@@ -127,24 +128,24 @@ export class ChannelSubscriber {
         return await this.#channel.request({ ...unroutedHeader, method }, body, options)
       } catch (thrown) {
         if (toCallError(thrown).code !== 'Busy') throw thrown
-        await delay(busyPauseMs)
+        await delay(busyRetryDelayMs)
       }
   }
 }
 
 /** Merges an unread update with the next one. The newer update wins, except that an unread error stays and an unread reset flag carries over. */
-export function supersede<Outcome extends Update['outcome']>(
+export function coalesceUpdates<Outcome extends SubscriptionUpdate['outcome']>(
   unread: Outcome | undefined,
   next: Outcome
-): Outcome | EncodedEvent {
+): Outcome | EncodedWatchEvent {
   if (unread instanceof CallError) return unread
   return unread?.isReset === true && !(next instanceof CallError)
     ? { id: next.id, bytes: next.bytes, isReset: true }
     : next
 }
 
-function toUpdates(reply: Uint8Array): readonly Update[] {
-  const updates = decodeUpdates(reply)
+function toUpdates(reply: Uint8Array): readonly SubscriptionUpdate[] {
+  const updates = decodeSubscriptionUpdates(reply)
   if (updates.verdict === 'accept') return updates.value
   throw new CallError('OutOfContract', { message: `the reply of the peer cannot be read: ${updates.detail}` })
 }

@@ -2,9 +2,9 @@
 
 import { isUtf8 } from 'node:buffer'
 import { accept, CallError, reject, type Verdict } from '@instar/core'
-import { decodeFailure, encodeFailure } from '../call/failure.js'
+import { decodeCallError, encodeCallError } from '../call/failure.js'
 
-/** Opens a subscription. The body is an {@link Opening}, and the reply has the first update. */
+/** Opens a subscription. The body is an {@link SubscribeBody}, and the reply has the first update. */
 export const watchMethod = '$watch'
 /** Waits for updates of any subscriptions of the channel. The body is empty. */
 export const pullMethod = '$pull'
@@ -12,7 +12,7 @@ export const pullMethod = '$pull'
 export const unwatchMethod = '$unwatch'
 
 /** The body of a `$watch` call, which opens a subscription. The layout is `u32 number | u8 n, method | u8 n, last event id | arguments`. */
-export interface Opening {
+export interface SubscribeBody {
   readonly number: number
   readonly method: string
   readonly lastEventId: string | undefined
@@ -20,16 +20,16 @@ export interface Opening {
 }
 
 /** One result of a watched query, with its value still encoded. */
-export interface EncodedEvent {
+export interface EncodedWatchEvent {
   readonly id: string
   readonly bytes: Uint8Array
   readonly isReset: boolean
 }
 
 /** A result of a subscription, or the error that ends it. The layout is `u32 number | u8 kind | u8 n | u32 length | id | bytes`. */
-export interface Update {
+export interface SubscriptionUpdate {
   readonly number: number
-  readonly outcome: EncodedEvent | CallError
+  readonly outcome: EncodedWatchEvent | CallError
 }
 
 /** The maximum number of updates in one reply, and of subscription numbers in one `$unwatch`. */
@@ -40,7 +40,7 @@ const updateHeadBytes = 10
 const idPattern = /^[\w.~-]{0,64}$/
 
 /** Encodes the body of `$watch`. @throws CallError InvalidInput */
-export function encodeOpening({ number, method, lastEventId = '', args }: Opening): Uint8Array {
+export function encodeSubscribeBody({ number, method, lastEventId = '', args }: SubscribeBody): Uint8Array {
   const name = Buffer.from(method)
   if (name.length > 255)
     throw new CallError('InvalidInput', { message: 'the name of a query can have at most 255 bytes' })
@@ -49,11 +49,11 @@ export function encodeOpening({ number, method, lastEventId = '', args }: Openin
       message: `the lastEventId of ${method} is not valid: pass the id of an earlier event`
     })
   const texts = [name, Buffer.from(lastEventId)].flatMap(text => [Uint8Array.of(text.length), text])
-  return Buffer.concat([encodeNumbers([number]), ...texts, args])
+  return Buffer.concat([encodeSubscriptionNumbers([number]), ...texts, args])
 }
 
 /** Decodes the body of `$watch`. Never throws. */
-export function decodeOpening(body: Uint8Array): Verdict<Opening> {
+export function decodeSubscribeBody(body: Uint8Array): Verdict<SubscribeBody> {
   const source = toBuffer(body)
   const methodEnd = 5 + (source[4] ?? 0)
   const idEnd = methodEnd + 1 + (source[methodEnd] ?? 0)
@@ -70,10 +70,10 @@ export function decodeOpening(body: Uint8Array): Verdict<Opening> {
 }
 
 /** Encodes one update. A reply is a sequence of them. */
-export function encodeUpdate({ number, outcome }: Update): Uint8Array {
+export function encodeSubscriptionUpdate({ number, outcome }: SubscriptionUpdate): Uint8Array {
   const [kind, id, bytes] =
     outcome instanceof CallError
-      ? [kinds.failure, '', encodeFailure(outcome)]
+      ? [kinds.failure, '', encodeCallError(outcome)]
       : [outcome.isReset ? kinds.reset : kinds.result, outcome.id, outcome.bytes]
   const target = Buffer.allocUnsafe(updateHeadBytes + id.length + bytes.length)
   target.writeUInt32BE(number, 0)
@@ -86,9 +86,9 @@ export function encodeUpdate({ number, outcome }: Update): Uint8Array {
 }
 
 /** Decodes a reply with at least one update. It copies each value, so that no value keeps the whole reply in memory. Never throws. */
-export function decodeUpdates(reply: Uint8Array): Verdict<readonly Update[]> {
+export function decodeSubscriptionUpdates(reply: Uint8Array): Verdict<readonly SubscriptionUpdate[]> {
   const source = toBuffer(reply)
-  const updates: Update[] = []
+  const updates: SubscriptionUpdate[] = []
   let at = 0
   do {
     if (updates.length === subscriptionsPerMessageMax) return malformed('has too many updates')
@@ -100,7 +100,7 @@ export function decodeUpdates(reply: Uint8Array): Verdict<readonly Update[]> {
     const id = source.toString('latin1', at + updateHeadBytes, idEnd)
     if (kind > kinds.failure || !idPattern.test(id)) return malformed('has an invalid kind or id')
     const bytes = Buffer.from(source.subarray(idEnd, end))
-    const outcome = kind === kinds.failure ? decodeFailure(bytes) : { id, bytes, isReset: kind === kinds.reset }
+    const outcome = kind === kinds.failure ? decodeCallError(bytes) : { id, bytes, isReset: kind === kinds.reset }
     updates.push({ number: source.readUInt32BE(at), outcome })
     at = end
   } while (at < source.length)
@@ -108,14 +108,14 @@ export function decodeUpdates(reply: Uint8Array): Verdict<readonly Update[]> {
 }
 
 /** Encodes the body of `$unwatch`, with a `u32` for each subscription. */
-export function encodeNumbers(numbers: readonly number[]): Uint8Array {
+export function encodeSubscriptionNumbers(numbers: readonly number[]): Uint8Array {
   const target = Buffer.alloc(4 * numbers.length)
   numbers.forEach((number, index) => target.writeUInt32BE(number, 4 * index))
   return target
 }
 
 /** Decodes the body of `$unwatch`. Never throws. */
-export function decodeNumbers(body: Uint8Array): Verdict<readonly number[]> {
+export function decodeSubscriptionNumbers(body: Uint8Array): Verdict<readonly number[]> {
   if (body.length % 4 !== 0 || body.length > 4 * subscriptionsPerMessageMax) return malformed('has an invalid length')
   const source = toBuffer(body)
   return accept(Array.from({ length: body.length / 4 }, (_, index) => source.readUInt32BE(4 * index)))
@@ -125,6 +125,6 @@ function toBuffer({ buffer, byteOffset, byteLength }: Uint8Array): Buffer {
   return Buffer.from(buffer, byteOffset, byteLength)
 }
 
-function malformed(flaw: string): Verdict<never> {
-  return reject('BadWatchMessage', `a message about subscriptions ${flaw}`)
+function malformed(problem: string): Verdict<never> {
+  return reject('BadWatchMessage', `a message about subscriptions ${problem}`)
 }

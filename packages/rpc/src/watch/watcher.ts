@@ -1,9 +1,16 @@
-import { backoffMs, CallError, dependsOnCode, isLaterRelease, shortPeer, toCallError } from '@instar/core'
+import {
+  CallError,
+  computeBackoffMs,
+  isImplementationError,
+  isLaterRelease,
+  shortenPeerId,
+  toCallError
+} from '@instar/core'
 import type { CallHeader } from '../call/call-header.js'
-import { callWithRetry, errorsOfOnePeer, sleep, type CallerInit } from '../caller/caller.js'
-import type { Hello } from '../hello/hello.js'
-import type { EncodedEvent } from './messages.js'
-import { ChannelSubscriber, supersede } from './channel-subscriber.js'
+import { callWithRetry, failoverErrorCodes, sleep, type RpcCallerInit } from '../caller/caller.js'
+import type { RpcHello } from '../hello/hello.js'
+import type { EncodedWatchEvent } from './messages.js'
+import { ChannelSubscriber, coalesceUpdates } from './channel-subscriber.js'
 
 /** A query to watch, and the peers that may serve it. */
 export interface WatchedCall {
@@ -21,20 +28,20 @@ export interface WatchedCall {
 }
 
 /** The backoff before subscribing again after a subscription has ended. The delay grows as long as subscriptions end within `retryMaxMs`. */
-const pauses = { retryMinMs: 50, retryMaxMs: 2_000 }
+const resubscribeBackoff = { retryMinMs: 50, retryMaxMs: 2_000 }
 
 /** Whether a peer's release of Instar supports subscriptions. An unknown release counts as new enough. */
-export function offersSubscriptions(hello: Pick<Hello, 'instar'> | undefined): boolean {
+export function supportsSubscriptions(hello: Pick<RpcHello, 'instar'> | undefined): boolean {
   return hello === undefined || !isLaterRelease('0.5.0', hello.instar)
 }
 
 /** Watches queries at peers, and subscribes again after temporary errors. Both peers and clients use it. */
-export class Watcher {
-  readonly #init: Pick<CallerInit, 'reach' | 'chainIdAt'>
+export class QueryWatcher {
+  readonly #init: Pick<RpcCallerInit, 'reach' | 'chainIdAt'>
   readonly #subscribers = new WeakMap<object, ChannelSubscriber>()
   readonly #closing = new AbortController()
 
-  constructor(init: Pick<CallerInit, 'reach' | 'chainIdAt'>) {
+  constructor(init: Pick<RpcCallerInit, 'reach' | 'chainIdAt'>) {
     this.#init = init
   }
 
@@ -42,13 +49,13 @@ export class Watcher {
    * Yields the query's first result, and then each reset and each changed result. A slow consumer gets only the newest result.
    * @throws CallError. After the first result, it throws only errors that a retry cannot fix
    */
-  async *watch(query: WatchedCall): AsyncGenerator<EncodedEvent, undefined> {
+  async *watch(query: WatchedCall): AsyncGenerator<EncodedWatchEvent, undefined> {
     const left = new AbortController()
     const signal = AbortSignal.any([query.signal, left.signal, this.#closing.signal])
-    const unread: { event?: EncodedEvent | undefined; error?: CallError } = {}
+    const unread: { event?: EncodedWatchEvent | undefined; error?: CallError } = {}
     let wake: (() => void) | undefined
     void this.#staySubscribed({ ...query, signal }, event => {
-      unread.event = supersede(unread.event, event)
+      unread.event = coalesceUpdates(unread.event, event)
       wake?.()
     }).catch((thrown: unknown) => {
       unread.error = toCallError(thrown)
@@ -77,7 +84,7 @@ export class Watcher {
     this.#closing.abort()
   }
 
-  async #staySubscribed(query: WatchedCall, onEvent: (event: EncodedEvent) => void): Promise<void> {
+  async #staySubscribed(query: WatchedCall, onEvent: (event: EncodedWatchEvent) => void): Promise<void> {
     const { signal } = query
     let { lastEventId } = query
     let lastPeer: string | undefined
@@ -101,20 +108,20 @@ export class Watcher {
       const openedMs = performance.now()
       const error = toRetryable(await ended)
       // Another peer or version may still serve the query, so retry. If none does, the next attempt throws that error.
-      if (!errorsOfOnePeer.has(error.code) || query.signal.aborted) throw error
-      failures = performance.now() - openedMs < pauses.retryMaxMs ? failures + 1 : 1
-      await sleep(backoffMs(pauses, failures) * (0.5 + 0.5 * Math.random()), signal)
+      if (!failoverErrorCodes.has(error.code) || query.signal.aborted) throw error
+      failures = performance.now() - openedMs < resubscribeBackoff.retryMaxMs ? failures + 1 : 1
+      await sleep(computeBackoffMs(resubscribeBackoff, failures) * (0.5 + 0.5 * Math.random()), signal)
     }
   }
 
   async #subscribe(
     peer: string,
     { peers, at, remainingMs, ...query }: WatchedCall,
-    onEvent: (event: EncodedEvent) => void
+    onEvent: (event: EncodedWatchEvent) => void
   ): ReturnType<ChannelSubscriber['subscribe']> {
     const { channel, hello } = await this.#init.reach(peer, { signal: query.signal, withinMs: remainingMs })
-    if (!offersSubscriptions(hello)) {
-      const message = `${shortPeer(peer)} runs Instar ${hello?.instar}, which cannot watch queries: update that peer to 0.5.0 or later`
+    if (!supportsSubscriptions(hello)) {
+      const message = `${shortenPeerId(peer)} runs Instar ${hello?.instar}, which cannot watch queries: update that peer to 0.5.0 or later`
       // This peer's release is now known, so `peers` may no longer list it. In that case, `Unreachable` makes the retry use another peer.
       throw new CallError(peers().includes(peer) ? 'UnknownMethod' : 'Unreachable', { message })
     }
@@ -132,6 +139,6 @@ export class Watcher {
  */
 function toRetryable(error: CallError): CallError {
   const { code, detail } = error
-  const isTemporary = code === 'DeadlineExceeded' || (dependsOnCode(code) && detail.retryAfterMs !== undefined)
+  const isTemporary = code === 'DeadlineExceeded' || (isImplementationError(code) && detail.retryAfterMs !== undefined)
   return isTemporary ? new CallError('Unreachable', detail) : error
 }

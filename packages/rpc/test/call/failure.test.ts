@@ -1,7 +1,7 @@
 import { CallError } from '@instar/core'
 import fc from 'fast-check'
 import { describe, expect, it } from 'vitest'
-import { decodeFailure, encodeFailure } from '../../src/call/failure.js'
+import { decodeCallError, encodeCallError } from '../../src/call/failure.js'
 
 describe('a call error on the wire', () => {
   it('is unchanged after encoding and decoding', () => {
@@ -14,7 +14,7 @@ describe('a call error on the wire', () => {
       by: 4,
       reason: 'why'
     })
-    const back = decodeFailure(encodeFailure(error))
+    const back = decodeCallError(encodeCallError(error))
     expect(back).toBeInstanceOf(CallError)
     expect(back).toMatchObject({ code: 'NotYet', detail: error.detail })
   })
@@ -27,7 +27,7 @@ describe('a call error on the wire', () => {
           fc.json().map(text => Buffer.from(text))
         ),
         bytes => {
-          expect(decodeFailure(bytes)).toMatchObject({ code: 'Failed', detail: { executed: 'unknown' } })
+          expect(decodeCallError(bytes)).toMatchObject({ code: 'Failed', detail: { executed: 'unknown' } })
         }
       )
     )
@@ -35,11 +35,11 @@ describe('a call error on the wire', () => {
 
   it('becomes a failure if its code is unknown', () => {
     const bytes = Buffer.from(JSON.stringify({ code: 'TooHot', message: 'it is too hot', executed: 'no' }))
-    expect(decodeFailure(bytes)).toMatchObject({ code: 'Failed', message: 'it is too hot (TooHot)' })
+    expect(decodeCallError(bytes)).toMatchObject({ code: 'Failed', message: 'it is too hot (TooHot)' })
   })
 
   it('is shortened to a size that every receiver accepts', () => {
     const error = new CallError('Failed', { message: 'x'.repeat(1e6), reason: 'é'.repeat(1e6) })
-    expect(decodeFailure(encodeFailure(error)).message).toHaveLength(1000)
+    expect(decodeCallError(encodeCallError(error)).message).toHaveLength(1000)
   })
 })

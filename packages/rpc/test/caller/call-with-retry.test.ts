@@ -1,21 +1,21 @@
-import { defined, CallError, type CallErrorCode } from '@instar/core'
+import { CallError, type CallErrorCode, omitUndefined } from '@instar/core'
 import { afterEach, beforeEach, describe, expect, it, vi } from 'vitest'
 import {
   callWithRetry,
   createRetryCounters,
-  type Attempt,
-  type Numbering,
-  type RetryInit
+  type CallAttempt,
+  type RetryInit,
+  type SessionNumbering
 } from '../../src/caller/caller.js'
-import { Session } from '../../src/caller/session.js'
+import { CallerSession } from '../../src/caller/session.js'
 
 beforeEach(() => void vi.useFakeTimers())
 afterEach(() => void vi.useRealTimers())
 
 /** Creates a session with a fake peer that hands out the session ids `1`, `2`, … */
-function numbered(): () => Numbering {
+function numbered(): () => SessionNumbering {
   let opened = 0
-  const numbering = { session: new Session(), open: () => Promise.resolve(String(++opened)) }
+  const numbering = { session: new CallerSession(), open: () => Promise.resolve(String(++opened)) }
   return () => numbering
 }
 
@@ -33,7 +33,7 @@ async function run(
   const log: unknown[] = []
   const started = performance.now()
   const left = [...steps]
-  const send = async ({ peer, request }: Attempt): Promise<string> => {
+  const send = async ({ peer, request }: CallAttempt): Promise<string> => {
     log.push({
       ...(init.peers && { peer }),
       atMs: Math.round(performance.now() - started),
@@ -42,7 +42,7 @@ async function run(
     const step = left.length > 1 ? left.shift() : left[0]
     const { code, executed = 'no', retryAfterMs } = step ?? {}
     if (code === undefined) return 'answer'
-    throw new CallError(code, { message: 'no', executed, ...defined({ retryAfterMs }) })
+    throw new CallError(code, { message: 'no', executed, ...omitUndefined({ retryAfterMs }) })
   }
   const call = callWithRetry(send, { peers: () => ['one'], deadlineMs: 2000, random: () => 0, ...init }).catch(
     (error: unknown) => error

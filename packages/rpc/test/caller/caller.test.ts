@@ -1,9 +1,9 @@
 import { expect, it } from 'vitest'
-import { Caller } from '../../src/caller/caller.js'
+import { RpcCaller } from '../../src/caller/caller.js'
 
 it('sends a traceparent only to a peer that can read it', async () => {
   const traceparent = '00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-01'
-  const caller = new Caller({
+  const caller = new RpcCaller({
     reach: async instar => ({
       hello: { instar },
       channel: { request: async header => Buffer.from(header.traceparent ?? '') }

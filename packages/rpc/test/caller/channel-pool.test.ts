@@ -1,9 +1,9 @@
 import { expect, test } from 'vitest'
-import type { Greeted } from '../../src/hello/hello.js'
+import type { HelloExchangeResult } from '../../src/hello/hello.js'
 import { ChannelPool } from '../../src/caller/channel-pool.js'
 
 /** A fake channel with the members that the pool uses. */
-function greeted(): Greeted & { readonly aborted: () => boolean } {
+function greeted(): HelloExchangeResult & { readonly aborted: () => boolean } {
   let aborted = false
   const channel = {
     open: true,
@@ -13,7 +13,7 @@ function greeted(): Greeted & { readonly aborted: () => boolean } {
     },
     close: async () => undefined
   }
-  return { channel, aborted: () => aborted } as unknown as Greeted & { readonly aborted: () => boolean }
+  return { channel, aborted: () => aborted } as unknown as HelloExchangeResult & { readonly aborted: () => boolean }
 }
 
 test('a dial that never ends times out, and the next call dials again', async () => {
@@ -34,7 +34,7 @@ test('a dial that never ends times out, and the next call dials again', async ()
 
 test('a channel that opens after the timeout is closed', async () => {
   const late = greeted()
-  const { promise, resolve } = Promise.withResolvers<Greeted>()
+  const { promise, resolve } = Promise.withResolvers<HelloExchangeResult>()
   const pool = new ChannelPool({ open: () => promise, openTimeoutMs: 20 })
   await expect(pool.get('peer')).rejects.toMatchObject({ code: 'Unreachable' })
   resolve(late)

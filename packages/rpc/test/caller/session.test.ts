@@ -1,6 +1,6 @@
 import { CallError } from '@instar/core'
 import { describe, expect, it } from 'vitest'
-import { Session, sessionInFlightMax, type OpenSession, type SessionRequest } from '../../src/caller/session.js'
+import { CallerSession, sessionInFlightMax, type OpenSession, type ReservedRequest } from '../../src/caller/session.js'
 
 /** Creates a fake peer that hands out the session ids `session 1`, `session 2`, … */
 function createPeer(): { readonly open: OpenSession; readonly names: string[] } {
@@ -14,11 +14,11 @@ function createPeer(): { readonly open: OpenSession; readonly names: string[] } 
   }
 }
 
-const idOf = (request: SessionRequest) => request.id(false)
+const idOf = (request: ReservedRequest) => request.id(false)
 
 describe('a session', () => {
   it('is opened once for all requests that begin at the same time', async () => {
-    const session = new Session()
+    const session = new CallerSession()
     const { open, names } = createPeer()
     expect(session.tryBegin()).toBeUndefined()
     const requests = await Promise.all([session.begin(open), session.begin(open), session.begin(open)])
@@ -26,11 +26,11 @@ describe('a session', () => {
     expect(requests.map(idOf)).toEqual(
       [1, 2, 3].map(seq => ({ session: 'session 1', seq, doneBelow: 1, isRepeat: false }))
     )
-    expect(idOf(session.tryBegin() as SessionRequest).seq).toBe(4)
+    expect(idOf(session.tryBegin() as ReservedRequest).seq).toBe(4)
   })
 
   it('fails only the request that tried to open it, and the next request tries again', async () => {
-    const session = new Session()
+    const session = new CallerSession()
     const { open } = createPeer()
     const broken = session.begin(() =>
       Promise.reject(new CallError('Unreachable', { message: 'the line broke', executed: 'unknown' }))
@@ -41,7 +41,7 @@ describe('a session', () => {
   })
 
   it('reports the lowest unanswered request when answers arrive out of order', async () => {
-    const session = new Session()
+    const session = new CallerSession()
     const { open } = createPeer()
     const [a, b, c] = await Promise.all([session.begin(open), session.begin(open), session.begin(open)])
     b.end()
@@ -52,7 +52,7 @@ describe('a session', () => {
   })
 
   it('makes a request wait while 256 request numbers are in use, and starts it when the lowest is answered', async () => {
-    const session = new Session()
+    const session = new CallerSession()
     const { open } = createPeer()
     const requests = [await session.begin(open)]
     for (let next = session.tryBegin(); next !== undefined; next = session.tryBegin()) requests.push(next)
@@ -65,7 +65,7 @@ describe('a session', () => {
   })
 
   it('removes a waiting request when its signal is aborted, and refuses requests if too many wait', async () => {
-    const session = new Session({ waitingMax: 1 })
+    const session = new CallerSession({ waitingMax: 1 })
     const { open } = createPeer()
     void session.begin(() => new Promise(() => undefined))
     const abort = new AbortController()
@@ -76,19 +76,19 @@ describe('a session', () => {
   })
 
   it('gets a new name after the peer has forgotten the old one', async () => {
-    const session = new Session()
+    const session = new CallerSession()
     const { open } = createPeer()
     const old = await session.begin(open)
-    session.lost('session 1')
-    session.lost('session 1')
+    session.markLost('session 1')
+    session.markLost('session 1')
     expect(idOf(await session.begin(open))).toMatchObject({ session: 'session 2', seq: 1 })
-    session.lost('session 1')
+    session.markLost('session 1')
     old.end()
-    expect(idOf(session.tryBegin() as SessionRequest)).toMatchObject({ session: 'session 2', seq: 2 })
+    expect(idOf(session.tryBegin() as ReservedRequest)).toMatchObject({ session: 'session 2', seq: 2 })
   })
 
   it('is idle if no request is in flight and it is not being opened', async () => {
-    const session = new Session()
+    const session = new CallerSession()
     expect(session.isIdle).toBe(true)
     const beginning = session.begin(createPeer().open)
     expect(session.isIdle).toBe(false)

@@ -1,6 +1,6 @@
 import { CallError } from '@instar/core'
 import { afterEach, describe, expect, it, vi } from 'vitest'
-import { memoryTransportPair, type MemoryTransport } from '../memory-transport.js'
+import { createMemoryTransportPair, type MemoryTransport } from '../memory-transport.js'
 import type { CallHeader } from '../../src/call/call-header.js'
 import { frameKind } from '../../src/frame/frame.js'
 import { encodeFrame } from '../frame/encode-frame.js'
@@ -19,7 +19,7 @@ interface Pair {
 }
 
 function pair(onCall: CallHandler, limits: Partial<ChannelLimits> = {}, windowBytes?: number): Pair {
-  const wires = memoryTransportPair(windowBytes)
+  const wires = createMemoryTransportPair(windowBytes)
   const caller = new Channel({ transport: wires[0], limits, name: 'server' })
   const server = new Channel({ transport: wires[1], limits, onCall, name: 'caller' })
   return { caller, server, wires }
@@ -204,7 +204,7 @@ describe('a channel', () => {
     ['a call without a header', encodeFrame(frameKind.call, 1, Buffer.of(0))],
     ['a call whose header lies about its length', encodeFrame(frameKind.call, 1, Buffer.of(1, 0, 0))]
   ])('closes on %s, and reports the reason', async (_, bytes) => {
-    const wires = memoryTransportPair()
+    const wires = createMemoryTransportPair()
     const channel = new Channel({ transport: wires[0], onCall: echo })
     wires[1].send([bytes])
     expect(await channel.closed).toMatchObject({ code: 'protocol' })

@@ -6,7 +6,7 @@ import type { Stream } from '@libp2p/interface'
 import { tcp } from '@libp2p/tcp'
 import { createLibp2p } from 'libp2p'
 import { afterEach, expect, test, vi } from 'vitest'
-import { connectionParts } from '../../src/connection/connection-parts.js'
+import { createConnectionModules } from '../../src/connection/connection-parts.js'
 
 const plainParts = () => ({ transports: [tcp()], connectionEncrypters: [noise()], streamMuxers: [yamux()] })
 const protocol = '/test/1'
@@ -17,7 +17,7 @@ afterEach(async () => {
 })
 
 async function createNode(
-  parts: ReturnType<typeof plainParts | typeof connectionParts>,
+  parts: ReturnType<typeof plainParts | typeof createConnectionModules>,
   listen: readonly string[] = []
 ) {
   const node = await createLibp2p({
@@ -42,7 +42,7 @@ function receive(stream: Stream, count: number): Promise<Buffer> {
   })
 }
 
-const kinds = { plain: plainParts, instar: connectionParts }
+const kinds = { plain: plainParts, instar: createConnectionModules }
 
 test.each([
   ['instar', 'instar'],
@@ -68,7 +68,7 @@ test.each([
 })
 
 test('one end can send many times its window without receiving any data', async () => {
-  const server = await createNode(connectionParts(), ['/ip4/127.0.0.1/tcp/0'])
+  const server = await createNode(createConnectionModules(), ['/ip4/127.0.0.1/tcp/0'])
   const accepted = Promise.withResolvers<Stream>()
   await server.handle(protocol, stream => accepted.resolve(stream))
   const client = await createNode(plainParts())
@@ -86,7 +86,7 @@ test('a large message is sent with one vectored write', async () => {
   const server = await createNode(plainParts(), ['/ip4/127.0.0.1/tcp/0'])
   const accepted = Promise.withResolvers<Stream>()
   await server.handle(protocol, stream => accepted.resolve(stream))
-  const client = await createNode(connectionParts())
+  const client = await createNode(createConnectionModules())
   const here = await (await client.dial(server.getMultiaddrs())).newStream(protocol)
   const arrived = receive(await accepted.promise, 60_000)
   const before = corked.mock.calls.length
@@ -97,7 +97,7 @@ test('a large message is sent with one vectored write', async () => {
 
 test('connections use the faster packet decoder', async () => {
   const secured: unknown[] = []
-  const parts = connectionParts()
+  const parts = createConnectionModules()
   const spied = parts.connectionEncrypters.map(create => (components: Parameters<typeof create>[0]) => {
     const encrypter = create(components)
     const secureOutbound = encrypter.secureOutbound.bind(encrypter)

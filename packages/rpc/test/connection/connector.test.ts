@@ -2,11 +2,11 @@ import { once } from 'node:events'
 import { createServer, type AddressInfo } from 'node:net'
 import { createLibp2p } from 'libp2p'
 import { expect, onTestFinished, test } from 'vitest'
-import { connectionParts } from '../../src/connection/connection-parts.js'
+import { createConnectionModules } from '../../src/connection/connection-parts.js'
 import { Connector } from '../../src/connection/connector.js'
 
 async function startNode() {
-  const node = await createLibp2p({ addresses: { listen: ['/ip4/127.0.0.1/tcp/0'] }, ...connectionParts() })
+  const node = await createLibp2p({ addresses: { listen: ['/ip4/127.0.0.1/tcp/0'] }, ...createConnectionModules() })
   onTestFinished(() => node.stop())
   return { node, id: node.peerId.toString(), address: String(node.getMultiaddrs()[0]) }
 }

@@ -1,9 +1,9 @@
 import type { Stream, StreamMuxer } from '@libp2p/interface'
 import { createLibp2p } from 'libp2p'
 import { expect, test } from 'vitest'
-import { connectionParts } from '../../src/connection/connection-parts.js'
-import { boundFirstBytes } from '../../src/connection/frame-guard.js'
-import { connectionLimits } from '../../src/connection/limits.js'
+import { createConnectionModules } from '../../src/connection/connection-parts.js'
+import { limitInitialStreamBytes } from '../../src/connection/frame-guard.js'
+import { yamuxLimits } from '../../src/connection/limits.js'
 
 /** Opens one stream through the guarded muxer and records the sizes of the chunks that get through. */
 function opened(protocol: string) {
@@ -16,13 +16,13 @@ function opened(protocol: string) {
   }
   const streams: unknown[] = []
   const muxer = { onRemoteStream: (each: unknown) => void streams.push(each) }
-  const bounded = boundFirstBytes(muxer as never as StreamMuxer) as never as typeof muxer
+  const bounded = limitInitialStreamBytes(muxer as never as StreamMuxer) as never as typeof muxer
   bounded.onRemoteStream(stream)
   expect(streams).toEqual([stream])
   return { stream, taken }
 }
 
-const some = new Uint8Array(connectionLimits.firstBytesMax / 2)
+const some = new Uint8Array(yamuxLimits.firstBytesMax / 2)
 
 test.each(['', '/ipfs/id/1.0.0'])('a stream of the protocol "%s" is reset when it exceeds its byte limit', protocol => {
   const { stream, taken } = opened(protocol)
@@ -44,7 +44,7 @@ test('a stream with a protocol of Instar is not limited here', () => {
 test('real connections apply the limit to their streams', async () => {
   const nodes = await Promise.all(
     [['/ip4/127.0.0.1/tcp/0'], []].map(listen =>
-      createLibp2p({ addresses: { listen }, ...connectionParts(), connectionMonitor: { enabled: false } })
+      createLibp2p({ addresses: { listen }, ...createConnectionModules(), connectionMonitor: { enabled: false } })
     )
   )
   try {

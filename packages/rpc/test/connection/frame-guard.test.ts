@@ -4,9 +4,9 @@ import { tcp } from '@libp2p/tcp'
 import fc from 'fast-check'
 import { createLibp2p } from 'libp2p'
 import { afterEach, describe, expect, test, vi } from 'vitest'
-import { connectionParts } from '../../src/connection/connection-parts.js'
+import { createConnectionModules } from '../../src/connection/connection-parts.js'
 import { createFrameInspector } from '../../src/connection/frame-guard.js'
-import { connectionLimits } from '../../src/connection/limits.js'
+import { yamuxLimits } from '../../src/connection/limits.js'
 
 const protocol = '/test/1'
 const data = 0
@@ -31,14 +31,14 @@ afterEach(async () => {
 async function startVictim() {
   const victim = await createLibp2p({
     addresses: { listen: ['/ip4/127.0.0.1/tcp/0'] },
-    ...connectionParts(),
+    ...createConnectionModules(),
     connectionMonitor: { enabled: false }
   })
   running.push(() => victim.stop())
   await victim.handle(protocol, stream => {
     stream.addEventListener('message', ({ data: bytes }) => stream.send(bytes))
   })
-  const friend = await createLibp2p({ ...connectionParts(), connectionMonitor: { enabled: false } })
+  const friend = await createLibp2p({ ...createConnectionModules(), connectionMonitor: { enabled: false } })
   running.push(() => friend.stop())
   const stream = await friend.dialProtocol(victim.getMultiaddrs(), protocol)
   return { victim, echo: () => echoed(stream) }
@@ -96,7 +96,7 @@ describe('attacks on the muxer', () => {
     await vi.waitFor(() => expect(victim.getConnections()).toHaveLength(2))
     connection.pause()
     const flood = Buffer.concat(
-      Array.from({ length: connectionLimits.opensAtOnce * 2 }, (_, id) => frameHead(ping, 1, 0, id))
+      Array.from({ length: yamuxLimits.opensAtOnce * 2 }, (_, id) => frameHead(ping, 1, 0, id))
     )
     connection.send(flood)
     await vi.waitFor(() => expect(victim.getConnections()).toHaveLength(1))
@@ -109,9 +109,9 @@ describe('attacks on the muxer', () => {
     await vi.waitFor(() => expect(victim.getConnections()).toHaveLength(2))
     for (let i = 0; i < 200; i++) connection.send(frameHead(windowUpdate, 1, 1 + 2 * i, 0))
     const streams = () => Math.max(...victim.getConnections().map(each => each.streams.length))
-    await vi.waitFor(() => expect(streams()).toBe(connectionLimits.inboundStreamsMax))
+    await vi.waitFor(() => expect(streams()).toBe(yamuxLimits.inboundStreamsMax))
     expect(await echo()).toBe(5)
-    expect(streams()).toBe(connectionLimits.inboundStreamsMax)
+    expect(streams()).toBe(yamuxLimits.inboundStreamsMax)
   })
 })
 
@@ -123,7 +123,7 @@ describe('the inspector of frames', () => {
     Buffer.concat([frameHead(data, 0, 1, 0xffff_ffff), Buffer.alloc(70_000 - 12)]),
     frameHead(ping, 2, 0, 0),
     frameHead(data, 4, 1, 0),
-    frameHead(data, 0, 3, connectionLimits.windowBytesMax)
+    frameHead(data, 0, 3, yamuxLimits.windowBytesMax)
   ])
 
   test('accepts valid frames, wherever the stream is split', () => {
@@ -138,7 +138,7 @@ describe('the inspector of frames', () => {
   })
 
   test('reports a frame that is longer than its window, wherever the stream is split', () => {
-    const bad = frameHead(data, 0, 3, connectionLimits.windowBytesMax + 1)
+    const bad = frameHead(data, 0, 3, yamuxLimits.windowBytesMax + 1)
     const body = Buffer.concat([frameHead(data, 0, 1, 5), Buffer.alloc(5)])
     expect(createFrameInspector(() => 0)([body, bad.subarray(0, 5), bad.subarray(5)])).toMatch(/at most 4194304/)
   })
@@ -150,8 +150,8 @@ describe('the inspector of frames', () => {
       for (let i = 0; i < count; i++) if (inspect(frameHead(windowUpdate, 1, 1, 0)) !== undefined) return i
       return count
     }
-    expect(opened(5000)).toBe(connectionLimits.opensAtOnce)
+    expect(opened(5000)).toBe(yamuxLimits.opensAtOnce)
     time = 2000
-    expect(opened(5000)).toBe(2 * connectionLimits.opensPerSecond)
+    expect(opened(5000)).toBe(2 * yamuxLimits.opensPerSecond)
   })
 })

@@ -3,7 +3,7 @@ import { defaultCrypto } from '@libp2p/noise/crypto'
 import { Uint8ArrayList } from 'uint8arraylist'
 import { expect, test } from 'vitest'
 import { noiseCrypto } from '../../src/connection/noise-crypto.js'
-import { lentBytesMin } from '../../src/connection/packets.js'
+import { pooledPacketBytesMin } from '../../src/connection/packets.js'
 
 const key = randomBytes(32)
 const nonce = randomBytes(12)
@@ -45,7 +45,7 @@ test.each(sizes)('decryption of %i bytes fails if one bit or the key differs', s
   expect(() => open(sealed.slice(), randomBytes(32))).toThrow()
 })
 
-test.each([lentBytesMin, 65_535])(
+test.each([pooledPacketBytesMin, 65_535])(
   'the plaintext of a packet of %i bytes outlives the reused buffer of that packet',
   size => {
     const bytes = randomBytes(size - 16)

@@ -1,7 +1,7 @@
 import type { MessageStream } from '@libp2p/interface'
 import fc from 'fast-check'
 import { expect, test } from 'vitest'
-import { createPacketDecoder, readByPackets } from '../../src/connection/packets.js'
+import { createPacketDecoder, installPacketDecoder } from '../../src/connection/packets.js'
 
 function encode(packets: readonly Uint8Array[]): Buffer {
   return Buffer.concat(packets.flatMap(packet => [Buffer.of(packet.byteLength >> 8, packet.byteLength & 0xff), packet]))
@@ -52,11 +52,11 @@ test('keeps the large packets of two connections apart, although their buffers a
 test('completes a packet whose beginning is still in the buffer of Noise', () => {
   const bytes = encode([Buffer.from('abc'), Buffer.from('de')])
   const decoder = { buffer: bytes.subarray(0, 4), decode: (_: Uint8Array): Iterable<Uint8Array> => [] }
-  readByPackets({ decoder } as unknown as MessageStream)
+  installPacketDecoder({ decoder } as unknown as MessageStream)
   expect(hex([...decoder.decode(bytes.subarray(4))])).toEqual(hex([Buffer.from('abc'), Buffer.from('de')]))
 })
 
 test('returns a connection without a decoder unchanged', () => {
   const secured = {} as MessageStream
-  expect(readByPackets(secured)).toBe(secured)
+  expect(installPacketDecoder(secured)).toBe(secured)
 })

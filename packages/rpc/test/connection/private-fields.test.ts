@@ -100,7 +100,7 @@ test('Yamux buffers only the data that the filter accepts', async () => {
 
 test('a Yamux stream has a largest window', async () => {
   const [here] = await (await connect()).open()
-  fields.limitWindow(here, 300_000)
+  fields.limitStreamWindow(here, 300_000)
   expect(here).toHaveProperty('maxStreamWindowSize', 300_000)
 })
 
@@ -117,7 +117,7 @@ test('gossipsub checks a second copy of a forgotten message, and reports scores'
     await expect.poll(subscribers, patience).toEqual([copies, 1])
     await sender.pubsub.publish('topic', Uint8Array.of(1))
     await expect.poll(() => validate, patience).toHaveBeenCalledTimes(copies)
-    fields.forgetGossip(pubsub, 'id')
+    fields.evictSeenGossipMessage(pubsub, 'id')
     expect(fields.gossipScoreOf(pubsub, sender.node.peerId.toString())).toBe(7)
   }
 })
@@ -130,7 +130,7 @@ test('gossipsub keeps no record of a delivery, and still penalizes an invalid me
     }
   }
   const penalize = vi.spyOn(score, 'markInvalidMessageDelivery')
-  fields.skipDeliveryRecords(pubsub)
+  fields.disableGossipDeliveryRecords(pubsub)
   score.rejectMessage('sender', 'id', 'topic', 'reject')
   expect([score.deliveryRecords.getRecord('id'), penalize.mock.calls]).toEqual([undefined, [['sender', 'topic']]])
 })
@@ -138,13 +138,13 @@ test('gossipsub keeps no record of a delivery, and still penalizes an invalid me
 test('Yamux sends one ping frame at a time', async () => {
   const { connection, open } = await connect()
   await open()
-  const answer = fields.maybePingByFrame(connection)
-  expect(fields.maybePingByFrame(connection)).toBeUndefined()
+  const answer = fields.maybeSendYamuxPing(connection)
+  expect(fields.maybeSendYamuxPing(connection)).toBeUndefined()
   expect(await answer).toBeTypeOf('number')
 })
 
 test('gossipsub asks before it offers messages', async () => {
   const isDue = vi.fn(() => true)
-  fields.gateGossipOffers((await startNode()).pubsub, isDue)
+  fields.throttleGossipOffers((await startNode()).pubsub, isDue)
   await expect.poll(() => isDue, patience).toHaveBeenCalled()
 })

@@ -1,6 +1,6 @@
 import type { MessageStream } from '@libp2p/interface'
 import { expect, test } from 'vitest'
-import { heldBytesMax, holdWindowUpdates } from '../../src/connection/window-updates.js'
+import { delayedWindowBytesMax, delayWindowUpdates } from '../../src/connection/window-updates.js'
 
 const frame = (type: number, flags: number, stream: number, length: number): Uint8Array => {
   const bytes = Buffer.alloc(12)
@@ -22,7 +22,7 @@ function createConnection() {
       return true
     }
   } as MessageStream
-  return { sent, connection: holdWindowUpdates(connection) }
+  return { sent, connection: delayWindowUpdates(connection) }
 }
 const hex = (...frames: Uint8Array[]): string => Buffer.concat(frames).toString('hex')
 
@@ -39,10 +39,10 @@ test('combines several window updates into one per stream, and sends them before
 
 test('sends an update at once when it reaches half a window', () => {
   const { sent, connection } = createConnection()
-  connection.send(update(1, heldBytesMax - 1))
+  connection.send(update(1, delayedWindowBytesMax - 1))
   expect(sent).toEqual([])
   connection.send(update(1, 1))
-  expect(sent).toEqual([hex(update(1, heldBytesMax))])
+  expect(sent).toEqual([hex(update(1, delayedWindowBytesMax))])
 })
 
 test('does not delay frames that open, confirm, end or reset a stream', () => {

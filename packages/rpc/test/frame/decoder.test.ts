@@ -1,13 +1,13 @@
 import fc from 'fast-check'
 import { describe, expect, it } from 'vitest'
-import { FrameDecoder, frameHeadBytes, frameKind, type Frame } from '../../src/frame/frame.js'
+import { FrameDecoder, frameHeadBytes, frameKind, type RpcFrame } from '../../src/frame/frame.js'
 import { encodeFrame } from './encode-frame.js'
 
 const payloadBytesMax = 1024
 
-function decodeAll(chunks: Iterable<Uint8Array>): { frames: Frame[]; fault: unknown; buffered: number } {
-  const frames: Frame[] = []
-  const onFrame = (frame: Frame): void => void frames.push({ ...frame, payload: new Uint8Array(frame.payload) })
+function decodeAll(chunks: Iterable<Uint8Array>): { frames: RpcFrame[]; fault: unknown; buffered: number } {
+  const frames: RpcFrame[] = []
+  const onFrame = (frame: RpcFrame): void => void frames.push({ ...frame, payload: new Uint8Array(frame.payload) })
   const decoder = new FrameDecoder(payloadBytesMax, onFrame)
   let fault: unknown
   for (const chunk of chunks) fault = decoder.push(chunk)
@@ -38,7 +38,7 @@ describe('the frame decoder', () => {
   it('accepts a list of pieces as one chunk', () => {
     const bytes = encodeFrame(frameKind.reply, 7, Buffer.from('answer'))
     const pieces = Object.assign([bytes.slice(0, 3), bytes.slice(3)], { byteLength: bytes.byteLength })
-    const frames: Frame[] = []
+    const frames: RpcFrame[] = []
     new FrameDecoder(payloadBytesMax, each => frames.push(each)).push(pieces)
     expect(frames).toEqual([{ kind: frameKind.reply, id: 7, payload: new Uint8Array(Buffer.from('answer')) }])
   })

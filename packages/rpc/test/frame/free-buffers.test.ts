@@ -2,11 +2,11 @@ import { randomBytes } from 'node:crypto'
 import { createLibp2p } from 'libp2p'
 import { expect, onTestFinished, test } from 'vitest'
 import { Channel } from '../../src/channel/channel.js'
-import { connectionParts } from '../../src/connection/connection-parts.js'
+import { createConnectionModules } from '../../src/connection/connection-parts.js'
 import { createFrameInspector } from '../../src/connection/frame-guard.js'
 import { createPacketDecoder } from '../../src/connection/packets.js'
-import { FrameDecoder, frameHeadBytes, frameKind, type Frame } from '../../src/frame/frame.js'
-import { handOverBuffer, takeOverBuffer } from '../../src/frame/free-buffers.js'
+import { FrameDecoder, frameHeadBytes, frameKind, type RpcFrame } from '../../src/frame/frame.js'
+import { claimBufferOwnership, offerBufferOwnership } from '../../src/frame/free-buffers.js'
 import { Libp2pTransport } from '../../src/transport/libp2p-stream.js'
 import { encodeFrame } from './encode-frame.js'
 
@@ -29,9 +29,9 @@ function muxed(bodyBytes: number): Uint8Array {
 test('the frame decoder frees a copied piece only if it was handed over', () => {
   const payload = randomBytes(2 * large)
   const [first, second] = [toFrame(payload).slice(0, large), toFrame(payload).slice(large)]
-  const frames: Frame[] = []
+  const frames: RpcFrame[] = []
   const decoder = new FrameDecoder(Infinity, frame => frames.push(frame))
-  handOverBuffer(first)
+  offerBufferOwnership(first)
   for (const piece of [first, second]) decoder.push(piece)
   expect([first.byteLength, second.byteLength]).toEqual([0, large + frameHeadBytes])
   expect(frames.map(frame => payload.equals(frame.payload))).toEqual([true])
@@ -39,9 +39,9 @@ test('the frame decoder frees a copied piece only if it was handed over', () => 
 
 test('a piece with a whole frame is kept, and a later reader cannot take it over', () => {
   const piece = toFrame(randomBytes(large))
-  handOverBuffer(piece)
+  offerBufferOwnership(piece)
   new FrameDecoder(Infinity, () => undefined).push(piece)
-  expect([piece.byteLength, takeOverBuffer(piece)]).toEqual([large + frameHeadBytes, false])
+  expect([piece.byteLength, claimBufferOwnership(piece)]).toEqual([large + frameHeadBytes, false])
 })
 
 test.each([
@@ -51,7 +51,7 @@ test.each([
   ['a shared buffer', false, join(muxed(large), muxed(1)).subarray(0, large)]
 ])('a decrypted packet with %s is handed over: %s', (_, isHandedOver, piece) => {
   createFrameInspector(() => 0)(piece)
-  expect(takeOverBuffer(piece)).toBe(isHandedOver)
+  expect(claimBufferOwnership(piece)).toBe(isHandedOver)
 })
 
 test('the packet decoder frees a large piece, and its short packets outlive it', () => {
@@ -61,8 +61,8 @@ test('the packet decoder frees a large piece, and its short packets outlive it',
 })
 
 test('arguments and results of all sizes stay intact while several channels fill one connection', async () => {
-  const server = await createLibp2p({ addresses: { listen: ['/ip4/127.0.0.1/tcp/0'] }, ...connectionParts() })
-  const client = await createLibp2p(connectionParts())
+  const server = await createLibp2p({ addresses: { listen: ['/ip4/127.0.0.1/tcp/0'] }, ...createConnectionModules() })
+  const client = await createLibp2p(createConnectionModules())
   for (const node of [server, client]) onTestFinished(() => node.stop())
   await server.handle('/echo', async stream => {
     const transport = new Libp2pTransport(stream)

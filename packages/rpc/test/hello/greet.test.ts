@@ -1,9 +1,9 @@
 import { describe, expect, it } from 'vitest'
-import { memoryTransportPair } from '../memory-transport.js'
+import { createMemoryTransportPair } from '../memory-transport.js'
 import { Channel } from '../../src/channel/channel.js'
-import { greet, encodeHello, parseHello, type Hello } from '../../src/hello/hello.js'
+import { encodeHello, exchangeHellos, parseHello, type RpcHello } from '../../src/hello/hello.js'
 
-const hello: Hello = {
+const hello: RpcHello = {
   format: { min: 1, max: 1 },
   network: 'ab'.repeat(32),
   role: 'peer',
@@ -14,11 +14,11 @@ const request = { version: 1, className: 'set', method: 'size', seq: 0, doneBelo
 
 describe('the hello exchange', () => {
   it('gives each end the hello of the other one, and its later changes', async () => {
-    const [a, b] = memoryTransportPair()
-    const updates: Hello[] = []
+    const [a, b] = createMemoryTransportPair()
+    const updates: RpcHello[] = []
     const [left, right] = await Promise.all([
-      greet({ transport: a, hello, onUpdate: update => updates.push(update) }),
-      greet({ transport: b, hello: { ...hello, role: 'client' }, onCall: async (_, body) => body })
+      exchangeHellos({ transport: a, hello, onUpdate: update => updates.push(update) }),
+      exchangeHellos({ transport: b, hello: { ...hello, role: 'client' }, onCall: async (_, body) => body })
     ])
     expect([left.hello.role, right.hello.role, left.format]).toEqual(['client', 'peer', 1])
     right.channel.sendHello(encodeHello({ ...hello, served: [1, 2] }))
@@ -28,10 +28,10 @@ describe('the hello exchange', () => {
   })
 
   it('fails at both ends if the networks differ', async () => {
-    const [a, b] = memoryTransportPair()
+    const [a, b] = createMemoryTransportPair()
     const outcomes = await Promise.allSettled([
-      greet({ transport: a, hello }),
-      greet({ transport: b, hello: { ...hello, network: 'cd'.repeat(32) } })
+      exchangeHellos({ transport: a, hello }),
+      exchangeHellos({ transport: b, hello: { ...hello, network: 'cd'.repeat(32) } })
     ])
     const wrong = {
       status: 'rejected',
@@ -41,31 +41,33 @@ describe('the hello exchange', () => {
   })
 
   it('chooses the highest common format, and fails if there is none', async () => {
-    const [a, b] = memoryTransportPair()
-    const wide = greet({ transport: a, hello: { ...hello, format: { min: 1, max: 3 } } })
-    const narrow = greet({ transport: b, hello: { ...hello, format: { min: 2, max: 2 } } })
+    const [a, b] = createMemoryTransportPair()
+    const wide = exchangeHellos({ transport: a, hello: { ...hello, format: { min: 1, max: 3 } } })
+    const narrow = exchangeHellos({ transport: b, hello: { ...hello, format: { min: 2, max: 2 } } })
     expect([(await wide).format, (await narrow).format]).toEqual([2, 2])
 
-    const [c, d] = memoryTransportPair()
-    const old = greet({ transport: c, hello })
-    const recent = greet({ transport: d, hello: { ...hello, format: { min: 2, max: 3 } } })
+    const [c, d] = createMemoryTransportPair()
+    const old = exchangeHellos({ transport: c, hello })
+    const recent = exchangeHellos({ transport: d, hello: { ...hello, format: { min: 2, max: 3 } } })
     const outcomes = await Promise.allSettled([old, recent])
     expect(outcomes).toMatchObject([{ status: 'rejected' }, { status: 'rejected' }])
   })
 
   it('refuses a call that arrives before the hello', async () => {
-    const [a, b] = memoryTransportPair()
+    const [a, b] = createMemoryTransportPair()
     const rude = new Channel({ transport: a })
-    void greet({ transport: b, hello, onCall: async (_, body) => body }).catch(() => undefined)
+    void exchangeHellos({ transport: b, hello, onCall: async (_, body) => body }).catch(() => undefined)
     await expect(rude.request(request, new Uint8Array(0))).rejects.toMatchObject({ code: 'UnknownVersion' })
     rude.abort('done')
   })
 
   it('fails after a timeout if the other end sends no hello', async () => {
-    const [a] = memoryTransportPair()
-    await expect(greet({ transport: a, hello, timeoutMs: 5 })).rejects.toMatchObject({ code: 'Timeout' })
-    const [b] = memoryTransportPair()
-    await expect(greet({ transport: b, hello, signal: AbortSignal.abort() })).rejects.toMatchObject({ code: 'Stopped' })
+    const [a] = createMemoryTransportPair()
+    await expect(exchangeHellos({ transport: a, hello, timeoutMs: 5 })).rejects.toMatchObject({ code: 'Timeout' })
+    const [b] = createMemoryTransportPair()
+    await expect(exchangeHellos({ transport: b, hello, signal: AbortSignal.abort() })).rejects.toMatchObject({
+      code: 'Stopped'
+    })
   })
 })
 

@@ -18,13 +18,13 @@ function allocate(priority: string, prepare = ''): Outcome {
     import { syncBuiltinESMExports } from 'node:module'
     import v8 from 'node:v8'
     import { runInNewContext } from 'node:vm'
-    import { enableBufferCollection, maybeCollectBuffers } from '${module}'
+    import { enableBufferGc, maybeRunBufferGc } from '${module}'
     ${prepare}
-    enableBufferCollection()
+    enableBufferGc()
     const flags = v8.cachedDataVersionTag()
     const profiler = new v8.GCProfiler()
     profiler.start()
-    for (let i = 0; i < 4096; i++) maybeCollectBuffers(Buffer.allocUnsafeSlow(65536).byteLength, '${priority}')
+    for (let i = 0; i < 4096; i++) maybeRunBufferGc(Buffer.allocUnsafeSlow(65536).byteLength, '${priority}')
     const minorCollections = profiler.stop().statistics.filter(each => each.gcType === 'Scavenge').length
     const hasChangedFlags = v8.cachedDataVersionTag() !== flags
     while (v8.cachedDataVersionTag() !== flags) await new Promise(resolve => setTimeout(resolve, 20))
@@ -47,9 +47,9 @@ test('collects more often to save memory, and then postpones no major collection
 }, 60_000)
 
 test('leaves no flag changed when a worker thread ends during the traffic', () => {
-  const inWorker = `import('${module}').then(({ enableBufferCollection, maybeCollectBuffers }) => {
-    enableBufferCollection()
-    for (let i = 0; i < 1024; i++) maybeCollectBuffers(Buffer.allocUnsafeSlow(65536).byteLength)
+  const inWorker = `import('${module}').then(({ enableBufferGc, maybeRunBufferGc }) => {
+    enableBufferGc()
+    for (let i = 0; i < 1024; i++) maybeRunBufferGc(Buffer.allocUnsafeSlow(65536).byteLength)
   })`
   const script = `
     const flags = v8.cachedDataVersionTag()

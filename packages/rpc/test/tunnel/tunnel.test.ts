@@ -5,7 +5,7 @@ import { CallError } from '@instar/core'
 import { expect, onTestFinished, test } from 'vitest'
 import { encodeFrame } from '../frame/encode-frame.js'
 import { createTransportPair } from '../../src/transport/in-memory.js'
-import { tunnelFrame, type TunnelSocket } from '../../src/tunnel/tunnel-socket.js'
+import { tunnelFrameKind, type TunnelSocket } from '../../src/tunnel/tunnel-socket.js'
 import { Tunnel } from '../../src/tunnel/tunnel.js'
 
 /** Creates both ends of a tunnel. The far end refuses the label `closed`. */
@@ -52,7 +52,7 @@ test('the last bytes and the outcome of a call arrive although the server closes
   const [caller, server] = await createTunnel().connect()
   const outcomes: string[] = []
   caller.onOutcome = (...words) => outcomes.push(words.join(' '))
-  server.report('InvalidInput', 'price')
+  server.reportOutcome('InvalidInput', 'price')
   server.end('refused').destroySoon()
   await closed(server)
   expect([await text(caller), outcomes]).toEqual(['refused', ['InvalidInput price']])
@@ -79,10 +79,10 @@ test('the end of a tunnel fails its connections, and those that wait for an answ
 test.for([
   [
     'sends beyond its credit',
-    Array.from({ length: 6 }, () => encodeFrame(tunnelFrame.data, 1, new Uint8Array(65_536)))
+    Array.from({ length: 6 }, () => encodeFrame(tunnelFrameKind.data, 1, new Uint8Array(65_536)))
   ],
-  ['gives credit for bytes that were never sent', [encodeFrame(tunnelFrame.credit, 1, Uint8Array.of(0, 0, 0, 1))]],
-  ['opens a connection twice', [encodeFrame(tunnelFrame.open, 1, new Uint8Array())]]
+  ['gives credit for bytes that were never sent', [encodeFrame(tunnelFrameKind.credit, 1, Uint8Array.of(0, 0, 0, 1))]],
+  ['opens a connection twice', [encodeFrame(tunnelFrameKind.open, 1, new Uint8Array())]]
 ] as const)('an end that %s loses its tunnel', async ([, frames]) => {
   const { transport, far, connect } = createTunnel()
   await connect()

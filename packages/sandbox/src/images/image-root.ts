@@ -24,7 +24,7 @@ export interface ImageRoot {
 }
 
 /** The path at which the outer sandbox mounts the image's root file system. */
-export const rootPath = '/instar/root'
+export const imageRootMountPoint = '/instar/root'
 
 const linksMax = 40
 
@@ -32,7 +32,7 @@ const linksMax = 40
  * Resolves the symbolic links in a path as if `root` were `/`. The resulting path may not exist, and a running process can change the links
  * afterwards.
  */
-export function resolveInRoot(root: string, path: string): string {
+export function resolvePathInRoot(root: string, path: string): string {
   const rest = path.split('/')
   let done = '/'
   for (let links = 0, name = rest.shift(); name !== undefined; name = rest.shift()) {

@@ -4,13 +4,13 @@
 //
 // The script runs in the sandbox, because the peer can neither enter the folders of a container's users nor open a rehearsal's overlay.
 
-import { runtimeFolder } from './container-spec.js'
+import { crunRuntimeFolder } from './container-spec.js'
 import type { ImageRoot } from './image-root.js'
 
 // The script creates a missing subfolder with the owner of its parent, so that the service that mounts the parent can use it. As with a
 // volume, a new subfolder, or an empty one that root owns, is then chowned to the user who writes to it. A rehearsal cannot create a
 // subfolder in a kept volume, so it gets an empty folder instead.
-const script = `
+const mountSubpathsScript = `
 PATH=/usr/bin:/bin:/usr/sbin:/sbin; IFS=/; set -f; umask 022
 fail() { echo "The folder $subpath in $volume cannot be mounted, because $1" >&2; exit 1; }
 while [ "$1" != -- ]; do
@@ -37,14 +37,20 @@ shift; cd /; exec "$@"`
  * Returns the image with each subpath mount replaced by a plain bind mount, and the command prefix for crun that mounts the sources of
  * those bind mounts.
  */
-export function pinSubpaths(image: ImageRoot): { readonly image: ImageRoot; readonly prefix: readonly string[] } {
-  const words: string[] = []
+export function prepareSubpathMounts(image: ImageRoot): {
+  readonly image: ImageRoot
+  readonly prefix: readonly string[]
+} {
+  const scriptArguments: string[] = []
   const mounts = image.mounts.map(({ subpath, ...mount }, i) => {
     if (subpath === undefined) return mount
-    const place = `${runtimeFolder}/subpath-${i}`
-    words.push(mount.from, subpath, place, mount.isReadOnly ? 'read-only' : `${image.uid}:${image.gid}`)
+    const place = `${crunRuntimeFolder}/subpath-${i}`
+    scriptArguments.push(mount.from, subpath, place, mount.isReadOnly ? 'read-only' : `${image.uid}:${image.gid}`)
     return { ...mount, from: place }
   })
-  const prefix = words.length === 0 ? [] : ['/bin/sh', '-c', script, 'instar-subpaths', ...words, '--']
+  const prefix =
+    scriptArguments.length === 0
+      ? []
+      : ['/bin/sh', '-c', mountSubpathsScript, 'instar-subpaths', ...scriptArguments, '--']
   return { image: { ...image, mounts }, prefix }
 }

@@ -5,16 +5,16 @@
 import { readFileSync, statSync } from 'node:fs'
 import { resolve } from 'node:path'
 import type { ProcessPlan } from '@instar/core'
-import { noLinks } from '@instar/disk'
-import { resolveInRoot } from '../images/image-root.js'
+import { symlinkSafeFs } from '@instar/disk'
+import { resolvePathInRoot } from '../images/image-root.js'
 
-const userSwitch = /\b(?:gosu|su-exec|setuidgid|reuid|userspec)[ =]+["']?([\w$-]+)/g
+const userSwitchPattern = /\b(?:gosu|su-exec|setuidgid|reuid|userspec)[ =]+["']?([\w$-]+)/g
 /** The user id and group id for a script that takes its user name from a variable. */
-const usualId = 1000
+const fallbackUserId = 1000
 const textBytesMax = 256 * 1024
 
 /** Returns the user id and group id for the commands of a process. @param root the folder with the image's files, whose path has no symbolic links */
-export function userOf({ image, run, env }: ProcessPlan, root: string): { uid: number; gid: number } {
+export function resolveImageUser({ image, run, env }: ProcessPlan, root: string): { uid: number; gid: number } {
   const { uid = 0, gid = 0, cwd = '/' } = image ?? {}
   if (uid !== 0) return { uid, gid }
   const folders = (env?.['PATH'] ?? '/usr/local/bin:/usr/bin:/bin').split(':')
@@ -22,20 +22,21 @@ export function userOf({ image, run, env }: ProcessPlan, root: string): { uid: n
   const paths = run
     .slice(0, 4)
     .flatMap(word => (word.includes('/') ? [''] : folders).map(each => resolve(cwd, each, word)))
-  const scripts = paths.map(path => textAt(root, path)).filter(text => text.startsWith('#!'))
+  const scripts = paths.map(path => loadTextInRoot(root, path)).filter(text => text.startsWith('#!'))
   const names = scripts.flatMap(text =>
-    [...text.replace(/^[ \t]*#.*/gm, '').matchAll(userSwitch)].map(([, name]) => name)
+    [...text.replace(/^[ \t]*#.*/gm, '').matchAll(userSwitchPattern)].map(([, name]) => name)
   )
   if (names.length === 0) return { uid, gid }
-  const accounts = textAt(root, '/etc/passwd').matchAll(/^([^:\n]+):[^:\n]*:([1-9]\d{0,8}):(\d{1,9}):/gm)
-  const [, , user = usualId, group = usualId] = [...accounts].find(([, name]) => names.includes(name)) ?? []
+  const accounts = loadTextInRoot(root, '/etc/passwd').matchAll(/^([^:\n]+):[^:\n]*:([1-9]\d{0,8}):(\d{1,9}):/gm)
+  const [, , user = fallbackUserId, group = fallbackUserId] =
+    [...accounts].find(([, name]) => names.includes(name)) ?? []
   return { uid: Number(user), gid: Number(group) }
 }
 
-function textAt(root: string, path: string): string {
+function loadTextInRoot(root: string, path: string): string {
   try {
-    const file = root + resolveInRoot(root, path)
-    return noLinks.on(file, pinned => (statSync(pinned).size > textBytesMax ? '' : readFileSync(pinned, 'utf8')))
+    const file = root + resolvePathInRoot(root, path)
+    return symlinkSafeFs.on(file, pinned => (statSync(pinned).size > textBytesMax ? '' : readFileSync(pinned, 'utf8')))
   } catch {
     // Most arguments of a command are not the path of a file.
     return ''

@@ -1,9 +1,9 @@
 import { hostname } from 'node:os'
-import { defaultCapabilities } from '@instar/core'
+import { defaultLinuxCapabilities } from '@instar/core'
 import { describe, expect, it } from 'vitest'
-import { toProcess, toRuntimeFiles, type ContainerSettings } from '../../src/images/container-spec.js'
+import { buildOciRuntimeFiles, toOciProcess, type ContainerSettings } from '../../src/images/container-spec.js'
 import type { ImageRoot } from '../../src/images/image-root.js'
-import { image } from '../fake-machine.js'
+import { rootUserImage } from '../fake-machine.js'
 
 interface Spec {
   mounts: Array<{ type: string; source: string; destination: string; options: string[] }>
@@ -13,7 +13,7 @@ const command = { argv: ['serve', '-v'], env: {} }
 
 /** Returns the specification, its mounts as lines of /etc/fstab, and the further files. */
 function build(settings: Partial<ContainerSettings> = {}, mounts: ImageRoot['mounts'] = [], hasPasta = false) {
-  const all = toRuntimeFiles(command, { ...image, mounts }, { files: {}, ...settings }, hasPasta)
+  const all = buildOciRuntimeFiles(command, { ...rootUserImage, mounts }, { files: {}, ...settings }, hasPasta)
   const { 'config.json': text = '', ...files } = Object.fromEntries(all)
   const spec = JSON.parse(text) as Spec
   const fstab = spec.mounts.map(each => `${each.source} ${each.destination} ${each.type} ${each.options.join()}`)
@@ -109,10 +109,10 @@ describe('a container', () => {
 })
 
 describe('a process in a container', () => {
-  const usual = defaultCapabilities.map(name => `CAP_${name}`)
+  const usual = defaultLinuxCapabilities.map(name => `CAP_${name}`)
 
   it('has no capability as an ordinary user, and cannot gain one', () => {
-    expect(toProcess(command, { ...image, uid: 70, gid: 71 }, { files: {}, groups: [44] })).toEqual({
+    expect(toOciProcess(command, { ...rootUserImage, uid: 70, gid: 71 }, { files: {}, groups: [44] })).toEqual({
       args: ['serve', '-v'],
       cwd: '/',
       terminal: false,
@@ -125,20 +125,20 @@ describe('a process in a container', () => {
 
   it('has the usual and the granted capabilities as root', () => {
     const all = [...usual, 'CAP_NET_RAW']
-    const process = toProcess(command, image, { files: {}, capabilities: ['NET_RAW'] })
+    const process = toOciProcess(command, rootUserImage, { files: {}, capabilities: ['NET_RAW'] })
     expect(process).toHaveProperty('capabilities', { bounding: all, permitted: all, effective: all })
   })
 
   it('lacks the dropped capabilities', () => {
-    const droppedCapabilities = defaultCapabilities.filter(name => name !== 'KILL')
+    const droppedCapabilities = defaultLinuxCapabilities.filter(name => name !== 'KILL')
     const left = ['CAP_KILL', 'CAP_NET_RAW']
-    const process = toProcess(command, image, { files: {}, capabilities: ['NET_RAW'], droppedCapabilities })
+    const process = toOciProcess(command, rootUserImage, { files: {}, capabilities: ['NET_RAW'], droppedCapabilities })
     expect(process).toHaveProperty('capabilities', { bounding: left, permitted: left, effective: left })
   })
 
   it('gets its folder, its terminal and the variables that are set', () => {
     const own = { ...command, cwd: '/app', terminal: { columns: 80, rows: 24 }, env: { A: '', B: undefined } }
-    expect(toProcess(own, image, { files: {}, hostname: 'db' })).toMatchObject({
+    expect(toOciProcess(own, rootUserImage, { files: {}, hostname: 'db' })).toMatchObject({
       cwd: '/app',
       terminal: true,
       consoleSize: { width: 80, height: 24 },

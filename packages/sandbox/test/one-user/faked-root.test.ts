@@ -1,13 +1,19 @@
 import { expect, it } from 'vitest'
-import { hintForImage, oneUserFilter, toImageOptions } from '../../src/one-user/faked-root.js'
-import { image, toLines } from '../fake-machine.js'
+import {
+  buildSingleUserSeccompFilter,
+  findSingleUserHint,
+  toSingleUserImageOptions
+} from '../../src/one-user/faked-root.js'
+import { groupArgumentsByOption, rootUserImage } from '../fake-machine.js'
 
 it('mounts the root and then the outer folders, and keeps a read-only mount read-only', () => {
   const mounts = [
     { from: '/conf', to: '/db/conf', isReadOnly: true },
     { from: '/data', to: '/db' }
   ]
-  expect(toLines(toImageOptions({ ...image, uid: 70, gid: 71, mounts }, '/missing', '/app'))).toEqual([
+  expect(
+    groupArgumentsByOption(toSingleUserImageOptions({ ...rootUserImage, uid: 70, gid: 71, mounts }, '/missing', '/app'))
+  ).toEqual([
     ...['--unshare-user', '--uid 70', '--gid 71', '--cap-drop ALL'],
     ...['--bind /instar/root /', '--dev-bind /dev /dev', '--bind /proc /proc', '--bind /sys /sys'],
     ...['--bind /data /db', '--ro-bind /conf /db/conf', '--dir /app', '--chdir /app']
@@ -15,7 +21,7 @@ it('mounts the root and then the outer folders, and keeps a read-only mount read
 })
 
 it('gives root only the capabilities for files and users', () => {
-  const added = toImageOptions(image, '/missing', '/')
+  const added = toSingleUserImageOptions(rootUserImage, '/missing', '/')
     .join(' ')
     .match(/(?<=--cap-add CAP_)\w+/g)
   expect(added).toEqual(['CHOWN', 'DAC_OVERRIDE', 'FOWNER', 'FSETID', 'KILL', 'SETGID', 'SETUID', 'SETPCAP'])
@@ -23,7 +29,7 @@ it('gives root only the capabilities for files and users', () => {
 
 /** Runs the filter as the kernel does, and returns its verdict. */
 function runFilter(arch: number, call: number): number {
-  const filter = oneUserFilter()
+  const filter = buildSingleUserSeccompFilter()
   for (let at = 0, loaded; ; at += 8) {
     const [code, value] = [filter.readUInt16LE(at), filter.readUInt32LE(at + 4)]
     if (code === 0x06) return value
@@ -48,10 +54,10 @@ it.each([
   'setgid failed',
   'cannot drop privileges'
 ])('advises a new release after the output: %s', output => {
-  expect(hintForImage(output, image)).toMatch(/one user, here root, .* release it again/)
-  expect(hintForImage(output, { ...image, uid: 70 })).toContain('here 70,')
+  expect(findSingleUserHint(output, rootUserImage)).toMatch(/one user, here root, .* release it again/)
+  expect(findSingleUserHint(output, { ...rootUserImage, uid: 70 })).toContain('here 70,')
 })
 
 it('gives no advice if the output is not about users', () => {
-  expect(hintForImage('the document root is missing', image)).toBeUndefined()
+  expect(findSingleUserHint('the document root is missing', rootUserImage)).toBeUndefined()
 })

@@ -1,5 +1,5 @@
-import type { ScheduleDecision, Stage } from '@instar/core'
-import { defined, isInStage } from '@instar/core/for-schedules'
+import type { RollOutStage, ScheduleDecision } from '@instar/core'
+import { isInStage, omitUndefined } from '@instar/core/for-schedules'
 import { go, wait } from '../decision.js'
 import type { ScheduleFunction } from '../facts.js'
 import { canary } from './waves.js'
@@ -12,7 +12,7 @@ export function all(...schedules: readonly ScheduleFunction[]): ScheduleFunction
   return facts => {
     const staged = stages === undefined ? facts : { ...facts, stages }
     const waits = schedules.map(schedule => schedule(staged)).filter(isWait)
-    return waits.length === 0 ? go('all: every part allows it') : joined(waits, 'and')
+    return waits.length === 0 ? go('all: every part allows it') : mergeWaits(waits, 'and')
   }
 }
 
@@ -20,12 +20,12 @@ export function all(...schedules: readonly ScheduleFunction[]): ScheduleFunction
 export function any(...schedules: readonly ScheduleFunction[]): ScheduleFunction {
   return facts => {
     const decisions = schedules.map(schedule => schedule(facts))
-    return decisions.find(each => each.decision === 'upgrade') ?? joined(decisions.filter(isWait), 'or')
+    return decisions.find(each => each.decision === 'upgrade') ?? mergeWaits(decisions.filter(isWait), 'or')
   }
 }
 
 /** The given peers upgrade first, using the first schedule. All other peers follow, using the second schedule. */
-export function firstThen(peers: Stage, first: ScheduleFunction, others: ScheduleFunction): ScheduleFunction {
+export function firstThen(peers: RollOutStage, first: ScheduleFunction, others: ScheduleFunction): ScheduleFunction {
   const stages = [peers]
   const decide: ScheduleFunction = facts => {
     const own = isInStage(peers, facts.self) ? first : others
@@ -40,32 +40,32 @@ function isWait(decision: ScheduleDecision): decision is Wait {
   return decision.decision === 'wait'
 }
 
-const lookAgainMs = 60_000
+const recheckMaxMs = 60_000
 
-function joined(waits: readonly Wait[], word: 'and' | 'or'): ScheduleDecision {
+function mergeWaits(waits: readonly Wait[], conjunction: 'and' | 'or'): ScheduleDecision {
   const [first] = waits
   if (first === undefined) return wait('it has no schedule to follow')
   if (waits.length === 1) return first
   // If failures have paused the roll-out, report that reason first, because an operator must act.
   const pause = waits.find(each => each.kind === 'failures')
-  if (word === 'and' && pause !== undefined) return pause
+  if (conjunction === 'and' && pause !== undefined) return pause
   const moments = waits.map(each => each.untilMs ?? Infinity)
-  const untilMs = word === 'and' ? Math.max(...moments) : Math.min(...moments)
+  const untilMs = conjunction === 'and' ? Math.max(...moments) : Math.min(...moments)
   const named = [...new Set(waits.flatMap(each => each.waitsFor ?? []))]
   const listed = waits.map(each => new Set(each.waitsFor))
   // A peer listed in `waitsFor` is skipped if it does not act before a timeout. With `and`, list a peer only if every waiting schedule
   // lists it. Otherwise the peer could time out while it is blocked by another schedule, such as a closed time window.
-  const waitsFor = word === 'or' ? named : named.filter(peer => listed.every(peers => peers.has(peer)))
+  const waitsFor = conjunction === 'or' ? named : named.filter(peer => listed.every(peers => peers.has(peer)))
   const blockedBy = waits.flatMap(each => each.blockedBy ?? [])
   return {
     decision: 'wait',
     kind: (pause ?? first).kind,
-    reason: [...new Set(waits.map(each => each.reason))].join(`, ${word} `),
+    reason: [...new Set(waits.map(each => each.reason))].join(`, ${conjunction} `),
     waitsFor,
-    ...defined({
+    ...omitUndefined({
       untilMs: Number.isFinite(untilMs) ? untilMs : undefined,
       blockedBy: blockedBy.length > 0 ? blockedBy : undefined
     }),
-    lookAgainMs: Math.min(lookAgainMs, ...waits.map(each => each.lookAgainMs ?? Infinity))
+    lookAgainMs: Math.min(recheckMaxMs, ...waits.map(each => each.lookAgainMs ?? Infinity))
   }
 }

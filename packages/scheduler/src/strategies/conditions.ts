@@ -1,7 +1,7 @@
 import { go, wait, waitForPeers } from '../decision.js'
 import type { ScheduleFunction } from '../facts.js'
 import type { MaintenanceWindow } from '@instar/core'
-import { isOpenAt, namePeers, openingAfter, plural } from '@instar/core/for-schedules'
+import { formatCount, formatNextWindowOpening, formatShortPeerIds, isWindowOpenAt } from '@instar/core/for-schedules'
 
 /** Upgrades as soon as the core's other conditions allow it. */
 export function eager(): ScheduleFunction {
@@ -22,9 +22,12 @@ const windowPollMs = 60_000
 export function window(open: MaintenanceWindow): ScheduleFunction {
   return ({ timeIn }) => {
     const local = timeIn(open.zone)
-    return isOpenAt(open, local)
+    return isWindowOpenAt(open, local)
       ? go('window: it is open')
-      : wait(`window: opens ${openingAfter(open, local)} (${open.zone})`, { kind: 'time', lookAgainMs: windowPollMs })
+      : wait(`window: opens ${formatNextWindowOpening(open, local)} (${open.zone})`, {
+          kind: 'time',
+          lookAgainMs: windowPollMs
+        })
   }
 }
 
@@ -57,9 +60,9 @@ export function whenIdle({ callsPerSecond }: { readonly callsPerSecond: number }
 }
 
 /** Safety margin: up to this share of peers can falsely claim to have upgraded, and no other peer upgrades earlier as a result. */
-const falseShare = 0.05
+const falseClaimShareMax = 0.05
 /** The roll-out is considered complete when this share of peers has upgraded. The rest may be offline or newly joined. */
-const overShare = 0.95
+const rollOutCompleteShare = 0.95
 
 /**
  * Spreads the upgrades evenly over `overMs`, in roll-out order. Each peer measures its delay from the moment it became ready. A peer that
@@ -69,7 +72,7 @@ export function gradual({ overMs }: { readonly overMs: number }): ScheduleFuncti
   return ({ self, peers, now }) => {
     const fromMs = self.readyMs + Math.floor(self.place * overMs)
     if (now >= fromMs) return go('gradual: this peer may upgrade now')
-    if (peers.share('committed') > Math.min(self.place + falseShare, overShare))
+    if (peers.share('committed') > Math.min(self.place + falseClaimShareMax, rollOutCompleteShare))
       return go('gradual: enough other peers have committed')
     return wait(`gradual: this peer may upgrade at ${new Date(fromMs).toISOString()}`, {
       kind: 'time',
@@ -79,20 +82,20 @@ export function gradual({ overMs }: { readonly overMs: number }): ScheduleFuncti
 }
 
 /** The upgrade begins even if this share of the peers is not ready, because some peers are always joining or being repaired. */
-const behindShare = 0.05
+const notReadyShareMax = 0.05
 
 /** All peers upgrade together, once the given time has come and they are ready. Use this if two versions cannot run side by side. */
 export function bigFlip({ time }: { readonly time: string }): ScheduleFunction {
   const fromMs = Date.parse(time)
   return ({ peers, now }) => {
     if (now < fromMs) return wait(`bigFlip: all peers upgrade at ${time}`, { kind: 'time', untilMs: fromMs })
-    if (peers.share('behind') <= behindShare) return go('bigFlip: all peers are ready')
+    if (peers.share('behind') <= notReadyShareMax) return go('bigFlip: all peers are ready')
     const behind = peers.some('behind')
     return waitForPeers(`bigFlip: not ready yet: ${formatPeerList(behind, peers.count('behind'))}`, behind)
   }
 }
 
-const doneShare = 0.9
+const classCompleteShare = 0.9
 
 /** Other classes wait until nearly all peers of the given class have committed the version. For example, servers upgrade before clients. */
 export function afterClass({ class: name }: { readonly class: string }): ScheduleFunction {
@@ -101,12 +104,12 @@ export function afterClass({ class: name }: { readonly class: string }): Schedul
     const others = peers.ofClass(name)
     if (others.admitted() === 0)
       return wait(`afterClass: no admitted peer of class ${name} is known`, { kind: 'peers' })
-    if (others.share('committed') >= doneShare) return go(`afterClass: ${name} is done`)
+    if (others.share('committed') >= classCompleteShare) return go(`afterClass: ${name} is done`)
     // If too many peers have failed for the class to finish, name them instead of the peers that are merely late.
-    if (1 - others.share('failed') < doneShare) {
+    if (1 - others.share('failed') < classCompleteShare) {
       const waitsFor = others.some('failed')
-      const words = formatPeerList(waitsFor, others.count('failed'))
-      return wait(`afterClass: the roll-out is paused, because the version failed at ${words}`, {
+      const peerList = formatPeerList(waitsFor, others.count('failed'))
+      return wait(`afterClass: the roll-out is paused, because the version failed at ${peerList}`, {
         kind: 'failures',
         waitsFor
       })
@@ -119,8 +122,8 @@ export function afterClass({ class: name }: { readonly class: string }): Schedul
 
 /** Formats a list of peers as a few names and the number of remaining peers. */
 function formatPeerList(peers: readonly string[], count: number): string {
-  if (peers.length === 0) return plural(count, 'peer')
+  if (peers.length === 0) return formatCount(count, 'peer')
   const named = peers.slice(0, 3)
   const more = count - named.length
-  return more > 0 ? `${namePeers(named)} and ${more} more` : namePeers(named)
+  return more > 0 ? `${formatShortPeerIds(named)} and ${more} more` : formatShortPeerIds(named)
 }

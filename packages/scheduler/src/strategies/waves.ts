@@ -1,5 +1,5 @@
-import type { PeerFacts, Stage, WaveOrder, WavePeer, WaveStatus } from '@instar/core'
-import { patienceMs, toWavePeer, waitForWave } from '@instar/core/for-schedules'
+import type { RemotePeerAttributes, RollOutStage, WaveOrder, WavePeer, WaveStatus } from '@instar/core'
+import { computeWaveWait, toWavePeer, unreadyPeerGraceMs } from '@instar/core/for-schedules'
 import { go } from '../decision.js'
 import type { ScheduleFacts, ScheduleFunction } from '../facts.js'
 import { standingOf } from '../standing.js'
@@ -8,19 +8,19 @@ import { standingOf } from '../standing.js'
 export function inWaves(order: WaveOrder): ScheduleFunction {
   return facts => {
     const { self, now } = facts
-    const leftMs = (self.freeSinceMs ?? now) + patienceMs - now
-    const wait = waitForWave(order, self, othersOf(facts, leftMs > 0))
+    const leftMs = (self.freeSinceMs ?? now) + unreadyPeerGraceMs - now
+    const wait = computeWaveWait(order, self, listOtherWavePeers(facts, leftMs > 0))
     if (wait === undefined) return go('the wave of this peer has begun')
     return { decision: 'wait', ...wait, blockedBy: wait.waitsFor, ...(leftMs > 0 && { lookAgainMs: leftMs }) }
   }
 }
 
 /** Upgrades in one wave for each stage, and a last wave for all other peers. */
-export function canary({ stages }: { readonly stages: readonly Stage[] }): ScheduleFunction {
+export function canary({ stages }: { readonly stages: readonly RollOutStage[] }): ScheduleFunction {
   const decide: ScheduleFunction = facts => {
     if (!facts.inputs.isWholeClass && stages.some(stage => 'peers' in stage))
       throw new Error('a stage cannot name single peers inside a function: give these peers a label')
-    return inWaves([...(facts.stages === stages ? [] : enclosingOrder(facts)), { type: 'canary', stages }])(facts)
+    return inWaves([...(facts.stages === stages ? [] : enclosingWaveOrder(facts)), { type: 'canary', stages }])(facts)
   }
   return Object.assign(decide, { stages })
 }
@@ -36,11 +36,11 @@ export function rolling(limit: {
   return facts => {
     if (limit.group === undefined && !facts.inputs.isWholeClass)
       throw new Error('rolling needs the name of a group here, because a function does not get all peers one by one')
-    return inWaves([...enclosingOrder(facts), { ...limit, type: 'rolling' }])(facts)
+    return inWaves([...enclosingWaveOrder(facts), { ...limit, type: 'rolling' }])(facts)
   }
 }
 
-function enclosingOrder({ stages }: ScheduleFacts): WaveOrder {
+function enclosingWaveOrder({ stages }: ScheduleFacts): WaveOrder {
   return stages === undefined ? [] : [{ type: 'canary', stages }]
 }
 
@@ -48,19 +48,19 @@ function enclosingOrder({ stages }: ScheduleFacts): WaveOrder {
  * Lists the other peers of this peer's class. A scheduling function receives most peers only as counts with a few sample ids, so several
  * entries may have the same id.
  */
-function othersOf({ self, inputs }: ScheduleFacts, isPatient: boolean): readonly WavePeer[] {
-  const others = inputs.members.map(each => toWavePeer(each, statusOf(each, isPatient)))
+function listOtherWavePeers({ self, inputs }: ScheduleFacts, isInGracePeriod: boolean): readonly WavePeer[] {
+  const others = inputs.members.map(each => toWavePeer(each, toWaveStatus(each, isInGracePeriod)))
   for (const row of inputs.counts) {
     const { place, labels, groups, count, named } = row
     const [first] = named
     if (row.class !== self.class || first === undefined) continue
-    const status = statusOf(row, isPatient)
+    const status = toWaveStatus(row, isInGracePeriod)
     for (let i = 0; i < count; i++) others.push(toWavePeer({ peer: named[i] ?? first, place, labels, groups }, status))
   }
   return others
 }
 
-function statusOf(peer: Partial<PeerFacts>, isPatient: boolean): WaveStatus {
+function toWaveStatus(peer: Partial<RemotePeerAttributes>, isInGracePeriod: boolean): WaveStatus {
   const standing = standingOf(peer)
   if (standing === 'failed') return peer.isBlocked || peer.phase === 'introduceFailed' ? 'unfit' : 'failed'
   if (peer.hasFailed) return 'failing'
@@ -69,5 +69,5 @@ function statusOf(peer: Partial<PeerFacts>, isPatient: boolean): WaveStatus {
   // A peer that goes silent during its upgrade still counts as upgrading, so no other peer starts in its stead (R18).
   if (standing === 'upgrading') return peer.overstays ? 'stuck' : 'trying'
   if (!peer.reachable) return 'gone'
-  return peer.overstays || (!isPatient && (peer.isBlocked || standing === 'behind')) ? 'late' : 'waiting'
+  return peer.overstays || (!isInGracePeriod && (peer.isBlocked || standing === 'behind')) ? 'late' : 'waiting'
 }

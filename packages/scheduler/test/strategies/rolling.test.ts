@@ -1,51 +1,54 @@
-import type { PeerFacts, Phase } from '@instar/core'
+import type { Phase, RemotePeerAttributes } from '@instar/core'
 import fc from 'fast-check'
 import { expect, it } from 'vitest'
 import { rolling } from '../../src/index.js'
-import { ask, other, self } from '../facts.js'
+import { localPeer, otherPeer, runSchedule } from '../facts.js'
 
 const one = rolling({ maxUnavailable: 1 })
 
 it('lets the first peer in the order upgrade, and the second wait for it', () => {
-  expect(ask(one, self('a'), [other('b')]).decision).toBe('upgrade')
-  expect(ask(one, self('b'), [other('a')]).decision).toBe('wait')
+  expect(runSchedule(one, localPeer('a'), [otherPeer('b')]).decision).toBe('upgrade')
+  expect(runSchedule(one, localPeer('b'), [otherPeer('a')]).decision).toBe('wait')
 })
 
 it('waits for a peer that became silent while it was upgrading (R18)', () => {
-  const decision = ask(one, self('a'), [other('z', 'transforming', { reachable: false })])
+  const decision = runSchedule(one, localPeer('a'), [otherPeer('z', 'transforming', { reachable: false })])
   expect(decision).toMatchObject({ decision: 'wait', kind: 'peers', waitsFor: ['z'] })
 })
 
 it('skips an unreachable peer that has not started to upgrade', () => {
-  expect(ask(one, self('b'), [other('a', 'introduced', { reachable: false })]).decision).toBe('upgrade')
+  expect(runSchedule(one, localPeer('b'), [otherPeer('a', 'introduced', { reachable: false })]).decision).toBe(
+    'upgrade'
+  )
 })
 
 it('pauses if the first upgrade has failed', () => {
-  expect(ask(one, self('b'), [other('a', 'failed')])).toMatchObject({ kind: 'failures' })
+  expect(runSchedule(one, localPeer('b'), [otherPeer('a', 'failed')])).toMatchObject({ kind: 'failures' })
 })
 
 it('names the peers whose turn it is now, and no others', () => {
-  const others = [other('a'), other('b'), other('c', 'trial')]
-  const decision = ask(rolling({ maxUnavailable: 2 }), self('d'), others)
+  const others = [otherPeer('a'), otherPeer('b'), otherPeer('c', 'trial')]
+  const decision = runSchedule(rolling({ maxUnavailable: 2 }), localPeer('d'), others)
   expect(decision).toMatchObject({ decision: 'wait', waitsFor: ['c', 'a'] })
 })
 
 it('does not wait for a peer that does not use its turn', () => {
-  expect(ask(one, self('b'), [other('a', 'introduced', { overstays: true })]).decision).toBe('upgrade')
+  expect(runSchedule(one, localPeer('b'), [otherPeer('a', 'introduced', { overstays: true })]).decision).toBe('upgrade')
 })
 
 it('waits for a peer whose upgrade takes too long in a small group, but not in a large one', () => {
-  const stuck = other('a', 'trial', { overstays: true })
-  const others = (count: number): PeerFacts[] => Array.from({ length: count }, (_, i) => other(`${i}`, 'committed'))
-  expect(ask(one, self('b'), [stuck, ...others(3)]).decision).toBe('wait')
-  expect(ask(one, self('b'), [stuck, ...others(30)]).decision).toBe('upgrade')
+  const stuck = otherPeer('a', 'trial', { overstays: true })
+  const others = (count: number): RemotePeerAttributes[] =>
+    Array.from({ length: count }, (_, i) => otherPeer(`${i}`, 'committed'))
+  expect(runSchedule(one, localPeer('b'), [stuck, ...others(3)]).decision).toBe('wait')
+  expect(runSchedule(one, localPeer('b'), [stuck, ...others(30)]).decision).toBe('upgrade')
 })
 
 it('counts only members of its group', () => {
   const grouped = rolling({ maxUnavailable: 1, group: 'east' })
-  const me = self('b', { groups: ['east'] })
-  expect(ask(grouped, me, [other('a', 'transforming', { groups: ['west'] })]).decision).toBe('upgrade')
-  expect(ask(grouped, me, [other('a', 'transforming', { groups: ['east'] })]).decision).toBe('wait')
+  const me = localPeer('b', { groups: ['east'] })
+  expect(runSchedule(grouped, me, [otherPeer('a', 'transforming', { groups: ['west'] })]).decision).toBe('upgrade')
+  expect(runSchedule(grouped, me, [otherPeer('a', 'transforming', { groups: ['east'] })]).decision).toBe('wait')
 })
 
 it('keeps its limit and never stands still, if all know the same announcements', () => {
@@ -55,12 +58,12 @@ it('keeps its limit and never stands still, if all know the same announcements',
       fc.array(phase, { minLength: 1, maxLength: 12 }),
       fc.integer({ min: 1, max: 4 }),
       (phases, maxUnavailable) => {
-        const peers = phases.map((each, i) => other(String.fromCharCode(97 + i), each))
+        const peers = phases.map((each, i) => otherPeer(String.fromCharCode(97 + i), each))
         const away = peers.filter(({ phase: each }) => each === 'transforming' || each === 'trial').length
         const pending = peers.filter(({ phase: each }) => each === 'introduced' || each === 'waiting')
         const going = pending.filter(me => {
           const others = peers.filter(each => each !== me)
-          return ask(rolling({ maxUnavailable }), self(me.peer), others).decision === 'upgrade'
+          return runSchedule(rolling({ maxUnavailable }), localPeer(me.peer), others).decision === 'upgrade'
         })
         expect(going.length + away).toBeLessThanOrEqual(Math.max(maxUnavailable, away))
         if (away === 0 && pending.length > 0) expect(going).not.toEqual([])

@@ -1,5 +1,5 @@
 import * as z from 'zod'
-import { appendLines, parseLines, readLineFile } from '../keys/private-file.js'
+import { appendLedgerLines, parseLedgerLines, readLedgerFile } from '../keys/private-file.js'
 
 const issuedSchema = z.strictObject({
   format: z.literal(1),
@@ -16,7 +16,7 @@ const issuedSchema = z.strictObject({
 })
 
 /** One certificate or invitation that was signed with keys of this keystore. */
-type Issued = Readonly<Omit<z.infer<typeof issuedSchema>, 'format'>>
+type IssuedAdmission = Readonly<Omit<z.infer<typeof issuedSchema>, 'format'>>
 
 /**
  * Records every certificate and invitation signed with a keystore's admission keys. Operators search this ledger for documents to revoke,
@@ -24,17 +24,17 @@ type Issued = Readonly<Omit<z.infer<typeof issuedSchema>, 'format'>>
  */
 export interface AdmissionLedger {
   /** Writes the entry to disk before it returns. Call it before you hand out the signed document. */
-  record(issued: Issued): Promise<void>
+  record(issued: IssuedAdmission): Promise<void>
 }
 
 /** Opens an append-only file with one JSON object per line. Creates it (mode 0600) if it does not exist. */
 export function openAdmissionLedger(file: string): AdmissionLedger {
-  const flaw = `${file} is damaged: restore the file from a copy. It lists all issued certificates and invitations, and you need their serials to revoke them.`
+  const damageMessage = `${file} is damaged: restore the file from a copy. It lists all issued certificates and invitations, and you need their serials to revoke them.`
   return {
     async record(issued) {
-      const text = await readLineFile(file)
-      parseLines(text, issuedSchema, file, flaw)
-      await appendLines(file, text, [issued])
+      const text = await readLedgerFile(file)
+      parseLedgerLines(text, issuedSchema, file, damageMessage)
+      await appendLedgerLines(file, text, [issued])
     }
   }
 }

@@ -2,23 +2,23 @@
 // peer should not become a member. So that peer presents an author pass instead: its peer id, signed with a targets key.
 
 import type { Signer } from '../keys/signer.js'
-import { verifies } from '../metadata/public-key.js'
-import { keyOf } from '../trust/reading.js'
+import { isValidSignature } from '../metadata/public-key.js'
+import { findAuthorizedKey } from '../trust/reading.js'
 import type { TrustState } from '../trust/state.js'
 
 /** Signs a pass that lets one peer download code without being a member. @throws InstarError KeyLocked, SignerFailed */
 export async function createAuthorPass(signer: Signer, network: string, peer: string): Promise<string> {
-  return `${signer.key.keyId} ${Buffer.from(await signer.sign(statement(network, peer))).toString('hex')}`
+  return `${signer.key.keyId} ${Buffer.from(await signer.sign(encodePassStatement(network, peer))).toString('hex')}`
 }
 
 /** Whether a current targets key has signed this pass for this peer. */
-export function isAuthorPass(trusted: TrustState, peer: string, pass: string): boolean {
+export function isValidAuthorPass(trusted: TrustState, peer: string, pass: string): boolean {
   const [keyId = '', signature = ''] = pass.split(' ')
-  const key = keyOf(trusted, 'targets', keyId)
-  return key !== undefined && verifies(key, statement(trusted.network, peer), signature)
+  const key = findAuthorizedKey(trusted, 'targets', keyId)
+  return key !== undefined && isValidSignature(key, encodePassStatement(trusted.network, peer), signature)
 }
 
 /** Returns the bytes that an author pass signs. They are not JSON, so the signature cannot be reused for a trust document. */
-function statement(network: string, peer: string): Uint8Array {
+function encodePassStatement(network: string, peer: string): Uint8Array {
   return Buffer.from(`instar-author-pass 1 ${network} ${peer}`)
 }

@@ -1,24 +1,30 @@
-import { accept, ignore, peerIdText, reject, toIsoTime, type Verdict } from '@instar/core'
+import { accept, ignore, peerIdSchema, reject, toIsoTime, type Verdict } from '@instar/core'
 import * as z from 'zod'
-import { verifies } from '../metadata/public-key.js'
-import { field, type JsonObject } from '../metadata/canonical.js'
-import { admissionOf } from '../trust/reading.js'
+import { isValidSignature } from '../metadata/public-key.js'
+import { jsonField, type JsonObject } from '../metadata/canonical.js'
+import { effectiveAdmissionRules } from '../trust/reading.js'
 import type { TrustState } from '../trust/state.js'
 import {
-  badSignature,
   parseBoundedCertificate,
   readEnvelope,
-  verifyByRole,
+  rejectBadSignature,
+  verifyAdmissionSignatures,
   type AdmissionEnvelope
 } from './envelope.js'
 import type { Invitation } from './invitation.js'
 import {
-  findWitnessKey,
-  readSharedInvitation,
-  termsOfSharedInvitation,
-  verifySharedInvitation
+  extractPeerPublicKey,
+  loadCachedInvitationTerms,
+  readCachedInvitation,
+  verifyCachedInvitation
 } from './shared-invitations.js'
-import { clockToleranceMs, flawOf, termsFields, termsOf, type AdmissionTerms } from './terms.js'
+import {
+  admissionTermsFields,
+  clockToleranceMs,
+  formatZodIssues,
+  toAdmissionTerms,
+  type AdmissionTerms
+} from './terms.js'
 
 // A peer signs its own certificate with the key of an invitation, so it could backdate the certificate after the invitation has expired.
 // Such a certificate is therefore provisional, and expires with the invitation. The invitation names a few peers as witnesses. A witness
@@ -52,8 +58,8 @@ export const confirmationSchema = z.strictObject({ witness: z.int().min(0), sig:
 /** The schema of a certificate. Never add a field, because older releases would reject the certificate and not admit its peer (§16). */
 export const certificateSchema = z.strictObject({
   _type: z.literal('certificate'),
-  ...termsFields,
-  peer: peerIdText
+  ...admissionTermsFields,
+  peer: peerIdSchema
 })
 
 /** Splits a certificate into the parts that are signed separately. It checks only size and structure. Never throws. */
@@ -65,23 +71,24 @@ export function splitCertificate(bytes: Uint8Array, network: string): Verdict<Ce
     return reject('NotACertificate', 'it has unknown fields')
   const certificate = readEnvelope(shape.value, 'certificate', network)
   if (certificate.verdict !== 'accept') return certificate
-  const through = field(shape.value, 'invitation')
+  const through = jsonField(shape.value, 'invitation')
   if (through === undefined) return accept({ certificate: certificate.value, invitation: undefined })
-  const invitation = readSharedInvitation(through, network)
+  const invitation = readCachedInvitation(through, network)
   if (invitation.verdict !== 'accept') return invitation
-  const confirmation = confirmationSchema.safeParse(field(shape.value, 'confirmation'))
-  if (!confirmation.success) return reject('NotACertificate', `its confirmation: ${flawOf(confirmation.error)}`)
+  const confirmation = confirmationSchema.safeParse(jsonField(shape.value, 'confirmation'))
+  if (!confirmation.success)
+    return reject('NotACertificate', `its confirmation: ${formatZodIssues(confirmation.error)}`)
   return accept({ certificate: certificate.value, invitation: invitation.value, confirmation: confirmation.data })
 }
 
 /** Reads and checks the fields of a certificate. Does not check signatures. */
 export function readCertificate({ certificate, invitation, confirmation }: CertificateParts): Verdict<Certificate> {
-  const own = readTerms(certificate.signed)
+  const own = readCertificateFields(certificate.signed)
   if (own.verdict !== 'accept' || invitation === undefined) return own
-  const through = termsOfSharedInvitation(invitation)
+  const through = loadCachedInvitationTerms(invitation)
   if (through.verdict !== 'accept') return through
-  const flaw = excessOverInvitation(own.value, through.value)
-  if (flaw !== undefined) return reject('NotACertificate', flaw)
+  const problem = validateAgainstInvitation(own.value, through.value)
+  if (problem !== undefined) return reject('NotACertificate', problem)
   const { serial, witnesses, memberMs } = through.value
   const expiresMs = own.value.notBeforeMs + clockToleranceMs + memberMs
   const granted = { ...own.value, invitation: serial, memberMs, expiresMs }
@@ -92,10 +99,10 @@ export function readCertificate({ certificate, invitation, confirmation }: Certi
   return accept({ ...granted, confirmed: { by, provisional } })
 }
 
-function readTerms(signed: JsonObject): Verdict<Certificate> {
+function readCertificateFields(signed: JsonObject): Verdict<Certificate> {
   const parsed = certificateSchema.safeParse(signed)
-  if (!parsed.success) return reject('NotACertificate', flawOf(parsed.error))
-  const terms = termsOf(parsed.data)
+  if (!parsed.success) return reject('NotACertificate', formatZodIssues(parsed.error))
+  const terms = toAdmissionTerms(parsed.data)
   if (terms.verdict !== 'accept') return terms
   const memberMs = Math.max(1000, terms.value.expiresMs - terms.value.notBeforeMs - clockToleranceMs)
   return accept({ ...terms.value, memberMs, network: parsed.data.network, peer: parsed.data.peer })
@@ -105,7 +112,7 @@ function readTerms(signed: JsonObject): Verdict<Certificate> {
  * Describes how a certificate exceeds the terms of its invitation, or returns undefined if it does not. The admission keys approved only
  * those terms.
  */
-function excessOverInvitation(certificate: Certificate, invitation: Invitation): string | undefined {
+function validateAgainstInvitation(certificate: Certificate, invitation: Invitation): string | undefined {
   if (certificate.class !== invitation.class) return 'it is for another class than its invitation'
   if (certificate.groups.some(group => !invitation.groups.includes(group)))
     return 'it is for a group that its invitation does not name'
@@ -125,10 +132,12 @@ export function verifyCertificate(trusted: TrustState, bytes: Uint8Array): Verdi
   if (parts.verdict !== 'accept') return parts
   const { certificate, invitation } = parts.value
   const byRole =
-    invitation === undefined ? verifyByRole(trusted, certificate) : verifySharedInvitation(trusted, invitation)
+    invitation === undefined
+      ? verifyAdmissionSignatures(trusted, certificate)
+      : verifyCachedInvitation(trusted, invitation)
   if (byRole.verdict !== 'accept') return byRole
   if (invitation !== undefined) {
-    const byBearer = verifyByBearer(certificate, invitation)
+    const byBearer = verifyInvitationKeySignature(certificate, invitation)
     if (byBearer.verdict !== 'accept') return byBearer
   }
   const read = readCertificate(parts.value)
@@ -145,13 +154,13 @@ export function restoreCertificate(bytes: Uint8Array, network: string): Verdict<
 }
 
 /** Returns the bytes that a witness signs. They include the invitation, so that the confirmation cannot be reused with another invitation. */
-export function confirmedBytes({ certificate, invitation }: CertificateParts): Uint8Array {
+export function encodeConfirmationPayload({ certificate, invitation }: CertificateParts): Uint8Array {
   return Buffer.concat([Buffer.from('/instar/confirmation/1\n'), certificate.body, invitation?.body ?? Buffer.of()])
 }
 
 function isConfirmedBy(peer: string, parts: CertificateParts): boolean {
-  const key = findWitnessKey(peer)
-  return key !== undefined && verifies(key, confirmedBytes(parts), parts.confirmation?.sig ?? '')
+  const key = extractPeerPublicKey(peer)
+  return key !== undefined && isValidSignature(key, encodeConfirmationPayload(parts), parts.confirmation?.sig ?? '')
 }
 
 /**
@@ -165,7 +174,7 @@ export function withoutRevokedWitness(trusted: TrustState, certificate: Certific
 
 /** Whether the admission document revokes this peer id. A member that is only declared gone does not count as revoked. */
 export function isPeerRevoked(trusted: TrustState, peer: string): boolean {
-  const exclusion = admissionOf(trusted).excluded.get(peer)
+  const exclusion = effectiveAdmissionRules(trusted).excluded.get(peer)
   return exclusion !== undefined && exclusion.upToEpoch === undefined
 }
 
@@ -180,22 +189,22 @@ export function compareCertificates(a: Certificate, b: Certificate): number {
   return rankOf(a) - rankOf(b) || b.notBeforeMs - a.notBeforeMs
 }
 
-function verifyByBearer(certificate: AdmissionEnvelope, envelope: AdmissionEnvelope): Verdict<undefined> {
-  const invitation = termsOfSharedInvitation(envelope)
+function verifyInvitationKeySignature(certificate: AdmissionEnvelope, envelope: AdmissionEnvelope): Verdict<undefined> {
+  const invitation = loadCachedInvitationTerms(envelope)
   if (invitation.verdict !== 'accept') return invitation
   const { key } = invitation.value
   const [signature, ...others] = certificate.signatures
   if (signature?.keyId !== key.keyId || others.length > 0)
     return reject('NotACertificate', 'it is not signed by the key of its invitation alone')
-  return verifies(key, certificate.body, signature.sig) ? accept(undefined) : badSignature(signature)
+  return isValidSignature(key, certificate.body, signature.sig) ? accept(undefined) : rejectBadSignature(signature)
 }
 
 /** Whether this certificate has been revoked, either directly or through the invitation that it came from. */
-export function isRevoked(
+export function isCertificateRevoked(
   trusted: TrustState,
   { serial, invitation }: Pick<Certificate, 'serial' | 'invitation'>
 ): boolean {
-  const { revoked } = admissionOf(trusted)
+  const { revoked } = effectiveAdmissionRules(trusted)
   return revoked.has(serial) || (invitation !== undefined && revoked.has(invitation))
 }
 
@@ -203,11 +212,12 @@ export function isRevoked(
  * Decides whether a certificate is currently valid. It runs {@link verifyCertificate}, and also returns `ignore` for a certificate that is
  * revoked, expired or not yet valid. Never throws.
  */
-export function judgeCertificate(trusted: TrustState, bytes: Uint8Array, nowMs: number): Verdict<Certificate> {
+export function verifyCurrentCertificate(trusted: TrustState, bytes: Uint8Array, nowMs: number): Verdict<Certificate> {
   const verified = verifyCertificate(trusted, bytes)
   if (verified.verdict !== 'accept') return verified
   const { notBeforeMs, expiresMs, serial } = withoutRevokedWitness(trusted, verified.value)
-  if (isRevoked(trusted, verified.value)) return ignore('CertificateRevoked', `certificate ${serial} was revoked`)
+  if (isCertificateRevoked(trusted, verified.value))
+    return ignore('CertificateRevoked', `certificate ${serial} was revoked`)
   if (nowMs >= expiresMs)
     return ignore('CertificateExpired', `certificate ${serial} expired at ${toIsoTime(expiresMs)}`)
   if (nowMs < notBeforeMs)

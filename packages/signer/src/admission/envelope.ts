@@ -9,10 +9,16 @@ import {
   type Verdict
 } from '@instar/core'
 import { sortSignatures } from '../authoring/bodies.js'
-import { canonicalBytes, field, flawOfValues, isObject, type JsonObject } from '../metadata/canonical.js'
+import {
+  encodeCanonicalJson,
+  isJsonObject,
+  jsonField,
+  type JsonObject,
+  validateJsonValues
+} from '../metadata/canonical.js'
 import { parseSignatures, type Signature } from '../metadata/document.js'
-import { verifies } from '../metadata/public-key.js'
-import { authorizedKeys, keyOf, thresholdOf } from '../trust/reading.js'
+import { isValidSignature } from '../metadata/public-key.js'
+import { authorizedKeyIds, findAuthorizedKey, signatureThresholdOf } from '../trust/reading.js'
 import type { TrustState } from '../trust/state.js'
 
 /**
@@ -35,25 +41,25 @@ export function readEnvelope(
   type: AdmissionType,
   network: string
 ): Verdict<AdmissionEnvelope> {
-  const signed = field(value, 'signed')
-  if (!isObject(value) || !isObject(signed) || field(signed, '_type') !== type)
+  const signed = jsonField(value, 'signed')
+  if (!isJsonObject(value) || !isJsonObject(signed) || jsonField(signed, '_type') !== type)
     return reject('NotACertificate', `there is no signed ${type}`)
   // Use `reject` rather than `ignore`, because a document for another network can never become valid.
-  if (field(signed, 'network') !== network) return reject('WrongNetwork', `the ${type} belongs to another network`)
-  const signatures = parseSignatures(field(value, 'signatures'))
+  if (jsonField(signed, 'network') !== network) return reject('WrongNetwork', `the ${type} belongs to another network`)
+  const signatures = parseSignatures(jsonField(value, 'signatures'))
   if (signatures.verdict !== 'accept') return signatures
-  const flaw = flawOfValues(signed)
-  if (flaw !== undefined) return reject('NotCanonical', flaw)
-  return accept({ signed, body: canonicalBytes(signed), signatures: signatures.value })
+  const problem = validateJsonValues(signed)
+  if (problem !== undefined) return reject('NotCanonical', problem)
+  return accept({ signed, body: encodeCanonicalJson(signed), signatures: signatures.value })
 }
 
-export function envelopeJson(signed: JsonObject, signatures: readonly Signature[]): JsonObject {
+export function toEnvelopeJson(signed: JsonObject, signatures: readonly Signature[]): JsonObject {
   return { signed, signatures: sortSignatures(signatures).map(({ keyId, sig }) => ({ keyid: keyId, sig })) }
 }
 
 /** Encodes a certificate or invitation. @throws InstarError BadInput if it is larger than peers accept */
-export function encodeBounded(type: AdmissionType, json: JsonObject): Uint8Array {
-  const bytes = canonicalBytes(json)
+export function encodeCertificateOrInvitation(type: AdmissionType, json: JsonObject): Uint8Array {
+  const bytes = encodeCanonicalJson(json)
   if (bytes.byteLength <= certificateBytesMax) return bytes
   throw new InstarError(
     'BadInput',
@@ -72,7 +78,7 @@ const limits = { bytesMax: certificateBytesMax, depthMax: 5, itemsMax: 400 }
 export function parseBoundedCertificate(bytes: Uint8Array): Verdict<JsonObject> {
   const json = parseBoundedJson(bytes, limits)
   if (json.verdict !== 'accept') return json
-  return isObject(json.value) ? accept(json.value) : reject('NotACertificate', 'not a JSON object')
+  return isJsonObject(json.value) ? accept(json.value) : reject('NotACertificate', 'not a JSON object')
 }
 
 /**
@@ -81,27 +87,30 @@ export function parseBoundedCertificate(bytes: Uint8Array): Verdict<JsonObject> 
  * If a known key's signature is invalid, the result is `reject`, because the document can never become valid. If too few known keys have
  * signed, the result is `ignore`, because this peer may learn of more keys later.
  */
-export function verifyByRole(trusted: TrustState, envelope: AdmissionEnvelope): Verdict<readonly Signature[]> {
-  const holders = authorizedKeys(trusted, 'admission')
-  const threshold = thresholdOf(trusted, 'admission')
+export function verifyAdmissionSignatures(
+  trusted: TrustState,
+  envelope: AdmissionEnvelope
+): Verdict<readonly Signature[]> {
+  const holders = authorizedKeyIds(trusted, 'admission')
+  const threshold = signatureThresholdOf(trusted, 'admission')
   const claimed = envelope.signatures.filter(({ keyId }) => holders.includes(keyId))
   // Do not spend time on verification if there are too few signatures anyway (R19).
-  if (claimed.length < threshold) return tooFew(claimed.length, threshold)
+  if (claimed.length < threshold) return ignoreBelowThreshold(claimed.length, threshold)
   const verified: Signature[] = []
   for (const signature of claimed) {
-    const key = keyOf(trusted, 'admission', signature.keyId)
+    const key = findAuthorizedKey(trusted, 'admission', signature.keyId)
     if (key === undefined) continue
-    if (!verifies(key, envelope.body, signature.sig)) return badSignature(signature)
+    if (!isValidSignature(key, envelope.body, signature.sig)) return rejectBadSignature(signature)
     verified.push(signature)
   }
-  return verified.length < threshold ? tooFew(verified.length, threshold) : accept(verified)
+  return verified.length < threshold ? ignoreBelowThreshold(verified.length, threshold) : accept(verified)
 }
 
-export function badSignature({ keyId }: Signature): Verdict<never> {
+export function rejectBadSignature({ keyId }: Signature): Verdict<never> {
   return reject('BadSignature', `the signature by key ${keyId.slice(0, 8)} does not match`)
 }
 
-function tooFew(known: number, threshold: number): Verdict<never> {
+function ignoreBelowThreshold(known: number, threshold: number): Verdict<never> {
   const detail = Number.isFinite(threshold)
     ? `it needs signatures by ${threshold} of the admission keys known here, and has ${known}`
     : 'no key known here holds the admission role'

@@ -1,27 +1,27 @@
-import { accept, InstarError, peerIdText, reject, type Verdict } from '@instar/core'
+import { accept, InstarError, peerIdSchema, reject, type Verdict } from '@instar/core'
 import * as z from 'zod'
 import { signBody } from '../authoring/bodies.js'
-import { createPublicKeyOf, type PublicKey } from '../metadata/public-key.js'
+import { createPublicKeyFromText, type PublicKey } from '../metadata/public-key.js'
 import { createKeyPair, importKeyPair, type KeyPair, type Signer } from '../keys/signer.js'
-import { canonicalBytes } from '../metadata/canonical.js'
+import { encodeCanonicalJson } from '../metadata/canonical.js'
 import {
-  encodeBounded,
-  envelopeJson,
+  encodeCertificateOrInvitation,
   parseBoundedCertificate,
   readEnvelope,
+  toEnvelopeJson,
   type AdmissionEnvelope
 } from './envelope.js'
 import {
-  assertLife,
+  admissionTermsFields,
+  assertValidLifetime,
+  buildAdmissionTermsBody,
   clockToleranceMs,
-  flawOf,
-  invitationLifeMaxMs,
-  lifeMsField,
-  termsBody,
-  termsFields,
-  termsOf,
+  formatZodIssues,
+  invitationLifetimeMaxMs,
+  lifetimeMsSchema,
+  toAdmissionTerms,
   type AdmissionTerms,
-  type TermsInit
+  type AdmissionTermsInit
 } from './terms.js'
 
 /**
@@ -47,23 +47,23 @@ export interface BearerInvitation {
 /** The schema of an invitation. Never add a field, because older releases would reject the invitation (§16). */
 export const invitationSchema = z.strictObject({
   _type: z.literal('invitation'),
-  ...termsFields,
+  ...admissionTermsFields,
   key: z.string().regex(/^[0-9a-f]{64}$/),
-  witnesses: z.array(peerIdText).max(16).default([]),
-  memberMs: lifeMsField.optional()
+  witnesses: z.array(peerIdSchema).max(16).default([]),
+  memberMs: lifetimeMsSchema.optional()
 })
 
 /** Reads and checks the fields of an invitation. Does not check signatures. */
 export function readInvitation({ signed }: AdmissionEnvelope): Verdict<Invitation> {
   const parsed = invitationSchema.safeParse(signed)
-  if (!parsed.success) return reject('NotACertificate', `its invitation: ${flawOf(parsed.error)}`)
-  const terms = termsOf(parsed.data)
+  if (!parsed.success) return reject('NotACertificate', `its invitation: ${formatZodIssues(parsed.error)}`)
+  const terms = toAdmissionTerms(parsed.data)
   if (terms.verdict !== 'accept') return terms
-  if (terms.value.expiresMs - terms.value.notBeforeMs > invitationLifeMaxMs + clockToleranceMs)
+  if (terms.value.expiresMs - terms.value.notBeforeMs > invitationLifetimeMaxMs + clockToleranceMs)
     return reject('NotACertificate', 'its invitation is valid for more than 90 days')
   const { network, witnesses, key, memberMs = Infinity } = parsed.data
   try {
-    return accept({ ...terms.value, network, witnesses, memberMs, key: createPublicKeyOf('ed25519', key) })
+    return accept({ ...terms.value, network, witnesses, memberMs, key: createPublicKeyFromText('ed25519', key) })
   } catch {
     return reject('NotACertificate', 'the key of its invitation is not valid')
   }
@@ -79,35 +79,35 @@ export function parseInvitation(document: Uint8Array, network: string): Verdict<
 
 /** Creates an invitation with a new key, signed by `signers`. @throws InstarError BadInput */
 export async function createInvitation(
-  init: TermsInit & Partial<Pick<Invitation, 'witnesses' | 'memberMs'>>,
+  init: AdmissionTermsInit & Partial<Pick<Invitation, 'witnesses' | 'memberMs'>>,
   signers: readonly Signer[]
 ): Promise<{ readonly invitation: Invitation; readonly bearer: BearerInvitation }> {
   const { witnesses = [], memberMs = Infinity } = init
-  if (init.lifeMs > invitationLifeMaxMs)
+  if (init.lifeMs > invitationLifetimeMaxMs)
     throw new InstarError('BadInput', 'An invitation can admit new peers for 90 days at most: choose a shorter time.')
-  assertLife(memberMs)
+  assertValidLifetime(memberMs)
   const pair = createKeyPair()
   const signed = {
-    ...termsBody('invitation', init),
+    ...buildAdmissionTermsBody('invitation', init),
     key: pair.key.public,
     witnesses,
     ...(memberMs !== Infinity && { memberMs })
   }
-  const body = canonicalBytes(signed)
+  const body = encodeCanonicalJson(signed)
   const signatures = await Promise.all(signers.map(signer => signBody(body, signer)))
-  const document = encodeBounded('invitation', envelopeJson(signed, signatures))
+  const document = encodeCertificateOrInvitation('invitation', toEnvelopeJson(signed, signatures))
   const read = readInvitation({ signed, body, signatures })
   if (read.verdict !== 'accept') throw new TypeError(read.detail)
-  return { invitation: read.value, bearer: { document, secret: secretOf(pair) } }
+  return { invitation: read.value, bearer: { document, secret: exportInvitationSecret(pair) } }
 }
 
 const pemLine = /-----(BEGIN|END) PRIVATE KEY-----/g
 
-function secretOf(pair: KeyPair): string {
+function exportInvitationSecret(pair: KeyPair): string {
   return pair.exportPrivate().replace(pemLine, '').replace(/\s/g, '')
 }
 
 /** Imports the private key of an invitation. @throws TypeError if the text is not a private key */
-export function bearerKey(secret: string): KeyPair {
+export function importInvitationKey(secret: string): KeyPair {
   return importKeyPair(`-----BEGIN PRIVATE KEY-----\n${secret}\n-----END PRIVATE KEY-----\n`)
 }

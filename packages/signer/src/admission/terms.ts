@@ -1,14 +1,14 @@
 import { randomBytes } from 'node:crypto'
 import { accept, InstarError, reject, type Verdict } from '@instar/core'
 import * as z from 'zod'
-import { toExpires } from '../authoring/bodies.js'
+import { formatTufTime } from '../authoring/bodies.js'
 import type { JsonObject } from '../metadata/canonical.js'
 import type { AdmissionType } from './envelope.js'
 
 /** The maximum time for which an invitation can admit new peers (§5). */
-export const invitationLifeMaxMs = 90 * 86_400_000
+export const invitationLifetimeMaxMs = 90 * 86_400_000
 /** The maximum duration of a membership that expires. This limit ensures that every expiry date has a four-digit year. */
-const lifeMaxMs = 36_500 * 86_400_000
+const membershipLifetimeMaxMs = 36_500 * 86_400_000
 /** The tolerated clock skew between a signer and a verifying peer. New certificates are backdated by this amount. */
 export const clockToleranceMs = 10 * 60_000
 
@@ -24,7 +24,7 @@ export interface AdmissionTerms {
 }
 
 /** What a new certificate or invitation grants, and for how long. */
-export interface TermsInit {
+export interface AdmissionTermsInit {
   readonly network: string
   readonly class: string
   readonly groups?: readonly string[]
@@ -34,28 +34,28 @@ export interface TermsInit {
   readonly serial?: string
 }
 
-const time = z
+const timeSchema = z
   .string()
   .regex(/^\d{4}-\d\d-\d\dT\d\d:\d\d:\d\dZ$/)
   .refine(text => !Number.isNaN(Date.parse(text)))
-const name = /^[A-Za-z][A-Za-z0-9._-]{0,63}$/
-const group = /^[A-Za-z0-9][A-Za-z0-9._-]{0,63}$/
+const classNamePattern = /^[A-Za-z][A-Za-z0-9._-]{0,63}$/
+const groupNamePattern = /^[A-Za-z0-9][A-Za-z0-9._-]{0,63}$/
 
 /** The schema for the duration of a membership that expires. */
-export const lifeMsField = z.int().min(1000).max(lifeMaxMs)
+export const lifetimeMsSchema = z.int().min(1000).max(membershipLifetimeMaxMs)
 
-export const termsFields = {
+export const admissionTermsFields = {
   format: z.literal(1),
   network: z.string(),
-  class: z.string().regex(name),
-  groups: z.array(z.string().regex(group)).max(16),
-  notBefore: time,
-  expires: time.optional(),
+  class: z.string().regex(classNamePattern),
+  groups: z.array(z.string().regex(groupNamePattern)).max(16),
+  notBefore: timeSchema,
+  expires: timeSchema.optional(),
   serial: z.string().regex(/^[0-9a-f]{32}$/)
 }
 
 /** Checks the period of validity in parsed fields and returns the terms. */
-export function termsOf(read: z.infer<z.ZodObject<typeof termsFields>>): Verdict<AdmissionTerms> {
+export function toAdmissionTerms(read: z.infer<z.ZodObject<typeof admissionTermsFields>>): Verdict<AdmissionTerms> {
   const notBeforeMs = Date.parse(read.notBefore)
   const expiresMs = read.expires === undefined ? Infinity : Date.parse(read.expires)
   if (expiresMs <= notBeforeMs) return reject('NotACertificate', 'it ends before it begins')
@@ -63,37 +63,40 @@ export function termsOf(read: z.infer<z.ZodObject<typeof termsFields>>): Verdict
 }
 
 /** Builds the fields that certificates and invitations have in common. @throws InstarError BadInput */
-export function termsBody(type: AdmissionType, init: TermsInit): JsonObject & { readonly notBefore: string } {
+export function buildAdmissionTermsBody(
+  type: AdmissionType,
+  init: AdmissionTermsInit
+): JsonObject & { readonly notBefore: string } {
   const { network, lifeMs, nowMs } = init
-  assertLife(lifeMs)
+  assertValidLifetime(lifeMs)
   const body = {
     _type: type,
     format: 1,
     network,
     class: init.class,
     groups: [...new Set(init.groups ?? [])].sort(),
-    notBefore: toExpires(nowMs - clockToleranceMs),
-    ...(lifeMs !== Infinity && { expires: toExpires(nowMs + lifeMs) }),
+    notBefore: formatTufTime(nowMs - clockToleranceMs),
+    ...(lifeMs !== Infinity && { expires: formatTufTime(nowMs + lifeMs) }),
     serial: init.serial ?? randomBytes(16).toString('hex')
   }
-  const parsed = z.looseObject(termsFields).safeParse(body)
+  const parsed = z.looseObject(admissionTermsFields).safeParse(body)
   if (parsed.success) return body
-  throw new InstarError('BadInput', `The terms of this admission are not valid: ${flawOf(parsed.error)}.`)
+  throw new InstarError('BadInput', `The terms of this admission are not valid: ${formatZodIssues(parsed.error)}.`)
 }
 
 /**
  * Checks the lifetime of a certificate or invitation.
  * @throws InstarError BadInput unless it is Infinity, or between one second and 100 years
  */
-export function assertLife(lifeMs: number): void {
-  if (lifeMs !== Infinity && !lifeMsField.safeParse(lifeMs).success)
+export function assertValidLifetime(lifeMs: number): void {
+  if (lifeMs !== Infinity && !lifetimeMsSchema.safeParse(lifeMs).success)
     throw new InstarError(
       'BadInput',
       'A limited admission can last from one second to 100 years: choose a time in that range.'
     )
 }
 
-export function flawOf(error: z.ZodError): string {
+export function formatZodIssues(error: z.ZodError): string {
   return error.issues
     .map(({ path, message }) => `${path.join('.')}: ${message}`)
     .join('; ')

@@ -1,28 +1,28 @@
 import { encodeDescriptor, InstarError, parseDescriptor, sha256Hex, type Descriptor, type Token } from '@instar/core'
 import type { Keystore } from '../keys/keystore.js'
-import { canonicalHash, type JsonObject } from '../metadata/canonical.js'
+import { hashCanonicalJson, type JsonObject } from '../metadata/canonical.js'
 import { metadataRoles, type MetadataRole } from '../metadata/document.js'
-import { defaultExpiry } from '../metadata/expiry.js'
-import { privateRoot } from '../metadata/root.js'
-import { soundQuorum } from '../metadata/tolerance.js'
-import { emptyTrust } from '../trust/state.js'
+import { defaultDocumentLifetimes } from '../metadata/expiry.js'
+import { privateNetworkMarker } from '../metadata/root.js'
+import { smallestFaultTolerantQuorum } from '../metadata/tolerance.js'
+import { createEmptyTrustState } from '../trust/state.js'
 import {
-  delegatedBody,
-  delegationsJson,
-  rootBody,
+  buildDelegatedRoleBody,
+  buildDelegationsJson,
+  buildRootBody,
+  buildSnapshotBody,
+  buildTargetsBody,
+  buildTimestampBody,
+  formatTufTime,
   signDocument,
-  snapshotBody,
-  targetsBody,
-  timestampBody,
-  toExpires,
-  withSupport,
-  type RoleInit
+  withSupportMembers,
+  type RoleKeysInit
 } from './bodies.js'
-import { adopt } from './online.js'
-import { tokensPath } from '../metadata/admission.js'
+import { acceptOwnDocument } from './online.js'
+import { tokensTargetPath } from '../metadata/admission.js'
 
 /** Options for a new network. */
-export interface NetworkInit {
+export interface CreateNetworkInit {
   readonly keystore: Keystore
   /** Builds the descriptor of version 1 from the network id. */
   readonly descriptor: (network: string) => Descriptor
@@ -57,35 +57,38 @@ export interface CreatedNetwork {
  *
  * @throws InstarError KeyNotFound if a role has no key, BadInput if a threshold is too low or too high, or the descriptor is not valid
  */
-export async function createNetwork(init: NetworkInit): Promise<CreatedNetwork> {
+export async function createNetwork(init: CreateNetworkInit): Promise<CreatedNetwork> {
   const { keystore, nowMs } = init
-  const entries = metadataRoles.map(role => [role, roleOf(init, role)])
-  const roles = Object.fromEntries(entries) as Record<MetadataRole, RoleInit>
-  const root = rootBody(1, roles, toExpires(nowMs + defaultExpiry.rootMs))
-  const rootSigned = init.isPrivate === true ? { ...root, instar: privateRoot } : root
-  const network = canonicalHash(rootSigned)
+  const entries = metadataRoles.map(role => [role, collectRoleKeys(init, role)])
+  const roles = Object.fromEntries(entries) as Record<MetadataRole, RoleKeysInit>
+  const root = buildRootBody(1, roles, formatTufTime(nowMs + defaultDocumentLifetimes.rootMs))
+  const rootSigned = init.isPrivate === true ? { ...root, instar: privateNetworkMarker } : root
+  const network = hashCanonicalJson(rootSigned)
   const descriptor = encodeGenesis(init.descriptor(network), network)
   const genesis = [1, { hash: sha256Hex(descriptor), byteLength: descriptor.byteLength }] as const
   const sign = (role: MetadataRole, body: JsonObject) => signDocument(body, keystore.keysFor(role))
-  const expires = (ms: number) => toExpires(nowMs + ms)
+  const expires = (ms: number) => formatTufTime(nowMs + ms)
   const numbers = { targets: 1, halt: 1, admission: 1 }
-  const tokens = init.token === undefined ? [] : [[tokensPath, { format: 1, tokens: [init.token] }] as const]
-  const admission = delegatedBody('admission', 1, tokens, expires(defaultExpiry.admissionMs))
+  const tokens = init.token === undefined ? [] : [[tokensTargetPath, { format: 1, tokens: [init.token] }] as const]
+  const admission = buildDelegatedRoleBody('admission', 1, tokens, expires(defaultDocumentLifetimes.admissionMs))
   const documents = {
     root: await sign('root', rootSigned),
-    targets: await sign('targets', targetsBody(1, [genesis], expires(defaultExpiry.targetsMs), delegationsJson(roles))),
+    targets: await sign(
+      'targets',
+      buildTargetsBody(1, [genesis], expires(defaultDocumentLifetimes.targetsMs), buildDelegationsJson(roles))
+    ),
     // Every snapshot must list a halt document and an admission document, even if they are empty.
-    halt: await sign('halt', delegatedBody('halt', 1, [], expires(defaultExpiry.haltMs))),
-    admission: await sign('admission', withSupport(admission, init.support ?? [])),
-    snapshot: await sign('snapshot', snapshotBody(1, numbers, expires(defaultExpiry.snapshotMs))),
-    timestamp: await sign('timestamp', timestampBody(1, 1, expires(defaultExpiry.timestampMs)))
+    halt: await sign('halt', buildDelegatedRoleBody('halt', 1, [], expires(defaultDocumentLifetimes.haltMs))),
+    admission: await sign('admission', withSupportMembers(admission, init.support ?? [])),
+    snapshot: await sign('snapshot', buildSnapshotBody(1, numbers, expires(defaultDocumentLifetimes.snapshotMs))),
+    timestamp: await sign('timestamp', buildTimestampBody(1, 1, expires(defaultDocumentLifetimes.timestampMs)))
   }
   const inOrder = [...Object.values(documents), descriptor]
-  inOrder.reduce((state, document) => adopt(state, document, nowMs), emptyTrust(network))
+  inOrder.reduce((state, document) => acceptOwnDocument(state, document, nowMs), createEmptyTrustState(network))
   return { network, documents, descriptor }
 }
 
-function roleOf({ keystore, thresholds = {} }: NetworkInit, role: MetadataRole): RoleInit {
+function collectRoleKeys({ keystore, thresholds = {} }: CreateNetworkInit, role: MetadataRole): RoleKeysInit {
   const keys = keystore.keysFor(role).map(each => each.key)
   if (keys.length === 0)
     throw new InstarError(
@@ -93,7 +96,7 @@ function roleOf({ keystore, thresholds = {} }: NetworkInit, role: MetadataRole):
       `The keystore ${keystore.directory} has no key for ${role}: a network needs one.`
     )
   const half = Math.floor(keys.length / 2)
-  const sound = soundQuorum(keys.length)
+  const sound = smallestFaultTolerantQuorum(keys.length)
   const offlineThreshold = sound.keys === keys.length ? sound.threshold : half + 1
   const threshold = thresholds[role] ?? (role === 'root' || role === 'targets' ? offlineThreshold : 1)
   // More than half of the authors must sign. Otherwise two separate groups of authors could sign two descriptors for one version (§5).
@@ -112,6 +115,6 @@ function encodeGenesis(descriptor: Descriptor, network: string): Uint8Array {
   const bytes = encodeDescriptor(descriptor)
   const parsed = parseDescriptor(bytes)
   if (parsed.verdict === 'accept' && descriptor.version === 1 && descriptor.network === network) return bytes
-  const flaw = parsed.verdict === 'accept' ? 'it is not of version 1 of this network' : parsed.detail
-  throw new InstarError('BadInput', `The genesis descriptor cannot be used: ${flaw}`)
+  const problem = parsed.verdict === 'accept' ? 'it is not of version 1 of this network' : parsed.detail
+  throw new InstarError('BadInput', `The genesis descriptor cannot be used: ${problem}`)
 }

@@ -1,21 +1,27 @@
 import { InstarError, invariant } from '@instar/core'
 import type { Signer } from '../keys/signer.js'
-import type { Held } from '../metadata/document.js'
-import { defaultExpiry, livesTooLong, type Expiry } from '../metadata/expiry.js'
-import { firstNumber, numberLimit } from '../metadata/numbers.js'
-import { names, type SnapshotMetadata } from '../metadata/snapshot.js'
+import type { VerifiedDocument } from '../metadata/document.js'
+import { defaultDocumentLifetimes, exceedsMaxLifetime, type DocumentLifetimes } from '../metadata/expiry.js'
+import { documentNumberLimit, firstNumberAfterRotation } from '../metadata/numbers.js'
+import { refersToDocument, type SnapshotMetadata } from '../metadata/snapshot.js'
 import {
-  activeOf,
-  isDominated,
+  activeRoleDocument,
+  isSnapshotOutdated,
+  listRolesBehindSnapshot,
   matchesSnapshot,
-  registerRoles,
-  rolesBehindSnapshot
+  snapshottedRoles
 } from '../trust/online-registers.js'
-import { authorizedKeys } from '../trust/reading.js'
+import { authorizedKeyIds } from '../trust/reading.js'
 import type { TrustState } from '../trust/state.js'
-import { trust } from '../trust/trust.js'
-import { signDocument, snapshotBody, timestampBody, toExpires, type SnapshotNumbers } from './bodies.js'
-import { lastNumberOf } from './register.js'
+import { verifyTrustDocument } from '../trust/trust.js'
+import {
+  buildSnapshotBody,
+  buildTimestampBody,
+  formatTufTime,
+  signDocument,
+  type SnapshotDocumentNumbers
+} from './bodies.js'
+import { highestSeenDocumentNumber } from './register.js'
 
 /**
  * The keys with which a peer signs snapshots and timestamps automatically.
@@ -42,11 +48,11 @@ export async function refreshTimestamp(
   trusted: TrustState,
   onlineKeys: OnlineKeys,
   nowMs: number,
-  expiry: Partial<Expiry> = {}
+  expiry: Partial<DocumentLifetimes> = {}
 ): Promise<{ readonly documents: readonly Uint8Array[] }> {
-  const { snapshotMs, timestampMs } = { ...defaultExpiry, ...expiry }
-  assertAuthorized(trusted, onlineKeys)
-  const numbers = snapshotNumbersOf(trusted)
+  const { snapshotMs, timestampMs } = { ...defaultDocumentLifetimes, ...expiry }
+  assertOnlineKeysAuthorized(trusted, onlineKeys)
+  const numbers = collectSnapshotNumbers(trusted)
   if (numbers === undefined) {
     throw new InstarError(
       'NotTrusted',
@@ -58,19 +64,19 @@ export async function refreshTimestamp(
   const { snapshot } = trusted
   if (
     snapshot === undefined ||
-    !isJoin(snapshot, numbers, trusted) ||
+    !listsLatestDocuments(snapshot, numbers, trusted) ||
     snapshot.expiresMs - nowMs < snapshotMs / 2 ||
-    livesTooLong(snapshot, nowMs)
+    exceedsMaxLifetime(snapshot, nowMs)
   ) {
-    const version = numberAfter(trusted, 'snapshot', onlineKeys)
-    const body = snapshotBody(version, numbers, toExpires(nowMs + snapshotMs))
+    const version = nextOnlineDocumentNumber(trusted, 'snapshot', onlineKeys)
+    const body = buildSnapshotBody(version, numbers, formatTufTime(nowMs + snapshotMs))
     const document = await signDocument(body, [onlineKeys.snapshot])
     documents.push(document)
-    state = adopt(state, document, nowMs)
+    state = acceptOwnDocument(state, document, nowMs)
   }
   invariant(state.snapshot !== undefined, 'a snapshot is held that names the targets')
-  const version = numberAfter(trusted, 'timestamp', onlineKeys)
-  const body = timestampBody(version, state.snapshot.version, toExpires(nowMs + timestampMs))
+  const version = nextOnlineDocumentNumber(trusted, 'timestamp', onlineKeys)
+  const body = buildTimestampBody(version, state.snapshot.version, formatTufTime(nowMs + timestampMs))
   return { documents: [...documents, await signDocument(body, [onlineKeys.timestamp])] }
 }
 
@@ -81,26 +87,33 @@ export async function refreshTimestamp(
  * Halt and admission documents are included even if a key rotation has invalidated them. TUF clients would reject a snapshot that drops a
  * document or lowers its number.
  */
-export function snapshotNumbersOf(trusted: TrustState): SnapshotNumbers | undefined {
+export function collectSnapshotNumbers(trusted: TrustState): SnapshotDocumentNumbers | undefined {
   const { targets } = trusted
-  const [halt, admission] = [lastNumberOf(trusted, 'halt'), lastNumberOf(trusted, 'admission')]
+  const [halt, admission] = [
+    highestSeenDocumentNumber(trusted, 'halt'),
+    highestSeenDocumentNumber(trusted, 'admission')
+  ]
   return targets === undefined || halt === 0 || admission === 0
     ? undefined
     : { targets: targets.version, halt, admission }
 }
 
-function isJoin({ model }: Held<SnapshotMetadata>, numbers: SnapshotNumbers, trusted: TrustState): boolean {
-  return registerRoles.every(role => {
-    const held = activeOf(trusted, role)
-    return held?.version === numbers[role] ? names(model[role], held) : model[role].version === numbers[role]
+function listsLatestDocuments(
+  { model }: VerifiedDocument<SnapshotMetadata>,
+  numbers: SnapshotDocumentNumbers,
+  trusted: TrustState
+): boolean {
+  return snapshottedRoles.every(role => {
+    const held = activeRoleDocument(trusted, role)
+    return held?.version === numbers[role] ? refersToDocument(model[role], held) : model[role].version === numbers[role]
   })
 }
 
 /** Checks that the root document authorizes the online keys. @throws InstarError KeyNotAuthorized */
-export function assertAuthorized(trusted: TrustState, onlineKeys: OnlineKeys): void {
+export function assertOnlineKeysAuthorized(trusted: TrustState, onlineKeys: OnlineKeys): void {
   for (const role of ['snapshot', 'timestamp'] as const) {
     const { keyId } = onlineKeys[role].key
-    if (!authorizedKeys(trusted, role).includes(keyId)) {
+    if (!authorizedKeyIds(trusted, role).includes(keyId)) {
       throw new InstarError(
         'KeyNotAuthorized',
         `The root of this network does not name key ${keyId.slice(0, 8)} for ${role}.`,
@@ -116,12 +129,15 @@ export function assertAuthorized(trusted: TrustState, onlineKeys: OnlineKeys): v
  * Returns the number of the next snapshot or timestamp. After a key rotation, skips all numbers that the old keys could have signed.
  * Otherwise a mirror's clients could see the number decrease, and report a rollback attack.
  */
-function numberAfter(trusted: TrustState, role: 'snapshot' | 'timestamp', onlineKeys: OnlineKeys): number {
+function nextOnlineDocumentNumber(trusted: TrustState, role: 'snapshot' | 'timestamp', onlineKeys: OnlineKeys): number {
   const { roots, snapshot, timestamp, timestampAhead } = trusted
   const used = role === 'snapshot' ? [snapshot] : [timestamp, timestampAhead]
-  const last = Math.max(firstNumber(role, holdersSince(roots, role)) - 1, ...used.map(each => each?.version ?? 0))
-  const number = nextNumber(last, onlineKeys)
-  if (number < numberLimit(role, roots.length)) return number
+  const last = Math.max(
+    firstNumberAfterRotation(role, findRootThatIntroducedKeys(roots, role)) - 1,
+    ...used.map(each => each?.version ?? 0)
+  )
+  const number = nextNumberForSigner(last, onlineKeys)
+  if (number < documentNumberLimit(role, roots.length)) return number
   throw new InstarError(
     'ProposalConflict',
     `The newest ${role} has the highest number that is currently allowed. If a key of ${role} was stolen, rotate it; the next root allows higher numbers (instar network renew --role root).`
@@ -129,27 +145,30 @@ function numberAfter(trusted: TrustState, role: 'snapshot' | 'timestamp', online
 }
 
 /** Returns this signer's next document number: the lowest number above `after` for which `number % signers === index`. */
-export function nextNumber(after: number, { index = 0, signers = 1 }: Pick<OnlineKeys, 'index' | 'signers'>): number {
+export function nextNumberForSigner(
+  after: number,
+  { index = 0, signers = 1 }: Pick<OnlineKeys, 'index' | 'signers'>
+): number {
   invariant(index >= 0 && index < signers, 'a signer has an index below their number')
   const next = after + 1
   return next + ((((index - next) % signers) + signers) % signers)
 }
 
 /** Returns the number of the root document that introduced the role's current keys. */
-function holdersSince(roots: TrustState['roots'], role: 'snapshot' | 'timestamp'): number {
+function findRootThatIntroducedKeys(roots: TrustState['roots'], role: 'snapshot' | 'timestamp'): number {
   const holders = roots.map(({ model }) => JSON.stringify(model.roles[role]))
   return holders.findLastIndex((each, i) => each !== holders[i - 1]) + 1
 }
 
 /** Accepts a document that this process has just signed. It must pass the same checks as a document from another peer. */
-export function adopt(state: TrustState, document: Uint8Array, nowMs: number): TrustState {
-  const { verdict, state: next } = trust(state, document, nowMs)
+export function acceptOwnDocument(state: TrustState, document: Uint8Array, nowMs: number): TrustState {
+  const { verdict, state: next } = verifyTrustDocument(state, document, nowMs)
   invariant(verdict.verdict === 'accept', `our own document was refused: ${JSON.stringify(verdict)}`)
   return next
 }
 
 /** When a peer with online keys has to sign the next snapshot or timestamp, and why. */
-export interface RenewalDue {
+export interface TimestampRenewal {
   /**
    * The reason for the new signature:
    * - `join`: the snapshot is outdated, or peers refuse the snapshot or the timestamp. The peer must sign immediately.
@@ -164,17 +183,17 @@ export interface RenewalDue {
  * Returns the time at which {@link refreshTimestamp} must be called next (§5). Returns undefined if this peer is too far behind to sign a
  * snapshot. That is the case if a required document is missing, or if the peer lacks the targets document listed in the current snapshot.
  */
-export function renewalDue(state: TrustState, nowMs: number): RenewalDue | undefined {
-  const { timestampMs, snapshotMs } = defaultExpiry
+export function computeNextTimestampRenewal(state: TrustState, nowMs: number): TimestampRenewal | undefined {
+  const { timestampMs, snapshotMs } = defaultDocumentLifetimes
   const { snapshot, timestamp } = state
-  if (snapshotNumbersOf(state) === undefined) return undefined
-  const absent = snapshot === undefined ? [] : rolesBehindSnapshot(snapshot, state)
+  if (collectSnapshotNumbers(state) === undefined) return undefined
+  const absent = snapshot === undefined ? [] : listRolesBehindSnapshot(snapshot, state)
   if (absent.includes('targets')) return undefined
   if (snapshot === undefined || timestamp === undefined) return { why: 'join', atMs: 0 }
   // Renew a timestamp or snapshot whose lifetime exceeds the maximum. The peer may have accepted it while its clock was wrong, or under an
   // older Instar release.
-  if (livesTooLong(timestamp, nowMs) || livesTooLong(snapshot, nowMs)) return { why: 'join', atMs: 0 }
-  if (isDominated(snapshot, state) || (absent.length === 0 && !matchesSnapshot(snapshot, state)))
+  if (exceedsMaxLifetime(timestamp, nowMs) || exceedsMaxLifetime(snapshot, nowMs)) return { why: 'join', atMs: 0 }
+  if (isSnapshotOutdated(snapshot, state) || (absent.length === 0 && !matchesSnapshot(snapshot, state)))
     return { why: 'join', atMs: 0 }
   return {
     why: 'halfLife',

@@ -1,16 +1,25 @@
-import { defined, InstarError, messageOf, parseBoundedJson, type Json, type Verdict } from '@instar/core'
+import { InstarError, messageOf, omitUndefined, parseBoundedJson, type Json, type Verdict } from '@instar/core'
 import * as z from 'zod'
-import { digestText, field, flawOfValues, isArray, isObject, type JsonObject } from '../metadata/canonical.js'
+import {
+  asSha256Hex,
+  isJsonArray,
+  isJsonObject,
+  jsonField,
+  type JsonObject,
+  validateJsonValues
+} from '../metadata/canonical.js'
 import { parseSignatures, signaturesMax, type Signature } from '../metadata/document.js'
-import { digest } from '../metadata/target-entry.js'
-import { kinds, type Proposal, type ProposalKind } from './proposal.js'
+import { sha256HexSchema } from '../metadata/target-entry.js'
+import { type Proposal, type ProposalKind, proposalRulesByKind } from './proposal.js'
 
 const limits = { bytesMax: 16 * 1024 * 1024, depthMax: 14, itemsMax: 1_000_000 }
 
-const baseSchema = z.object({ version: z.int().min(0), hash: digest })
+const baseSchema = z.object({ version: z.int().min(0), hash: sha256HexSchema })
 
 /** The list of discarded proposals is limited to 16 entries, so that a signer does not overlook the important ones. */
-const discardedSchema = z.array(z.object({ hash: digest, keyIds: z.array(digest).max(signaturesMax) })).max(16)
+const discardedSchema = z
+  .array(z.object({ hash: sha256HexSchema, keyIds: z.array(sha256HexSchema).max(signaturesMax) }))
+  .max(16)
 
 /** Encodes a proposal as indented JSON, because people read it before they sign. */
 export function encodeProposal(proposal: Proposal): Uint8Array {
@@ -24,23 +33,23 @@ export function encodeProposal(proposal: Proposal): Uint8Array {
  * @throws InstarError BadInput if the file is not a proposal
  */
 export function parseProposal(bytes: Uint8Array): Proposal {
-  const file = accepted(parseBoundedJson(bytes, limits))
-  if (!isObject(file) || field(file, 'format') !== 1) throw bad('its format is unknown')
-  const kind = readKind(field(file, 'kind'))
-  const network = digestText(field(file, 'network'))
-  if (network === undefined) throw bad('it does not name its network')
+  const file = unwrapVerdict(parseBoundedJson(bytes, limits))
+  if (!isJsonObject(file) || jsonField(file, 'format') !== 1) throw badProposalError('its format is unknown')
+  const kind = readKind(jsonField(file, 'kind'))
+  const network = asSha256Hex(jsonField(file, 'network'))
+  if (network === undefined) throw badProposalError('it does not name its network')
   const proposal = {
     format: 1,
     kind,
     network,
-    base: read(baseSchema, field(file, 'base'), 'it does not name the document that it follows'),
-    change: readChange(kind, field(file, 'change')),
-    body: readBody(field(file, 'body')),
-    signatures: readSignatures(field(file, 'signatures')),
-    ...defined({
-      discarded: read(
+    base: parseOrThrow(baseSchema, jsonField(file, 'base'), 'it does not name the document that it follows'),
+    change: readChange(kind, jsonField(file, 'change')),
+    body: readBody(jsonField(file, 'body')),
+    signatures: readSignatures(jsonField(file, 'signatures')),
+    ...omitUndefined({
+      discarded: parseOrThrow(
         discardedSchema.optional(),
-        field(file, 'discarded'),
+        jsonField(file, 'discarded'),
         'its list of discarded proposals is malformed'
       )
     })
@@ -50,45 +59,45 @@ export function parseProposal(bytes: Uint8Array): Proposal {
 }
 
 function readKind(value: Json | undefined): ProposalKind {
-  const kind = (Object.keys(kinds) as ProposalKind[]).find(each => each === value)
-  if (kind === undefined) throw bad('its kind is unknown')
+  const kind = (Object.keys(proposalRulesByKind) as ProposalKind[]).find(each => each === value)
+  if (kind === undefined) throw badProposalError('its kind is unknown')
   return kind
 }
 
 function readChange(kind: ProposalKind, value: Json | undefined): Proposal['change'] {
   try {
-    return kinds[kind].parse(value)
+    return proposalRulesByKind[kind].parse(value)
   } catch (cause) {
-    throw bad(`its change is malformed (${messageOf(cause, 200)})`)
+    throw badProposalError(`its change is malformed (${messageOf(cause, 200)})`)
   }
 }
 
 function readBody(value: Json | undefined): JsonObject {
-  if (!isObject(value)) throw bad('it has no body')
-  const flaw = flawOfValues(value)
-  if (flaw !== undefined) throw bad(flaw)
+  if (!isJsonObject(value)) throw badProposalError('it has no body')
+  const problem = validateJsonValues(value)
+  if (problem !== undefined) throw badProposalError(problem)
   return value
 }
 
 function readSignatures(value: Json | undefined): readonly Signature[] {
-  if (isArray(value) && value.length === 0) return []
-  return accepted(parseSignatures(value))
+  if (isJsonArray(value) && value.length === 0) return []
+  return unwrapVerdict(parseSignatures(value))
 }
 
-function read<T>(schema: z.ZodType<T>, value: Json | undefined, flaw: string): T {
+function parseOrThrow<T>(schema: z.ZodType<T>, value: Json | undefined, problem: string): T {
   const parsed = schema.safeParse(value)
   if (parsed.success) return parsed.data
-  throw bad(flaw)
+  throw badProposalError(problem)
 }
 
-function accepted<T>(verdict: Verdict<T>): T {
+function unwrapVerdict<T>(verdict: Verdict<T>): T {
   if (verdict.verdict === 'accept') return verdict.value
-  throw bad(verdict.detail)
+  throw badProposalError(verdict.detail)
 }
 
-function bad(flaw: string): InstarError {
+function badProposalError(problem: string): InstarError {
   return new InstarError(
     'BadInput',
-    `This is not a proposal that can be used: ${flaw}. If a newer release has written it, update Instar.`
+    `This is not a proposal that can be used: ${problem}. If a newer release has written it, update Instar.`
   )
 }

@@ -1,14 +1,14 @@
 import type { JsonObject } from '../metadata/canonical.js'
 import type { Signature } from '../metadata/document.js'
-import { admissionKind, type AdmissionChange } from './kinds/admission.js'
-import { haltKind, type HaltChange } from './kinds/halt.js'
-import { rootKind, type RootChange } from './kinds/root.js'
-import { targetsKind, type TargetsChange } from './kinds/targets.js'
-import { upgradeKind, type UpgradeChange } from './kinds/upgrade.js'
-import type { BodyRules } from './register.js'
+import { admissionProposalRules, type AdmissionChange } from './kinds/admission.js'
+import { haltProposalRules, type HaltChange } from './kinds/halt.js'
+import { rootProposalRules, type RootChange } from './kinds/root.js'
+import { targetsProposalRules, type TargetsChange } from './kinds/targets.js'
+import { upgradeProposalRules, type UpgradeChange } from './kinds/upgrade.js'
+import type { ProposalRules } from './register.js'
 
 /** The change that each kind of proposal contains. */
-export interface ProposalChanges {
+export interface ProposalChangeByKind {
   readonly upgrade: UpgradeChange
   /** Changes the keys for halt and admission documents. An empty change renews the targets document. */
   readonly targets: TargetsChange
@@ -19,7 +19,7 @@ export interface ProposalChanges {
 }
 
 /** The kinds of proposal. Each kind produces the next trust document of one role; `upgrade` adds a version to the targets document. */
-export type ProposalKind = keyof ProposalChanges
+export type ProposalKind = keyof ProposalChangeByKind
 
 /**
  * A proposal for a role's next trust document, with everything that signers need to review it (§5). Each signer's tool can verify the body
@@ -31,7 +31,7 @@ export interface ProposalOf<Kind extends ProposalKind> {
   readonly network: string
   /** The number and body hash of the role's previous document. For a role's first document, these are 0 and the network id. */
   readonly base: { readonly version: number; readonly hash: string }
-  readonly change: ProposalChanges[Kind]
+  readonly change: ProposalChangeByKind[Kind]
   /** The content of the next document. The signatures cover it. */
   readonly body: JsonObject
   readonly signatures: readonly Signature[]
@@ -51,10 +51,10 @@ export interface DiscardedProposal {
 export type Proposal = { readonly [Kind in ProposalKind]: ProposalOf<Kind> }[ProposalKind]
 
 /** For each kind of proposal: the functions that parse it, build its document, and describe it. */
-export const kinds: { readonly [Kind in ProposalKind]: BodyRules<ProposalChanges[Kind]> } = {
-  upgrade: upgradeKind,
-  targets: targetsKind,
-  root: rootKind,
-  halt: haltKind,
-  admission: admissionKind
+export const proposalRulesByKind: { readonly [Kind in ProposalKind]: ProposalRules<ProposalChangeByKind[Kind]> } = {
+  upgrade: upgradeProposalRules,
+  targets: targetsProposalRules,
+  root: rootProposalRules,
+  halt: haltProposalRules,
+  admission: admissionProposalRules
 }

@@ -1,38 +1,55 @@
 import { InstarError } from '@instar/core'
-import { canonicalBytes, field, hashOf, positiveInteger, type JsonObject } from '../metadata/canonical.js'
-import { bodyBytesMax, isDelegated, parseExpires } from '../metadata/document.js'
-import { defaultExpiry, type Expiry } from '../metadata/expiry.js'
-import { firstNumber, numberLimit } from '../metadata/numbers.js'
-import { delegatorOf } from '../trust/settle.js'
+import {
+  asPositiveInteger,
+  encodeCanonicalJson,
+  jsonField,
+  nativeSha256Hex,
+  type JsonObject
+} from '../metadata/canonical.js'
+import { documentBodyBytesMax, isDelegatedRole, parseExpires } from '../metadata/document.js'
+import { defaultDocumentLifetimes, type DocumentLifetimes } from '../metadata/expiry.js'
+import { documentNumberLimit, firstNumberAfterRotation } from '../metadata/numbers.js'
+import { findDelegatingDocument } from '../trust/settle.js'
 import type { TrustState } from '../trust/state.js'
-import { toExpires } from './bodies.js'
-import { linkBytesMax } from './kinds/admission-layout.js'
-import { kinds, type Proposal, type ProposalChanges, type ProposalKind, type ProposalOf } from './proposal.js'
-import { baseOf, lastNumberOf, registerOf, type ProposedRole } from './register.js'
+import { formatTufTime } from './bodies.js'
+import { pageLinkBytesMax } from './kinds/admission-layout.js'
+import {
+  type Proposal,
+  type ProposalChangeByKind,
+  type ProposalKind,
+  type ProposalOf,
+  proposalRulesByKind
+} from './proposal.js'
+import {
+  currentRoleDocument,
+  findBaseDocument,
+  highestSeenDocumentNumber,
+  type ManuallySignedRole
+} from './register.js'
 
 /** The trusted documents, the time and the expiry for a new proposal. */
-export interface ProposeInit {
+export interface ProposalInit {
   readonly trusted: TrustState
   readonly nowMs: number
-  readonly expiry?: Partial<Expiry>
+  readonly expiry?: Partial<DocumentLifetimes>
   /** Overrides the document number, to skip a number that another signed document already has. Root documents cannot skip numbers. */
   readonly number?: number
 }
 
 /** Creates a proposal without signatures. @throws InstarError if the change does not fit the trusted documents */
-export function propose<Kind extends ProposalKind>(
+export function createProposal<Kind extends ProposalKind>(
   kind: Kind,
-  change: ProposalChanges[Kind],
-  init: ProposeInit
+  change: ProposalChangeByKind[Kind],
+  init: ProposalInit
 ): ProposalOf<Kind> {
   const { trusted, nowMs } = init
-  const { role, next } = kinds[kind]
-  const base = baseOf(trusted, role)
-  const version = init.number ?? nextNumber(trusted, role)
-  assertNumber(trusted, role, version)
-  const expires = toExpires(nowMs + { ...defaultExpiry, ...init.expiry }[`${role}Ms`])
+  const { role, next } = proposalRulesByKind[kind]
+  const base = findBaseDocument(trusted, role)
+  const version = init.number ?? nextDocumentNumber(trusted, role)
+  assertValidDocumentNumber(trusted, role, version)
+  const expires = formatTufTime(nowMs + { ...defaultDocumentLifetimes, ...init.expiry }[`${role}Ms`])
   const body = next(trusted, change, { base, version, expires })
-  assertReadable(role, body)
+  assertValidDocumentBody(role, body)
   return Object.freeze({
     format: 1,
     kind,
@@ -47,13 +64,13 @@ export function propose<Kind extends ProposalKind>(
 /**
  * Rebases a proposal onto the newest document. The signatures are dropped, because they cover the old body.
  *
- * @throws as {@link propose}
+ * @throws as {@link createProposal}
  */
 export function rebaseProposal<Kind extends ProposalKind>(
   { kind, change }: ProposalOf<Kind>,
-  init: ProposeInit
+  init: ProposalInit
 ): Proposal {
-  return propose(kind, kinds[kind].rebase?.(change, init.trusted) ?? change, init) as Proposal
+  return createProposal(kind, proposalRulesByKind[kind].rebase?.(change, init.trusted) ?? change, init) as Proposal
 }
 
 /**
@@ -62,48 +79,51 @@ export function rebaseProposal<Kind extends ProposalKind>(
  *
  * @throws InstarError
  */
-export function rebuiltBody<Kind extends ProposalKind>(proposal: ProposalOf<Kind>, trusted: TrustState): JsonObject {
+export function rebuildProposalBody<Kind extends ProposalKind>(
+  proposal: ProposalOf<Kind>,
+  trusted: TrustState
+): JsonObject {
   const { kind, change, body } = proposal
-  const { role, next } = kinds[kind]
-  const version = numberOf(proposal as Proposal)
-  assertNumber(trusted, role, version)
-  const expires = field(body, 'expires')
+  const { role, next } = proposalRulesByKind[kind]
+  const version = proposedDocumentNumber(proposal as Proposal)
+  assertValidDocumentNumber(trusted, role, version)
+  const expires = jsonField(body, 'expires')
   return next(trusted, change, {
-    base: baseOf(trusted, role),
+    base: findBaseDocument(trusted, role),
     version,
     expires: typeof expires === 'string' ? expires : ''
   })
 }
 
-export function roleOf(proposal: Proposal): ProposedRole {
-  return kinds[proposal.kind].role
+export function proposalRoleOf(proposal: Proposal): ManuallySignedRole {
+  return proposalRulesByKind[proposal.kind].role
 }
 
-export function bodyOf(proposal: Proposal): Uint8Array {
-  return canonicalBytes(proposal.body)
+export function encodeProposalBody(proposal: Proposal): Uint8Array {
+  return encodeCanonicalJson(proposal.body)
 }
 
-export function bodyHashOf(proposal: Proposal): string {
-  return hashOf(bodyOf(proposal))
+export function hashProposalBody(proposal: Proposal): string {
+  return nativeSha256Hex(encodeProposalBody(proposal))
 }
 
 /** Returns the number of the proposed document. */
-export function numberOf({ body }: Proposal): number {
-  return positiveInteger(field(body, 'version')) ?? 0
+export function proposedDocumentNumber({ body }: Proposal): number {
+  return asPositiveInteger(jsonField(body, 'version')) ?? 0
 }
 
 /**
  * Refuses a malformed or oversized document before it is signed. A signed document cannot be corrected, because a key never signs two
  * documents with the same number.
  */
-export function assertReadable(role: ProposedRole, body: JsonObject): void {
-  if (parseExpires(field(body, 'expires')) === undefined)
+export function assertValidDocumentBody(role: ManuallySignedRole, body: JsonObject): void {
+  if (parseExpires(jsonField(body, 'expires')) === undefined)
     throw new InstarError(
       'BadInput',
       `Peers would refuse the ${role} document, because its expiry is not a time: create the proposal again.`
     )
-  const { byteLength } = canonicalBytes(body)
-  const limit = bodyBytesMax(role) + (role === 'admission' ? linkBytesMax : 0)
+  const { byteLength } = encodeCanonicalJson(body)
+  const limit = documentBodyBytesMax(role) + (role === 'admission' ? pageLinkBytesMax : 0)
   if (byteLength <= limit) return
   throw new InstarError(
     'BadInput',
@@ -113,30 +133,33 @@ export function assertReadable(role: ProposedRole, body: JsonObject): void {
 }
 
 /** Returns the next unused document number. Numbers that earlier keys have signed are not reused. */
-function nextNumber(trusted: TrustState, role: ProposedRole): number {
-  const next = (isDelegated(role) ? lastNumberOf(trusted, role) : (baseOf(trusted, role)?.version ?? 0)) + 1
-  if (registerOf(trusted, role) !== undefined) return next
-  return Math.max(next, firstNumber(role, delegatorOf(trusted, role)?.version ?? 1))
+function nextDocumentNumber(trusted: TrustState, role: ManuallySignedRole): number {
+  const next =
+    (isDelegatedRole(role)
+      ? highestSeenDocumentNumber(trusted, role)
+      : (findBaseDocument(trusted, role)?.version ?? 0)) + 1
+  if (currentRoleDocument(trusted, role) !== undefined) return next
+  return Math.max(next, firstNumberAfterRotation(role, findDelegatingDocument(trusted, role)?.version ?? 1))
 }
 
 /**
  * How many document numbers a proposal may skip. Without a limit, a tampered proposal could take the highest possible number and block all
  * further documents.
  */
-const skippedMax = 1000
+const skippedNumbersMax = 1000
 
-function assertNumber(trusted: TrustState, role: ProposedRole, number: number): void {
-  const next = nextNumber(trusted, role)
-  const limit = numberLimit(role, delegatorOf(trusted, role)?.version ?? 0)
-  if (next >= limit) throw exhausted(role)
-  const before = baseOf(trusted, role)?.version ?? 0
-  const last = role === 'root' ? next : Math.min(next + skippedMax, limit - 1)
+function assertValidDocumentNumber(trusted: TrustState, role: ManuallySignedRole, number: number): void {
+  const next = nextDocumentNumber(trusted, role)
+  const limit = documentNumberLimit(role, findDelegatingDocument(trusted, role)?.version ?? 0)
+  if (next >= limit) throw numbersExhaustedError(role)
+  const before = findBaseDocument(trusted, role)?.version ?? 0
+  const last = role === 'root' ? next : Math.min(next + skippedNumbersMax, limit - 1)
   if (Number.isSafeInteger(number) && number > before && number <= last) return
   throw new InstarError('BadInput', `A ${role} document that follows ${before} cannot have the number ${number}.`)
 }
 
-function exhausted(role: ProposedRole): InstarError {
-  const delegator = isDelegated(role) ? 'targets' : 'root'
+function numbersExhaustedError(role: ManuallySignedRole): InstarError {
+  const delegator = isDelegatedRole(role) ? 'targets' : 'root'
   return new InstarError(
     'ProposalConflict',
     `The newest ${role} document has the highest number that is currently allowed. If a key of ${role} was stolen, rotate it; the next ${delegator} document allows higher numbers (instar network renew --role ${delegator}).`,

@@ -1,28 +1,41 @@
 import { descriptorHash, encodeDescriptor, InstarError } from '@instar/core'
-import type { Ledger, LedgerEntry } from '../keys/ledger.js'
+import type { LedgerEntry, SigningLedger } from '../keys/ledger.js'
 import type { Signer } from '../keys/signer.js'
-import { canonicalHash } from '../metadata/canonical.js'
-import { encodeDocument, isDelegated, type Signature } from '../metadata/document.js'
-import type { Expiry } from '../metadata/expiry.js'
-import { verifies } from '../metadata/public-key.js'
+import { hashCanonicalJson } from '../metadata/canonical.js'
+import { encodeDocument, isDelegatedRole, type Signature } from '../metadata/document.js'
+import type { DocumentLifetimes } from '../metadata/expiry.js'
+import { isValidSignature } from '../metadata/public-key.js'
 import type { Delegator } from '../metadata/role-keys.js'
 import { readRootKeys } from '../metadata/root.js'
-import { missingPages } from '../trust/admission-pages.js'
-import { delegatorOf } from '../trust/settle.js'
+import { missingAdmissionPages } from '../trust/admission-pages.js'
+import { findDelegatingDocument } from '../trust/settle.js'
 import type { TrustState } from '../trust/state.js'
-import { trust } from '../trust/trust.js'
+import { verifyTrustDocument } from '../trust/trust.js'
 import { signBody, sortSignatures } from './bodies.js'
-import { rebuildPages } from './kinds/admission.js'
-import { adopt, assertAuthorized, snapshotNumbersOf, refreshTimestamp, type OnlineKeys } from './online.js'
+import { rebuildAdmissionPages } from './kinds/admission.js'
+import {
+  acceptOwnDocument,
+  assertOnlineKeysAuthorized,
+  collectSnapshotNumbers,
+  type OnlineKeys,
+  refreshTimestamp
+} from './online.js'
 import type { Proposal, ProposalOf } from './proposal.js'
-import { assertReadable, bodyHashOf, bodyOf, numberOf, rebuiltBody, roleOf } from './propose.js'
-import { baseOf, registerOf } from './register.js'
+import {
+  assertValidDocumentBody,
+  encodeProposalBody,
+  hashProposalBody,
+  proposalRoleOf,
+  proposedDocumentNumber,
+  rebuildProposalBody
+} from './propose.js'
+import { currentRoleDocument, findBaseDocument } from './register.js'
 
 /** The inputs for signing a proposal: the signer, the trusted documents to check it against, and the ledger of the key's earlier signatures. */
-export interface SignInit {
+export interface SignProposalInit {
   readonly trusted: TrustState
   readonly signer: Signer
-  readonly ledger: Pick<Ledger, 'record'>
+  readonly ledger: Pick<SigningLedger, 'record'>
   readonly nowMs: number
 }
 
@@ -36,23 +49,23 @@ export interface SignInit {
  */
 export async function signProposal<P extends Proposal>(
   proposal: P,
-  { trusted, signer, ledger, nowMs }: SignInit
+  { trusted, signer, ledger, nowMs }: SignProposalInit
 ): Promise<P> {
   const { keyId } = signer.key
-  const role = roleOf(proposal)
-  if (!signersOf(proposal, trusted).includes(keyId)) {
+  const role = proposalRoleOf(proposal)
+  if (!listAuthorizedKeyIds(proposal, trusted).includes(keyId)) {
     throw new InstarError(
       'KeyNotAuthorized',
       `This network does not name key ${keyId.slice(0, 8)} for ${role}: it cannot sign this.`,
       { detail: { role, keyId } }
     )
   }
-  assertFits(proposal, trusted)
+  assertProposalValid(proposal, trusted)
   const others = proposal.signatures.filter(each => each.keyId !== keyId)
   const entry = { network: proposal.network, keyId, atMs: nowMs }
-  const document = { ...entry, kind: role, number: numberOf(proposal), hash: bodyHashOf(proposal) }
-  await ledger.record(proposal.kind === 'upgrade' ? upgradeEntries(proposal, document, trusted) : [document])
-  const signatures = sortSignatures([...others, await signBody(bodyOf(proposal), signer)])
+  const document = { ...entry, kind: role, number: proposedDocumentNumber(proposal), hash: hashProposalBody(proposal) }
+  await ledger.record(proposal.kind === 'upgrade' ? buildUpgradeLedgerEntries(proposal, document, trusted) : [document])
+  const signatures = sortSignatures([...others, await signBody(encodeProposalBody(proposal), signer)])
   return { ...proposal, signatures }
 }
 
@@ -60,10 +73,14 @@ export async function signProposal<P extends Proposal>(
  * Returns two ledger entries for an upgrade: one for the targets document and one for the version. The version needs its own entry: two
  * descriptors for one version cause a fork, even if their targets documents have different numbers.
  */
-function upgradeEntries(proposal: ProposalOf<'upgrade'>, document: LedgerEntry, trusted: TrustState): LedgerEntry[] {
+function buildUpgradeLedgerEntries(
+  proposal: ProposalOf<'upgrade'>,
+  document: LedgerEntry,
+  trusted: TrustState
+): LedgerEntry[] {
   const { descriptor } = proposal.change
   const { version } = descriptor
-  const others = validSignatures(proposal, trusted).filter(each => each.keyId !== document.keyId)
+  const others = listValidSignatures(proposal, trusted).filter(each => each.keyId !== document.keyId)
   const signers = others.length === 0 ? {} : { others: others.map(each => each.keyId) }
   return [
     { ...document, adds: version },
@@ -71,17 +88,17 @@ function upgradeEntries(proposal: ProposalOf<'upgrade'>, document: LedgerEntry, 
   ]
 }
 
-export function isPublished(proposal: Proposal, trusted: TrustState): boolean {
-  return registerOf(trusted, roleOf(proposal))?.bodyHash === bodyHashOf(proposal)
+export function isProposalPublished(proposal: Proposal, trusted: TrustState): boolean {
+  return currentRoleDocument(trusted, proposalRoleOf(proposal))?.bodyHash === hashProposalBody(proposal)
 }
 
 /** Checks that a proposal builds on the newest trusted document and makes only the change that it declares. @throws InstarError */
-export function assertFits(proposal: Proposal, trusted: TrustState): void {
+export function assertProposalValid(proposal: Proposal, trusted: TrustState): void {
   if (proposal.network !== trusted.network)
     throw new InstarError('WrongNetwork', 'The proposal belongs to another network.')
-  if (isPublished(proposal, trusted)) return
-  const role = roleOf(proposal)
-  const base = baseOf(trusted, role)
+  if (isProposalPublished(proposal, trusted)) return
+  const role = proposalRoleOf(proposal)
+  const base = findBaseDocument(trusted, role)
   const detail = { role, base: proposal.base.version, newest: base?.version }
   if (base === undefined && proposal.base.hash !== trusted.network) {
     throw new InstarError(
@@ -97,8 +114,8 @@ export function assertFits(proposal: Proposal, trusted: TrustState): void {
       { detail }
     )
   }
-  if (canonicalHash(rebuiltBody(proposal, trusted)) !== bodyHashOf(proposal)) {
-    if (role === 'admission' && missingPages(trusted).length > 0)
+  if (hashCanonicalJson(rebuildProposalBody(proposal, trusted)) !== hashProposalBody(proposal)) {
+    if (role === 'admission' && missingAdmissionPages(trusted).length > 0)
       throw new InstarError(
         'NotTrusted',
         'This peer lacks a page of the admission document, so it cannot check the proposal: use another peer.'
@@ -109,11 +126,11 @@ export function assertFits(proposal: Proposal, trusted: TrustState): void {
       { detail: { role } }
     )
   }
-  assertReadable(role, proposal.body)
+  assertValidDocumentBody(role, proposal.body)
 }
 
 /** A threshold that a proposal has to meet, and the signatures that count toward it. */
-export interface Quorum {
+export interface ProposalQuorum {
   /** The document that sets the threshold, such as `root 3` or `targets 7`. */
   readonly by: string
   readonly threshold: number
@@ -127,29 +144,31 @@ export interface Quorum {
  * Returns the signature thresholds that a proposal must meet. A new root must meet both the current root's threshold and its own. The
  * result is empty if this peer does not know which keys may sign.
  */
-export function quorumsOf(proposal: Proposal, trusted: TrustState): readonly Quorum[] {
-  const body = bodyOf(proposal)
-  return delegatorsOf(proposal, trusted).map(({ by, delegator }) => {
-    const { keyIds = [], threshold = Infinity } = delegator.roles[roleOf(proposal)] ?? {}
+export function listProposalQuorums(proposal: Proposal, trusted: TrustState): readonly ProposalQuorum[] {
+  const body = encodeProposalBody(proposal)
+  return listDelegators(proposal, trusted).map(({ by, delegator }) => {
+    const { keyIds = [], threshold = Infinity } = delegator.roles[proposalRoleOf(proposal)] ?? {}
     const signed = proposal.signatures.filter(({ keyId, sig }) => {
       const key = keyIds.includes(keyId) ? delegator.keys.get(keyId) : undefined
-      return key !== undefined && verifies(key, body, sig)
+      return key !== undefined && isValidSignature(key, body, sig)
     })
     return { by, threshold, keyIds, signed }
   })
 }
 
-function delegatorsOf(proposal: Proposal, trusted: TrustState): Array<{ by: string; delegator: Delegator }> {
-  const role = roleOf(proposal)
-  const newest = delegatorOf(trusted, role)
+function listDelegators(proposal: Proposal, trusted: TrustState): Array<{ by: string; delegator: Delegator }> {
+  const role = proposalRoleOf(proposal)
+  const newest = findDelegatingDocument(trusted, role)
   if (newest === undefined) return []
-  const by = isDelegated(role) ? 'targets' : 'root'
+  const by = isDelegatedRole(role) ? 'targets' : 'root'
   const before = { by: `${by} ${newest.version}`, delegator: newest.model }
-  return role === 'root' ? [before, { by: `root ${newest.version + 1}`, delegator: readNext(proposal) }] : [before]
+  return role === 'root'
+    ? [before, { by: `root ${newest.version + 1}`, delegator: readProposedRootKeys(proposal) }]
+    : [before]
 }
 
 /** Reads the keys in a proposed root. These keys must sign the new root too. */
-function readNext({ body }: Proposal): Delegator {
+function readProposedRootKeys({ body }: Proposal): Delegator {
   try {
     return readRootKeys(body)
   } catch {
@@ -159,18 +178,18 @@ function readNext({ body }: Proposal): Delegator {
 }
 
 /** Returns the ids of all keys that are authorized to sign the proposal. */
-export function signersOf(proposal: Proposal, trusted: TrustState): readonly string[] {
-  return [...new Set(quorumsOf(proposal, trusted).flatMap(each => each.keyIds))]
+export function listAuthorizedKeyIds(proposal: Proposal, trusted: TrustState): readonly string[] {
+  return [...new Set(listProposalQuorums(proposal, trusted).flatMap(each => each.keyIds))]
 }
 
-function validSignatures(proposal: Proposal, trusted: TrustState): readonly Signature[] {
-  const signed = quorumsOf(proposal, trusted).flatMap(each => each.signed)
+function listValidSignatures(proposal: Proposal, trusted: TrustState): readonly Signature[] {
+  const signed = listProposalQuorums(proposal, trusted).flatMap(each => each.signed)
   return [...new Map(signed.map(each => [each.keyId, each])).values()]
 }
 
 /** Whether all thresholds of a proposal are met. */
-export function isComplete(proposal: Proposal, trusted: TrustState): boolean {
-  const quorums = quorumsOf(proposal, trusted)
+export function hasEnoughSignatures(proposal: Proposal, trusted: TrustState): boolean {
+  const quorums = listProposalQuorums(proposal, trusted)
   return quorums.length > 0 && quorums.every(({ signed, threshold }) => signed.length >= threshold)
 }
 
@@ -199,24 +218,25 @@ export async function finishProposals(
   trusted: TrustState,
   onlineKeys: OnlineKeys | undefined,
   nowMs: number,
-  expiry: Partial<Expiry> = {}
+  expiry: Partial<DocumentLifetimes> = {}
 ): Promise<FinishedProposals> {
   const documents: Uint8Array[] = []
   let state = trusted
   for (const proposal of proposals) {
-    const document = finishedDocument(proposal, state)
-    const pages = proposal.kind === 'admission' ? rebuildPages(state, proposal.change, proposal.body).newPages : []
+    const document = encodeSignedProposal(proposal, state)
+    const pages =
+      proposal.kind === 'admission' ? rebuildAdmissionPages(state, proposal.change, proposal.body).newPages : []
     documents.push(document, ...pages.map(each => each.bytes))
-    if (!isPublished(proposal, state)) state = adopt(state, document, nowMs)
-    for (const { bytes } of pages) state = trust(state, bytes, nowMs).state
+    if (!isProposalPublished(proposal, state)) state = acceptOwnDocument(state, document, nowMs)
+    for (const { bytes } of pages) state = verifyTrustDocument(state, bytes, nowMs).state
   }
   // A snapshot must list a targets, a halt and an admission document. If any of the three is missing after a key rotation, skip the
   // snapshot until the missing document is signed.
-  if (onlineKeys !== undefined && snapshotNumbersOf(state) !== undefined) {
-    assertAuthorized(state, onlineKeys)
+  if (onlineKeys !== undefined && collectSnapshotNumbers(state) !== undefined) {
+    assertOnlineKeysAuthorized(state, onlineKeys)
     const joined = await refreshTimestamp(state, onlineKeys, nowMs, expiry)
     for (const document of joined.documents) {
-      const taken = trust(state, document, nowMs)
+      const taken = verifyTrustDocument(state, document, nowMs)
       // Skip the new timestamp if the peer already has a timestamp that expires later.
       if (taken.verdict.verdict !== 'accept') continue
       documents.push(document)
@@ -228,13 +248,13 @@ export async function finishProposals(
   return { documents, ...descriptor, state }
 }
 
-function finishedDocument(proposal: Proposal, trusted: TrustState): Uint8Array {
-  assertFits(proposal, trusted)
-  const role = roleOf(proposal)
-  const held = registerOf(trusted, role)
+function encodeSignedProposal(proposal: Proposal, trusted: TrustState): Uint8Array {
+  assertProposalValid(proposal, trusted)
+  const role = proposalRoleOf(proposal)
+  const held = currentRoleDocument(trusted, role)
   // If the document is already published, return it without verifying it again. Verifying a root would need the previous root's keys.
-  if (held !== undefined && isPublished(proposal, trusted)) return held.bytes
-  const unmet = quorumsOf(proposal, trusted).find(({ signed, threshold }) => signed.length < threshold)
+  if (held !== undefined && isProposalPublished(proposal, trusted)) return held.bytes
+  const unmet = listProposalQuorums(proposal, trusted).find(({ signed, threshold }) => signed.length < threshold)
   if (unmet !== undefined) {
     const { signed, threshold, by } = unmet
     throw new InstarError(
@@ -243,5 +263,5 @@ function finishedDocument(proposal: Proposal, trusted: TrustState): Uint8Array {
       { detail: { role, signatures: signed.length, threshold } }
     )
   }
-  return encodeDocument(bodyOf(proposal), validSignatures(proposal, trusted))
+  return encodeDocument(encodeProposalBody(proposal), listValidSignatures(proposal, trusted))
 }

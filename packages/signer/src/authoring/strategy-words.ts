@@ -1,14 +1,15 @@
-import { type Stage, type Strategy, durationWords, upgradeOrderOf } from '@instar/core'
+import { buildUpgradeWaveOrder, formatDuration, type RollOutStage, type Strategy } from '@instar/core'
 
 /** Returns a phrase that describes when peers upgrade under this strategy. */
-export function strategyWords(strategy: Strategy): string {
+export function describeStrategy(strategy: Strategy): string {
   const parts = strategy.type === 'all' ? strategy.of : [strategy]
   const isImplied =
-    upgradeOrderOf(strategy)[0]?.type === 'waves' && !parts.some(({ type }) => type === 'waves' || type === 'any')
-  return (isImplied ? [...parts, { type: 'waves' } as const] : parts).map(partWords).join(', and ')
+    buildUpgradeWaveOrder(strategy)[0]?.type === 'waves' &&
+    !parts.some(({ type }) => type === 'waves' || type === 'any')
+  return (isImplied ? [...parts, { type: 'waves' } as const] : parts).map(describeStrategyPart).join(', and ')
 }
 
-function partWords(strategy: Exclude<Strategy, { type: 'all' }>): string {
+function describeStrategyPart(strategy: Exclude<Strategy, { type: 'all' }>): string {
   switch (strategy.type) {
     case 'eager':
       return 'as soon as the safety checks pass'
@@ -23,9 +24,9 @@ function partWords(strategy: Exclude<Strategy, { type: 'all' }>): string {
     case 'window':
       return `on ${strategy.days.join(', ')} from ${strategy.from} to ${strategy.to} (${strategy.zone})`
     case 'gradual':
-      return `peer by peer, spread over ${durationWords(strategy.overMs, 'exact')}`
+      return `peer by peer, spread over ${formatDuration(strategy.overMs, 'exact')}`
     case 'canary':
-      return `in stages: ${strategy.stages.map(stageWords).join(', then ')}, then all others, each when the trials before it have succeeded`
+      return `in stages: ${strategy.stages.map(describeStage).join(', then ')}, then all others, each when the trials before it have succeeded`
     case 'bigFlip':
       return `ALL PEERS AT ONCE at ${strategy.time}, or as soon after it as all are ready`
     case 'afterClass':
@@ -35,15 +36,15 @@ function partWords(strategy: Exclude<Strategy, { type: 'all' }>): string {
     case 'function':
       return `when the author's function allows it (${strategy.entry} in bundle ${strategy.bundle})`
     case 'any':
-      return strategy.of.map(strategyWords).join(', or ')
+      return strategy.of.map(describeStrategy).join(', or ')
     case 'firstThen':
-      return `first ${stageWords(strategy.peers)}: ${strategyWords(strategy.first)}; then all others: ${strategyWords(strategy.others)}`
+      return `first ${describeStage(strategy.peers)}: ${describeStrategy(strategy.first)}; then all others: ${describeStrategy(strategy.others)}`
     default:
       return JSON.stringify(strategy satisfies never)
   }
 }
 
-function stageWords(stage: Stage): string {
+function describeStage(stage: RollOutStage): string {
   if ('percent' in stage) return `${stage.percent} %`
   if ('peers' in stage) return stage.peers.join(', ')
   return `peers with ${Object.entries(stage.labels)

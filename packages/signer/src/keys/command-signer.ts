@@ -1,6 +1,6 @@
 import { spawn, type ChildProcess } from 'node:child_process'
 import { InstarError, messageOf } from '@instar/core'
-import { verifies, type PublicKey } from '../metadata/public-key.js'
+import { isValidSignature, type PublicKey } from '../metadata/public-key.js'
 import type { Signer } from './signer.js'
 
 /** An external program that holds a key: for example an agent, a hardware token's tool, or a script that calls another machine. */
@@ -11,7 +11,7 @@ export interface SigningCommand {
   readonly timeoutMs: number
 }
 
-export const commandTimeoutMs = 60_000
+export const signingCommandTimeoutMs = 60_000
 const outputBytesMax = 16 * 1024
 
 /**
@@ -23,21 +23,24 @@ export function createCommandSigner(key: PublicKey, role: string, init: SigningC
   return Object.freeze({
     key,
     async sign(bytes: Uint8Array) {
-      const output = await run(init, bytes, directory, { INSTAR_ROLE: role, INSTAR_KEY_ID: key.keyId })
-      for (const signature of readings(output)) {
-        if (verifies(key, bytes, signature.toString('hex'))) return new Uint8Array(signature)
+      const output = await runSigningCommand(init, bytes, directory, { INSTAR_ROLE: role, INSTAR_KEY_ID: key.keyId })
+      for (const signature of listSignatureDecodings(output)) {
+        if (isValidSignature(key, bytes, signature.toString('hex'))) return new Uint8Array(signature)
       }
-      throw failure(init, `wrote ${output.byteLength} bytes that are not a signature by key ${key.keyId.slice(0, 8)}`)
+      throw signerFailedError(
+        init,
+        `wrote ${output.byteLength} bytes that are not a signature by key ${key.keyId.slice(0, 8)}`
+      )
     }
   })
 }
 
-function readings(output: Buffer): readonly Buffer[] {
+function listSignatureDecodings(output: Buffer): readonly Buffer[] {
   const text = output.toString('latin1').trim()
   return [output, Buffer.from(text.toLowerCase(), 'hex'), Buffer.from(text, 'base64')]
 }
 
-async function run(
+async function runSigningCommand(
   init: SigningCommand,
   bytes: Uint8Array,
   cwd: string,
@@ -50,19 +53,19 @@ async function run(
   // Ignore a broken pipe. A program can write a signature without reading its input, and its signature is verified anyway.
   child.stdin.on('error', () => undefined)
   child.stdin.end(bytes)
-  const errors = collect(child, 'stderr')
-  const output = collect(child, 'stdout')
+  const errors = collectOutput(child, 'stderr')
+  const output = collectOutput(child, 'stdout')
   try {
-    await ended(child, init)
+    await waitForExit(child, init)
   } catch (thrown) {
     const errorText = messageOf(errors.bytes().toString('utf8').trim())
-    throw failure(init, `${messageOf(thrown)}${errorText === '' ? '' : `: ${errorText}`}`)
+    throw signerFailedError(init, `${messageOf(thrown)}${errorText === '' ? '' : `: ${errorText}`}`)
   }
   return output.bytes()
 }
 
 /** Collects the program's output up to a size limit and drops the rest. Every valid signature fits within the limit. */
-function collect(child: ChildProcess, name: 'stdout' | 'stderr'): { readonly bytes: () => Buffer } {
+function collectOutput(child: ChildProcess, name: 'stdout' | 'stderr'): { readonly bytes: () => Buffer } {
   const chunks: Buffer[] = []
   let byteLength = 0
   child[name]?.on('data', (chunk: Buffer) => {
@@ -73,7 +76,7 @@ function collect(child: ChildProcess, name: 'stdout' | 'stderr'): { readonly byt
   return { bytes: () => Buffer.concat(chunks) }
 }
 
-function ended(child: ChildProcess, { timeoutMs }: SigningCommand): Promise<void> {
+function waitForExit(child: ChildProcess, { timeoutMs }: SigningCommand): Promise<void> {
   return new Promise((resolve, reject) => {
     const timer = setTimeout(() => {
       child.kill('SIGKILL')
@@ -93,7 +96,7 @@ function ended(child: ChildProcess, { timeoutMs }: SigningCommand): Promise<void
   })
 }
 
-function failure({ command }: SigningCommand, what: string): InstarError {
+function signerFailedError({ command }: SigningCommand, what: string): InstarError {
   return new InstarError(
     'SignerFailed',
     `The signing command ${command[0] ?? ''} ${what}. Nothing was signed. Check that the command works on its own, then try again.`,

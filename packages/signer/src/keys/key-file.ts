@@ -2,15 +2,15 @@ import { readFile, stat } from 'node:fs/promises'
 import { dirname } from 'node:path'
 import { InstarError } from '@instar/core'
 import * as z from 'zod'
-import { canonicalBytes } from '../metadata/canonical.js'
+import { encodeCanonicalJson } from '../metadata/canonical.js'
 import { metadataRoles, type MetadataRole } from '../metadata/document.js'
-import { digest } from '../metadata/target-entry.js'
+import { sha256HexSchema } from '../metadata/target-entry.js'
 import { createCommandSigner } from './command-signer.js'
-import { assertPrivate } from './private-file.js'
-import { createPublicKeyOf, schemes, type PublicKey } from '../metadata/public-key.js'
+import { assertOwnerOnlyAccess } from './private-file.js'
+import { createPublicKeyFromText, signatureSchemes, type PublicKey } from '../metadata/public-key.js'
 import { sealedSchema, type SealedKey } from './sealed-key.js'
 import { importKeyPair, type KeyPair, type Signer } from './signer.js'
-import type { Unlock } from './unlocking.js'
+import type { KeyDecrypter } from './unlocking.js'
 
 /**
  * How a private key is protected:
@@ -31,27 +31,32 @@ export interface StoredKey {
   readonly signer?: Signer
 }
 
-const unencrypted = z.strictObject({ protection: z.literal('none'), pkcs8: z.string().max(1000) })
-export const commandPart = z.strictObject({
+const unencryptedKeySchema = z.strictObject({ protection: z.literal('none'), pkcs8: z.string().max(1000) })
+export const commandKeySchema = z.strictObject({
   protection: z.literal('command'),
   command: z.array(z.string().min(1).max(4096)).min(1).max(64),
   timeoutMs: z.int().min(1000).max(600_000)
 })
-const elsewhere = z.strictObject({ protection: z.literal('elsewhere') })
+const publicOnlyKeySchema = z.strictObject({ protection: z.literal('elsewhere') })
 
 const keyFileSchema = z.strictObject({
   format: z.literal(2),
   role: z.enum(metadataRoles),
-  keyId: digest,
+  keyId: sha256HexSchema,
   public: z.string().max(200),
-  scheme: z.enum(schemes),
-  private: z.discriminatedUnion('protection', [sealedSchema, unencrypted, commandPart, elsewhere])
+  scheme: z.enum(signatureSchemes),
+  private: z.discriminatedUnion('protection', [
+    sealedSchema,
+    unencryptedKeySchema,
+    commandKeySchema,
+    publicOnlyKeySchema
+  ])
 })
 
 type KeyFile = z.infer<typeof keyFileSchema>
-export type PrivatePart = KeyFile['private']
+export type PrivateKeySection = KeyFile['private']
 
-export function encodeKeyFile(role: MetadataRole, key: PublicKey, part: PrivatePart): string {
+export function encodeKeyFile(role: MetadataRole, key: PublicKey, part: PrivateKeySection): string {
   const content: KeyFile = {
     format: 2,
     role,
@@ -64,8 +69,8 @@ export function encodeKeyFile(role: MetadataRole, key: PublicKey, part: PrivateP
 }
 
 /** Returns the key file's plaintext metadata. The cipher authenticates this data along with the private key, to detect tampering. */
-export function labelOf(role: MetadataRole, key: PublicKey): Uint8Array {
-  return canonicalBytes({ format: 2, role, keyId: key.keyId, scheme: key.scheme })
+export function encodeKeyFileMetadata(role: MetadataRole, key: PublicKey): Uint8Array {
+  return encodeCanonicalJson({ format: 2, role, keyId: key.keyId, scheme: key.scheme })
 }
 
 const fileBytesMax = 300_000
@@ -75,29 +80,29 @@ const fileBytesMax = 300_000
  *
  * @throws InstarError KeyUnsafe if other users can read the file, BadInput if it is damaged
  */
-export async function readKeyFile(file: string, unlock: Unlock): Promise<StoredKey> {
-  await assertPrivate(file)
+export async function readKeyFile(file: string, unlock: KeyDecrypter): Promise<StoredKey> {
+  await assertOwnerOnlyAccess(file)
   const { size } = await stat(file)
   return parseKeyFile(size > fileBytesMax ? '' : await readFile(file, 'utf8'), file, unlock)
 }
 
 /** Parses the text of a key file. @throws InstarError BadInput if it is not a key file */
-export function parseKeyFile(text: string, file: string, unlock: Unlock): StoredKey {
+export function parseKeyFile(text: string, file: string, unlock: KeyDecrypter): StoredKey {
   try {
     const content = keyFileSchema.parse(JSON.parse(text))
     const { role, private: part } = content
-    const key = createPublicKeyOf(content.scheme, content.public)
+    const key = createPublicKeyFromText(content.scheme, content.public)
     if (key.keyId !== content.keyId) throw new TypeError('its key id does not match its key')
     const stored = { role, key, protection: part.protection, file }
-    const signer = signerOf(part, stored, unlock)
+    const signer = createStoredKeySigner(part, stored, unlock)
     return Object.freeze(signer === undefined ? stored : { ...stored, signer })
   } catch {
     // Drop the cause and its message, because the message of a parser can quote the private key.
-    throw damaged(file)
+    throw damagedKeyFileError(file)
   }
 }
 
-function damaged(file: string): InstarError {
+function damagedKeyFileError(file: string): InstarError {
   return new InstarError(
     'BadInput',
     `${file} is not a key file, or it is damaged: restore it from a copy. If a newer release has written it, update Instar.`,
@@ -107,11 +112,11 @@ function damaged(file: string): InstarError {
   )
 }
 
-function signerOf(part: PrivatePart, stored: StoredKey, unlock: Unlock): Signer | undefined {
+function createStoredKeySigner(part: PrivateKeySection, stored: StoredKey, unlock: KeyDecrypter): Signer | undefined {
   const { key, role, file } = stored
   switch (part.protection) {
     case 'none':
-      return sameKey(importKeyPair(part.pkcs8), key)
+      return checkKeyPairMatches(importKeyPair(part.pkcs8), key)
     case 'passphrase':
       return createSealedSigner(part, stored, unlock)
     case 'command':
@@ -122,14 +127,14 @@ function signerOf(part: PrivatePart, stored: StoredKey, unlock: Unlock): Signer 
 }
 
 /** Creates a signer that decrypts its private key when it first signs, and then keeps the key in memory. */
-function createSealedSigner(sealed: SealedKey, { role, key, file }: StoredKey, unlock: Unlock): Signer {
+function createSealedSigner(sealed: SealedKey, { role, key, file }: StoredKey, unlock: KeyDecrypter): Signer {
   let pair: Promise<KeyPair> | undefined
   async function decrypt(): Promise<KeyPair> {
-    const pkcs8 = await unlock(sealed, labelOf(role, key), file)
+    const pkcs8 = await unlock(sealed, encodeKeyFileMetadata(role, key), file)
     try {
-      return sameKey(importKeyPair(pkcs8), key)
+      return checkKeyPairMatches(importKeyPair(pkcs8), key)
     } catch {
-      throw damaged(file)
+      throw damagedKeyFileError(file)
     } finally {
       pkcs8.fill(0)
     }
@@ -145,7 +150,7 @@ function createSealedSigner(sealed: SealedKey, { role, key, file }: StoredKey, u
   return Object.freeze({ key, sign })
 }
 
-function sameKey(pair: KeyPair, key: PublicKey): KeyPair {
+function checkKeyPairMatches(pair: KeyPair, key: PublicKey): KeyPair {
   if (pair.key.keyId !== key.keyId) throw new TypeError('its private key does not match its public key')
   return pair
 }

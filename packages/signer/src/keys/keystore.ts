@@ -4,13 +4,25 @@ import { createPrivateKey } from 'node:crypto'
 import { errorCodeOf, InstarError, messageOf } from '@instar/core'
 import { writeFileSynced } from '@instar/disk'
 import { metadataRoles, type MetadataRole } from '../metadata/document.js'
-import { commandTimeoutMs } from './command-signer.js'
-import { commandPart, encodeKeyFile, labelOf, readKeyFile, type PrivatePart, type StoredKey } from './key-file.js'
-import { assertPrivate, makePrivateDirectory } from './private-file.js'
+import { signingCommandTimeoutMs } from './command-signer.js'
+import {
+  commandKeySchema,
+  encodeKeyFile,
+  encodeKeyFileMetadata,
+  readKeyFile,
+  type PrivateKeySection,
+  type StoredKey
+} from './key-file.js'
+import { assertOwnerOnlyAccess, makePrivateDirectory } from './private-file.js'
 import type { PublicKey } from '../metadata/public-key.js'
-import { createKdf, deriveKey, sealKey } from './sealed-key.js'
+import { createKdfParameters, deriveEncryptionKey, sealKey } from './sealed-key.js'
 import { createKeyPair, type KeyPair, type Signer } from './signer.js'
-import { assertUsablePassphrase, createUnlock, noPassphrase, type PassphraseSource } from './unlocking.js'
+import {
+  assertUsablePassphrase,
+  createKeyDecrypter,
+  missingPassphraseSource,
+  type PassphraseSource
+} from './unlocking.js'
 
 /** The private keys of one person or machine. The network's trust documents decide which keys are authorized to sign. */
 export interface Keystore {
@@ -21,10 +33,10 @@ export interface Keystore {
 }
 
 /** How many keys to create for each role. The default is 1. */
-export type KeyCounts = Readonly<Partial<Record<MetadataRole, number>>>
+export type KeyCountsByRole = Readonly<Partial<Record<MetadataRole, number>>>
 
 /** How new private keys are stored. With `unencrypted`, anyone who can read the file can use the key, so choose that only for experiments. */
-export type NewProtection = 'unencrypted' | { readonly passphrase: string; readonly logN?: number }
+export type NewKeyProtection = 'unencrypted' | { readonly passphrase: string; readonly logN?: number }
 
 /** A key to add. It is a key pair in memory, a key held by an external program, or another person's public key. */
 export type NewKey =
@@ -43,12 +55,12 @@ const keysMax = 256
  */
 export async function createKeystore(
   directory: string,
-  protection: NewProtection,
-  counts: KeyCounts = {}
+  protection: NewKeyProtection,
+  counts: KeyCountsByRole = {}
 ): Promise<Keystore> {
-  const seal = await createSeal(protection)
+  const seal = await createKeyEncrypter(protection)
   await makePrivateDirectory(directory)
-  if ((await keyFiles(directory)).length > 0) {
+  if ((await listKeyFiles(directory)).length > 0) {
     throw new InstarError(
       'BadInput',
       `${directory} has keys already: choose another directory, keys are never replaced.`
@@ -69,27 +81,28 @@ export async function createKeystore(
  *
  * @throws InstarError BadInput if a key exists already or the passphrase is too short, KeyUnsafe if other users can access the directory
  */
-export async function addKeys(
+export async function addKeysToKeystore(
   directory: string,
   added: ReadonlyArray<NewKey & { readonly role: MetadataRole }>,
-  protection: NewProtection
+  protection: NewKeyProtection
 ): Promise<readonly string[]> {
-  const seal = await createSeal(protection)
+  const seal = await createKeyEncrypter(protection)
   await makePrivateDirectory(directory)
   const files: string[] = []
   for (const each of added) {
-    const [key, part] = 'pair' in each ? [each.pair.key, seal(each.role, each.pair)] : [each.key, partOf(each)]
+    const [key, part] =
+      'pair' in each ? [each.pair.key, seal(each.role, each.pair)] : [each.key, toPrivateKeySection(each)]
     files.push(await writeKey(directory, each.role, key, part))
   }
   return files
 }
 
-function partOf(added: Exclude<NewKey, { pair: KeyPair }>): PrivatePart {
+function toPrivateKeySection(added: Exclude<NewKey, { pair: KeyPair }>): PrivateKeySection {
   if ('elsewhere' in added) return { protection: 'elsewhere' }
-  const part = commandPart.safeParse({
+  const part = commandKeySchema.safeParse({
     protection: 'command',
     command: [...added.command],
-    timeoutMs: added.timeoutMs ?? commandTimeoutMs
+    timeoutMs: added.timeoutMs ?? signingCommandTimeoutMs
   })
   if (part.success) return part.data
   throw new InstarError(
@@ -102,19 +115,26 @@ function partOf(added: Exclude<NewKey, { pair: KeyPair }>): PrivatePart {
  * Creates the function that encrypts new private keys. Keys created together share their key derivation parameters, so one slow derivation
  * unlocks them all.
  */
-async function createSeal(protection: NewProtection): Promise<(role: MetadataRole, pair: KeyPair) => PrivatePart> {
+async function createKeyEncrypter(
+  protection: NewKeyProtection
+): Promise<(role: MetadataRole, pair: KeyPair) => PrivateKeySection> {
   if (protection === 'unencrypted') return (_, pair) => ({ protection: 'none', pkcs8: pair.exportPrivate() })
   const { passphrase, logN } = protection
   assertUsablePassphrase(passphrase)
-  const kdf = createKdf(logN)
-  const cipherKey = await deriveKey(kdf, passphrase)
+  const kdf = createKdfParameters(logN)
+  const cipherKey = await deriveEncryptionKey(kdf, passphrase)
   return (role, pair) => {
     const pkcs8 = createPrivateKey(pair.exportPrivate()).export({ format: 'der', type: 'pkcs8' })
-    return sealKey(pkcs8, labelOf(role, pair.key), kdf, cipherKey)
+    return sealKey(pkcs8, encodeKeyFileMetadata(role, pair.key), kdf, cipherKey)
   }
 }
 
-async function writeKey(directory: string, role: MetadataRole, key: PublicKey, part: PrivatePart): Promise<string> {
+async function writeKey(
+  directory: string,
+  role: MetadataRole,
+  key: PublicKey,
+  part: PrivateKeySection
+): Promise<string> {
   const file = join(directory, `${role}-${key.keyId.slice(0, 8)}${suffix}`)
   try {
     await writeFileSynced(file, encodeKeyFile(role, key, part), 'wx')
@@ -126,7 +146,7 @@ async function writeKey(directory: string, role: MetadataRole, key: PublicKey, p
 }
 
 /** Options for opening a keystore. */
-export interface KeystoreOptions {
+export interface LoadKeystoreOptions {
   /** Supplies the passphrase when an encrypted key is first used. If absent, encrypted keys stay locked. */
   readonly passphrase?: PassphraseSource
 }
@@ -137,16 +157,16 @@ export interface KeystoreOptions {
  * @throws InstarError KeyNotFound if there are no keys, KeyUnsafe if other users can access a file or the directory, BadInput if a file is
  * damaged
  */
-export async function loadKeystore(directory: string, options: KeystoreOptions = {}): Promise<Keystore> {
-  const files = await keyFiles(directory)
+export async function loadKeystore(directory: string, options: LoadKeystoreOptions = {}): Promise<Keystore> {
+  const files = await listKeyFiles(directory)
   if (files.length === 0) {
     throw new InstarError(
       'KeyNotFound',
       `${directory} has no keys: name the keystore that made the network, or one with an author's key.`
     )
   }
-  await assertPrivate(directory)
-  const unlock = createUnlock(options.passphrase ?? noPassphrase)
+  await assertOwnerOnlyAccess(directory)
+  const unlock = createKeyDecrypter(options.passphrase ?? missingPassphraseSource)
   const keys: StoredKey[] = []
   for (const name of files) keys.push(await readKeyFile(join(directory, name), unlock))
   keys.sort((a, b) => (a.key.keyId < b.key.keyId ? -1 : 1))
@@ -158,7 +178,7 @@ export async function loadKeystore(directory: string, options: KeystoreOptions =
   })
 }
 
-async function keyFiles(directory: string): Promise<readonly string[]> {
+async function listKeyFiles(directory: string): Promise<readonly string[]> {
   try {
     return (await readdir(directory)).filter(name => name.endsWith(suffix)).slice(0, keysMax)
   } catch (cause) {

@@ -1,9 +1,9 @@
-import { defined, InstarError } from '@instar/core'
+import { InstarError, omitUndefined } from '@instar/core'
 import * as z from 'zod'
-import { appendLines, parseLines, readLineFile } from './private-file.js'
+import { appendLedgerLines, parseLedgerLines, readLedgerFile } from './private-file.js'
 
 /** Records what each key has signed. It stops a key from signing two documents with the same number (§5). */
-export interface Ledger {
+export interface SigningLedger {
   /**
    * Writes all entries to disk before it returns, or writes none. Recording the same entry twice is allowed.
    *
@@ -11,7 +11,7 @@ export interface Ledger {
    */
   record(entries: readonly LedgerEntry[]): Promise<void>
   /** Returns the upgrades that this ledger's keys have signed for a version. Discarded signatures are listed separately. */
-  signedFor(network: string, version: number): Promise<SignedForVersion>
+  listSignedUpgrades(network: string, version: number): Promise<SignedForVersion>
   /**
    * Discards the recorded signatures for a version, so that the keys can sign a different upgrade with that version number.
    *
@@ -53,33 +53,33 @@ export type LedgerEntry = Readonly<Omit<z.infer<typeof entrySchema>, 'format'>>
  *
  * If a crash cut off the last line, that line is dropped. This is safe, because the key signs only after the whole line is on disk.
  */
-export function openLedger(file: string): Ledger {
+export function openLedger(file: string): SigningLedger {
   return {
     async record(entries) {
-      const text = await readLineFile(file)
-      const known = standing(parseLedger(text, file))
+      const text = await readLedgerFile(file)
+      const known = listEffectiveEntries(parseLedger(text, file))
       const fresh = entries.filter(entry => !isRecorded(known, entry))
       if (fresh.length === 0) return
-      await appendLines(file, text, fresh)
+      await appendLedgerLines(file, text, fresh)
       // Reread the ledger, because another tool may have written concurrently. If two entries conflict, the first in the file wins.
-      const after = standing(parseLedger(await readLineFile(file), file))
+      const after = listEffectiveEntries(parseLedger(await readLedgerFile(file), file))
       for (const entry of entries) isRecorded(after, entry)
     },
 
-    async signedFor(network, version) {
-      const all = parseLedger(await readLineFile(file), file)
+    async listSignedUpgrades(network, version) {
+      const all = parseLedger(await readLedgerFile(file), file)
       const isForVersion = (each: LedgerEntry): boolean =>
         each.network === network && each.kind === 'upgrade' && each.number === version
-      const signed = standing(all).filter(isForVersion)
+      const signed = listEffectiveEntries(all).filter(isForVersion)
       const discarded = all.filter(
-        each => each.discarded === true && isForVersion(each) && !signed.some(other => isSame(each, other))
+        each => each.discarded === true && isForVersion(each) && !signed.some(other => hasSameKeyAndHash(each, other))
       )
       return { signed, discarded }
     },
 
     async discard(network, version, nowMs, signers = () => []) {
-      const text = await readLineFile(file)
-      const given = standing(parseLedger(text, file)).filter(
+      const text = await readLedgerFile(file)
+      const given = listEffectiveEntries(parseLedger(text, file)).filter(
         each => each.network === network && (each.kind === 'upgrade' ? each.number : each.adds) === version
       )
       if (given.length === 0) return
@@ -87,12 +87,12 @@ export function openLedger(file: string): Ledger {
         const others = signers(each.hash).filter(keyId => keyId !== each.keyId)
         return {
           ...each,
-          ...defined({ others: others.length === 0 ? undefined : others }),
+          ...omitUndefined({ others: others.length === 0 ? undefined : others }),
           atMs: nowMs,
           discarded: true
         }
       })
-      await appendLines(file, text, discarded)
+      await appendLedgerLines(file, text, discarded)
     }
   }
 }
@@ -101,18 +101,18 @@ export function openLedger(file: string): Ledger {
  * Returns the ledger entries that still apply. For each number, the first entry wins. If that entry is discarded, the next one recorded
  * wins.
  */
-function standing(entries: readonly LedgerEntry[]): readonly LedgerEntry[] {
+function listEffectiveEntries(entries: readonly LedgerEntry[]): readonly LedgerEntry[] {
   const found = new Map<string, LedgerEntry>()
   for (const entry of entries) {
-    const place = [entry.network, entry.keyId, entry.kind, entry.number].join(' ')
-    const before = found.get(place)
-    if (entry.discarded !== true) found.set(place, before ?? entry)
-    else if (before !== undefined && isSame(before, entry)) found.delete(place)
+    const key = [entry.network, entry.keyId, entry.kind, entry.number].join(' ')
+    const before = found.get(key)
+    if (entry.discarded !== true) found.set(key, before ?? entry)
+    else if (before !== undefined && hasSameKeyAndHash(before, entry)) found.delete(key)
   }
   return [...found.values()]
 }
 
-function isSame(a: LedgerEntry, b: LedgerEntry): boolean {
+function hasSameKeyAndHash(a: LedgerEntry, b: LedgerEntry): boolean {
   return a.keyId === b.keyId && a.hash === b.hash
 }
 
@@ -130,13 +130,13 @@ function isRecorded(known: readonly LedgerEntry[], entry: LedgerEntry): boolean 
   const version = kind === 'upgrade' ? number : before.adds === entry.adds ? entry.adds : undefined
   const what = version === undefined ? `${kind} revision ${number}` : `version ${version}`
   // Suggest using the next number only if the document is not an upgrade. An upgrade cannot skip a version number.
-  const wayOut =
+  const remedy =
     version === undefined
       ? 'Use the next number, or publish what was signed'
       : 'Publish what was signed, or discard it with instar proposal discard'
   throw new InstarError(
     'ProposalConflict',
-    `This key signed another ${what} on ${new Date(before.atMs).toISOString()}: a second one would fork it at every peer. ${wayOut}.`,
+    `This key signed another ${what} on ${new Date(before.atMs).toISOString()}: a second one would fork it at every peer. ${remedy}.`,
     { detail: { kind, number, signed: before.hash, refused: hash } }
   )
 }
@@ -145,6 +145,6 @@ function isRecorded(known: readonly LedgerEntry[], entry: LedgerEntry): boolean 
  * Parses the ledger file. It is exported for the fuzzer, because a mistake here could let a key sign two documents with the same number.
  */
 export function parseLedger(text: string, file: string): readonly LedgerEntry[] {
-  const flaw = `the ledger ${file} is damaged: restore the file from a copy. Instar does not sign without it, because it prevents two documents with the same number.`
-  return parseLines(text, entrySchema, file, flaw)
+  const damageMessage = `the ledger ${file} is damaged: restore the file from a copy. Instar does not sign without it, because it prevents two documents with the same number.`
+  return parseLedgerLines(text, entrySchema, file, damageMessage)
 }

@@ -9,7 +9,7 @@ import type * as z from 'zod'
 const othersMask = 0o077
 
 /** Checks that only the owner can access a file. @throws InstarError KeyUnsafe if group or others can access it */
-export async function assertPrivate(path: string): Promise<void> {
+export async function assertOwnerOnlyAccess(path: string): Promise<void> {
   const { mode } = await stat(path)
   if ((mode & othersMask) === 0) return
   throw new InstarError(
@@ -23,7 +23,7 @@ export async function assertPrivate(path: string): Promise<void> {
 export async function makePrivateDirectory(path: string): Promise<void> {
   const made = await mkdir(path, { recursive: true, mode: 0o700 })
   // `mkdir` applies the umask to the mode, so set the new directory's mode explicitly.
-  if (made === undefined) await assertPrivate(path)
+  if (made === undefined) await assertOwnerOnlyAccess(path)
   else await chmod(path, 0o700)
 }
 
@@ -35,7 +35,7 @@ const bytesMax = 8192
  * @throws InstarError BadInput if the file cannot be read or is empty, KeyUnsafe if other users can read it
  */
 export async function readPassphraseFile(path: string): Promise<string> {
-  const text = await readStart(path)
+  const text = await readPassphraseText(path)
   const [line = ''] = text.split(/\r?\n/, 1)
   if (line === '') {
     throw new InstarError('BadInput', `The passphrase file ${path} is empty: its first line is the passphrase.`, {
@@ -45,9 +45,9 @@ export async function readPassphraseFile(path: string): Promise<string> {
   return line
 }
 
-async function readStart(path: string): Promise<string> {
+async function readPassphraseText(path: string): Promise<string> {
   try {
-    await assertPrivate(path)
+    await assertOwnerOnlyAccess(path)
     // Use a stream, because the file may be a pipe, which has no size and delivers its content in chunks.
     return (await buffer(createReadStream(path, { end: bytesMax - 1 }))).toString('utf8')
   } catch (cause) {
@@ -64,10 +64,10 @@ async function readStart(path: string): Promise<string> {
  *
  * @throws InstarError BadInput if it cannot be read, KeyUnsafe if other users can access it
  */
-export async function readLineFile(file: string): Promise<string> {
+export async function readLedgerFile(file: string): Promise<string> {
   try {
     const text = await readFile(file, 'utf8')
-    await assertPrivate(file)
+    await assertOwnerOnlyAccess(file)
     return text
   } catch (cause) {
     if (errorCodeOf(cause) === 'ENOENT') return ''
@@ -81,12 +81,17 @@ export async function readLineFile(file: string): Promise<string> {
  * Parses each complete line of a ledger as JSON. Text after the last newline is ignored, because it is a write that a crash interrupted.
  * @param damageMessage completes the message "Line 7 of …" if a line is damaged
  */
-export function parseLines<T>(text: string, schema: z.ZodType<T>, file: string, flaw: string): readonly T[] {
+export function parseLedgerLines<T>(
+  text: string,
+  schema: z.ZodType<T>,
+  file: string,
+  damageMessage: string
+): readonly T[] {
   const lines = text.split('\n').slice(0, -1)
   return lines.map((line, i) => {
     const parsed = schema.safeParse(maybeParseJson(line))
     if (parsed.success) return parsed.data
-    throw new InstarError('BadInput', `Line ${i + 1} of ${flaw}`, { detail: { path: file, line: i + 1 } })
+    throw new InstarError('BadInput', `Line ${i + 1} of ${damageMessage}`, { detail: { path: file, line: i + 1 } })
   })
 }
 
@@ -96,7 +101,7 @@ export function parseLines<T>(text: string, schema: z.ZodType<T>, file: string, 
  *
  * @param text - the current content of the file
  */
-export async function appendLines(file: string, text: string, values: readonly object[]): Promise<void> {
+export async function appendLedgerLines(file: string, text: string, values: readonly object[]): Promise<void> {
   const whole = text.slice(0, text.lastIndexOf('\n') + 1)
   const append = async (handle: FileHandle): Promise<void> => {
     if (whole.length < text.length) await handle.truncate(Buffer.byteLength(whole))

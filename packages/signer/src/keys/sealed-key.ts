@@ -29,21 +29,21 @@ export const sealedSchema = z.strictObject({
 })
 
 export type SealedKey = z.infer<typeof sealedSchema>
-export type Kdf = SealedKey['kdf']
+export type KdfParameters = SealedKey['kdf']
 
 /**
  * The default scrypt cost: 128 MiB and about half a second per key derivation. The key's owner pays this once per command, while an
  * attacker pays it for every guess.
  */
-const standardLogN = 17
+const defaultScryptLogN = 17
 
 /** Creates scrypt parameters for a new passphrase. Keys that are created together can share them. */
-export function createKdf(logN = standardLogN): Kdf {
+export function createKdfParameters(logN = defaultScryptLogN): KdfParameters {
   return { name: 'scrypt', logN, r: 8, p: 1, salt: randomBytes(32).toString('hex') }
 }
 
 /** Derives the encryption key. This is slow on purpose, and runs outside the event loop. */
-export function deriveKey({ logN, r, p, salt }: Kdf, passphrase: string): Promise<Buffer> {
+export function deriveEncryptionKey({ logN, r, p, salt }: KdfParameters, passphrase: string): Promise<Buffer> {
   const cost = 2 ** logN
   // Normalize the passphrase, because different systems can encode the same letter differently.
   const text = Buffer.from(passphrase.normalize('NFKC'), 'utf8')
@@ -56,7 +56,7 @@ export function deriveKey({ logN, r, p, salt }: Kdf, passphrase: string): Promis
 }
 
 /** Encrypts a private key (PKCS#8). `label` holds the key file's unencrypted fields, which the cipher also authenticates. */
-export function sealKey(pkcs8: Buffer, label: Uint8Array, kdf: Kdf, cipherKey: Buffer): SealedKey {
+export function sealKey(pkcs8: Buffer, label: Uint8Array, kdf: KdfParameters, cipherKey: Buffer): SealedKey {
   const nonce = randomBytes(12)
   const cipher = createCipheriv('aes-256-gcm', cipherKey, nonce).setAAD(label)
   const data = Buffer.concat([cipher.update(pkcs8), cipher.final()])

@@ -1,6 +1,6 @@
-import { defined } from '@instar/core'
+import { omitUndefined } from '@instar/core'
 import { createPrivateKey, createPublicKey, generateKeyPairSync, sign, type KeyObject } from 'node:crypto'
-import { digestOf, publicKeyOf, type PublicKey, type Scheme } from '../metadata/public-key.js'
+import { hashAlgorithmOf, toCanonicalPublicKey, type PublicKey, type SignatureScheme } from '../metadata/public-key.js'
 
 /**
  * Signs with one key. The key can be in memory, encrypted in a file, or held by an external command. It signs the bytes themselves, not a
@@ -23,10 +23,10 @@ export interface KeyPair extends Signer {
 }
 
 /** Creates a random key pair. The default scheme is Ed25519. */
-export function createKeyPair(scheme: Scheme = 'ed25519'): KeyPair {
+export function createKeyPair(scheme: SignatureScheme = 'ed25519'): KeyPair {
   const made =
     scheme === 'ed25519' ? generateKeyPairSync('ed25519') : generateKeyPairSync('ec', { namedCurve: 'prime256v1' })
-  return keyPairOf(made.privateKey)
+  return toKeyPair(made.privateKey)
 }
 
 /**
@@ -35,13 +35,13 @@ export function createKeyPair(scheme: Scheme = 'ed25519'): KeyPair {
  * @throws TypeError if it is not a private key with a supported scheme, or the passphrase is wrong
  */
 export function importKeyPair(key: string | Buffer, passphrase?: string): KeyPair {
-  return keyPairOf(privateKeyOf(key, passphrase))
+  return toKeyPair(importPrivateKey(key, passphrase))
 }
 
-function privateKeyOf(key: string | Buffer, passphrase: string | undefined): KeyObject {
+function importPrivateKey(key: string | Buffer, passphrase: string | undefined): KeyObject {
   try {
     return typeof key === 'string'
-      ? createPrivateKey({ key, format: 'pem', ...defined({ passphrase }) })
+      ? createPrivateKey({ key, format: 'pem', ...omitUndefined({ passphrase }) })
       : createPrivateKey({ key, format: 'der', type: 'pkcs8' })
   } catch {
     // Omit OpenSSL's error, because it does not help users and might leak private key material.
@@ -49,12 +49,12 @@ function privateKeyOf(key: string | Buffer, passphrase: string | undefined): Key
   }
 }
 
-function keyPairOf(privateKey: KeyObject): KeyPair {
-  const key = publicKeyOf(createPublicKey(privateKey))
+function toKeyPair(privateKey: KeyObject): KeyPair {
+  const key = toCanonicalPublicKey(createPublicKey(privateKey))
   // The private key stays in this closure, where JSON.stringify and util.inspect cannot reach it.
   return Object.freeze({
     key,
-    sign: async (bytes: Uint8Array) => new Uint8Array(sign(digestOf(key.scheme), bytes, privateKey)),
+    sign: async (bytes: Uint8Array) => new Uint8Array(sign(hashAlgorithmOf(key.scheme), bytes, privateKey)),
     exportPrivate: () => privateKey.export({ format: 'pem', type: 'pkcs8' }) as string
   })
 }

@@ -1,9 +1,9 @@
 import { InstarError } from '@instar/core'
 import pLimit from 'p-limit'
-import { deriveKey, openSealedKey, type Kdf, type SealedKey } from './sealed-key.js'
+import { deriveEncryptionKey, openSealedKey, type KdfParameters, type SealedKey } from './sealed-key.js'
 
 /** A request for a passphrase: the key file that needs it, and the number of wrong attempts so far. */
-interface PassphraseQuestion {
+interface PassphraseRequest {
   readonly file: string
   readonly wrong: number
 }
@@ -12,10 +12,10 @@ interface PassphraseQuestion {
  * Provides a passphrase from a person, a file or the environment. It can throw if it has none. If it returns the same wrong passphrase
  * twice in a row, the key stays locked.
  */
-export type PassphraseSource = (question: PassphraseQuestion) => Promise<string>
+export type PassphraseSource = (request: PassphraseRequest) => Promise<string>
 
 /** Decrypts a private key. It asks for a passphrase only if none of the passphrases that were already entered works. */
-export type Unlock = (sealed: SealedKey, label: Uint8Array, file: string) => Promise<Buffer>
+export type KeyDecrypter = (sealed: SealedKey, label: Uint8Array, file: string) => Promise<Buffer>
 
 const attemptsMax = 3
 
@@ -23,14 +23,14 @@ const attemptsMax = 3
  * Creates the function that decrypts the keys of one keystore. That function handles one key at a time, and first tries the passphrases
  * that opened other keys. So a person who uses one passphrase for all keys is asked only once.
  */
-export function createUnlock(source: PassphraseSource): Unlock {
+export function createKeyDecrypter(source: PassphraseSource): KeyDecrypter {
   const known: string[] = []
   const derived = new Map<string, Promise<Buffer>>()
-  const inTurn = pLimit(1)
+  const serialize = pLimit(1)
 
-  function derive(kdf: Kdf, passphrase: string): Promise<Buffer> {
+  function derive(kdf: KdfParameters, passphrase: string): Promise<Buffer> {
     const id = JSON.stringify([kdf.salt, kdf.logN, passphrase])
-    const key = derived.get(id) ?? deriveKey(kdf, passphrase)
+    const key = derived.get(id) ?? deriveEncryptionKey(kdf, passphrase)
     derived.set(id, key)
     return key
   }
@@ -59,11 +59,11 @@ export function createUnlock(source: PassphraseSource): Unlock {
     )
   }
 
-  return (sealed, label, file) => inTurn(open, sealed, label, file)
+  return (sealed, label, file) => serialize(open, sealed, label, file)
 }
 
 /** The default passphrase source, for a keystore that was opened without one. It always throws. */
-export const noPassphrase: PassphraseSource = async ({ file }) => {
+export const missingPassphraseSource: PassphraseSource = async ({ file }) => {
   throw new InstarError(
     'KeyLocked',
     `${file} is encrypted, and no passphrase was given: give one, or name the file that has it.`,

@@ -2,11 +2,11 @@
 // admission document links to the first page by its hash, and that page lists the hashes of the others. So the admission document's
 // signatures and number also cover all pages.
 
-import { accept, defined, reject, type Verdict } from '@instar/core'
+import { accept, omitUndefined, reject, type Verdict } from '@instar/core'
 import * as z from 'zod'
-import { exclusionSchema, serialText, type Exclusion } from './admission.js'
-import { canonicalBytes, field, hashOf, type JsonObject } from './canonical.js'
-import { digest } from './target-entry.js'
+import { exclusionSchema, serialNumberSchema, type PeerExclusion } from './admission.js'
+import { encodeCanonicalJson, jsonField, type JsonObject, nativeSha256Hex } from './canonical.js'
+import { sha256HexSchema } from './target-entry.js'
 
 /** How many revocations and gone members one page of the admission document holds. */
 export const admissionPageEntriesMax = 1000
@@ -14,16 +14,16 @@ export const admissionPageEntriesMax = 1000
 export const admissionPagesMax = 256
 
 /** The range of Instar releases that can read the pages of an admission document. */
-export const admissionPagesRuntime = '>=0.5.0'
+export const admissionPagesInstarRange = '>=0.5.0'
 
 /** The serial number of a revoked certificate or invitation, or an excluded peer. */
-export type Removal = string | Exclusion
+export type AdmissionRemoval = string | PeerExclusion
 
 const pageType = 'admission-page'
 const pageSchema = z.object({
   format: z.literal(1),
-  pages: z.array(digest).max(admissionPagesMax),
-  removals: z.array(z.union([serialText, exclusionSchema])).max(admissionPageEntriesMax)
+  pages: z.array(sha256HexSchema).max(admissionPagesMax),
+  removals: z.array(z.union([serialNumberSchema, exclusionSchema])).max(admissionPageEntriesMax)
 })
 
 /** One overflow page of the admission document, with the exact bytes that are stored and sent. */
@@ -32,41 +32,49 @@ export interface AdmissionPage {
   readonly bytes: Uint8Array
   /** The hashes of the other pages that this page links to. */
   readonly pages: readonly string[]
-  readonly removals: readonly Removal[]
+  readonly removals: readonly AdmissionRemoval[]
 }
 
 /** Whether a removal is a permanent revocation. Any other removal declares a member gone until it restarts. */
-export function isRevocation(removal: Removal): boolean {
+export function isRevocation(removal: AdmissionRemoval): boolean {
   return typeof removal === 'string' || removal.upToEpoch === undefined
 }
 
 /** Encodes one page of the admission document. The same content always gives the same hash. */
-export function createPage(removals: readonly Removal[], pages: readonly string[] = []): AdmissionPage {
+export function createAdmissionPage(
+  removals: readonly AdmissionRemoval[],
+  pages: readonly string[] = []
+): AdmissionPage {
   const json = removals.map(each => (typeof each === 'string' ? each : toExclusionJson(each)))
-  const bytes = canonicalBytes({ _type: pageType, format: 1, pages, removals: json })
-  return { hash: hashOf(bytes), bytes, pages, removals }
+  const bytes = encodeCanonicalJson({ _type: pageType, format: 1, pages, removals: json })
+  return { hash: nativeSha256Hex(bytes), bytes, pages, removals }
 }
 
 /** Splits removals into pages. Every page except the last is full. */
-export function createPages(removals: readonly Removal[]): AdmissionPage[] {
+export function splitIntoAdmissionPages(removals: readonly AdmissionRemoval[]): AdmissionPage[] {
   return Array.from({ length: Math.ceil(removals.length / admissionPageEntriesMax) }, (_, i) =>
-    createPage(removals.slice(i * admissionPageEntriesMax, (i + 1) * admissionPageEntriesMax))
+    createAdmissionPage(removals.slice(i * admissionPageEntriesMax, (i + 1) * admissionPageEntriesMax))
   )
 }
 
 /** Converts a peer's exclusion to the JSON form that is signed. */
-export function toExclusionJson({ peer, upToEpoch }: Exclusion): JsonObject {
-  return { peer, ...defined({ upToEpoch }) }
+export function toExclusionJson({ peer, upToEpoch }: PeerExclusion): JsonObject {
+  return { peer, ...omitUndefined({ upToEpoch }) }
 }
 
 /** Whether the `_type` of parsed JSON marks it as a page of the admission document. Does not validate the content. */
-export function isPage(shape: JsonObject): boolean {
-  return field(shape, '_type') === pageType
+export function isAdmissionPage(shape: JsonObject): boolean {
+  return jsonField(shape, '_type') === pageType
 }
 
 /** Reads a page from its bytes and their parsed JSON. Never throws. */
-export function readPage(bytes: Uint8Array, shape: JsonObject): Verdict<AdmissionPage> {
+export function readAdmissionPage(bytes: Uint8Array, shape: JsonObject): Verdict<AdmissionPage> {
   const { data } = pageSchema.safeParse(shape)
   if (data === undefined) return reject('BadMetadata', 'a page of the admission document has an unknown form')
-  return accept({ hash: hashOf(bytes), bytes: new Uint8Array(bytes), pages: data.pages, removals: data.removals })
+  return accept({
+    hash: nativeSha256Hex(bytes),
+    bytes: new Uint8Array(bytes),
+    pages: data.pages,
+    removals: data.removals
+  })
 }

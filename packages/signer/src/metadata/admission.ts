@@ -1,26 +1,26 @@
-import { epochMax, peerIdText, tokenSchema, type Token } from '@instar/core'
+import { epochMax, peerIdSchema, tokenSchema, type Token } from '@instar/core'
 import * as z from 'zod'
-import { field, type JsonObject } from './canonical.js'
-import { digest, parseValue, readDelegatedValues } from './target-entry.js'
+import { jsonField, type JsonObject } from './canonical.js'
+import { parseTargetValue, readDelegatedValues, sha256HexSchema } from './target-entry.js'
 
 const groupName = /^[A-Za-z0-9][A-Za-z0-9._-]{0,63}$/
 
 /** The schema for the serial number of a certificate or an invitation. */
-export const serialText = z.string().regex(/^[0-9a-f]{32}$/)
-const revokedValue = z.strictObject({
+export const serialNumberSchema = z.string().regex(/^[0-9a-f]{32}$/)
+const revokedValueSchema = z.strictObject({
   format: z.literal(1),
-  serials: z.array(serialText).refine(isAscending, 'not in ascending order')
+  serials: z.array(serialNumberSchema).refine(isAscending, 'not in ascending order')
 })
 export const exclusionSchema = z.strictObject({
-  peer: peerIdText,
+  peer: peerIdSchema,
   /** The peer stays excluded until its epoch (its number of starts) exceeds this value. Without a value, the exclusion is permanent. */
   upToEpoch: z.int().min(1).max(epochMax).optional()
 })
-const excludedValue = z.strictObject({
+const excludedValueSchema = z.strictObject({
   format: z.literal(1),
   peers: z.array(exclusionSchema).refine(each => isAscending(each.map(({ peer }) => peer)), 'not in ascending order')
 })
-const tokensValue = z.strictObject({
+const tokensValueSchema = z.strictObject({
   format: z.literal(1),
   tokens: z
     .array(tokenSchema)
@@ -33,23 +33,23 @@ export const groupConfigurationSchema = z
     group: z.string().regex(groupName),
     configuration: z.int().min(1),
     /** The sha-256 of the group's previous configuration, in canonical form. The first configuration uses the network id instead. */
-    previous: digest,
-    members: z.array(peerIdText).min(1).refine(isAscending, 'not in ascending order'),
+    previous: sha256HexSchema,
+    members: z.array(peerIdSchema).min(1).refine(isAscending, 'not in ascending order'),
     /** How many members may be down at the same time. */
     limit: z.int().min(1)
   })
   .refine(({ limit, members }) => limit <= members.length, 'its limit is above the number of its members')
 
-const supportSchema = z.array(peerIdText).refine(isAscending).default([])
+const supportSchema = z.array(peerIdSchema).refine(isAscending).default([])
 
 /**
  * The schemas of all values in an admission document. Never add a field, because older releases would reject the document and so miss its
  * revocations (§16).
  */
 export const admissionSchemas = {
-  revoked: revokedValue,
-  excluded: excludedValue,
-  tokens: tokensValue,
+  revoked: revokedValueSchema,
+  excluded: excludedValueSchema,
+  tokens: tokensValueSchema,
   group: groupConfigurationSchema
 }
 
@@ -60,13 +60,13 @@ export type GroupConfiguration = Readonly<z.infer<typeof groupConfigurationSchem
  * - Without `upToEpoch`, the peer is revoked.
  * - With `upToEpoch`, the peer is declared gone: other peers stop waiting for it until it restarts.
  */
-export type Exclusion = Readonly<z.infer<typeof exclusionSchema>>
+export type PeerExclusion = Readonly<z.infer<typeof exclusionSchema>>
 
 /** The content of an admission document: the revocations, the tokens of clients, the members of each group, and the support members. */
 export interface AdmissionMetadata {
   /** Serial numbers of revoked certificates and invitations. */
   readonly revoked: ReadonlySet<string>
-  readonly excluded: ReadonlyMap<string, Exclusion>
+  readonly excluded: ReadonlyMap<string, PeerExclusion>
   /** The tokens of clients, by name. */
   readonly tokens: ReadonlyMap<string, Token>
   readonly groups: ReadonlyMap<string, GroupConfiguration>
@@ -91,45 +91,49 @@ interface PageLink {
   readonly hasRevocations: boolean
 }
 
-const linkText = /^([GR])([z1-9a-f]{64})seePages$/
+const pageLinkPattern = /^([GR])([z1-9a-f]{64})seePages$/
 
 /**
  * Encodes the link to the pages as a gone member, with a fake peer id that belongs to no key. Instar 0.4.0 copies such an entry when it
  * builds the next admission document. It would drop a link in `signed.instar`, and so lose all revocations in the pages (§16). The hash's
  * digit 0 is written as z, because base 58 has no 0.
  */
-export function toLinkEntry({ hash, hasRevocations }: PageLink): Exclusion {
+export function pageLinkToExclusion({ hash, hasRevocations }: PageLink): PeerExclusion {
   return { peer: `${hasRevocations ? 'R' : 'G'}${hash.replaceAll('0', 'z')}seePages`, upToEpoch: 1 }
 }
 
-/** Decodes the page link that {@link toLinkEntry} wrote as an exclusion. Returns undefined for the exclusion of a real peer. */
-export function fromLinkEntry({ peer }: Exclusion): PageLink | undefined {
-  const [, kind, hash] = linkText.exec(peer) ?? []
+/** Decodes the page link that {@link pageLinkToExclusion} wrote as an exclusion. Returns undefined for the exclusion of a real peer. */
+export function exclusionToPageLink({ peer }: PeerExclusion): PageLink | undefined {
+  const [, kind, hash] = pageLinkPattern.exec(peer) ?? []
   return hash === undefined ? undefined : { hash: hash.replaceAll('z', '0'), hasRevocations: kind === 'R' }
 }
 
-export const revokedPath = 'admission/revoked'
-export const excludedPath = 'admission/excluded'
-export const tokensPath = 'admission/tokens'
+export const revokedTargetPath = 'admission/revoked'
+export const excludedTargetPath = 'admission/excluded'
+export const tokensTargetPath = 'admission/tokens'
 const groupPrefix = 'admission/group-'
 
-export function groupPath(group: string): string {
+export function groupTargetPath(group: string): string {
   return `${groupPrefix}${group}`
 }
 
 /** Reads the content of an admission document. @throws TypeError if the body is not an admission document */
 export function readAdmission(signed: JsonObject): AdmissionMetadata {
   const values = readDelegatedValues(signed)
-  const revoked = values.get(revokedPath)
-  const tokens = values.get(tokensPath)
-  const excluded = values.get(excludedPath)
-  const entries = excluded === undefined ? [] : parseValue(excludedValue, excludedPath, excluded).peers
-  const links = entries.flatMap(each => fromLinkEntry(each) ?? [])
+  const revoked = values.get(revokedTargetPath)
+  const tokens = values.get(tokensTargetPath)
+  const excluded = values.get(excludedTargetPath)
+  const entries =
+    excluded === undefined ? [] : parseTargetValue(excludedValueSchema, excludedTargetPath, excluded).peers
+  const links = entries.flatMap(each => exclusionToPageLink(each) ?? [])
   return {
-    revoked: new Set(revoked === undefined ? [] : parseValue(revokedValue, revokedPath, revoked).serials),
-    excluded: new Map(entries.filter(each => fromLinkEntry(each) === undefined).map(each => [each.peer, each])),
+    revoked: new Set(
+      revoked === undefined ? [] : parseTargetValue(revokedValueSchema, revokedTargetPath, revoked).serials
+    ),
+    excluded: new Map(entries.filter(each => exclusionToPageLink(each) === undefined).map(each => [each.peer, each])),
     tokens: new Map(
-      tokens && parseValue(tokensValue, tokensPath, tokens).tokens.map(each => [each.name, each] as const)
+      tokens &&
+        parseTargetValue(tokensValueSchema, tokensTargetPath, tokens).tokens.map(each => [each.name, each] as const)
     ),
     groups: readGroups(values),
     support: readSupport(signed),
@@ -139,7 +143,7 @@ export function readAdmission(signed: JsonObject): AdmissionMetadata {
 
 /** Reads the ids of the support members. They are stored in `signed.instar`, because older releases would reject an unknown target entry (§16). */
 function readSupport(signed: JsonObject): ReadonlySet<string> {
-  const parsed = supportSchema.safeParse(field(field(signed, 'instar'), 'marked'))
+  const parsed = supportSchema.safeParse(jsonField(jsonField(signed, 'instar'), 'marked'))
   if (!parsed.success) throw new TypeError('its list of support members is malformed')
   return new Set(parsed.data)
 }
@@ -147,10 +151,10 @@ function readSupport(signed: JsonObject): ReadonlySet<string> {
 function readGroups(values: ReadonlyMap<string, JsonObject>): ReadonlyMap<string, GroupConfiguration> {
   const groups = new Map<string, GroupConfiguration>()
   for (const [path, value] of values) {
-    if (path === revokedPath || path === excludedPath || path === tokensPath) continue
+    if (path === revokedTargetPath || path === excludedTargetPath || path === tokensTargetPath) continue
     if (!path.startsWith(groupPrefix)) throw new TypeError(`target ${path} does not belong in an admission document`)
-    const configuration = parseValue(groupConfigurationSchema, path, value)
-    if (groupPath(configuration.group) !== path)
+    const configuration = parseTargetValue(groupConfigurationSchema, path, value)
+    if (groupTargetPath(configuration.group) !== path)
       throw new TypeError(`target ${path} is for group ${configuration.group}`)
     groups.set(configuration.group, configuration)
   }

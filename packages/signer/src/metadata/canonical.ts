@@ -5,22 +5,22 @@ import type { Json } from '@instar/core'
 export type JsonObject = { readonly [key: string]: Json }
 
 /**
- * Encodes a value as TUF's canonical JSON (OLPC), for signing and hashing. For data from other peers, first use {@link flawOfValues} to
+ * Encodes a value as TUF's canonical JSON (OLPC), for signing and hashing. For data from other peers, first use {@link validateJsonValues} to
  * check that the value has a unique canonical form.
  */
-export function canonicalBytes(value: Json): Uint8Array {
+export function encodeCanonicalJson(value: Json): Uint8Array {
   return new Uint8Array(Buffer.from(canonicalize(value), 'utf8'))
 }
 
-export function canonicalHash(value: Json): string {
-  return hashOf(canonicalBytes(value))
+export function hashCanonicalJson(value: Json): string {
+  return nativeSha256Hex(encodeCanonicalJson(value))
 }
 
 /**
  * Computes sha-256 in hexadecimal. This is eight times as fast as the portable function in core. The speed matters, because any peer can
  * send data that must be hashed.
  */
-export function hashOf(bytes: Uint8Array): string {
+export function nativeSha256Hex(bytes: Uint8Array): string {
   return hash('sha256', bytes, 'hex')
 }
 
@@ -31,22 +31,22 @@ export function hashOf(bytes: Uint8Array): string {
  * - Control characters, because the canonical form does not escape them. Line breaks in public keys are the only exception.
  * - Lone surrogates, because they are encoded like U+FFFD. Two different bodies would then have the same signature.
  */
-export function flawOfValues(value: Json): string | undefined {
-  if (typeof value === 'string') return flawOfText(value)
+export function validateJsonValues(value: Json): string | undefined {
+  if (typeof value === 'string') return validateJsonString(value)
   if (typeof value === 'number') {
     return Number.isSafeInteger(value) && !Object.is(value, -0) ? undefined : 'a number is not a safe integer'
   }
   if (value === null || typeof value === 'boolean') return undefined
-  if (isArray(value)) {
+  if (isJsonArray(value)) {
     for (const each of value) {
-      const flaw = flawOfValues(each)
-      if (flaw !== undefined) return flaw
+      const problem = validateJsonValues(each)
+      if (problem !== undefined) return problem
     }
     return undefined
   }
   for (const key of Object.keys(value)) {
-    const flaw = flawOfText(key) ?? flawOfValues(value[key] as Json)
-    if (flaw !== undefined) return flaw
+    const problem = validateJsonString(key) ?? validateJsonValues(value[key] as Json)
+    if (problem !== undefined) return problem
   }
   return undefined
 }
@@ -54,32 +54,32 @@ export function flawOfValues(value: Json): string | undefined {
 const controlCharacter = /[\u0000-\u001f\u007f]/
 
 /** Matches a PEM public key, the only string in a document that may contain line breaks. Such keys are never shown to users. */
-const publicKeyText = /^-----BEGIN PUBLIC KEY-----\n[A-Za-z0-9+/=\n]{1,2000}\n-----END PUBLIC KEY-----\n?$/
+const pemPublicKeyPattern = /^-----BEGIN PUBLIC KEY-----\n[A-Za-z0-9+/=\n]{1,2000}\n-----END PUBLIC KEY-----\n?$/
 
-function flawOfText(text: string): string | undefined {
-  const printable = !controlCharacter.test(text) || publicKeyText.test(text)
+function validateJsonString(text: string): string | undefined {
+  const printable = !controlCharacter.test(text) || pemPublicKeyPattern.test(text)
   return text.isWellFormed() && printable ? undefined : 'a text has a control character or half a surrogate pair'
 }
 
-export function isArray(value: Json | undefined): value is readonly Json[] {
+export function isJsonArray(value: Json | undefined): value is readonly Json[] {
   return Array.isArray(value)
 }
 
-export function isObject(value: Json | undefined): value is JsonObject {
+export function isJsonObject(value: Json | undefined): value is JsonObject {
   return typeof value === 'object' && value !== null && !Array.isArray(value)
 }
 
 /** Reads an own property only, so that a document cannot access the prototype. Undefined if the value is not an object. */
-export function field(value: Json | undefined, name: string): Json | undefined {
-  return isObject(value) && Object.hasOwn(value, name) ? value[name] : undefined
+export function jsonField(value: Json | undefined, name: string): Json | undefined {
+  return isJsonObject(value) && Object.hasOwn(value, name) ? value[name] : undefined
 }
 
-export function positiveInteger(value: Json | undefined): number | undefined {
+export function asPositiveInteger(value: Json | undefined): number | undefined {
   return typeof value === 'number' && Number.isSafeInteger(value) && value >= 1 ? value : undefined
 }
 
-const digest = /^[0-9a-f]{64}$/
+const sha256HexPattern = /^[0-9a-f]{64}$/
 
-export function digestText(value: Json | undefined): string | undefined {
-  return typeof value === 'string' && digest.test(value) ? value : undefined
+export function asSha256Hex(value: Json | undefined): string | undefined {
+  return typeof value === 'string' && sha256HexPattern.test(value) ? value : undefined
 }

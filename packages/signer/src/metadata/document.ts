@@ -1,13 +1,13 @@
 import { isDeepStrictEqual } from 'node:util'
 import { accept, messageOf, parseBoundedJson, reject, type Json, type Verdict } from '@instar/core'
 import {
-  canonicalBytes,
-  field,
-  flawOfValues,
-  hashOf,
-  isArray,
-  isObject,
-  positiveInteger,
+  asPositiveInteger,
+  encodeCanonicalJson,
+  isJsonArray,
+  isJsonObject,
+  jsonField,
+  nativeSha256Hex,
+  validateJsonValues,
   type JsonObject
 } from './canonical.js'
 
@@ -23,7 +23,7 @@ export const metadataRoles = [...topLevelRoles, ...delegatedRoles] as const
 /** The name of a role that signs a trust document. */
 export type MetadataRole = TopLevelRole | DelegatedRole
 
-export function isDelegated(role: MetadataRole): role is DelegatedRole {
+export function isDelegatedRole(role: MetadataRole): role is DelegatedRole {
   return delegatedRoles.some(each => each === role)
 }
 
@@ -39,7 +39,7 @@ export const documentBytesMax: Readonly<Record<MetadataRole, number>> = {
 export const signaturesMax = 16
 
 /** Returns the maximum size of a document's body. The rest is reserved for 16 signatures and their key ids. */
-export function bodyBytesMax(role: MetadataRole): number {
+export function documentBodyBytesMax(role: MetadataRole): number {
   return documentBytesMax[role] - 4096
 }
 
@@ -53,7 +53,7 @@ export interface Signature {
 }
 
 /** The fields of a document, before its signatures are checked. */
-export interface Envelope {
+export interface TufEnvelope {
   readonly role: MetadataRole
   readonly version: number
   readonly expiresMs: number
@@ -62,7 +62,7 @@ export interface Envelope {
 }
 
 /** A well-formed TUF document whose signatures have not been checked. */
-export interface Document extends Envelope {
+export interface TufDocument extends TufEnvelope {
   /** The canonical bytes of `signed`, which the signatures cover. */
   readonly body: Uint8Array
   /** The sha-256 of `body`. It identifies the document regardless of which signatures are attached. */
@@ -70,7 +70,7 @@ export interface Document extends Envelope {
 }
 
 /** A verified document with its parsed content. */
-export interface Held<Model> extends Document {
+export interface VerifiedDocument<Model> extends TufDocument {
   /**
    * The document as it is stored and sent: in canonical form, with only the valid signatures, sorted by key. Two peers that know the same
    * signatures therefore have the same bytes.
@@ -84,34 +84,34 @@ export interface Held<Model> extends Document {
  * Parses JSON that may be a trust document. It checks size, depth and number of values before `JSON.parse`, because any peer can send
  * unsigned data (R19).
  */
-export function parseShape(bytes: Uint8Array): Verdict<JsonObject> {
+export function parseTrustDocumentJson(bytes: Uint8Array): Verdict<JsonObject> {
   const json = parseBoundedJson(bytes, limits)
   if (json.verdict !== 'accept') return json
-  return isObject(json.value) ? accept(json.value) : reject('NotATrustDocument', 'not a JSON object')
+  return isJsonObject(json.value) ? accept(json.value) : reject('NotATrustDocument', 'not a JSON object')
 }
 
 /** Reads the fields of a document without verifying them. This is cheap enough for untrusted input. Never throws. */
-export function parseEnvelope(shape: JsonObject, byteLength: number): Verdict<Envelope> {
-  const signed = field(shape, 'signed')
-  if (!isObject(signed)) return reject('NotATrustDocument', 'no `signed` object')
+export function parseEnvelope(shape: JsonObject, byteLength: number): Verdict<TufEnvelope> {
+  const signed = jsonField(shape, 'signed')
+  if (!isJsonObject(signed)) return reject('NotATrustDocument', 'no `signed` object')
   const role = readRole(signed)
   if (role === undefined) return reject('NotATrustDocument', 'its role is unknown')
   if (byteLength > documentBytesMax[role]) {
     return reject('TooLarge', `${role} metadata of ${byteLength} bytes, but the limit is ${documentBytesMax[role]}`)
   }
   if (Object.keys(shape).length !== 2) return reject('NotATrustDocument', 'more than `signed` and `signatures`')
-  const signatures = parseSignatures(field(shape, 'signatures'))
+  const signatures = parseSignatures(jsonField(shape, 'signatures'))
   if (signatures.verdict !== 'accept') return signatures
   return parseSigned(role, signed, signatures.value)
 }
 
-function parseSigned(role: MetadataRole, signed: JsonObject, signatures: readonly Signature[]): Verdict<Envelope> {
-  const version = positiveInteger(field(signed, 'version'))
+function parseSigned(role: MetadataRole, signed: JsonObject, signatures: readonly Signature[]): Verdict<TufEnvelope> {
+  const version = asPositiveInteger(jsonField(signed, 'version'))
   if (version === undefined) return reject('NotATrustDocument', 'its version is not a positive integer')
-  const expiresMs = parseExpires(field(signed, 'expires'))
+  const expiresMs = parseExpires(jsonField(signed, 'expires'))
   if (expiresMs === undefined)
     return reject('NotATrustDocument', 'its expiry is not a time of the form 2030-01-31T00:00:00Z')
-  const spec = field(signed, 'spec_version')
+  const spec = jsonField(signed, 'spec_version')
   if (typeof spec !== 'string' || !/^1(\.\d{1,4}){1,2}$/.test(spec)) {
     return reject('NotATrustDocument', 'not of version 1 of the TUF specification')
   }
@@ -119,11 +119,11 @@ function parseSigned(role: MetadataRole, signed: JsonObject, signatures: readonl
 }
 
 /** Computes the canonical form of the signed body, in linear time. Never throws. */
-export function canonicalise(envelope: Envelope): Verdict<Document> {
-  const flaw = flawOfValues(envelope.signed)
-  if (flaw !== undefined) return reject('NotCanonical', flaw)
-  const body = canonicalBytes(envelope.signed)
-  return accept({ ...envelope, body, bodyHash: hashOf(body) })
+export function canonicaliseEnvelope(envelope: TufEnvelope): Verdict<TufDocument> {
+  const problem = validateJsonValues(envelope.signed)
+  if (problem !== undefined) return reject('NotCanonical', problem)
+  const body = encodeCanonicalJson(envelope.signed)
+  return accept({ ...envelope, body, bodyHash: nativeSha256Hex(body) })
 }
 
 /**
@@ -131,11 +131,11 @@ export function canonicalise(envelope: Envelope): Verdict<Document> {
  * The role cannot come from the unsigned file name: an attacker could rename a halt document to pass it off as an admission document.
  */
 function readRole(signed: JsonObject): MetadataRole | undefined {
-  const type = topLevelRoles.find(each => each === field(signed, '_type'))
-  const own = field(signed, 'instar')
+  const type = topLevelRoles.find(each => each === jsonField(signed, '_type'))
+  const own = jsonField(signed, 'instar')
   if (type !== 'targets' || own === undefined) return type
-  if (!isObject(own)) return undefined
-  const role = field(own, 'role')
+  if (!isJsonObject(own)) return undefined
+  const role = jsonField(own, 'role')
   return role === undefined ? type : delegatedRoles.find(each => each === role)
 }
 
@@ -148,11 +148,11 @@ export function parseExpires(value: Json | undefined): number | undefined {
 }
 
 /** A signature in hexadecimal: 64 bytes for Ed25519, up to 72 for ECDSA. `verifies` checks which length fits the key. */
-const signatureText = /^(?:[0-9a-f]{2}){8,72}$/
-const keyIdText = /^[0-9a-f]{64}$/
+const signaturePattern = /^(?:[0-9a-f]{2}){8,72}$/
+const keyIdPattern = /^[0-9a-f]{64}$/
 
 export function parseSignatures(value: Json | undefined): Verdict<readonly Signature[]> {
-  if (!isArray(value)) return reject('NotATrustDocument', 'no list of signatures')
+  if (!isJsonArray(value)) return reject('NotATrustDocument', 'no list of signatures')
   if (value.length === 0) return reject('Unsigned', 'it has no signatures')
   if (value.length > signaturesMax) {
     return reject('TooManySignatures', `${value.length} signatures, but the limit is ${signaturesMax}`)
@@ -160,11 +160,11 @@ export function parseSignatures(value: Json | undefined): Verdict<readonly Signa
   const signatures: Signature[] = []
   const seen = new Set<string>()
   for (const each of value) {
-    if (!isObject(each)) return reject('NotATrustDocument', 'a signature is not an object')
-    const keyId = field(each, 'keyid')
-    const sig = field(each, 'sig')
+    if (!isJsonObject(each)) return reject('NotATrustDocument', 'a signature is not an object')
+    const keyId = jsonField(each, 'keyid')
+    const sig = jsonField(each, 'sig')
     const whole =
-      typeof keyId === 'string' && keyIdText.test(keyId) && typeof sig === 'string' && signatureText.test(sig)
+      typeof keyId === 'string' && keyIdPattern.test(keyId) && typeof sig === 'string' && signaturePattern.test(sig)
     if (!whole || Object.keys(each).length !== 2) return reject('NotATrustDocument', 'a signature is malformed')
     // One key must not count twice toward a threshold.
     if (seen.has(keyId)) return reject('DuplicateSignature', `two signatures by key ${keyId.slice(0, 8)}`)
@@ -175,16 +175,20 @@ export function parseSignatures(value: Json | undefined): Verdict<readonly Signa
 }
 
 /** Builds the form in which a verified document is stored and sent. It has only the valid signatures. */
-export function hold<Model>(document: Document, verified: readonly Signature[], model: Model): Held<Model> {
+export function toVerifiedDocument<Model>(
+  document: TufDocument,
+  verified: readonly Signature[],
+  model: Model
+): VerifiedDocument<Model> {
   const signatures = [...verified].sort((a, b) => (a.keyId < b.keyId ? -1 : 1))
   const bytes = encodeDocument(document.body, signatures)
-  return Object.freeze({ ...document, signatures, bytes, hash: hashOf(bytes), model })
+  return Object.freeze({ ...document, signatures, bytes, hash: nativeSha256Hex(bytes), model })
 }
 
 /** Encodes a document with its signatures as valid JSON. */
 export function encodeDocument(body: Uint8Array, signatures: readonly Signature[]): Uint8Array {
-  const list = canonicalBytes(signatures.map(({ keyId, sig }) => ({ keyid: keyId, sig })))
-  const signed = asJson(body)
+  const list = encodeCanonicalJson(signatures.map(({ keyId, sig }) => ({ keyid: keyId, sig })))
+  const signed = escapeLineBreaks(body)
   return new Uint8Array(
     Buffer.concat([Buffer.from('{"signatures":'), list, Buffer.from(',"signed":'), signed, Buffer.from('}')])
   )
@@ -193,12 +197,12 @@ export function encodeDocument(body: Uint8Array, signatures: readonly Signature[
 const lineEnd = 0x0a
 
 /** Canonical JSON escapes only quotes and backslashes. So line breaks in public keys must be escaped here. */
-function asJson(body: Uint8Array): Uint8Array {
+function escapeLineBreaks(body: Uint8Array): Uint8Array {
   return body.includes(lineEnd) ? Buffer.from(Buffer.from(body).toString('utf8').replaceAll('\n', '\\n')) : body
 }
 
 /** Orders documents by number, then by expiry, then by hash, so that all peers break ties identically. */
-export function compareDocuments(a: Document, b: Document): number {
+export function compareDocuments(a: TufDocument, b: TufDocument): number {
   return a.version - b.version || a.expiresMs - b.expiresMs || compareHashes(a.bodyHash, b.bodyHash)
 }
 
@@ -211,7 +215,7 @@ export function compareHashes(a: string, b: string): number {
  * Parses the content of a document with `read`, which throws for malformed content. Verify the signatures first: some parsers
  * (`@tufjs/models`) take more than linear time, so any peer could waste CPU time by sending unsigned data (R19).
  */
-export function readModel<Model>(document: Document, read: (signed: JsonObject) => Model): Verdict<Model> {
+export function readDocumentContent<Model>(document: TufDocument, read: (signed: JsonObject) => Model): Verdict<Model> {
   try {
     return accept(read(document.signed))
   } catch (cause) {
@@ -223,6 +227,6 @@ export function readModel<Model>(document: Document, read: (signed: JsonObject) 
  * Checks that the parsed model equals the signed body. The parser could drop a field or fill in a default, and the peer would then trust a
  * value that was never signed.
  */
-export function assertSame(model: unknown, signed: unknown): void {
+export function assertModelMatchesBody(model: unknown, signed: unknown): void {
   if (!isDeepStrictEqual(model, signed)) throw new TypeError('the parsed model differs from the signed body')
 }

@@ -11,7 +11,7 @@ const smallOrder = new Set([0n, 1n, p - 1n, order8, p - order8])
  * Whether a text is a safe Ed25519 key: 64 hexadecimal digits, canonically encoded, and not a weak key that allows forgery. Points that are
  * off the curve pass this check, but can never verify a signature.
  */
-export function isStrongPoint(text: string): boolean {
+export function isSafeEd25519Key(text: string): boolean {
   if (!digits.test(text)) return false
   const y = BigInt(`0x${Buffer.from(text, 'hex').reverse().toString('hex')}`) & (2n ** 255n - 1n)
   // y and y + p encode the same point. If both were accepted, one key would have two ids.

@@ -13,7 +13,7 @@ interface Sodium {
  * The number of verified signatures after which libsodium is loaded. Most commands and peer start-ups verify fewer, and so avoid the cost
  * of loading it.
  */
-export const verifiedBeforeSodium = 500
+export const sodiumLoadThreshold = 500
 
 let verifiedCount = 0
 let sodium: Sodium | undefined
@@ -21,7 +21,7 @@ let sodium: Sodium | undefined
 /** Whether this is a valid Ed25519 signature by a raw key of 32 bytes. Never throws. */
 export function verifyEd25519(key: Uint8Array, message: Uint8Array, signature: Uint8Array): boolean {
   if (key.length !== 32 || signature.length !== 64) return false
-  if (verifiedCount++ === verifiedBeforeSodium) sodium = maybeLoadSodium()
+  if (verifiedCount++ === sodiumLoadThreshold) sodium = maybeLoadSodium()
   return (
     sodium?.crypto_sign_verify_detached(signature, message, key) === true || verifyWithNode(key, message, signature)
   )

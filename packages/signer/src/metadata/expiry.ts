@@ -1,9 +1,9 @@
-import type { Envelope, MetadataRole } from './document.js'
+import type { MetadataRole, TufEnvelope } from './document.js'
 
 const dayMs = 86_400_000
 
 /** How long the documents of each role are valid after they are signed. */
-export type Expiry = Readonly<Record<`${MetadataRole}Ms`, number>>
+export type DocumentLifetimes = Readonly<Record<`${MetadataRole}Ms`, number>>
 
 /**
  * The default lifetime of each role's documents.
@@ -14,7 +14,7 @@ export type Expiry = Readonly<Record<`${MetadataRole}Ms`, number>>
  *
  * The other documents last longer, because they are signed by hand or with keys that should rarely be used.
  */
-export const defaultExpiry: Expiry = Object.freeze({
+export const defaultDocumentLifetimes: DocumentLifetimes = Object.freeze({
   rootMs: 5 * 365 * dayMs,
   targetsMs: 2 * 365 * dayMs,
   snapshotMs: 365 * dayMs,
@@ -30,12 +30,15 @@ const clockToleranceMs = dayMs
  * Returns the latest acceptable expiry for a document that is signed now. This bounds how long an attacker can withhold newer documents
  * unnoticed (a freeze attack). Manually signed documents have no limit.
  */
-export function latestExpiryMs(role: MetadataRole, nowMs: number): number {
+export function latestAllowedExpiryMs(role: MetadataRole, nowMs: number): number {
   if (role !== 'snapshot' && role !== 'timestamp') return Infinity
-  return nowMs + defaultExpiry[`${role}Ms`] + clockToleranceMs
+  return nowMs + defaultDocumentLifetimes[`${role}Ms`] + clockToleranceMs
 }
 
-/** Whether a document expires later than {@link latestExpiryMs} allows. */
-export function livesTooLong({ role, expiresMs }: Pick<Envelope, 'role' | 'expiresMs'>, nowMs: number): boolean {
-  return expiresMs > latestExpiryMs(role, nowMs)
+/** Whether a document expires later than {@link latestAllowedExpiryMs} allows. */
+export function exceedsMaxLifetime(
+  { role, expiresMs }: Pick<TufEnvelope, 'role' | 'expiresMs'>,
+  nowMs: number
+): boolean {
+  return expiresMs > latestAllowedExpiryMs(role, nowMs)
 }

@@ -1,12 +1,12 @@
 import * as z from 'zod'
 import type { JsonObject } from './canonical.js'
-import { digest, parseValue, readDelegatedValues, readPathVersion } from './target-entry.js'
+import { parseTargetValue, readDelegatedValues, readPathVersion, sha256HexSchema } from './target-entry.js'
 
 export const haltOrderSchema = z.strictObject({
   format: z.literal(1),
   version: z.int().min(1),
   /** The hash of all upgrades up to this version. It distinguishes two different upgrades that were signed with the same number (§6). */
-  chainId: digest,
+  chainId: sha256HexSchema,
   order: z.enum(['halt', 'resume']),
   /** Whether peers should also stop serving the halted version through simulation objects. Calls to that version are then refused (§4). */
   unload: z.boolean(),
@@ -23,17 +23,17 @@ export interface HaltMetadata {
 
 const prefix = 'halt/'
 
-export function haltPath(version: number): string {
+export function haltTargetPath(version: number): string {
   return `${prefix}${version}`
 }
 
 /** Reads the orders in a halt document. @throws TypeError if the body is not a halt document */
-export function readHalt(signed: JsonObject): HaltMetadata {
+export function readHaltDocument(signed: JsonObject): HaltMetadata {
   const orders = new Map<number, HaltOrder>()
   for (const [path, value] of readDelegatedValues(signed)) {
     if (!path.startsWith(prefix)) throw new TypeError(`target ${path} does not belong in a halt document`)
     const version = readPathVersion(path, prefix)
-    const order = parseValue(haltOrderSchema, path, value)
+    const order = parseTargetValue(haltOrderSchema, path, value)
     if (order.version !== version) throw new TypeError(`target ${path} is for version ${order.version}`)
     orders.set(version, order)
   }

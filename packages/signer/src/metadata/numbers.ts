@@ -1,10 +1,10 @@
 import type { MetadataRole } from './document.js'
 
 /**
- * The step by which each role's highest allowed document number rises; see {@link numberLimit}. Snapshots and timestamps have a larger
+ * The step by which each role's highest allowed document number rises; see {@link documentNumberLimit}. Snapshots and timestamps have a larger
  * step, because they are signed often and by several signers.
  */
-const numbersPerDelegator: Readonly<Record<MetadataRole, number>> = {
+const numberLimitStepByRole: Readonly<Record<MetadataRole, number>> = {
   // Root numbers need no limit, because they must be consecutive.
   root: Infinity,
   targets: 10_000,
@@ -21,11 +21,11 @@ const numbersPerDelegator: Readonly<Record<MetadataRole, number>> = {
  * An attacker with a stolen key can use up all numbers below the limit (a fast-forward attack). Replacing the stolen key also raises the
  * limit, so the new keys always have numbers available.
  */
-export function numberLimit(role: MetadataRole, delegatorVersion: number): number {
-  return Math.min((delegatorVersion + 1) * numbersPerDelegator[role], Number.MAX_SAFE_INTEGER)
+export function documentNumberLimit(role: MetadataRole, delegatorVersion: number): number {
+  return Math.min((delegatorVersion + 1) * numberLimitStepByRole[role], Number.MAX_SAFE_INTEGER)
 }
 
 /** Returns the first document number to use after a role's keys were replaced. It exceeds every number that the old keys could sign. */
-export function firstNumber(role: MetadataRole, delegatorVersion: number): number {
-  return delegatorVersion <= 1 ? 1 : numberLimit(role, delegatorVersion - 1)
+export function firstNumberAfterRotation(role: MetadataRole, delegatorVersion: number): number {
+  return delegatorVersion <= 1 ? 1 : documentNumberLimit(role, delegatorVersion - 1)
 }

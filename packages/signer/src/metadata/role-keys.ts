@@ -1,7 +1,7 @@
 import { accept, ignore, reject, type Json, type Verdict } from '@instar/core'
-import { readKeyJson, verifies, type PublicKey } from './public-key.js'
-import { field, isArray, isObject, positiveInteger, type JsonObject } from './canonical.js'
-import { signaturesMax, type Document, type Envelope, type MetadataRole, type Signature } from './document.js'
+import { isValidSignature, readKeyJson, type PublicKey } from './public-key.js'
+import { asPositiveInteger, isJsonArray, isJsonObject, jsonField, type JsonObject } from './canonical.js'
+import { signaturesMax, type MetadataRole, type Signature, type TufDocument, type TufEnvelope } from './document.js'
 
 /** The keys that are allowed to sign for a role, and how many of them must sign. */
 export interface RoleKeys {
@@ -42,9 +42,9 @@ export function readKeyTable(listed: JsonObject): KeyTable {
  * @throws TypeError if the threshold cannot be met, or if the role refers to an unknown key
  */
 export function readRoleKeys(role: MetadataRole, json: Json | undefined, { ids }: KeyTable): RoleKeys {
-  if (!isObject(json)) throw new TypeError(`the role ${role} is missing`)
-  const list = field(json, 'keyids')
-  if (!isArray(list) || list.length > signaturesMax) {
+  if (!isJsonObject(json)) throw new TypeError(`the role ${role} is missing`)
+  const list = jsonField(json, 'keyids')
+  if (!isJsonArray(list) || list.length > signaturesMax) {
     throw new TypeError(`the role ${role} has no list of at most ${signaturesMax} keys`)
   }
   const keyIds = list.map(each => {
@@ -53,7 +53,7 @@ export function readRoleKeys(role: MetadataRole, json: Json | undefined, { ids }
     return each
   })
   if (new Set(keyIds).size !== keyIds.length) throw new TypeError(`the role ${role} names a key twice`)
-  const threshold = positiveInteger(field(json, 'threshold'))
+  const threshold = asPositiveInteger(jsonField(json, 'threshold'))
   if (threshold === undefined || threshold > keyIds.length) {
     throw new TypeError(`the role ${role} has a threshold that its keys cannot meet`)
   }
@@ -66,32 +66,32 @@ export function readRoleKeys(role: MetadataRole, json: Json | undefined, { ids }
  * The verdict is `reject` if a known key's signature is invalid, because that signature can never become valid. The verdict is `ignore` if
  * too few known keys have signed, because a newer root may list more keys.
  */
-export function verifyThreshold(
-  document: Document,
+export function verifySignatureThreshold(
+  document: TufDocument,
   role: MetadataRole,
   delegator: Delegator
 ): Verdict<readonly Signature[]> {
-  const claimed = claimedSignatures(document, role, delegator)
+  const claimed = selectRoleSignatures(document, role, delegator)
   if (claimed.verdict !== 'accept') return claimed
   const threshold = delegator.roles[role]?.threshold ?? Infinity
   const verified: Signature[] = []
   for (const signature of claimed.value) {
     const key = delegator.keys.get(signature.keyId)
     if (key === undefined) continue
-    if (!verifies(key, document.body, signature.sig)) {
+    if (!isValidSignature(key, document.body, signature.sig)) {
       return reject('BadSignature', `the signature by key ${signature.keyId.slice(0, 8)} does not match this document`)
     }
     verified.push(signature)
   }
-  return verified.length < threshold ? tooFew(document, verified.length, threshold) : accept(verified)
+  return verified.length < threshold ? ignoreBelowThreshold(document, verified.length, threshold) : accept(verified)
 }
 
 /**
  * Returns the signatures whose key ids belong to the role, without verifying them. If there are too few, the caller can skip the expensive
  * verification.
  */
-export function claimedSignatures(
-  envelope: Envelope,
+export function selectRoleSignatures(
+  envelope: TufEnvelope,
   role: MetadataRole,
   delegator: Delegator
 ): Verdict<readonly Signature[]> {
@@ -99,10 +99,10 @@ export function claimedSignatures(
   if (holders === undefined) return ignore('NeedsNewerTrust', `no targets known here name keys for the role ${role}`)
   const { keyIds, threshold } = holders
   const claimed = envelope.signatures.filter(({ keyId }) => keyIds.includes(keyId))
-  return claimed.length < threshold ? tooFew(envelope, claimed.length, threshold) : accept(claimed)
+  return claimed.length < threshold ? ignoreBelowThreshold(envelope, claimed.length, threshold) : accept(claimed)
 }
 
-function tooFew(document: Envelope, known: number, threshold: number): Verdict<never> {
+function ignoreBelowThreshold(document: TufEnvelope, known: number, threshold: number): Verdict<never> {
   return ignore(
     'NeedsNewerTrust',
     `${document.role} ${document.version} needs signatures by ${threshold} of the keys known here, and has ${known}`

@@ -1,15 +1,15 @@
 import type { Json } from '@instar/core'
 import { Snapshot, Timestamp } from '@tufjs/models'
-import { digestText, field, isObject, positiveInteger, type JsonObject } from './canonical.js'
-import { assertSame, type DelegatedRole, type Held } from './document.js'
+import { asPositiveInteger, asSha256Hex, isJsonObject, jsonField, type JsonObject } from './canonical.js'
+import { assertModelMatchesBody, type DelegatedRole, type VerifiedDocument } from './document.js'
 
 /** The content of a snapshot: references to the newest targets, halt and admission documents. */
 export type SnapshotMetadata = Readonly<Record<'targets' | DelegatedRole, MetaEntry>>
 
 /** Reads the content of a snapshot. @throws TypeError if the body is not snapshot metadata */
 export function readSnapshot(signed: JsonObject): SnapshotMetadata {
-  assertSame(Snapshot.fromJSON(signed as Parameters<typeof Snapshot.fromJSON>[0]).toJSON(), signed)
-  const meta = field(signed, 'meta')
+  assertModelMatchesBody(Snapshot.fromJSON(signed as Parameters<typeof Snapshot.fromJSON>[0]).toJSON(), signed)
+  const meta = jsonField(signed, 'meta')
   return {
     targets: readMetaEntry(meta, 'targets.json'),
     halt: readMetaEntry(meta, 'halt.json'),
@@ -23,8 +23,8 @@ export interface TimestampMetadata {
 
 /** Reads the content of a timestamp. @throws TypeError if the body is not timestamp metadata */
 export function readTimestamp(signed: JsonObject): TimestampMetadata {
-  assertSame(Timestamp.fromJSON(signed as Parameters<typeof Timestamp.fromJSON>[0]).toJSON(), signed)
-  return { snapshot: readMetaEntry(field(signed, 'meta'), 'snapshot.json') }
+  assertModelMatchesBody(Timestamp.fromJSON(signed as Parameters<typeof Timestamp.fromJSON>[0]).toJSON(), signed)
+  return { snapshot: readMetaEntry(jsonField(signed, 'meta'), 'snapshot.json') }
 }
 
 /**
@@ -39,24 +39,24 @@ interface MetaEntry {
 
 /** Reads the entry for `file`. @throws TypeError if it is missing or malformed */
 function readMetaEntry(meta: Json | undefined, file: string): MetaEntry {
-  const entry = field(meta, file)
-  if (!isObject(entry)) throw new TypeError(`there is no entry for ${file}`)
-  const version = positiveInteger(field(entry, 'version'))
+  const entry = jsonField(meta, file)
+  if (!isJsonObject(entry)) throw new TypeError(`there is no entry for ${file}`)
+  const version = asPositiveInteger(jsonField(entry, 'version'))
   if (version === undefined) throw new TypeError(`${file} has no version`)
-  const length = field(entry, 'length')
-  const byteLength = positiveInteger(length)
+  const length = jsonField(entry, 'length')
+  const byteLength = asPositiveInteger(length)
   if (length !== undefined && byteLength === undefined) throw new TypeError(`the length of ${file} is malformed`)
-  const hashes = field(entry, 'hashes')
+  const hashes = jsonField(entry, 'hashes')
   if (hashes === undefined) return { version, byteLength, hash: undefined }
-  if (!isObject(hashes) || Object.keys(hashes).length !== 1)
+  if (!isJsonObject(hashes) || Object.keys(hashes).length !== 1)
     throw new TypeError(`${file} does not have exactly one sha-256`)
-  const hash = digestText(field(hashes, 'sha256'))
+  const hash = asSha256Hex(jsonField(hashes, 'sha256'))
   if (hash === undefined) throw new TypeError(`the sha-256 of ${file} is malformed`)
   return { version, byteLength, hash }
 }
 
 /** Whether a snapshot or timestamp entry refers to exactly this document. */
-export function names(entry: MetaEntry, held: Held<unknown>): boolean {
+export function refersToDocument(entry: MetaEntry, held: VerifiedDocument<unknown>): boolean {
   return (
     entry.version === held.version &&
     (entry.byteLength === undefined || entry.byteLength === held.bytes.byteLength) &&

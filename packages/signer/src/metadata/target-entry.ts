@@ -1,7 +1,15 @@
 import { TargetFile, Targets } from '@tufjs/models'
 import * as z from 'zod'
-import { canonicalBytes, digestText, field, hashOf, isObject, positiveInteger, type JsonObject } from './canonical.js'
-import { assertSame } from './document.js'
+import {
+  asPositiveInteger,
+  asSha256Hex,
+  encodeCanonicalJson,
+  isJsonObject,
+  jsonField,
+  nativeSha256Hex,
+  type JsonObject
+} from './canonical.js'
+import { assertModelMatchesBody } from './document.js'
 
 export interface TargetEntry {
   readonly hash: string
@@ -17,24 +25,25 @@ type ModelJson = Parameters<typeof Targets.fromJSON>[0]
  * @throws TypeError if there is no table
  */
 export function readTargetTable(signed: JsonObject): readonly (readonly [path: string, entry: JsonObject])[] {
-  const targets = field(signed, 'targets')
-  if (!isObject(targets)) throw new TypeError('no targets')
+  const targets = jsonField(signed, 'targets')
+  if (!isJsonObject(targets)) throw new TypeError('no targets')
   const frame = { ...signed, targets: {} } as ModelJson
-  assertSame(Targets.fromJSON(frame).toJSON(), frame)
+  assertModelMatchesBody(Targets.fromJSON(frame).toJSON(), frame)
   return Object.entries(targets).map(([path, entry]) => {
-    if (!isObject(entry)) throw new TypeError(`target ${path} is not an object`)
+    if (!isJsonObject(entry)) throw new TypeError(`target ${path} is not an object`)
     return [path, entry] as const
   })
 }
 
 /** Reads one entry of the table `targets`. @throws TypeError if it is malformed */
 export function readTargetEntry(path: string, entry: JsonObject): TargetEntry {
-  assertSame(TargetFile.fromJSON(path, entry as ModelJson).toJSON(), entry)
-  const hashes = field(entry, 'hashes')
-  const hash = isObject(hashes) && Object.keys(hashes).length === 1 ? digestText(field(hashes, 'sha256')) : undefined
+  assertModelMatchesBody(TargetFile.fromJSON(path, entry as ModelJson).toJSON(), entry)
+  const hashes = jsonField(entry, 'hashes')
+  const hash =
+    isJsonObject(hashes) && Object.keys(hashes).length === 1 ? asSha256Hex(jsonField(hashes, 'sha256')) : undefined
   // If an entry had several hashes, two readers that support different algorithms could accept different files for it.
   if (hash === undefined) throw new TypeError(`target ${path} does not have exactly one sha-256`)
-  const byteLength = positiveInteger(field(entry, 'length'))
+  const byteLength = asPositiveInteger(jsonField(entry, 'length'))
   if (byteLength === undefined) throw new TypeError(`target ${path} has no length`)
   return { hash, byteLength }
 }
@@ -61,26 +70,26 @@ const versionMax = 1_000_000
  * @throws TypeError if the body is malformed
  */
 export function readDelegatedValues(signed: JsonObject): ReadonlyMap<string, JsonObject> {
-  if (field(signed, 'delegations') !== undefined) throw new TypeError('a delegated role does not delegate')
+  if (jsonField(signed, 'delegations') !== undefined) throw new TypeError('a delegated role does not delegate')
   return new Map(readTargetTable(signed).map(([path, entry]) => [path, readValue(path, entry)]))
 }
 
 function readValue(path: string, entry: JsonObject): JsonObject {
   const { hash, byteLength } = readTargetEntry(path, entry)
-  const value = field(entry, 'custom')
+  const value = jsonField(entry, 'custom')
   if (Object.keys(entry).length !== 3 || value === undefined) throw new TypeError(`target ${path} has no value`)
-  const bytes = canonicalBytes(value)
-  if (bytes.byteLength !== byteLength || hashOf(bytes) !== hash) {
+  const bytes = encodeCanonicalJson(value)
+  if (bytes.byteLength !== byteLength || nativeSha256Hex(bytes) !== hash) {
     throw new TypeError(`target ${path} has another hash or length than its value`)
   }
   return value as JsonObject
 }
 
 /** Parses one value of a halt or admission document. @throws TypeError that names the path but does not quote the value */
-export function parseValue<T>(schema: z.ZodType<T>, path: string, value: JsonObject): T {
+export function parseTargetValue<T>(schema: z.ZodType<T>, path: string, value: JsonObject): T {
   const parsed = schema.safeParse(value)
   if (parsed.success) return parsed.data
   throw new TypeError(`target ${path}: ${z.prettifyError(parsed.error).replace(/\n/g, ' ').slice(0, 200)}`)
 }
 
-export const digest = z.string().regex(/^[0-9a-f]{64}$/)
+export const sha256HexSchema = z.string().regex(/^[0-9a-f]{64}$/)

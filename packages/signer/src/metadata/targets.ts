@@ -1,6 +1,6 @@
 import { isDeepStrictEqual } from 'node:util'
 import { descriptorBytesMax, type Json } from '@instar/core'
-import { field, isArray, isObject, type JsonObject } from './canonical.js'
+import { isJsonArray, isJsonObject, jsonField, type JsonObject } from './canonical.js'
 import { delegatedRoles, type DelegatedRole } from './document.js'
 import { readKeyTable, readRoleKeys, type Delegator, type RoleKeys } from './role-keys.js'
 import { readPathVersion, readTargetEntry, readTargetTable, type TargetEntry } from './target-entry.js'
@@ -17,16 +17,16 @@ export interface Delegations extends Delegator {
 
 const prefix = 'upgrades/'
 
-export function upgradePath(version: number): string {
+export function upgradeTargetPath(version: number): string {
   return `${prefix}${version}`
 }
 
-export function isUpgradePath(path: string): boolean {
+export function isUpgradeTargetPath(path: string): boolean {
   return path.startsWith(prefix)
 }
 
 /** Returns the fixed path pattern of the halt or admission role. */
-export function delegatedPath(role: DelegatedRole): string {
+export function delegatedPathPattern(role: DelegatedRole): string {
   return `${role}/*`
 }
 
@@ -35,9 +35,9 @@ export function readTargets(signed: JsonObject): TargetsMetadata {
   const upgrades = new Map<number, TargetEntry>()
   for (const [path, entry] of readTargetTable(signed)) {
     const read = readTargetEntry(path, entry)
-    if (isUpgradePath(path)) upgrades.set(readUpgradeVersion(path, entry, read), read)
+    if (isUpgradeTargetPath(path)) upgrades.set(readUpgradeVersion(path, entry, read), read)
   }
-  return { upgrades, delegations: readDelegations(field(signed, 'delegations')) }
+  return { upgrades, delegations: readDelegations(jsonField(signed, 'delegations')) }
 }
 
 function readUpgradeVersion(path: string, entry: JsonObject, { byteLength }: TargetEntry): number {
@@ -53,17 +53,17 @@ function readUpgradeVersion(path: string, entry: JsonObject, { byteLength }: Tar
  * versions and to admit peers.
  */
 function readDelegations(json: Json | undefined): Delegations {
-  const listed = field(json, 'keys')
-  const named = field(json, 'roles')
-  if (!isObject(listed) || !isArray(named) || Object.keys(json as JsonObject).length !== 2) {
+  const listed = jsonField(json, 'keys')
+  const named = jsonField(json, 'roles')
+  if (!isJsonObject(listed) || !isJsonArray(named) || Object.keys(json as JsonObject).length !== 2) {
     throw new TypeError('its delegations are malformed')
   }
   const table = readKeyTable(listed)
   const roles: Partial<Record<DelegatedRole, RoleKeys>> = {}
   for (const each of named) {
-    const role = isObject(each) ? delegatedRoles.find(name => name === field(each, 'name')) : undefined
+    const role = isJsonObject(each) ? delegatedRoles.find(name => name === jsonField(each, 'name')) : undefined
     if (role === undefined || roles[role] !== undefined) throw new TypeError('it delegates to a role that is not known')
-    assertFixed(role, each as JsonObject)
+    assertStandardDelegation(role, each as JsonObject)
     roles[role] = readRoleKeys(role, each, table)
   }
   const { halt, admission } = roles
@@ -73,11 +73,13 @@ function readDelegations(json: Json | undefined): Delegations {
   return { keys: table.keys, roles: { halt, admission } }
 }
 
-function assertFixed(role: DelegatedRole, json: JsonObject): void {
+function assertStandardDelegation(role: DelegatedRole, json: JsonObject): void {
   const fixed =
     Object.keys(json).length === 5 &&
-    field(json, 'terminating') === true &&
-    isDeepStrictEqual(field(json, 'paths'), [delegatedPath(role)])
+    jsonField(json, 'terminating') === true &&
+    isDeepStrictEqual(jsonField(json, 'paths'), [delegatedPathPattern(role)])
   if (!fixed)
-    throw new TypeError(`the role ${role} has to be terminating and delegated for exactly ${delegatedPath(role)}`)
+    throw new TypeError(
+      `the role ${role} has to be terminating and delegated for exactly ${delegatedPathPattern(role)}`
+    )
 }

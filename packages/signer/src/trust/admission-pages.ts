@@ -6,20 +6,20 @@ import { isDeepStrictEqual } from 'node:util'
 import { accept, ignore, type Verdict } from '@instar/core'
 import {
   admissionPagesMax,
-  createPages,
-  isPage,
+  isAdmissionPage,
   isRevocation,
-  readPage,
+  readAdmissionPage,
+  splitIntoAdmissionPages,
   type AdmissionPage,
-  type Removal
+  type AdmissionRemoval
 } from '../metadata/admission-page.js'
 import { emptyAdmission, type AdmissionMetadata } from '../metadata/admission.js'
-import { hashOf, type JsonObject } from '../metadata/canonical.js'
-import { parseShape } from '../metadata/document.js'
-import type { Judged, PagedAdmission, TrustState } from './state.js'
+import { type JsonObject, nativeSha256Hex } from '../metadata/canonical.js'
+import { parseTrustDocumentJson } from '../metadata/document.js'
+import type { AcceptedDocument, PagedAdmission, TrustState } from './state.js'
 
 /** Returns the content of the newest admission document without its pages, even if a key rotation invalidated it. */
-export function unpagedAdmission({ admission, lapsed }: TrustState): AdmissionMetadata {
+export function admissionWithoutPages({ admission, lapsed }: TrustState): AdmissionMetadata {
   return (admission ?? lapsed.admissions[0])?.model ?? emptyAdmission
 }
 
@@ -27,12 +27,12 @@ export function unpagedAdmission({ admission, lapsed }: TrustState): AdmissionMe
  * Returns the content of the newest admission document, merged with the linked pages that have arrived. Pages of earlier documents are not
  * included.
  */
-export function listedAdmission(state: TrustState): AdmissionMetadata {
-  return withRemovals(unpagedAdmission(state), state.paged?.listed.flatMap(each => each.removals) ?? [])
+export function admissionWithListedPages(state: TrustState): AdmissionMetadata {
+  return withRemovals(admissionWithoutPages(state), state.paged?.listed.flatMap(each => each.removals) ?? [])
 }
 
 /** Returns the hashes of the pages that the admission document links to, but that this peer has not received. */
-export function missingPages({ paged }: TrustState): readonly string[] {
+export function missingAdmissionPages({ paged }: TrustState): readonly string[] {
   return paged?.missing ?? []
 }
 
@@ -45,22 +45,28 @@ export function hasPagedRevocations({ links = [] }: AdmissionMetadata): boolean 
  * Whether a page that this peer lacks may contain a revocation. A page with only gone members is harmless to miss: the peer just waits
  * longer for those members.
  */
-export function lacksRevocations(state: TrustState): boolean {
-  return missingPages(state).length > 0 && hasPagedRevocations(unpagedAdmission(state))
+export function mayBeMissingRevocations(state: TrustState): boolean {
+  return missingAdmissionPages(state).length > 0 && hasPagedRevocations(admissionWithoutPages(state))
 }
 
 /** Returns the admission pages that the peer must store: those of the newest document, and earlier pages that still apply. */
-export function heldPages({ paged }: TrustState): readonly AdmissionPage[] {
+export function storedAdmissionPages({ paged }: TrustState): readonly AdmissionPage[] {
   return paged === undefined ? [] : [...paged.listed, ...paged.earlier]
 }
 
 /** Lists the revoked serial numbers, and then the excluded peers. */
-export function listRemovals({ revoked, excluded }: Pick<AdmissionMetadata, 'revoked' | 'excluded'>): Removal[] {
+export function listRemovals({
+  revoked,
+  excluded
+}: Pick<AdmissionMetadata, 'revoked' | 'excluded'>): AdmissionRemoval[] {
   return [...revoked, ...excluded.values()]
 }
 
 /** Whether the admission rules contain this removal, or an exclusion of the same peer that lasts longer. */
-export function includesRemoval(rules: Pick<AdmissionMetadata, 'revoked' | 'excluded'>, removal: Removal): boolean {
+export function includesRemoval(
+  rules: Pick<AdmissionMetadata, 'revoked' | 'excluded'>,
+  removal: AdmissionRemoval
+): boolean {
   if (typeof removal === 'string') return rules.revoked.has(removal)
   const held = rules.excluded.get(removal.peer)
   return held !== undefined && (held.upToEpoch ?? Infinity) >= (removal.upToEpoch ?? Infinity)
@@ -70,7 +76,7 @@ export function includesRemoval(rules: Pick<AdmissionMetadata, 'revoked' | 'excl
  * Adds removals to admission rules. If a peer is excluded twice, the longer exclusion wins. That can happen, because a command that cannot
  * read a page may declare an already revoked peer gone.
  */
-function withRemovals(model: AdmissionMetadata, removals: readonly Removal[]): AdmissionMetadata {
+function withRemovals(model: AdmissionMetadata, removals: readonly AdmissionRemoval[]): AdmissionMetadata {
   const rules = { ...model, revoked: new Set(model.revoked), excluded: new Map(model.excluded) }
   for (const each of removals)
     if (typeof each === 'string') rules.revoked.add(each)
@@ -82,7 +88,7 @@ function withRemovals(model: AdmissionMetadata, removals: readonly Removal[]): A
  * Follows an admission document's links through the available pages, and merges their removals into its rules. Also reports which linked
  * pages are missing.
  */
-export function joinPages(model: AdmissionMetadata, available: readonly AdmissionPage[]): PagedAdmission {
+export function mergeAdmissionPages(model: AdmissionMetadata, available: readonly AdmissionPage[]): PagedAdmission {
   const byHash = new Map(available.map(each => [each.hash, each]))
   const hashes = new Set(model.links?.slice(0, admissionPagesMax).map(each => each.hash))
   // Limit the number of pages, so that an attacker with stolen admission keys cannot exhaust this peer's memory.
@@ -98,34 +104,41 @@ export function joinPages(model: AdmissionMetadata, available: readonly Admissio
 }
 
 /** Copies the known pages into the next trust state, whose admission document may have changed. */
-export function settlePages(before: TrustState, after: TrustState): TrustState {
-  const [old, model] = [unpagedAdmission(before), unpagedAdmission(after)]
+export function carryOverAdmissionPages(before: TrustState, after: TrustState): TrustState {
+  const [old, model] = [admissionWithoutPages(before), admissionWithoutPages(after)]
   if (old === model) return Object.freeze(after)
   // A removal that the new document omits may have moved to a page that has not arrived yet. Put such removals into a local page, so that
   // they stay in force until then.
   const hasNewPages = model.links !== undefined && !isDeepStrictEqual(old.links, model.links)
   const moved = hasNewPages ? listRemovals(old).filter(each => !includesRemoval(model, each)) : []
-  return withPages(after, createPages(moved))
+  return withPages(after, splitIntoAdmissionPages(moved))
 }
 
 function withPages(state: TrustState, more: readonly AdmissionPage[]): TrustState {
-  const [model, { earlier = [], listed = [] } = {}] = [unpagedAdmission(state), state.paged]
-  return Object.freeze({ ...state, paged: model.links && joinPages(model, [...earlier, ...listed, ...more]) })
+  const [model, { earlier = [], listed = [] } = {}] = [admissionWithoutPages(state), state.paged]
+  return Object.freeze({ ...state, paged: model.links && mergeAdmissionPages(model, [...earlier, ...listed, ...more]) })
 }
 
 /** Accepts a page only if the newest admission document links to its hash, directly or through another page. */
-export function judgePage(state: TrustState, bytes: Uint8Array, shape: JsonObject): Verdict<Judged> {
-  const hash = hashOf(bytes)
-  if (heldPages(state).some(each => each.hash === hash)) return ignore('Known', 'this page is here already')
-  if (!missingPages(state).includes(hash))
+export function verifyAdmissionPage(
+  state: TrustState,
+  bytes: Uint8Array,
+  shape: JsonObject
+): Verdict<AcceptedDocument> {
+  const hash = nativeSha256Hex(bytes)
+  if (storedAdmissionPages(state).some(each => each.hash === hash)) return ignore('Known', 'this page is here already')
+  if (!missingAdmissionPages(state).includes(hash))
     return ignore('NeedsNewerTrust', 'the admission document of this peer does not list this page')
-  const page = readPage(bytes, shape)
+  const page = readAdmissionPage(bytes, shape)
   if (page.verdict !== 'accept') return page
-  return accept({ info: describePage(state, page.value), next: withPages(state, [page.value]) })
+  return accept({ info: toPageDocumentInfo(state, page.value), next: withPages(state, [page.value]) })
 }
 
 /** Returns the `DocumentInfo` of a page. A page has no number of its own, so it uses the number of the admission document. */
-export function describePage({ admission, lapsed }: TrustState, { hash }: AdmissionPage): Judged['info'] {
+export function toPageDocumentInfo(
+  { admission, lapsed }: TrustState,
+  { hash }: AdmissionPage
+): AcceptedDocument['info'] {
   const version = (admission ?? lapsed.admissions[0])?.version ?? 0
   return { role: 'admission-page', version, hash, as: 'trusted', expired: false }
 }
@@ -134,11 +147,12 @@ export function describePage({ admission, lapsed }: TrustState, { hash }: Admiss
  * Restores the pages of earlier admission documents from the peer's store. They can no longer be verified. Using them is still safe,
  * because a page can only exclude peers and never admits one.
  */
-export function restorePages(state: TrustState, documents: readonly Uint8Array[]): TrustState {
-  if (missingPages(state).length === 0) return state
+export function restoreAdmissionPages(state: TrustState, documents: readonly Uint8Array[]): TrustState {
+  if (missingAdmissionPages(state).length === 0) return state
   const pages = documents.flatMap(bytes => {
-    const shape = parseShape(bytes)
-    const page = shape.verdict === 'accept' && isPage(shape.value) ? readPage(bytes, shape.value) : undefined
+    const shape = parseTrustDocumentJson(bytes)
+    const page =
+      shape.verdict === 'accept' && isAdmissionPage(shape.value) ? readAdmissionPage(bytes, shape.value) : undefined
     return page?.verdict === 'accept' ? page.value : []
   })
   return withPages(state, pages)

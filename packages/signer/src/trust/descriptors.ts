@@ -1,16 +1,16 @@
 import {
   accept,
-  canRun,
   ignore,
   instarVersion,
   parseDescriptorOrOutline,
   reject,
+  satisfiesRuntime,
   sha256Hex,
   type Verdict
 } from '@instar/core'
-import { field, type JsonObject } from '../metadata/canonical.js'
-import { descriptorMismatch } from './reading.js'
-import type { HeldDescriptor, TrustState, Judged } from './state.js'
+import { jsonField, type JsonObject } from '../metadata/canonical.js'
+import { findDescriptorMismatch } from './reading.js'
+import type { AcceptedDocument, StoredDescriptor, TrustState } from './state.js'
 
 /**
  * Decides whether to trust an upgrade's descriptor, which has no signature of its own. Three conditions must hold (§6):
@@ -18,47 +18,57 @@ import type { HeldDescriptor, TrustState, Judged } from './state.js'
  * - Verified targets documents also list all lower versions.
  * - The descriptor links to the previous version.
  */
-export function judgeDescriptor(state: TrustState, bytes: Uint8Array, shape: JsonObject): Verdict<Judged> {
+export function verifyDescriptor(state: TrustState, bytes: Uint8Array, shape: JsonObject): Verdict<AcceptedDocument> {
   const parsed = parseDescriptorOrOutline(bytes)
-  if (parsed.verdict !== 'accept') return judgeUnreadable(state, bytes, shape) ?? parsed
+  if (parsed.verdict !== 'accept') return classifyUnreadableDescriptor(state, bytes, shape) ?? parsed
   const { network, version, previous, runtime, outlineOf } = parsed.value
   // A descriptor that this release can read only in part is accepted only if it requires a newer release of Instar.
-  if (outlineOf !== undefined && canRun(runtime, instarVersion))
-    return judgeUnreadable(state, bytes, shape) ?? reject('NotADescriptor', 'the descriptor has an unknown form')
+  if (outlineOf !== undefined && satisfiesRuntime(runtime, instarVersion))
+    return (
+      classifyUnreadableDescriptor(state, bytes, shape) ??
+      reject('NotADescriptor', 'the descriptor has an unknown form')
+    )
   if (network !== state.network) return reject('WrongNetwork', 'the descriptor belongs to another network')
   // Copy the bytes, because the caller's buffer can be part of a network frame and can be overwritten.
   const held = { version, previous, hash: sha256Hex(bytes), bytes: new Uint8Array(bytes) }
   const named = state.named.run.find(each => each.hash === held.hash)
-  if (named === undefined) return ignore(...whyUnnamed(state, held))
-  const flaw = descriptorMismatch(state, named, held)
-  if (flaw !== undefined)
-    return ignore(flaw, `the descriptor does not match the entry for version ${version} in the targets`)
+  if (named === undefined) return ignore(...explainUnlistedDescriptor(state, held))
+  const mismatch = findDescriptorMismatch(state, named, held)
+  if (mismatch !== undefined)
+    return ignore(mismatch, `the descriptor does not match the entry for version ${version} in the targets`)
   const info = { role: 'descriptor', version, hash: held.hash, as: 'trusted', expired: false } as const
-  return accept({ info, next: keepDescriptor(state, held) })
+  return accept({ info, next: withDescriptor(state, held) })
 }
 
 /**
  * Returns the verdict for a descriptor that this release cannot parse, or undefined if the bytes do not look like a descriptor. A newer
  * release may have written it, and it may arrive before the targets document that lists it (§16).
  */
-function judgeUnreadable(state: TrustState, bytes: Uint8Array, shape: JsonObject): Verdict<never> | undefined {
+function classifyUnreadableDescriptor(
+  state: TrustState,
+  bytes: Uint8Array,
+  shape: JsonObject
+): Verdict<never> | undefined {
   const hash = sha256Hex(bytes)
   const named = state.named.run.find(each => each.hash === hash)
   if (named !== undefined)
     return reject('BadMetadata', `the descriptor of version ${named.version} has an unknown form`)
-  return field(shape, 'network') === state.network && field(shape, 'runtime') !== undefined
+  return jsonField(shape, 'network') === state.network && jsonField(shape, 'runtime') !== undefined
     ? ignore('NeedsNewerTrust', 'no trusted targets name this descriptor')
     : undefined
 }
 
-function whyUnnamed(state: TrustState, { version, hash }: HeldDescriptor): [code: string, detail: string] {
+function explainUnlistedDescriptor(
+  state: TrustState,
+  { version, hash }: StoredDescriptor
+): [code: string, detail: string] {
   const fork = state.named.forks.find(each => each.version === version)
   return fork?.hashes.includes(hash) === true
     ? ['Forked', `version ${version} is forked, and this peer saw another descriptor for it first`]
     : ['NeedsNewerTrust', `no trusted targets name this descriptor as version ${version}`]
 }
 
-function keepDescriptor(state: TrustState, held: HeldDescriptor): TrustState {
+function withDescriptor(state: TrustState, held: StoredDescriptor): TrustState {
   return Object.freeze({ ...state, descriptors: new Map(state.descriptors).set(held.hash, held) })
 }
 
@@ -70,5 +80,5 @@ export function restoreDescriptor(state: TrustState, bytes: Uint8Array): TrustSt
   const parsed = parseDescriptorOrOutline(bytes)
   if (parsed.verdict !== 'accept' || parsed.value.network !== state.network) return state
   const { version, previous } = parsed.value
-  return keepDescriptor(state, { version, previous, hash: sha256Hex(bytes), bytes: new Uint8Array(bytes) })
+  return withDescriptor(state, { version, previous, hash: sha256Hex(bytes), bytes: new Uint8Array(bytes) })
 }

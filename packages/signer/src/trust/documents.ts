@@ -1,12 +1,18 @@
-import { canonicalise, isDelegated, parseEnvelope, parseShape, type Held } from '../metadata/document.js'
-import { verifyThreshold } from '../metadata/role-keys.js'
+import {
+  canonicaliseEnvelope,
+  isDelegatedRole,
+  parseEnvelope,
+  parseTrustDocumentJson,
+  type VerifiedDocument
+} from '../metadata/document.js'
+import { verifySignatureThreshold } from '../metadata/role-keys.js'
 import type { TargetsMetadata } from '../metadata/targets.js'
-import { emptyTrust, type DocumentInfo, type TrustState } from './state.js'
-import { describePage, heldPages, restorePages } from './admission-pages.js'
+import { createEmptyTrustState, type DocumentInfo, type TrustState } from './state.js'
+import { restoreAdmissionPages, storedAdmissionPages, toPageDocumentInfo } from './admission-pages.js'
 import { restoreDescriptor } from './descriptors.js'
-import { withDocument } from './registers.js'
-import { candidatesOf, evidenceOf, settle } from './settle.js'
-import { trust } from './trust.js'
+import { addCandidateDocument } from './registers.js'
+import { collectCandidateDocuments, listEvidenceDocuments, resolveTrustState } from './settle.js'
+import { verifyTrustDocument } from './trust.js'
 
 /** A trust document with the exact bytes that are stored and sent. */
 export interface TrustedDocument {
@@ -18,17 +24,17 @@ export interface TrustedDocument {
  * Returns all documents to store, in the order in which `trust` accepts them. The list includes evidence of attacks, and documents that a
  * key rotation has invalidated.
  */
-export function documentsOf(state: TrustState): readonly TrustedDocument[] {
-  const { halts, admissions, snapshots, timestamps, lapsed } = candidatesOf(state)
-  const evidence = new Set(evidenceOf(state))
-  const toTrusted = (held: Held<unknown>) => toDocument(held, evidence.has(held) ? 'evidence' : 'trusted')
-  const toLapsed = (held: Held<unknown>) => toDocument(held, 'lapsed')
+export function listDocumentsToStore(state: TrustState): readonly TrustedDocument[] {
+  const { halts, admissions, snapshots, timestamps, lapsed } = collectCandidateDocuments(state)
+  const evidence = new Set(listEvidenceDocuments(state))
+  const toTrusted = (held: VerifiedDocument<unknown>) => toDocument(held, evidence.has(held) ? 'evidence' : 'trusted')
+  const toLapsed = (held: VerifiedDocument<unknown>) => toDocument(held, 'lapsed')
   return [
-    ...[...state.roots, ...revisionsInOrder(state)].map(toTrusted),
+    ...[...state.roots, ...sortTargetsForStorage(state)].map(toTrusted),
     ...lapsed.targets.map(toLapsed),
     ...[...halts, ...admissions].map(toTrusted),
     ...[...lapsed.halts, ...lapsed.admissions].map(toLapsed),
-    ...heldPages(state).map(page => ({ info: describePage(state, page), bytes: page.bytes })),
+    ...storedAdmissionPages(state).map(page => ({ info: toPageDocumentInfo(state, page), bytes: page.bytes })),
     ...[...snapshots, ...timestamps].map(toTrusted),
     ...[...state.descriptors.values()]
       .sort((a, b) => a.version - b.version)
@@ -43,29 +49,36 @@ export function documentsOf(state: TrustState): readonly TrustedDocument[] {
  * Sorts the targets documents for storage. Documents that list the descriptors in use come first. A peer uses the first of two conflicting
  * descriptors that it sees, so this order makes it choose the same descriptor after a restart.
  */
-function revisionsInOrder({ targets, targetsEvidence, named }: TrustState): readonly Held<TargetsMetadata>[] {
+function sortTargetsForStorage({
+  targets,
+  targetsEvidence,
+  named
+}: TrustState): readonly VerifiedDocument<TargetsMetadata>[] {
   if (targets === undefined) return []
-  const agrees = ({ model }: Held<TargetsMetadata>) =>
+  const agrees = ({ model }: VerifiedDocument<TargetsMetadata>) =>
     named.run.every(each => (model.upgrades.get(each.version)?.hash ?? each.hash) === each.hash)
   const all = [targets, ...targetsEvidence]
   return [...all.filter(agrees), ...all.filter(each => !agrees(each))]
 }
 
-function toDocument({ role, version, hash, bytes }: Held<unknown>, as: DocumentInfo['as']): TrustedDocument {
+function toDocument(
+  { role, version, hash, bytes }: VerifiedDocument<unknown>,
+  as: DocumentInfo['as']
+): TrustedDocument {
   return { info: { role, version, hash, as, expired: false }, bytes }
 }
 
 /**
- * Rebuilds the trust state from the documents that {@link documentsOf} returned. It verifies each document again, and skips those that are
+ * Rebuilds the trust state from the documents that {@link listDocumentsToStore} returned. It verifies each document again, and skips those that are
  * not valid. So a damaged store can lose trusted documents, but it cannot add wrong ones. The peer then fetches the missing documents from
  * other peers.
  */
 export function restoreTrust(network: string, documents: Iterable<Uint8Array>): TrustState {
-  let state = emptyTrust(network)
+  let state = createEmptyTrustState(network)
   const refused: Uint8Array[] = []
   for (const document of documents) {
     // A current time of `Infinity` turns off the check against the clock. The document already passed that check when it arrived.
-    const result = trust(state, document, Infinity)
+    const result = verifyTrustDocument(state, document, Infinity)
     state = result.state
     if (result.verdict.verdict === 'accept') continue
     // A key rotation may have invalidated the stored document. Keep it as `lapsed`, because its successor will be based on its content.
@@ -73,7 +86,7 @@ export function restoreTrust(network: string, documents: Iterable<Uint8Array>): 
     if (lapsed === undefined) refused.push(document)
     else state = lapsed
   }
-  return refused.reduce(restoreDescriptor, restorePages(state, refused))
+  return refused.reduce(restoreDescriptor, restoreAdmissionPages(state, refused))
 }
 
 /**
@@ -81,24 +94,24 @@ export function restoreTrust(network: string, documents: Iterable<Uint8Array>): 
  * must still meet the signature threshold of some known root.
  */
 function restoreLapsed(state: TrustState, bytes: Uint8Array): TrustState | undefined {
-  const shape = parseShape(bytes)
+  const shape = parseTrustDocumentJson(bytes)
   const envelope = shape.verdict === 'accept' ? parseEnvelope(shape.value, bytes.byteLength) : shape
-  const document = envelope.verdict === 'accept' ? canonicalise(envelope.value) : envelope
+  const document = envelope.verdict === 'accept' ? canonicaliseEnvelope(envelope.value) : envelope
   if (document.verdict !== 'accept') return undefined
   const { role, signatures } = document.value
   if (role === 'targets') {
     const verified = state.roots.some(
-      ({ model }) => verifyThreshold(document.value, 'targets', model).verdict === 'accept'
+      ({ model }) => verifySignatureThreshold(document.value, 'targets', model).verdict === 'accept'
     )
     if (!verified) return undefined
-  } else if (!isDelegated(role)) return undefined
-  const nothing = candidatesOf(emptyTrust(state.network))
-  const read = withDocument(nothing, document.value, signatures)
+  } else if (!isDelegatedRole(role)) return undefined
+  const nothing = collectCandidateDocuments(createEmptyTrustState(state.network))
+  const read = addCandidateDocument(nothing, document.value, signatures)
   if (read.verdict !== 'accept') return undefined
   const { targets, halts, admissions } = read.value
-  const candidates = candidatesOf(state)
+  const candidates = collectCandidateDocuments(state)
   const { lapsed } = candidates
-  return settle(state, {
+  return resolveTrustState(state, {
     ...candidates,
     lapsed: {
       targets: [...lapsed.targets, ...targets],

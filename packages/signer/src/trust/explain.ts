@@ -1,21 +1,21 @@
-import { plural } from '@instar/core'
-import { short } from '../text.js'
+import { formatCount } from '@instar/core'
+import { shortenHex } from '../text.js'
 import { delegatedRoles, topLevelRoles, type DelegatedRole, type MetadataRole } from '../metadata/document.js'
-import { keepNone } from '../metadata/root.js'
-import { toleranceOf } from '../metadata/tolerance.js'
-import { lacksRevocations, missingPages } from './admission-pages.js'
-import { haltsOf } from './halt-register.js'
+import { keepNoDescriptor } from '../metadata/root.js'
+import { computeFaultTolerance } from '../metadata/tolerance.js'
+import { mayBeMissingRevocations, missingAdmissionPages } from './admission-pages.js'
+import { effectiveHaltOrders } from './halt-register.js'
 import {
-  admissionOf,
-  authorizedKeys,
-  decisionsOf,
-  forksOf,
-  freshUntilMs,
+  authorizedKeyIds,
+  effectiveAdmissionRules,
+  forkDecisionsOf,
+  formatVersionTitleSuffix,
   isPrivateNetwork,
-  missingDescriptors,
-  thresholdOf,
-  titleOf,
-  trustedUpgrades
+  listMissingDescriptors,
+  listTrustedUpgrades,
+  listUnresolvedForks,
+  signatureThresholdOf,
+  trustFreshUntilMs
 } from './reading.js'
 import type { TrustState } from './state.js'
 
@@ -24,25 +24,33 @@ export function explainTrust(state: TrustState, nowMs: number): readonly string[
   const root = state.roots.at(-1)
   const lines = [`network ${state.network}${isPrivateNetwork(state) ? ' (private)' : ''}`]
   if (root === undefined) return [...lines, 'nothing is trusted yet: root 1 has not arrived']
-  lines.push(`root ${root.version}, ${expiry(root.expiresMs, nowMs)}`)
-  lines.push(...topLevelRoles.map(role => keysLine(state, role)))
-  lines.push(registerLine('targets revision', 'targets', state, nowMs), ...delegatedLines(state, nowMs))
-  const until = freshUntilMs(state)
-  const lack = lacksRevocations(state) ? 'revocations are missing' : 'no timestamp covers the documents held here'
-  lines.push(until === 0 ? `not fresh: ${lack}` : `trust is ${freshness(until, nowMs)}`)
-  return [...lines, ...versionLines(state), ...forkLines(state), ...decisionLines(state), ...haltLines(state)]
+  lines.push(`root ${root.version}, ${describeExpiry(root.expiresMs, nowMs)}`)
+  lines.push(...topLevelRoles.map(role => describeRoleKeys(state, role)))
+  lines.push(describeRoleDocument('targets revision', 'targets', state, nowMs), ...describeDelegatedRoles(state, nowMs))
+  const until = trustFreshUntilMs(state)
+  const lack = mayBeMissingRevocations(state)
+    ? 'revocations are missing'
+    : 'no timestamp covers the documents held here'
+  lines.push(until === 0 ? `not fresh: ${lack}` : `trust is ${describeFreshness(until, nowMs)}`)
+  return [
+    ...lines,
+    ...describeTrustedVersions(state),
+    ...describeForks(state),
+    ...describeForkDecisions(state),
+    ...describeHalts(state)
+  ]
 }
 
-function keysLine(state: TrustState, role: MetadataRole): string {
-  const keyIds = authorizedKeys(state, role)
-  const threshold = thresholdOf(state, role)
-  const count = `${threshold} of ${plural(keyIds.length, 'key')}`
-  const { dishonest, absent } = toleranceOf(role, { keys: keyIds.length, threshold })
-  const withstood = `withstands ${plural(dishonest, 'dishonest holder')}, ${plural(absent, 'lost key')}`
-  return `  ${role}: ${count} (${keyIds.map(short).join(', ')}), ${withstood}`
+function describeRoleKeys(state: TrustState, role: MetadataRole): string {
+  const keyIds = authorizedKeyIds(state, role)
+  const threshold = signatureThresholdOf(state, role)
+  const count = `${threshold} of ${formatCount(keyIds.length, 'key')}`
+  const { dishonest, absent } = computeFaultTolerance(role, { keys: keyIds.length, threshold })
+  const withstood = `withstands ${formatCount(dishonest, 'dishonest holder')}, ${formatCount(absent, 'lost key')}`
+  return `  ${role}: ${count} (${keyIds.map(shortenHex).join(', ')}), ${withstood}`
 }
 
-function registerLine(
+function describeRoleDocument(
   what: string,
   role: 'targets' | DelegatedRole,
   { [role]: held }: TrustState,
@@ -50,25 +58,25 @@ function registerLine(
 ): string {
   if (held === undefined)
     return `${what}: none signed by the current keys, so no new upgrade starts (instar network renew --role ${role})`
-  const signers = held.signatures.map(each => short(each.keyId)).join(', ')
-  return `${what} ${held.version}, ${expiry(held.expiresMs, nowMs)}, signed by ${signers}`
+  const signers = held.signatures.map(each => shortenHex(each.keyId)).join(', ')
+  return `${what} ${held.version}, ${describeExpiry(held.expiresMs, nowMs)}, signed by ${signers}`
 }
 
-function delegatedLines(state: TrustState, nowMs: number): readonly string[] {
-  const known = delegatedRoles.filter(role => authorizedKeys(state, role).length > 0)
+function describeDelegatedRoles(state: TrustState, nowMs: number): readonly string[] {
+  const known = delegatedRoles.filter(role => authorizedKeyIds(state, role).length > 0)
   return [
-    ...known.map(role => keysLine(state, role)),
-    ...known.map(role => registerLine(role, role, state, nowMs)),
-    ...admissionLines(state)
+    ...known.map(role => describeRoleKeys(state, role)),
+    ...known.map(role => describeRoleDocument(role, role, state, nowMs)),
+    ...describeAdmissionRules(state)
   ]
 }
 
 const excludedShownMax = 50
 
-function admissionLines(state: TrustState): readonly string[] {
-  const { revoked, excluded, groups, support } = admissionOf(state)
+function describeAdmissionRules(state: TrustState): readonly string[] {
+  const { revoked, excluded, groups, support } = effectiveAdmissionRules(state)
   return [
-    ...(revoked.size === 0 ? [] : [`${plural(revoked.size, 'certificate')} revoked`]),
+    ...(revoked.size === 0 ? [] : [`${formatCount(revoked.size, 'certificate')} revoked`]),
     ...[...excluded.values()]
       .slice(0, excludedShownMax)
       .map(({ peer, upToEpoch }) =>
@@ -79,59 +87,64 @@ function admissionLines(state: TrustState): readonly string[] {
     ...(excluded.size > excludedShownMax
       ? [`${excluded.size} peers are revoked or gone in total: --json lists them`]
       : []),
-    ...missingPages(state).map(hash => `admission page ${hash} is not here`),
+    ...missingAdmissionPages(state).map(hash => `admission page ${hash} is not here`),
     ...[...support].map(peer => `peer ${peer} is a support member`),
     ...[...groups.values()].map(
       ({ group, configuration, members, limit }) =>
-        `group ${group}, configuration ${configuration}: ${plural(members.length, 'member')}, at most ${limit} down at once`
+        `group ${group}, configuration ${configuration}: ${formatCount(members.length, 'member')}, at most ${limit} down at once`
     )
   ]
 }
 
-function decisionLines(state: TrustState): readonly string[] {
-  return [...decisionsOf(state)].map(([version, keep]) =>
-    keep === keepNone
+function describeForkDecisions(state: TrustState): readonly string[] {
+  return [...forkDecisionsOf(state)].map(([version, keep]) =>
+    keep === keepNoDescriptor
       ? `version ${version}: the root keeps no descriptor`
-      : `version ${version}: the root keeps descriptor ${short(keep)}`
+      : `version ${version}: the root keeps descriptor ${shortenHex(keep)}`
   )
 }
 
-function haltLines(state: TrustState): readonly string[] {
-  return [...haltsOf(state).values()].map(({ version, order, unload, reason, at }) =>
+function describeHalts(state: TrustState): readonly string[] {
+  return [...effectiveHaltOrders(state).values()].map(({ version, order, unload, reason, at }) =>
     order === 'halt'
       ? `version ${version} is HALTED${unload ? ' and unloaded' : ''} since ${at}: ${reason}`
       : `version ${version} was resumed ${at}: ${reason}`
   )
 }
 
-function versionLines(state: TrustState): readonly string[] {
-  const lines = trustedUpgrades(state).map(
-    ({ version, descriptorHash: hash }) => `version ${version}${titleOf(state, hash)}, descriptor ${short(hash)}`
+function describeTrustedVersions(state: TrustState): readonly string[] {
+  const lines = listTrustedUpgrades(state).map(
+    ({ version, descriptorHash: hash }) =>
+      `version ${version}${formatVersionTitleSuffix(state, hash)}, descriptor ${shortenHex(hash)}`
   )
   return [
     ...lines,
-    ...missingDescriptors(state).map(each => `version ${each.version}, descriptor ${short(each.hash)} not here yet`)
+    ...listMissingDescriptors(state).map(
+      each => `version ${each.version}, descriptor ${shortenHex(each.hash)} not here yet`
+    )
   ]
 }
 
-function forkLines(state: TrustState): readonly string[] {
-  return forksOf(state).map(({ version, sides }) => {
+function describeForks(state: TrustState): readonly string[] {
+  return listUnresolvedForks(state).map(({ version, sides }) => {
     const who = sides.map(
       ({ hash, revision, signedBy }) =>
-        `${short(hash)} in revision ${revision} signed by ${signedBy.map(short).join(', ')}`
+        `${shortenHex(hash)} in revision ${revision} signed by ${signedBy.map(shortenHex).join(', ')}`
     )
     return `version ${version} is FORKED: ${who.join('; ')}. No peer upgrades to it until the root role decides.`
   })
 }
 
-function freshness(untilMs: number, nowMs: number): string {
-  return untilMs > nowMs ? `fresh until ${iso(untilMs)}` : `STALE since ${iso(untilMs)}: upgrades do not start`
+function describeFreshness(untilMs: number, nowMs: number): string {
+  return untilMs > nowMs
+    ? `fresh until ${formatIsoTime(untilMs)}`
+    : `STALE since ${formatIsoTime(untilMs)}: upgrades do not start`
 }
 
-function expiry(expiresMs: number, nowMs: number): string {
-  return `${expiresMs > nowMs ? 'expires' : 'EXPIRED'} ${iso(expiresMs)}`
+function describeExpiry(expiresMs: number, nowMs: number): string {
+  return `${expiresMs > nowMs ? 'expires' : 'EXPIRED'} ${formatIsoTime(expiresMs)}`
 }
 
-function iso(ms: number): string {
+function formatIsoTime(ms: number): string {
   return new Date(ms).toISOString().replace('.000Z', 'Z')
 }

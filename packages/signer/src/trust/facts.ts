@@ -1,26 +1,26 @@
 import { isDeepStrictEqual } from 'node:util'
-import { haltsOf } from './halt-register.js'
-import { freshUntilMs, sameAdmission, trustedUpgrades } from './reading.js'
-import type { TrustFact, TrustState } from './state.js'
+import { effectiveHaltOrders } from './halt-register.js'
+import { hasSameAdmissionRules, listTrustedUpgrades, trustFreshUntilMs } from './reading.js'
+import type { TrustState, TrustStateEvent } from './state.js'
 
 /**
  * Lists the changes between two trust states. Forks (conflicting descriptors) and halts come before new versions in the list. This order
  * keeps a peer from starting a version that is already forked (R20) or halted.
  */
-export function factsBetween(before: TrustState, after: TrustState): readonly TrustFact[] {
+export function diffTrustStates(before: TrustState, after: TrustState): readonly TrustStateEvent[] {
   return [
-    ...forkFacts(before, after),
-    ...decisionFacts(before, after),
-    ...haltFacts(before, after),
-    ...rootFacts(before, after),
-    ...versionFacts(before, after),
-    ...resumeFacts(before, after),
-    ...(sameAdmission(before, after) ? [] : [{ fact: 'admissionChanged' } as const]),
-    ...freshFacts(before, after)
+    ...listForkEvents(before, after),
+    ...listDecisionEvents(before, after),
+    ...listHaltEvents(before, after),
+    ...listRootEvents(before, after),
+    ...listVersionEvents(before, after),
+    ...listResumeEvents(before, after),
+    ...(hasSameAdmissionRules(before, after) ? [] : [{ fact: 'admissionChanged' } as const]),
+    ...listFreshnessEvents(before, after)
   ]
 }
 
-function forkFacts(before: TrustState, after: TrustState): readonly TrustFact[] {
+function listForkEvents(before: TrustState, after: TrustState): readonly TrustStateEvent[] {
   if (before.named.forks === after.named.forks) return []
   const known = new Set(before.named.forks.map(each => each.version))
   return after.named.forks
@@ -28,47 +28,47 @@ function forkFacts(before: TrustState, after: TrustState): readonly TrustFact[] 
     .map(({ version, hashes }) => ({ fact: 'forked', version, hashes }))
 }
 
-function decisionFacts({ named: before }: TrustState, { named: after }: TrustState): readonly TrustFact[] {
+function listDecisionEvents({ named: before }: TrustState, { named: after }: TrustState): readonly TrustStateEvent[] {
   return [...after.decisions]
     .filter(([version, keep]) => before.decisions.get(version) !== keep)
     .map(([version, keep]) => ({ fact: 'decided', version, keep }))
 }
 
-function haltFacts(before: TrustState, after: TrustState): readonly TrustFact[] {
-  return changedHalts(before, after).flatMap(({ version, order }) =>
+function listHaltEvents(before: TrustState, after: TrustState): readonly TrustStateEvent[] {
+  return listChangedHalts(before, after).flatMap(({ version, order }) =>
     order?.order === 'halt' ? [{ fact: 'halted', version, unload: order.unload, reason: order.reason }] : []
   )
 }
 
 /** Reports the versions that are no longer halted, with or without an explicit `resume` order. */
-function resumeFacts(before: TrustState, after: TrustState): readonly TrustFact[] {
-  return changedHalts(before, after).flatMap(({ version, order, was }) =>
+function listResumeEvents(before: TrustState, after: TrustState): readonly TrustStateEvent[] {
+  return listChangedHalts(before, after).flatMap(({ version, order, was }) =>
     order?.order === 'resume' || (order === undefined && was?.order === 'halt') ? [{ fact: 'resumed', version }] : []
   )
 }
 
-function changedHalts(before: TrustState, after: TrustState) {
+function listChangedHalts(before: TrustState, after: TrustState) {
   if (before.halt === undefined && after.halt === undefined) return []
-  const [known, now] = [haltsOf(before), haltsOf(after)]
+  const [known, now] = [effectiveHaltOrders(before), effectiveHaltOrders(after)]
   return [...new Set([...known.keys(), ...now.keys()])]
     .map(version => ({ version, was: known.get(version), order: now.get(version) }))
     .filter(({ was, order }) => !isDeepStrictEqual(was, order))
 }
 
-function rootFacts(before: TrustState, after: TrustState): readonly TrustFact[] {
+function listRootEvents(before: TrustState, after: TrustState): readonly TrustStateEvent[] {
   const version = after.roots.length
   return version > 1 && version > before.roots.length ? [{ fact: 'rootRotated', version }] : []
 }
 
-function versionFacts(before: TrustState, after: TrustState): readonly TrustFact[] {
+function listVersionEvents(before: TrustState, after: TrustState): readonly TrustStateEvent[] {
   if (before.named === after.named && before.descriptors === after.descriptors) return []
-  const known = trustedUpgrades(before)
-  return trustedUpgrades(after)
+  const known = listTrustedUpgrades(before)
+  return listTrustedUpgrades(after)
     .filter((each, i) => known[i]?.descriptorHash !== each.descriptorHash)
     .map(({ forked: _, ...upgrade }) => ({ fact: 'versionTrusted', ...upgrade }))
 }
 
-function freshFacts(before: TrustState, after: TrustState): readonly TrustFact[] {
-  const untilMs = freshUntilMs(after)
-  return untilMs === freshUntilMs(before) ? [] : [{ fact: 'freshUntil', untilMs }]
+function listFreshnessEvents(before: TrustState, after: TrustState): readonly TrustStateEvent[] {
+  const untilMs = trustFreshUntilMs(after)
+  return untilMs === trustFreshUntilMs(before) ? [] : [{ fact: 'freshUntil', untilMs }]
 }

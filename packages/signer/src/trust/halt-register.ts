@@ -1,16 +1,16 @@
-import { compareDocuments, type Held } from '../metadata/document.js'
+import { compareDocuments, type VerifiedDocument } from '../metadata/document.js'
 import type { HaltMetadata, HaltOrder } from '../metadata/halt.js'
 import type { TrustState } from './state.js'
 
-type Halts = Held<HaltMetadata>
+type HaltDocument = VerifiedDocument<HaltMetadata>
 
 /** The newest halt document, and older halt documents whose halt or resume orders still apply. */
-export interface HaltRegister {
+export interface HaltSelection {
   /** The newest halt document, or undefined if a key rotation invalidated it. An older document never takes its place (R19). */
-  readonly halt: Halts | undefined
-  readonly haltEvidence: readonly Halts[]
+  readonly halt: HaltDocument | undefined
+  readonly haltEvidence: readonly HaltDocument[]
   /** Halt documents that a key rotation invalidated. The peer keeps the newest, plus any that contain a halt still in force (P1). */
-  readonly lapsedHalts: readonly Halts[]
+  readonly lapsedHalts: readonly HaltDocument[]
 }
 
 /** How many older halt documents a peer keeps. Without a limit, a signer could fill the memory of all peers. */
@@ -22,15 +22,15 @@ const evidenceMax = 8
  *
  * If another document has the same number as the newest one, it is kept as evidence of the conflict (R20).
  */
-export function settleHalts(verified: readonly Halts[], lapsed: readonly Halts[]): HaltRegister {
+export function selectHaltDocuments(verified: readonly HaltDocument[], lapsed: readonly HaltDocument[]): HaltSelection {
   const sorted = [...verified, ...lapsed].sort((a, b) => compareDocuments(b, a))
   const [winner, ...others] = sorted
   if (winner === undefined) return { halt: undefined, haltEvidence: [], lapsedHalts: [] }
-  const orders = [...effectiveOrders(sorted).values()]
+  const orders = [...findEffectiveOrders(sorted).values()]
   const deciding = new Set(orders.map(each => each.document))
   const stopping = new Set(orders.flatMap(({ order, document }) => (order.order === 'halt' ? [document] : [])))
   const rival = others.find(each => each.version === winner.version)
-  const isLapsed = (each: Halts) => lapsed.includes(each)
+  const isLapsed = (each: HaltDocument) => lapsed.includes(each)
   const evidence = others.filter(each => !isLapsed(each) && (each === rival || deciding.has(each)))
   return {
     halt: isLapsed(winner) ? undefined : winner,
@@ -41,7 +41,7 @@ export function settleHalts(verified: readonly Halts[], lapsed: readonly Halts[]
 
 interface EffectiveOrder {
   readonly order: HaltOrder
-  readonly document: Halts
+  readonly document: HaltDocument
 }
 
 /**
@@ -50,7 +50,7 @@ interface EffectiveOrder {
  *
  * A version is identified by its number and the hash of its history, because authors may have signed two versions with the same number.
  */
-function effectiveOrders(documents: readonly Halts[]): ReadonlyMap<string, EffectiveOrder> {
+function findEffectiveOrders(documents: readonly HaltDocument[]): ReadonlyMap<string, EffectiveOrder> {
   const orders = new Map<string, EffectiveOrder>()
   for (const document of documents) {
     for (const order of document.model.orders.values()) {
@@ -72,10 +72,10 @@ function compareEffective(a: EffectiveOrder, b: EffectiveOrder): number {
 
 /** Returns a positive number if halt order `a` is stricter than `b`. */
 function compareOrders(a: HaltOrder, b: HaltOrder): number {
-  return weight(a) - weight(b)
+  return strictnessOf(a) - strictnessOf(b)
 }
 
-function weight({ order, unload }: HaltOrder): number {
+function strictnessOf({ order, unload }: HaltOrder): number {
   return order === 'resume' ? 0 : unload ? 2 : 1
 }
 
@@ -86,11 +86,11 @@ function weight({ order, unload }: HaltOrder): number {
  * An order applies only if it names the version's chain id (the hash of its history). The exception is a version with an unknown chain id
  * or with two conflicting descriptors. For such a version, the strictest order applies.
  */
-export function haltsOf({ halt, haltEvidence, lapsed, named }: TrustState): ReadonlyMap<number, HaltOrder> {
+export function effectiveHaltOrders({ halt, haltEvidence, lapsed, named }: TrustState): ReadonlyMap<number, HaltOrder> {
   const documents = [...(halt === undefined ? [] : [halt]), ...haltEvidence, ...lapsed.halts]
   const firstFork = named.forks[0]?.version ?? Infinity
   const halts = new Map<number, HaltOrder>()
-  for (const { order } of effectiveOrders(documents).values()) {
+  for (const { order } of findEffectiveOrders(documents).values()) {
     const own = order.version < firstFork ? named.run[order.version - 1] : undefined
     if (own !== undefined && own.chainId !== order.chainId) continue
     const known = halts.get(order.version)

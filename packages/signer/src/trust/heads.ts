@@ -1,70 +1,70 @@
-import { accept, defined, reject, type Verdict } from '@instar/core'
+import { accept, omitUndefined, reject, type Verdict } from '@instar/core'
 import * as z from 'zod'
-import { canonicalHash } from '../metadata/canonical.js'
-import type { Document, Held } from '../metadata/document.js'
-import { latestExpiryMs } from '../metadata/expiry.js'
-import { digest } from '../metadata/target-entry.js'
-import { missingPages, unpagedAdmission } from './admission-pages.js'
-import { activeOf, registerRoles } from './online-registers.js'
-import { coveredUntilMs, trustedUpgrades } from './reading.js'
-import { evidenceOf } from './settle.js'
+import { hashCanonicalJson } from '../metadata/canonical.js'
+import type { TufDocument, VerifiedDocument } from '../metadata/document.js'
+import { latestAllowedExpiryMs } from '../metadata/expiry.js'
+import { sha256HexSchema } from '../metadata/target-entry.js'
+import { admissionWithoutPages, missingAdmissionPages } from './admission-pages.js'
+import { activeRoleDocument, snapshottedRoles } from './online-registers.js'
+import { earliestDocumentExpiryMs, listTrustedUpgrades } from './reading.js'
+import { listEvidenceDocuments } from './settle.js'
 import type { TrustState } from './state.js'
 
-const head = z.strictObject({
+const headSchema = z.strictObject({
   version: z.int().min(1),
   /** sha-256 of the canonical `signed` body. Copies of a document with different signatures have the same hash. */
-  hash: digest
+  hash: sha256HexSchema
 })
 
 /** How many admission pages a peer requests at once. This many pages fill one sync response. */
-const askedPagesMax = 8
+const requestedPagesMax = 8
 
 /** The schema of a peer's summary of its trust documents. It ignores unknown fields, because a later release may add some (§16). */
 const headsSchema = z.object({
   format: z.literal(1),
-  network: digest,
-  root: head.optional(),
-  targets: head.optional(),
+  network: sha256HexSchema,
+  root: headSchema.optional(),
+  targets: headSchema.optional(),
   /** `halt` and `admission` are omitted if the peer has no targets document, which holds the keys for verifying those two documents. */
-  halt: head.optional(),
-  admission: head.optional(),
-  snapshot: head.optional(),
-  timestamp: head.optional(),
+  halt: headSchema.optional(),
+  admission: headSchema.optional(),
+  snapshot: headSchema.optional(),
+  timestamp: headSchema.optional(),
   /** When the peer's trust documents expire, in milliseconds since 1970. 0 if no signed timestamp covers the documents. */
   freshUntilMs: z.int().min(0),
   /** The number of descriptors that the peer has, counted from version 1 up to the first gap. */
   descriptors: z.int().min(0).max(1_000_000),
   /** One hash over all documents that the peer keeps as evidence of mistakes and attacks. Absent if there are none. */
-  evidence: digest.optional(),
+  evidence: sha256HexSchema.optional(),
   /**
    * The hashes of the first few admission pages that the peer lacks. Absent if the admission document has no pages, or if the peer runs a
    * release before 0.5.0.
    */
-  missingPages: z.array(digest).max(askedPagesMax).optional()
+  missingPages: z.array(sha256HexSchema).max(requestedPagesMax).optional()
 })
 
 /** A summary of the trust documents that a peer holds: a few hundred bytes of JSON, sent in hello and gossip messages. */
-export type Heads = Readonly<z.infer<typeof headsSchema>>
+export type TrustHeads = Readonly<z.infer<typeof headsSchema>>
 /** The number and the hash of a role's newest document. */
-type Head = Readonly<z.infer<typeof head>>
+type Head = Readonly<z.infer<typeof headSchema>>
 
 /** Summarises the trust documents of this peer. */
-export function headsOf(state: TrustState): Heads {
+export function summariseTrustHeads(state: TrustState): TrustHeads {
   return {
     format: 1,
     network: state.network,
-    ...defined({
+    ...omitUndefined({
       root: headOf(state.roots.at(-1)),
       targets: headOf(state.targets),
-      halt: headOf(activeOf(state, 'halt')),
-      admission: headOf(activeOf(state, 'admission')),
+      halt: headOf(activeRoleDocument(state, 'halt')),
+      admission: headOf(activeRoleDocument(state, 'admission')),
       snapshot: headOf(state.snapshot),
       timestamp: headOf(state.timestamp ?? state.timestampAhead),
-      missingPages: state.paged?.missing.slice(0, askedPagesMax)
+      missingPages: state.paged?.missing.slice(0, requestedPagesMax)
     }),
-    freshUntilMs: coveredUntilMs(state),
-    descriptors: trustedUpgrades(state).length,
-    ...evidenceHead(state)
+    freshUntilMs: earliestDocumentExpiryMs(state),
+    descriptors: listTrustedUpgrades(state).length,
+    ...hashEvidence(state)
   }
 }
 
@@ -72,25 +72,25 @@ export function headsOf(state: TrustState): Heads {
  * Computes one hash over all conflicting documents that are kept as evidence. A single hash keeps the trust summary below 1 KiB. If two
  * peers' hashes differ, the peers exchange all of these few documents.
  */
-function evidenceHead(state: TrustState): Pick<Heads, 'evidence'> {
+function hashEvidence(state: TrustState): Pick<TrustHeads, 'evidence'> {
   const hashes = evidenceToShare(state).map(each => each.bodyHash)
-  return hashes.length === 0 ? {} : { evidence: canonicalHash(hashes.sort()) }
+  return hashes.length === 0 ? {} : { evidence: hashCanonicalJson(hashes.sort()) }
 }
 
 /**
  * Returns the conflicting documents to share with other peers as evidence. Empty if this peer has no targets document, because receivers
  * need that document to verify the evidence.
  */
-function evidenceToShare(state: TrustState): readonly Held<unknown>[] {
-  return state.targets === undefined ? [] : evidenceOf(state)
+function evidenceToShare(state: TrustState): readonly VerifiedDocument<unknown>[] {
+  return state.targets === undefined ? [] : listEvidenceDocuments(state)
 }
 
-function headOf(document: Document | undefined): Head | undefined {
+function headOf(document: TufDocument | undefined): Head | undefined {
   return document && { version: document.version, hash: document.bodyHash }
 }
 
 /** Checks the summary that another peer sent, after its JSON has been parsed. Never throws. */
-export function parseHeads(value: unknown): Verdict<Heads> {
+export function parseTrustHeads(value: unknown): Verdict<TrustHeads> {
   const parsed = headsSchema.safeParse(value)
   if (parsed.success) return accept(parsed.data)
   return reject('NotHeads', z.prettifyError(parsed.error).replace(/\n/g, ' ').slice(0, 300))
@@ -101,33 +101,34 @@ export function parseHeads(value: unknown): Verdict<Heads> {
  * them: root chain, targets, halt, admission, evidence, snapshot, timestamp, pages, descriptors. The list can be long, so the caller sends
  * it in several responses.
  */
-export function documentsMissingFrom(state: TrustState, heads: Heads, nowMs: number): readonly Uint8Array[] {
+export function listDocumentsPeerLacks(state: TrustState, heads: TrustHeads, nowMs: number): readonly Uint8Array[] {
   if (heads.network !== state.network) return []
-  const ahead: Held<unknown>[] = state.roots.slice(heads.root?.version ?? 0)
+  const ahead: VerifiedDocument<unknown>[] = state.roots.slice(heads.root?.version ?? 0)
   // A new root or targets document may rotate keys, and so invalidate the receiver's other documents. Send this peer's documents as replacements,
   // even if the receiver has higher document numbers.
   const rotates = ahead.length > 0
   let delegatorChanges = rotates
-  for (const role of registerRoles) {
-    const [held, theirs] = [activeOf(state, role), heads[role]]
+  for (const role of snapshottedRoles) {
+    const [held, theirs] = [activeRoleDocument(state, role), heads[role]]
     if (held === undefined || held.bodyHash === theirs?.hash) continue
     if (!delegatorChanges && !isAhead(held, theirs)) continue
     ahead.push(held)
     if (role === 'targets') delegatorChanges = true
   }
-  if (evidenceHead(state).evidence !== heads.evidence) ahead.push(...evidenceToShare(state))
+  if (hashEvidence(state).evidence !== heads.evidence) ahead.push(...evidenceToShare(state))
   const { snapshot, timestamp, timestampAhead } = state
   // If the other peer's timestamp expires too far in the future, send this peer's snapshot and timestamp to replace it. Send them even if
   // their numbers are lower.
-  const isMistaken = credible(heads.freshUntilMs, nowMs) !== heads.freshUntilMs
+  const isMistaken = plausibleExpiryMs(heads.freshUntilMs, nowMs) !== heads.freshUntilMs
   if (snapshot !== undefined && isAhead(snapshot, rotates || isMistaken ? undefined : heads.snapshot))
     ahead.push(snapshot)
-  const fresher = credible(coveredUntilMs(state), nowMs) > credible(heads.freshUntilMs, nowMs)
+  const fresher =
+    plausibleExpiryMs(earliestDocumentExpiryMs(state), nowMs) > plausibleExpiryMs(heads.freshUntilMs, nowMs)
   for (const each of [timestamp, timestampAhead]) {
     if (each === undefined || each.bodyHash === heads.timestamp?.hash) continue
     if (rotates || fresher || isAhead(each, heads.timestamp)) ahead.push(each)
   }
-  const descriptors = trustedUpgrades(state).slice(heads.descriptors)
+  const descriptors = listTrustedUpgrades(state).slice(heads.descriptors)
   // Send admission pages only to a peer that requests them. A peer with Instar 0.4.0 does not know pages, and bans anyone who sends one.
   const pages = state.paged?.listed.filter(each => heads.missingPages?.includes(each.hash)) ?? []
   return [...[...ahead, ...pages].map(each => each.bytes), ...descriptors.map(each => each.descriptorBytes)]
@@ -137,20 +138,20 @@ export function documentsMissingFrom(state: TrustState, heads: Heads, nowMs: num
  * Whether the other peer needs this document: its own document is older, or has the same number but different content. Conflicting
  * documents are exchanged so that all peers pick the same winner, or keep both as evidence.
  */
-function isAhead(document: Document, known: Head | undefined): boolean {
+function isAhead(document: TufDocument, known: Head | undefined): boolean {
   if (known === undefined || document.version > known.version) return true
   return document.version === known.version && document.bodyHash !== known.hash
 }
 
 /** Returns the expiry time that a peer reports (`freshUntilMs`), or 0 if that time is too far ahead to come from a valid timestamp. */
-function credible(freshUntilMs: number, nowMs: number): number {
-  return freshUntilMs > latestExpiryMs('timestamp', nowMs) ? 0 : freshUntilMs
+function plausibleExpiryMs(freshUntilMs: number, nowMs: number): number {
+  return freshUntilMs > latestAllowedExpiryMs('timestamp', nowMs) ? 0 : freshUntilMs
 }
 
 /** Whether the sender of this summary may have documents that this peer lacks. If so, the caller should fetch them. */
-export function isBehind(state: TrustState, heads: Heads, nowMs: number): boolean {
+export function isTrustBehindPeer(state: TrustState, heads: TrustHeads, nowMs: number): boolean {
   if (heads.network !== state.network) return false
-  const mine = headsOf(state)
+  const mine = summariseTrustHeads(state)
   const behind = (role: 'root' | 'targets' | 'halt' | 'admission' | 'snapshot') => {
     const theirs = heads[role]
     const own = mine[role]
@@ -159,11 +160,11 @@ export function isBehind(state: TrustState, heads: Heads, nowMs: number): boolea
   }
   return (
     behind('root') ||
-    registerRoles.some(behind) ||
+    snapshottedRoles.some(behind) ||
     behind('snapshot') ||
-    credible(heads.freshUntilMs, nowMs) > credible(mine.freshUntilMs, nowMs) ||
+    plausibleExpiryMs(heads.freshUntilMs, nowMs) > plausibleExpiryMs(mine.freshUntilMs, nowMs) ||
     heads.descriptors > mine.descriptors ||
-    hasMissingPage(state, heads) ||
+    peerHasMissingPage(state, heads) ||
     (heads.evidence !== undefined && heads.evidence !== mine.evidence)
   )
 }
@@ -172,13 +173,13 @@ export function isBehind(state: TrustState, heads: Heads, nowMs: number): boolea
  * Whether the other peer seems to have an admission page that this peer lacks. If the other peer lacks the first page, assume that it has
  * none, because only that page lists the others.
  */
-function hasMissingPage(state: TrustState, { admission, missingPages: theirs }: Heads): boolean {
-  if (theirs === undefined || admission?.hash !== activeOf(state, 'admission')?.bodyHash) return false
-  const { links = [] } = unpagedAdmission(state)
+function peerHasMissingPage(state: TrustState, { admission, missingPages: theirs }: TrustHeads): boolean {
+  if (theirs === undefined || admission?.hash !== activeRoleDocument(state, 'admission')?.bodyHash) return false
+  const { links = [] } = admissionWithoutPages(state)
   return (
     links.some(({ hash }) => !theirs.includes(hash)) &&
-    missingPages(state)
-      .slice(0, askedPagesMax)
+    missingAdmissionPages(state)
+      .slice(0, requestedPagesMax)
       .some(hash => !theirs.includes(hash))
   )
 }

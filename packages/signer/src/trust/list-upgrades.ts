@@ -1,11 +1,11 @@
-import { chainId } from '@instar/core'
-import type { Held } from '../metadata/document.js'
-import type { Decision } from '../metadata/root.js'
+import { computeChainId } from '@instar/core'
+import type { VerifiedDocument } from '../metadata/document.js'
+import type { ForkDecision } from '../metadata/root.js'
 import type { TargetEntry } from '../metadata/target-entry.js'
 import type { TargetsMetadata } from '../metadata/targets.js'
-import type { Fork, NamedUpgrade, NamedUpgrades, TrustState } from './state.js'
+import type { Fork, ListedUpgrade, ListedUpgrades, TrustState } from './state.js'
 
-type Revision = Held<TargetsMetadata>
+type TargetsDocument = VerifiedDocument<TargetsMetadata>
 
 /**
  * Lists the upgrades in the trusted targets document and in the targets documents kept as evidence. A later document cannot remove an
@@ -14,17 +14,17 @@ type Revision = Held<TargetsMetadata>
  * If a version has two conflicting descriptors, the list keeps the one that this peer saw first, because the peer may already run it. Once
  * the root key holders choose a descriptor, the list contains their choice. If they reject both, the list ends before that version.
  */
-export function listUpgrades(
+export function listUpgradesInTargets(
   network: string,
-  revisions: readonly Revision[],
-  before: NamedUpgrades,
-  decisions: ReadonlyMap<number, Decision>
-): NamedUpgrades {
-  const run: NamedUpgrade[] = []
+  revisions: readonly TargetsDocument[],
+  before: ListedUpgrades,
+  decisions: ReadonlyMap<number, ForkDecision>
+): ListedUpgrades {
+  const run: ListedUpgrade[] = []
   for (let version = 1; ; version++) {
     const known = before.run[version - 1]
     const kept = decisions.get(version)
-    const entry = choose(revisions, version, kept ?? known?.hash)
+    const entry = selectTargetEntry(revisions, version, kept ?? known?.hash)
     if (entry === undefined || (kept !== undefined && kept !== entry.hash)) break
     const previous = run.at(-1)
     // Reuse known entries. Otherwise each new targets document would hash all versions again, and a network would become slower with every
@@ -32,7 +32,9 @@ export function listUpgrades(
     const unchanged =
       known?.hash === entry.hash && known.byteLength === entry.byteLength && previous === before.run[version - 2]
     run.push(
-      unchanged ? known : { version, ...entry, chainId: chainId(previous?.chainId ?? network, version, entry.hash) }
+      unchanged
+        ? known
+        : { version, ...entry, chainId: computeChainId(previous?.chainId ?? network, version, entry.hash) }
     )
   }
   return { run, forks: findForks(revisions, decisions), decisions }
@@ -42,12 +44,16 @@ export function listUpgrades(
  * Returns the upgrades from targets documents that a key rotation invalidated. Conflicting descriptors are resolved as the newest root has
  * decided. These upgrades are not trusted until a new targets document lists them again.
  */
-export function lapsedUpgrades({ network, lapsed, roots }: TrustState): NamedUpgrades {
-  const decisions = roots.at(-1)?.model.decisions ?? new Map<number, Decision>()
-  return listUpgrades(network, lapsed.targets, { run: [], forks: [], decisions }, decisions)
+export function listLapsedUpgrades({ network, lapsed, roots }: TrustState): ListedUpgrades {
+  const decisions = roots.at(-1)?.model.decisions ?? new Map<number, ForkDecision>()
+  return listUpgradesInTargets(network, lapsed.targets, { run: [], forks: [], decisions }, decisions)
 }
 
-function choose(revisions: readonly Revision[], version: number, hash: string | undefined): TargetEntry | undefined {
+function selectTargetEntry(
+  revisions: readonly TargetsDocument[],
+  version: number,
+  hash: string | undefined
+): TargetEntry | undefined {
   let [first, chosen]: readonly (TargetEntry | undefined)[] = []
   for (const revision of revisions) {
     const entry = revision.model.upgrades.get(version)
@@ -59,7 +65,10 @@ function choose(revisions: readonly Revision[], version: number, hash: string | 
   return chosen ?? first
 }
 
-function findForks(revisions: readonly Revision[], decisions: ReadonlyMap<number, Decision>): readonly Fork[] {
+function findForks(
+  revisions: readonly TargetsDocument[],
+  decisions: ReadonlyMap<number, ForkDecision>
+): readonly Fork[] {
   if (revisions.length < 2) return []
   const hashes = new Map<number, Set<string>>()
   for (const { model } of revisions) {

@@ -2,11 +2,11 @@ import { parseDescriptorOrOutline } from '@instar/core'
 import { emptyAdmission, type AdmissionMetadata } from '../metadata/admission.js'
 import { metadataRoles, type MetadataRole } from '../metadata/document.js'
 import type { PublicKey } from '../metadata/public-key.js'
-import { privateRoot, type Decision } from '../metadata/root.js'
-import { lacksRevocations, unpagedAdmission } from './admission-pages.js'
+import { privateNetworkMarker, type ForkDecision } from '../metadata/root.js'
+import { admissionWithoutPages, mayBeMissingRevocations } from './admission-pages.js'
 import { matchesSnapshot } from './online-registers.js'
-import { delegatorOf } from './settle.js'
-import type { Fork, HeldDescriptor, NamedUpgrade, TrustState } from './state.js'
+import { findDelegatingDocument } from './settle.js'
+import type { Fork, ListedUpgrade, StoredDescriptor, TrustState } from './state.js'
 
 /** A version listed in a trusted targets document, together with the version's descriptor. */
 export interface TrustedUpgrade {
@@ -24,28 +24,28 @@ export interface TrustedUpgrade {
  * until that document has arrived.
  */
 export function isPrivateNetwork({ roots }: TrustState): boolean {
-  return roots[0]?.signed['instar'] === privateRoot
+  return roots[0]?.signed['instar'] === privateNetworkMarker
 }
 
 /** Returns the trusted versions for which this peer has a descriptor, from version 1 up to the first gap. */
-export function trustedUpgrades(state: TrustState): readonly TrustedUpgrade[] {
+export function listTrustedUpgrades(state: TrustState): readonly TrustedUpgrade[] {
   const forked = new Set(state.named.forks.map(each => each.version))
   const upgrades: TrustedUpgrade[] = []
   for (const named of state.named.run) {
     const { version, hash } = named
     const held = state.descriptors.get(hash)
     // Recheck the stored descriptor: after a rotation of the authors' keys, a new targets document may list it under the wrong version.
-    if (held === undefined || descriptorMismatch(state, named, held) !== undefined) break
+    if (held === undefined || findDescriptorMismatch(state, named, held) !== undefined) break
     upgrades.push({ version, descriptorHash: hash, descriptorBytes: held.bytes, forked: forked.has(version) })
   }
   return upgrades
 }
 
 /** Checks a descriptor against its version's entry in the targets document. Returns the mismatch, or undefined if they match. */
-export function descriptorMismatch(
+export function findDescriptorMismatch(
   state: TrustState,
-  { version, byteLength }: NamedUpgrade,
-  { version: statedVersion, previous, bytes }: HeldDescriptor
+  { version, byteLength }: ListedUpgrade,
+  { version: statedVersion, previous, bytes }: StoredDescriptor
 ): 'WrongVersion' | 'WrongLength' | 'WrongPredecessor' | undefined {
   if (statedVersion !== version) return 'WrongVersion'
   if (bytes.byteLength !== byteLength) return 'WrongLength'
@@ -53,7 +53,7 @@ export function descriptorMismatch(
 }
 
 /** Returns the trusted versions whose descriptors this peer still lacks, in ascending order. */
-export function missingDescriptors(state: TrustState): readonly NamedUpgrade[] {
+export function listMissingDescriptors(state: TrustState): readonly ListedUpgrade[] {
   return state.named.run.filter(each => !state.descriptors.has(each.hash))
 }
 
@@ -61,16 +61,16 @@ export function missingDescriptors(state: TrustState): readonly NamedUpgrade[] {
  * Returns the roles whose newest document has expired or was invalidated by a key rotation. No upgrade starts until each of these roles
  * signs a new document.
  */
-export function rolesToSign(state: TrustState, nowMs: number): readonly MetadataRole[] {
+export function listRolesNeedingRenewal(state: TrustState, nowMs: number): readonly MetadataRole[] {
   const root = state.roots.at(-1)
   return metadataRoles.filter(role => {
     const held = role === 'root' ? root : state[role]
-    return held === undefined ? root !== undefined && !isOnline(role) : held.expiresMs <= nowMs
+    return held === undefined ? root !== undefined && !isOnlineRole(role) : held.expiresMs <= nowMs
   })
 }
 
 /** Whether peers sign this role's documents automatically. */
-function isOnline(role: MetadataRole): boolean {
+function isOnlineRole(role: MetadataRole): boolean {
   return role === 'snapshot' || role === 'timestamp'
 }
 
@@ -78,12 +78,12 @@ function isOnline(role: MetadataRole): boolean {
  * Returns when the first of the peer's trust documents expires, in wall-clock milliseconds since 1970 (§5). Returns 0 if no timestamp
  * covers the documents, or if revocations are missing. After that time no new upgrade starts, but trusted versions stay trusted.
  */
-export function freshUntilMs(state: TrustState): number {
-  return lacksRevocations(state) ? 0 : coveredUntilMs(state)
+export function trustFreshUntilMs(state: TrustState): number {
+  return mayBeMissingRevocations(state) ? 0 : earliestDocumentExpiryMs(state)
 }
 
-/** Like {@link freshUntilMs}, but ignores missing admission pages. Two peers compare this time to find out which of them has the newer timestamp. */
-export function coveredUntilMs(state: TrustState): number {
+/** Like {@link trustFreshUntilMs}, but ignores missing admission pages. Two peers compare this time to find out which of them has the newer timestamp. */
+export function earliestDocumentExpiryMs(state: TrustState): number {
   const { roots, targets, snapshot, timestamp, halt, admission } = state
   const root = roots.at(-1)
   if (root === undefined || targets === undefined || snapshot === undefined || timestamp === undefined) return 0
@@ -93,7 +93,7 @@ export function coveredUntilMs(state: TrustState): number {
   return Math.min(...all.map(each => each?.expiresMs ?? Infinity))
 }
 
-export function titleOf({ descriptors }: TrustState, hash: string | undefined): string {
+export function formatVersionTitleSuffix({ descriptors }: TrustState, hash: string | undefined): string {
   const held = hash === undefined ? undefined : descriptors.get(hash)
   if (held === undefined) return ', which is not here'
   const parsed = parseDescriptorOrOutline(held.bytes)
@@ -101,20 +101,22 @@ export function titleOf({ descriptors }: TrustState, hash: string | undefined): 
 }
 
 /** Returns the ids of the keys that are allowed to sign for a role, according to the newest root or targets. Empty if there are none. */
-export function authorizedKeys(state: TrustState, role: MetadataRole): readonly string[] {
-  return delegatorOf(state, role)?.model.roles[role]?.keyIds ?? []
+export function authorizedKeyIds(state: TrustState, role: MetadataRole): readonly string[] {
+  return findDelegatingDocument(state, role)?.model.roles[role]?.keyIds ?? []
 }
 
 /**
  * Returns the key with this id, if it is allowed to sign for the role. Undefined if it is not allowed, or if its algorithm is unknown here.
  */
-export function keyOf(state: TrustState, role: MetadataRole, keyId: string): PublicKey | undefined {
-  return authorizedKeys(state, role).includes(keyId) ? delegatorOf(state, role)?.model.keys.get(keyId) : undefined
+export function findAuthorizedKey(state: TrustState, role: MetadataRole, keyId: string): PublicKey | undefined {
+  return authorizedKeyIds(state, role).includes(keyId)
+    ? findDelegatingDocument(state, role)?.model.keys.get(keyId)
+    : undefined
 }
 
 /** Returns how many keys of a role must sign. Infinite if the role has no keys. */
-export function thresholdOf(state: TrustState, role: MetadataRole): number {
-  return delegatorOf(state, role)?.model.roles[role]?.threshold ?? Infinity
+export function signatureThresholdOf(state: TrustState, role: MetadataRole): number {
+  return findDelegatingDocument(state, role)?.model.roles[role]?.threshold ?? Infinity
 }
 
 /** Two descriptors that were signed for one version, and the keys that signed each (R20). */
@@ -133,11 +135,14 @@ interface ForkSide {
 }
 
 /** Returns, in ascending order, the versions that have two conflicting descriptors and await a decision by the root key holders. */
-export function forksOf(state: TrustState): readonly ForkEvidence[] {
-  return state.named.forks.map(fork => ({ ...fork, sides: fork.hashes.map(hash => sideOf(state, fork.version, hash)) }))
+export function listUnresolvedForks(state: TrustState): readonly ForkEvidence[] {
+  return state.named.forks.map(fork => ({
+    ...fork,
+    sides: fork.hashes.map(hash => toForkSide(state, fork.version, hash))
+  }))
 }
 
-function sideOf({ targets, targetsEvidence }: TrustState, version: number, hash: string): ForkSide {
+function toForkSide({ targets, targetsEvidence }: TrustState, version: number, hash: string): ForkSide {
   const revision = [targets, ...targetsEvidence].find(each => each?.model.upgrades.get(version)?.hash === hash)
   return { hash, revision: revision?.version ?? 0, signedBy: revision?.signatures.map(each => each.keyId) ?? [] }
 }
@@ -145,7 +150,7 @@ function sideOf({ targets, targetsEvidence }: TrustState, version: number, hash:
 /**
  * Returns the newest root's decisions between conflicting descriptors, by version. A decision is the hash of the winner, or `none` (§6).
  */
-export function decisionsOf({ named }: TrustState): ReadonlyMap<number, Decision> {
+export function forkDecisionsOf({ named }: TrustState): ReadonlyMap<number, ForkDecision> {
   return named.decisions
 }
 
@@ -153,18 +158,20 @@ export function decisionsOf({ named }: TrustState): ReadonlyMap<number, Decision
  * Returns the current admission rules (§5). Revocations stay in force even if a key rotation has invalidated the document that lists them.
  * The tokens and support members of such a document are not valid, because an attacker who stole the old keys may have added them.
  */
-export function admissionOf(state: TrustState): AdmissionMetadata {
+export function effectiveAdmissionRules(state: TrustState): AdmissionMetadata {
   const { tokens, support } = emptyAdmission
-  return state.admission === undefined ? { ...latestAdmission(state), tokens, support } : latestAdmission(state)
+  return state.admission === undefined
+    ? { ...latestAdmissionRules(state), tokens, support }
+    : latestAdmissionRules(state)
 }
 
 /** Returns the content of the newest admission document and its pages, even if a key rotation invalidated it. */
-export function latestAdmission(state: TrustState): AdmissionMetadata {
-  return state.paged?.rules ?? unpagedAdmission(state)
+export function latestAdmissionRules(state: TrustState): AdmissionMetadata {
+  return state.paged?.rules ?? admissionWithoutPages(state)
 }
 
 /** Whether both trust states admit the same peers. */
-export function sameAdmission(a: TrustState, b: TrustState): boolean {
+export function hasSameAdmissionRules(a: TrustState, b: TrustState): boolean {
   if (a.admission !== b.admission || a.paged !== b.paged || a.lapsed.admissions[0] !== b.lapsed.admissions[0])
     return false
   return a.targets === b.targets || admissionRoleJson(a) === admissionRoleJson(b)
@@ -172,5 +179,5 @@ export function sameAdmission(a: TrustState, b: TrustState): boolean {
 
 /** Serializes the admission role for comparison. Comparing key ids is enough, because each id is the hash of its key. */
 function admissionRoleJson(state: TrustState): string {
-  return JSON.stringify(delegatorOf(state, 'admission')?.model.roles.admission ?? {})
+  return JSON.stringify(findDelegatingDocument(state, 'admission')?.model.roles.admission ?? {})
 }

@@ -1,14 +1,14 @@
 import { accept, ignore, type Verdict } from '@instar/core'
-import { canonicalBytes, hashOf, type JsonObject } from '../metadata/canonical.js'
+import { encodeCanonicalJson, type JsonObject, nativeSha256Hex } from '../metadata/canonical.js'
 import { delegatedRoles } from '../metadata/document.js'
 import { readDelegatedValues } from '../metadata/target-entry.js'
-import { upgradePath } from '../metadata/targets.js'
-import { missingPages } from './admission-pages.js'
-import { freshUntilMs } from './reading.js'
+import { upgradeTargetPath } from '../metadata/targets.js'
+import { missingAdmissionPages } from './admission-pages.js'
+import { trustFreshUntilMs } from './reading.js'
 import type { TrustState } from './state.js'
 
 /** The documents that a peer trusts, as files of an ordinary TUF repository with consistent snapshots. */
-export interface RepositoryFiles {
+export interface TufRepositoryFiles {
   /**
    * Files by path, such as `metadata/3.targets.json` or `targets/upgrades/<sha-256>.2`. The content of a path never changes, whichever peer
    * exports it.
@@ -23,10 +23,10 @@ export interface RepositoryFiles {
  * Exports a peer's trust documents as a TUF repository (§5). Returns `ignore` with a reason if no unexpired timestamp covers the documents,
  * because TUF clients would reject the export.
  */
-export function repositoryOf(state: TrustState, nowMs: number): Verdict<RepositoryFiles> {
-  const flaw = flawOf(state, nowMs)
+export function exportTufRepository(state: TrustState, nowMs: number): Verdict<TufRepositoryFiles> {
+  const blocker = findExportBlocker(state, nowMs)
   const { targets, timestamp } = state
-  if (flaw !== undefined || timestamp === undefined) return ignore('NotWhole', flaw ?? 'there is no timestamp')
+  if (blocker !== undefined || timestamp === undefined) return ignore('NotWhole', blocker ?? 'there is no timestamp')
   const constant = new Map<string, Uint8Array>()
   for (const role of ['targets', ...delegatedRoles, 'snapshot'] as const) {
     const held = state[role]
@@ -34,17 +34,17 @@ export function repositoryOf(state: TrustState, nowMs: number): Verdict<Reposito
   }
   for (const [version, { hash }] of targets?.model.upgrades ?? []) {
     const descriptor = state.descriptors.get(hash)
-    if (descriptor !== undefined) setTarget(constant, upgradePath(version), descriptor.bytes)
+    if (descriptor !== undefined) setTarget(constant, upgradeTargetPath(version), descriptor.bytes)
   }
   for (const role of delegatedRoles) {
-    for (const [path, bytes] of valuesOf(state[role]?.signed)) setTarget(constant, path, bytes)
+    for (const [path, bytes] of toTargetFiles(state[role]?.signed)) setTarget(constant, path, bytes)
   }
   for (const { bytes } of state.paged?.listed ?? []) setTarget(constant, 'admission/page', bytes)
   for (const root of state.roots) constant.set(`metadata/${root.version}.root.json`, root.bytes)
-  return accept({ constant, timestamp: timestamp.bytes, freshUntilMs: freshUntilMs(state) })
+  return accept({ constant, timestamp: timestamp.bytes, freshUntilMs: trustFreshUntilMs(state) })
 }
 
-function flawOf(state: TrustState, nowMs: number): string | undefined {
+function findExportBlocker(state: TrustState, nowMs: number): string | undefined {
   const { roots, targets, snapshot, timestamp } = state
   if (roots.length === 0 || targets === undefined) return 'this peer does not know the network yet'
   if (snapshot === undefined || timestamp === undefined) return 'no timestamp and snapshot of it are here yet'
@@ -52,8 +52,8 @@ function flawOf(state: TrustState, nowMs: number): string | undefined {
   if (unsigned !== undefined) {
     return `a key rotation has invalidated the ${unsigned} document, and the new keys have to sign the next one first (instar network renew --role ${unsigned})`
   }
-  if (missingPages(state).length > 0) return 'a page of the admission document is not here'
-  const until = freshUntilMs(state)
+  if (missingAdmissionPages(state).length > 0) return 'a page of the admission document is not here'
+  const until = trustFreshUntilMs(state)
   if (until === 0) {
     return 'documents are newer than the newest snapshot; a peer with online keys will write one that names them'
   }
@@ -76,14 +76,14 @@ function flawOf(state: TrustState, nowMs: number): string | undefined {
 /**
  * Returns halt orders and admission rules as separate files for other TUF clients. Instar reads the same values from the trust documents.
  */
-function valuesOf(signed: JsonObject | undefined): readonly (readonly [string, Uint8Array])[] {
+function toTargetFiles(signed: JsonObject | undefined): readonly (readonly [string, Uint8Array])[] {
   if (signed === undefined) return []
-  return [...readDelegatedValues(signed)].map(([path, value]) => [path, canonicalBytes(value)])
+  return [...readDelegatedValues(signed)].map(([path, value]) => [path, encodeCanonicalJson(value)])
 }
 
 function setTarget(files: Map<string, Uint8Array>, path: string, bytes: Uint8Array): void {
   // Prevent path traversal: `..`, empty segments and backslashes could escape the folder of the mirror.
   if (path.split('/').some(part => /^\.{0,2}$|[\\\u0000-\u001f]/.test(part))) return
   // In a consistent snapshot, the name of a target's file starts with its hash.
-  files.set(`targets/${path}`.replace(/[^/]+$/, `${hashOf(bytes)}.$&`), bytes)
+  files.set(`targets/${path}`.replace(/[^/]+$/, `${nativeSha256Hex(bytes)}.$&`), bytes)
 }

@@ -1,17 +1,22 @@
 import { accept, ignore, reject, type Verdict } from '@instar/core'
-import { hold, readModel, type Document, type Held } from '../metadata/document.js'
-import { verifyThreshold } from '../metadata/role-keys.js'
+import {
+  readDocumentContent,
+  toVerifiedDocument,
+  type TufDocument,
+  type VerifiedDocument
+} from '../metadata/document.js'
+import { verifySignatureThreshold } from '../metadata/role-keys.js'
 import { readRoot, readRootKeys, type RootMetadata } from '../metadata/root.js'
-import { candidatesOf, judgeAgain, settle } from './settle.js'
+import { collectCandidateDocuments, resolveTrustState, reverifyDocuments } from './settle.js'
 import type { TrustState } from './state.js'
 
 /**
  * Verifies and applies a root document. The hash of root 1 must equal the network id. Each later root must meet the previous root's
  * signature threshold. It must also meet its own threshold, which proves that its keys are usable.
  */
-export function judgeRoot(state: TrustState, document: Document): Verdict<TrustState> {
+export function verifyRootDocument(state: TrustState, document: TufDocument): Verdict<TrustState> {
   const newest = state.roots.length
-  if (document.version <= newest) return judgeOldRoot(state, document)
+  if (document.version <= newest) return classifyOldRoot(state, document)
   if (document.version > newest + 1) {
     return ignore('NeedsNewerTrust', `root ${document.version} cannot be checked before root ${newest + 1}`)
   }
@@ -19,25 +24,25 @@ export function judgeRoot(state: TrustState, document: Document): Verdict<TrustS
   if (before === undefined && document.bodyHash !== state.network) {
     return reject('WrongNetwork', 'this root 1 belongs to another network')
   }
-  const own = readModel(document, readRootKeys)
+  const own = readDocumentContent(document, readRootKeys)
   if (own.verdict !== 'accept') {
     // Peers assume that `BadMetadata` means a document from a newer release. Check the signatures before returning it, so that a forged
     // root cannot cause this verdict.
-    const signed = before && final(verifyThreshold(document, 'root', before.model))
+    const signed = before && rejectIfIgnored(verifySignatureThreshold(document, 'root', before.model))
     return signed === undefined || signed.verdict === 'accept' ? own : signed
   }
-  const byOld = final(verifyThreshold(document, 'root', before?.model ?? own.value))
+  const byOld = rejectIfIgnored(verifySignatureThreshold(document, 'root', before?.model ?? own.value))
   if (byOld.verdict !== 'accept') return byOld
-  const byNew = final(verifyThreshold(document, 'root', own.value))
+  const byNew = rejectIfIgnored(verifySignatureThreshold(document, 'root', own.value))
   if (byNew.verdict !== 'accept') return byNew
-  const model = readModel(document, readRoot)
+  const model = readDocumentContent(document, readRoot)
   if (model.verdict !== 'accept') return model
   // Keep the signatures of both the old and the new root keys. A peer that receives this copy checks the thresholds of both roots.
   const verified = [...new Map([...byOld.value, ...byNew.value].map(each => [each.keyId, each])).values()]
-  return accept(rotate(state, hold(document, verified, model.value)))
+  return accept(applyNewRoot(state, toVerifiedDocument(document, verified, model.value)))
 }
 
-function judgeOldRoot(state: TrustState, document: Document): Verdict<never> {
+function classifyOldRoot(state: TrustState, document: TufDocument): Verdict<never> {
   const held = state.roots[document.version - 1]
   return held?.bodyHash === document.bodyHash
     ? ignore('Known', `root ${document.version} is here already`)
@@ -48,7 +53,7 @@ function judgeOldRoot(state: TrustState, document: Document): Verdict<never> {
  * Turns the verdict `ignore` into `reject` for a root with too few signatures. No newer document can authorize more keys for this root, so
  * it can never become valid.
  */
-function final<T>(verdict: Verdict<T>): Verdict<T> {
+function rejectIfIgnored<T>(verdict: Verdict<T>): Verdict<T> {
   return verdict.verdict === 'ignore' ? reject('ThresholdNotMet', verdict.detail) : verdict
 }
 
@@ -58,16 +63,16 @@ function final<T>(verdict: Verdict<T>): Verdict<T> {
  *
  * Halt and admission documents are verified against the keys in the targets document.
  */
-function rotate(state: TrustState, root: Held<RootMetadata>): TrustState {
-  const candidates = candidatesOf(state)
-  const targets = judgeAgain([...candidates.targets, ...candidates.lapsed.targets], 'targets', root.model)
-  return settle(
+function applyNewRoot(state: TrustState, root: VerifiedDocument<RootMetadata>): TrustState {
+  const candidates = collectCandidateDocuments(state)
+  const targets = reverifyDocuments([...candidates.targets, ...candidates.lapsed.targets], 'targets', root.model)
+  return resolveTrustState(
     { ...state, roots: [...state.roots, root] },
     {
       ...candidates,
       targets: targets.verified,
-      snapshots: judgeAgain(candidates.snapshots, 'snapshot', root.model).verified,
-      timestamps: judgeAgain(candidates.timestamps, 'timestamp', root.model).verified,
+      snapshots: reverifyDocuments(candidates.snapshots, 'snapshot', root.model).verified,
+      timestamps: reverifyDocuments(candidates.timestamps, 'timestamp', root.model).verified,
       lapsed: { ...candidates.lapsed, targets: targets.lapsed }
     }
   )

@@ -1,80 +1,97 @@
 import type { AdmissionMetadata } from '../metadata/admission.js'
-import { compareDocuments, hold, isDelegated, type Held, type MetadataRole } from '../metadata/document.js'
+import {
+  compareDocuments,
+  isDelegatedRole,
+  toVerifiedDocument,
+  type MetadataRole,
+  type VerifiedDocument
+} from '../metadata/document.js'
 import type { HaltMetadata } from '../metadata/halt.js'
-import { verifyThreshold, type Delegator } from '../metadata/role-keys.js'
+import { verifySignatureThreshold, type Delegator } from '../metadata/role-keys.js'
 import type { SnapshotMetadata, TimestampMetadata } from '../metadata/snapshot.js'
 import type { Delegations, TargetsMetadata } from '../metadata/targets.js'
-import { settlePages } from './admission-pages.js'
-import { settleHalts } from './halt-register.js'
-import { listUpgrades } from './list-upgrades.js'
-import { settleOnline } from './online-registers.js'
-import type { Lapsed, TrustState } from './state.js'
-import { settleTargets } from './targets-register.js'
+import { carryOverAdmissionPages } from './admission-pages.js'
+import { selectHaltDocuments } from './halt-register.js'
+import { listUpgradesInTargets } from './list-upgrades.js'
+import { selectSnapshotAndTimestamps } from './online-registers.js'
+import type { LapsedDocuments, TrustState } from './state.js'
+import { selectTargetsDocuments } from './targets-register.js'
 
 /** The non-root documents from which `settle` builds the trust state: valid documents, and documents that a key rotation invalidated. */
-export interface Candidates {
-  readonly targets: readonly Held<TargetsMetadata>[]
-  readonly halts: readonly Held<HaltMetadata>[]
-  readonly admissions: readonly Held<AdmissionMetadata>[]
-  readonly snapshots: readonly Held<SnapshotMetadata>[]
-  readonly timestamps: readonly Held<TimestampMetadata>[]
-  readonly lapsed: Lapsed
+export interface CandidateDocuments {
+  readonly targets: readonly VerifiedDocument<TargetsMetadata>[]
+  readonly halts: readonly VerifiedDocument<HaltMetadata>[]
+  readonly admissions: readonly VerifiedDocument<AdmissionMetadata>[]
+  readonly snapshots: readonly VerifiedDocument<SnapshotMetadata>[]
+  readonly timestamps: readonly VerifiedDocument<TimestampMetadata>[]
+  readonly lapsed: LapsedDocuments
 }
 
-export function candidatesOf(state: TrustState): Candidates {
+export function collectCandidateDocuments(state: TrustState): CandidateDocuments {
   return {
-    targets: present([state.targets, ...state.targetsEvidence]),
-    halts: present([state.halt, ...state.haltEvidence]),
-    admissions: present([state.admission, ...state.admissionEvidence]),
-    snapshots: present([state.snapshot]),
-    timestamps: present([state.timestamp, state.timestampAhead]),
+    targets: withoutUndefined([state.targets, ...state.targetsEvidence]),
+    halts: withoutUndefined([state.halt, ...state.haltEvidence]),
+    admissions: withoutUndefined([state.admission, ...state.admissionEvidence]),
+    snapshots: withoutUndefined([state.snapshot]),
+    timestamps: withoutUndefined([state.timestamp, state.timestampAhead]),
     lapsed: state.lapsed
   }
 }
 
-function present<T>(list: readonly (T | undefined)[]): readonly T[] {
+function withoutUndefined<T>(list: readonly (T | undefined)[]): readonly T[] {
   return list.filter(each => each !== undefined)
 }
 
 /** Computes the trust state from the candidate documents alone, and drops the candidates that are no longer needed. */
-export function settle(state: TrustState, candidates: Candidates): TrustState {
+export function resolveTrustState(state: TrustState, candidates: CandidateDocuments): TrustState {
   const decisions = state.roots.at(-1)?.model.decisions ?? new Map<number, string>()
-  const { lapsedTargets, ...register } = settleTargets(candidates.targets, candidates.lapsed.targets, decisions)
+  const { lapsedTargets, ...register } = selectTargetsDocuments(
+    candidates.targets,
+    candidates.lapsed.targets,
+    decisions
+  )
   const delegations = delegationsOf(register.targets, lapsedTargets)
   const isSameDelegator = delegations === delegationsOf(state.targets, state.lapsed.targets)
-  const { halts, admissions, lapsed } = isSameDelegator ? candidates : judgeDelegated(candidates, delegations)
-  const { lapsedHalts, ...halt } = settleHalts(halts, lapsed.halts)
-  const { lapsedAdmissions, ...admission } = settleAdmission(admissions, lapsed.admissions)
+  const { halts, admissions, lapsed } = isSameDelegator
+    ? candidates
+    : reverifyDelegatedDocuments(candidates, delegations)
+  const { lapsedHalts, ...halt } = selectHaltDocuments(halts, lapsed.halts)
+  const { lapsedAdmissions, ...admission } = selectAdmissionDocument(admissions, lapsed.admissions)
   const registers = { ...register, ...halt, ...admission }
   const changed =
     register.targets !== state.targets ||
     !sameList(register.targetsEvidence, state.targetsEvidence) ||
     decisions !== state.named.decisions
-  return settlePages(state, {
+  return carryOverAdmissionPages(state, {
     ...state,
     ...registers,
-    ...settleOnline(registers, candidates.snapshots, candidates.timestamps),
+    ...selectSnapshotAndTimestamps(registers, candidates.snapshots, candidates.timestamps),
     lapsed: { targets: lapsedTargets, halts: lapsedHalts, admissions: lapsedAdmissions },
     named: changed
-      ? listUpgrades(state.network, present([register.targets, ...register.targetsEvidence]), state.named, decisions)
+      ? listUpgradesInTargets(
+          state.network,
+          withoutUndefined([register.targets, ...register.targetsEvidence]),
+          state.named,
+          decisions
+        )
       : state.named
   })
 }
 
 /** Returns the halt and admission keys from the newest targets document, even if a rotation of the authors' keys invalidated that document. */
 function delegationsOf(
-  targets: Held<TargetsMetadata> | undefined,
-  lapsed: readonly Held<TargetsMetadata>[]
+  targets: VerifiedDocument<TargetsMetadata> | undefined,
+  lapsed: readonly VerifiedDocument<TargetsMetadata>[]
 ): Delegations | undefined {
   return (targets ?? lapsed[0])?.model.delegations
 }
 
-function judgeDelegated(
-  { halts, admissions, lapsed }: Candidates,
+function reverifyDelegatedDocuments(
+  { halts, admissions, lapsed }: CandidateDocuments,
   delegations: Delegations | undefined
-): Pick<Candidates, 'halts' | 'admissions' | 'lapsed'> {
-  const halt = judgeAgain([...halts, ...lapsed.halts], 'halt', delegations)
-  const admission = judgeAgain([...admissions, ...lapsed.admissions], 'admission', delegations)
+): Pick<CandidateDocuments, 'halts' | 'admissions' | 'lapsed'> {
+  const halt = reverifyDocuments([...halts, ...lapsed.halts], 'halt', delegations)
+  const admission = reverifyDocuments([...admissions, ...lapsed.admissions], 'admission', delegations)
   return {
     halts: halt.verified,
     admissions: admission.verified,
@@ -83,31 +100,34 @@ function judgeDelegated(
 }
 
 /** Reverifies documents against their role's current keys, and splits them into valid and lapsed (no longer valid) documents. */
-export function judgeAgain<Model>(
-  documents: readonly Held<Model>[],
+export function reverifyDocuments<Model>(
+  documents: readonly VerifiedDocument<Model>[],
   role: MetadataRole,
   delegator: Delegator | undefined
-): { readonly verified: readonly Held<Model>[]; readonly lapsed: readonly Held<Model>[] } {
-  const verified: Held<Model>[] = []
-  const lapsed: Held<Model>[] = []
+): { readonly verified: readonly VerifiedDocument<Model>[]; readonly lapsed: readonly VerifiedDocument<Model>[] } {
+  const verified: VerifiedDocument<Model>[] = []
+  const lapsed: VerifiedDocument<Model>[] = []
   for (const held of documents) {
     // A document keeps only the signatures that are still valid. It lapses if they do not meet the threshold.
-    const valid = delegator && verifyThreshold(held, role, delegator)
+    const valid = delegator && verifySignatureThreshold(held, role, delegator)
     if (valid?.verdict !== 'accept') lapsed.push(held)
-    else verified.push(valid.value.length === held.signatures.length ? held : hold(held, valid.value, held.model))
+    else
+      verified.push(
+        valid.value.length === held.signatures.length ? held : toVerifiedDocument(held, valid.value, held.model)
+      )
   }
   return { verified, lapsed }
 }
 
 /**
  * Returns the document that lists a role's keys, with its number. For halt and admission, this is the newest targets document, even if a
- * key rotation invalidated it ({@link Lapsed}). For other roles, it is the newest root.
+ * key rotation invalidated it ({@link LapsedDocuments}). For other roles, it is the newest root.
  */
-export function delegatorOf(
+export function findDelegatingDocument(
   { roots, targets, lapsed }: TrustState,
   role: MetadataRole
 ): { readonly version: number; readonly model: Delegator } | undefined {
-  if (!isDelegated(role)) return roots.at(-1)
+  if (!isDelegatedRole(role)) return roots.at(-1)
   const newest = targets ?? lapsed.targets[0]
   return newest && { version: newest.version, model: newest.model.delegations }
 }
@@ -117,25 +137,32 @@ function sameList<T>(a: readonly T[], b: readonly T[]): boolean {
 }
 
 /** Returns all verified documents except roots. The list includes evidence. */
-export function heldDocuments(state: TrustState): readonly Held<unknown>[] {
-  const { targets, halts, admissions, snapshots, timestamps } = candidatesOf(state)
+export function listNonRootDocuments(state: TrustState): readonly VerifiedDocument<unknown>[] {
+  const { targets, halts, admissions, snapshots, timestamps } = collectCandidateDocuments(state)
   return [...targets, ...halts, ...admissions, ...snapshots, ...timestamps]
 }
 
 /** Returns the documents that are kept only as evidence of a mistake or an attack (R20). */
-export function evidenceOf({ targetsEvidence, haltEvidence, admissionEvidence }: TrustState): readonly Held<unknown>[] {
+export function listEvidenceDocuments({
+  targetsEvidence,
+  haltEvidence,
+  admissionEvidence
+}: TrustState): readonly VerifiedDocument<unknown>[] {
   return [...targetsEvidence, ...haltEvidence, ...admissionEvidence]
 }
 
-type Admission = Held<AdmissionMetadata>
+type AdmissionDocument = VerifiedDocument<AdmissionMetadata>
 
-interface AdmissionRegister extends Pick<TrustState, 'admission' | 'admissionEvidence'> {
+interface AdmissionSelection extends Pick<TrustState, 'admission' | 'admissionEvidence'> {
   /** Holds the newest admission document while it is invalid after a key rotation. Empty at all other times. */
-  readonly lapsedAdmissions: readonly Admission[]
+  readonly lapsedAdmissions: readonly AdmissionDocument[]
 }
 
 /** Picks the active admission document (§5). Each document contains all admission rules, so only the highest-numbered one matters. */
-function settleAdmission(verified: readonly Admission[], lapsed: readonly Admission[]): AdmissionRegister {
+function selectAdmissionDocument(
+  verified: readonly AdmissionDocument[],
+  lapsed: readonly AdmissionDocument[]
+): AdmissionSelection {
   const [winner, ...others] = [...verified].sort((a, b) => compareDocuments(b, a))
   const [last] = [...lapsed].sort((a, b) => compareDocuments(b, a))
   // A key rotation invalidated the newest document. Do not fall back to an older document, which could readmit excluded peers (R19).

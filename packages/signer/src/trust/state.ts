@@ -1,10 +1,10 @@
 import type { AdmissionPage } from '../metadata/admission-page.js'
 import type { AdmissionMetadata } from '../metadata/admission.js'
 import type { HaltMetadata } from '../metadata/halt.js'
-import type { Decision, RootMetadata } from '../metadata/root.js'
+import type { ForkDecision, RootMetadata } from '../metadata/root.js'
 import type { SnapshotMetadata, TimestampMetadata } from '../metadata/snapshot.js'
 import type { TargetsMetadata } from '../metadata/targets.js'
-import type { Held, MetadataRole } from '../metadata/document.js'
+import type { MetadataRole, VerifiedDocument } from '../metadata/document.js'
 
 /**
  * Everything that a peer has verified for one network. The value is immutable. Read it with the functions of this package instead of
@@ -13,39 +13,39 @@ import type { Held, MetadataRole } from '../metadata/document.js'
 export interface TrustState {
   readonly network: string
   /** Root 1 to root n. Each root was verified with the keys of the one before it. Empty until root 1 is known. */
-  readonly roots: readonly Held<RootMetadata>[]
+  readonly roots: readonly VerifiedDocument<RootMetadata>[]
   /** The newest targets document that is valid under the newest root. Only a newer targets document can replace it (§5). */
-  readonly targets: Held<TargetsMetadata> | undefined
+  readonly targets: VerifiedDocument<TargetsMetadata> | undefined
   /**
    * Valid targets documents that conflict with `targets`, kept as evidence (R20). A document conflicts if it has the same number as
    * `targets`, or lists a descriptor that `targets` does not list.
    */
-  readonly targetsEvidence: readonly Held<TargetsMetadata>[]
+  readonly targetsEvidence: readonly VerifiedDocument<TargetsMetadata>[]
   /** The newest halt document that is validly signed by the current halt keys. */
-  readonly halt: Held<HaltMetadata> | undefined
+  readonly halt: VerifiedDocument<HaltMetadata> | undefined
   /**
    * The halt documents kept besides `halt`. Each either contains an order still in force, or conflicts with `halt` by having its number.
    */
-  readonly haltEvidence: readonly Held<HaltMetadata>[]
+  readonly haltEvidence: readonly VerifiedDocument<HaltMetadata>[]
   /** The newest admission document that is validly signed by the current admission keys. */
-  readonly admission: Held<AdmissionMetadata> | undefined
+  readonly admission: VerifiedDocument<AdmissionMetadata> | undefined
   /** A conflicting admission document with the same number as `admission`, if any, kept as evidence. */
-  readonly admissionEvidence: readonly Held<AdmissionMetadata>[]
+  readonly admissionEvidence: readonly VerifiedDocument<AdmissionMetadata>[]
   /** The pages of the newest admission document, even if a key rotation has invalidated that document. Undefined if it has no pages. */
   readonly paged: PagedAdmission | undefined
-  readonly snapshot: Held<SnapshotMetadata> | undefined
+  readonly snapshot: VerifiedDocument<SnapshotMetadata> | undefined
   /** The timestamp document that refers to `snapshot`. */
-  readonly timestamp: Held<TimestampMetadata> | undefined
+  readonly timestamp: VerifiedDocument<TimestampMetadata> | undefined
   /** A timestamp whose snapshot has not arrived yet. */
-  readonly timestampAhead: Held<TimestampMetadata> | undefined
-  readonly lapsed: Lapsed
+  readonly timestampAhead: VerifiedDocument<TimestampMetadata> | undefined
+  readonly lapsed: LapsedDocuments
   /**
    * Upgrade descriptors by hash. A descriptor is trusted only while a trusted targets document lists it. Descriptors survive a rotation of
    * the authors' keys, because the next targets document will list them again.
    */
-  readonly descriptors: ReadonlyMap<string, HeldDescriptor>
+  readonly descriptors: ReadonlyMap<string, StoredDescriptor>
   /** All upgrades that are listed in `targets` or `targetsEvidence`; see `list-upgrades.ts`. */
-  readonly named: NamedUpgrades
+  readonly named: ListedUpgrades
 }
 
 /**
@@ -58,11 +58,11 @@ export interface TrustState {
  *
  * A lapsed document is stored but never sent, because other peers could not verify it.
  */
-export interface Lapsed {
+export interface LapsedDocuments {
   /** The targets documents that a key rotation invalidated, newest first. */
-  readonly targets: readonly Held<TargetsMetadata>[]
-  readonly halts: readonly Held<HaltMetadata>[]
-  readonly admissions: readonly Held<AdmissionMetadata>[]
+  readonly targets: readonly VerifiedDocument<TargetsMetadata>[]
+  readonly halts: readonly VerifiedDocument<HaltMetadata>[]
+  readonly admissions: readonly VerifiedDocument<AdmissionMetadata>[]
 }
 
 /** An admission document, merged with the pages that hold its overflowing revocations and gone members (§5). */
@@ -79,7 +79,7 @@ export interface PagedAdmission {
   readonly rules: AdmissionMetadata
 }
 
-export interface HeldDescriptor {
+export interface StoredDescriptor {
   readonly version: number
   /** The previous version's chain id (the hash of its history), as stated in the descriptor. */
   readonly previous: string
@@ -87,19 +87,19 @@ export interface HeldDescriptor {
   readonly bytes: Uint8Array
 }
 
-export interface NamedUpgrades {
+export interface ListedUpgrades {
   /**
    * All versions from 1 up to the first gap. The length of this list is the network's version (§6). If a version has two conflicting
    * descriptors, the list has the one that this peer saw first.
    */
-  readonly run: readonly NamedUpgrade[]
+  readonly run: readonly ListedUpgrade[]
   readonly forks: readonly Fork[]
   /** The newest root's decisions between conflicting descriptors. They are already applied to `run` and `forks`. */
-  readonly decisions: ReadonlyMap<number, Decision>
+  readonly decisions: ReadonlyMap<number, ForkDecision>
 }
 
 /** A version listed in a trusted targets document. This peer may not have the version's descriptor yet. */
-export interface NamedUpgrade {
+export interface ListedUpgrade {
   readonly version: number
   readonly hash: string
   readonly byteLength: number
@@ -114,7 +114,7 @@ export interface Fork {
 }
 
 /** A change of the trust state that the peer has to act on. */
-export type TrustFact =
+export type TrustStateEvent =
   | {
       readonly fact: 'versionTrusted'
       readonly version: number
@@ -125,7 +125,7 @@ export type TrustFact =
   | { readonly fact: 'forked'; readonly version: number; readonly hashes: readonly [string, string] }
   | { readonly fact: 'rootRotated'; readonly version: number }
   /** The root key holders have decided between a version's conflicting descriptors. `keep` is the hash of the winner, or `none` (§6). */
-  | { readonly fact: 'decided'; readonly version: number; readonly keep: Decision }
+  | { readonly fact: 'decided'; readonly version: number; readonly keep: ForkDecision }
   /** A version was halted. The halt takes effect immediately, even if the trust documents have expired (§4). */
   | { readonly fact: 'halted'; readonly version: number; readonly unload: boolean; readonly reason: string }
   | { readonly fact: 'resumed'; readonly version: number }
@@ -142,7 +142,7 @@ export interface DocumentInfo {
   readonly role: DocumentRole
   /** The number of the document. For a descriptor, this is the version that it defines. */
   readonly version: number
-  /** sha-256 of the document as it is stored and sent (see {@link documentsOf}). The store uses it as the key. */
+  /** sha-256 of the document as it is stored and sent (see {@link listDocumentsToStore}). The store uses it as the key. */
   readonly hash: string
   /**
    * Why the peer keeps the document:
@@ -156,18 +156,18 @@ export interface DocumentInfo {
 }
 
 /** A newly accepted document, and the trust state that results from adding it. */
-export interface Judged {
+export interface AcceptedDocument {
   readonly info: DocumentInfo
   readonly next: TrustState
 }
 
-const noUpgrades: NamedUpgrades = Object.freeze({ run: [], forks: [], decisions: new Map() })
+const noUpgrades: ListedUpgrades = Object.freeze({ run: [], forks: [], decisions: new Map() })
 
 /**
  * The trust state of a peer that knows only the network id. The id is enough to verify root 1, and root 1 is enough to verify everything
  * else.
  */
-export function emptyTrust(network: string): TrustState {
+export function createEmptyTrustState(network: string): TrustState {
   return Object.freeze({
     network,
     roots: [],

@@ -1,13 +1,13 @@
-import { compareDocuments, compareHashes, type Held } from '../metadata/document.js'
-import type { Decision } from '../metadata/root.js'
+import { compareDocuments, compareHashes, type VerifiedDocument } from '../metadata/document.js'
+import type { ForkDecision } from '../metadata/root.js'
 import type { TargetsMetadata } from '../metadata/targets.js'
 import type { TrustState } from './state.js'
 
-type Revision = Held<TargetsMetadata>
+type TargetsDocument = VerifiedDocument<TargetsMetadata>
 
-export interface TargetsRegister extends Pick<TrustState, 'targets' | 'targetsEvidence'> {
+export interface TargetsSelection extends Pick<TrustState, 'targets' | 'targetsEvidence'> {
   /** The newest targets document and its conflicting documents, while they are invalid after a key rotation and await a replacement. */
-  readonly lapsedTargets: readonly Revision[]
+  readonly lapsedTargets: readonly TargetsDocument[]
 }
 
 /**
@@ -23,36 +23,36 @@ const evidenceMax = 8
  * A losing document is kept as evidence if it has the winner's number, or lists an upgrade that the winner lacks (R20). Only a few such
  * documents are kept. Documents that list a descriptor chosen by the root key holders are kept first.
  */
-export function settleTargets(
-  verified: readonly Revision[],
-  lapsed: readonly Revision[],
-  decisions: ReadonlyMap<number, Decision>
-): TargetsRegister {
-  const highest = (revisions: readonly Revision[]) => Math.max(0, ...revisions.map(each => each.version))
+export function selectTargetsDocuments(
+  verified: readonly TargetsDocument[],
+  lapsed: readonly TargetsDocument[],
+  decisions: ReadonlyMap<number, ForkDecision>
+): TargetsSelection {
+  const highest = (revisions: readonly TargetsDocument[]) => Math.max(0, ...revisions.map(each => each.version))
   // A key rotation invalidated the newest targets document. Do not fall back to an older document, which could reauthorize removed halt or
   // admission keys (R19).
   if (lapsed.length > 0 && highest(lapsed) >= highest(verified)) {
-    const { targets, targetsEvidence } = rank([...verified, ...lapsed], decisions)
+    const { targets, targetsEvidence } = selectWinnerAndEvidence([...verified, ...lapsed], decisions)
     return {
       targets: undefined,
       targetsEvidence: [],
       lapsedTargets: targets === undefined ? [] : [targets, ...targetsEvidence]
     }
   }
-  return { ...rank(verified, decisions), lapsedTargets: [] }
+  return { ...selectWinnerAndEvidence(verified, decisions), lapsedTargets: [] }
 }
 
-function rank(
-  revisions: readonly Revision[],
-  decisions: ReadonlyMap<number, Decision>
-): Pick<TargetsRegister, 'targets' | 'targetsEvidence'> {
+function selectWinnerAndEvidence(
+  revisions: readonly TargetsDocument[],
+  decisions: ReadonlyMap<number, ForkDecision>
+): Pick<TargetsSelection, 'targets' | 'targetsEvidence'> {
   const sorted = [...revisions].sort((a, b) => compareDocuments(b, a))
   const [winner, ...others] = sorted
   if (winner === undefined || others.length === 0) return { targets: winner, targetsEvidence: [] }
-  const targetsEvidence = new Set<Revision>()
+  const targetsEvidence = new Set<TargetsDocument>()
   const rival = others.find(each => each.version === winner.version)
   if (rival !== undefined) targetsEvidence.add(rival)
-  for (const [, { revision }] of contradictions(winner, others, decisions)) {
+  for (const [, { revision }] of findContradictions(winner, others, decisions)) {
     if (targetsEvidence.size === evidenceMax) break
     targetsEvidence.add(revision)
   }
@@ -64,10 +64,10 @@ function rank(
  * descriptor hash and the newest document that lists this hash. Descriptors chosen by the root key holders come first. The rest are sorted
  * by version.
  */
-function contradictions(
-  winner: Revision,
-  others: readonly Revision[],
-  decisions: ReadonlyMap<number, Decision>
+function findContradictions(
+  winner: TargetsDocument,
+  others: readonly TargetsDocument[],
+  decisions: ReadonlyMap<number, ForkDecision>
 ): readonly [number, Contradiction][] {
   const found = new Map<number, Contradiction>()
   for (const revision of others) {
@@ -87,6 +87,6 @@ function contradictions(
 
 interface Contradiction {
   readonly hash: string
-  readonly revision: Revision
+  readonly revision: TargetsDocument
   readonly isKept: boolean
 }

@@ -1,22 +1,28 @@
 import { accept, ignore, type Verdict } from '@instar/core'
-import { isPage } from '../metadata/admission-page.js'
-import { field, hashOf } from '../metadata/canonical.js'
-import { canonicalise, documentBytesMax, parseEnvelope, parseShape, type Document } from '../metadata/document.js'
-import { claimedSignatures } from '../metadata/role-keys.js'
-import { judgePage } from './admission-pages.js'
-import { judgeDescriptor } from './descriptors.js'
-import { factsBetween } from './facts.js'
-import { judgeRegister } from './registers.js'
-import { judgeRoot } from './root-chain.js'
-import { delegatorOf, evidenceOf, heldDocuments } from './settle.js'
-import type { DocumentInfo, TrustFact, TrustState, Judged } from './state.js'
+import { isAdmissionPage } from '../metadata/admission-page.js'
+import { jsonField, nativeSha256Hex } from '../metadata/canonical.js'
+import {
+  canonicaliseEnvelope,
+  documentBytesMax,
+  parseEnvelope,
+  parseTrustDocumentJson,
+  type TufDocument
+} from '../metadata/document.js'
+import { selectRoleSignatures } from '../metadata/role-keys.js'
+import { verifyAdmissionPage } from './admission-pages.js'
+import { verifyDescriptor } from './descriptors.js'
+import { diffTrustStates } from './facts.js'
+import { verifyRoleDocument } from './registers.js'
+import { verifyRootDocument } from './root-chain.js'
+import { findDelegatingDocument, listEvidenceDocuments, listNonRootDocuments } from './settle.js'
+import type { AcceptedDocument, DocumentInfo, TrustState, TrustStateEvent } from './state.js'
 
 /** The verdict on one trust document, and the resulting trust state. */
 export interface TrustResult {
   readonly verdict: Verdict<DocumentInfo>
   readonly state: TrustState
   /** Changes that the peer has to act on. Forks (conflicting descriptors) come first. */
-  readonly facts: readonly TrustFact[]
+  readonly facts: readonly TrustStateEvent[]
 }
 
 /**
@@ -30,47 +36,50 @@ export interface TrustResult {
  * - `reject` with `BadMetadata`: the right keys have signed the document, but this release cannot read its content.
  * - any other `reject`: the document can never become valid.
  */
-export function trust(state: TrustState, document: Uint8Array, nowMs: number): TrustResult {
-  const judged = judge(state, document, nowMs)
-  if (judged.verdict !== 'accept') return { verdict: judged, state, facts: [] }
-  const { info, next } = judged.value
-  return { verdict: accept(info), state: next, facts: factsBetween(state, next) }
+export function verifyTrustDocument(state: TrustState, document: Uint8Array, nowMs: number): TrustResult {
+  const verified = verifyByDocumentType(state, document, nowMs)
+  if (verified.verdict !== 'accept') return { verdict: verified, state, facts: [] }
+  const { info, next } = verified.value
+  return { verdict: accept(info), state: next, facts: diffTrustStates(state, next) }
 }
 
-function judge(state: TrustState, bytes: Uint8Array, nowMs: number): Verdict<Judged> {
-  if (isHeld(state, bytes)) return ignore('Known', 'this document is here already')
-  const shape = parseShape(bytes)
+function verifyByDocumentType(state: TrustState, bytes: Uint8Array, nowMs: number): Verdict<AcceptedDocument> {
+  if (isKnownDocument(state, bytes)) return ignore('Known', 'this document is here already')
+  const shape = parseTrustDocumentJson(bytes)
   if (shape.verdict !== 'accept') return shape
-  if (isPage(shape.value)) return judgePage(state, bytes, shape.value)
-  if (field(shape.value, 'signed') === undefined) return judgeDescriptor(state, bytes, shape.value)
+  if (isAdmissionPage(shape.value)) return verifyAdmissionPage(state, bytes, shape.value)
+  if (jsonField(shape.value, 'signed') === undefined) return verifyDescriptor(state, bytes, shape.value)
   const envelope = parseEnvelope(shape.value, bytes.byteLength)
   if (envelope.verdict !== 'accept') return envelope
   const { role } = envelope.value
-  const delegator = role === 'root' ? undefined : delegatorOf(state, role)
+  const delegator = role === 'root' ? undefined : findDelegatingDocument(state, role)
   if (delegator !== undefined) {
-    const claimed = claimedSignatures(envelope.value, role, delegator.model)
+    const claimed = selectRoleSignatures(envelope.value, role, delegator.model)
     if (claimed.verdict !== 'accept') return claimed
   }
-  const document = canonicalise(envelope.value)
+  const document = canonicaliseEnvelope(envelope.value)
   if (document.verdict !== 'accept') return document
-  const next = role === 'root' ? judgeRoot(state, document.value) : judgeRegister(state, document.value, nowMs)
+  const next =
+    role === 'root' ? verifyRootDocument(state, document.value) : verifyRoleDocument(state, document.value, nowMs)
   if (next.verdict !== 'accept') return next
-  return accept({ info: infoOf(next.value, document.value, nowMs), next: next.value })
+  return accept({ info: toDocumentInfo(next.value, document.value, nowMs), next: next.value })
 }
 
 /**
  * Whether this peer already has the document. Gossip delivers each document several times, so this check is cheap: it computes only one
  * hash.
  */
-function isHeld(state: TrustState, bytes: Uint8Array): boolean {
+function isKnownDocument(state: TrustState, bytes: Uint8Array): boolean {
   if (bytes.byteLength > documentBytesMax.targets) return false
-  const hash = hashOf(bytes)
-  return state.descriptors.has(hash) || [...state.roots, ...heldDocuments(state)].some(each => each.hash === hash)
+  const hash = nativeSha256Hex(bytes)
+  return (
+    state.descriptors.has(hash) || [...state.roots, ...listNonRootDocuments(state)].some(each => each.hash === hash)
+  )
 }
 
-function infoOf(next: TrustState, document: Document, nowMs: number): DocumentInfo {
-  const held = [...next.roots, ...heldDocuments(next)].find(each => each.bodyHash === document.bodyHash)
-  const isEvidence = evidenceOf(next).some(each => each.bodyHash === document.bodyHash)
+function toDocumentInfo(next: TrustState, document: TufDocument, nowMs: number): DocumentInfo {
+  const held = [...next.roots, ...listNonRootDocuments(next)].find(each => each.bodyHash === document.bodyHash)
+  const isEvidence = listEvidenceDocuments(next).some(each => each.bodyHash === document.bodyHash)
   return {
     role: document.role,
     version: document.version,

@@ -1,146 +1,150 @@
 import type { Json } from '@instar/core'
 import { beforeAll, describe, expect, it } from 'vitest'
-import { delegatedBody, signDocument, targetsBody } from '../../src/authoring/bodies.js'
-import { revokedPath, tokensPath } from '../../src/metadata/admission.js'
+import { buildDelegatedRoleBody, buildTargetsBody, signDocument } from '../../src/authoring/bodies.js'
+import { revokedTargetPath, tokensTargetPath } from '../../src/metadata/admission.js'
 import type { JsonObject } from '../../src/metadata/canonical.js'
-import { haltPath } from '../../src/metadata/halt.js'
+import { haltTargetPath } from '../../src/metadata/halt.js'
 import {
-  admissionOf,
-  authorizedKeys,
+  authorizedKeyIds,
   createKeyPair,
-  freshUntilMs,
-  haltsOf,
-  trust,
+  createProposal,
   describeProposal,
-  propose
+  effectiveAdmissionRules,
+  effectiveHaltOrders,
+  trustFreshUntilMs,
+  verifyTrustDocument
 } from '../../src/index.js'
 import {
+  applyDocuments,
+  buildDelegations,
+  buildRootWithSigners,
+  createTestHaltOrder,
+  createTestNetwork,
   dayMs,
-  delegationsOf,
-  feed,
-  keysOf,
-  later,
-  nextRoot,
+  expiresAfter,
+  formatVerdict,
   nowMs,
-  orderAt,
-  outcome,
   signAdmission,
+  signersByRole,
   signHalt,
   signTargets,
-  testNetwork,
   type TestNetwork
 } from '../network-kit.js'
 
 let net: TestNetwork
 beforeAll(async () => {
-  net = await testNetwork()
+  net = await createTestNetwork()
 })
 
-const delegate = (revision: number, keys: Parameters<typeof delegationsOf>[0], thresholds = {}) =>
+const delegate = (revision: number, keys: Parameters<typeof buildDelegations>[0], thresholds = {}) =>
   signTargets(
     revision,
     [net.created.descriptor],
-    keysOf(net).targets,
-    later(100 * dayMs),
-    delegationsOf(keys, thresholds)
+    signersByRole(net).targets,
+    expiresAfter(100 * dayMs),
+    buildDelegations(keys, thresholds)
   )
 
 describe('a role that is removed', () => {
   it.each(['targets', 'snapshot', 'timestamp'] as const)('%s: a root without this role is refused', async role => {
-    const body = nextRoot(2, keysOf(net)) as unknown as { roles: Record<string, Json> }
+    const body = buildRootWithSigners(2, signersByRole(net)) as unknown as { roles: Record<string, Json> }
     const roles = Object.fromEntries(Object.entries(body.roles).filter(([name]) => name !== role))
-    expect(outcome(net.state, await signDocument({ ...body, roles }, keysOf(net).root))).toBe('reject BadMetadata')
+    expect(formatVerdict(net.state, await signDocument({ ...body, roles }, signersByRole(net).root))).toBe(
+      'reject BadMetadata'
+    )
   })
 
   it.each(['halt', 'admission'] as const)('%s: targets without this role are refused', async role => {
-    const { keys, roles } = delegationsOf({}) as unknown as { keys: Json; roles: { name: string }[] }
+    const { keys, roles } = buildDelegations({}) as unknown as { keys: Json; roles: { name: string }[] }
     const without = { keys, roles: roles.filter(each => each.name !== role) } as unknown as JsonObject
     const { descriptor } = net.created
-    const targets = await signTargets(2, [descriptor], keysOf(net).targets, later(dayMs), without)
-    expect(outcome(net.state, targets)).toBe('reject BadMetadata')
-    const { delegations, ...silent } = targetsBody(2, [], later(dayMs), without) as Record<string, Json>
+    const targets = await signTargets(2, [descriptor], signersByRole(net).targets, expiresAfter(dayMs), without)
+    expect(formatVerdict(net.state, targets)).toBe('reject BadMetadata')
+    const { delegations, ...silent } = buildTargetsBody(2, [], expiresAfter(dayMs), without) as Record<string, Json>
     expect(delegations).toBeDefined()
-    expect(outcome(net.state, await signDocument(silent, keysOf(net).targets))).toBe('reject BadMetadata')
+    expect(formatVerdict(net.state, await signDocument(silent, signersByRole(net).targets))).toBe('reject BadMetadata')
   })
 })
 
 describe('a delegating role whose document has changed', () => {
   it('verifies each delegated document again, and keeps only the signatures that are still valid', async () => {
     const [a, b, c] = [createKeyPair(), createKeyPair(), createKeyPair()]
-    const before = feed(net.state, [
+    const before = applyDocuments(net.state, [
       await delegate(2, { halt: [a, b] }),
-      await signHalt(2, [orderAt(net.state, 1)], [a, b])
+      await signHalt(2, [createTestHaltOrder(net.state, 1)], [a, b])
     ])
     expect(before.halt?.signatures).toHaveLength(2)
-    const stays = feed(before, [await delegate(3, { halt: [b, c] })])
+    const stays = applyDocuments(before, [await delegate(3, { halt: [b, c] })])
     expect(stays.halt?.signatures.map(each => each.keyId)).toEqual([b.key.keyId])
-    const stricter = feed(before, [await delegate(3, { halt: [b, c] }, { halt: 2 })])
+    const stricter = applyDocuments(before, [await delegate(3, { halt: [b, c] }, { halt: 2 })])
     expect(stricter.halt).toBeUndefined()
     expect(stricter.lapsed.halts).toHaveLength(1)
   })
 
   it('keeps a halt that only the lost key signed, and no older document lifts it', async () => {
     const [lost, kept] = [createKeyPair(), createKeyPair()]
-    const resume = orderAt(net.state, 1, { order: 'resume' })
+    const resume = createTestHaltOrder(net.state, 1, { order: 'resume' })
     const older = await signHalt(2, [resume], [kept])
-    const halted = feed(net.state, [
+    const halted = applyDocuments(net.state, [
       await delegate(2, { halt: [lost, kept] }),
       older,
-      await signHalt(3, [orderAt(net.state, 1)], [lost])
+      await signHalt(3, [createTestHaltOrder(net.state, 1)], [lost])
     ])
-    const { facts, state } = trust(halted, await delegate(3, { halt: [kept] }), nowMs)
+    const { facts, state } = verifyTrustDocument(halted, await delegate(3, { halt: [kept] }), nowMs)
     expect(facts).not.toContainEqual({ fact: 'resumed', version: 1 })
-    expect(haltsOf(state).get(1)?.order).toBe('halt')
+    expect(effectiveHaltOrders(state).get(1)?.order).toBe('halt')
     // Replaying an older document must not lift the halt, even though its signing key is still valid.
-    expect(haltsOf(feed(state, [older])).get(1)?.order).toBe('halt')
-    expect(outcome(state, await signHalt(4, [resume], [lost]))).toBe('ignore NeedsNewerTrust')
-    expect(haltsOf(feed(state, [await signHalt(4, [resume], [kept])])).get(1)?.order).toBe('resume')
+    expect(effectiveHaltOrders(applyDocuments(state, [older])).get(1)?.order).toBe('halt')
+    expect(formatVerdict(state, await signHalt(4, [resume], [lost]))).toBe('ignore NeedsNewerTrust')
+    expect(effectiveHaltOrders(applyDocuments(state, [await signHalt(4, [resume], [kept])])).get(1)?.order).toBe(
+      'resume'
+    )
   })
 
   it('does not return to an older admission document, and keeps revocations', async () => {
     const [lost, kept] = [createKeyPair(), createKeyPair()]
     const older = await signAdmission(2, [kept])
     const serials = ['0f'.repeat(16)]
-    const closed = feed(net.state, [
+    const closed = applyDocuments(net.state, [
       await delegate(2, { admission: [lost, kept] }),
       older,
-      await signAdmission(3, [lost], [[revokedPath, { format: 1, serials }]])
+      await signAdmission(3, [lost], [[revokedTargetPath, { format: 1, serials }]])
     ])
-    const rotated = feed(closed, [await delegate(3, { admission: [kept] })])
-    for (const state of [rotated, feed(rotated, [older])]) {
-      expect(admissionOf(state)).toMatchObject({ revoked: new Set(serials) })
-      expect(freshUntilMs(state)).toBe(0)
+    const rotated = applyDocuments(closed, [await delegate(3, { admission: [kept] })])
+    for (const state of [rotated, applyDocuments(rotated, [older])]) {
+      expect(effectiveAdmissionRules(state)).toMatchObject({ revoked: new Set(serials) })
+      expect(trustFreshUntilMs(state)).toBe(0)
     }
-    expect(feed(rotated, [await signAdmission(4, [kept])]).admission?.version).toBe(4)
+    expect(applyDocuments(rotated, [await signAdmission(4, [kept])]).admission?.version).toBe(4)
   })
 
   it('ends the tokens that a stolen key may have added, and shows them to the next signers', async () => {
     const [stolen, kept] = [createKeyPair(), createKeyPair()]
     const tokens = [{ name: 'thief', key: 'ab'.repeat(32), expires: '2100-01-01T00:00:00Z', scope: 'write' }]
-    const robbed = feed(net.state, [
+    const robbed = applyDocuments(net.state, [
       await delegate(2, { admission: [stolen, kept] }),
-      await signAdmission(2, [stolen], [[tokensPath, { format: 1, tokens }]])
+      await signAdmission(2, [stolen], [[tokensTargetPath, { format: 1, tokens }]])
     ])
-    expect(admissionOf(robbed).tokens.size).toBe(1)
-    const trusted = feed(robbed, [await delegate(3, { admission: [kept] })])
-    expect(admissionOf(trusted).tokens.size).toBe(0)
-    const renewal = propose('admission', {}, { trusted, nowMs: Date.parse(later(0)) })
+    expect(effectiveAdmissionRules(robbed).tokens.size).toBe(1)
+    const trusted = applyDocuments(robbed, [await delegate(3, { admission: [kept] })])
+    expect(effectiveAdmissionRules(trusted).tokens.size).toBe(0)
+    const renewal = createProposal('admission', {}, { trusted, nowMs: Date.parse(expiresAfter(0)) })
     expect(describeProposal(renewal, trusted).join()).toMatch(/token thief .* may call all methods/)
   })
 
   it('does not fall back to older targets, whose keys for halt and admission may be outdated', async () => {
-    const council = await testNetwork({ targets: 3 })
-    const [lost, b, c] = keysOf(council).targets
+    const council = await createTestNetwork({ targets: 3 })
+    const [lost, b, c] = signersByRole(council).targets
     const one = council.created.descriptor
-    const stolen = delegationsOf({ halt: [createKeyPair()] })
-    const older = await signTargets(2, [one], [b!, c!], later(dayMs), stolen)
+    const stolen = buildDelegations({ halt: [createKeyPair()] })
+    const older = await signTargets(2, [one], [b!, c!], expiresAfter(dayMs), stolen)
     const newer = await signTargets(3, [one], [lost!, b!])
-    const keys = { ...keysOf(council), targets: [b!, c!] }
-    const root = await signDocument(nextRoot(2, keys, { targets: 2 }), keysOf(council).root)
-    const rotated = feed(council.state, [older, newer, root])
-    expect(outcome(rotated, older)).toBe('ignore Older')
-    expect(authorizedKeys(rotated, 'halt')).toEqual(authorizedKeys(council.state, 'halt'))
-    expect(feed(rotated, [await signTargets(4, [one], [b!, c!])]).targets?.version).toBe(4)
+    const keys = { ...signersByRole(council), targets: [b!, c!] }
+    const root = await signDocument(buildRootWithSigners(2, keys, { targets: 2 }), signersByRole(council).root)
+    const rotated = applyDocuments(council.state, [older, newer, root])
+    expect(formatVerdict(rotated, older)).toBe('ignore Older')
+    expect(authorizedKeyIds(rotated, 'halt')).toEqual(authorizedKeyIds(council.state, 'halt'))
+    expect(applyDocuments(rotated, [await signTargets(4, [one], [b!, c!])]).targets?.version).toBe(4)
   })
 
   it.each<[string, (role: Record<string, Json>, delegations: Record<string, Json>) => void]>([
@@ -155,16 +159,27 @@ describe('a delegating role whose document has changed', () => {
     ['an unknown field beside the roles', (_role, delegations) => (delegations['note'] = 'x')],
     ['succinct roles', (_role, delegations) => (delegations['succinct_roles'] = {})]
   ])('cannot delegate %s', async (_name, change) => {
-    const delegations = structuredClone(delegationsOf({})) as Record<string, Json>
+    const delegations = structuredClone(buildDelegations({})) as Record<string, Json>
     change((delegations['roles'] as Record<string, Json>[])[0]!, delegations)
-    const document = await signTargets(2, [net.created.descriptor], keysOf(net).targets, later(dayMs), delegations)
-    expect(outcome(net.state, document)).toBe('reject BadMetadata')
+    const document = await signTargets(
+      2,
+      [net.created.descriptor],
+      signersByRole(net).targets,
+      expiresAfter(dayMs),
+      delegations
+    )
+    expect(formatVerdict(net.state, document)).toBe('reject BadMetadata')
   })
 
   it('cannot be the delegated role itself', async () => {
-    const body = delegatedBody('halt', 1, [[haltPath(1), { ...orderAt(net.state, 1) }]], later(dayMs))
-    const delegations = delegationsOf({ halt: [createKeyPair()] })
-    expect(outcome(net.state, await signDocument({ ...body, delegations }, keysOf(net).halt))).toBe(
+    const body = buildDelegatedRoleBody(
+      'halt',
+      1,
+      [[haltTargetPath(1), { ...createTestHaltOrder(net.state, 1) }]],
+      expiresAfter(dayMs)
+    )
+    const delegations = buildDelegations({ halt: [createKeyPair()] })
+    expect(formatVerdict(net.state, await signDocument({ ...body, delegations }, signersByRole(net).halt))).toBe(
       'reject BadMetadata'
     )
   })

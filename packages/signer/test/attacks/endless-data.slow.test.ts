@@ -1,24 +1,24 @@
 import { beforeAll, describe, expect, it } from 'vitest'
 import { signDocument } from '../../src/authoring/bodies.js'
 import { toKeyJson } from '../../src/metadata/public-key.js'
-import { canonicalHash } from '../../src/metadata/canonical.js'
-import { createKeyPair, trust } from '../../src/index.js'
+import { hashCanonicalJson } from '../../src/metadata/canonical.js'
+import { createKeyPair, verifyTrustDocument } from '../../src/index.js'
 import {
+  buildDelegations,
+  buildRootWithSigners,
+  createTestNetwork,
   dayMs,
-  delegationsOf,
-  keysOf,
-  later,
-  nextRoot,
+  expiresAfter,
+  formatVerdict,
   nowMs,
-  outcome,
+  signersByRole,
   signTargets,
-  testNetwork,
   type TestNetwork
 } from '../network-kit.js'
 
 let net: TestNetwork
 beforeAll(async () => {
-  net = await testNetwork({ halt: 1, admission: 1 })
+  net = await createTestNetwork({ halt: 1, admission: 1 })
 })
 
 const halt = () => net.key('halt').key.keyId
@@ -36,7 +36,7 @@ describe('endless data', () => {
     return Math.min(...rounds)
   }
   const costMs = (document: Uint8Array) =>
-    timeMs(() => expect(trust(net.state, document, nowMs).verdict.verdict).not.toBe('accept'))
+    timeMs(() => expect(verifyTrustDocument(net.state, document, nowMs).verdict.verdict).not.toBe('accept'))
   const forge = (signed: string, keyId = net.key('targets').key.keyId) =>
     Buffer.from(`{"signatures":[{"keyid":"${keyId}","sig":"${'ab'.repeat(64)}"}],"signed":${signed}}`)
   const frame = (targets: string, role = 'targets') =>
@@ -48,22 +48,22 @@ describe('endless data', () => {
     ).join()
 
   it('refuses documents that are too large for their role', () => {
-    expect(outcome(net.state, new Uint8Array(256 * 1024 + 1).fill(0x20))).toBe('reject TooLarge')
-    expect(outcome(net.state, forge(frame(entries(200), 'timestamp')))).toBe('reject TooLarge')
-    expect(outcome(net.state, forge(frame(entries(700), 'root')))).toBe('reject TooLarge')
+    expect(formatVerdict(net.state, new Uint8Array(256 * 1024 + 1).fill(0x20))).toBe('reject TooLarge')
+    expect(formatVerdict(net.state, forge(frame(entries(200), 'timestamp')))).toBe('reject TooLarge')
+    expect(formatVerdict(net.state, forge(frame(entries(700), 'root')))).toBe('reject TooLarge')
   })
 
   it('refuses deep nesting and many keys before JSON.parse', () => {
-    expect(outcome(net.state, Buffer.from('['.repeat(60_000)))).toBe('reject TooDeep')
-    expect(outcome(net.state, Buffer.from(`[${'0,'.repeat(60_000)}0]`))).toBe('reject TooManyItems')
+    expect(formatVerdict(net.state, Buffer.from('['.repeat(60_000)))).toBe('reject TooDeep')
+    expect(formatVerdict(net.state, Buffer.from(`[${'0,'.repeat(60_000)}0]`))).toBe('reject TooManyItems')
     // This object is not closed, so JSON.parse would give another verdict.
-    expect(outcome(net.state, Buffer.from(`{${'"":0,'.repeat(40_000)}`))).toBe('reject TooManyItems')
+    expect(formatVerdict(net.state, Buffer.from(`{${'"":0,'.repeat(40_000)}`))).toBe('reject TooManyItems')
   })
 
   it('spends less time on a forged document of 64 KiB than on parsing it 30 times', () => {
     const forged = forge(frame(entries(560)))
     expect(forged.byteLength).toBeGreaterThan(60_000)
-    expect(outcome(net.state, forged)).toBe('reject BadSignature')
+    expect(formatVerdict(net.state, forged)).toBe('reject BadSignature')
     const limitMs = 3 * timeMs(() => Array.from({ length: 10 }, (): unknown => JSON.parse(forged.toString())))
     expect(costMs(forged)).toBeLessThan(limitMs)
     expect(costMs(forge(frame(entries(560)), 'cd'.repeat(32)))).toBeLessThan(limitMs)
@@ -77,10 +77,10 @@ describe('endless data', () => {
   it('refuses a halt or admission document that is too large, and spends little time on a forged one', () => {
     const own = (role: string, entries: string) =>
       `{"_type":"targets","expires":"2031-01-01T00:00:00Z","instar":{"role":"${role}"},"spec_version":"1.0.31","targets":{${entries}},"version":7}`
-    expect(outcome(net.state, forge(own('halt', entries(200)), halt()))).toBe('reject TooLarge')
-    expect(outcome(net.state, forge(own('admission', entries(700)), admission()))).toBe('reject TooLarge')
+    expect(formatVerdict(net.state, forge(own('halt', entries(200)), halt()))).toBe('reject TooLarge')
+    expect(formatVerdict(net.state, forge(own('admission', entries(700)), admission()))).toBe('reject TooLarge')
     const forged = forge(own('admission', entries(550)), admission())
-    expect(outcome(net.state, forged)).toBe('reject BadSignature')
+    expect(formatVerdict(net.state, forged)).toBe('reject BadSignature')
     const limitMs = 3 * timeMs(() => Array.from({ length: 10 }, (): unknown => JSON.parse(forged.toString())))
     expect(costMs(forged)).toBeLessThan(limitMs)
   })
@@ -89,28 +89,31 @@ describe('endless data', () => {
     const keys = Array.from({ length: 65 }, () => createKeyPair())
     const table = Object.fromEntries(keys.map(({ key }) => [key.keyId, toKeyJson(key)]))
     const role = { name: 'halt', keyids: [keys[0]!.key.keyId], threshold: 1, terminating: true, paths: ['halt/*'] }
-    const targets = await signTargets(2, [net.created.descriptor], keysOf(net).targets, later(dayMs), {
+    const targets = await signTargets(2, [net.created.descriptor], signersByRole(net).targets, expiresAfter(dayMs), {
       keys: table,
       roles: [role]
     })
-    expect(outcome(net.state, targets)).toBe('reject BadMetadata')
-    const root = await signDocument({ ...nextRoot(2, keysOf(net)), keys: table }, keysOf(net).root)
-    expect(outcome(net.state, root)).toBe('reject BadMetadata')
-    const crowd = delegationsOf({ halt: keys.slice(0, 17) })
-    const many = await signTargets(2, [net.created.descriptor], keysOf(net).targets, later(dayMs), crowd)
-    expect(outcome(net.state, many)).toBe('reject BadMetadata')
+    expect(formatVerdict(net.state, targets)).toBe('reject BadMetadata')
+    const root = await signDocument(
+      { ...buildRootWithSigners(2, signersByRole(net)), keys: table },
+      signersByRole(net).root
+    )
+    expect(formatVerdict(net.state, root)).toBe('reject BadMetadata')
+    const crowd = buildDelegations({ halt: keys.slice(0, 17) })
+    const many = await signTargets(2, [net.created.descriptor], signersByRole(net).targets, expiresAfter(dayMs), crowd)
+    expect(formatVerdict(net.state, many)).toBe('reject BadMetadata')
   })
 
   it('spends less than 5 ms on a forged root of 64 KiB with as many keys as fit', () => {
     const table = Array.from({ length: 330 }, (_, i) => {
       const json = { keytype: 'ed25519', scheme: 'ed25519', keyval: { public: i.toString(16).padStart(64, '0') } }
-      return `"${canonicalHash(json)}":${JSON.stringify(json)}`
+      return `"${hashCanonicalJson(json)}":${JSON.stringify(json)}`
     })
     const root = `{"_type":"root","consistent_snapshot":true,"expires":"2031-01-01T00:00:00Z","keys":{${table.join()}},"roles":{},"spec_version":"1.0.31","version":2}`
     const forged = forge(root, net.key('root').key.keyId)
     expect(forged.byteLength).toBeGreaterThan(60_000)
     expect(forged.byteLength).toBeLessThan(64 * 1024)
-    expect(outcome(net.state, forged)).toBe('reject BadSignature')
+    expect(formatVerdict(net.state, forged)).toBe('reject BadSignature')
     const limitMs = 3 * timeMs(() => Array.from({ length: 10 }, (): unknown => JSON.parse(forged.toString())))
     expect(costMs(forged)).toBeLessThan(limitMs)
   })

@@ -1,41 +1,41 @@
 import { beforeAll, describe, expect, it } from 'vitest'
 import { signDocument } from '../../src/authoring/bodies.js'
 import {
-  documentsMissingFrom,
-  documentsOf,
-  freshUntilMs,
-  haltsOf,
-  headsOf,
-  isBehind,
+  computeNextTimestampRenewal,
+  effectiveHaltOrders,
+  isTrustBehindPeer,
+  listDocumentsPeerLacks,
+  listDocumentsToStore,
+  listTrustedUpgrades,
   refreshTimestamp,
-  renewalDue,
   restoreTrust,
-  trust,
-  trustedUpgrades,
-  type TrustState
+  summariseTrustHeads,
+  trustFreshUntilMs,
+  type TrustState,
+  verifyTrustDocument
 } from '../../src/index.js'
 import {
+  applyDocuments,
+  buildDelegations,
+  buildRootWithSigners,
+  createTestHaltOrder,
+  createTestNetwork,
   dayMs,
-  delegationsOf,
-  feed,
-  keysOf,
-  later,
-  nextRoot,
+  expiresAfter,
+  formatVerdict,
   nowMs,
-  orderAt,
-  outcome,
   signAdmission,
+  signersByRole,
   signHalt,
   signSnapshot,
   signTargets,
   signTimestamp,
-  testNetwork,
   type TestNetwork
 } from '../network-kit.js'
 
 let net: TestNetwork
 beforeAll(async () => {
-  net = await testNetwork()
+  net = await createTestNetwork()
 })
 
 const genesis = () => net.created.descriptor
@@ -43,25 +43,25 @@ const genesis = () => net.created.descriptor
 describe('a freeze attack', () => {
   it('is visible, because trust expires at a known time and replayed documents do not extend it', () => {
     const { documents } = net.created
-    const state = feed(net.state, Object.values(documents))
-    expect(freshUntilMs(state)).toBe(nowMs + 7 * dayMs)
+    const state = applyDocuments(net.state, Object.values(documents))
+    expect(trustFreshUntilMs(state)).toBe(nowMs + 7 * dayMs)
   })
 
   it('reports an expired document, which still counts', async () => {
-    const document = await signTargets(2, [genesis()], [net.key('targets')], later(-dayMs))
-    const { verdict, state, facts } = trust(net.state, document, nowMs)
+    const document = await signTargets(2, [genesis()], [net.key('targets')], expiresAfter(-dayMs))
+    const { verdict, state, facts } = verifyTrustDocument(net.state, document, nowMs)
     expect(verdict).toMatchObject({ verdict: 'accept', value: { expired: true } })
-    expect(trustedUpgrades(state)).toHaveLength(1)
+    expect(listTrustedUpgrades(state)).toHaveLength(1)
     expect(facts).toContainEqual({ fact: 'freshUntil', untilMs: 0 })
   })
 
   it('ends freshness when the first role expires', async () => {
-    const state = feed(net.state, [
-      await signTargets(2, [genesis()], [net.key('targets')], later(-dayMs)),
+    const state = applyDocuments(net.state, [
+      await signTargets(2, [genesis()], [net.key('targets')], expiresAfter(-dayMs)),
       await signSnapshot(2, 2, net.key('snapshot')),
       await signTimestamp(2, 2, net.key('timestamp'))
     ])
-    expect(freshUntilMs(state)).toBe(nowMs - dayMs)
+    expect(trustFreshUntilMs(state)).toBe(nowMs - dayMs)
   })
 })
 
@@ -72,12 +72,12 @@ describe('a signer whose clock is 400 days ahead', () => {
 
   it('cannot extend trust: its documents are refused, and the next refresh with a correct clock is accepted', async () => {
     const documents = await refresh(net.state, nowMs + aheadMs)
-    expect(documents.map(document => outcome(net.state, document))).toEqual([
+    expect(documents.map(document => formatVerdict(net.state, document))).toEqual([
       'ignore LivesTooLong',
       'ignore LivesTooLong'
     ])
-    const state = feed(feed(net.state, documents), await refresh(net.state, nowMs + dayMs / 2))
-    expect(freshUntilMs(state)).toBe(nowMs + 7.5 * dayMs)
+    const state = applyDocuments(applyDocuments(net.state, documents), await refresh(net.state, nowMs + dayMs / 2))
+    expect(trustFreshUntilMs(state)).toBe(nowMs + 7.5 * dayMs)
   })
 
   it.each([
@@ -85,41 +85,43 @@ describe('a signer whose clock is 400 days ahead', () => {
     ['timestamp', 7]
   ] as const)('may sign a %s that is valid for %i days plus one day, but not a second longer', async (role, days) => {
     const sign = (ms: number) => (role === 'snapshot' ? signSnapshot : signTimestamp)(2, 1, net.key(role), ms)
-    expect(outcome(net.state, await sign((days + 1) * dayMs))).toBe('accept')
-    expect(outcome(net.state, await sign((days + 1) * dayMs + 1000))).toBe('ignore LivesTooLong')
+    expect(formatVerdict(net.state, await sign((days + 1) * dayMs))).toBe('accept')
+    expect(formatVerdict(net.state, await sign((days + 1) * dayMs + 1000))).toBe('ignore LivesTooLong')
   })
 
   it('has its documents replaced by the next refresh, with a higher number, if an earlier release accepted them', async () => {
     const believed = restoreTrust(net.network, [
-      ...documentsOf(net.state).map(({ bytes }) => bytes),
+      ...listDocumentsToStore(net.state).map(({ bytes }) => bytes),
       ...(await refresh(net.state, nowMs + aheadMs))
     ])
-    expect(freshUntilMs(believed)).toBeGreaterThan(nowMs + 365 * dayMs)
-    expect(renewalDue(believed, nowMs)).toEqual({ why: 'join', atMs: 0 })
+    expect(trustFreshUntilMs(believed)).toBeGreaterThan(nowMs + 365 * dayMs)
+    expect(computeNextTimestampRenewal(believed, nowMs)).toEqual({ why: 'join', atMs: 0 })
     const documents = await refresh(believed, nowMs)
-    const recovered = feed(believed, documents)
-    expect(freshUntilMs(recovered)).toBe(nowMs + 7 * dayMs)
+    const recovered = applyDocuments(believed, documents)
+    expect(trustFreshUntilMs(recovered)).toBe(nowMs + 7 * dayMs)
     // The new timestamp needs a higher number, because TUF clients would reject a lower number as a rollback.
     expect(recovered.timestamp!.version).toBeGreaterThan(believed.timestamp!.version)
-    expect(renewalDue(recovered, nowMs)).toMatchObject({ why: 'halfLife' })
+    expect(computeNextTimestampRenewal(recovered, nowMs)).toMatchObject({ why: 'halfLife' })
     // A peer that was offline still holds the bad timestamp. It must detect that it is behind, and recover by syncing.
-    expect(isBehind(believed, headsOf(recovered), nowMs)).toBe(true)
-    expect(isBehind(recovered, headsOf(believed), nowMs)).toBe(false)
-    expect(headsOf(feed(believed, documentsMissingFrom(recovered, headsOf(believed), nowMs)))).toEqual(
-      headsOf(recovered)
-    )
+    expect(isTrustBehindPeer(believed, summariseTrustHeads(recovered), nowMs)).toBe(true)
+    expect(isTrustBehindPeer(recovered, summariseTrustHeads(believed), nowMs)).toBe(false)
+    expect(
+      summariseTrustHeads(
+        applyDocuments(believed, listDocumentsPeerLacks(recovered, summariseTrustHeads(believed), nowMs))
+      )
+    ).toEqual(summariseTrustHeads(recovered))
   })
 
   it("misleads only its local peer, which returns to the other peers' documents once its clock is corrected", async () => {
     const mistaken = restoreTrust(net.network, [
-      ...documentsOf(net.state).map(({ bytes }) => bytes),
+      ...listDocumentsToStore(net.state).map(({ bytes }) => bytes),
       ...(await refresh(net.state, nowMs + aheadMs))
     ])
-    const others = feed(net.state, await refresh(net.state, nowMs + dayMs / 2))
+    const others = applyDocuments(net.state, await refresh(net.state, nowMs + dayMs / 2))
     expect([mistaken.snapshot?.version, others.snapshot?.version]).toEqual([2, 1])
-    expect(isBehind(mistaken, headsOf(others), nowMs)).toBe(true)
-    const back = feed(mistaken, documentsMissingFrom(others, headsOf(mistaken), nowMs))
-    expect(headsOf(back)).toEqual(headsOf(others))
+    expect(isTrustBehindPeer(mistaken, summariseTrustHeads(others), nowMs)).toBe(true)
+    const back = applyDocuments(mistaken, listDocumentsPeerLacks(others, summariseTrustHeads(mistaken), nowMs))
+    expect(summariseTrustHeads(back)).toEqual(summariseTrustHeads(others))
   })
 })
 
@@ -127,29 +129,29 @@ describe('an expired role', () => {
   const roles = ['root', 'targets', 'halt', 'admission', 'snapshot', 'timestamp'] as const
 
   it.each(roles)('%s makes trust stale, but everything that was trusted stays trusted', async role => {
-    const governed = await testNetwork({ halt: 1, admission: 1 })
-    const keys = keysOf(governed)
-    const until = (each: (typeof roles)[number]) => later(each === role ? -dayMs : 100 * dayMs)
-    const body = { ...nextRoot(2, keys), expires: until('root') }
-    const delegations = delegationsOf({ halt: keys.halt, admission: keys.admission })
+    const governed = await createTestNetwork({ halt: 1, admission: 1 })
+    const keys = signersByRole(governed)
+    const until = (each: (typeof roles)[number]) => expiresAfter(each === role ? -dayMs : 100 * dayMs)
+    const body = { ...buildRootWithSigners(2, keys), expires: until('root') }
+    const delegations = buildDelegations({ halt: keys.halt, admission: keys.admission })
     const expiry = (each: (typeof roles)[number]) => (each === role ? -dayMs : 7 * dayMs)
     const documents = [
       await signDocument(body, keys.root),
       await signTargets(2, [governed.created.descriptor], keys.targets, until('targets'), delegations),
-      await signHalt(2, [orderAt(governed.state, 1)], keys.halt, until('halt')),
+      await signHalt(2, [createTestHaltOrder(governed.state, 1)], keys.halt, until('halt')),
       await signAdmission(2, keys.admission, [], until('admission')),
       await signSnapshot(2, { targets: 2, halt: 2, admission: 2 }, keys.snapshot[0]!, expiry('snapshot')),
       await signTimestamp(2, 2, keys.timestamp[0]!, expiry('timestamp'))
     ]
     let state = governed.state
     for (const document of documents) {
-      const result = trust(state, document, nowMs)
+      const result = verifyTrustDocument(state, document, nowMs)
       expect(result.verdict.verdict).toBe('accept')
       state = result.state
     }
-    expect(freshUntilMs(state)).toBe(nowMs - dayMs)
-    expect(trustedUpgrades(state)).toHaveLength(1)
-    expect(haltsOf(state).get(1)?.order).toBe('halt')
+    expect(trustFreshUntilMs(state)).toBe(nowMs - dayMs)
+    expect(listTrustedUpgrades(state)).toHaveLength(1)
+    expect(effectiveHaltOrders(state).get(1)?.order).toBe('halt')
     expect(state.admission?.version).toBe(2)
   })
 })

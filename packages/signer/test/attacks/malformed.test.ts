@@ -1,12 +1,21 @@
 import type { Json } from '@instar/core'
 import { beforeAll, describe, expect, it } from 'vitest'
-import { signBody, targetsBody } from '../../src/authoring/bodies.js'
-import { canonicalBytes } from '../../src/metadata/canonical.js'
-import { dayMs, delegationsOf, later, outcome, tamper, target, testNetwork, type TestNetwork } from '../network-kit.js'
+import { buildTargetsBody, signBody } from '../../src/authoring/bodies.js'
+import { encodeCanonicalJson } from '../../src/metadata/canonical.js'
+import {
+  buildDelegations,
+  createTestNetwork,
+  dayMs,
+  expiresAfter,
+  formatVerdict,
+  tamper,
+  type TestNetwork,
+  toTargetEntry
+} from '../network-kit.js'
 
 let net: TestNetwork
 beforeAll(async () => {
-  net = await testNetwork()
+  net = await createTestNetwork()
 })
 
 const genesis = () => net.created.descriptor
@@ -14,12 +23,11 @@ const genesis = () => net.created.descriptor
 describe('malformed metadata with good signatures', () => {
   // Signs a modified targets document and encodes it as ordinary JSON, because canonical JSON cannot escape control characters.
   const sign = async (change: (body: Record<string, Json>) => void) => {
-    const signed = structuredClone(targetsBody(2, [[1, target(genesis())]], later(dayMs), delegationsOf({}))) as Record<
-      string,
-      Json
-    >
+    const signed = structuredClone(
+      buildTargetsBody(2, [[1, toTargetEntry(genesis())]], expiresAfter(dayMs), buildDelegations({}))
+    ) as Record<string, Json>
     change(signed)
-    const { keyId, sig } = await signBody(canonicalBytes(signed), net.key('targets'))
+    const { keyId, sig } = await signBody(encodeCanonicalJson(signed), net.key('targets'))
     return Buffer.from(JSON.stringify({ signatures: [{ keyid: keyId, sig }], signed }))
   }
   const entry = (body: Record<string, Json>) => (body['targets'] as Record<string, Record<string, Json>>)['upgrades/1']!
@@ -47,12 +55,12 @@ describe('malformed metadata with good signatures', () => {
     ['a control character', body => (body['note'] = 'a\nb'), 'NotCanonical'],
     ['half a surrogate pair', body => (body['note'] = '\ud800'), 'NotCanonical']
   ])('rejects %s', async (_name, change, code) => {
-    expect(outcome(net.state, await sign(change))).toBe(`reject ${code}`)
+    expect(formatVerdict(net.state, await sign(change))).toBe(`reject ${code}`)
   })
 
   it('does not read fields from a prototype', async () => {
     const forged = tamper(net.created.documents.timestamp, parsed => delete parsed.signed['version'])
     const polluted = Buffer.from(forged.toString().replace('"signed":{', '"signed":{"__proto__":{"version":2},'))
-    expect(outcome(net.state, polluted)).toBe('reject NotATrustDocument')
+    expect(formatVerdict(net.state, polluted)).toBe('reject NotATrustDocument')
   })
 })

@@ -1,27 +1,27 @@
 import { beforeAll, describe, expect, it } from 'vitest'
-import { emptyTrust, freshUntilMs, haltsOf } from '../../src/index.js'
+import { createEmptyTrustState, effectiveHaltOrders, trustFreshUntilMs } from '../../src/index.js'
 import {
+  applyDocuments,
+  applyUntilStable,
+  buildDelegations,
+  createTestHaltOrder,
+  createTestNetwork,
   dayMs,
-  delegationsOf,
-  feed,
-  keysOf,
-  later,
+  expiresAfter,
+  formatVerdict,
   nextDescriptor,
   nowMs,
-  orderAt,
-  outcome,
-  settled,
+  signersByRole,
   signHalt,
   signSnapshot,
   signTargets,
   signTimestamp,
-  testNetwork,
   type TestNetwork
 } from '../network-kit.js'
 
 let net: TestNetwork
 beforeAll(async () => {
-  net = await testNetwork()
+  net = await createTestNetwork()
 })
 
 const genesis = () => net.created.descriptor
@@ -29,36 +29,38 @@ const genesis = () => net.created.descriptor
 describe('a mix-and-match attack', () => {
   it('leaves trust stale if the timestamp lists a snapshot that is missing', async () => {
     const ahead = await signTimestamp(2, 2, net.key('timestamp'), 7.5 * dayMs)
-    const state = feed(net.state, [ahead])
-    expect(freshUntilMs(state)).toBe(nowMs + 7 * dayMs)
-    expect(freshUntilMs(feed(state, [await signSnapshot(2, 1, net.key('snapshot'))]))).toBe(nowMs + 7.5 * dayMs)
+    const state = applyDocuments(net.state, [ahead])
+    expect(trustFreshUntilMs(state)).toBe(nowMs + 7 * dayMs)
+    expect(trustFreshUntilMs(applyDocuments(state, [await signSnapshot(2, 1, net.key('snapshot'))]))).toBe(
+      nowMs + 7.5 * dayMs
+    )
   })
 
   it('leaves trust stale if the snapshot lists a targets document that is missing', async () => {
-    const state = feed(net.state, [
+    const state = applyDocuments(net.state, [
       await signSnapshot(2, 2, net.key('snapshot')),
       await signTimestamp(2, 2, net.key('timestamp'))
     ])
-    expect(freshUntilMs(state)).toBe(0)
+    expect(trustFreshUntilMs(state)).toBe(0)
   })
 
   it('leaves trust stale if the snapshot lists an older targets document than the peer has', async () => {
-    const state = feed(net.state, [
+    const state = applyDocuments(net.state, [
       await signTargets(2, [genesis()], [net.key('targets')]),
       await signSnapshot(2, 1, net.key('snapshot')),
       await signTimestamp(2, 2, net.key('timestamp'))
     ])
-    expect(freshUntilMs(state)).toBe(0)
-    const repaired = feed(state, [
+    expect(trustFreshUntilMs(state)).toBe(0)
+    const repaired = applyDocuments(state, [
       await signSnapshot(3, 2, net.key('snapshot')),
       await signTimestamp(3, 3, net.key('timestamp'))
     ])
-    expect(freshUntilMs(repaired)).toBe(nowMs + 7 * dayMs)
+    expect(trustFreshUntilMs(repaired)).toBe(nowMs + 7 * dayMs)
   })
 
   it('rejects the root of another network', async () => {
-    const other = await testNetwork()
-    expect(outcome(emptyTrust(net.network), other.created.documents.root)).toBe('reject WrongNetwork')
+    const other = await createTestNetwork()
+    expect(formatVerdict(createEmptyTrustState(net.network), other.created.documents.root)).toBe('reject WrongNetwork')
   })
 })
 
@@ -70,7 +72,7 @@ describe('two timestamps with the same number', () => {
       [long, longer],
       [longer, long]
     ]) {
-      expect(freshUntilMs(feed(net.state, order))).toBe(nowMs + 7.5 * dayMs)
+      expect(trustFreshUntilMs(applyDocuments(net.state, order))).toBe(nowMs + 7.5 * dayMs)
     }
   })
 })
@@ -83,7 +85,7 @@ describe('several online signers', () => {
       [longer, higher],
       [higher, longer]
     ]) {
-      expect(freshUntilMs(feed(net.state, order))).toBe(nowMs + 7.5 * dayMs)
+      expect(trustFreshUntilMs(applyDocuments(net.state, order))).toBe(nowMs + 7.5 * dayMs)
     }
   })
 
@@ -95,38 +97,38 @@ describe('several online signers', () => {
       [targets, dominated, ...joined],
       [targets, ...joined, dominated]
     ]) {
-      expect(freshUntilMs(feed(net.state, order))).toBe(nowMs + 7 * dayMs)
+      expect(trustFreshUntilMs(applyDocuments(net.state, order))).toBe(nowMs + 7 * dayMs)
     }
   })
 })
 
 describe('a halt hidden behind a concurrent snapshot', () => {
   it('takes effect at once, and the snapshot that omits it is outdated', async () => {
-    const governed = await testNetwork({ halt: 1, snapshot: 2, timestamp: 2 })
+    const governed = await createTestNetwork({ halt: 1, snapshot: 2, timestamp: 2 })
     const [one, other] = [0, 1].map(i => ({ s: governed.key('snapshot', i), t: governed.key('timestamp', i) }))
     const descriptor = nextDescriptor(governed.state)
-    const delegations = delegationsOf({ halt: keysOf(governed).halt })
+    const delegations = buildDelegations({ halt: signersByRole(governed).halt })
     const documents = [
       await signTargets(
         2,
         [governed.created.descriptor, descriptor],
-        keysOf(governed).targets,
-        later(dayMs * 99),
+        signersByRole(governed).targets,
+        expiresAfter(dayMs * 99),
         delegations
       ),
       // Two signers write a snapshot each. One signer has seen only the new halt document, the other only the new targets document.
-      await signHalt(2, [orderAt(governed.state, 1)], keysOf(governed).halt),
+      await signHalt(2, [createTestHaltOrder(governed.state, 1)], signersByRole(governed).halt),
       await signSnapshot(2, { halt: 2 }, one!.s),
       await signTimestamp(2, 2, one!.t),
       await signSnapshot(3, 2, other!.s),
       await signTimestamp(3, 3, other!.t)
     ]
     for (const order of [documents, documents.toReversed(), [...documents.slice(3), ...documents.slice(0, 3)]]) {
-      const state = settled(governed.state, order)
-      expect(haltsOf(state).get(1)?.order).toBe('halt')
-      expect(freshUntilMs(state)).toBe(0)
+      const state = applyUntilStable(governed.state, order)
+      expect(effectiveHaltOrders(state).get(1)?.order).toBe('halt')
+      expect(trustFreshUntilMs(state)).toBe(0)
       const join = [await signSnapshot(4, { targets: 2, halt: 2 }, one!.s), await signTimestamp(4, 4, one!.t)]
-      expect(freshUntilMs(feed(state, join))).toBe(nowMs + 7 * dayMs)
+      expect(trustFreshUntilMs(applyDocuments(state, join))).toBe(nowMs + 7 * dayMs)
     }
   })
 })

@@ -1,37 +1,37 @@
 import { setImmediate as nextTurn } from 'node:timers/promises'
-import { closing, InstarError, messageOf, raiseWords } from '@instar/core'
-import { holdFiles, syncLogs } from '@instar/disk/level'
-import type { Deadlines } from '../deadlines.js'
-import type { Lane } from '../state/lane.js'
-import type { HostRuntimeLimits, BuildState } from '../host-types.js'
-import type { ByteKey, Layer } from '../state/layer.js'
+import { formatRaiseTimeoutHint, InstarError, messageOf, useAndClose } from '@instar/core'
+import { keepDatabaseFilesOpen, syncLevelLogs } from '@instar/disk/level'
+import type { DeadlineScheduler } from '../deadlines.js'
+import type { SerialCommandQueue } from '../state/lane.js'
+import type { HostRuntimeLimits, StateBuildProgress } from '../host-types.js'
+import type { ByteKey, WriteLayer } from '../state/layer.js'
 import { isCompactionLagging } from '../state/database.js'
-import { storedEntries } from '../state/merged-entries.js'
-import { Pace, restFactor } from '../state/pace.js'
-import { writeLayer, type Store } from '../state/store.js'
-import { prefixRange } from '../state/view.js'
-import { BuildAccess } from './build-access.js'
-import { BuildGauge } from './build-gauge.js'
-import { Cursor } from './cursor.js'
+import { iterateStoredEntries } from '../state/merged-entries.js'
+import { backgroundPauseFactorMax, BackgroundThrottle } from '../state/pace.js'
+import { writeBatchUnsynced, type StateStore } from '../state/store.js'
+import { toPrefixKeyRange } from '../state/view.js'
+import { TransformTargetAccess } from './build-access.js'
+import { BuildProgressEstimator } from './build-gauge.js'
+import { ConversionCursor } from './cursor.js'
 import type { StateMapping } from './state-mapping.js'
-import { MappingConflict, MappingRun, shown } from './mapping-run.js'
+import { EntryConverter, formatStateKey, MappingConflict } from './mapping-run.js'
 
-export interface BackgroundBuildInit {
-  readonly store: Store
-  readonly lane: Lane
-  readonly deadlines: Deadlines
+export interface BackgroundStateBuildInit {
+  readonly store: StateStore
+  readonly lane: SerialCommandQueue
+  readonly deadlines: DeadlineScheduler
   readonly stateMapping: StateMapping
   /** One call to the author's conversion function blocks commands, so the build fails if the call exceeds `simulationMsMax` (P2). */
   readonly limits: Pick<HostRuntimeLimits, 'buildSliceMs' | 'buildLastRoundMax' | 'simulationMsMax'>
   /** Returns a counter of incoming calls. While the counter stays the same, the host is idle and the build runs without pauses. */
   readonly calls: () => number
   readonly signal: AbortSignal
-  readonly onProgress: (progress: BuildState) => void
+  readonly onProgress: (progress: StateBuildProgress) => void
 }
 
 /** The maximum number of rounds that reconvert changed entries. A final round then blocks commands and converts all remaining entries. */
 const roundsMax = 50
-const entriesAtOnce = 512
+const entriesPerChunk = 512
 
 type Entry = readonly [key: ByteKey, value: Buffer]
 
@@ -44,100 +44,102 @@ type Entry = readonly [key: ByteKey, value: Buffer]
  *
  * The creator must call {@link end}.
  */
-export class BackgroundBuild {
-  readonly #init: BackgroundBuildInit
-  readonly #run: MappingRun
-  readonly #built: BuildAccess
+export class BackgroundStateBuild {
+  readonly #init: BackgroundStateBuildInit
+  readonly #run: EntryConverter
+  readonly #built: TransformTargetAccess
   readonly #dirty = new Set<ByteKey>()
   /** How far the first round has converted the entries. */
-  readonly #cursor: Cursor
+  readonly #cursor: ConversionCursor
   /** How far the first round has read the entries. An entry that changes after it was read is marked dirty. */
-  readonly #fetched: Cursor
+  readonly #fetched: ConversionCursor
   /** Set while the first round reads a chunk. It lists the changed keys whose new values that read may miss. */
   #missed: ByteKey[] | undefined
-  readonly #pace: Pace
+  readonly #pace: BackgroundThrottle
   /** The maximum pause after a time slice, as a multiple of the slice's duration. */
-  #factorMax = restFactor
-  readonly #hurrying = new AbortController()
-  readonly #gauge: BuildGauge
+  #pauseFactorMax = backgroundPauseFactorMax
+  readonly #stopThrottling = new AbortController()
+  readonly #progressEstimator: BuildProgressEstimator
   #entries = 0
   #bytes = 0
-  #over: Error | undefined
+  #endError: Error | undefined
   /** The first read error that the author's function encountered. It fails the build even if the function catches it. */
-  #unread: { readonly error: unknown } | undefined
+  #readFailure: { readonly error: unknown } | undefined
   readonly #unsubscribe: () => void
 
-  constructor(init: BackgroundBuildInit) {
+  constructor(init: BackgroundStateBuildInit) {
     const { store, stateMapping, calls } = init
     this.#init = init
-    this.#cursor = new Cursor(stateMapping.sources)
-    this.#fetched = new Cursor(stateMapping.sources)
-    const signal = AbortSignal.any([init.signal, this.#hurrying.signal])
-    this.#pace = new Pace({ calls, signal, isLagging: () => isCompactionLagging(store.db) })
-    this.#gauge = new BuildGauge(store.db, stateMapping.sources)
+    this.#cursor = new ConversionCursor(stateMapping.sources)
+    this.#fetched = new ConversionCursor(stateMapping.sources)
+    const signal = AbortSignal.any([init.signal, this.#stopThrottling.signal])
+    this.#pace = new BackgroundThrottle({ calls, signal, isLagging: () => isCompactionLagging(store.db) })
+    this.#progressEstimator = new BuildProgressEstimator(store.db, stateMapping.sources)
     const assertOpen = (): void => {
-      if (this.#over !== undefined) throw this.#over
+      if (this.#endError !== undefined) throw this.#endError
     }
     // Do not fsync these writes, because commands would have to wait for it. `catchUp` syncs them all when it ends.
-    this.#built = new BuildAccess(store.db, assertOpen, layer => store.aside(() => writeLayer(store.db, layer)))
-    this.#run = new MappingRun({ stateMapping, read: key => this.#read(key), built: this.#built })
-    for (const [key, value] of stateMapping.initial.entries) this.#built.gather(key, value)
-    this.#unsubscribe = store.onCommit(layer => this.#changed(layer))
+    this.#built = new TransformTargetAccess(store.db, assertOpen, layer =>
+      store.runBackgroundWrite(() => writeBatchUnsynced(store.db, layer))
+    )
+    this.#run = new EntryConverter({ stateMapping, read: key => this.#read(key), built: this.#built })
+    for (const [key, value] of stateMapping.initial.entries) this.#built.bufferWrite(key, value)
+    this.#unsubscribe = store.onCommit(layer => this.#markDirty(layer))
   }
 
   /**
-   * Builds the new state except for the last changes, which {@link lastRound} adds. Can be called repeatedly. If the build fails, rejects
+   * Builds the new state except for the last changes, which {@link runFinalRound} adds. Can be called repeatedly. If the build fails, rejects
    * with a one-sentence error. If it is aborted, rejects with the abort reason.
    */
   catchUp(): Promise<void> {
-    return this.#explained(async () => {
+    return this.#withBuildError(async () => {
       const { store } = this.#init
       const isFirst = this.#cursor.source !== undefined
       if (!isFirst && !this.#hasManyChanges) return
       const done = new AbortController()
-      if (isFirst) void holdFiles(store.db, done.signal)
+      if (isFirst) void keepDatabaseFilesOpen(store.db, done.signal)
       await this.#runRounds().finally(() => done.abort())
       // Sync the entries now. Otherwise a power cut could lose them, but keep the later record that marks the state as complete. Commands
       // do not wait for this sync.
-      await store.aside(() => syncLogs(store.db))
+      await store.runBackgroundWrite(() => syncLevelLogs(store.db))
     })
   }
 
   /** Makes the build run without pauses from now on. Use it when calls are waiting for the build. */
-  hurry(): void {
-    this.#hurrying.abort()
+  disableThrottling(): void {
+    this.#stopThrottling.abort()
   }
 
   /**
    * Converts the last changed entries. Returns the writes that complete the new state. Call it after {@link catchUp}, while no command
    * runs. Commands must wait until these writes are stored.
    */
-  lastRound(): Promise<Layer> {
-    return this.#explained(async () => {
-      const keys = this.#take()
+  runFinalRound(): Promise<WriteLayer> {
+    return this.#withBuildError(async () => {
+      const keys = this.#takeDirtyKeys()
       if (keys.length > 0) {
         this.#retract(keys, 0, Infinity)
-        await this.#inTime(this.#again(keys, 0, Infinity, true))
+        await this.#withTimeout(this.#reconvert(keys, 0, Infinity, true))
       }
-      return this.#built.take()
+      return this.#built.takeBuffered()
     })
   }
 
   end(): void {
     this.#unsubscribe()
-    this.#over ??= new TypeError('the build has ended')
+    this.#endError ??= new TypeError('the build has ended')
   }
 
   async #runRounds(): Promise<void> {
-    this.#factorMax = restFactor
-    while (this.#cursor.source !== undefined) await this.#convertNextPart(this.#cursor.source)
+    this.#pauseFactorMax = backgroundPauseFactorMax
+    while (this.#cursor.source !== undefined) await this.#convertNextChunk(this.#cursor.source)
     for (let round = 0; this.#hasManyChanges && round < roundsMax; round++) {
-      const keys = this.#take()
+      const keys = this.#takeDirtyKeys()
       for (let at = 0; at < keys.length;)
-        at = await this.#slice(until => Promise.resolve(this.#retract(keys, at, until)))
-      for (let at = 0; at < keys.length;) at = await this.#slice(until => this.#again(keys, at, until, false))
+        at = await this.#runSlice(until => Promise.resolve(this.#retract(keys, at, until)))
+      for (let at = 0; at < keys.length;) at = await this.#runSlice(until => this.#reconvert(keys, at, until, false))
       // Commands change entries almost as fast as the build converts them, so shorten the build's pauses to let it catch up.
-      if (this.#dirty.size > keys.length / 2) this.#factorMax /= 2
+      if (this.#dirty.size > keys.length / 2) this.#pauseFactorMax /= 2
     }
   }
 
@@ -145,7 +147,7 @@ export class BackgroundBuild {
     return this.#dirty.size > this.#init.limits.buildLastRoundMax
   }
 
-  async #explained<T>(work: () => Promise<T>): Promise<T> {
+  async #withBuildError<T>(work: () => Promise<T>): Promise<T> {
     try {
       return await work()
     } catch (error) {
@@ -158,17 +160,17 @@ export class BackgroundBuild {
    * Marks the entries that a command has changed, so that they are converted again. Also marks each entry whose conversion read one of
    * them.
    */
-  #changed(layer: Layer): void {
+  #markDirty(layer: WriteLayer): void {
     for (const key of layer.entries.keys()) {
-      const beside = this.#init.stateMapping.usuallyReadBy(key)
+      const beside = this.#init.stateMapping.findRelatedKey(key)
       this.#missed?.push(key)
-      if (this.#fetched.isBehind(key)) this.#dirty.add(key)
-      if (beside !== undefined && this.#cursor.isBehind(beside)) this.#dirty.add(beside)
+      if (this.#fetched.hasPassed(key)) this.#dirty.add(key)
+      if (beside !== undefined && this.#cursor.hasPassed(beside)) this.#dirty.add(beside)
       for (const reader of this.#run.readersOf(key)) this.#dirty.add(reader)
     }
   }
 
-  #take(): readonly ByteKey[] {
+  #takeDirtyKeys(): readonly ByteKey[] {
     const keys = [...this.#dirty]
     this.#dirty.clear()
     return keys
@@ -178,41 +180,41 @@ export class BackgroundBuild {
    * Reads the next chunk of a source state, and converts it. Commands run during the read and between the time slices. An entry that a
    * command changes is left to a later round, so the author's function never gets an outdated value.
    */
-  async #convertNextPart(source: ByteKey): Promise<void> {
-    const { part, isLast } = await this.#readNextPart(source)
+  async #convertNextChunk(source: ByteKey): Promise<void> {
+    const { part, isLast } = await this.#readNextChunk(source)
     let at = 0
-    do at = await this.#slice(until => this.#convert(part, at, until))
+    do at = await this.#runSlice(until => this.#convert(part, at, until))
     while (at < part.length)
-    if (isLast) this.#cursor.next()
+    if (isLast) this.#cursor.advanceToNextSource()
   }
 
   /** Reads the next chunk of a source state. After its last chunk, any entry added to that state is treated as a changed entry. */
-  async #readNextPart(source: ByteKey): Promise<{ part: readonly Entry[]; isLast: boolean }> {
+  async #readNextChunk(source: ByteKey): Promise<{ part: readonly Entry[]; isLast: boolean }> {
     const { store } = this.#init
     const { last } = this.#fetched
-    const range = { ...prefixRange(source), lower: last ?? source, lowerInside: last === undefined }
+    const range = { ...toPrefixKeyRange(source), lower: last ?? source, lowerInside: last === undefined }
     // The read misses the writes that are not in the database yet, and those that commands make before it returns.
     const missed = (this.#missed = store.layers().flatMap(layer => [...layer.entries.keys()]))
-    const { part, isLast } = await this.#pace.onDisk(() =>
-      closing(storedEntries(store.db, range), async entries => ({
-        part: await entries.next(entriesAtOnce),
+    const { part, isLast } = await this.#pace.measureDiskAccess(() =>
+      useAndClose(iterateStoredEntries(store.db, range), async entries => ({
+        part: await entries.next(entriesPerChunk),
         // Check for the end with the same iterator. While commands append entries, a new iterator would always find more.
         isLast: (await entries.next(1)).length === 0
       }))
     )
     this.#missed = undefined
     const [end] = part.at(-1) ?? []
-    if (isLast || end === undefined) this.#fetched.next()
-    else this.#fetched.mapped(end)
-    for (const key of missed) if (this.#fetched.isBehind(key)) this.#dirty.add(key)
+    if (isLast || end === undefined) this.#fetched.advanceToNextSource()
+    else this.#fetched.advanceTo(end)
+    for (const key of missed) if (this.#fetched.hasPassed(key)) this.#dirty.add(key)
     return { part, isLast }
   }
 
-  async #convert(part: readonly Entry[], from: number, until: number): Promise<number> {
+  async #convert(chunk: readonly Entry[], from: number, until: number): Promise<number> {
     let at = from
-    for (const [key, value] of part.slice(from)) {
+    for (const [key, value] of chunk.slice(from)) {
       if (!this.#dirty.has(key)) await this.#map(key, value, false)
-      this.#cursor.mapped(key)
+      this.#cursor.advanceTo(key)
       this.#entries++
       this.#bytes += key.length + value.length
       at++
@@ -232,7 +234,7 @@ export class BackgroundBuild {
     return at
   }
 
-  async #again(keys: readonly ByteKey[], from: number, until: number, isLast: boolean): Promise<number> {
+  async #reconvert(keys: readonly ByteKey[], from: number, until: number, isLast: boolean): Promise<number> {
     let at = from
     do {
       const key = keys[at++] ?? ''
@@ -246,58 +248,58 @@ export class BackgroundBuild {
     try {
       return this.#init.store.read(key)
     } catch (error) {
-      this.#unread ??= { error }
+      this.#readFailure ??= { error }
       throw error
     }
   }
 
   async #map(key: ByteKey, value: Buffer, isLast: boolean): Promise<void> {
     try {
-      await this.#run.map(key, value, this.#cursor.isBehind)
+      await this.#run.map(key, value, this.#cursor.hasPassed)
     } catch (error) {
-      this.#assertRead()
+      this.#assertNoReadFailure()
       // Two source entries wrote the same key. If the first of them has changed since its conversion, reconverting it may free the key. In
       // that case, retry in the next round.
       if (!isLast && error instanceof MappingConflict && this.#dirty.has(error.owner)) this.#dirty.add(key)
       else if (error instanceof MappingConflict) throw error
-      else throw new Error(`the mapping of ${shown(key)} failed: ${messageOf(error)}`, { cause: error })
+      else throw new Error(`the mapping of ${formatStateKey(key)} failed: ${messageOf(error)}`, { cause: error })
     }
-    this.#assertRead()
+    this.#assertNoReadFailure()
   }
 
-  #assertRead(): void {
-    if (this.#unread !== undefined) throw this.#unread.error
+  #assertNoReadFailure(): void {
+    if (this.#readFailure !== undefined) throw this.#readFailure.error
   }
 
   /** Does one time slice of work while no command runs. Then writes the results to the disk, and pauses. */
-  async #slice<T>(work: (until: number) => Promise<T>): Promise<T> {
+  async #runSlice<T>(work: (until: number) => Promise<T>): Promise<T> {
     const { lane, limits, signal, onProgress } = this.#init
     let begunMs = 0
-    const result = await lane.alone(async () => {
+    const result = await lane.runExclusive(async () => {
       signal.throwIfAborted()
       begunMs = performance.now()
-      return this.#inTime(work(begunMs + limits.buildSliceMs))
+      return this.#withTimeout(work(begunMs + limits.buildSliceMs))
     })
     const tookMs = performance.now() - begunMs
     // Yield to the event loop, so that calls that arrived during the time slice run first.
     await nextTurn()
-    await this.#pace.onDisk(() => this.#built.flush())
-    const gauged = await this.#gauge.look(this.#cursor)
+    await this.#pace.measureDiskAccess(() => this.#built.flush())
+    const gauged = await this.#progressEstimator.estimate(this.#cursor)
     onProgress({ entries: this.#entries, bytes: this.#bytes, dirty: this.#dirty.size, ...gauged })
-    await this.#pace.rest(tookMs, this.#factorMax)
+    await this.#pace.pauseAfterStep(tookMs, this.#pauseFactorMax)
     signal.throwIfAborted()
     return result
   }
 
   /** Fails the build if the author's function blocks commands for too long (P2). */
-  #inTime<T>(work: Promise<T>): Promise<T> {
+  #withTimeout<T>(work: Promise<T>): Promise<T> {
     const { deadlines, limits } = this.#init
-    return deadlines.limitFairly(work, limits.simulationMsMax, () => {
-      this.#over = new InstarError(
+    return deadlines.withLoadTolerantTimeout(work, limits.simulationMsMax, () => {
+      this.#endError = new InstarError(
         'TransformTimeout',
-        `its mapping took longer than ${limits.simulationMsMax} ms ${raiseWords('limitFactor')}`
+        `its mapping took longer than ${limits.simulationMsMax} ms ${formatRaiseTimeoutHint('limitFactor')}`
       )
-      return this.#over
+      return this.#endError
     })
   }
 }

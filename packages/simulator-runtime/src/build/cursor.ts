@@ -1,7 +1,7 @@
 import type { ByteKey } from '../state/layer.js'
 
 /** Tracks how far a state conversion has got. The source states are converted in sequence, each in key order. */
-export class Cursor {
+export class ConversionCursor {
   readonly #sources: readonly ByteKey[]
   #source = 0
   #last: ByteKey | undefined
@@ -19,18 +19,18 @@ export class Cursor {
     return this.#last
   }
 
-  mapped(key: ByteKey): void {
+  advanceTo(key: ByteKey): void {
     this.#last = key
   }
 
   /** Moves on to the next source state. Entries that are later added to the finished state are treated as changed entries. */
-  next(): void {
+  advanceToNextSource(): void {
     this.#source++
     this.#last = undefined
   }
 
   /** Returns whether the initial conversion pass has already covered this key. */
-  readonly isBehind = (key: ByteKey): boolean => {
+  readonly hasPassed = (key: ByteKey): boolean => {
     const at = this.#sources.findIndex(prefix => key.startsWith(prefix))
     if (at === -1 || at > this.#source) return false
     return at < this.#source || (this.#last !== undefined && key <= this.#last)

@@ -1,17 +1,17 @@
-import type { Database } from '@instar/disk/level'
-import { withinSpace } from '../state/spaces.js'
-import type { Access } from '../state/access.js'
-import { toBytes, type ByteKey } from '../state/layer.js'
-import { partsOf, storedEntries } from '../state/merged-entries.js'
-import { prefixRange } from '../state/view.js'
-import type { BuildAccess } from './build-access.js'
-import { type StateMapping, pathOf } from './state-mapping.js'
+import type { BinaryLevelDatabase } from '@instar/disk/level'
+import { stripKeySpacePrefix } from '../state/spaces.js'
+import type { StateAccess } from '../state/access.js'
+import { byteKeyToBuffer, type ByteKey } from '../state/layer.js'
+import { iterateEntryChunks, iterateStoredEntries } from '../state/merged-entries.js'
+import { toPrefixKeyRange } from '../state/view.js'
+import type { TransformTargetAccess } from './build-access.js'
+import { splitSublevelKey, type StateMapping } from './state-mapping.js'
 
-export interface MappingRunInit {
+export interface EntryConverterInit {
   readonly stateMapping: StateMapping
   /** Returns the current value of a key in the old states. */
   readonly read: (key: ByteKey) => Buffer | undefined
-  readonly built: BuildAccess
+  readonly built: TransformTargetAccess
 }
 
 /** Thrown if two old entries map to the same key of the new state. The stored value would otherwise depend on the conversion order. */
@@ -21,7 +21,7 @@ export class MappingConflict extends Error {
     readonly owner: ByteKey,
     readonly key: ByteKey
   ) {
-    super(`the entries ${shown(owner)} and ${shown(key)} write the same key of the new state`)
+    super(`the entries ${formatStateKey(owner)} and ${formatStateKey(key)} write the same key of the new state`)
   }
 }
 
@@ -33,15 +33,15 @@ const readsMax = 1_000_000
  * Most entries write only their own key and need no tracking. For the others, the database holds two kinds of notes. A `k!` note lists the
  * keys that an entry wrote. An `o!` note names the entry that wrote a key.
  */
-export class MappingRun {
-  readonly #init: MappingRunInit
+export class EntryConverter {
+  readonly #init: EntryConverterInit
   /** Maps each key to the entries whose conversion has read that key. */
   readonly #readers = new Map<ByteKey, Set<ByteKey>>()
   #reads = 0
   /** True once the database holds notes about which entry wrote which keys. Until then, lookups of notes are skipped. */
-  #noted = false
+  #hasNotes = false
 
-  constructor(init: MappingRunInit) {
+  constructor(init: EntryConverterInit) {
     this.#init = init
   }
 
@@ -57,66 +57,66 @@ export class MappingRun {
    */
   async map(key: ByteKey, value: Buffer, isMapped: (key: ByteKey) => boolean): Promise<void> {
     const { built, stateMapping } = this.#init
-    const home = stateMapping.homeOf(key)
-    const writes = await this.#ask(key, value)
+    const targetKey = stateMapping.toTargetKey(key)
+    const writes = await this.#callMapping(key, value)
     for (const written of writes.keys()) this.#assertFree(written, key, isMapped)
     for (const [written, bytes] of writes) {
-      built.gather(written, bytes)
-      if (written !== home) this.#note(`o!${written}`, Buffer.from(key, 'latin1'))
+      built.bufferWrite(written, bytes)
+      if (written !== targetKey) this.#writeNote(`o!${written}`, Buffer.from(key, 'latin1'))
     }
-    if (home !== undefined && writes.size === 1 && writes.has(home)) {
-      if (this.#noted && this.#notes(`k!${key}`) !== undefined) this.#note(`k!${key}`, null)
-    } else this.#note(`k!${key}`, Buffer.from(JSON.stringify([...writes.keys()])))
+    if (targetKey !== undefined && writes.size === 1 && writes.has(targetKey)) {
+      if (this.#hasNotes && this.#readNote(`k!${key}`) !== undefined) this.#writeNote(`k!${key}`, null)
+    } else this.#writeNote(`k!${key}`, Buffer.from(JSON.stringify([...writes.keys()])))
   }
 
   retract(key: ByteKey): void {
     const { built, stateMapping } = this.#init
-    const home = stateMapping.homeOf(key)
+    const targetKey = stateMapping.toTargetKey(key)
     for (const written of this.#writesOf(key)) {
-      if (written === home && this.#ownerOf(written) !== undefined) continue
-      built.gather(written, stateMapping.initial.get(written) ?? null)
-      if (written !== home) this.#note(`o!${written}`, null)
+      if (written === targetKey && this.#ownerOf(written) !== undefined) continue
+      built.bufferWrite(written, stateMapping.initial.get(written) ?? null)
+      if (written !== targetKey) this.#writeNote(`o!${written}`, null)
     }
-    this.#note(`k!${key}`, Buffer.from('[]'))
+    this.#writeNote(`k!${key}`, Buffer.from('[]'))
   }
 
   /**
    * Yields the dropped entries under the prefix `source`: those whose conversion wrote nothing, and which no other entry's conversion read.
    * Flush the build first.
    */
-  async *listDropped(db: Database, source: ByteKey): AsyncGenerator<ByteKey> {
+  async *listDropped(db: BinaryLevelDatabase, source: ByteKey): AsyncGenerator<ByteKey> {
     const { stateMapping } = this.#init
     const notes = `${stateMapping.notes}k!`
     const listsWrites = (note: Buffer | undefined): boolean => note !== undefined && note.toString() !== '[]'
-    for await (const part of partsOf(storedEntries(db, prefixRange(notes + source))))
+    for await (const part of iterateEntryChunks(iterateStoredEntries(db, toPrefixKeyRange(notes + source))))
       for (const [noteKey, note] of part) {
         const key = noteKey.slice(notes.length)
         const readers = this.readersOf(key)
         if (listsWrites(note) || readers.size > (readers.has(key) ? 1 : 0)) continue
-        // The conversion of the related entry (`usuallyReadBy`) may have read this entry without tracking. So this entry is not dropped if
+        // The conversion of the related entry (`findRelatedKey`) may have read this entry without tracking. So this entry is not dropped if
         // that conversion wrote anything.
-        const related = stateMapping.sources.length > 1 ? stateMapping.usuallyReadBy(key) : undefined
-        if (related === undefined || !listsWrites(db.getSync(toBytes(notes + related)))) yield key
+        const related = stateMapping.sources.length > 1 ? stateMapping.findRelatedKey(key) : undefined
+        if (related === undefined || !listsWrites(db.getSync(byteKeyToBuffer(notes + related)))) yield key
       }
   }
 
-  async #ask(key: ByteKey, value: Buffer): Promise<Map<ByteKey, Buffer>> {
+  async #callMapping(key: ByteKey, value: Buffer): Promise<Map<ByteKey, Buffer>> {
     const { stateMapping, read } = this.#init
     const writes = new Map<ByteKey, Buffer>()
     let isOver = false
     const assertOpen = (): void => {
       if (isOver) throw new TypeError('the mapping of this entry has ended')
     }
-    const old: Access = {
-      ...byKeyOnly,
+    const old: StateAccess = {
+      ...forbiddenAccess,
       read: other => {
         assertOpen()
-        this.#remember(other, key)
+        this.#trackRead(other, key)
         return read(other)
       }
     }
-    const made: Access = {
-      ...byKeyOnly,
+    const made: StateAccess = {
+      ...forbiddenAccess,
       write: (written, bytes) => {
         assertOpen()
         if (bytes === null) throw new TypeError('a mapping can only put entries, not delete them')
@@ -131,8 +131,8 @@ export class MappingRun {
     return writes
   }
 
-  #remember(read: ByteKey, reader: ByteKey): void {
-    if (this.#init.stateMapping.usuallyReadBy(reader) === read) return
+  #trackRead(read: ByteKey, reader: ByteKey): void {
+    if (this.#init.stateMapping.findRelatedKey(reader) === read) return
     const readers = this.#readers.get(read) ?? new Set()
     if (readers.has(reader)) return
     if (++this.#reads > readsMax) throw new RangeError(`the mapping reads more than ${readsMax} other entries`)
@@ -144,17 +144,17 @@ export class MappingRun {
     const { read, stateMapping } = this.#init
     const owner = this.#ownerOf(written)
     if (owner !== undefined && owner !== key) throw new MappingConflict(owner, key)
-    if (owner === key || written === stateMapping.homeOf(key)) return
-    const resident = stateMapping.sourceOf(written)
+    if (owner === key || written === stateMapping.toTargetKey(key)) return
+    const resident = stateMapping.toSourceKey(written)
     if (resident === undefined || !isMapped(resident) || read(resident) === undefined) return
     if (this.#writesOf(resident).includes(written)) throw new MappingConflict(resident, key)
   }
 
   #writesOf(key: ByteKey): readonly ByteKey[] {
-    const noted = this.#noted ? this.#notes(`k!${key}`) : undefined
+    const noted = this.#hasNotes ? this.#readNote(`k!${key}`) : undefined
     if (noted !== undefined) return JSON.parse(noted.toString()) as ByteKey[]
-    const home = this.#init.stateMapping.homeOf(key)
-    return home === undefined ? [] : [home]
+    const targetKey = this.#init.stateMapping.toTargetKey(key)
+    return targetKey === undefined ? [] : [targetKey]
   }
 
   /**
@@ -162,22 +162,22 @@ export class MappingRun {
    * not recorded.
    */
   #ownerOf(written: ByteKey): ByteKey | undefined {
-    return this.#noted ? this.#notes(`o!${written}`)?.toString('latin1') : undefined
+    return this.#hasNotes ? this.#readNote(`o!${written}`)?.toString('latin1') : undefined
   }
 
-  #notes(key: ByteKey): Buffer | undefined {
+  #readNote(key: ByteKey): Buffer | undefined {
     return this.#init.built.read(this.#init.stateMapping.notes + key)
   }
 
-  #note(key: ByteKey, value: Buffer | null): void {
-    this.#noted = true
-    this.#init.built.gather(this.#init.stateMapping.notes + key, value)
+  #writeNote(key: ByteKey, value: Buffer | null): void {
+    this.#hasNotes = true
+    this.#init.built.bufferWrite(this.#init.stateMapping.notes + key, value)
   }
 }
 
 const noReaders: ReadonlySet<ByteKey> = new Set()
 
-const byKeyOnly: Access = {
+const forbiddenAccess: StateAccess = {
   read: () => {
     throw new TypeError('a mapping cannot read the state that it builds')
   },
@@ -192,7 +192,7 @@ const byKeyOnly: Access = {
 }
 
 /** Formats a key for messages: first its sublevels, then the rest of the key. */
-export function shown(key: ByteKey): string {
-  const { names, rest } = pathOf(withinSpace(key))
+export function formatStateKey(key: ByteKey): string {
+  const { names, rest } = splitSublevelKey(stripKeySpacePrefix(key))
   return JSON.stringify([...names, Buffer.from(rest, 'latin1').toString('utf8')].join('/'))
 }

@@ -1,26 +1,26 @@
 import { messageOf, type StateMeta, type UpgradeStep } from '@instar/core'
-import type { Simulations } from '../code/simulations.js'
-import type { BuildProgress, HostLog, HostRuntimeInit } from '../host-types.js'
-import type { StepCode } from '../code/load-code.js'
-import { putMeta } from '../state/meta.js'
-import { spaceNamer } from '../state/spaces.js'
-import { stepMapping } from './state-mapping.js'
-import { BackgroundBuild, type BackgroundBuildInit } from './background-build.js'
+import type { ServedVersionRegistry } from '../code/simulations.js'
+import type { HostLog, HostRuntimeInit, TwinBuildProgress } from '../host-types.js'
+import type { UpgradeStepCode } from '../code/load-code.js'
+import { putMetaRecord } from '../state/meta.js'
+import { createKeySpaceNamer } from '../state/spaces.js'
+import { createUpgradeStateMapping } from './state-mapping.js'
+import { BackgroundStateBuild, type BackgroundStateBuildInit } from './background-build.js'
 
-export interface PreparationInit extends Pick<
-  BackgroundBuildInit,
+export interface UpgradeStatePreparationInit extends Pick<
+  BackgroundStateBuildInit,
   'store' | 'lane' | 'deadlines' | 'limits' | 'calls'
 > {
-  readonly simulations: Simulations
+  readonly simulations: ServedVersionRegistry
   readonly random: HostRuntimeInit['random']
   readonly log: HostLog
-  readonly onProgress: (progress: BuildProgress) => void
+  readonly onProgress: (progress: TwinBuildProgress) => void
   readonly step: UpgradeStep
-  readonly code: StepCode
+  readonly code: UpgradeStepCode
 }
 
 /** The interval at which changed entries are reconverted once the rest of the state is built. */
-const lookAgainMs = 20
+const reconvertIntervalMs = 20
 
 /**
  * Builds the state for an upgrade in advance, while this process still serves calls (§8). This works only for entry-by-entry transforms.
@@ -30,13 +30,13 @@ const lookAgainMs = 20
  *
  * If the peer cancels the upgrade, it must call {@link abandon}.
  */
-export class Preparation {
-  readonly #init: PreparationInit
-  readonly #made: { readonly object: string; readonly past: string }
+export class UpgradeStatePreparation {
+  readonly #init: UpgradeStatePreparationInit
+  readonly #newSpaces: { readonly object: string; readonly past: string }
   /** The names of the host's states when the build began. If the host uses other states by the end, the result is unusable. */
   readonly #spaces: StateMeta['spaces']
   readonly #stopping = new AbortController()
-  readonly #build: Promise<BackgroundBuild>
+  readonly #build: Promise<BackgroundStateBuild>
   /**
    * Resolves when the state is almost complete. Rejects with a one-sentence error if the build fails, or with the abort reason if it is
    * abandoned.
@@ -46,21 +46,21 @@ export class Preparation {
    * The background task that keeps the new state up to date. Resolves after {@link finish} or {@link abandon}. Rejects if the state is
    * unusable.
    */
-  readonly #kept: Promise<void>
+  readonly #updateLoop: Promise<void>
   #isReady = false
   #isFinishing = false
 
-  constructor(init: PreparationInit) {
+  constructor(init: UpgradeStatePreparationInit) {
     const { simulations, step, random } = init
-    const name = spaceNamer(simulations.meta.generation + 1, random)
+    const name = createKeySpaceNamer(simulations.meta.generation + 1, random)
     this.#init = init
-    this.#made = { object: name('object', step.toRevision), past: name('past', step.fromRevision) }
+    this.#newSpaces = { object: name('object', step.toRevision), past: name('past', step.fromRevision) }
     this.#spaces = simulations.meta.spaces
     this.#build = this.#begin()
     this.ready = this.#build.then(build => build.catchUp())
-    this.#kept = this.#keepUp()
+    this.#updateLoop = this.#runUpdateLoop()
     // `finish` awaits this promise only later. The handler here prevents an unhandled rejection in the meantime.
-    this.#kept.catch(() => undefined)
+    this.#updateLoop.catch(() => undefined)
   }
 
   /** Returns whether this state is being built for the given upgrade, and has not been abandoned. */
@@ -69,14 +69,14 @@ export class Preparation {
   }
 
   isBuilding(space: string): boolean {
-    const { object, past } = this.#made
+    const { object, past } = this.#newSpaces
     return space === object || space === past || space === `${object}.notes`
   }
 
   /** Abandons the new state. Resolves when the build has stopped. */
   async abandon(): Promise<void> {
     this.#stopping.abort(new Error('the upgrade was given up'))
-    await this.#kept.catch(() => undefined)
+    await this.#updateLoop.catch(() => undefined)
     await this.#build.then(
       build => build.end(),
       () => undefined
@@ -93,12 +93,12 @@ export class Preparation {
     try {
       if (!this.#isReady) throw new Error('it was not complete')
       const build = await this.#build
-      build.hurry()
-      await this.#kept
+      build.disableThrottling()
+      await this.#updateLoop
       if (simulations.meta.spaces !== this.#spaces) throw new Error('a simulation object was withdrawn meanwhile')
-      const last = await build.lastRound()
-      const prepared = { chainId: step.chainId, ...this.#made }
-      putMeta(last, { className: simulations.className, meta: { ...simulations.meta, prepared } })
+      const last = await build.runFinalRound()
+      const prepared = { chainId: step.chainId, ...this.#newSpaces }
+      putMetaRecord(last, { className: simulations.className, meta: { ...simulations.meta, prepared } })
       await store.commitDurably(last)
     } catch (error) {
       log.warn({ to: step.to }, `the state that was built before the upgrade cannot be used: ${messageOf(error)}`)
@@ -107,25 +107,31 @@ export class Preparation {
     }
   }
 
-  async #begin(): Promise<BackgroundBuild> {
+  async #begin(): Promise<BackgroundStateBuild> {
     const { store, code, step, onProgress } = this.#init
     const { entries } = code
     if (entries === undefined) throw new TypeError('the transform is not by entries')
-    return new BackgroundBuild({
+    return new BackgroundStateBuild({
       ...this.#init,
-      stateMapping: await stepMapping(store.db, { ...code, entries }, step, this.#spaces, this.#made),
+      stateMapping: await createUpgradeStateMapping(
+        store.db,
+        { ...code, entries },
+        step,
+        this.#spaces,
+        this.#newSpaces
+      ),
       signal: this.#stopping.signal,
       onProgress: progress => onProgress({ revision: step.toRevision, ...progress })
     })
   }
 
   /** Keeps reconverting changed entries. On shutdown, the current round finishes first, so that its changes are not lost. */
-  async #keepUp(): Promise<void> {
+  async #runUpdateLoop(): Promise<void> {
     await this.ready
     this.#isReady = true
     const build = await this.#build
     while (!this.#isFinishing) {
-      await new Promise(resolve => setTimeout(resolve, lookAgainMs))
+      await new Promise(resolve => setTimeout(resolve, reconvertIntervalMs))
       this.#stopping.signal.throwIfAborted()
       await build.catchUp()
     }

@@ -1,15 +1,15 @@
 import type { StateSpaces, UpgradeStep } from '@instar/core'
-import type { Database } from '@instar/disk/level'
-import type { StepCode } from '../code/load-code.js'
+import type { BinaryLevelDatabase } from '@instar/disk/level'
+import type { UpgradeStepCode } from '../code/load-code.js'
 import type { EntriesTransform } from '../definition/entries.js'
 import type { ReverseEntries } from '../definition/reverse.js'
 import type { EncodingOptions } from '../definition/state-view.js'
 import type { Mapping, MappedEntry } from '../definition/twin.js'
-import type { Access } from '../state/access.js'
-import { initialState } from '../state/initial-state.js'
-import type { ByteKey, Layer } from '../state/layer.js'
-import { withinSpace, notesPrefixOf, prefixOf } from '../state/spaces.js'
-import { View, decodedKey, decodedValue } from '../state/view.js'
+import type { StateAccess } from '../state/access.js'
+import { buildInitialState } from '../state/initial-state.js'
+import type { ByteKey, WriteLayer } from '../state/layer.js'
+import { stripKeySpacePrefix, toBuildNotesPrefix, toKeySpacePrefix } from '../state/spaces.js'
+import { PrefixedStateView, toDecodedStateKey, toDecodedStateValue } from '../state/view.js'
 
 /** Defines how to build a new state from an old one, entry by entry (§8). All keys are full database keys, including the prefix. */
 export interface StateMapping {
@@ -18,20 +18,24 @@ export interface StateMapping {
   /** Key prefix of the notes that record which old entry wrote which new keys. The notes are needed only during the build. */
   readonly notes: ByteKey
   /** The initial contents of the new state. A key reverts to its initial value when no old entry maps to it any more. */
-  readonly initial: Layer
+  readonly initial: WriteLayer
   /**
    * Returns the key of the new state that corresponds to a key of the old state. When an entry is converted, this is usually the only key
    * that is written.
    */
-  homeOf(source: ByteKey): ByteKey | undefined
+  toTargetKey(source: ByteKey): ByteKey | undefined
   /** Returns the key of the old state that corresponds to a key of the new state. */
-  sourceOf(home: ByteKey): ByteKey | undefined
+  toSourceKey(home: ByteKey): ByteKey | undefined
   /**
    * Returns a related key that the conversion of `source` usually reads. The build need not track reads of that key, because a change to
    * the key always reconverts `source`.
    */
-  usuallyReadBy(source: ByteKey): ByteKey | undefined
-  apply(source: ByteKey, value: Buffer, states: { readonly old: Access; readonly made: Access }): void | Promise<void>
+  findRelatedKey(source: ByteKey): ByteKey | undefined
+  apply(
+    source: ByteKey,
+    value: Buffer,
+    states: { readonly old: StateAccess; readonly made: StateAccess }
+  ): void | Promise<void>
 }
 
 /** Key prefixes of the source state, the target state, and the build's bookkeeping notes. */
@@ -42,53 +46,56 @@ export interface BuildPrefixes {
 }
 
 /** Returns the mapping that builds the state of a twin (a simulation object with a complete state of its own) from the previous version's state. */
-export function twinMapping(map: Mapping, prefixes: BuildPrefixes, initial: Layer): StateMapping {
+export function createTwinStateMapping(map: Mapping, prefixes: BuildPrefixes, initial: WriteLayer): StateMapping {
   return {
-    ...homes(prefixes),
-    usuallyReadBy: () => undefined,
+    ...createKeyTranslators(prefixes),
+    findRelatedKey: () => undefined,
     sources: [prefixes.old],
     notes: prefixes.notes,
     initial,
     apply: (source, value, { old, made }) =>
-      map(new EntryOfState(withinSpace(source), value), {
-        oldState: new View(old, prefixes.old),
-        newState: new View(made, prefixes.new)
+      map(new LazyStateEntry(stripKeySpacePrefix(source), value), {
+        oldState: new PrefixedStateView(old, prefixes.old),
+        newState: new PrefixedStateView(made, prefixes.new)
       })
   }
 }
 
 /** Returns the mapping that rebuilds the old object's state for a rollback. It reads the states of the new object and the past simulation object. */
-export function reverseMapping(
+export function createRollbackStateMapping(
   { entries, pastEntries }: ReverseEntries,
   prefixes: BuildPrefixes & { readonly past: ByteKey; readonly aside: ByteKey },
-  initial: Layer
+  initial: WriteLayer
 ): StateMapping {
   // A rollback swaps the roles: the new state is the source, and the old state is the target.
   const { new: source, old: made, past, aside, notes } = prefixes
   return {
-    ...homes({ old: source, new: made, notes }),
-    usuallyReadBy: key => moved(key, source, past) ?? moved(key, past, source),
+    ...createKeyTranslators({ old: source, new: made, notes }),
+    findRelatedKey: key => replacePrefix(key, source, past) ?? replacePrefix(key, past, source),
     sources: pastEntries === undefined ? [source] : [source, past],
     notes,
     initial,
     apply: (key, value, access) => {
       const transform = key.startsWith(source) ? entries : pastEntries
-      return transform?.(new EntryOfState(withinSpace(key), value), {
-        newState: new View(access.old, source),
-        pastState: new View(access.old, past),
-        oldState: new View(access.made, made),
-        aside: new View(access.made, aside)
+      return transform?.(new LazyStateEntry(stripKeySpacePrefix(key), value), {
+        newState: new PrefixedStateView(access.old, source),
+        pastState: new PrefixedStateView(access.old, past),
+        oldState: new PrefixedStateView(access.made, made),
+        aside: new PrefixedStateView(access.made, aside)
       })
     }
   }
 }
 
 /** Translates keys between the source state and the target state by swapping their prefix. */
-function homes({ old, new: made }: BuildPrefixes): Pick<StateMapping, 'homeOf' | 'sourceOf'> {
-  return { homeOf: source => moved(source, old, made), sourceOf: home => moved(home, made, old) }
+function createKeyTranslators({ old, new: made }: BuildPrefixes): Pick<StateMapping, 'toTargetKey' | 'toSourceKey'> {
+  return {
+    toTargetKey: source => replacePrefix(source, old, made),
+    toSourceKey: home => replacePrefix(home, made, old)
+  }
 }
 
-function moved(key: ByteKey, from: ByteKey, to: ByteKey): ByteKey | undefined {
+function replacePrefix(key: ByteKey, from: ByteKey, to: ByteKey): ByteKey | undefined {
   return key.startsWith(from) ? to + key.slice(from.length) : undefined
 }
 
@@ -96,72 +103,75 @@ function moved(key: ByteKey, from: ByteKey, to: ByteKey): ByteKey | undefined {
  * Returns the mapping that converts the stored entries one by one for an upgrade. The sources are the states of the old object and its
  * simulation object. The targets are the states of the new object and its simulation object.
  */
-export async function stepMapping(
-  db: Database,
-  code: Pick<StepCode, 'initialize' | 'initializePast'> & { readonly entries: EntriesTransform },
+export async function createUpgradeStateMapping(
+  db: BinaryLevelDatabase,
+  code: Pick<UpgradeStepCode, 'initialize' | 'initializePast'> & { readonly entries: EntriesTransform },
   step: UpgradeStep,
   spaces: StateSpaces,
   made: { readonly object: string; readonly past: string }
 ): Promise<StateMapping> {
   const prefixes = {
-    old: prefixOf(spaces.object),
-    future: prefixOf(spaces.future[step.toRevision] ?? `${made.object}.none`),
-    new: prefixOf(made.object),
-    past: prefixOf(made.past),
-    notes: notesPrefixOf(made.object)
+    old: toKeySpacePrefix(spaces.object),
+    future: toKeySpacePrefix(spaces.future[step.toRevision] ?? `${made.object}.none`),
+    new: toKeySpacePrefix(made.object),
+    past: toKeySpacePrefix(made.past),
+    notes: toBuildNotesPrefix(made.object)
   }
   const { entries, futureEntries, startsEmpty } = code.entries
-  const initial = await initialState(db, startsEmpty === true ? undefined : code.initialize, prefixes.new)
-  initial.absorb(await initialState(db, code.initializePast, prefixes.past))
+  const initial = await buildInitialState(db, startsEmpty === true ? undefined : code.initialize, prefixes.new)
+  initial.merge(await buildInitialState(db, code.initializePast, prefixes.past))
   return {
-    ...homes(prefixes),
+    ...createKeyTranslators(prefixes),
     // Converting an entry of the old state usually reads the same key in the future simulation object's state, and vice versa.
-    usuallyReadBy: source =>
-      moved(source, prefixes.old, prefixes.future) ?? moved(source, prefixes.future, prefixes.old),
+    findRelatedKey: source =>
+      replacePrefix(source, prefixes.old, prefixes.future) ?? replacePrefix(source, prefixes.future, prefixes.old),
     sources: futureEntries === undefined ? [prefixes.old] : [prefixes.old, prefixes.future],
     notes: prefixes.notes,
     initial,
     apply: (source, value, { old, made }) => {
       const transform = source.startsWith(prefixes.old) ? entries : futureEntries
-      return transform?.(new EntryOfState(withinSpace(source), value), {
-        oldState: new View(old, prefixes.old),
-        futureState: new View(old, prefixes.future),
-        newState: new View(made, prefixes.new),
-        pastState: new View(made, prefixes.past)
+      return transform?.(new LazyStateEntry(stripKeySpacePrefix(source), value), {
+        oldState: new PrefixedStateView(old, prefixes.old),
+        futureState: new PrefixedStateView(old, prefixes.future),
+        newState: new PrefixedStateView(made, prefixes.new),
+        pastState: new PrefixedStateView(made, prefixes.past)
       })
     }
   }
 }
 
 /** One entry of a state, in the form that is passed to the author's conversion function. It is decoded only when it is used. */
-export class EntryOfState implements MappedEntry {
+export class LazyStateEntry implements MappedEntry {
   readonly sublevel: readonly string[]
   readonly #key: ByteKey
   readonly #value: Buffer
 
   /** @param key the entry's key, without the prefix of its state */
   constructor(key: ByteKey, value: Buffer) {
-    const { names, rest } = pathOf(key)
+    const { names, rest } = splitSublevelKey(key)
     this.sublevel = names
     this.#key = rest
     this.#value = value
   }
 
   get key(): string {
-    return decodedKey(this.#key) as string
+    return toDecodedStateKey(this.#key) as string
   }
 
   get value(): unknown {
-    return decodedValue(this.#value)
+    return toDecodedStateValue(this.#value)
   }
 
   decode<K = string, V = unknown>(encodings: EncodingOptions): { readonly key: K; readonly value: V } {
-    return { key: decodedKey(this.#key, encodings) as K, value: decodedValue(this.#value, encodings) as V }
+    return {
+      key: toDecodedStateKey(this.#key, encodings) as K,
+      value: toDecodedStateValue(this.#value, encodings) as V
+    }
   }
 }
 
 /** Splits a key into the names of its sublevels and the rest. For example, `!a!!b!key` is in the sublevel `b` of the sublevel `a`. */
-export function pathOf(key: ByteKey): { readonly names: readonly string[]; readonly rest: ByteKey } {
+export function splitSublevelKey(key: ByteKey): { readonly names: readonly string[]; readonly rest: ByteKey } {
   const names: string[] = []
   let rest = key
   while (rest.startsWith('!')) {

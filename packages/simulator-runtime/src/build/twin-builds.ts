@@ -1,20 +1,20 @@
 import { messageOf } from '@instar/core'
-import { BackgroundBuild } from './background-build.js'
-import type { PreparationInit } from './preparation.js'
-import { twinMapping } from './state-mapping.js'
-import { nameOf, type FacadeCode } from '../code/facade.js'
-import { exceptions } from '../code/failures.js'
-import type { SimulationFailed } from '../host-types.js'
-import { unbuildable, machineFaultIn } from '../state/database.js'
-import { initialState } from '../state/initial-state.js'
-import { putMeta } from '../state/meta.js'
-import { notesPrefixOf, prefixOf, spaceNamer } from '../state/spaces.js'
-import type { Layer } from '../state/layer.js'
+import { BackgroundStateBuild } from './background-build.js'
+import type { UpgradeStatePreparationInit } from './preparation.js'
+import { createTwinStateMapping } from './state-mapping.js'
+import { formatFacadeName, type FacadeCode } from '../code/facade.js'
+import { exceptionChannel } from '../code/failures.js'
+import type { SimulationObjectFailure } from '../host-types.js'
+import { findMachineFault, toStateBuildError } from '../state/database.js'
+import { buildInitialState } from '../state/initial-state.js'
+import { putMetaRecord } from '../state/meta.js'
+import { createKeySpaceNamer, toBuildNotesPrefix, toKeySpacePrefix } from '../state/spaces.js'
+import type { WriteLayer } from '../state/layer.js'
 
-export interface TwinBuildsInit extends Omit<PreparationInit, 'log' | 'step' | 'code'> {
+export interface TwinStateBuilderInit extends Omit<UpgradeStatePreparationInit, 'log' | 'step' | 'code'> {
   readonly directory: string
   readonly onBuilt: (revision: number) => void
-  readonly onFailed: (failed: SimulationFailed) => void
+  readonly onFailed: (failed: SimulationObjectFailure) => void
 }
 
 /**
@@ -22,15 +22,15 @@ export interface TwinBuildsInit extends Omit<PreparationInit, 'log' | 'step' | '
  * complete state. Each twin's state is built from the previous version's, so the lowest version comes first. If the process is killed, the
  * next process starts the build again (R13).
  */
-export class TwinBuilds {
-  readonly #init: TwinBuildsInit
+export class TwinStateBuilder {
+  readonly #init: TwinStateBuilderInit
   readonly #stopping = new AbortController()
   /** The names of the states being built. Cleanup must not delete them, although the `meta` record does not list them yet. */
   #spaces: readonly string[] = []
   #done: Promise<void> = Promise.resolve()
   #isUnderWay = false
 
-  constructor(init: TwinBuildsInit) {
+  constructor(init: TwinStateBuilderInit) {
     this.#init = init
   }
 
@@ -74,24 +74,24 @@ export class TwinBuilds {
         await this.#build(each)
       } catch (error) {
         if (this.#stopping.signal.aborted) return
-        exceptions.publish(error)
-        onFailed(this.#failureOf(each, error))
+        exceptionChannel.publish(error)
+        onFailed(this.#toBuildFailure(each, error))
         return
       }
       onBuilt(each.revision)
     }
   }
 
-  #failureOf(twin: FacadeCode, error: unknown): SimulationFailed {
+  #toBuildFailure(twin: FacadeCode, error: unknown): SimulationObjectFailure {
     const failed = (why: string) => ({
       revision: twin.revision,
       role: 'future' as const,
       kind: 'build' as const,
-      cause: `${nameOf(twin)} ${why}`.slice(0, 500)
+      cause: `${formatFacadeName(twin)} ${why}`.slice(0, 500)
     })
-    const fault = machineFaultIn(error)
+    const fault = findMachineFault(error)
     if (fault === undefined) return failed(`cannot be introduced: ${messageOf(error)}`)
-    const { code, message } = unbuildable(fault, this.#init.directory)
+    const { code, message } = toStateBuildError(fault, this.#init.directory)
     return { ...failed(`cannot be introduced now: ${message}`), machine: code }
   }
 
@@ -99,23 +99,27 @@ export class TwinBuilds {
     const { store, lane, simulations, random, onProgress } = this.#init
     const { revision } = twin
     const mapping = simulations.code.mappings.get(revision)
-    const old = this.#delegateOf(revision)
+    const old = this.#findDelegatePrefix(revision)
     if (mapping === undefined || old === undefined) throw new Error('its delegate is not served')
-    const space = spaceNamer(simulations.meta.generation + 1, random)('future', revision)
-    const prefixes = { old, new: prefixOf(space), notes: notesPrefixOf(space) }
+    const space = createKeySpaceNamer(simulations.meta.generation + 1, random)('future', revision)
+    const prefixes = { old, new: toKeySpacePrefix(space), notes: toBuildNotesPrefix(space) }
     this.#spaces = [space, `${space}.notes`]
-    const build = new BackgroundBuild({
+    const build = new BackgroundStateBuild({
       ...this.#init,
-      stateMapping: twinMapping(mapping, prefixes, await initialState(store.db, twin.initialize, prefixes.new)),
+      stateMapping: createTwinStateMapping(
+        mapping,
+        prefixes,
+        await buildInitialState(store.db, twin.initialize, prefixes.new)
+      ),
       signal: this.#stopping.signal,
       onProgress: progress => onProgress({ revision, ...progress })
     })
     try {
       await build.catchUp()
       // Block commands until the new state is complete. After that, every command also updates the new state.
-      await lane.alone(async () => {
+      await lane.runExclusive(async () => {
         this.#stopping.signal.throwIfAborted()
-        await this.#finish(revision, space, await build.lastRound())
+        await this.#finish(revision, space, await build.runFinalRound())
       })
     } finally {
       build.end()
@@ -124,7 +128,7 @@ export class TwinBuilds {
   }
 
   /** Returns the key prefix of the state from which a twin is built. */
-  #delegateOf(revision: number): string | undefined {
+  #findDelegatePrefix(revision: number): string | undefined {
     const { code, chain } = this.#init.simulations
     const at = code.future.findIndex(each => each.revision === revision)
     const delegate = code.future[at - 1] ?? code.object
@@ -135,13 +139,13 @@ export class TwinBuilds {
    * Stores the last entries of the twin's state and marks the state as complete. From then on, the twin serves calls and mirrors all
    * commands.
    */
-  async #finish(revision: number, space: string, last: Layer): Promise<void> {
+  async #finish(revision: number, space: string, last: WriteLayer): Promise<void> {
     const { store, simulations } = this.#init
-    if (this.#delegateOf(revision) === undefined) throw new Error('its delegate is not served any more')
+    if (this.#findDelegatePrefix(revision) === undefined) throw new Error('its delegate is not served any more')
     const { meta } = simulations
     const future = { ...meta.spaces.future, [String(revision)]: space }
     const completed = { ...meta, generation: meta.generation + 1, spaces: { ...meta.spaces, future } }
-    putMeta(last, { className: simulations.className, meta: completed })
+    putMetaRecord(last, { className: simulations.className, meta: completed })
     await store.commitDurably(last)
     simulations.complete(completed)
   }

@@ -1,46 +1,47 @@
 import { CallError, isTimerCaller } from '@instar/core'
-import { contractMethod, decodeValue, encodeValue, openSessionMethod } from '../codec/index.js'
-import type { CallRequest, HostLog, HostStats } from '../host-types.js'
-import { Commands } from './commands.js'
-import { servedContract, target } from './dispatch.js'
-import { nameOf, type Facade, type FacadeMethod } from '../code/facade.js'
-import { isFault, upgrading } from '../code/failures.js'
-import { Flows } from './flow.js'
-import type { Lane } from '../state/lane.js'
-import { createSession, type Requests, type Serving } from './requests.js'
-import { Queries } from './query.js'
+import { contractMethodName, decodeValue, encodeValue, openSessionMethodName } from '../codec/index.js'
+import type { HostCallRequest, HostLog, HostRuntimeStats } from '../host-types.js'
+import { CommandRunner } from './commands.js'
+import { describeServedContract, resolveCallTarget } from './dispatch.js'
+import { formatFacadeName, type Facade, type FacadeMethod } from '../code/facade.js'
+import { countsAsHealthFailure, createUpgradingError } from '../code/failures.js'
+import { FlowRunner } from './flow.js'
+import type { SerialCommandQueue } from '../state/lane.js'
+import { createSession, type RequestEnvironment, type ServingComponents } from './requests.js'
+import { HostQueryRunner } from './query.js'
 
 /** Runs each call of a host as a query, a command or a flow. */
 export class CallRunner {
-  readonly #lane: Lane
+  readonly #lane: SerialCommandQueue
   readonly #log: HostLog
-  readonly #byKind: { readonly query: Queries; readonly command: Commands; readonly flow: Flows }
+  readonly #byKind: { readonly query: HostQueryRunner; readonly command: CommandRunner; readonly flow: FlowRunner }
 
-  constructor(requests: Requests, lane: Lane, log: HostLog) {
-    const commands = new Commands(requests, lane)
-    const queries = new Queries(requests, lane)
+  constructor(requests: RequestEnvironment, lane: SerialCommandQueue, log: HostLog) {
+    const commands = new CommandRunner(requests, lane)
+    const queries = new HostQueryRunner(requests, lane)
     this.#lane = lane
     this.#log = log
-    const flows = new Flows(requests, { commands, queries, onError: (...failed) => this.#logFault(...failed) })
+    const flows = new FlowRunner(requests, { commands, queries, onError: (...failed) => this.#logFault(...failed) })
     this.#byKind = { query: queries, command: commands, flow: flows }
   }
 
   /** The number of commands and queries that this host has started. */
-  get begun(): number {
+  get startedCount(): number {
     return this.#byKind.command.begun + this.#byKind.query.begun
   }
 
-  async run(serving: Serving, request: CallRequest): Promise<Uint8Array> {
-    if (request.method === contractMethod) return encodeValue(servedContract(serving.simulations.chain, request))
-    if (request.method === openSessionMethod) return createSession(serving, request)
-    const { facade, method } = target(serving.simulations.chain, request)
+  async run(serving: ServingComponents, request: HostCallRequest): Promise<Uint8Array> {
+    if (request.method === contractMethodName)
+      return encodeValue(describeServedContract(serving.simulations.chain, request))
+    if (request.method === openSessionMethodName) return createSession(serving, request)
+    const { facade, method } = resolveCallTarget(serving.simulations.chain, request)
     if (request.http?.isForeign === true && method.kind !== 'query') assertUsesNoHeaders(serving)
     try {
       if (isTimerCaller(request.caller)) return await this.#runTimer(serving, facade, method, request)
-      const answer = await this.#byKind[method.kind].run(serving, facade, method, request)
+      const result = await this.#byKind[method.kind].run(serving, facade, method, request)
       // Encode the response for a gRPC caller here in the host, because only the author's bundle has the encoder.
       const side = request.http && method.grpc?.response
-      return side === undefined ? answer : encodeValue(side.encode(decodeValue(answer)))
+      return side === undefined ? result : encodeValue(side.encode(decodeValue(result)))
     } catch (error) {
       this.#logFault(error, facade, method)
       throw error
@@ -48,8 +49,8 @@ export class CallRunner {
   }
 
   /** Aborts the flows that timers have started, so that they do not delay a switch. */
-  cutTimerFlows(): void {
-    this.#byKind.flow.cutTimers()
+  abortTimerFlows(): void {
+    this.#byKind.flow.abortTimerFlows()
   }
 
   notifyStop(): void {
@@ -58,19 +59,19 @@ export class CallRunner {
   }
 
   /** Aborts all running calls, and returns their number. */
-  cutAll(): number {
+  abortAll(): number {
     const { flow, command, query } = this.#byKind
     const message = 'the call was cut off because this host stops'
     // Abort flows before their steps. Otherwise a flow could report an aborted step as its own failure.
     return (
-      flow.cut(executed => upgrading(message, executed)) +
-      command.cut(upgrading(message)) +
-      query.cut(upgrading(message))
+      flow.abortAll(executed => createUpgradingError(message, executed)) +
+      command.abortAll(createUpgradingError(message)) +
+      query.abortAll(createUpgradingError(message))
     )
   }
 
   /** Waits until all calls have ended. It needs a loop, because a running flow can start more commands and queries. */
-  async settled(serving: Serving | undefined): Promise<void> {
+  async settled(serving: ServingComponents | undefined): Promise<void> {
     const { flow, query } = this.#byKind
     while (flow.running + query.running > 0 || this.#lane.busy) {
       await flow.settled()
@@ -80,7 +81,7 @@ export class CallRunner {
     await serving?.store.idle()
   }
 
-  stats(): Pick<HostStats, 'running' | 'waiting'> {
+  stats(): Pick<HostRuntimeStats, 'running' | 'waiting'> {
     const { flow, query } = this.#byKind
     return {
       running: query.running + flow.running + (this.#lane.busy ? 1 : 0),
@@ -89,15 +90,22 @@ export class CallRunner {
   }
 
   /** Runs the method of a timer that is due. The request contains the timer's name instead of arguments. */
-  #runTimer(serving: Serving, facade: Facade, method: FacadeMethod, request: CallRequest): Promise<Uint8Array> {
+  #runTimer(
+    serving: ServingComponents,
+    facade: Facade,
+    method: FacadeMethod,
+    request: HostCallRequest
+  ): Promise<Uint8Array> {
     if (method.kind === 'query')
-      throw new CallError('UnknownMethod', { message: `${nameOf(facade)} has no command or flow ${method.name}` })
-    const timer = serving.timers.taken(decodeValue(request.args) as string)
+      throw new CallError('UnknownMethod', {
+        message: `${formatFacadeName(facade)} has no command or flow ${method.name}`
+      })
+    const timer = serving.timers.requireTakenTimer(decodeValue(request.args) as string)
     return this.#byKind[method.kind].runTimer(serving, facade, method, { ...request, args: timer.args }, timer)
   }
 
   #logFault(error: unknown, facade: Facade, method: FacadeMethod): void {
-    if (!(error instanceof CallError) || !isFault(error)) return
+    if (!(error instanceof CallError) || !countsAsHealthFailure(error)) return
     const detail = { class: facade.className, version: facade.revision, method: method.name, err: error }
     this.#log.warn(detail, error.message)
   }
@@ -108,7 +116,7 @@ export class CallRunner {
  * checked, because a call reaches them through delegates and shadow methods. The host makes this check, not the peer, because a call queued
  * during a switch can reach newer code than the peer saw.
  */
-function assertUsesNoHeaders({ simulations: { code } }: Serving): void {
+function assertUsesNoHeaders({ simulations: { code } }: ServingComponents): void {
   if ([code.object, ...code.past, ...code.future].some(each => each.usesHeaders === true))
     throw new CallError('NotAdmitted', { message: 'a foreign web page may only call queries' })
 }

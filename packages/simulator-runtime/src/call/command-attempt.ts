@@ -1,77 +1,80 @@
 import { CallError } from '@instar/core'
-import type { Chain } from '../code/chain.js'
+import type { FacadeChain } from '../code/chain.js'
 import type { Facade } from '../code/facade.js'
-import { disallowed, outOfContract, toCallError } from '../code/failures.js'
+import { authorErrorToCallError, createDisallowedError, createOutOfContractError } from '../code/failures.js'
 import type { SimulationFailure } from '../code/simulations.js'
-import { encodeAnswer, validAnswer } from '../code/validate.js'
-import type { StagedSends } from '../outbox/send.js'
-import type { Outcome } from '../sessions/session-records.js'
-import { Layer } from '../state/layer.js'
-import { CommandAccess } from '../state/request-access.js'
+import { encodeMethodResult, validateMethodResult } from '../code/validate.js'
+import type { StagedOutboxCalls } from '../outbox/send.js'
+import type { SessionRequestOutcome } from '../sessions/session-records.js'
+import { WriteLayer } from '../state/layer.js'
+import { CommandStateAccess } from '../state/request-access.js'
 import type { StagedTimers } from '../timers/staged-timers.js'
-import { currentFacade, withdrawn } from './dispatch.js'
-import type { RequestInit } from './requests.js'
-import { Scope } from './scope.js'
+import { createVersionNotServedError, findCurrentFacade } from './dispatch.js'
+import type { RequestExecutionInit } from './requests.js'
+import { CallScope } from './scope.js'
 
 /** Everything that one command stores, in a single atomic write. */
-export interface Changes {
-  readonly outcome: Outcome
-  readonly layer: Layer
-  readonly sends: StagedSends | undefined
+export interface CommandChanges {
+  readonly outcome: SessionRequestOutcome
+  readonly layer: WriteLayer
+  readonly sends: StagedOutboxCalls | undefined
   readonly timers: StagedTimers | undefined
   /** The failed simulation objects that this write takes out of service. */
   readonly failures: readonly SimulationFailure[]
 }
 
 /** What a command must do after an attempt. */
-export type NextStep =
-  | { readonly step: 'commit'; readonly changes: Changes }
+export type CommandNextStep =
+  | { readonly step: 'commit'; readonly changes: CommandChanges }
   /** A simulation object has failed in the middle of the call, so the method must run again without it (§7). */
   | { readonly step: 'rerun'; readonly failures: readonly SimulationFailure[] }
   /** The error is returned and nothing is stored, so the caller can retry the command. The failed simulation objects stay in service. */
   | { readonly step: 'handBack'; readonly error: CallError; readonly failures: readonly SimulationFailure[] }
 
 /** Returns the changes to store for a failed command: only its error. Its writes, outgoing calls and timers are discarded. */
-export function onlyError(error: CallError, failures: readonly SimulationFailure[] = []): Changes {
-  return { outcome: error, layer: new Layer(), sends: undefined, timers: undefined, failures }
+export function createFailedCommandChanges(
+  error: CallError,
+  failures: readonly SimulationFailure[] = []
+): CommandChanges {
+  return { outcome: error, layer: new WriteLayer(), sends: undefined, timers: undefined, failures }
 }
 
 /** Returns a copy of the error with `executed: 'unknown'`, which means that the call may have had an effect. */
-export function withUnknownEffect({ code, detail }: CallError): CallError {
+export function markExecutionUnknown({ code, detail }: CallError): CallError {
   return new CallError(code, { ...detail, executed: 'unknown' })
 }
 
 /** One execution of a command's method, including its mirroring to other versions. Its writes are only buffered in memory. */
 export class CommandAttempt {
-  readonly #init: RequestInit
+  readonly #init: RequestExecutionInit
   readonly #earlierFailures: readonly SimulationFailure[]
-  readonly #access: CommandAccess
-  readonly #scope: Scope
+  readonly #access: CommandStateAccess
+  readonly #scope: CallScope
 
   /** @param earlierFailures the simulation objects that have failed in earlier attempts, and take no part in this one */
-  constructor(init: RequestInit, earlierFailures: readonly SimulationFailure[]) {
+  constructor(init: RequestExecutionInit, earlierFailures: readonly SimulationFailure[]) {
     this.#init = init
     this.#earlierFailures = earlierFailures
-    this.#access = new CommandAccess(init.serving.store)
-    this.#scope = new Scope(init.scope, { kind: 'command', access: this.#access, outbox: init.serving.outbox })
+    this.#access = new CommandStateAccess(init.serving.store)
+    this.#scope = new CallScope(init.scope, { kind: 'command', access: this.#access, outbox: init.serving.outbox })
   }
 
   /** Runs the method, and returns its encoded result or its error. Never rejects. */
-  async run(): Promise<Outcome> {
-    const { args, method: asked } = this.#init
+  async run(): Promise<SessionRequestOutcome> {
+    const { args, method: requested } = this.#init
     const scope = this.#scope
     const chain = this.#chain()
-    const facade = currentFacade(chain, this.#init.facade)
+    const facade = findCurrentFacade(chain, this.#init.facade)
     try {
-      if (facade === undefined) throw withdrawn(chain, this.#init.facade)
-      const method = facade.methods.get(asked.name) ?? asked
+      if (facade === undefined) throw createVersionNotServedError(chain, this.#init.facade)
+      const method = facade.methods.get(requested.name) ?? requested
       // The peer may have upgraded while the command was queued. If so, a simulation object now serves the version and may refuse this
       // method.
-      if (method.disallowed !== undefined) throw disallowed(facade, method.name, method.disallowed)
+      if (method.disallowed !== undefined) throw createDisallowedError(facade, method.name, method.disallowed)
       // Encode the result before the command is mirrored to other versions, so that their code cannot change the result (P2).
-      let answer: Uint8Array | undefined
+      let result: Uint8Array | undefined
       const encode = async (value: unknown): Promise<Uint8Array> =>
-        (answer = encodeAnswer(facade, method, await validAnswer(facade, method, value)))
+        (result = encodeMethodResult(facade, method, await validateMethodResult(facade, method, value)))
       const valid = args()
       const value = await scope.execute(
         facade,
@@ -81,7 +84,7 @@ export class CommandAttempt {
         encode
       )
       this.#assertComplete(facade)
-      return scope.withHead(answer ?? (await encode(value)))
+      return scope.attachResponseHead(result ?? (await encode(value)))
     } catch (thrown) {
       return this.#toError(thrown, facade ?? this.#init.facade)
     } finally {
@@ -90,7 +93,7 @@ export class CommandAttempt {
   }
 
   /** Decides whether the command commits, runs again or returns an error, given the outcome of `run`. */
-  nextStep(outcome: Outcome): NextStep {
+  decideNextStep(outcome: SessionRequestOutcome): CommandNextStep {
     const { sends, timers, touchedFiles, failures: newFailures } = this.#scope
     const failures = [...this.#earlierFailures, ...newFailures]
     const staying = failures.filter(each => this.#init.serving.simulations.staysInService(each))
@@ -101,11 +104,15 @@ export class CommandAttempt {
     if (wasInterrupted && staying.length === 0 && !touchedFiles) return { step: 'rerun', failures }
     if (hasFailed && this.#isTemporary(outcome)) return { step: 'handBack', error: outcome, failures: [] }
     if (staying[0] !== undefined && (wasInterrupted || !hasFailed))
-      return { step: 'handBack', error: this.#init.serving.simulations.toRefusal(staying[0]), failures: staying }
+      return {
+        step: 'handBack',
+        error: this.#init.serving.simulations.createRetryableError(staying[0]),
+        failures: staying
+      }
     if (!hasFailed) return { step: 'commit', changes: { outcome, layer: this.#access.layer, sends, timers, failures } }
     // A failed command has no change to mirror, so take out of service only the simulation objects whose failure interrupted the command.
     const interrupting = failures.filter(each => each.needsRerun)
-    return { step: 'commit', changes: onlyError(outcome, interrupting) }
+    return { step: 'commit', changes: createFailedCommandChanges(outcome, interrupting) }
   }
 
   /** Ends the attempt. Any later use of the method's `ctx` throws. */
@@ -113,25 +120,26 @@ export class CommandAttempt {
     this.#scope.end(why)
   }
 
-  #chain(): Chain {
+  #chain(): FacadeChain {
     const { simulations } = this.#init.serving
-    return (this.#earlierFailures.length === 0 ? simulations : simulations.without(this.#earlierFailures)).chain
+    return (this.#earlierFailures.length === 0 ? simulations : simulations.computeRemaining(this.#earlierFailures))
+      .chain
   }
 
   #assertComplete(facade: Facade): void {
     if (this.#scope.underWay) {
-      const flaw = 'it returned while a call or a clear that it had started was still running'
-      throw outOfContract(facade, this.#init.method.name, flaw)
+      const violation = 'it returned while a call or a clear that it had started was still running'
+      throw createOutOfContractError(facade, this.#init.method.name, violation)
     }
     this.#scope.timers?.assertComplete()
   }
 
   #toError(thrown: unknown, facade: Facade): CallError {
-    const error = toCallError(thrown, facade, this.#init.method.name)
+    const error = authorErrorToCallError(thrown, facade, this.#init.method.name)
     if (!this.#scope.touchedFiles || this.#scope.isOutboxFull(error)) return error
     // Changes to files cannot be undone, so the error must not say that the call has not run. `Failed` stays unchanged, because the object
     // has thrown it deliberately.
-    return error.code === 'Failed' ? error : withUnknownEffect(error)
+    return error.code === 'Failed' ? error : markExecutionUnknown(error)
   }
 
   /**

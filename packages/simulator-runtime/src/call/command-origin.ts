@@ -1,111 +1,119 @@
 import { CallError } from '@instar/core'
-import { deadlineExceeded } from '../code/failures.js'
-import type { CallRequest } from '../host-types.js'
-import type { Send } from '../outbox/send.js'
-import type { Outcome } from '../sessions/session-records.js'
-import type { Permit } from '../sessions/sessions.js'
-import type { Layer } from '../state/layer.js'
-import type { Timer } from '../timers/timer.js'
-import { timerGone } from '../timers/timers.js'
-import type { Serving } from './requests.js'
+import { createDeadlineExceededError } from '../code/failures.js'
+import type { HostCallRequest } from '../host-types.js'
+import type { OutboxCall } from '../outbox/send.js'
+import type { SessionRequestOutcome } from '../sessions/session-records.js'
+import type { SessionRequestPermit } from '../sessions/sessions.js'
+import type { WriteLayer } from '../state/layer.js'
+import type { StoredTimer } from '../timers/timer.js'
+import { createTimerGoneError } from '../timers/timers.js'
+import type { ServingComponents } from './requests.js'
 
 /**
  * The source of a command: a plain caller, a session or a timer. The origin writes the records that prevent the command from running twice.
  * A command calls these hooks in the order listed, and each origin implements only those that it needs.
  */
-export interface Origin {
+export interface CommandOrigin {
   /** Called with the promise of the command's result when the command enters the queue. */
-  queued?(answer: Promise<Uint8Array>): void
+  onQueued?(result: Promise<Uint8Array>): void
   /** Called when the command leaves the queue. Returns an error if the command should no longer run, such as after its caller has stopped waiting. */
-  refusal?(): CallError | undefined
+  findCancellationError?(): CallError | undefined
   /** Adds a record that the command has begun. It is called only if the object is a program. */
-  recordBegin?(layer: Layer): void
+  recordBegin?(layer: WriteLayer): void
   /**
    * Adds a record of the outcome to the command's batch. Returns the outgoing calls to queue, except those already sent by an earlier run
    * whose writes were undone.
    */
-  recordOutcome?(layer: Layer, outcome: Outcome, sends: readonly Send[]): readonly Send[]
+  recordOutcome?(layer: WriteLayer, outcome: SessionRequestOutcome, sends: readonly OutboxCall[]): readonly OutboxCall[]
   /** Runs when the outcome is stored. */
-  stored?(): void
+  onStored?(): void
   /** Runs if the command ends without a stored outcome. */
-  dropped?(): void
+  onDropped?(): void
 }
 
 /**
  * The origin of a command without a session, such as a step of a flow. The caller cannot fetch the result later, so the command begins only
  * if the caller is still waiting.
  */
-export class FromCaller implements Origin {
-  readonly #signal: CallRequest['signal']
+export class SessionlessOrigin implements CommandOrigin {
+  readonly #signal: HostCallRequest['signal']
 
-  constructor({ signal }: CallRequest) {
+  constructor({ signal }: HostCallRequest) {
     this.#signal = signal
   }
 
-  refusal(): CallError | undefined {
+  findCancellationError(): CallError | undefined {
     if (!this.#signal.aborted) return undefined
-    return deadlineExceeded('the caller stopped waiting before the command began', 'no')
+    return createDeadlineExceededError('the caller stopped waiting before the command began', 'no')
   }
 }
 
 /** The origin of a command in a session. A retry of the command gets the stored outcome (§12). */
-export class FromSession implements Origin {
-  readonly #serving: Serving
-  readonly #permit: Permit
+export class SessionOrigin implements CommandOrigin {
+  readonly #serving: ServingComponents
+  readonly #permit: SessionRequestPermit
 
-  constructor(serving: Serving, permit: Permit) {
+  constructor(serving: ServingComponents, permit: SessionRequestPermit) {
     this.#serving = serving
     this.#permit = permit
   }
 
-  queued(answer: Promise<Uint8Array>): void {
-    this.#permit.answeredBy(answer)
+  onQueued(result: Promise<Uint8Array>): void {
+    this.#permit.setPendingResponse(result)
   }
 
-  recordBegin(layer: Layer): void {
+  recordBegin(layer: WriteLayer): void {
     this.#permit.begin(layer)
   }
 
-  recordOutcome(layer: Layer, outcome: Outcome, sends: readonly Send[]): readonly Send[] {
+  recordOutcome(
+    layer: WriteLayer,
+    outcome: SessionRequestOutcome,
+    sends: readonly OutboxCall[]
+  ): readonly OutboxCall[] {
     this.#permit.keep(outcome, layer, this.#serving.store.nextBatch)
-    return this.#serving.outbox.noteRun(this.#permit, sends, layer)
+    return this.#serving.outbox.recordCommandRun(this.#permit, sends, layer)
   }
 
-  stored(): void {
+  onStored(): void {
     this.#permit.committed()
   }
 
-  dropped(): void {
+  onDropped(): void {
     this.#permit.drop()
   }
 }
 
 /** The origin of a command that a due timer has triggered. The peer retries the command until the timer is marked as finished. */
-export class FromTimer extends FromCaller implements Origin {
-  readonly #timers: Serving['timers']
-  readonly #timer: Timer
+export class TimerOrigin extends SessionlessOrigin implements CommandOrigin {
+  readonly #timers: ServingComponents['timers']
+  readonly #timer: StoredTimer
   #isFinished = false
 
-  constructor({ timers }: Serving, request: CallRequest, timer: Timer) {
+  constructor({ timers }: ServingComponents, request: HostCallRequest, timer: StoredTimer) {
     super(request)
     this.#timers = timers
     this.#timer = timer
   }
 
-  override refusal(): CallError | undefined {
-    return super.refusal() ?? (this.#timers.isUnchanged(this.#timer) ? undefined : timerGone())
+  override findCancellationError(): CallError | undefined {
+    return super.findCancellationError() ?? (this.#timers.isUnchanged(this.#timer) ? undefined : createTimerGoneError())
   }
 
-  recordBegin(layer: Layer): void {
+  recordBegin(layer: WriteLayer): void {
     this.#finish(layer)
   }
 
-  recordOutcome(layer: Layer, outcome: Outcome, sends: readonly Send[]): readonly Send[] {
+  recordOutcome(
+    layer: WriteLayer,
+    outcome: SessionRequestOutcome,
+    sends: readonly OutboxCall[]
+  ): readonly OutboxCall[] {
     if (!(outcome instanceof CallError) || outcome.code === 'Failed') this.#finish(layer)
     return this.#timers.withoutRepeatedCalls(layer, this.#timer, sends)
   }
 
-  #finish(layer: Layer): void {
+  #finish(layer: WriteLayer): void {
     if (!this.#isFinished) this.#timers.finish(layer, this.#timer)
     this.#isFinished = true
   }

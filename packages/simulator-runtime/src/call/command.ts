@@ -1,14 +1,19 @@
-import { CallError, raiseWords } from '@instar/core'
-import { deadlineExceeded, upgrading } from '../code/failures.js'
+import { CallError, formatRaiseTimeoutHint } from '@instar/core'
+import { createDeadlineExceededError, createUpgradingError } from '../code/failures.js'
 import type { SimulationFailure } from '../code/simulations.js'
-import type { Deadline } from '../deadlines.js'
-import type { Outcome } from '../sessions/session-records.js'
-import type { LaneJob } from '../state/lane.js'
-import { Layer } from '../state/layer.js'
-import { CommandAttempt, onlyError, withUnknownEffect, type Changes } from './command-attempt.js'
-import type { Origin } from './command-origin.js'
-import { currentFacade } from './dispatch.js'
-import type { RequestInit } from './requests.js'
+import type { DeadlineHandle } from '../deadlines.js'
+import type { SessionRequestOutcome } from '../sessions/session-records.js'
+import type { CommandQueueJob } from '../state/lane.js'
+import { WriteLayer } from '../state/layer.js'
+import {
+  CommandAttempt,
+  createFailedCommandChanges,
+  markExecutionUnknown,
+  type CommandChanges
+} from './command-attempt.js'
+import type { CommandOrigin } from './command-origin.js'
+import { findCurrentFacade } from './dispatch.js'
+import type { RequestExecutionInit } from './requests.js'
 
 // A command goes through these steps, which appear below in the same order:
 //
@@ -21,8 +26,8 @@ import type { RequestInit } from './requests.js'
 // Before step 4, an abort or a timeout can end the command from outside. The records of sessions and timers are written in
 // command-origin.ts.
 
-interface CommandInit extends RequestInit {
-  readonly origin: Origin
+interface CommandExecutionInit extends RequestExecutionInit {
+  readonly origin: CommandOrigin
   readonly futureCommandMsMax: number
   readonly onSettled: () => void
 }
@@ -31,30 +36,30 @@ interface CommandInit extends RequestInit {
 const filesGraceMs = 5000
 
 /** The execution of one command, from entering the queue to returning its result. */
-export class Command implements LaneJob {
+export class CommandExecution implements CommandQueueJob {
   readonly #settle = Promise.withResolvers<Uint8Array>()
   /** Settles when the result is stored with the durability that the class requires. */
   readonly answer = this.#settle.promise
-  readonly #init: CommandInit
+  readonly #init: CommandExecutionInit
   #state: 'waiting' | 'running' | 'ended' = 'waiting'
   #attempt: CommandAttempt | undefined
   /** Lets the next command start. */
   #leaveLane: (() => void) | undefined
 
-  constructor(init: CommandInit) {
+  constructor(init: CommandExecutionInit) {
     this.#init = init
     // The caller may already have stopped waiting. The handler here prevents an unhandled rejection in that case.
     this.answer.catch(() => undefined)
-    init.origin.queued?.(this.answer)
+    init.origin.onQueued?.(this.answer)
   }
 
   /** Step 1: starts the command unless its origin has cancelled it. Resolves when the next command can start. */
   async start(): Promise<void> {
-    const refusal = this.#init.origin.refusal?.()
-    if (refusal !== undefined) this.cut(refusal)
+    const refusal = this.#init.origin.findCancellationError?.()
+    if (refusal !== undefined) this.abort(refusal)
     if (this.#state !== 'waiting') return
     this.#state = 'running'
-    const limit = this.#limitBeforeUpgrade()
+    const limit = this.#startFutureVersionDeadline()
     await new Promise<void>(resolve => {
       this.#leaveLane = resolve
       const ran = this.#isProgram ? this.#recordBegin().then(() => this.#run()) : this.#run()
@@ -70,10 +75,10 @@ export class Command implements LaneJob {
   async #recordBegin(): Promise<void> {
     const { origin, serving } = this.#init
     if (origin.recordBegin === undefined) return
-    const layer = new Layer()
+    const layer = new WriteLayer()
     origin.recordBegin(layer)
     if (!(await serving.store.tryCommitDurably(layer)))
-      this.cut(upgrading('the state cannot be written, so the command cannot begin'))
+      this.abort(createUpgradingError('the state cannot be written, so the command cannot begin'))
   }
 
   /**
@@ -85,7 +90,7 @@ export class Command implements LaneJob {
     const attempt = (this.#attempt = new CommandAttempt(this.#init, failures))
     const outcome = await attempt.run()
     if (this.#hasEnded()) return
-    const next = attempt.nextStep(outcome)
+    const next = attempt.decideNextStep(outcome)
     switch (next.step) {
       case 'commit':
         this.#commit(next.changes)
@@ -94,17 +99,17 @@ export class Command implements LaneJob {
         await this.#run(next.failures)
         break
       case 'handBack':
-        this.#init.serving.simulations.report(next.failures)
-        this.cut(next.error)
+        this.#init.serving.simulations.reportFailures(next.failures)
+        this.abort(next.error)
     }
   }
 
   /** Step 4: commits the writes and the outcome in one batch. */
-  #commit({ outcome, layer, sends, timers, failures }: Changes): void {
+  #commit({ outcome, layer, sends, timers, failures }: CommandChanges): void {
     this.#state = 'ended'
     const { serving, origin, facade } = this.#init
     const { simulations, store, outbox } = serving
-    if (failures.length > 0) simulations.adopt(simulations.without(failures), layer)
+    if (failures.length > 0) simulations.adopt(simulations.computeRemaining(failures), layer)
     if (!(outcome instanceof CallError)) simulations.noteCommand(facade.revision, layer)
     const staged = sends?.take(layer) ?? []
     const unsent = origin.recordOutcome?.(layer, outcome, staged) ?? staged
@@ -114,20 +119,22 @@ export class Command implements LaneJob {
     store.commit(
       layer,
       () => {
-        origin.stored?.()
-        simulations.report(failures)
-        outbox.committed(queued)
-        this.#answer(outcome)
+        origin.onStored?.()
+        simulations.reportFailures(failures)
+        outbox.markCommitted(queued)
+        this.#respond(outcome)
       },
       () => {
-        origin.dropped?.()
-        this.#answer(upgrading('the state could not be written, so the outcome of the command is unknown', 'unknown'))
+        origin.onDropped?.()
+        this.#respond(
+          createUpgradingError('the state could not be written, so the outcome of the command is unknown', 'unknown')
+        )
       }
     )
   }
 
   /** Step 5: returns the outcome to the caller. */
-  #answer(outcome: Outcome): void {
+  #respond(outcome: SessionRequestOutcome): void {
     this.#init.onSettled()
     if (outcome instanceof CallError) this.#settle.reject(outcome)
     else this.#settle.resolve(outcome)
@@ -137,24 +144,28 @@ export class Command implements LaneJob {
    * Ends the command without storing anything, so that the caller can retry it. Returns false if the command has already ended or is being
    * committed.
    */
-  cut(error: CallError): boolean {
+  abort(error: CallError): boolean {
     if (this.#hasEnded()) return false
-    const answer = this.#mayHaveChangedFiles ? withUnknownEffect(error) : error
+    const answer = this.#mayHaveChangedFiles ? markExecutionUnknown(error) : error
     this.#state = 'ended'
-    this.#init.origin.dropped?.()
+    this.#init.origin.onDropped?.()
     this.#attempt?.end('the command was cut off')
     this.#leaveLane?.()
-    this.#answer(answer)
+    this.#respond(answer)
     return true
   }
 
   /** Ends the command with a timeout, which is stored as its outcome. Returns whether the command may have had an effect. */
-  overrun(advice = ''): 'no' | 'unknown' {
+  timeOut(advice = ''): 'no' | 'unknown' {
     if (this.#hasEnded()) return 'unknown'
     const { facade, method, scope } = this.#init
     const late = this.#state === 'running' ? 'did not answer in time' : 'waited too long in the queue'
     const executed = this.#mayHaveChangedFiles ? 'unknown' : 'no'
-    this.#commit(onlyError(deadlineExceeded(`${facade.className}.${method.name} ${late}${advice}`, executed)))
+    this.#commit(
+      createFailedCommandChanges(
+        createDeadlineExceededError(`${facade.className}.${method.name} ${late}${advice}`, executed)
+      )
+    )
     this.#attempt?.end('the request has been answered')
     if (executed === 'no') this.#leaveLane?.()
     else scope.deadlines.add(filesGraceMs, () => this.#leaveLane?.())
@@ -165,11 +176,11 @@ export class Command implements LaneJob {
    * Sets a time limit if the command calls a version that is newer than the running one. Without the limit, a slow command of the new
    * version would delay the commands of the running version (P2).
    */
-  #limitBeforeUpgrade(): Deadline | undefined {
+  #startFutureVersionDeadline(): DeadlineHandle | undefined {
     const { facade, serving, scope, futureCommandMsMax } = this.#init
-    const isFuture = facade.role === 'future' && currentFacade(serving.simulations.chain, facade)?.role === 'future'
+    const isFuture = facade.role === 'future' && findCurrentFacade(serving.simulations.chain, facade)?.role === 'future'
     return isFuture
-      ? scope.deadlines.add(futureCommandMsMax, () => this.overrun(` ${raiseWords('limitFactor')}`))
+      ? scope.deadlines.add(futureCommandMsMax, () => this.timeOut(` ${formatRaiseTimeoutHint('limitFactor')}`))
       : undefined
   }
 

@@ -1,4 +1,4 @@
-import { isTimerCaller, shownCaller } from '@instar/core'
+import { isTimerCaller, toVisibleCallerName } from '@instar/core'
 import { timerCaller, type TimerOptions } from '../definition/timer.js'
 import type { AtomicOf, Contract, SendsOf, StubOf, TimersOf } from '../contract/contract.js'
 import type { GrpcDefinition } from '../contract/grpc.js'
@@ -6,22 +6,22 @@ import type { HttpRoute } from '../contract/route-url.js'
 import type { Member, SimulationContext } from '../definition/context.js'
 import type { ProgramContext } from '../definition/define-program.js'
 import type { StateView } from '../definition/state-view.js'
-import type { MemberList } from '../members.js'
-import { View } from '../state/view.js'
-import type { Access } from '../state/access.js'
+import type { MembershipSnapshot } from '../members.js'
+import { PrefixedStateView } from '../state/view.js'
+import type { StateAccess } from '../state/access.js'
 import type { StagedTimers } from '../timers/staged-timers.js'
 import type { DelegateCalls, Facade } from '../code/facade.js'
 import type { ExternalCalls } from './external-calls.js'
 import type { StagedHeaders } from './headers.js'
-import { stubOfPeer } from './peer-calls.js'
+import { createStubForKinds } from './peer-calls.js'
 import { RandomStream } from './random-stream.js'
 
 export interface RequestScope extends DelegateCalls, ProgramContext {
-  readonly access: Access
+  readonly access: StateAccess
   readonly signal: AbortSignal
   readonly caller: string
   readonly id: string
-  readonly members: MemberList
+  readonly members: MembershipSnapshot
   readonly now: number
   readonly randomStream: RandomStream
   readonly isShadow: boolean
@@ -34,7 +34,7 @@ export interface RequestScope extends DelegateCalls, ProgramContext {
   timersFor(facade: Facade): StagedTimers
   header(facade: Facade, name: string): string | undefined
   headersFor(facade: Facade, member: string): StagedHeaders | undefined
-  readonly externalCalls: Pick<ExternalCalls, 'peerStub' | 'sendStub' | 'selfStub'>
+  readonly externalCalls: Pick<ExternalCalls, 'createPeerStub' | 'createSendStub' | 'createSelfStub'>
 }
 
 /** The `ctx` object that is passed to the methods of a class. Its parts are created on first use, because some are expensive. */
@@ -50,7 +50,7 @@ export class FacadeContext implements SimulationContext<Contract>, ProgramContex
   }
 
   get state(): StateView {
-    return (this.#state ??= new View(this.#scope.access, this.#facade.prefix))
+    return (this.#state ??= new PrefixedStateView(this.#scope.access, this.#facade.prefix))
   }
 
   get config(): unknown {
@@ -67,7 +67,7 @@ export class FacadeContext implements SimulationContext<Contract>, ProgramContex
   }
 
   get caller(): string {
-    return isTimerCaller(this.#scope.caller) ? timerCaller : shownCaller(this.#scope.caller)
+    return isTimerCaller(this.#scope.caller) ? timerCaller : toVisibleCallerName(this.#scope.caller)
   }
 
   get id(): string {
@@ -115,17 +115,18 @@ export class FacadeContext implements SimulationContext<Contract>, ProgramContex
   }
 
   peer<C extends Contract>(peer: string, contract: C): StubOf<C> {
-    return this.#scope.externalCalls.peerStub(this.#facade, peer, contract) as StubOf<C>
+    return this.#scope.externalCalls.createPeerStub(this.#facade, peer, contract) as StubOf<C>
   }
 
   after<C extends Contract>(peer: string, contract: C): SendsOf<C> {
-    if (this.#scope.isTwinShadow) return stubOfPeer(contract, ['command'], () => undefined) as SendsOf<C>
-    return this.#scope.externalCalls.sendStub(this.#facade, peer, contract) as SendsOf<C>
+    if (this.#scope.isTwinShadow) return createStubForKinds(contract, ['command'], () => undefined) as SendsOf<C>
+    return this.#scope.externalCalls.createSendStub(this.#facade, peer, contract) as SendsOf<C>
   }
 
   setTimer<C extends Contract>(name: string, contract: C, options: TimerOptions): TimersOf<C> {
-    if (this.#scope.isTwinShadow) return stubOfPeer(contract, ['command', 'flow'], () => undefined) as TimersOf<C>
-    return this.#scope.timersFor(this.#facade).stub(this.#facade, name, contract, options) as TimersOf<C>
+    if (this.#scope.isTwinShadow)
+      return createStubForKinds(contract, ['command', 'flow'], () => undefined) as TimersOf<C>
+    return this.#scope.timersFor(this.#facade).createStub(this.#facade, name, contract, options) as TimersOf<C>
   }
 
   clearTimer(name: string): void {
@@ -133,7 +134,7 @@ export class FacadeContext implements SimulationContext<Contract>, ProgramContex
   }
 
   self<C extends Contract>(): StubOf<AtomicOf<C>> {
-    return this.#scope.externalCalls.selfStub(this.#facade) as StubOf<AtomicOf<C>>
+    return this.#scope.externalCalls.createSelfStub(this.#facade) as StubOf<AtomicOf<C>>
   }
 }
 
@@ -141,7 +142,7 @@ export class FacadeContext implements SimulationContext<Contract>, ProgramContex
  * The time and the random numbers of one request, fixed on first use. Every version sees the same values, even if the request is rerun
  * (§9).
  */
-export class Moment {
+export class RequestTimeAndSeed {
   readonly #clock: () => number
   readonly #createSeed: () => Uint8Array
   #now: number | undefined
@@ -166,7 +167,7 @@ export class Moment {
  * Returns a function that creates random numbers from 0 to 1. The same seed always gives the same numbers. Not for secrets. (The algorithm
  * is mulberry32.)
  */
-export function seededRandom(seed: number): () => number {
+export function createSeededRandom(seed: number): () => number {
   let state = Math.floor(seed * 0x1_0000_0000) | 0
   return () => {
     state = (state + 0x6d2b79f5) | 0

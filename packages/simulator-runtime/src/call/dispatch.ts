@@ -1,21 +1,24 @@
-import { defined, CallError } from '@instar/core'
+import { CallError, omitUndefined } from '@instar/core'
 import type { StandardJSONSchemaV1, StandardSchemaV1 } from '@standard-schema/spec'
-import type { Chain } from '../code/chain.js'
+import type { FacadeChain } from '../code/chain.js'
 import type { Facade, FacadeCode, FacadeMethod } from '../code/facade.js'
-import { toCallError } from '../code/failures.js'
-import { validate } from '../code/validate.js'
+import { authorErrorToCallError } from '../code/failures.js'
+import { validateWithSchema } from '../code/validate.js'
 import { decodeValue, InvalidInput } from '../codec/codec.js'
-import type { ServedContract, JsonSchema, MethodSchemas } from '../codec/served-contract.js'
-import { isGrpcStream, isPassing } from '../contract/grpc.js'
-import type { RouteParts } from '../contract/route-input.js'
-import type { CallRequest, FacadeDescription } from '../host-types.js'
+import type { JsonSchemaDocument, MethodSchemas, ServedContract } from '../codec/served-contract.js'
+import { isGrpcPassThrough, isGrpcStream } from '../contract/grpc.js'
+import type { RouteValidators } from '../contract/route-input.js'
+import type { FacadeDescription, HostCallRequest } from '../host-types.js'
 import { fingerprintContract } from '../web/fingerprint.js'
 
-export type Arguments = () => readonly unknown[] | Promise<readonly unknown[]>
+export type ValidatedArgumentsGetter = () => readonly unknown[] | Promise<readonly unknown[]>
 
 /** Finds the code that serves the requested version, and the requested method. @throws CallError */
-export function target(chain: Chain, request: CallRequest): { facade: Facade; method: FacadeMethod } {
-  const facade = facadeOf(chain, request)
+export function resolveCallTarget(
+  chain: FacadeChain,
+  request: HostCallRequest
+): { facade: Facade; method: FacadeMethod } {
+  const facade = resolveFacade(chain, request)
   const method = facade.methods.get(request.method)
   if (method === undefined) {
     throw new CallError('UnknownMethod', {
@@ -28,21 +31,21 @@ export function target(chain: Chain, request: CallRequest): { facade: Facade; me
 /**
  * Describes the contract of the requested version, and the methods that this peer always refuses at this version (R8). @throws CallError
  */
-export function servedContract(chain: Chain, request: CallRequest): ServedContract {
-  const facade = withoutInterceptor(facadeOf(chain, request))
+export function describeServedContract(chain: FacadeChain, request: HostCallRequest): ServedContract {
+  const facade = withoutInterceptor(resolveFacade(chain, request))
   const { className, role, methods } = describeFacade(facade)
   return {
     className,
     version: request.version,
     role,
     methods,
-    ...defined({ schemas: request.http && methodSchemas(facade) })
+    ...omitUndefined({ schemas: request.http && collectMethodSchemas(facade) })
   }
 }
 
-function facadeOf(chain: Chain, request: CallRequest): Facade {
+function resolveFacade(chain: FacadeChain, request: HostCallRequest): Facade {
   const facade = chain.facades.get(request.revision)
-  if (facade === undefined) throw withdrawn(chain, request)
+  if (facade === undefined) throw createVersionNotServedError(chain, request)
   if (request.className !== undefined && request.className !== facade.className) {
     throw new CallError('UnknownClass', {
       message: `version ${request.version} of this peer's class is ${facade.className}, not ${request.className}`
@@ -55,7 +58,7 @@ function facadeOf(chain: Chain, request: CallRequest): Facade {
  * Finds the code that serves a version now, because the code may have been replaced since the request arrived. Returns an interceptor only
  * if the request was originally addressed to an interceptor.
  */
-export function currentFacade(chain: Chain, facade: Facade): Facade | undefined {
+export function findCurrentFacade(chain: FacadeChain, facade: Facade): Facade | undefined {
   const found = chain.facades.get(facade.revision)
   return found !== undefined && facade.interceptorRevision === undefined ? withoutInterceptor(found) : found
 }
@@ -69,7 +72,10 @@ export function withoutInterceptor(facade: Facade): Facade {
  * Returns the error for a call at a version that this host does not serve. Such calls are normal for a short time after the host stops
  * serving a version.
  */
-export function withdrawn(chain: Chain, { revision, version }: { revision: number; version: number }): CallError {
+export function createVersionNotServedError(
+  chain: FacadeChain,
+  { revision, version }: { revision: number; version: number }
+): CallError {
   if (chain.building.has(revision)) {
     const message = `version ${version} is being introduced: its state is being built`
     return new CallError('NotYet', { message, retryAfterMs: 250 })
@@ -97,9 +103,13 @@ export function withdrawn(chain: Chain, { revision, version }: { revision: numbe
  * @throws CallError InvalidInput, or OutOfContract if the validator itself fails. With an asynchronous validator, these errors are thrown
  *   only when the arguments are used.
  */
-export function argumentsOf(facade: Facade, method: FacadeMethod, request: CallRequest): Arguments {
-  const invalid = (flaw: string): CallError =>
-    new CallError('InvalidInput', { message: `${facade.className}.${method.name}: ${flaw}` })
+export function validateRequestArguments(
+  facade: Facade,
+  method: FacadeMethod,
+  request: HostCallRequest
+): ValidatedArgumentsGetter {
+  const invalid = (problem: string): CallError =>
+    new CallError('InvalidInput', { message: `${facade.className}.${method.name}: ${problem}` })
   let args: unknown
   try {
     args = decodeValue(request.args)
@@ -115,10 +125,10 @@ export function argumentsOf(facade: Facade, method: FacadeMethod, request: CallR
       : error
   let valid: readonly unknown[] | Promise<readonly unknown[]>
   try {
-    valid = validate<readonly unknown[]>(method.input, args, invalid)
+    valid = validateWithSchema<readonly unknown[]>(method.input, args, invalid)
   } catch (error) {
     // Either the arguments are invalid or the validator itself failed. A failing validator is the fault of the class.
-    throw toCallError(overflowToInvalid(error), facade, method.name)
+    throw authorErrorToCallError(overflowToInvalid(error), facade, method.name)
   }
   if (valid instanceof Promise) {
     valid = valid.catch((error: unknown) => {
@@ -142,32 +152,32 @@ export function describeFacade(code: FacadeCode): FacadeDescription {
     methods: [...code.methods.values()].map(({ name, kind, disallowed, http, grpc, run }) => ({
       name,
       kind,
-      ...defined({
+      ...omitUndefined({
         disallowed,
         http,
-        grpc: grpc && { isStream: isGrpcStream({ grpc }), isPassed: disallowed === undefined && isPassing(run) }
+        grpc: grpc && { isStream: isGrpcStream({ grpc }), isPassed: disallowed === undefined && isGrpcPassThrough(run) }
       })
     }))
   }
 }
 
 /** Returns the JSON Schemas of all methods by name, for the OpenAPI document. */
-function methodSchemas({ methods }: FacadeCode): Record<string, MethodSchemas> {
-  return Object.fromEntries([...methods].map(([name, method]) => [name, schemasOf(method)]))
+function collectMethodSchemas({ methods }: FacadeCode): Record<string, MethodSchemas> {
+  return Object.fromEntries([...methods].map(([name, method]) => [name, buildMethodSchemas(method)]))
 }
 
-function schemasOf({ input, output }: FacadeMethod): MethodSchemas {
-  const result = describe(output, 'output')
-  const { parts } = input as { readonly parts?: RouteParts }
-  if (parts === undefined) return { result, body: { type: 'array', ...describe(input, 'input') } }
-  const [body, query] = [parts.body, parts.query].map(part => part && describe(part['~standard'], 'input'))
-  return { result, ...defined({ body, query }) }
+function buildMethodSchemas({ input, output }: FacadeMethod): MethodSchemas {
+  const result = toJsonSchema(output, 'output')
+  const { parts } = input as { readonly parts?: RouteValidators }
+  if (parts === undefined) return { result, body: { type: 'array', ...toJsonSchema(input, 'input') } }
+  const [body, query] = [parts.body, parts.query].map(part => part && toJsonSchema(part['~standard'], 'input'))
+  return { result, ...omitUndefined({ body, query }) }
 }
 
-function describe(validator: StandardSchemaV1.Props, side: 'input' | 'output'): JsonSchema {
+function toJsonSchema(validator: StandardSchemaV1.Props, side: 'input' | 'output'): JsonSchemaDocument {
   try {
     const schema = (validator as Partial<StandardJSONSchemaV1.Props>).jsonSchema?.[side]({ target: 'draft-2020-12' })
-    return JSON.parse(JSON.stringify(schema ?? {})) as JsonSchema
+    return JSON.parse(JSON.stringify(schema ?? {})) as JsonSchemaDocument
   } catch {
     // Libraries throw if JSON Schema cannot express a type, such as a date. The empty schema allows every value.
     return {}

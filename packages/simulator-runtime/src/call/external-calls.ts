@@ -1,19 +1,19 @@
 import { AsyncLocalStorage } from 'node:async_hooks'
 import type { Contract } from '../contract/contract.js'
-import type { EndedCall } from '../host-types.js'
+import type { CompletedOutgoingCall } from '../host-types.js'
 import type { Outbox } from '../outbox/outbox.js'
-import { StagedSends } from '../outbox/send.js'
-import type { CommandAccess } from '../state/request-access.js'
+import { StagedOutboxCalls } from '../outbox/send.js'
+import type { CommandStateAccess } from '../state/request-access.js'
 import type { Facade, FacadeMethod } from '../code/facade.js'
-import { countedOutcome, isCallError, outOfContract, RequestOver } from '../code/failures.js'
+import { classifyOutgoingCallError, createOutOfContractError, isCallError, RequestOver } from '../code/failures.js'
 import type { StagedHeaders } from './headers.js'
-import { ignorable, type OpenCalls } from './open-calls.js'
+import { allowUnawaited, type PendingFlowCalls } from './open-calls.js'
 import {
-  assertMayCall,
+  assertMayCallPeer,
   callPeer,
-  mayNotSend,
-  stubOfPeer,
-  toSend,
+  createQueuedCall,
+  createSendNotAllowedError,
+  createStubForKinds,
   type PeerCall,
   type PeerCallInit,
   type ScopeKind
@@ -29,7 +29,7 @@ export interface ExternalCallsInit extends PeerCallInit {
 }
 
 export interface FlowSteps {
-  readonly calls: OpenCalls
+  readonly calls: PendingFlowCalls
   /** The headers that the flow and its successful steps have set. */
   readonly headers: StagedHeaders
   /** Records that the flow has begun, so that it never starts again. Call this before the first step that can have an effect. */
@@ -57,9 +57,9 @@ export class ExternalCalls {
   #calls: AbortController | undefined
   #waiting = 0
   #stopReason: string | undefined
-  #sends: StagedSends | undefined
+  #sends: StagedOutboxCalls | undefined
   #fullOutboxError: unknown
-  #over: string | undefined
+  #endReason: string | undefined
 
   constructor(init: ExternalCallsInit) {
     this.#init = init
@@ -78,7 +78,7 @@ export class ExternalCalls {
     return this.#abortReason !== undefined
   }
 
-  get sends(): StagedSends | undefined {
+  get sends(): StagedOutboxCalls | undefined {
     return this.#sends
   }
 
@@ -97,57 +97,57 @@ export class ExternalCalls {
   }
 
   end(why: string): void {
-    this.#over ??= why
+    this.#endReason ??= why
     this.#abort(why)
     this.#calls?.abort(new RequestOver(why))
   }
 
-  peerStub(facade: Facade, peer: string, contract: Contract): object {
-    return stubOfPeer(contract, ['query', 'command', 'flow'], (name, method, args) =>
-      this.#begun(this.#callAndCount({ facade, peer, contract, name, method, args }))
+  createPeerStub(facade: Facade, peer: string, contract: Contract): object {
+    return createStubForKinds(contract, ['query', 'command', 'flow'], (name, method, args) =>
+      this.#trackCall(this.#callAndCount({ facade, peer, contract, name, method, args }))
     )
   }
 
-  sendStub(facade: Facade, peer: string, contract: Contract): object {
-    return stubOfPeer(contract, ['command'], (name, method, args) => {
+  createSendStub(facade: Facade, peer: string, contract: Contract): object {
+    return createStubForKinds(contract, ['command'], (name, method, args) => {
       const call = { facade, peer, contract, name, method, args }
       try {
         this.#send(call)
       } catch (thrown) {
         // Count the failed call here, because the outbox counts only the calls that it has accepted.
-        this.#count(call, countedOutcome(thrown))
+        this.#count(call, classifyOutgoingCallError(thrown))
         throw thrown
       }
     })
   }
 
-  selfStub(facade: Facade): object {
+  createSelfStub(facade: Facade): object {
     const { kind, steps } = this.#init
     if (steps === undefined) {
       const instead = 'call this.method(…) instead'
-      throw outOfContract(facade, 'ctx.self', `a ${kind} used it, but it is for flows: ${instead}`)
+      throw createOutOfContractError(facade, 'ctx.self', `a ${kind} used it, but it is for flows: ${instead}`)
     }
     const stub: Record<string, (...args: unknown[]) => Promise<unknown>> = {}
     for (const [name, method] of facade.methods) {
       if (method.kind === 'flow') continue
-      stub[name] = (...args) => this.#begun(this.#step(steps, () => steps.self(facade), method, args))
+      stub[name] = (...args) => this.#trackCall(this.#step(steps, () => steps.self(facade), method, args))
     }
     return stub
   }
 
   step(steps: FlowSteps, facade: Facade, method: FacadeMethod, args: readonly unknown[]): Promise<unknown> {
-    return this.#begun(this.#step(steps, () => facade, method, args))
+    return this.#trackCall(this.#step(steps, () => facade, method, args))
   }
 
   /** Lets a flow or a query leave its call unawaited. A command must not make such a call at all, so there the rejection is not suppressed. */
-  #begun(call: Promise<unknown>): Promise<unknown> {
+  #trackCall(call: Promise<unknown>): Promise<unknown> {
     const { kind, steps } = this.#init
-    if (steps !== undefined) return ignorable(steps.calls.add(call))
-    return kind === 'query' ? ignorable(call) : call
+    if (steps !== undefined) return allowUnawaited(steps.calls.add(call))
+    return kind === 'query' ? allowUnawaited(call) : call
   }
 
   async #step(steps: FlowSteps, find: () => Facade, method: FacadeMethod, args: readonly unknown[]): Promise<unknown> {
-    this.#assertNotOver()
+    this.#assertNotEnded()
     const facade = find()
     if (method.kind !== 'query') await steps.begin()
     steps.calls.signal.throwIfAborted()
@@ -156,18 +156,18 @@ export class ExternalCalls {
 
   async #callAndCount(call: PeerCall): Promise<unknown> {
     try {
-      const answer = await this.#callPeer(call)
+      const result = await this.#callPeer(call)
       this.#count(call, 'ok')
-      return answer
+      return result
     } catch (thrown) {
-      if (isCallError(thrown)) this.#count(call, countedOutcome(thrown.cause ?? thrown))
+      if (isCallError(thrown)) this.#count(call, classifyOutgoingCallError(thrown.cause ?? thrown))
       throw thrown
     }
   }
 
   async #callPeer(call: PeerCall): Promise<unknown> {
-    this.#assertNotOver()
-    assertMayCall(this.#init.kind, call)
+    this.#assertNotEnded()
+    assertMayCallPeer(this.#init.kind, call)
     this.#init.request.reads?.inputs.add('peers')
     this.#waiting++
     if (this.#stopReason !== undefined) this.#abort(this.#stopReason)
@@ -182,22 +182,22 @@ export class ExternalCalls {
   }
 
   #send(call: PeerCall): void {
-    this.#assertNotOver()
+    this.#assertNotEnded()
     const { kind, outbox, access, request } = this.#init
-    if (kind !== 'command' || outbox === undefined) throw mayNotSend(kind, call.facade)
-    const send = toSend(call, request)
-    this.#sends ??= new StagedSends()
+    if (kind !== 'command' || outbox === undefined) throw createSendNotAllowedError(kind, call.facade)
+    const send = createQueuedCall(call, request)
+    this.#sends ??= new StagedOutboxCalls()
     try {
-      outbox.assertRoom(send.peer, this.#sends.bytes + send.args.byteLength, this.#sends.count(send.peer))
+      outbox.assertCapacity(send.peer, this.#sends.bytes + send.args.byteLength, this.#sends.count(send.peer))
     } catch (error) {
       this.#fullOutboxError = error
       throw error
     }
-    this.#sends.stage(access as CommandAccess, call.facade.prefix, send)
+    this.#sends.stage(access as CommandStateAccess, call.facade.prefix, send)
   }
 
   /** Records a call's outcome in the health statistics of its version, before the author's code can catch the error (§15). */
-  #count({ facade, peer, name }: PeerCall, outcome: EndedCall['outcome'] | undefined): void {
+  #count({ facade, peer, name }: PeerCall, outcome: CompletedOutgoingCall['outcome'] | undefined): void {
     if (outcome !== undefined) this.#init.onCallEnded?.({ version: facade.version, peer, method: name, outcome })
   }
 
@@ -207,7 +207,7 @@ export class ExternalCalls {
     this.#inRequest?.(() => this.#controller?.abort(new RequestOver(why)))
   }
 
-  #assertNotOver(): void {
-    if (this.#over !== undefined) throw new RequestOver(this.#over)
+  #assertNotEnded(): void {
+    if (this.#endReason !== undefined) throw new RequestOver(this.#endReason)
   }
 }

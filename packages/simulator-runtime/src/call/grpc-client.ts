@@ -1,18 +1,18 @@
 import type { ClientHttp2Session, IncomingHttpHeaders, OutgoingHttpHeaders } from 'node:http2'
 import type { Duplex } from 'node:stream'
-import { messageBytesMax } from '../codec/codec.js'
+import { callPayloadBytesMax } from '../codec/codec.js'
 import {
   grpcHealthPath,
   grpcPrefixBytes,
   grpcStatusOf,
-  nodeHttp2,
+  loadHttp2Module,
   readGrpcMessage,
   toGrpcBody
 } from '../codec/grpc-wire.js'
 import type { GrpcStatus } from '../contract/grpc.js'
 
 /** The response to a unary gRPC call. */
-export interface UnaryAnswer {
+export interface GrpcUnaryResponse {
   readonly status: GrpcStatus
   readonly headers: IncomingHttpHeaders
   readonly trailers: IncomingHttpHeaders
@@ -21,23 +21,23 @@ export interface UnaryAnswer {
 }
 
 /** An HTTP/2 session buffers this many megabytes before Node refuses new calls on it. Node's default of 10 is only three large messages. */
-export const sessionMegabytesMax = 128
+export const http2SessionMegabytesMax = 128
 
 /** Starts HTTP/2 without TLS on a connection, which may still be opening. Errors of the session are reported through the calls that use it. */
 export function startGrpcSession(connection: Duplex): ClientHttp2Session {
-  const options = { createConnection: () => connection, maxSessionMemory: sessionMegabytesMax }
-  return nodeHttp2()
+  const options = { createConnection: () => connection, maxSessionMemory: http2SessionMegabytesMax }
+  return loadHttp2Module()
     .connect('http://localhost', { ...options, settings: { enablePush: false } })
     .on('error', () => undefined)
 }
 
 /** Makes one unary gRPC call. Rejects if the call ends without a status, for example because the connection breaks or `signal` aborts. */
-export function callUnary(
+export function callGrpcUnary(
   session: ClientHttp2Session,
   headers: OutgoingHttpHeaders,
   message: Uint8Array,
   signal: AbortSignal
-): Promise<UnaryAnswer> {
+): Promise<GrpcUnaryResponse> {
   return new Promise((resolve, reject) => {
     const own = { ':method': 'POST', 'content-type': 'application/grpc', te: 'trailers' }
     const stream = session.request({ ...headers, ...own }, { signal })
@@ -49,7 +49,7 @@ export function callUnary(
     stream.on('trailers', (received: IncomingHttpHeaders) => (last = received))
     stream.on('data', (part: Buffer) => {
       bytes += part.byteLength
-      if (bytes <= messageBytesMax + grpcPrefixBytes) parts.push(part)
+      if (bytes <= callPayloadBytesMax + grpcPrefixBytes) parts.push(part)
     })
     let failure = new Error('it sent no gRPC status')
     stream.on('error', (error: Error) => (failure = error))
@@ -68,14 +68,14 @@ export function callUnary(
  * Queries gRPC's standard health service for the status of the whole server, and closes the connection. Rejects if the call ends without a
  * status.
  */
-export async function askGrpcHealth(
+export async function requestGrpcHealth(
   connection: Duplex,
   headers: OutgoingHttpHeaders,
   signal: AbortSignal
-): Promise<UnaryAnswer> {
+): Promise<GrpcUnaryResponse> {
   const session = startGrpcSession(connection)
   try {
-    return await callUnary(session, { ...headers, ':path': grpcHealthPath }, new Uint8Array(), signal)
+    return await callGrpcUnary(session, { ...headers, ':path': grpcHealthPath }, new Uint8Array(), signal)
   } finally {
     session.destroy()
     connection.destroy()

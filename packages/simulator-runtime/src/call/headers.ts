@@ -2,8 +2,8 @@
 // with it and returned again on a retry, and a failed call has none.
 
 import type { FacadeCode } from '../code/facade.js'
-import { outOfContract } from '../code/failures.js'
-import type { ResponseHead } from '../host-types.js'
+import { createOutOfContractError } from '../code/failures.js'
+import type { HttpResponseHead } from '../host-types.js'
 
 /** The maximum size of the HTTP headers that a class sets in one response. */
 const responseHeaderBytesMax = 8 * 1024
@@ -26,17 +26,17 @@ const reservedNames = [
  *
  * @throws CallError OutOfContract if the option is missing
  */
-export function assertUsesHeaders(facade: FacadeCode, member: string): void {
+export function assertDeclaresHeaders(facade: FacadeCode, member: string): void {
   if (facade.usesHeaders === true) return
   const advice =
     facade.role === 'object'
       ? 'add it to defineClass(…, { headers: true })'
       : 'add { headers: true } to the class in `to`, or pass an old class with that option as `from`'
-  throw outOfContract(facade, member, `it uses headers without the option \`headers\`: ${advice}`)
+  throw createOutOfContractError(facade, member, `it uses headers without the option \`headers\`: ${advice}`)
 }
 
 /** Returns a header's name in lower case. @throws TypeError if HTTP does not allow the name */
-export function toHeaderName(name: string): string {
+export function normaliseHeaderName(name: string): string {
   if (typeof name === 'string' && namePattern.test(name)) return name.toLowerCase()
   throw new TypeError('the name of a header is invalid: use 1 to 100 letters, digits and hyphens')
 }
@@ -57,7 +57,7 @@ export class StagedHeaders {
 
   /** Sets a response header. @throws TypeError if the header is invalid or reserved */
   set(givenName: string, value: string, owner = ''): void {
-    const name = toHeaderName(givenName)
+    const name = normaliseHeaderName(givenName)
     if (reservedNames.some(each => each.test(name)))
       throw new TypeError(`only the peer sets the header ${name}: remove this call of ctx.setHeader`)
     if (typeof value !== 'string' || !valuePattern.test(value))
@@ -74,7 +74,7 @@ export class StagedHeaders {
   }
 
   /** Adds the headers of a flow's step that has succeeded. */
-  adopt({ status, headers }: ResponseHead): void {
+  adopt({ status, headers }: HttpResponseHead): void {
     for (const [name, value] of headers) this.#staged.push({ name, value, status, owner: '' })
   }
 
@@ -92,16 +92,16 @@ export class StagedHeaders {
    * Returns the response's status and headers: all cookies, and the last value of each other header. Returns undefined if no header is set.
    * @throws RangeError if the headers exceed the size limit
    */
-  toHead(): ResponseHead | undefined {
-    const standing = this.#staged.filter(each => each.isUndone !== true)
-    if (standing.length === 0) return undefined
-    const last = new Map(standing.map(each => [each.name, each]))
-    const headers = standing
+  toResponseHead(): HttpResponseHead | undefined {
+    const active = this.#staged.filter(each => each.isUndone !== true)
+    if (active.length === 0) return undefined
+    const last = new Map(active.map(each => [each.name, each]))
+    const headers = active
       .filter(each => each.name === 'set-cookie' || last.get(each.name) === each)
       .map(({ name, value }) => [name, value] as const)
     const bytes = headers.reduce((sum, [name, value]) => sum + name.length + value.length, 0)
     if (bytes > responseHeaderBytesMax)
       throw new RangeError(`its headers have ${bytes} bytes, but at most ${responseHeaderBytesMax} can be sent`)
-    return { status: standing.findLast(each => each.status !== undefined)?.status, headers }
+    return { status: active.findLast(each => each.status !== undefined)?.status, headers }
   }
 }

@@ -4,10 +4,10 @@ import { RequestOver } from '../code/failures.js'
 // late call: it continues until its deadline, or until the host closes (§9).
 
 /** The estimated memory of one pending call, without its arguments. It counts against `lateCallBytesMax`. */
-const callBytes = 16 * 1024
+const callOverheadBytes = 16 * 1024
 
 /** The calls and steps that one flow has begun, and that have not ended yet. */
-export class OpenCalls {
+export class PendingFlowCalls {
   readonly #controller = new AbortController()
   /** Aborts when the calls are cancelled. */
   readonly signal: AbortSignal = this.#controller.signal
@@ -20,7 +20,7 @@ export class OpenCalls {
   }
 
   /** Adds `bytes` to the memory estimate until the call has ended. Returns the same promise. */
-  add<T>(call: Promise<T>, bytes = callBytes): Promise<T> {
+  add<T>(call: Promise<T>, bytes = callOverheadBytes): Promise<T> {
     const ended = (): void => this.#change(-bytes)
     call.then(ended, ended)
     this.#change(bytes)
@@ -41,10 +41,10 @@ export class OpenCalls {
  * The calls that are still pending after their flow has ended. Above a memory limit, the oldest are cancelled. They are most likely waiting
  * for a peer that is down, and must not make this host refuse new flows.
  */
-export class LateCalls {
+export class LateFlowCalls {
   readonly #bytesMax: number
   /** The estimated memory of each ended flow's pending calls, oldest flow first. */
-  readonly #flows = new Map<OpenCalls, number>()
+  readonly #flows = new Map<PendingFlowCalls, number>()
   #bytes = 0
 
   constructor(bytesMax: number) {
@@ -52,7 +52,7 @@ export class LateCalls {
   }
 
   /** Takes over the calls of a flow that has just ended. */
-  adopt(calls: OpenCalls): void {
+  adopt(calls: PendingFlowCalls): void {
     if (calls.bytes === 0) return
     calls.onChange = () => {
       this.#count(calls, calls.bytes)
@@ -74,7 +74,7 @@ export class LateCalls {
     }
   }
 
-  #count(calls: OpenCalls, bytes: number): void {
+  #count(calls: PendingFlowCalls, bytes: number): void {
     this.#bytes += bytes - (this.#flows.get(calls) ?? 0)
     if (bytes === 0) this.#flows.delete(calls)
     else this.#flows.set(calls, bytes)
@@ -84,7 +84,7 @@ export class LateCalls {
 const ignorableErrors = new WeakSet<Error>()
 
 /** Allows the author's code to leave a call unawaited, even if the call fails. Returns the same promise. */
-export function ignorable<T>(call: Promise<T>): Promise<T> {
+export function allowUnawaited<T>(call: Promise<T>): Promise<T> {
   call.catch((error: unknown) => {
     if (error instanceof Error) ignorableErrors.add(error)
   })
@@ -95,7 +95,7 @@ export function ignorable<T>(call: Promise<T>): Promise<T> {
  * Whether an unhandled rejection is only the error of a call that its request has not awaited. Such an error reaches the process through
  * the author's own promises, for example those of `members.map(async …)`. It must not crash the host.
  */
-export function isErrorOfIgnoredCall(reason: unknown): boolean {
+export function isUnawaitedCallError(reason: unknown): boolean {
   const errors: readonly unknown[] = reason instanceof AggregateError ? reason.errors : [reason]
   return errors.every(each => each instanceof Error && ignorableErrors.has(each))
 }

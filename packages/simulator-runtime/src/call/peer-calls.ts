@@ -1,12 +1,12 @@
-import { CallError, defined, extendTrail } from '@instar/core'
-import { decodeValue, encodeValue, messageBytesMax } from '../codec/codec.js'
+import { CallError, extendCallTrail, omitUndefined } from '@instar/core'
+import { callPayloadBytesMax, decodeValue, encodeValue } from '../codec/codec.js'
 import type { Contract, Method, MethodKind, StubOf } from '../contract/contract.js'
-import type { HostRuntimeInit, CallRequest, OutgoingCall } from '../host-types.js'
-import type { Send } from '../outbox/send.js'
-import { validate } from '../code/validate.js'
-import { findInheritance } from '../code/inherited-calls.js'
-import { nameOf, type Facade } from '../code/facade.js'
-import { calledContract, outOfContract } from '../code/failures.js'
+import type { HostCallRequest, HostRuntimeInit, OutgoingCall } from '../host-types.js'
+import type { OutboxCall } from '../outbox/send.js'
+import { validateWithSchema } from '../code/validate.js'
+import { findInheritedCallConverters } from '../code/inherited-calls.js'
+import { formatFacadeName, type Facade } from '../code/facade.js'
+import { createOutOfContractError, resolveCalledContract } from '../code/failures.js'
 
 /**
  * The kind of code that is running. A `shadow` mirrors a command of another version. A `view` is a read-only query that a shadow makes to
@@ -25,7 +25,7 @@ export interface PeerCall {
 }
 
 /** Creates an object with one function for each of the contract's methods of the given kinds. Each function calls `run`. */
-export function stubOfPeer(
+export function createStubForKinds(
   contract: Contract,
   kinds: readonly MethodKind[],
   run: (name: string, method: Method, args: readonly unknown[]) => unknown
@@ -38,15 +38,18 @@ export function stubOfPeer(
 }
 
 /** Returns a stub that passes each call of a method of `contract` to `run`. */
-export function createStub<C extends Contract>(contract: C, run: (name: string, args: readonly unknown[]) => unknown) {
-  return stubOfPeer(contract, ['query', 'command', 'flow'], (name, _, args) => run(name, args)) as StubOf<C>
+export function createContractStub<C extends Contract>(
+  contract: C,
+  run: (name: string, args: readonly unknown[]) => unknown
+) {
+  return createStubForKinds(contract, ['query', 'command', 'flow'], (name, _, args) => run(name, args)) as StubOf<C>
 }
 
 /**
  * Checks that a request is allowed to call another peer (§9). A flow can call all methods, and a query can call queries. A command cannot
  * call other peers. @throws CallError
  */
-export function assertMayCall(kind: ScopeKind, { facade, peer, contract, name, method }: PeerCall): void {
+export function assertMayCallPeer(kind: ScopeKind, { facade, peer, contract, name, method }: PeerCall): void {
   if (kind === 'flow') return
   const what = `${contract.name}.${name} of peer ${peer}`
   if (kind !== 'query') {
@@ -55,7 +58,11 @@ export function assertMayCall(kind: ScopeKind, { facade, peer, contract, name, m
     })
   }
   if (method.kind === 'query') return
-  throw outOfContract(facade, name, `a query called the ${method.kind} ${what}: make the method that calls it a flow`)
+  throw createOutOfContractError(
+    facade,
+    name,
+    `a query called the ${method.kind} ${what}: make the method that calls it a flow`
+  )
 }
 
 /** The dependencies that a request needs to call other peers. */
@@ -67,73 +74,84 @@ export interface PeerCallInit extends Pick<HostRuntimeInit, 'outgoing' | 'onCall
 /** Calls a method of another peer, and returns the validated result. @throws CallError */
 export async function callPeer(call: PeerCall, init: PeerCallInit, signal: AbortSignal): Promise<unknown> {
   const { facade, peer, contract, name, method } = call
-  const { contractId } = calledContract(facade, contract, 'ctx.peer')
+  const { contractId } = resolveCalledContract(facade, contract, 'ctx.peer')
   const bytes = await init
     .outgoing({
       peer,
       className: contract.name,
       version: facade.version,
-      ...defined({ contractId }),
+      ...omitUndefined({ contractId }),
       method: name,
       args: encodeArguments(call),
       kind: method.kind,
       remainingMs: init.remainingMs(),
-      ...onward(init.request, facade.className),
+      ...buildHopFields(init.request, facade.className),
       signal
     })
     .catch((error: unknown) => {
-      throw peerCallFailed(error, call)
+      throw wrapPeerCallError(error, call)
     })
-  const answer = decodeValue(bytes)
-  const inherited = findInheritance(facade, contract)?.methods.find(each => each.old === name)
-  return validate(method.output['~standard'], inherited === undefined ? answer : inherited.result.down(answer), flaw =>
-    outOfContract(facade, name, `peer ${peer} returned an invalid answer to ${contract.name}.${name}: ${flaw}`)
+  const result = decodeValue(bytes)
+  const inherited = findInheritedCallConverters(facade, contract)?.methods.find(each => each.old === name)
+  return validateWithSchema(
+    method.output['~standard'],
+    inherited === undefined ? result : inherited.result.down(result),
+    problem =>
+      createOutOfContractError(
+        facade,
+        name,
+        `peer ${peer} returned an invalid answer to ${contract.name}.${name}: ${problem}`
+      )
   )
 }
 
 /** Prepares a call that is sent after the commit. @throws CallError OutOfContract if the arguments are too large, or if a synchronous validator refuses them */
-export function toSend({ facade, peer, contract, name, method, args }: PeerCall, request: ChainedRequest): Send {
-  if (!/^[\x21-\x7e]{1,128}$/.test(peer)) throw outOfContract(facade, name, 'ctx.after was not given the id of a peer')
-  const valid = validate(method.input['~standard'], args, flaw =>
-    outOfContract(facade, name, `it sent ${contract.name}.${name} with invalid arguments: ${flaw}`)
+export function createQueuedCall(
+  { facade, peer, contract, name, method, args }: PeerCall,
+  request: ChainedRequest
+): OutboxCall {
+  if (!/^[\x21-\x7e]{1,128}$/.test(peer))
+    throw createOutOfContractError(facade, name, 'ctx.after was not given the id of a peer')
+  const valid = validateWithSchema(method.input['~standard'], args, problem =>
+    createOutOfContractError(facade, name, `it sent ${contract.name}.${name} with invalid arguments: ${problem}`)
   )
   // Do not wait for an asynchronous validator, because the receiver checks the arguments too.
   if (valid instanceof Promise) valid.catch(() => undefined)
   const bytes = encodeArguments({ facade, name, args })
   // Reset the hop count, because the caller controls it. A count just below the limit would let the command succeed, but make the receiver
   // refuse the command's outgoing call.
-  const chain = onward({ ...request, hops: 0, trail: '' }, facade.className)
-  const { contractId } = calledContract(facade, contract, 'ctx.after')
+  const chain = buildHopFields({ ...request, hops: 0, trail: '' }, facade.className)
+  const { contractId } = resolveCalledContract(facade, contract, 'ctx.after')
   const called = { className: contract.name, version: facade.version, contractId }
   return { peer, ...called, method: name, args: bytes, ...chain }
 }
 
 function encodeArguments({ facade, name, args }: Pick<PeerCall, 'facade' | 'name' | 'args'>): Uint8Array {
   const bytes = encodeValue(args)
-  if (bytes.byteLength <= messageBytesMax) return bytes
-  throw outOfContract(
+  if (bytes.byteLength <= callPayloadBytesMax) return bytes
+  throw createOutOfContractError(
     facade,
     name,
-    `it sent ${bytes.byteLength} bytes, but a call can carry at most ${messageBytesMax}`
+    `it sent ${bytes.byteLength} bytes, but a call can carry at most ${callPayloadBytesMax}`
   )
 }
 
 /** Returns the error for using `ctx.after` outside a command. */
-export function mayNotSend(kind: ScopeKind, facade: Facade): CallError {
+export function createSendNotAllowedError(kind: ScopeKind, facade: Facade): CallError {
   const why =
     kind === 'shadow'
       ? 'a shadow cannot send calls; the command that it follows has sent them already'
       : kind === 'flow'
         ? 'a flow has no commit to wait for: use ctx.peer(…), or send the call in a command of this object'
         : 'a query cannot change anything: make the method a command'
-  return new CallError('OutOfContract', { message: `${nameOf(facade)} used ctx.after: ${why}` })
+  return new CallError('OutOfContract', { message: `${formatFacadeName(facade)} used ctx.after: ${why}` })
 }
 
 /**
  * Converts the error of a call to another peer into an error of the current call. If `Unreachable` were passed on unchanged, the caller
  * would think that this peer is unreachable. The `cause` of the result is the original error.
  */
-export function peerCallFailed(
+export function wrapPeerCallError(
   error: unknown,
   {
     facade,
@@ -151,12 +169,15 @@ export function peerCallFailed(
 }
 
 export type ChainedRequest = Pick<
-  CallRequest,
+  HostCallRequest,
   'className' | 'revision' | 'method' | 'hops' | 'trail' | 'traceparent' | 'http' | 'reads'
 >
 
 /** Returns the hop count, the trail of methods and the trace context for an outgoing call. The hop count stops call loops between peers. */
-function onward(request: ChainedRequest, className: string): Pick<OutgoingCall, 'hops' | 'trail' | 'traceparent'> {
+function buildHopFields(
+  request: ChainedRequest,
+  className: string
+): Pick<OutgoingCall, 'hops' | 'trail' | 'traceparent'> {
   const { method, hops = 0, trail = '', traceparent } = request
-  return { hops: hops + 1, trail: extendTrail(trail, `${request.className ?? className}.${method}`), traceparent }
+  return { hops: hops + 1, trail: extendCallTrail(trail, `${request.className ?? className}.${method}`), traceparent }
 }

@@ -2,16 +2,16 @@ import type { Agent, IncomingMessage } from 'node:http'
 import type { ClientHttp2Session, IncomingHttpHeaders } from 'node:http2'
 import { connect } from 'node:net'
 import { unescape } from 'node:querystring'
-import { CallError, defined, errorCodeOf, messageOf } from '@instar/core'
-import { grpcTrailerMark, toGrpcTimeout } from '../codec/grpc-wire.js'
+import { CallError, errorCodeOf, messageOf, omitUndefined } from '@instar/core'
+import { grpcTrailerPrefix, toGrpcTimeout } from '../codec/grpc-wire.js'
 import { isGrpcStream, type GrpcDefinition } from '../contract/grpc.js'
-import { toHttpRequest, type HttpRoute } from '../contract/route-url.js'
+import { routeArgumentToHttpRequest, type HttpRoute } from '../contract/route-url.js'
 import { Disallowed, GrpcFailed, HttpFailed } from '../definition/call-refusal.js'
-import { upgrading } from '../code/failures.js'
+import { createUpgradingError } from '../code/failures.js'
 import type { HttpExchange } from '../host-types.js'
-import { callUnary, startGrpcSession } from './grpc-client.js'
+import { callGrpcUnary, startGrpcSession } from './grpc-client.js'
 
-const answerBytesMax = 4 * 1024 * 1024
+const responseBytesMax = 4 * 1024 * 1024
 /**
  * The idle timeout of connections to the program. It is shorter than that of common servers, so that the host never sends a request just as
  * the server closes the connection.
@@ -50,13 +50,13 @@ export class ProgramClient {
    * @throws HttpFailed if the status is not 2xx, CallError Upgrading if the connection breaks
    */
   async call(route: HttpRoute, argument: unknown, { http, traceparent, signal }: CallOptions): Promise<unknown> {
-    if (this.#target === undefined) throw notStarted()
-    const { verb, url, body } = toHttpRequest(route, argument)
+    if (this.#target === undefined) throw createNotStartedError()
+    const { verb, url, body } = routeArgumentToHttpRequest(route, argument)
     const headers = {
-      ...(http?.headers ?? defined({ traceparent })),
+      ...(http?.headers ?? omitUndefined({ traceparent })),
       accept: 'application/json',
       'accept-encoding': 'identity',
-      ...defined({ 'content-type': body === undefined ? undefined : 'application/json' })
+      ...omitUndefined({ 'content-type': body === undefined ? undefined : 'application/json' })
     }
     const request = nodeHttp().request({ ...this.#target, host: '127.0.0.1', method: verb, path: url, headers, signal })
     let response: IncomingMessage
@@ -65,11 +65,11 @@ export class ProgramClient {
       response = await new Promise((resolve, reject) => request.on('response', resolve).on('error', reject).end(body))
       text = await readText(response)
     } catch (error) {
-      throw unanswered(`${verb} ${route.path}`, error, verb === 'GET', { http, signal })
+      throw createNoResponseError(`${verb} ${route.path}`, error, verb === 'GET', { http, signal })
     }
     if (text === undefined) throw new Error(`the program answered ${verb} ${route.path} with more than 4 MiB`)
     const { statusCode: status = 500 } = response
-    const json = toJson(text)
+    const json = tryParseJson(text)
     if (status >= 300)
       throw new HttpFailed(status, typeof json?.value === 'object' ? json.value : text, response.headers)
     if (json === undefined) throw new Error(`the program's answer to ${verb} ${route.path} is not JSON`)
@@ -87,42 +87,58 @@ export class ProgramClient {
     request: unknown,
     { http, traceparent, signal, remainingMs }: CallOptions & { readonly remainingMs: number }
   ): Promise<unknown> {
-    if (this.#target === undefined) throw notStarted()
+    if (this.#target === undefined) throw createNotStartedError()
     if (isGrpcStream({ grpc })) throw new Disallowed('only a gRPC client can open a stream')
     if (this.#session === undefined || this.#session.closed || this.#session.destroyed)
       this.#session = startGrpcSession(connect({ host: '127.0.0.1', port: this.#target.port, noDelay: true }))
-    const { host = 'localhost', ...metadata }: IncomingHttpHeaders = http?.headers ?? defined({ traceparent })
+    const { host = 'localhost', ...metadata }: IncomingHttpHeaders = http?.headers ?? omitUndefined({ traceparent })
     const own = { ':path': path, ':authority': host, 'grpc-timeout': toGrpcTimeout(remainingMs + deadlineMarginMs) }
-    const called = callUnary(this.#session, { ...metadataOf(metadata), ...own }, grpc.request.encode(request), signal)
+    const called = callGrpcUnary(
+      this.#session,
+      { ...extractGrpcMetadata(metadata), ...own },
+      grpc.request.encode(request),
+      signal
+    )
     const { status, headers, trailers, message } = await called.catch((error: unknown) => {
       // If the connection has never opened, the call's error has the reason as its cause.
-      throw unanswered(path, (error as Error).cause ?? error, false, { http, signal })
+      throw createNoResponseError(path, (error as Error).cause ?? error, false, { http, signal })
     })
     if (status !== 'OK')
-      throw new GrpcFailed(status, unescape(trailers['grpc-message']?.toString() ?? ''), metadataOf(trailers))
+      throw new GrpcFailed(status, unescape(trailers['grpc-message']?.toString() ?? ''), extractGrpcMetadata(trailers))
     if (message === undefined) throw new Error(`the program's answer to ${path} is not one message of at most 4 MiB`)
-    http?.answered('POST', 200, { ...metadataOf(headers), ...metadataOf(trailers, grpcTrailerMark) })
+    http?.answered('POST', 200, {
+      ...extractGrpcMetadata(headers),
+      ...extractGrpcMetadata(trailers, grpcTrailerPrefix)
+    })
     return grpc.response.decode(message)
   }
 }
 
-function notStarted(): Error {
+function createNotStartedError(): Error {
   return new Error('the program does not run, because only a peer starts programs')
 }
 
-function unanswered(request: string, error: unknown, isRead: boolean, { http, signal }: CallOptions): CallError {
+function createNoResponseError(
+  request: string,
+  error: unknown,
+  isRead: boolean,
+  { http, signal }: CallOptions
+): CallError {
   const what = `the program did not answer ${request}: ${messageOf(error)}`
   // Some servers close the connection when a handler throws. Do not report a dropped connection as "not executed": the peer's HTTP
   // listener would then retry a GET for many seconds.
   const isDropped = http !== undefined && !signal.aborted && errorCodeOf(error) !== 'ECONNREFUSED'
-  if (!isDropped) return upgrading(what, isRead ? 'no' : 'unknown')
+  if (!isDropped) return createUpgradingError(what, isRead ? 'no' : 'unknown')
   // Use status 502, so that the trial's health check counts this failure as an error. Requests forwarded unchanged are counted the same
   // way.
-  return new CallError('Upgrading', { ...upgrading(what, 'unknown').detail, http: { status: 502, headers: [] } })
+  return new CallError('Upgrading', {
+    ...createUpgradingError(what, 'unknown').detail,
+    http: { status: 502, headers: [] }
+  })
 }
 
 /** Returns the application's metadata from gRPC headers, without the protocol's own headers. Each name gets the prefix `mark`. */
-function metadataOf(headers: IncomingHttpHeaders, mark = ''): IncomingHttpHeaders {
+function extractGrpcMetadata(headers: IncomingHttpHeaders, mark = ''): IncomingHttpHeaders {
   const kept = Object.entries(headers).filter(([name]) => !/^(:|content-|grpc-(status|message|.*encoding)$)/.test(name))
   return Object.fromEntries(kept.map(([name, value]) => [mark + name, value]))
 }
@@ -138,13 +154,13 @@ async function readText(response: AsyncIterable<Buffer>): Promise<string | undef
   let bytes = 0
   for await (const chunk of response) {
     bytes += chunk.byteLength
-    if (bytes > answerBytesMax) return undefined
+    if (bytes > responseBytesMax) return undefined
     chunks.push(chunk)
   }
   return Buffer.concat(chunks).toString()
 }
 
-function toJson(text: string): { readonly value: unknown } | undefined {
+function tryParseJson(text: string): { readonly value: unknown } | undefined {
   try {
     return { value: text === '' ? undefined : (JSON.parse(text) as unknown) }
   } catch {

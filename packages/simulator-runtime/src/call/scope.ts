@@ -1,32 +1,38 @@
-import { raiseWords } from '@instar/core'
+import { formatRaiseTimeoutHint } from '@instar/core'
 import type { GrpcDefinition } from '../contract/grpc.js'
 import type { HttpRoute } from '../contract/route-url.js'
-import type { Configs } from '../code/configs.js'
-import type { MemberList } from '../members.js'
-import { stagePrefixOf, type StagedSends } from '../outbox/send.js'
+import type { ConfigResolver } from '../code/configs.js'
+import type { MembershipSnapshot } from '../members.js'
+import { toStagedCallPrefix, type StagedOutboxCalls } from '../outbox/send.js'
 import type { ProgramClient } from './program-client.js'
-import type { Access } from '../state/access.js'
-import type { FlowAccess, CommandAccess, QueryAccess, ShadowAccess, ViewAccess } from '../state/request-access.js'
+import type { StateAccess } from '../state/access.js'
+import type {
+  CommandStateAccess,
+  ForbiddenFlowStateAccess,
+  QueryStateAccess,
+  ReadOnlyStateAccess,
+  ShadowMethodStateAccess
+} from '../state/request-access.js'
 import { StagedTimers } from '../timers/staged-timers.js'
-import { FacadeContext, type RequestScope, type Moment } from './context.js'
-import type { Deadlines } from '../deadlines.js'
+import { FacadeContext, type RequestScope, type RequestTimeAndSeed } from './context.js'
+import type { DeadlineScheduler } from '../deadlines.js'
 import { withoutInterceptor } from './dispatch.js'
-import { validAnswer, validate } from '../code/validate.js'
+import { validateMethodResult, validateWithSchema } from '../code/validate.js'
 import type { Facade, FacadeCode, FacadeMethod, ShadowCode } from '../code/facade.js'
-import { disallowed, isContractual, outOfContract, RequestOver } from '../code/failures.js'
+import { createDisallowedError, createOutOfContractError, isDeliberateFailure, RequestOver } from '../code/failures.js'
 import { ExternalCalls, type ExternalCallsInit } from './external-calls.js'
-import { assertUsesHeaders, StagedHeaders, toHeaderName } from './headers.js'
-import type { EncodedAnswer } from '../host-types.js'
+import { assertDeclaresHeaders, normaliseHeaderName, StagedHeaders } from './headers.js'
+import type { EncodedCallResult } from '../host-types.js'
 import type { RandomStream } from './random-stream.js'
-import { runShadows, isolated, type ShadowRun } from './shadows.js'
-import { failureOf, AttemptFailed, type SimulationFailure } from '../code/simulations.js'
+import { copyForIsolation, runShadowMethods, type ShadowMethodRun } from './shadows.js'
+import { AttemptFailed, createSimulationFailure, type SimulationFailure } from '../code/simulations.js'
 
-export interface ScopeInit extends ExternalCallsInit, Pick<RequestScope, 'caller' | 'id' | 'members'> {
+export interface CallScopeInit extends ExternalCallsInit, Pick<RequestScope, 'caller' | 'id' | 'members'> {
   readonly access: RequestAccess
-  readonly moment: Moment
-  readonly configs: Configs
+  readonly moment: RequestTimeAndSeed
+  readonly configs: ConfigResolver
   readonly program: ProgramClient
-  readonly deadlines: Deadlines
+  readonly deadlines: DeadlineScheduler
   readonly simulationMsMax: number
 }
 
@@ -34,25 +40,30 @@ export interface ScopeInit extends ExternalCallsInit, Pick<RequestScope, 'caller
  * The options that differ between a request's main scope and its child scopes. They are passed separately from the shared options, to avoid
  * an object merge on every call.
  */
-interface ScopeRole extends Pick<ScopeInit, 'kind' | 'access' | 'outbox' | 'steps'> {
-  readonly shadow?: ShadowRun | undefined
+interface ScopeRole extends Pick<CallScopeInit, 'kind' | 'access' | 'outbox' | 'steps'> {
+  readonly shadow?: ShadowMethodRun | undefined
 }
 
-type RequestAccess = QueryAccess | CommandAccess | ShadowAccess | ViewAccess | FlowAccess
+type RequestAccess =
+  | QueryStateAccess
+  | CommandStateAccess
+  | ShadowMethodStateAccess
+  | ReadOnlyStateAccess
+  | ForbiddenFlowStateAccess
 
 /** The shortest time limit that a simulation object can get. If the caller's deadline is even shorter, the call ends without an effect. */
 const simulationMsMin = 100
 /** A past simulation object times out this long before the call's deadline, so that the caller still gets the response. */
-const responseMs = 100
+const responseMarginMs = 100
 
 /**
  * A running request, with its time, its random numbers and its access to the state. It creates one instance of the author's class for each
  * version that takes part (§9).
  */
-export class Scope implements RequestScope {
-  readonly access: Access & RequestAccess
+export class CallScope implements RequestScope {
+  readonly access: StateAccess & RequestAccess
   readonly failures: SimulationFailure[] = []
-  readonly #init: Omit<ScopeInit, keyof ScopeRole>
+  readonly #init: Omit<CallScopeInit, keyof ScopeRole>
   readonly #role: ScopeRole
   /** The instances of the author's classes, one for each version that takes part in the request. */
   readonly #instances: object[] = []
@@ -68,9 +79,9 @@ export class Scope implements RequestScope {
   #timers: StagedTimers | undefined
   #headers: StagedHeaders | undefined
   #touchedFiles = false
-  #over: string | undefined
+  #endReason: string | undefined
 
-  constructor(init: Omit<ScopeInit, keyof ScopeRole>, role: ScopeRole) {
+  constructor(init: Omit<CallScopeInit, keyof ScopeRole>, role: ScopeRole) {
     this.access = role.access
     this.#role = role
     this.#headers = role.steps?.headers
@@ -86,7 +97,7 @@ export class Scope implements RequestScope {
     return this.#init.id
   }
 
-  get members(): MemberList {
+  get members(): MembershipSnapshot {
     this.#init.request.reads?.inputs.add('members')
     return this.#init.members
   }
@@ -121,7 +132,7 @@ export class Scope implements RequestScope {
   get externalCalls(): ExternalCalls {
     if (this.#externalCalls === undefined) {
       this.#externalCalls = new ExternalCalls({ ...this.#init, ...this.#role })
-      if (this.#over !== undefined) this.#externalCalls.end(this.#over)
+      if (this.#endReason !== undefined) this.#externalCalls.end(this.#endReason)
     }
     return this.#externalCalls
   }
@@ -130,7 +141,7 @@ export class Scope implements RequestScope {
     return this.#externalCalls?.isAborted ?? false
   }
 
-  get sends(): StagedSends | undefined {
+  get sends(): StagedOutboxCalls | undefined {
     return this.#externalCalls?.sends
   }
 
@@ -142,14 +153,14 @@ export class Scope implements RequestScope {
   timersFor(facade: Facade): StagedTimers {
     const { kind } = this.#role
     if (kind !== 'command')
-      throw outOfContract(facade, 'timers', `a ${kind} cannot set or clear a timer: do this in a command`)
-    return (this.#timers ??= new StagedTimers(this.access as CommandAccess, this.now, this.caller))
+      throw createOutOfContractError(facade, 'timers', `a ${kind} cannot set or clear a timer: do this in a command`)
+    return (this.#timers ??= new StagedTimers(this.access as CommandStateAccess, this.now, this.caller))
   }
 
   /** Returns a header of the request. This is the only way in which the author's code reads one. */
   header(facade: Facade, givenName: string): string | undefined {
     this.#assertMayUseHeaders(facade, 'ctx.header')
-    const name = toHeaderName(givenName)
+    const name = normaliseHeaderName(givenName)
     const { request } = this.#init
     const { http } = request
     request.reads?.addHeader(name)
@@ -169,15 +180,15 @@ export class Scope implements RequestScope {
   }
 
   /** Attaches the response headers that the request has set to its encoded result. @throws RangeError if they are too large */
-  withHead(answer: Uint8Array): EncodedAnswer {
-    const head = this.#headers?.toHead()
+  attachResponseHead(answer: Uint8Array): EncodedCallResult {
+    const head = this.#headers?.toResponseHead()
     return head === undefined || this.#init.request.http === undefined ? answer : Object.assign(answer, { head })
   }
 
   #assertMayUseHeaders(facade: Facade, member: string): void {
-    this.#assertNotOver()
+    this.#assertNotEnded()
     // A twin's shadow method that updates the object's state is part of the upgrade's code, so check the upgrade's `headers` option.
-    assertUsesHeaders(this.#role.shadow?.listener.blamed ?? facade, member)
+    assertDeclaresHeaders(this.#role.shadow?.listener.blamed ?? facade, member)
   }
 
   /** Returns whether this error came from a full outbox. If so, the caller can retry the request. */
@@ -191,7 +202,7 @@ export class Scope implements RequestScope {
   }
 
   config(facade: Facade): unknown {
-    return this.#init.configs.of(facade)
+    return this.#init.configs.resolve(facade)
   }
 
   callProgram(route: HttpRoute, argument: unknown, grpc?: GrpcDefinition): Promise<unknown> {
@@ -213,15 +224,19 @@ export class Scope implements RequestScope {
    * @param options `keepAccess` leaves the state access open, so that the request can be rerun
    */
   end(why: string, options: { readonly keepAccess?: boolean } = {}): void {
-    if (this.#over !== undefined) return
-    this.#over = why
+    if (this.#endReason !== undefined) return
+    this.#endReason = why
     if (options.keepAccess !== true) this.access.revoke(() => new RequestOver(why))
     this.#externalCalls?.end(why)
   }
 
   /** Creates a child scope in which a shadow method or its read-only queries run. The caller must end the scope. */
-  lend(kind: 'shadow' | 'view', access: ShadowAccess | ViewAccess, shadow?: ShadowRun): Scope {
-    return new Scope(this.#init, { ...this.#role, kind, access, shadow })
+  createChildScope(
+    kind: 'shadow' | 'view',
+    access: ShadowMethodStateAccess | ReadOnlyStateAccess,
+    shadow?: ShadowMethodRun
+  ): CallScope {
+    return new CallScope(this.#init, { ...this.#role, kind, access, shadow })
   }
 
   /** Records that a simulation object has failed. If this request takes effect, the host stops serving that object's version. */
@@ -241,15 +256,19 @@ export class Scope implements RequestScope {
    * A past simulation object gets the remaining time, because the command cannot succeed without it. Under a short deadline the call ends
    * first, and the simulation object does not count as failed.
    */
-  inTime<T>(promise: Promise<T>, { role }: FacadeCode): Promise<T> {
+  withTimeLimit<T>(promise: Promise<T>, { role }: FacadeCode): Promise<T> {
     const { deadlines, simulationMsMax, remainingMs } = this.#init
     if (role === 'past') {
-      const leftMs = Math.max(simulationMsMax, Math.round(remainingMs() - responseMs))
-      return deadlines.limit(promise, leftMs, () => new Error(`it took longer than the call's remaining ${leftMs} ms`))
+      const leftMs = Math.max(simulationMsMax, Math.round(remainingMs() - responseMarginMs))
+      return deadlines.withTimeout(
+        promise,
+        leftMs,
+        () => new Error(`it took longer than the call's remaining ${leftMs} ms`)
+      )
     }
     const allowedMs = Math.min(simulationMsMax, Math.max(simulationMsMin, remainingMs() / 2))
-    return deadlines.limitFairly(promise, allowedMs, () => {
-      const advice = allowedMs === simulationMsMax ? ` ${raiseWords('limitFactor')}` : ''
+    return deadlines.withLoadTolerantTimeout(promise, allowedMs, () => {
+      const advice = allowedMs === simulationMsMax ? ` ${formatRaiseTimeoutHint('limitFactor')}` : ''
       return new Error(`it took longer than ${Math.round(allowedMs)} ms${advice}`)
     })
   }
@@ -278,13 +297,13 @@ export class Scope implements RequestScope {
     maker: Facade | undefined,
     beforeShadows: ((result: unknown) => Promise<unknown>) | undefined
   ): Promise<unknown> {
-    const mark = (this.access as CommandAccess).mark()
+    const mark = (this.access as CommandStateAccess).mark()
     const draws = { offset: this.#randomStream?.offset ?? 0, streams: [] }
-    const asGiven = isolated(args)
+    const asGiven = copyForIsolation(args)
     const result = await this.#run(facade, method, args)
     if (beforeShadows !== undefined) await beforeShadows(result)
-    else await validAnswer(facade, method, result)
-    await runShadows(this, { facade, method, args: asGiven, result, mark, draws }, maker)
+    else await validateMethodResult(facade, method, result)
+    await runShadowMethods(this, { facade, method, args: asGiven, result, mark, draws }, maker)
     return result
   }
 
@@ -302,22 +321,22 @@ export class Scope implements RequestScope {
    */
   async #runInterceptor(facade: Facade, method: FacadeMethod, args: readonly unknown[]): Promise<unknown> {
     try {
-      const result = await this.inTime(
-        Promise.resolve(method.run.apply(this.instance(facade), isolated([...args]))),
+      const result = await this.withTimeLimit(
+        Promise.resolve(method.run.apply(this.instance(facade), copyForIsolation([...args]))),
         facade
       )
-      await validate(method.output, result, flaw => new TypeError(`its answer is invalid: ${flaw}`))
+      await validateWithSchema(method.output, result, problem => new TypeError(`its answer is invalid: ${problem}`))
       if (method.kind === 'command') this.#timers?.assertComplete(facade)
       return result
     } catch (error) {
       if (
-        isContractual(error) ||
+        isDeliberateFailure(error) ||
         this.isOutboxFull(error) ||
         (typeof error === 'object' && error !== null && this.#thrown?.has(error) === true)
       ) {
         throw error
       }
-      const failure = failureOf(facade, method.name, error, true)
+      const failure = createSimulationFailure(facade, method.name, error, true)
       this.addFailure(failure)
       throw new AttemptFailed(failure)
     }
@@ -334,30 +353,35 @@ export class Scope implements RequestScope {
     args: readonly unknown[]
   ): Promise<unknown> {
     try {
-      this.#assertNotOver()
-      if (method.disallowed !== undefined) throw disallowed(delegate, method.name, method.disallowed)
+      this.#assertNotEnded()
+      if (method.disallowed !== undefined) throw createDisallowedError(delegate, method.name, method.disallowed)
       const { kind, steps } = this.#role
       if (method.kind !== 'query' && kind !== 'flow' && method.kind !== kind) {
-        throw outOfContract(delegate, method.name, `a ${kind} called this ${method.kind} of its delegate`)
+        throw createOutOfContractError(delegate, method.name, `a ${kind} called this ${method.kind} of its delegate`)
       }
       if (steps !== undefined && method.kind !== 'flow') return this.externalCalls.step(steps, delegate, method, args)
-      const valid = validate<readonly unknown[]>(method.input, args, flaw =>
-        outOfContract(delegate, method.name, `its simulation object called it with invalid arguments: ${flaw}`)
+      const valid = validateWithSchema<readonly unknown[]>(method.input, args, problem =>
+        createOutOfContractError(
+          delegate,
+          method.name,
+          `its simulation object called it with invalid arguments: ${problem}`
+        )
       )
-      if (method.kind === 'command') return this.#remembered(maker, this.#nestedCommand(maker, delegate, method, valid))
+      if (method.kind === 'command')
+        return this.#trackDelegateErrors(maker, this.#runNestedCommand(maker, delegate, method, valid))
       const answer =
         valid instanceof Promise
           ? valid.then(args => this.execute(delegate, method, args))
           : this.execute(delegate, method, valid)
       // Return the promise without awaiting it. An `await` would add latency at every version that the call passes through.
-      return this.#remembered(maker, answer instanceof Promise ? answer : Promise.resolve(answer))
+      return this.#trackDelegateErrors(maker, answer instanceof Promise ? answer : Promise.resolve(answer))
     } catch (error) {
       // oxlint-disable-next-line typescript/prefer-promise-reject-errors -- whatever it threw is passed on
-      return this.#remembered(maker, Promise.reject(error))
+      return this.#trackDelegateErrors(maker, Promise.reject(error))
     }
   }
 
-  #remembered(maker: Facade | undefined, answer: Promise<unknown>): Promise<unknown> {
+  #trackDelegateErrors(maker: Facade | undefined, answer: Promise<unknown>): Promise<unknown> {
     if (maker?.model !== 'interceptor') return answer
     const thrown = (this.#thrown ??= new WeakSet())
     return answer.catch((error: unknown) => {
@@ -366,21 +390,21 @@ export class Scope implements RequestScope {
     })
   }
 
-  #assertNotOver(): void {
-    if (this.#over !== undefined) throw new RequestOver(this.#over)
+  #assertNotEnded(): void {
+    if (this.#endReason !== undefined) throw new RequestOver(this.#endReason)
   }
 
   /**
    * Runs a command that a simulation object calls on the next version toward the object. If the command fails, all its writes are rolled
    * back, even if the simulation object catches the error (R12).
    */
-  async #nestedCommand(
+  async #runNestedCommand(
     maker: Facade | undefined,
     delegate: Facade,
     method: FacadeMethod,
     valid: readonly unknown[] | Promise<readonly unknown[]>
   ): Promise<unknown> {
-    const access = this.access as CommandAccess
+    const access = this.access as CommandStateAccess
     access.begin()
     const previous = this.#busy[delegate.id]
     const { promise, resolve } = Promise.withResolvers<undefined>()
@@ -396,7 +420,7 @@ export class Scope implements RequestScope {
     } catch (error) {
       // Undo the failed command's writes, but keep those that the calling simulation object made in the meantime.
       const kept = maker?.ownAndOuterPrefixes ?? []
-      if (mark !== undefined) access.rollBack(mark, [...kept, ...kept.map(stagePrefixOf)])
+      if (mark !== undefined) access.rollBack(mark, [...kept, ...kept.map(toStagedCallPrefix)])
       if (headersMark !== undefined) this.#headers?.rollBack(headersMark, kept)
       throw error
     } finally {

@@ -1,7 +1,12 @@
-import { type CommandAccess, ShadowAccess, ViewAccess } from '../state/request-access.js'
-import type { DelegateCalls, Facade, FacadeMethod, Listener, ShadowCode } from '../code/facade.js'
-import { failureOf, AttemptFailed, missingEquivalent, type SimulationFailure } from '../code/simulations.js'
-import { validate } from '../code/validate.js'
+import { type CommandStateAccess, ReadOnlyStateAccess, ShadowMethodStateAccess } from '../state/request-access.js'
+import type { DelegateCalls, Facade, FacadeMethod, ShadowCode, ShadowListener } from '../code/facade.js'
+import {
+  AttemptFailed,
+  createNoEquivalentFailure,
+  createSimulationFailure,
+  type SimulationFailure
+} from '../code/simulations.js'
+import { validateWithSchema } from '../code/validate.js'
 import type { RandomStream } from './random-stream.js'
 
 /**
@@ -15,11 +20,11 @@ export interface ExecutedCall {
   readonly result: unknown
   /** The position in the request's write log just before the call. */
   readonly mark: number
-  readonly draws: Draws
+  readonly draws: SharedRandomState
 }
 
 /** Lets the shadow methods of a command get the same random values as the command itself. */
-interface Draws {
+interface SharedRandomState {
   /** The position in the request's random stream just before the command. */
   readonly offset: number
   /**
@@ -30,9 +35,9 @@ interface Draws {
 }
 
 /** One run of a shadow method. */
-export interface ShadowRun {
-  readonly listener: Listener
-  readonly draws: Draws
+export interface ShadowMethodRun {
+  readonly listener: ShadowListener
+  readonly draws: SharedRandomState
 }
 
 export interface ShadowScope extends DelegateCalls {
@@ -41,14 +46,18 @@ export interface ShadowScope extends DelegateCalls {
   readonly underWay: boolean
   hasFailed(facade: Facade): boolean
   addFailure(failure: SimulationFailure): void
-  lend(kind: 'shadow' | 'view', access: ShadowAccess | ViewAccess, shadow?: ShadowRun): ShadowScope
+  createChildScope(
+    kind: 'shadow' | 'view',
+    access: ShadowMethodStateAccess | ReadOnlyStateAccess,
+    shadow?: ShadowMethodRun
+  ): ShadowScope
   /**
    * Returns this request's instance of the author's class for a version.
    *
    * @param code the class to create an instance of. Default: the class of the given version.
    */
   instance(facade: Facade, code?: ShadowCode): object
-  inTime<T>(answer: Promise<T>, blamed: Listener['blamed']): Promise<T>
+  withTimeLimit<T>(answer: Promise<T>, blamed: ShadowListener['blamed']): Promise<T>
   end(why: string): void
 }
 
@@ -61,59 +70,73 @@ export interface ShadowScope extends DelegateCalls {
  * If a future simulation object fails, the command still succeeds. The host only stops serving that object and those that depend on it
  * (P2). The command has no effect if a past simulation object fails (R8), or if a twin cannot mirror it toward the object (§8).
  */
-export async function runShadows(scope: ShadowScope, call: ExecutedCall, maker: Facade | undefined): Promise<void> {
+export async function runShadowMethods(
+  scope: ShadowScope,
+  call: ExecutedCall,
+  maker: Facade | undefined
+): Promise<void> {
   for (const listener of call.facade.shadowedBy) {
     const { facade, blamed } = listener
     if (facade === maker || scope.hasFailed(blamed)) continue
-    const answer = await shadow(scope, listener, call)
+    const answer = await runShadowMethod(scope, listener, call)
     if (answer === undefined) continue
     const next = facade.shadowedBy.filter(each => each.facade !== call.facade)
     if (answer === 'opaque') {
       for (const each of next) {
         if (!scope.hasFailed(each.blamed))
-          withdraw(scope, each, missingEquivalent(each.blamed, facade, call.method.name))
+          recordShadowFailure(scope, each, createNoEquivalentFailure(each.blamed, facade, call.method.name))
       }
       continue
     }
     if (next.length === 0) continue
     for (const equivalent of answer)
-      await runShadows(scope, { ...equivalent, facade, mark: call.mark, draws: call.draws }, call.facade)
+      await runShadowMethods(scope, { ...equivalent, facade, mark: call.mark, draws: call.draws }, call.facade)
   }
 }
 
-function withdraw(scope: ShadowScope, { facade, blamed }: Listener, failure: SimulationFailure): void {
+function recordShadowFailure(scope: ShadowScope, { facade, blamed }: ShadowListener, failure: SimulationFailure): void {
   const isMissed = facade !== blamed
   scope.addFailure(isMissed ? { ...failure, needsRerun: true } : failure)
   if (isMissed) throw new AttemptFailed(failure)
 }
 
-const over = 'the shadow has ended'
+const shadowEndedReason = 'the shadow has ended'
 
-type Answer = 'opaque' | readonly Equivalent[]
+type ShadowResult = 'opaque' | readonly Equivalent[]
 
 /** Runs one shadow method, which mirrors a command in another version. Returns `undefined` if it fails. */
-async function shadow(scope: ShadowScope, listener: Listener, call: ExecutedCall): Promise<Answer | undefined> {
+async function runShadowMethod(
+  scope: ShadowScope,
+  listener: ShadowListener,
+  call: ExecutedCall
+): Promise<ShadowResult | undefined> {
   const { facade, blamed } = listener
   const name = `$${call.method.name}`
   const run = listener.shadows.get(call.method.name)
-  const own = scope.lend('shadow', new ShadowAccess(scope.access as CommandAccess), { listener, draws: call.draws })
+  const own = scope.createChildScope('shadow', new ShadowMethodStateAccess(scope.access as CommandStateAccess), {
+    listener,
+    draws: call.draws
+  })
   const command = new ShadowedCommand(scope, call)
   let failure: SimulationFailure
   try {
     if (run === undefined) throw new TypeError('the shadow is missing')
     const given = run.call(own.instance(facade, listener), command)
-    const answer = await readAnswer(facade, given instanceof Promise ? await scope.inTime(given, blamed) : given)
+    const answer = await validateShadowResult(
+      facade,
+      given instanceof Promise ? await scope.withTimeLimit(given, blamed) : given
+    )
     if (own.underWay || command.underWay) {
       throw new TypeError('it returned while an operation that it had started was still running')
     }
     return answer
   } catch (error) {
-    failure = failureOf(blamed, name, error)
+    failure = createSimulationFailure(blamed, name, error)
   } finally {
-    own.end(over)
+    own.end(shadowEndedReason)
     command.end()
   }
-  withdraw(scope, listener, failure)
+  recordShadowFailure(scope, listener, failure)
   return undefined
 }
 
@@ -128,8 +151,8 @@ class ShadowedCommand {
   #ended = false
 
   constructor(scope: ShadowScope, call: ExecutedCall) {
-    this.args = isolated(call.args)
-    this.result = isolated(call.result)
+    this.args = copyForIsolation(call.args)
+    this.result = copyForIsolation(call.result)
     this.#scope = scope
     this.#call = call
   }
@@ -150,13 +173,16 @@ class ShadowedCommand {
 
   end(): void {
     this.#ended = true
-    this.#before?.end(over)
-    this.#after?.end(over)
+    this.#before?.end(shadowEndedReason)
+    this.#after?.end(shadowEndedReason)
   }
 
   #view(mark?: number): ShadowScope {
-    const made = this.#scope.lend('view', new ViewAccess(this.#scope.access as CommandAccess, mark))
-    if (this.#ended) made.end(over)
+    const made = this.#scope.createChildScope(
+      'view',
+      new ReadOnlyStateAccess(this.#scope.access as CommandStateAccess, mark)
+    )
+    if (this.#ended) made.end(shadowEndedReason)
     return made
   }
 }
@@ -165,27 +191,30 @@ class ShadowedCommand {
  * Validates the calls that a shadow method returns, even if no other version uses them yet. A mistake in them would otherwise stay hidden
  * until a third version exists.
  */
-function readAnswer(facade: Facade, given: unknown): Answer | Promise<Answer> {
+function validateShadowResult(facade: Facade, given: unknown): ShadowResult | Promise<ShadowResult> {
   if (given === 'opaque') return given
   if (!Array.isArray(given)) throw new TypeError('it returned neither a list of calls nor opaque')
-  const calls = given.map(each => readCall(facade, each as Written))
+  const calls = given.map(each => validateEquivalentCall(facade, each as UncheckedCall))
   return calls.some(each => each instanceof Promise)
     ? Promise.all(calls.map(each => Promise.resolve(each)))
     : (calls as Equivalent[])
 }
 
 type Equivalent = Pick<ExecutedCall, 'method' | 'args' | 'result'>
-type Written = { readonly method?: unknown; readonly args?: unknown; readonly result?: unknown } | null | undefined
+type UncheckedCall =
+  | { readonly method?: unknown; readonly args?: unknown; readonly result?: unknown }
+  | null
+  | undefined
 
-function readCall(facade: Facade, written: Written): Equivalent | Promise<Equivalent> {
+function validateEquivalentCall(facade: Facade, written: UncheckedCall): Equivalent | Promise<Equivalent> {
   const name = String(written?.method)
   const method = facade.methods.get(name)
   if (method?.kind !== 'command') throw new TypeError(`${name} is not a command of its version`)
-  const invalid = (part: string) => (flaw: string) => new TypeError(`${part} of the equivalent ${name}: ${flaw}`)
-  const args = validate<readonly unknown[]>(method.input, written?.args, invalid('the arguments'))
+  const invalid = (part: string) => (problem: string) => new TypeError(`${part} of the equivalent ${name}: ${problem}`)
+  const args = validateWithSchema<readonly unknown[]>(method.input, written?.args, invalid('the arguments'))
   // The other check may fail before this one is awaited. The handler here prevents an unhandled rejection in that case.
   if (args instanceof Promise) args.catch(() => undefined)
-  const checked = validate(method.output, written?.result, invalid('the result'))
+  const checked = validateWithSchema(method.output, written?.result, invalid('the result'))
   const result = written?.result
   if (!(args instanceof Promise) && !(checked instanceof Promise)) return { method, args, result }
   const call = Promise.all([Promise.resolve(args), Promise.resolve(checked)]).then(([valid]) => ({
@@ -198,7 +227,7 @@ function readCall(facade: Facade, written: Written): Equivalent | Promise<Equiva
 }
 
 /** Deep-copies a value for a shadow method or an interceptor, so that their code cannot change the original (P2). */
-export function isolated<T>(value: T): T {
+export function copyForIsolation<T>(value: T): T {
   return copy(value) as T
 }
 

@@ -3,7 +3,7 @@ import type { LoadedCode } from './load-code.js'
 import { createFacade, type Facade, type FacadeCode } from './facade.js'
 
 /** Lists which versions this host serves. A façade is the code that serves one version: the object, or one of its simulation objects. */
-export interface Chain {
+export interface FacadeChain {
   readonly facades: ReadonlyMap<number, Facade>
   readonly withdrawn: ReadonlyMap<number, Withdrawn>
   /**
@@ -21,9 +21,9 @@ interface Withdrawn {
  * Connects each simulation object to its delegate, which serves the next version toward the object. An interceptor is placed in front of
  * the object. It receives all calls to the object, including calls from other simulation objects (§7).
  */
-export function chainOf(code: LoadedCode, meta: StateMeta): Chain {
-  const past = served(code.past, meta.withdrawn?.past)
-  const [future, building] = complete(served(code.future, meta.withdrawn?.future), meta)
+export function buildFacadeChain(code: LoadedCode, meta: StateMeta): FacadeChain {
+  const past = selectServable(code.past, meta.withdrawn?.past)
+  const [future, building] = splitByReadiness(selectServable(code.future, meta.withdrawn?.future), meta)
   let count = 0
   const place = (each: FacadeCode, space: string | undefined, delegate: Facade | undefined): Facade => {
     invariant(space !== undefined, `no space for the façade of version ${each.revision}`)
@@ -48,7 +48,7 @@ export function chainOf(code: LoadedCode, meta: StateMeta): Chain {
   }
   return {
     facades,
-    withdrawn: new Map([...reasons('past', code, meta), ...reasons('future', code, meta)]),
+    withdrawn: new Map([...listWithdrawn('past', code, meta), ...listWithdrawn('future', code, meta)]),
     building: new Set(building.map(each => each.revision))
   }
 }
@@ -57,7 +57,7 @@ export function chainOf(code: LoadedCode, meta: StateMeta): Chain {
  * Splits the future simulation objects into ready and not ready. A twin (a simulation object with a complete state of its own) is not ready
  * until that state is built. All later versions depend on the twin, so they are not ready either.
  */
-function complete(
+function splitByReadiness(
   future: readonly FacadeCode[],
   { spaces }: StateMeta
 ): [complete: readonly FacadeCode[], building: readonly FacadeCode[]] {
@@ -66,20 +66,27 @@ function complete(
 }
 
 /** Returns the simulation objects that can serve calls. Omits those that have failed, and those that forward calls through a failed one. */
-function served(codes: readonly FacadeCode[], withdrawn: Readonly<Record<string, string>> = {}): readonly FacadeCode[] {
+function selectServable(
+  codes: readonly FacadeCode[],
+  withdrawn: Readonly<Record<string, string>> = {}
+): readonly FacadeCode[] {
   const first = codes.findIndex(each => withdrawn[each.revision] !== undefined)
   return first === -1 ? codes : codes.slice(0, first)
 }
 
-function reasons(role: 'past' | 'future', code: LoadedCode, meta: StateMeta): Array<[number, Withdrawn]> {
+function listWithdrawn(role: 'past' | 'future', code: LoadedCode, meta: StateMeta): Array<[number, Withdrawn]> {
   const recorded = meta.withdrawn?.[role] ?? {}
-  const gone = code[role].slice(served(code[role], recorded).length)
+  const gone = code[role].slice(selectServable(code[role], recorded).length)
   const first = gone[0] === undefined ? '' : (recorded[gone[0].revision] ?? '')
   return gone.map(each => [each.revision, { role, cause: recorded[each.revision] ?? first }])
 }
 
 /** Returns the given simulation object, plus every simulation object that forwards its calls through the given one. */
-export function withDependents(code: LoadedCode, role: 'past' | 'future', revision: number): readonly FacadeCode[] {
+export function listSimulationAndDependents(
+  code: LoadedCode,
+  role: 'past' | 'future',
+  revision: number
+): readonly FacadeCode[] {
   const side = code[role]
   return side.slice(side.findIndex(each => each.revision === revision))
 }

@@ -1,32 +1,36 @@
 import {
-  grantWords,
+  describeGrant,
+  formatGrantCommands,
   InstarError,
-  requiredConfigOf,
-  toGrant,
-  toGrantCommands,
+  listRequiredConfigNames,
+  splitGrantName,
   type HostPlan,
   type ObjectPlan
 } from '@instar/core'
 import type { StandardSchemaV1 } from '@standard-schema/spec'
 import type { ConfigValues } from '../definition/config.js'
-import { requiring } from '../definition/define-program.js'
+import { createRequiredConfigValidator } from '../definition/define-program.js'
 import type { FacadeCode } from './facade.js'
-import { outOfContract } from './failures.js'
+import { createOutOfContractError } from './failures.js'
 
 type ConfiguredCode = Pick<FacadeCode, 'className' | 'version' | 'config'>
-type Configured = Record<'past' | 'future', readonly ConfiguredCode[]> &
+type ConfiguredVersions = Record<'past' | 'future', readonly ConfiguredCode[]> &
   Record<'object' | 'old', ConfiguredCode | undefined>
 
 /** Returns the configuration values that the program in a host plan needs. Includes those of the old version while a rollback to it is possible. */
-export function configOfProgram({ className, object, rollback }: HostPlan): Configured {
+export function collectProgramConfigs({ className, object, rollback }: HostPlan): ConfiguredVersions {
   const of = ({ version, program }: ObjectPlan): ConfiguredCode | undefined =>
-    program && { className, version, config: requiring(requiredConfigOf(program), program.optionalConfig) }
+    program && {
+      className,
+      version,
+      config: createRequiredConfigValidator(listRequiredConfigNames(program), program.optionalConfig)
+    }
   const old = rollback?.by === 'exact' && rollback.isRepaired !== true ? of(rollback.object) : undefined
   return { object: of(object), past: [], future: [], old }
 }
 
 /** Turns the operator's values into `ctx.config` for the code of each version. Each validator runs once. */
-export class Configs {
+export class ConfigResolver {
   readonly #values: ConfigValues
   readonly #results = new Map<StandardSchemaV1, StandardSchemaV1.Result<unknown>>()
 
@@ -35,27 +39,33 @@ export class Configs {
   }
 
   /** Returns `ctx.config`. @throws CallError OutOfContract if the code has no validator, or if its validator refuses the values */
-  of(code: FacadeCode): unknown {
+  resolve(code: FacadeCode): unknown {
     if (code.config === undefined)
-      throw outOfContract(code, 'ctx.config', 'its class has no validator: add the option `config` to defineClass')
+      throw createOutOfContractError(
+        code,
+        'ctx.config',
+        'its class has no validator: add the option `config` to defineClass'
+      )
     const result = this.#validate(code.config)
-    if (result.issues !== undefined) throw outOfContract(code, 'ctx.config', this.#describe(result.issues))
+    if (result.issues !== undefined) throw createOutOfContractError(code, 'ctx.config', this.#describe(result.issues))
     return result.value
   }
 
   /** Describes the configuration values that are missing or invalid for this code. Returns `undefined` if the configuration is valid. */
-  flawFor({ className, version, config }: ConfiguredCode): string | undefined {
+  validateFor({ className, version, config }: ConfiguredCode): string | undefined {
     const issues = config && this.#validate(config).issues
     return issues && `${this.#describe(issues)} for ${className} version ${version}`
   }
 
-  /** Like {@link flawFor}, for all code of a host. */
-  flawIn({ object, past, future, old }: Configured): string | undefined {
-    return [object, ...past, ...future, old].map(each => each && this.flawFor(each)).find(flaw => flaw !== undefined)
+  /** Like {@link validateFor}, for all code of a host. */
+  validateAll({ object, past, future, old }: ConfiguredVersions): string | undefined {
+    return [object, ...past, ...future, old]
+      .map(each => each && this.validateFor(each))
+      .find(problem => problem !== undefined)
   }
 
   /** Lists the configuration keys that no validator reads. A Standard Schema does not expose its keys, so a proxy records the reads. */
-  unreadBy({ object, past, future, old }: Configured): readonly string[] {
+  listUnusedKeys({ object, past, future, old }: ConfiguredVersions): readonly string[] {
     const unread = new Set(Object.keys(this.#values))
     const get = (values: ConfigValues, name: string): string | undefined => {
       unread.delete(name)
@@ -73,15 +83,15 @@ export class Configs {
   }
 
   /** Checks that the configuration is valid for all code of a host. @throws InstarError ConfigNeeded */
-  assertFits({ object, past, future, old }: Configured): void {
-    const code = [object, ...past, ...future, old].find(each => each && this.flawFor(each) !== undefined)
+  assertValid({ object, past, future, old }: ConfiguredVersions): void {
+    const code = [object, ...past, ...future, old].find(each => each && this.validateFor(each) !== undefined)
     if (code?.config === undefined) return
-    const grants = (this.#validate(code.config).issues ?? []).map(issue => toGrant(keyOf(issue) ?? ''))
+    const grants = (this.#validate(code.config).issues ?? []).map(issue => splitGrantName(keyOf(issue) ?? ''))
     const commands = [
       ...(grants.includes(undefined) ? ['instar service config --set <name>'] : []),
-      ...toGrantCommands(grants.filter(each => each !== undefined))
+      ...formatGrantCommands(grants.filter(each => each !== undefined))
     ]
-    throw new InstarError('ConfigNeeded', `${this.flawFor(code)}: use \`${commands.join('` and `')}\`.`)
+    throw new InstarError('ConfigNeeded', `${this.validateFor(code)}: use \`${commands.join('` and `')}\`.`)
   }
 
   #validate(validator: StandardSchemaV1): StandardSchemaV1.Result<unknown> {
@@ -95,13 +105,13 @@ export class Configs {
    * quote a secret.
    */
   #describe(issues: readonly StandardSchemaV1.Issue[]): string {
-    const flaws = issues.map(keyOf).map(name => {
+    const problems = issues.map(keyOf).map(name => {
       if (name === undefined) return 'the configuration is not valid'
-      const allowed = grantWords(name)
+      const allowed = describeGrant(name)
       if (allowed !== undefined) return `a grant that ${allowed} is missing`
       return `${name} is not ${Object.hasOwn(this.#values, name) ? 'valid' : 'set'}`
     })
-    return [...new Set(flaws)].join(' and ')
+    return [...new Set(problems)].join(' and ')
   }
 }
 

@@ -1,31 +1,31 @@
 import {
-  requiredConfigOf,
+  listRequiredConfigNames,
   type CalledContract,
   type HostPlan,
   type ObjectPlan,
   type SimulationPlan
 } from '@instar/core'
-import { declaredContract, type Contract, type DeclaredCall } from '../contract/contract.js'
+import { contractOfDeclaredCall, type Contract, type DeclaredCall } from '../contract/contract.js'
 import type { ClassDefinition } from '../definition/define-class.js'
-import { programClass, requiring } from '../definition/define-program.js'
+import { createProgramProxyClass, createRequiredConfigValidator } from '../definition/define-program.js'
 import type { UpgradeDefinition } from '../definition/define-upgrade.js'
 import type { SimulationDefinition } from '../definition/simulation.js'
 import type { ReverseDefinition } from '../definition/reverse.js'
 import type { Mapping } from '../definition/twin.js'
 import { deriveExtension } from '../definition/derive/derive.js'
 import type { FacadeCode, FacadeMethod, ShadowMethod, ShadowCode } from './facade.js'
-import { validate } from './validate.js'
+import { validateWithSchema } from './validate.js'
 
 // These functions read the parts of a bundle's default export. Each throws a TypeError if the part is missing.
 
 /** The default export of a bundle's module. */
-export type Definition = ClassDefinition | UpgradeDefinition
+export type BundleDefinition = ClassDefinition | UpgradeDefinition
 
 /**
  * Checks that a bundle's default export is a class or an upgrade. It looks at fields instead of using `instanceof`, because each bundle
  * contains its own copy of the authoring functions.
  */
-export function toDefinition(exported: unknown): Definition {
+export function toBundleDefinition(exported: unknown): BundleDefinition {
   const definition = exported as { instar?: unknown; format?: unknown } | null | undefined
   const instar = definition?.instar
   if (instar !== 'class' && instar !== 'upgrade') {
@@ -35,37 +35,37 @@ export function toDefinition(exported: unknown): Definition {
     throw new TypeError(
       `it uses format ${String(definition?.format)} of the authoring functions, but this release supports only format 1: update Instar`
     )
-  return exported as Definition
+  return exported as BundleDefinition
 }
 
 /** Returns the class itself, or the class to which the upgrade leads. */
-function classOf(definition: Definition): ClassDefinition {
+function classOf(definition: BundleDefinition): ClassDefinition {
   return definition.instar === 'class' ? definition : definition.to
 }
 
 /** Returns the definition as an upgrade. Throws if it is a plain class. */
-export function upgradeOf(definition: Definition): UpgradeDefinition {
+export function requireUpgradeDefinition(definition: BundleDefinition): UpgradeDefinition {
   if (definition.instar !== 'upgrade') throw new TypeError('it defines a class, but an upgrade is needed')
   return definition
 }
 
 /** Returns the function that builds a twin's state. */
-export function mappingOf(definition: Definition): Mapping {
-  const { map } = upgradeOf(definition)
+export function requireTwinMapping(definition: BundleDefinition): Mapping {
+  const { map } = requireUpgradeDefinition(definition)
   if (typeof map !== 'function') throw new TypeError('the upgrade is a twin without a mapping function')
   return map
 }
 
 /** Returns the transform that converts a state back to the version before. */
-export function reverseOf(definition: Definition): ReverseDefinition {
-  const { reverse } = upgradeOf(definition)
+export function requireReverseTransform(definition: BundleDefinition): ReverseDefinition {
+  const { reverse } = requireUpgradeDefinition(definition)
   if (typeof reverse?.transform === 'function' || typeof reverse?.entries?.entries === 'function') return reverse
   throw new TypeError('the descriptor names a reverse transform, but the upgrade has none')
 }
 
 /** Builds the code that serves calls for the object in a host plan. @throws TypeError if the class does not match the plan or its contract */
-export function objectCode(definition: Definition, plan: HostPlan): FacadeCode {
-  const code = plannedClass(definition, plan.object)
+export function buildObjectCode(definition: BundleDefinition, plan: HostPlan): FacadeCode {
+  const code = resolvePlannedClass(definition, plan.object)
   if (code.contract.name !== plan.className) {
     throw new TypeError(
       `the class is called ${plan.className} in the descriptor, but ${code.contract.name} in the code`
@@ -78,16 +78,16 @@ export function objectCode(definition: Definition, plan: HostPlan): FacadeCode {
     revision,
     version,
     contractId,
-    calls: declaredCalls(code.calls, plan.object.calls).set(code.contract, { contractId, revision }),
+    calls: matchDeclaredCalls(code.calls, plan.object.calls).set(code.contract, { contractId, revision }),
     role: 'object',
     model: 'direct',
     interceptorRevision: undefined
   } as const
-  const facade = facadeCode(code.contract, { model: 'direct', disallow: {}, ...code }, place)
-  return { ...facade, isProgram: plan.object.program !== undefined, onMembersChanged: onMembersChangedOf(code) }
+  const facade = buildFacadeCode(code.contract, { model: 'direct', disallow: {}, ...code }, place)
+  return { ...facade, isProgram: plan.object.program !== undefined, onMembersChanged: resolveOnMembersChanged(code) }
 }
 
-function onMembersChangedOf({
+function resolveOnMembersChanged({
   contract,
   calls = [],
   onMembersChanged: name
@@ -98,12 +98,12 @@ function onMembersChangedOf({
   )
   const method = contract.methods[name]
   if (method?.kind !== 'command' && method?.kind !== 'flow') throw refusal
-  const valid = validate(method.input['~standard'], [], () => refusal)
+  const valid = validateWithSchema(method.input['~standard'], [], () => refusal)
   // Do not wait for an asynchronous validator, because the arguments are validated again when the method runs.
   if (valid instanceof Promise) valid.catch(() => undefined)
   return {
     method: name,
-    classNames: [contract, ...calls].map(each => declaredContract(each).name)
+    classNames: [contract, ...calls].map(each => contractOfDeclaredCall(each).name)
   }
 }
 
@@ -111,40 +111,45 @@ function onMembersChangedOf({
  * Returns the class that a module defines. For a program, the required configuration comes from the host plan, because a release of a
  * program's folder can reuse the old module.
  */
-export function plannedClass(definition: Definition, { program }: ObjectPlan): ClassDefinition {
+export function resolvePlannedClass(definition: BundleDefinition, { program }: ObjectPlan): ClassDefinition {
   return program === undefined
     ? classOf(definition)
-    : { ...classOf(definition), config: requiring(requiredConfigOf(program), program.optionalConfig) }
+    : {
+        ...classOf(definition),
+        config: createRequiredConfigValidator(listRequiredConfigNames(program), program.optionalConfig)
+      }
 }
 
 /**
  * Adds routes to a program that has no contract. They come from the next upgrade's `from` contract, so that the upgrade's translator can
  * call them.
  */
-export function withRoutesOf(next: Definition, object: FacadeCode): FacadeCode {
-  const { from } = upgradeOf(next)
-  const code = { model: 'direct', disallow: {}, implementation: programClass(from) } as const
-  const { methods, implementation } = facadeCode(from, code, object)
+export function addRoutesFromNextUpgrade(next: BundleDefinition, object: FacadeCode): FacadeCode {
+  const { from } = requireUpgradeDefinition(next)
+  const code = { model: 'direct', disallow: {}, implementation: createProgramProxyClass(from) } as const
+  const { methods, implementation } = buildFacadeCode(from, code, object)
   return { ...object, methods, implementation }
 }
 
 /** Returns the code of a simulation object. @throws TypeError if it does not fit the plan, its contract or its delegate */
-export function simulationCode(
-  definition: Definition,
+export function buildSimulationCode(
+  definition: BundleDefinition,
   plan: SimulationPlan,
   role: 'past' | 'future',
   delegate: FacadeCode
 ): FacadeCode {
   if (plan.isDerived === true) return deriveSimulation(classOf(definition).contract, plan, role, delegate)
   const { revision, model, contractId, isExtension, calls: planned, className, index } = plan
-  const upgrade = upgradeOf(index === undefined ? definition : toDefinition(classOf(definition).simulations?.[index]))
+  const upgrade = requireUpgradeDefinition(
+    index === undefined ? definition : toBundleDefinition(classOf(definition).simulations?.[index])
+  )
   const { from, to, [role]: code } = upgrade
   if (code === undefined) throw new TypeError(`the upgrade has no ${role} simulation object`)
   const [serves, delegateContract] = role === 'past' ? [from, to.contract] : [to.contract, from]
   if (code.model !== model)
     throw new TypeError(`its model is ${model} in the descriptor, but ${code.model} in the code`)
-  assertServes(delegate, delegateContract)
-  const calls = declaredCalls(upgrade.calls, planned)
+  assertDelegateServesContract(delegate, delegateContract)
+  const calls = matchDeclaredCalls(upgrade.calls, planned)
     .set(delegateContract, { contractId: delegate.contractId, revision: delegate.revision })
     .set(serves, { contractId, revision })
   const place = {
@@ -158,16 +163,20 @@ export function simulationCode(
     interceptorRevision: undefined
   }
   const config = code.config ?? upgrade.to.config
-  const facade = { ...facadeCode(serves, code, place), config, isExtension, className: className ?? serves.name }
+  const facade = { ...buildFacadeCode(serves, code, place), config, isExtension, className: className ?? serves.name }
   if (model === 'direct') return facade
-  if (model === 'shadowed') return { ...facade, delegateShadows: shadowsOf(code, delegateContract) }
+  if (model === 'shadowed') return { ...facade, delegateShadows: collectShadowMethods(code, delegateContract) }
   if (model === 'twin') {
     const other = role === 'past' ? upgrade.future : upgrade.past
     if (other?.model !== 'twin') throw new TypeError('only one of its two simulation objects is a twin')
-    return { ...facade, delegateShadows: shadowsOf(code, delegateContract), reverseShadows: shadowsOf(other, serves) }
+    return {
+      ...facade,
+      delegateShadows: collectShadowMethods(code, delegateContract),
+      reverseShadows: collectShadowMethods(other, serves)
+    }
   }
   if (code.instead === undefined) throw new TypeError('the interceptor has no `instead`')
-  const instead = facadeCode(
+  const instead = buildFacadeCode(
     delegateContract,
     { model, implementation: code.instead, disallow: {} },
     {
@@ -201,11 +210,11 @@ function deriveSimulation(
     model,
     interceptorRevision: undefined
   }
-  return facadeCode(serves, deriveExtension(old, next)[role], place)
+  return buildFacadeCode(serves, deriveExtension(old, next)[role], place)
 }
 
 /** Pairs each contract in the code's `calls` option with the matching entry of the descriptor, by position. */
-function declaredCalls(
+function matchDeclaredCalls(
   declared: readonly DeclaredCall[] = [],
   planned: readonly CalledContract[] = []
 ): Map<Contract, CalledContract> {
@@ -213,13 +222,13 @@ function declaredCalls(
     throw new TypeError(
       `its \`calls\` has ${declared.length} entries in the code, but ${planned.length} in the descriptor`
     )
-  return new Map(declared.map((each, i) => [declaredContract(each), planned[i] as CalledContract]))
+  return new Map(declared.map((each, i) => [contractOfDeclaredCall(each), planned[i] as CalledContract]))
 }
 
 /**
  * Collects a class's shadow methods (`$m`), which mirror the commands of the neighbouring version (§7). Each of those commands needs one.
  */
-function shadowsOf(code: SimulationDefinition, delegate: Contract): ShadowCode {
+function collectShadowMethods(code: SimulationDefinition, delegate: Contract): ShadowCode {
   const prototype = code.implementation.prototype as Record<string, unknown>
   const shadows = new Map<string, ShadowMethod>()
   for (const [name, { kind }] of Object.entries(delegate.methods)) {
@@ -232,7 +241,7 @@ function shadowsOf(code: SimulationDefinition, delegate: Contract): ShadowCode {
 }
 
 /** Checks that a simulation object's delegate has all methods that the simulation object was written against. */
-function assertServes(delegate: FacadeCode, contract: Contract): void {
+function assertDelegateServesContract(delegate: FacadeCode, contract: Contract): void {
   for (const [name, method] of Object.entries(contract.methods)) {
     const served = delegate.methods.get(name)
     if (served === undefined) {
@@ -248,7 +257,7 @@ function assertServes(delegate: FacadeCode, contract: Contract): void {
   }
 }
 
-function facadeCode(
+function buildFacadeCode(
   contract: Contract,
   code: SimulationDefinition,
   place: Pick<FacadeCode, 'revision' | 'version' | 'contractId' | 'calls' | 'role' | 'model' | 'interceptorRevision'>

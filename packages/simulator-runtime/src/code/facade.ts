@@ -4,7 +4,7 @@ import type { Contract, MethodKind } from '../contract/contract.js'
 import type { GrpcDefinition } from '../contract/grpc.js'
 import type { HttpRoute } from '../contract/route-url.js'
 import type { ClassDefinition, Initialize, ReadEntry } from '../definition/define-class.js'
-import { prefixOf } from '../state/spaces.js'
+import { toKeySpacePrefix } from '../state/spaces.js'
 import type { ByteKey } from '../state/layer.js'
 
 /** The loaded code for one version (the object or a simulation object), before it is linked to its neighbouring versions. */
@@ -101,11 +101,11 @@ export interface Facade extends FacadeCode {
   /** The key prefixes of this version's state, and of the state of each simulation object that forwards calls through this version. */
   readonly ownAndOuterPrefixes: readonly ByteKey[]
   /** The neighbouring versions that must update their own state after each command of this version (§7). */
-  readonly shadowedBy: readonly Listener[]
+  readonly shadowedBy: readonly ShadowListener[]
 }
 
 /** The code of one version that updates its own state after each command of a neighbouring version. */
-export interface Listener extends ShadowCode {
+export interface ShadowListener extends ShadowCode {
   readonly facade: Facade
   /**
    * The simulation object to take out of service if the shadow method fails. Usually this is `facade`. The exception is a shadow method
@@ -120,25 +120,27 @@ export interface Listener extends ShadowCode {
  * a class, because a Proxy would make calls slower.
  */
 export function createFacade(code: FacadeCode, id: number, space: string, delegate: Facade | undefined): Facade {
-  const prefix = prefixOf(space)
+  const prefix = toKeySpacePrefix(space)
   const facade: Facade = {
     ...code,
     id,
     delegate,
     // A twin has a complete state of its own, so it never needs to call another version.
     delegateFor:
-      delegate === undefined || code.model === 'twin' ? undefined : request => stubOf(delegate, facade, request),
-    viewFor: request => stubOf(facade, undefined, request),
+      delegate === undefined || code.model === 'twin'
+        ? undefined
+        : request => createDelegateStub(delegate, facade, request),
+    viewFor: request => createDelegateStub(facade, undefined, request),
     prefix,
     ownAndOuterPrefixes: [prefix],
     shadowedBy: []
   }
   if (delegate !== undefined) {
     if (code.delegateShadows !== undefined)
-      (delegate.shadowedBy as Listener[]).push({ ...code.delegateShadows, facade, blamed: facade })
+      (delegate.shadowedBy as ShadowListener[]).push({ ...code.delegateShadows, facade, blamed: facade })
     if (code.reverseShadows !== undefined) {
       const listener = { ...code.reverseShadows, facade: delegate, blamed: facade }
-      ;(facade.shadowedBy as Listener[]).push(listener)
+      ;(facade.shadowedBy as ShadowListener[]).push(listener)
     }
   }
   for (let inner = delegate; inner !== undefined; inner = inner.delegate)
@@ -146,7 +148,7 @@ export function createFacade(code: FacadeCode, id: number, space: string, delega
   return facade
 }
 
-export function nameOf(facade: FacadeCode): string {
+export function formatFacadeName(facade: FacadeCode): string {
   const name = `${facade.className} (version ${facade.role === 'object' ? facade.version : facade.revision})`
   return facade.role === 'object' ? name : `the ${facade.role} simulation object of ${name}`
 }
@@ -154,16 +156,16 @@ export function nameOf(facade: FacadeCode): string {
 type Stub = new (request: DelegateCalls, maker: Facade | undefined) => object
 const stubs = new WeakMap<Facade, Stub>()
 
-function stubOf(facade: Facade, maker: Facade | undefined, request: DelegateCalls): object {
+function createDelegateStub(facade: Facade, maker: Facade | undefined, request: DelegateCalls): object {
   let stub = stubs.get(facade)
   if (stub === undefined) {
-    stub = stubClass(facade)
+    stub = createStubClass(facade)
     stubs.set(facade, stub)
   }
   return new stub(request, maker)
 }
 
-function stubClass(facade: Facade): Stub {
+function createStubClass(facade: Facade): Stub {
   class Delegate {
     readonly #request: DelegateCalls
     readonly #maker: Facade | undefined

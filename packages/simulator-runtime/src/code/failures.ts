@@ -1,23 +1,23 @@
 import { channel } from 'node:diagnostics_channel'
 import {
-  defined,
-  CallError,
-  messageOf,
-  isHttpAnswer,
   type CalledContract,
+  CallError,
   type CallErrorCode,
-  type HttpAnswer
+  type HttpErrorResponse,
+  isHttpErrorResponse,
+  messageOf,
+  omitUndefined
 } from '@instar/core'
 import type { Contract } from '../contract/contract.js'
-import { nameOf, type FacadeCode } from './facade.js'
-import { findInheritance } from './inherited-calls.js'
+import { formatFacadeName, type FacadeCode } from './facade.js'
+import { findInheritedCallConverters } from './inherited-calls.js'
 import { HttpFailed } from '../definition/call-refusal.js'
 
 /**
  * A diagnostics channel for the unexpected errors of the author's code, exactly as thrown. The host logs their stack traces, which callers
  * never get.
  */
-export const exceptions = channel('instar:exception')
+export const exceptionChannel = channel('instar:exception')
 
 /** Thrown when the author's code uses `ctx` or a part of it after the request has ended. */
 export class RequestOver extends Error {
@@ -29,44 +29,46 @@ export class RequestOver extends Error {
  * version's health check counts `OutOfContract` as a failure, but does not count refusals (§15). Error classes are recognised by their
  * fields rather than by `instanceof`, because each bundle has its own copy of these classes.
  */
-export function toCallError(thrown: unknown, facade: FacadeCode, method: string): CallError {
+export function authorErrorToCallError(thrown: unknown, facade: FacadeCode, method: string): CallError {
   if (isCallError(thrown)) {
-    if (isFault(thrown)) exceptions.publish(thrown)
+    if (countsAsHealthFailure(thrown)) exceptionChannel.publish(thrown)
     return thrown
   }
-  const kind = fieldOf(thrown, 'instar')
+  const kind = tryReadField(thrown, 'instar')
   const reason = reasonOf(thrown)
-  if (kind === 'disallowed') return disallowed(facade, method, reason)
+  if (kind === 'disallowed') return createDisallowedError(facade, method, reason)
   if (kind === 'failed')
     return new CallError('Failed', {
-      message: `${nameOf(facade)}, ${method}: ${reason}`,
+      message: `${formatFacadeName(facade)}, ${method}: ${reason}`,
       reason,
-      ...defined({ http: httpAnswerOf(thrown) })
+      ...omitUndefined({ http: extractHttpResponse(thrown) })
     })
-  exceptions.publish(thrown)
+  exceptionChannel.publish(thrown)
   const orDelegate = facade.role === 'object' || facade.model === 'twin' ? '' : ', or a version that it called,'
   return new CallError('OutOfContract', {
-    message: `${nameOf(facade)}${orDelegate} threw in ${method}: ${messageOf(thrown)}`
+    message: `${formatFacadeName(facade)}${orDelegate} threw in ${method}: ${messageOf(thrown)}`
   })
 }
 
-export function disallowed(facade: FacadeCode, method: string, reason: string): CallError {
+export function createDisallowedError(facade: FacadeCode, method: string, reason: string): CallError {
   return new CallError('Disallowed', {
-    message: `${nameOf(facade)} disallows this call of ${method}: ${reason}`,
+    message: `${formatFacadeName(facade)} disallows this call of ${method}: ${reason}`,
     reason
   })
 }
 
-export function outOfContract(facade: FacadeCode, method: string, what: string): CallError {
-  return new CallError('OutOfContract', { message: `${nameOf(facade)}, ${method}: ${what}` })
+export function createOutOfContractError(facade: FacadeCode, method: string, what: string): CallError {
+  return new CallError('OutOfContract', { message: `${formatFacadeName(facade)}, ${method}: ${what}` })
 }
 
 /**
  * Returns the contract id and revision to use for an outgoing call that names this contract.
  * @throws CallError OutOfContract if the code has not declared the contract
  */
-export function calledContract(facade: FacadeCode, contract: Contract, method: string): CalledContract {
-  const called = facade.calls.get(findInheritance(facade, contract) === undefined ? contract : facade.contract)
+export function resolveCalledContract(facade: FacadeCode, contract: Contract, method: string): CalledContract {
+  const called = facade.calls.get(
+    findInheritedCallConverters(facade, contract) === undefined ? contract : facade.contract
+  )
   if (called !== undefined) return called
   const which =
     contract.name === facade.className
@@ -74,29 +76,33 @@ export function calledContract(facade: FacadeCode, contract: Contract, method: s
       : `a contract of ${contract.name}`
   const place =
     facade.role === 'object' ? 'defineClass(…, { calls: [contract] })' : 'defineUpgrade({ calls: [contract] })'
-  throw outOfContract(facade, method, `it calls ${which}, but does not declare it: add that contract to ${place}`)
+  throw createOutOfContractError(
+    facade,
+    method,
+    `it calls ${which}, but does not declare it: add that contract to ${place}`
+  )
 }
 
-export function upgrading(message: string, executed: 'no' | 'unknown' = 'no'): CallError {
+export function createUpgradingError(message: string, executed: 'no' | 'unknown' = 'no'): CallError {
   return new CallError('Upgrading', { message, executed, retryAfterMs: 100 })
 }
 
-export function deadlineExceeded(message: string, executed: 'no' | 'unknown'): CallError {
+export function createDeadlineExceededError(message: string, executed: 'no' | 'unknown'): CallError {
   return new CallError('DeadlineExceeded', { message, executed })
 }
 
 /** Returns the error for a call that was refused because this peer is overloaded. A retry may succeed soon. */
-export function busy(message: string): CallError {
+export function createBusyError(message: string): CallError {
   return new CallError('Busy', { message, retryAfterMs: 50 })
 }
 
 /** Whether the author's code has thrown `Failed` or a subclass of it, which the contract allows. */
-export function isContractual(thrown: unknown): boolean {
-  return fieldOf(thrown, 'instar') === 'failed'
+export function isDeliberateFailure(thrown: unknown): boolean {
+  return tryReadField(thrown, 'instar') === 'failed'
 }
 
 /** Returns whether an error counts as a failure in the version's health check. */
-export function isFault(error: CallError): boolean {
+export function countsAsHealthFailure(error: CallError): boolean {
   return error.code === 'OutOfContract' || error.code === 'OutgoingCallInCommand'
 }
 
@@ -104,22 +110,24 @@ export function isFault(error: CallError): boolean {
  * Returns the outcome that a failed outgoing call adds to the health statistics of the calling version (§15), or undefined if the error is
  * not counted.
  */
-export function countedOutcome(thrown: unknown): 'ok' | CallErrorCode | undefined {
+export function classifyOutgoingCallError(thrown: unknown): 'ok' | CallErrorCode | undefined {
   if (!isCallError(thrown)) return undefined
   const { code, detail } = thrown
   // A program reports an unexpected exception with the status 500.
   if (code === 'Failed') return detail.http?.status === 500 ? 'OutOfContract' : 'ok'
   // Count `MethodBanned` too. Otherwise a ban would hide that the sender's calls crash the receiver.
-  return isFault(thrown) || ['InvalidInput', 'UnknownMethod', 'MethodBanned'].includes(code) ? code : undefined
+  return countsAsHealthFailure(thrown) || ['InvalidInput', 'UnknownMethod', 'MethodBanned'].includes(code)
+    ? code
+    : undefined
 }
 
 function reasonOf(thrown: unknown): string {
-  const reason = fieldOf(thrown, 'reason')
+  const reason = tryReadField(thrown, 'reason')
   return typeof reason === 'string' ? reason.slice(0, 500) : messageOf(thrown)
 }
 
 /** Reads a field of a value that the author's code has thrown. Even reading the field can throw. */
-function fieldOf(thrown: unknown, field: string): unknown {
+function tryReadField(thrown: unknown, field: string): unknown {
   if (typeof thrown !== 'object' || thrown === null) return undefined
   try {
     return (thrown as Record<string, unknown>)[field]
@@ -138,13 +146,13 @@ export function isCallError(thrown: unknown): thrown is CallError {
 }
 
 /** The size limit for an HTTP response carried inside a `CallError`. The whole error, including its message, must fit into 16 KiB. */
-const answerBytesMax = 8 * 1024
+const responseBytesMax = 8 * 1024
 const headersMax = 20
 
 /**
  * Extracts the HTTP response from an `HttpFailed`. If the response is too large, drops its body and, if needed, its headers. Never throws.
  */
-function httpAnswerOf(thrown: unknown): HttpAnswer | undefined {
+function extractHttpResponse(thrown: unknown): HttpErrorResponse | undefined {
   try {
     if (!(thrown instanceof HttpFailed)) return undefined
     const { status, body = '' } = thrown
@@ -153,12 +161,12 @@ function httpAnswerOf(thrown: unknown): HttpAnswer | undefined {
     const headers = Object.entries<string | readonly string[] | undefined>(named)
       .flatMap(([name, values]) => [values ?? []].flat().flatMap(value => [name, value]))
       .slice(0, 2 * headersMax)
-    const answer = [
+    const response = [
       { status, headers, body: isText ? body : JSON.stringify(body) },
       { status, headers },
       { status, headers: [] }
-    ].find(each => Buffer.byteLength(JSON.stringify(each)) <= answerBytesMax)
-    return isHttpAnswer(answer) ? answer : undefined
+    ].find(each => Buffer.byteLength(JSON.stringify(each)) <= responseBytesMax)
+    return isHttpErrorResponse(response) ? response : undefined
   } catch {
     // The thrown error cannot be read or serialized as JSON. Omit the HTTP response; the caller still gets `Failed` with the reason.
     return undefined

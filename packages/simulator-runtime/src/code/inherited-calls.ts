@@ -2,28 +2,31 @@ import type { Contract } from '../contract/contract.js'
 import {
   compareContractTypes,
   deriveExtension,
-  describeContract,
+  serialiseContractTypes,
   type Derivation
 } from '../definition/derive/derive.js'
 import type { FacadeCode } from './facade.js'
 
 /**
- * A cache for {@link findInheritance}, keyed by the code's own contract and then the called contract. Comparing two contracts is too slow
+ * A cache for {@link findInheritedCallConverters}, keyed by the code's own contract and then the called contract. Comparing two contracts is too slow
  * to do on each call.
  */
-const found = new WeakMap<Contract, WeakMap<Contract, Derivation | undefined>>()
+const derivationCache = new WeakMap<Contract, WeakMap<Contract, Derivation | undefined>>()
 
 /**
  * Returns the converters between an earlier contract (`named`) and the contract of an extension. An extension's class can inherit code that
  * calls the earlier contract. Such calls are sent with the class's own contract, so that the earlier one can be retired. Returns undefined
  * if `named` is declared in `calls`, or is not such an earlier contract.
  */
-export function findInheritance({ contract, calls, isExtension }: FacadeCode, named: Contract): Derivation | undefined {
+export function findInheritedCallConverters(
+  { contract, calls, isExtension }: FacadeCode,
+  named: Contract
+): Derivation | undefined {
   if (isExtension !== true || named.name !== contract.name || calls.has(named)) return undefined
-  let known = found.get(contract)
-  if (known === undefined) found.set(contract, (known = new WeakMap()))
+  let known = derivationCache.get(contract)
+  if (known === undefined) derivationCache.set(contract, (known = new WeakMap()))
   if (!known.has(named)) {
-    const { differences } = compareContractTypes(describeContract(named), describeContract(contract))
+    const { differences } = compareContractTypes(serialiseContractTypes(named), serialiseContractTypes(contract))
     known.set(
       named,
       differences.every(each => each.isUncertain) ? deriveExtension(named, contract).derivation : undefined

@@ -1,23 +1,30 @@
-import { canExtendChain, InstarError, messageOf, type CodeRef, type HostPlan, type UpgradeStep } from '@instar/core'
+import {
+  canExtendSimulationChain,
+  InstarError,
+  messageOf,
+  type CodeRef,
+  type HostPlan,
+  type UpgradeStep
+} from '@instar/core'
 import type { Initialize, ReadEntry } from '../definition/define-class.js'
 import type { Transform, Verify } from '../definition/define-upgrade.js'
 import type { EntriesTransform } from '../definition/entries.js'
 import type { ReverseDefinition } from '../definition/reverse.js'
 import type { Mapping } from '../definition/twin.js'
-import type { CallConverter } from '../definition/derive/methods.js'
+import type { CallDowngrader } from '../definition/derive/methods.js'
 import type { FacadeCode } from './facade.js'
 import {
-  mappingOf,
-  reverseOf,
-  toDefinition,
-  upgradeOf,
-  type Definition,
-  objectCode,
-  plannedClass,
-  simulationCode,
-  withRoutesOf
+  addRoutesFromNextUpgrade,
+  buildObjectCode,
+  buildSimulationCode,
+  type BundleDefinition,
+  requireReverseTransform,
+  requireTwinMapping,
+  requireUpgradeDefinition,
+  resolvePlannedClass,
+  toBundleDefinition
 } from './facade-code.js'
-import { machineFaultIn } from '../state/database.js'
+import { findMachineFault } from '../state/database.js'
 
 /** The validated code for all versions that a host serves, and for the upgrade steps that the host runs at startup. */
 export interface LoadedCode {
@@ -26,7 +33,7 @@ export interface LoadedCode {
   readonly past: readonly FacadeCode[]
   readonly future: readonly FacadeCode[]
   /** The upgrade steps, keyed by the version that they lead to. */
-  readonly steps: ReadonlyMap<number, StepCode>
+  readonly steps: ReadonlyMap<number, UpgradeStepCode>
   /**
    * For twin upgrades, the functions that build the new version's state from the previous version's. The key is the new contract version.
    */
@@ -39,9 +46,9 @@ export interface LoadedCode {
   readonly old: Pick<FacadeCode, 'className' | 'version' | 'config'> | undefined
 }
 
-type ReverseCode = Omit<ReverseDefinition, 'loses'> & { readonly toOldCall: CallConverter | undefined }
+type ReverseCode = Omit<ReverseDefinition, 'loses'> & { readonly toOldCall: CallDowngrader | undefined }
 
-export interface StepCode {
+export interface UpgradeStepCode {
   /** At most one of `transform`, `entries` and `map` is defined. If none is, the new class uses the old state unchanged. */
   readonly transform?: Transform | undefined
   readonly entries?: EntriesTransform | undefined
@@ -52,7 +59,7 @@ export interface StepCode {
   readonly initializePast?: Initialize | undefined
   readonly verify?: Verify | undefined
   /** The transforms that run before this one, in order. Each reads the result of the one before. */
-  readonly earlier?: readonly StepCode[]
+  readonly earlier?: readonly UpgradeStepCode[]
 }
 
 /**
@@ -60,28 +67,32 @@ export interface StepCode {
  *
  * @throws InstarError BundleLoadFailed, which names class, version and cause
  */
-export async function loadCode(plan: HostPlan, load: (ref: CodeRef) => Promise<unknown>): Promise<LoadedCode> {
-  const read = readerOf(load)
+export async function loadHostPlanCode(plan: HostPlan, load: (ref: CodeRef) => Promise<unknown>): Promise<LoadedCode> {
+  const read = createDefinitionLoader(load)
 
   let object = await read(plan.object, `${plan.className} version ${plan.object.version}`, definition =>
-    objectCode(definition, plan)
+    buildObjectCode(definition, plan)
   )
   const [next] = plan.future
   if (plan.object.program !== undefined && object.methods.size === 0 && next !== undefined && next.isDerived !== true)
-    object = await read(next, `The upgrade to version ${next.revision}`, definition => withRoutesOf(definition, object))
+    object = await read(next, `The upgrade to version ${next.revision}`, definition =>
+      addRoutesFromNextUpgrade(definition, object)
+    )
   const past: FacadeCode[] = []
   for (const each of plan.past) {
     const name = `The past simulation object of version ${each.revision}`
-    past.push(await read(each, name, definition => simulationCode(definition, each, 'past', past.at(-1) ?? object)))
+    past.push(
+      await read(each, name, definition => buildSimulationCode(definition, each, 'past', past.at(-1) ?? object))
+    )
   }
   const future: FacadeCode[] = []
   const mappings = new Map<number, Mapping>()
   for (const each of plan.future) {
     const name = `The future simulation object of version ${each.revision}`
     future.push(
-      await read(each, name, definition => simulationCode(definition, each, 'future', future.at(-1) ?? object))
+      await read(each, name, definition => buildSimulationCode(definition, each, 'future', future.at(-1) ?? object))
     )
-    if (each.model === 'twin') mappings.set(each.revision, await read(each, name, mappingOf))
+    if (each.model === 'twin') mappings.set(each.revision, await read(each, name, requireTwinMapping))
   }
   // Import the old class now, because rolling back a twin upgrade reuses this process and needs the class to be loaded (§8).
   let readByOld: ReadEntry | undefined
@@ -89,53 +100,61 @@ export async function loadCode(plan: HostPlan, load: (ref: CodeRef) => Promise<u
   if (plan.rollback?.by === 'exact' && plan.rollback.isRepaired !== true) {
     const before = plan.rollback.object
     const { contract, config, readEntry } = await read(before, `${plan.className} version ${before.version}`, each =>
-      plannedClass(each, before)
+      resolvePlannedClass(each, before)
     )
     if (before.revision === plan.object.revision || plan.rollback.isExtended === true) readByOld = readEntry
     old = { className: contract.name, version: before.version, config }
   }
   // Check now that the reverse transform exists, rather than failing during a rollback.
   if (plan.rollback?.by === 'transform') {
-    await read(plan.object, `The rollback from version ${plan.object.version}`, reverseOf)
+    await read(plan.object, `The rollback from version ${plan.object.version}`, requireReverseTransform)
   }
-  assertStands(past, [], plan)
-  assertStands(future, past, plan)
+  assertValidChainOrder(past, [], plan)
+  assertValidChainOrder(future, past, plan)
   if (plan.object.program !== undefined) assertNoShadows([...past, ...future], plan)
-  const steps = new Map<number, StepCode>()
+  const steps = new Map<number, UpgradeStepCode>()
   for (const step of plan.steps)
     // Skip the steps of a program, because the peer runs a program's migrations, not the host.
     if (step.isSkipped !== true && step.program === undefined)
-      steps.set(step.to, await loadStep(step, load).catch((error: unknown) => Promise.reject(failedAt(step.to, error))))
+      steps.set(
+        step.to,
+        await loadUpgradeStepCode(step, load).catch((error: unknown) =>
+          Promise.reject(addFailedStepToError(step.to, error))
+        )
+      )
   const reverse = new Map<number, ReverseCode>()
   for (const step of plan.reverse ?? [])
     if (step.program === undefined)
-      reverse.set(step.from, await read(step, `The rollback from version ${step.from}`, reverseCode))
+      reverse.set(step.from, await read(step, `The rollback from version ${step.from}`, buildReverseCode))
   return { object, past, future, steps, mappings, reverse, readByOld, old }
 }
 
 /** Loads the code of one upgrade step. @throws InstarError BundleLoadFailed */
-export async function loadStep(step: UpgradeStep, load: (ref: CodeRef) => Promise<unknown>): Promise<StepCode> {
-  const read = readerOf(load)
-  const earlier: StepCode[] = []
+export async function loadUpgradeStepCode(
+  step: UpgradeStep,
+  load: (ref: CodeRef) => Promise<unknown>
+): Promise<UpgradeStepCode> {
+  const read = createDefinitionLoader(load)
+  const earlier: UpgradeStepCode[] = []
   const own = step.isOnlyIncluded === true ? [] : [{ ...step, version: step.to }]
   for (const each of step.included === undefined ? [] : [...step.included, ...own])
     earlier.push(
-      await read(each, `The migration of version ${each.version}`, definition => migrationCode(definition, step))
+      await read(each, `The migration of version ${each.version}`, definition => buildMigrationCode(definition, step))
     )
   const last = earlier.pop()
   // Drop `verify` if earlier transforms run first. It must compare with the state that its own transform has read, which is then only an
   // intermediate state.
   if (last !== undefined) return earlier.length === 0 ? last : { ...last, earlier, verify: undefined }
 
-  return read(step, `The upgrade to version ${step.to}`, definition => stepCode(definition, step))
+  return read(step, `The upgrade to version ${step.to}`, definition => buildStepCode(definition, step))
 }
 
-function readerOf(load: (ref: CodeRef) => Promise<unknown>) {
-  return async <T>(ref: CodeRef, name: string, take: (definition: Definition) => T): Promise<T> => {
+function createDefinitionLoader(load: (ref: CodeRef) => Promise<unknown>) {
+  return async <T>(ref: CodeRef, name: string, take: (definition: BundleDefinition) => T): Promise<T> => {
     try {
-      return take(toDefinition(await load(ref)))
+      return take(toBundleDefinition(await load(ref)))
     } catch (error) {
-      const fault = machineFaultIn(error)
+      const fault = findMachineFault(error)
       const from = `from ${ref.entry} of bundle ${ref.bundle.slice(0, 12)}`
       const options = { detail: { bundle: ref.bundle, entry: ref.entry }, cause: error }
       throw fault === undefined
@@ -149,11 +168,11 @@ function readerOf(load: (ref: CodeRef) => Promise<unknown>) {
  * Checks that every simulation object can mirror the commands of its neighbours (§7). A failure here means that the peer built an invalid
  * plan.
  */
-function assertStands(side: readonly FacadeCode[], across: readonly FacadeCode[], plan: HostPlan): void {
+function assertValidChainOrder(side: readonly FacadeCode[], across: readonly FacadeCode[], plan: HostPlan): void {
   const models = side.map(each => each.model)
   const other = across.map(each => each.model)
   for (const [i, { model, revision, role }] of side.entries()) {
-    if (canExtendChain(model, models.slice(0, i), other)) continue
+    if (canExtendSimulationChain(model, models.slice(0, i), other)) continue
     throw new InstarError(
       'BundleLoadFailed',
       `The ${role} simulation object of version ${revision} of ${plan.className} (${model}) cannot have this place in the plan, because its shadows would not run.`
@@ -171,15 +190,18 @@ function assertNoShadows(simulations: readonly FacadeCode[], plan: HostPlan): vo
   )
 }
 
-function reverseCode(definition: Definition): ReverseCode {
-  return { ...reverseOf(definition), toOldCall: upgradeOf(definition).derivation?.toOldCall }
+function buildReverseCode(definition: BundleDefinition): ReverseCode {
+  return {
+    ...requireReverseTransform(definition),
+    toOldCall: requireUpgradeDefinition(definition).derivation?.toOldCall
+  }
 }
 
-function stepCode(definition: Definition, step: UpgradeStep): StepCode {
+function buildStepCode(definition: BundleDefinition, step: UpgradeStep): UpgradeStepCode {
   // This upgrade is a patch or an extension: the new class uses the old state unchanged.
   if (definition.instar === 'class' && step.transform === 'none') return {}
-  const { transform, entries, map, to, past, verify } = upgradeOf(definition)
-  const code: StepCode = {
+  const { transform, entries, map, to, past, verify } = requireUpgradeDefinition(definition)
+  const code: UpgradeStepCode = {
     initialize: to.initialize,
     initializePast: past?.initialize,
     verify
@@ -191,7 +213,7 @@ function stepCode(definition: Definition, step: UpgradeStep): StepCode {
       return isReused ? { ...code, verify: undefined } : code
     }
     case 'mapping':
-      return { ...code, map: mappingOf(definition) }
+      return { ...code, map: requireTwinMapping(definition) }
     case 'whole':
       if (typeof transform === 'function') return { ...code, transform }
       throw new TypeError('the descriptor names a transform, but the upgrade has none')
@@ -206,12 +228,15 @@ function stepCode(definition: Definition, step: UpgradeStep): StepCode {
  * Builds the code of an included migration. The descriptor does not record whether such a transform is whole or entry by entry, so the code
  * decides.
  */
-function migrationCode(definition: Definition, step: UpgradeStep): StepCode {
-  return stepCode(definition, { ...step, transform: upgradeOf(definition).entries === undefined ? 'whole' : 'entries' })
+function buildMigrationCode(definition: BundleDefinition, step: UpgradeStep): UpgradeStepCode {
+  return buildStepCode(definition, {
+    ...step,
+    transform: requireUpgradeDefinition(definition).entries === undefined ? 'whole' : 'entries'
+  })
 }
 
 /** Adds the version of the failed step to an error, so that an upgrade through several versions can report that version. */
-export function failedAt(step: number, error: unknown): Error {
+export function addFailedStepToError(step: number, error: unknown): Error {
   if (!(error instanceof InstarError)) return error as Error
   return new InstarError(error.code, error.message, { detail: { ...error.detail, step }, cause: error.cause ?? error })
 }

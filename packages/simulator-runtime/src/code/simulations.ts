@@ -1,15 +1,15 @@
-import { CallError, defined, type StateMeta, messageOf, type FailedCall } from '@instar/core'
-import type { SimulationFailed } from '../host-types.js'
+import { CallError, type FailedCall, messageOf, omitUndefined, type StateMeta } from '@instar/core'
+import type { SimulationObjectFailure } from '../host-types.js'
 import type { LoadedCode } from './load-code.js'
-import { putMeta } from '../state/meta.js'
-import { markUnique } from '../state/set-aside.js'
-import { Layer } from '../state/layer.js'
-import type { Store } from '../state/store.js'
-import { chainOf, withDependents, type Chain } from './chain.js'
-import { exceptions, isCallError } from './failures.js'
-import { nameOf, type Facade, type FacadeCode } from './facade.js'
+import { putMetaRecord } from '../state/meta.js'
+import { markUniqueWrites } from '../state/set-aside.js'
+import { WriteLayer } from '../state/layer.js'
+import type { StateStore } from '../state/store.js'
+import { buildFacadeChain, listSimulationAndDependents, type FacadeChain } from './chain.js'
+import { exceptionChannel, isCallError } from './failures.js'
+import { formatFacadeName, type Facade, type FacadeCode } from './facade.js'
 
-export interface SimulationsInit {
+export interface ServedVersionRegistryInit {
   readonly code: LoadedCode
   readonly className: string
   readonly meta: StateMeta
@@ -18,38 +18,38 @@ export interface SimulationsInit {
    * version (P2).
    */
   readonly onTrial: boolean
-  readonly onFailed: (failed: SimulationFailed) => void
+  readonly onFailed: (failed: SimulationObjectFailure) => void
   readonly onChange: () => void
 }
 
-export type Served = Pick<SimulationsInit, 'code' | 'className' | 'meta' | 'onTrial'>
+export type ServedCodeAndMeta = Pick<ServedVersionRegistryInit, 'code' | 'className' | 'meta' | 'onTrial'>
 
 /** The versions that remain after some simulation objects have failed. */
-export interface Without {
+export interface RemainingVersions {
   readonly meta: StateMeta
-  readonly chain: Chain
+  readonly chain: FacadeChain
 }
 
 /**
  * Decides which versions this host serves. If a future simulation object fails during a request, the host stops serving its version
  * (§7). The request's batch also removes that object's state from the `meta` record, so that a restarted host cannot use the stale state.
  */
-export class Simulations {
-  readonly #init: SimulationsInit
-  #served: Served
+export class ServedVersionRegistry {
+  readonly #init: ServedVersionRegistryInit
+  #served: ServedCodeAndMeta
   #meta: StateMeta
-  #chain: Chain
+  #chain: FacadeChain
 
-  constructor(init: SimulationsInit) {
+  constructor(init: ServedVersionRegistryInit) {
     this.#init = init
     this.#served = init
     this.#meta = init.meta
-    this.#chain = chainOf(init.code, init.meta)
+    this.#chain = buildFacadeChain(init.code, init.meta)
     for (const [revision, { role, cause }] of this.#chain.withdrawn)
       this.#init.onFailed({ revision, role, cause, kind: 'earlier' })
   }
 
-  get chain(): Chain {
+  get chain(): FacadeChain {
     return this.#chain
   }
 
@@ -66,10 +66,10 @@ export class Simulations {
   }
 
   /** Changes which versions are served. Call this while no command runs, after `meta` has been stored. */
-  serve(served: Served): void {
+  serve(served: ServedCodeAndMeta): void {
     this.#served = served
     this.#meta = served.meta
-    this.#chain = chainOf(served.code, served.meta)
+    this.#chain = buildFacadeChain(served.code, served.meta)
     this.#init.onChange()
   }
 
@@ -85,19 +85,19 @@ export class Simulations {
    * Records in a command's batch that the future versions up to `revision` now hold data that exists nowhere else. Before a version's first
    * command, its state can be rebuilt from the object's state.
    */
-  noteCommand(revision: number, layer: Layer): void {
+  noteCommand(revision: number, layer: WriteLayer): void {
     if (revision <= this.#meta.revision) return
     for (const [each, space] of Object.entries(this.#meta.spaces.future)) {
       if (Number(each) > revision || this.#meta.unique?.[space] !== undefined) continue
-      this.#meta = markUnique(this.#meta, [space], Number(each))
-      putMeta(layer, { className: this.className, meta: this.#meta })
+      this.#meta = markUniqueWrites(this.#meta, [space], Number(each))
+      putMetaRecord(layer, { className: this.className, meta: this.#meta })
     }
   }
 
   /** Stores a change of `meta` that does not affect the served versions. Call this while no command runs. */
-  async record(meta: StateMeta, store: Store): Promise<void> {
-    const layer = new Layer()
-    putMeta(layer, { className: this.className, meta })
+  async storeMeta(meta: StateMeta, store: StateStore): Promise<void> {
+    const layer = new WriteLayer()
+    putMetaRecord(layer, { className: this.className, meta })
     await store.commitDurably(layer)
     this.complete(meta)
   }
@@ -115,50 +115,59 @@ export class Simulations {
    * Returns the error for a command whose simulation object has failed but stays in service. Clients, outboxes and timers retry on this
    * error, and no health rule counts it. The message omits the cause, which can quote secrets.
    */
-  toRefusal({ facade }: SimulationFailure): CallError {
-    const message = `${nameOf(facade)} failed, so the command has no effect: try again, or ask the peer's operator to run instar status`
+  createRetryableError({ facade }: SimulationFailure): CallError {
+    const message = `${formatFacadeName(facade)} failed, so the command has no effect: try again, or ask the peer's operator to run instar status`
     // During the trial, a rollback may soon let a retry succeed. After the commit, set a `reason`, which stops the HTTP gateway from retrying.
     const reason = this.#served.onTrial ? undefined : 'a simulation object failed'
-    return new CallError('Upgrading', { message, retryAfterMs: 1000, ...defined({ reason }) })
+    return new CallError('Upgrading', { message, retryAfterMs: 1000, ...omitUndefined({ reason }) })
   }
 
-  without(failures: readonly SimulationFailure[]): Without {
+  computeRemaining(failures: readonly SimulationFailure[]): RemainingVersions {
     const withdrawn = { past: { ...this.#meta.withdrawn?.past }, future: { ...this.#meta.withdrawn?.future } }
     const spaces = { past: { ...this.#meta.spaces.past }, future: { ...this.#meta.spaces.future } }
     for (const { facade, cause } of failures) {
       if (facade.role === 'object') continue
-      for (const each of withDependents(this.#served.code, facade.role, revisionOf(facade))) {
+      for (const each of listSimulationAndDependents(
+        this.#served.code,
+        facade.role,
+        resolveRevisionToWithdraw(facade)
+      )) {
         if (!(each.revision in withdrawn[facade.role])) withdrawn[facade.role][each.revision] = cause
         // oxlint-disable-next-line typescript/no-dynamic-delete -- a copy of a record by revision
         delete spaces[facade.role][each.revision]
       }
     }
     const meta = { ...this.#meta, withdrawn, spaces: { ...this.#meta.spaces, ...spaces } }
-    return { meta, chain: chainOf(this.#served.code, meta) }
+    return { meta, chain: buildFacadeChain(this.#served.code, meta) }
   }
 
   /** Stops serving the versions that have failed, and adds the new `meta` to the batch. */
-  adopt(without: Without, layer: Layer): void {
+  adopt(remaining: RemainingVersions, layer: WriteLayer): void {
     const before = this.#chain
-    this.#meta = without.meta
-    this.#chain = without.chain
+    this.#meta = remaining.meta
+    this.#chain = remaining.chain
     this.#init.onChange()
     for (const [revision, facade] of before.facades) {
-      if (without.chain.facades.has(revision)) continue
+      if (remaining.chain.facades.has(revision)) continue
       for (const key of layer.entries.keys()) if (key.startsWith(facade.prefix)) layer.entries.delete(key)
     }
-    putMeta(layer, { className: this.#served.className, meta: without.meta })
+    putMetaRecord(layer, { className: this.#served.className, meta: remaining.meta })
   }
 
   /** Reports failed simulation objects to the peer. Call this after their removal is stored, or at once if they stay in service. */
-  report(failures: readonly SimulationFailure[]): void {
+  reportFailures(failures: readonly SimulationFailure[]): void {
     for (const failure of failures) {
       const { facade, cause } = failure
       if (facade.role === 'object') continue
       // Do not blame one call if the host has stopped serving an old version, because that affects all calls of the version.
       const by = facade.role === 'past' && !this.staysInService(failure) ? undefined : failure.by
       const kind = failure.lacksEquivalent ? ('opaque' as const) : undefined
-      this.#init.onFailed({ revision: revisionOf(facade), role: facade.role, cause, ...defined({ by, kind }) })
+      this.#init.onFailed({
+        revision: resolveRevisionToWithdraw(facade),
+        role: facade.role,
+        cause,
+        ...omitUndefined({ by, kind })
+      })
     }
   }
 }
@@ -187,20 +196,25 @@ export class AttemptFailed extends Error {
 }
 
 /** Publishes an error that a simulation object has thrown, and returns a record of the failure. */
-export function failureOf(facade: FacadeCode, what: string, thrown: unknown, needsRerun = false): SimulationFailure {
-  exceptions.publish(thrown)
+export function createSimulationFailure(
+  facade: FacadeCode,
+  what: string,
+  thrown: unknown,
+  needsRerun = false
+): SimulationFailure {
+  exceptionChannel.publish(thrown)
   const why = isCallError(thrown) ? thrown.detail.message : messageOf(thrown)
   return {
     facade,
-    cause: `${nameOf(facade)} failed in ${what}: ${why}`.slice(0, 500),
+    cause: `${formatFacadeName(facade)} failed in ${what}: ${why}`.slice(0, 500),
     lacksEquivalent: false,
     needsRerun
   }
 }
 
 /** Returns the failure of a simulation object that cannot mirror a command, because its neighbour `by` has no equivalent call for it. */
-export function missingEquivalent(facade: Facade, by: Facade, method: string): SimulationFailure {
-  const cause = `${nameOf(facade)} cannot follow ${method}: ${nameOf(by)} has no equivalent call for it`
+export function createNoEquivalentFailure(facade: Facade, by: Facade, method: string): SimulationFailure {
+  const cause = `${formatFacadeName(facade)} cannot follow ${method}: ${formatFacadeName(by)} has no equivalent call for it`
   return { facade, cause, lacksEquivalent: true, needsRerun: false }
 }
 
@@ -208,6 +222,6 @@ export function missingEquivalent(facade: Facade, by: Facade, method: string): S
  * Returns the contract version that the host must stop serving. For an interceptor, this is the version that it simulates, not the object's
  * version.
  */
-export function revisionOf(facade: FacadeCode): number {
+export function resolveRevisionToWithdraw(facade: FacadeCode): number {
   return facade.interceptorRevision ?? facade.revision
 }

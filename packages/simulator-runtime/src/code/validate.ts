@@ -1,26 +1,26 @@
 import { messageOf } from '@instar/core'
 import type { StandardSchemaV1 } from '@standard-schema/spec'
-import { encodeValue, messageBytesMax } from '../codec/codec.js'
+import { callPayloadBytesMax, encodeValue } from '../codec/codec.js'
 import type { FacadeCode, FacadeMethod } from './facade.js'
-import { outOfContract } from './failures.js'
+import { createOutOfContractError } from './failures.js'
 
 /** Validates a value. Returns a promise only if the validator is asynchronous, because every promise would delay the call. */
-export function validate<T>(
+export function validateWithSchema<T>(
   schema: StandardSchemaV1['~standard'],
   value: unknown,
-  flawed: (flaw: string) => Error
+  createError: (problem: string) => Error
 ): T | Promise<T> {
   const checked = schema.validate(value)
-  if (checked instanceof Promise) return checked.then(result => unwrap<T>(result, flawed))
-  return unwrap<T>(checked, flawed)
+  if (checked instanceof Promise) return checked.then(result => unwrap<T>(result, createError))
+  return unwrap<T>(checked, createError)
 }
 
-function unwrap<T>(result: StandardSchemaV1.Result<unknown>, flawed: (flaw: string) => Error): T {
-  if (result.issues !== undefined) throw flawed(flawOf(result.issues))
+function unwrap<T>(result: StandardSchemaV1.Result<unknown>, createError: (problem: string) => Error): T {
+  if (result.issues !== undefined) throw createError(formatIssues(result.issues))
   return result.value as T
 }
 
-function flawOf(issues: readonly StandardSchemaV1.Issue[]): string {
+function formatIssues(issues: readonly StandardSchemaV1.Issue[]): string {
   const first = issues
     .slice(0, 3)
     .map(issue => {
@@ -32,8 +32,10 @@ function flawOf(issues: readonly StandardSchemaV1.Issue[]): string {
 }
 
 /** Validates the result of a method. Returns a promise only if the validator is asynchronous. @throws CallError OutOfContract */
-export function validAnswer(facade: FacadeCode, method: FacadeMethod, result: unknown): unknown {
-  return validate(method.output, result, flaw => outOfContract(facade, method.name, `its answer is invalid: ${flaw}`))
+export function validateMethodResult(facade: FacadeCode, method: FacadeMethod, result: unknown): unknown {
+  return validateWithSchema(method.output, result, problem =>
+    createOutOfContractError(facade, method.name, `its answer is invalid: ${problem}`)
+  )
 }
 
 /**
@@ -42,12 +44,12 @@ export function validAnswer(facade: FacadeCode, method: FacadeMethod, result: un
  *
  * @throws CallError OutOfContract if the result is too large
  */
-export function encodeAnswer(facade: FacadeCode, method: FacadeMethod, answer: unknown): Uint8Array {
-  const bytes = encodeValue(answer)
-  if (bytes.byteLength <= messageBytesMax) return bytes
-  throw outOfContract(
+export function encodeMethodResult(facade: FacadeCode, method: FacadeMethod, result: unknown): Uint8Array {
+  const bytes = encodeValue(result)
+  if (bytes.byteLength <= callPayloadBytesMax) return bytes
+  throw createOutOfContractError(
     facade,
     method.name,
-    `its answer has ${bytes.byteLength} bytes, but at most ${messageBytesMax} can be sent`
+    `its answer has ${bytes.byteLength} bytes, but at most ${callPayloadBytesMax} can be sent`
   )
 }

@@ -1,7 +1,7 @@
 import { CallError } from '@instar/core'
 import type { Contract, MethodKind } from '../contract/contract.js'
 import type { ClientOf, WatchEvent, WatchOptions } from '../contract/watch.js'
-import { encodeArguments, toResult } from './value-call.js'
+import { deserializeCallResult, encodeCallArguments } from './value-call.js'
 
 /** The transport through which a client stub sends its calls and subscriptions. */
 export interface StubTransport {
@@ -35,9 +35,9 @@ type EncodedEvents = AsyncIterable<Omit<WatchEvent<unknown>, 'value'> & { readon
  *
  * @param method the name of the method, for messages
  * @param subscribe returns the encoded events, which must end when its signal aborts
- * @throws CallError like `callWithValues`
+ * @throws CallError like `callWithCodec`
  */
-export function watchWithValues(
+export function watchWithCodec(
   method: string,
   args: readonly unknown[],
   { signal, lastEventId }: WatchOptions,
@@ -50,8 +50,9 @@ export function watchWithValues(
         message: `${method}.watch takes the arguments as an array: write watch([…], options)`
       })
     const either = signal === undefined ? left.signal : AbortSignal.any([signal, left.signal])
-    const encoded = subscribe({ args: encodeArguments(method, args), signal: either, lastEventId })
-    for await (const { id, bytes, isReset } of encoded) yield { value: toResult(method, bytes), isReset, id }
+    const encoded = subscribe({ args: encodeCallArguments(method, args), signal: either, lastEventId })
+    for await (const { id, bytes, isReset } of encoded)
+      yield { value: deserializeCallResult(method, bytes), isReset, id }
   }
   const events = generate()
   const finish = events.return.bind(events)

@@ -1,7 +1,7 @@
 import { Packr } from 'msgpackr'
 
 /** The largest result, or list of arguments, that can be sent in one message. */
-export const messageBytesMax = 4 * 1024 * 1024
+export const callPayloadBytesMax = 4 * 1024 * 1024
 /** The maximum nesting depth of a value. */
 const valueDepthMax = 64
 /** The largest size of an encoded value. */
@@ -23,7 +23,7 @@ const packr = new Packr({ useRecords: false, moreTypes: false, structuredClone: 
  * @throws TypeError for functions, symbols, class instances, and circular or too deep structures
  */
 export function encodeValue(value: unknown): Uint8Array {
-  assertPlain(value, 0)
+  assertEncodable(value, 0)
   return packr.encode(value)
 }
 
@@ -32,8 +32,8 @@ export function decodeValue(bytes: Uint8Array): unknown {
   if (bytes.byteLength > valueBytesMax) {
     throw new InvalidInput(`the value has ${bytes.byteLength} bytes, but at most ${valueBytesMax} are allowed`)
   }
-  const flaw = shapeFlaw(bytes, valueDepthMax, valueItemsMax)
-  if (flaw !== undefined) throw new InvalidInput(flaw)
+  const problem = validateMessagePackStructure(bytes, valueDepthMax, valueItemsMax)
+  if (problem !== undefined) throw new InvalidInput(problem)
   try {
     return packr.decode(bytes)
   } catch (error) {
@@ -42,7 +42,7 @@ export function decodeValue(bytes: Uint8Array): unknown {
 }
 
 /** Decodes the fields of a stored record. Returns an empty array if the record is damaged. */
-export function decodeFields(bytes: Uint8Array): readonly unknown[] {
+export function decodeRecordFields(bytes: Uint8Array): readonly unknown[] {
   try {
     const fields = decodeValue(bytes)
     return Array.isArray(fields) ? fields : []
@@ -53,21 +53,21 @@ export function decodeFields(bytes: Uint8Array): readonly unknown[] {
 }
 
 /** Throws for values that msgpackr would drop without an error, and for circular structures, which would overflow its stack. */
-function assertPlain(value: unknown, depth: number): void {
+function assertEncodable(value: unknown, depth: number): void {
   if (typeof value === 'function' || typeof value === 'symbol')
     throw new TypeError(`a ${typeof value} cannot be encoded`)
   if (typeof value !== 'object' || value === null) return
   if (ArrayBuffer.isView(value) || value instanceof Date) return
   if (depth >= valueDepthMax) throw new TypeError(`the value is circular or has more than ${valueDepthMax} levels`)
   if (Array.isArray(value)) {
-    for (const item of value) assertPlain(item, depth + 1)
+    for (const item of value) assertEncodable(item, depth + 1)
     return
   }
   const prototype: unknown = Object.getPrototypeOf(value)
   if (prototype !== Object.prototype && prototype !== null) {
     throw new TypeError('only plain objects, arrays, numbers, strings, booleans, bytes and dates can be encoded')
   }
-  for (const key in value) assertPlain((value as Record<string, unknown>)[key], depth + 1)
+  for (const key in value) assertEncodable((value as Record<string, unknown>)[key], depth + 1)
 }
 
 /**
@@ -76,7 +76,7 @@ function assertPlain(value: unknown, depth: number): void {
  * A decoder trusts the lengths in the data. Five bytes could make it allocate an array of four billion items, and a few hundred kilobytes
  * could overflow its stack. This check accepts a length only if enough bytes are left for that many items.
  */
-function shapeFlaw(bytes: Uint8Array, depthMax: number, itemsMax: number): string | undefined {
+function validateMessagePackStructure(bytes: Uint8Array, depthMax: number, itemsMax: number): string | undefined {
   const view = new DataView(bytes.buffer, bytes.byteOffset, bytes.byteLength)
   const end = bytes.byteLength
   /** The number of items still to be read in each open array or map, innermost last. */
@@ -127,13 +127,13 @@ const fixedSizes = new Map<number, Size>([
   [0xd2, fixed(5)],
   [0xd3, fixed(9)] // integers
 ])
-const one = fixed(1)
-const timestamp = 0xff
+const singleByte = fixed(1)
+const timestampExtensionType = 0xff
 /** Extension type 0 with one byte encodes `undefined`, which is the result of a method that returns nothing. */
-const nothing = 0
+const undefinedExtensionType = 0
 
 function sizeOf(token: number, view: DataView, at: number): Size | undefined {
-  if (token <= 0x7f || token >= 0xe0) return one
+  if (token <= 0x7f || token >= 0xe0) return singleByte
   if (token <= 0x8f) return { bytes: 1, items: 2 * (token & 0x0f) }
   if (token <= 0x9f) return { bytes: 1, items: token & 0x0f }
   if (token <= 0xbf) return fixed(1 + (token & 0x1f))
@@ -161,13 +161,15 @@ function sizeOf(token: number, view: DataView, at: number): Size | undefined {
     // Accept only two extension types: timestamps and `undefined`. The other types of msgpackr (records, references, sets and so on) would
     // let the sender control the decoder.
     case 0xd4:
-      return left < 3 || view.getUint8(at + 1) === nothing ? fixed(3) : undefined
+      return left < 3 || view.getUint8(at + 1) === undefinedExtensionType ? fixed(3) : undefined
     case 0xd6:
-      return left < 6 || view.getUint8(at + 1) === timestamp ? fixed(6) : undefined
+      return left < 6 || view.getUint8(at + 1) === timestampExtensionType ? fixed(6) : undefined
     case 0xd7:
-      return left < 10 || view.getUint8(at + 1) === timestamp ? fixed(10) : undefined
+      return left < 10 || view.getUint8(at + 1) === timestampExtensionType ? fixed(10) : undefined
     case 0xc7:
-      return left < 15 || (view.getUint8(at + 1) === 12 && view.getUint8(at + 2) === timestamp) ? fixed(15) : undefined
+      return left < 15 || (view.getUint8(at + 1) === 12 && view.getUint8(at + 2) === timestampExtensionType)
+        ? fixed(15)
+        : undefined
     default:
       return undefined
   }

@@ -1,17 +1,17 @@
 // The parts of "gRPC over HTTP/2" that the peer, the host and the health check share. Messages stay encoded here.
 
 import type { IncomingHttpHeaders } from 'node:http2'
-import { httpStatusOfGrpc, type GrpcStatus } from '../contract/grpc.js'
-import { messageBytesMax } from './codec.js'
+import { httpStatusByGrpcStatus, type GrpcStatus } from '../contract/grpc.js'
+import { callPayloadBytesMax } from './codec.js'
 
 /** The size of the prefix before each gRPC message: one byte that says whether it is compressed, and four bytes for its length. */
 export const grpcPrefixBytes = 5
 /** The path of gRPC's standard health check. */
 export const grpcHealthPath = '/grpc.health.v1.Health/Check'
 /** The name prefix that marks a gRPC trailer among the response headers of a translated call. */
-export const grpcTrailerMark = 'instar-trailer-'
+export const grpcTrailerPrefix = 'instar-trailer-'
 
-const statuses = Object.keys(httpStatusOfGrpc) as GrpcStatus[]
+const statuses = Object.keys(httpStatusByGrpcStatus) as GrpcStatus[]
 const unitsMs: Readonly<Record<string, number>> = { H: 3_600_000, M: 60_000, S: 1000, m: 1, u: 1e-3, n: 1e-6 }
 
 /** Returns the status that the trailers of a call report. A missing or unknown one is `UNKNOWN`. */
@@ -46,11 +46,11 @@ export function toGrpcBody(message: Uint8Array): Buffer {
 export function readGrpcMessage(body: Buffer, encoding: string | undefined): Buffer | undefined {
   const message = body.subarray(grpcPrefixBytes)
   const isWhole = body.byteLength >= grpcPrefixBytes && body.readUInt32BE(1) === message.byteLength
-  if (!isWhole || message.byteLength > messageBytesMax) return undefined
+  if (!isWhole || message.byteLength > callPayloadBytesMax) return undefined
   if (body[0] === 0) return message
   if (body[0] !== 1 || (encoding !== 'gzip' && encoding !== 'deflate')) return undefined
   try {
-    return process.getBuiltinModule('node:zlib').unzipSync(message, { maxOutputLength: messageBytesMax })
+    return process.getBuiltinModule('node:zlib').unzipSync(message, { maxOutputLength: callPayloadBytesMax })
   } catch {
     // The message is damaged or too large.
     return undefined
@@ -58,6 +58,6 @@ export function readGrpcMessage(body: Buffer, encoding: string | undefined): Buf
 }
 
 /** Loads `node:http2` on first use, so that it does not slow the start of peers and hosts without gRPC. */
-export function nodeHttp2() {
+export function loadHttp2Module() {
   return process.getBuiltinModule('node:http2')
 }

@@ -1,32 +1,37 @@
 // The functions and types that both ends of a call use.
 export {
-  committedMethod,
-  encodeArguments,
+  callWithCodec,
+  committedMethodName,
+  encodeCallArguments,
   isBuiltInMethod,
-  openSessionMethod,
-  outboxArguments,
-  parseSessionName,
-  callWithValues,
-  openSession
+  openSession,
+  openSessionMethodName,
+  outboxSessionArguments,
+  parseSessionName
 } from './value-call.js'
-export { createClientStub, watchWithValues, type StubTransport } from './client-stub.js'
-export { decodeValue, encodeValue, InvalidInput, messageBytesMax } from './codec.js'
+export { createClientStub, watchWithCodec, type StubTransport } from './client-stub.js'
+export { callPayloadBytesMax, decodeValue, encodeValue, InvalidInput } from './codec.js'
 export {
-  contractMethod,
+  contractMethodName,
   parseServedContract,
-  type JsonSchema,
+  type JsonSchemaDocument,
   type MethodSchemas,
   type ServedContract,
   type ServedMethod
 } from './served-contract.js'
-export { fromHttpRequest, parameterNames, pathPattern, toHttpRequest } from '../contract/route-url.js'
-export { httpStatusOfGrpc, toGrpcTrailers, type GrpcStatus } from '../contract/grpc.js'
+export {
+  buildRoutePathPattern,
+  httpRequestToRouteArgument,
+  listPathParameters,
+  routeArgumentToHttpRequest
+} from '../contract/route-url.js'
+export { httpStatusByGrpcStatus, toGrpcTrailers, type GrpcStatus } from '../contract/grpc.js'
 export {
   grpcHealthPath,
   grpcPrefixBytes,
   grpcStatusOf,
-  grpcTrailerMark,
-  nodeHttp2,
+  grpcTrailerPrefix,
+  loadHttp2Module,
   parseGrpcTimeout,
   readGrpcMessage,
   toGrpcBody,

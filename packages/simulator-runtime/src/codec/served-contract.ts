@@ -4,7 +4,7 @@ import type { MethodKind } from '../contract/contract.js'
  * The name of the built-in method that returns the contract this peer serves for a version. Every object has it at every version. Contracts
  * cannot use this name.
  */
-export const contractMethod = '$contract'
+export const contractMethodName = '$contract'
 
 /** The contract of one version as one peer serves it. A caller can request it before it makes a call (R8). */
 export interface ServedContract {
@@ -28,10 +28,10 @@ export interface ServedMethod {
 }
 
 /** A JSON Schema of draft 2020-12. */
-export type JsonSchema = Readonly<Record<string, unknown>>
+export type JsonSchemaDocument = Readonly<Record<string, unknown>>
 
 /** The schemas of a method's input and output over HTTP. An HTTP caller gets them in the field `schemas` of the contract. */
-export type MethodSchemas = Readonly<Partial<Record<'query' | 'body' | 'result', JsonSchema>>>
+export type MethodSchemas = Readonly<Partial<Record<'query' | 'body' | 'result', JsonSchemaDocument>>>
 
 const roles: readonly unknown[] = ['object', 'past', 'future'] satisfies Array<ServedContract['role']>
 const kinds: readonly unknown[] = ['query', 'command', 'flow'] satisfies MethodKind[]

@@ -1,6 +1,6 @@
 import { CallError, messageOf } from '@instar/core'
-import { decodeValue, encodeValue, messageBytesMax } from './codec.js'
-import { contractMethod } from './served-contract.js'
+import { callPayloadBytesMax, decodeValue, encodeValue } from './codec.js'
+import { contractMethodName } from './served-contract.js'
 
 /**
  * Makes a call: encodes the arguments, sends them, and decodes the result.
@@ -11,19 +11,19 @@ import { contractMethod } from './served-contract.js'
  * @throws CallError InvalidInput for arguments that are too large or cannot be encoded, OutOfContract for a result that cannot be decoded,
  *   and all errors of `send`
  */
-export async function callWithValues(
+export async function callWithCodec(
   method: string,
   args: readonly unknown[],
   send: (args: Uint8Array) => Promise<Uint8Array>,
-  bytesMax = messageBytesMax
+  bytesMax = callPayloadBytesMax
 ): Promise<unknown> {
-  return toResult(method, await send(encodeArguments(method, args, bytesMax)))
+  return deserializeCallResult(method, await send(encodeCallArguments(method, args, bytesMax)))
 }
 
 /** Decodes the result of a method. @throws CallError OutOfContract */
-export function toResult(method: string, answer: Uint8Array): unknown {
+export function deserializeCallResult(method: string, bytes: Uint8Array): unknown {
   try {
-    return decodeValue(answer)
+    return decodeValue(bytes)
   } catch (thrown) {
     const message = `the answer of ${method} cannot be read: ${messageOf(thrown)}`
     throw new CallError('OutOfContract', { message, executed: 'unknown' })
@@ -31,7 +31,11 @@ export function toResult(method: string, answer: Uint8Array): unknown {
 }
 
 /** Encodes the arguments of a call. @throws CallError InvalidInput */
-export function encodeArguments(method: string, args: readonly unknown[], bytesMax = messageBytesMax): Uint8Array {
+export function encodeCallArguments(
+  method: string,
+  args: readonly unknown[],
+  bytesMax = callPayloadBytesMax
+): Uint8Array {
   try {
     const bytes = encodeValue(args)
     if (bytes.byteLength <= bytesMax) return bytes
@@ -41,23 +45,23 @@ export function encodeArguments(method: string, args: readonly unknown[], bytesM
   }
 }
 
-/** Opens a session (§12) and returns its name. @throws CallError like {@link callWithValues} */
+/** Opens a session (§12) and returns its name. @throws CallError like {@link callWithCodec} */
 export async function openSession(
   send: (method: string, args: Uint8Array) => Promise<Uint8Array>,
   values: readonly unknown[] = []
 ): Promise<string> {
-  return parseSessionName(await callWithValues(openSessionMethod, values, args => send(openSessionMethod, args)))
+  return parseSessionName(await callWithCodec(openSessionMethodName, values, args => send(openSessionMethodName, args)))
 }
 
 /**
  * The name of the built-in method with which an outbox checks whether the receiver serves a version with committed code (§9). The method
  * takes no arguments and returns a boolean. The peer handles it itself, and only for calls from other objects.
  */
-export const committedMethod = '$committed'
+export const committedMethodName = '$committed'
 
 /** Whether Instar handles a method itself, without running code of the class. */
 export function isBuiltInMethod(method: string): boolean {
-  return method === contractMethod || method === openSessionMethod || method === committedMethod
+  return method === contractMethodName || method === openSessionMethodName || method === committedMethodName
 }
 
 /**
@@ -66,16 +70,16 @@ export function isBuiltInMethod(method: string): boolean {
  *
  * The peer passes one argument to its host: whether it trusts the caller.
  */
-export const openSessionMethod = '$open'
+export const openSessionMethodName = '$open'
 
 /** The arguments with which an outbox opens its session. Other callers pass none. */
-export const outboxArguments: readonly unknown[] = ['outbox']
+export const outboxSessionArguments: readonly unknown[] = ['outbox']
 
 /** A session name is 16 bytes in hexadecimal. */
-const sessionName = /^[0-9a-f]{32}$/
+const sessionNamePattern = /^[0-9a-f]{32}$/
 
 /** Parses the name of a session that a peer has opened. @throws CallError OutOfContract */
 export function parseSessionName(value: unknown): string {
-  if (typeof value === 'string' && sessionName.test(value)) return value
+  if (typeof value === 'string' && sessionNamePattern.test(value)) return value
   throw new CallError('OutOfContract', { message: 'the peer opened a session, but returned no valid name for it' })
 }

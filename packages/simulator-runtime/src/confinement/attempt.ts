@@ -18,7 +18,7 @@ const verbs: Readonly<Record<string, string>> = {
 }
 
 /** Describes a forbidden action, as a phrase that completes the sentence "it tried to …". */
-export function attemptOf({ permission = '', resource = '' }: MissingPermission): string {
+export function describeMissingPermission({ permission = '', resource = '' }: MissingPermission): string {
   return `${verbs[permission] ?? `use ${permission}`} ${resource}`.trim()
 }
 
@@ -27,17 +27,19 @@ export function attemptOf({ permission = '', resource = '' }: MissingPermission)
  *
  * @param attempts the list that {@link lockDown} returns, with at least one item
  */
-export function describeAttempts(attempts: readonly string[]): string {
+export function describeForbiddenActions(attempts: readonly string[]): string {
   return `it tried to ${attempts.join(', to ')}, which Instar does not allow here`
 }
 
 /** Explains why the author's code failed, and lists the forbidden actions that it attempted. */
-export function describeFailure(thrown: unknown, attempts: readonly string[]): string {
+export function describeConfinedFailure(thrown: unknown, attempts: readonly string[]): string {
   const { code, permission, resource, instar, message } = (thrown ?? {}) as Partial<Record<string, string>>
   if (instar === 'differences') return String(message)
-  const last = permission === undefined ? [] : [attemptOf({ permission, resource })]
+  const last = permission === undefined ? [] : [describeMissingPermission({ permission, resource })]
   const tried = [...new Set([...attempts, ...last])]
   if (tried.length === 0) return messageOf(thrown)
   // Leave out Node's own message, because it recommends options that users of Instar cannot set.
-  return code === 'ERR_ACCESS_DENIED' ? describeAttempts(tried) : `${messageOf(thrown)}; ${describeAttempts(tried)}`
+  return code === 'ERR_ACCESS_DENIED'
+    ? describeForbiddenActions(tried)
+    : `${messageOf(thrown)}; ${describeForbiddenActions(tried)}`
 }

@@ -8,21 +8,21 @@ import { devNull } from 'node:os'
  *
  * @param from the index in `stdio` of the first returned entry
  */
-export function hideDescriptors(from: number): ReadonlyArray<'ignore' | number> {
+export function maskInheritedFileDescriptors(from: number): ReadonlyArray<'ignore' | number> {
   // On systems other than Linux, a child process inherits no open files.
   const open = process.platform === 'linux' ? readdirSync('/proc/self/fd').map(Number) : []
   // Check regular files again on every call. LevelDB keeps opening new files and, unlike Node, does not set close-on-exec on them.
   inheritedAtStart ??= open.filter(isInherited)
   const inherited = new Set([...inheritedAtStart, ...open.filter(each => isFile(each) && isInherited(each))])
-  if (inherited.size > 0) nothing ??= openSync(devNull, 'r')
+  if (inherited.size > 0) devNullDescriptor ??= openSync(devNull, 'r')
   return Array.from({ length: Math.max(-1, ...inherited) - from + 1 }, (_, i) =>
-    inherited.has(from + i) ? (nothing ?? 'ignore') : 'ignore'
+    inherited.has(from + i) ? (devNullDescriptor ?? 'ignore') : 'ignore'
   )
 }
 
 let inheritedAtStart: readonly number[] | undefined
 /** A file descriptor for `/dev/null`. The child process gets it in place of each descriptor that it must not inherit. */
-let nothing: number | undefined
+let devNullDescriptor: number | undefined
 
 function isFile(descriptor: number): boolean {
   try {

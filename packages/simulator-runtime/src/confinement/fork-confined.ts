@@ -1,10 +1,10 @@
 import { fork, type ChildProcess } from 'node:child_process'
 import { realpathSync } from 'node:fs'
-import { hideDescriptors } from './descriptors.js'
-import { packagesOf } from './packages.js'
+import { maskInheritedFileDescriptors } from './descriptors.js'
+import { listPackageFolders } from './packages.js'
 
 /** Settings for a process that runs an author's code, including which files it may use besides Instar's own. */
-export interface ConfinedInit {
+export interface ConfinedProcessInit {
   /** The built file to run. It must call {@link lockDown} before it imports the author's code. */
   readonly module: string
   readonly args?: readonly string[]
@@ -26,7 +26,7 @@ export interface ConfinedProcess {
   readonly ended: Promise<string>
 }
 
-const node = ['--permission', '--disable-sigusr1']
+const nodeFlags = ['--permission', '--disable-sigusr1']
 const stderrCharactersMax = 2000
 
 /**
@@ -34,15 +34,15 @@ const stderrCharactersMax = 2000
  * environment variables and no open files. These restrictions use Node's permission model, which has gaps. The started file must call
  * {@link lockDown} to close those gaps.
  */
-export function forkConfined(init: ConfinedInit): ConfinedProcess {
+export function forkConfined(init: ConfinedProcessInit): ConfinedProcess {
   const { heapMiB } = init
   const written = init.write === undefined ? [] : withRealPath(init.write)
-  const readable = [...packagesOf(init.package), ...init.read.flatMap(withRealPath), ...written]
+  const readable = [...listPackageFolders(init.package), ...init.read.flatMap(withRealPath), ...written]
   const stdio = ['ignore', 'ignore', 'pipe', 'ipc'] as const
   const child = fork(init.module, init.args ?? [], {
     execPath: process.execPath,
     execArgv: [
-      ...node,
+      ...nodeFlags,
       ...readable.map(path => `--allow-fs-read=${path}`),
       // LevelDB reads `/etc/alpine-release` when its native addon is loaded.
       ...(written.length === 0 ? [] : ['--allow-addons', '--allow-fs-read=/etc/alpine-release']),
@@ -50,9 +50,9 @@ export function forkConfined(init: ConfinedInit): ConfinedProcess {
       ...(heapMiB === undefined ? [] : [`--max-old-space-size=${heapMiB}`])
     ],
     env: {},
-    stdio: [...stdio, ...hideDescriptors(stdio.length)]
+    stdio: [...stdio, ...maskInheritedFileDescriptors(stdio.length)]
   })
-  child.on('message', message => init.onMessage(withoutControls(message)))
+  child.on('message', message => init.onMessage(stripControlCharacters(message)))
   let stderr = ''
   child.stderr?.setEncoding('utf8').on('data', (text: string) => (stderr = (stderr + text).slice(-stderrCharactersMax)))
   const { promise: ended, resolve } = Promise.withResolvers<string>()
@@ -71,11 +71,11 @@ function withRealPath(path: string): readonly string[] {
   return [...new Set([path, realpathSync(path)])]
 }
 
-function withoutControls(message: unknown): unknown {
+function stripControlCharacters(message: unknown): unknown {
   return JSON.parse(JSON.stringify(message), (_key, value: unknown) =>
-    typeof value === 'string' ? value.replace(controls, ' ') : value
+    typeof value === 'string' ? value.replace(controlCharacters, ' ') : value
   )
 }
 
 /** All control characters except the line feed, and characters that change the direction of text. */
-const controls = /[\u0000-\u0009\u000b-\u001f\u007f-\u009f\u2028\u2029\u202a-\u202e\u2066-\u2069]+/g
+const controlCharacters = /[\u0000-\u0009\u000b-\u001f\u007f-\u009f\u2028\u2029\u202a-\u202e\u2066-\u2069]+/g

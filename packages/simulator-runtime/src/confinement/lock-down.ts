@@ -4,8 +4,8 @@ import os, { constants } from 'node:os'
 import traceEvents from 'node:trace_events'
 import v8 from 'node:v8'
 import vm from 'node:vm'
-import { attemptOf, type MissingPermission } from './attempt.js'
-import { refuseNetwork, replace } from './refuse-network.js'
+import { describeMissingPermission, type MissingPermission } from './attempt.js'
+import { disableNetworkAccess, replacePropertyPermanently } from './refuse-network.js'
 
 const attemptsMax = 20
 const permissionChannels = ['fs', 'child', 'worker', 'addon', 'inspector', 'wasi', 'net']
@@ -15,7 +15,7 @@ const permissionChannels = ['fs', 'child', 'worker', 'addon', 'inspector', 'wasi
  * processes, native code, and some Node 24 functions that can write any file. Call this function after loading all of Instar's modules,
  * including LevelDB, and before loading the author's code.
  *
- * @returns a live list of up to 20 forbidden actions that the code has attempted. Pass it to {@link describeAttempts}.
+ * @returns a live list of up to 20 forbidden actions that the code has attempted. Pass it to {@link describeForbiddenActions}.
  */
 export function lockDown(): readonly string[] {
   const attempts: string[] = []
@@ -25,7 +25,7 @@ export function lockDown(): readonly string[] {
   const refuse = (owner: object, name: string, attempt: string): void => {
     if (!(name in owner)) return
     // Do not use an arrow function, because the code may call it with `new`.
-    replace(owner, name, function refused() {
+    replacePropertyPermanently(owner, name, function refused() {
       onAttempt(attempt)
       throw Object.assign(new Error(`${name} is refused here`), { code: 'ERR_ACCESS_DENIED' })
     })
@@ -33,7 +33,7 @@ export function lockDown(): readonly string[] {
   const refuseAllOf = (module: object, attempt: string): void => {
     for (const [name, value] of Object.entries(module)) if (typeof value === 'function') refuse(module, name, attempt)
   }
-  refuseNetwork(onAttempt)
+  disableNetworkAccess(onAttempt)
   refuseSignals(() => onAttempt('signal a process'))
   for (const name of ['_debugProcess', '_debugEnd']) refuse(process, name, 'signal a process')
   refuse(process, 'dlopen', 'load native code')
@@ -45,7 +45,9 @@ export function lockDown(): readonly string[] {
   refuse(Module, 'enableCompileCache', 'keep compiled code')
   syncBuiltinESMExports()
   for (const name of permissionChannels)
-    subscribe(`node:permission-model:${name}`, message => onAttempt(attemptOf(message as MissingPermission)))
+    subscribe(`node:permission-model:${name}`, message =>
+      onAttempt(describeMissingPermission(message as MissingPermission))
+    )
   return attempts
 }
 
@@ -58,7 +60,7 @@ function refuseSignals(onAttempt: () => void): void {
     readonly pid: number
     readonly _kill: (pid: number, signal: number) => number
   }
-  replace(process, '_kill', (pid: number, signal: number) => {
+  replacePropertyPermanently(process, '_kill', (pid: number, signal: number) => {
     if (pid === own) return kill.call(process, pid, signal)
     onAttempt()
     return -constants.errno.EPERM

@@ -6,7 +6,7 @@ import { constants } from 'node:os'
 import { invariant } from '@instar/core'
 
 /** Receives each forbidden action, as a phrase that completes the sentence "it tried to …". */
-export type OnAttempt = (attempt: string) => void
+export type ForbiddenActionListener = (attempt: string) => void
 
 /**
  * Disables the network until this process ends: connections, servers, datagrams, Unix sockets and name lookups. HTTP, TLS and `fetch` then
@@ -15,24 +15,26 @@ export type OnAttempt = (attempt: string) => void
  * Node's permission model covers the network only from Node 25 on. So this function replaces the internal methods through which Node uses
  * the network. The original methods remain reachable only from a new thread, or if the process runs without `--permission`.
  */
-export function refuseNetwork(onAttempt: OnAttempt = () => undefined): void {
-  const { tcp, pipe, udp, resolver } = handles()
+export function disableNetworkAccess(onAttempt: ForbiddenActionListener = () => undefined): void {
+  const { tcp, pipe, udp, resolver } = findHandlePrototypes()
   const address = (host: unknown, port: unknown): string => `${String(host)}:${String(port)}`
   for (const name of ['connect', 'connect6'])
-    fail(tcp, name, (_request, host, port) => onAttempt(`connect to ${address(host, port)}`))
+    makeMethodFail(tcp, name, (_request, host, port) => onAttempt(`connect to ${address(host, port)}`))
   for (const name of ['bind', 'bind6', 'listen'])
-    fail(tcp, name, (host, port) => onAttempt(name === 'listen' ? 'listen' : `listen at ${address(host, port)}`))
-  fail(pipe, 'connect', (_request, path) => onAttempt(`connect to ${String(path)}`))
-  for (const name of ['bind', 'listen']) fail(pipe, name, path => onAttempt(`listen at ${String(path)}`))
+    makeMethodFail(tcp, name, (host, port) =>
+      onAttempt(name === 'listen' ? 'listen' : `listen at ${address(host, port)}`)
+    )
+  makeMethodFail(pipe, 'connect', (_request, path) => onAttempt(`connect to ${String(path)}`))
+  for (const name of ['bind', 'listen']) makeMethodFail(pipe, name, path => onAttempt(`listen at ${String(path)}`))
   for (const name of ['bind', 'bind6', 'connect', 'connect6', 'send', 'send6'])
-    fail(udp, name, () => onAttempt('use datagrams'))
+    makeMethodFail(udp, name, () => onAttempt('use datagrams'))
   for (const name of Object.getOwnPropertyNames(resolver).filter(each => /^(query|getHostByAddr)/.test(each)))
-    fail(resolver, name, (_request, host) => onAttempt(`look up ${String(host)}`))
-  refuseLookup(onAttempt)
+    makeMethodFail(resolver, name, (_request, host) => onAttempt(`look up ${String(host)}`))
+  disableDnsLookup(onAttempt)
 }
 
 /** Returns the prototypes of Node's internal network objects, without using the network. */
-function handles(): Record<'tcp' | 'pipe' | 'udp' | 'resolver', object> {
+function findHandlePrototypes(): Record<'tcp' | 'pipe' | 'udp' | 'resolver', object> {
   const datagrams = createSocket('udp4')
   const state = Object.getOwnPropertySymbols(datagrams).find(each => each.description === 'state symbol')
   const udp = state && (datagrams as unknown as Record<symbol, { readonly handle?: object }>)[state]?.handle
@@ -69,34 +71,34 @@ function prototypeOf(handle: object | undefined): object {
 }
 
 /** Makes an internal method fail. Such methods return system errors as negative numbers. */
-function fail(prototype: object, name: string, onCall: (...args: readonly unknown[]) => void): void {
+function makeMethodFail(prototype: object, name: string, onCall: (...args: readonly unknown[]) => void): void {
   invariant(name in prototype, `Node ${process.version} has no ${name} to refuse`)
-  replace(prototype, name, (...args: readonly unknown[]) => {
+  replacePropertyPermanently(prototype, name, (...args: readonly unknown[]) => {
     onCall(...args)
     return -constants.errno.EACCES
   })
 }
 
 /** Replaces a property so that later code cannot restore it. */
-export function replace(owner: object, name: string, value: unknown): void {
+export function replacePropertyPermanently(owner: object, name: string, value: unknown): void {
   Object.defineProperty(owner, name, { value, writable: false, configurable: false, enumerable: true })
 }
 
 /**
- * Disables `lookup` and `lookupService`. They need separate handling, because they bypass the internal objects that {@link refuseNetwork}
+ * Disables `lookup` and `lookupService`. They need separate handling, because they bypass the internal objects that {@link disableNetworkAccess}
  * changes.
  */
-function refuseLookup(onAttempt: OnAttempt): void {
+function disableDnsLookup(onAttempt: ForbiddenActionListener): void {
   for (const name of ['lookup', 'lookupService'] as const) {
     const refusal = (host: unknown): Error => {
       onAttempt(`look up ${String(host)}`)
       return Object.assign(new Error(`${name} EACCES ${String(host)}`), { code: 'EACCES', syscall: name })
     }
-    replace(dns, name, (host: unknown, ...rest: readonly unknown[]) => {
+    replacePropertyPermanently(dns, name, (host: unknown, ...rest: readonly unknown[]) => {
       const callback = rest.at(-1) as (error: Error) => void
       process.nextTick(callback, refusal(host))
     })
-    replace(dns.promises, name, (host: unknown) => Promise.reject(refusal(host)))
+    replacePropertyPermanently(dns.promises, name, (host: unknown) => Promise.reject(refusal(host)))
   }
   syncBuiltinESMExports()
 }

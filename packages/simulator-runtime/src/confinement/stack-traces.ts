@@ -24,14 +24,16 @@ const causesMax = 5
  * @returns a function that finds the source trace of an error, or else of its causes. That function returns undefined if no bundle was on
  *   the stack, and never throws
  */
-export function traceSources(isBundle: (url: string) => boolean): (thrown: unknown) => SourceTrace | undefined {
+export function installSourceMappedTraces(
+  isBundle: (url: string) => boolean
+): (thrown: unknown) => SourceTrace | undefined {
   const maps = new Map<string, SourceMap | undefined>()
   const traces = new WeakMap<object, Omit<SourceTrace, 'message'>>()
 
   function toFrame(site: NodeJS.CallSite): string | undefined {
     const url = site.getFileName() ?? ''
     if (!isBundle(url)) return undefined
-    if (!maps.has(url)) maps.set(url, sourceMapOf(url))
+    if (!maps.has(url)) maps.set(url, loadInlineSourceMap(url))
     const entry = maps.get(url)?.findEntry((site.getLineNumber() ?? 1) - 1, (site.getColumnNumber() ?? 1) - 1)
     const { originalSource, originalLine = 0, originalColumn = 0 }: Partial<SourceMapping> = entry ?? {}
     if (originalSource === undefined) return undefined
@@ -67,7 +69,7 @@ export function traceSources(isBundle: (url: string) => boolean): (thrown: unkno
   }
 }
 
-function sourceMapOf(url: string): SourceMap | undefined {
+function loadInlineSourceMap(url: string): SourceMap | undefined {
   try {
     const code = readFileSync(new URL(url), 'latin1')
     const encoded = code.slice(code.lastIndexOf(',') + 1)

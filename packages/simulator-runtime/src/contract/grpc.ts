@@ -5,7 +5,7 @@ import type { GrpcDefinition } from './grpc-definition.js'
 export type * from './grpc-definition.js'
 
 /** The equivalent HTTP status for each gRPC status. The position of a name in this object is its gRPC status code. */
-export const httpStatusOfGrpc = {
+export const httpStatusByGrpcStatus = {
   OK: 200,
   CANCELLED: 499,
   UNKNOWN: 500,
@@ -26,12 +26,12 @@ export const httpStatusOfGrpc = {
 } as const
 
 /** The name of a status of gRPC, such as `NOT_FOUND`. */
-export type GrpcStatus = keyof typeof httpStatusOfGrpc
+export type GrpcStatus = keyof typeof httpStatusByGrpcStatus
 
 /** Returns the trailers that end a gRPC call with this status. */
 export function toGrpcTrailers(status: GrpcStatus, message: string): Record<'grpc-status' | 'grpc-message', string> {
   return {
-    'grpc-status': `${Object.keys(httpStatusOfGrpc).indexOf(status)}`,
+    'grpc-status': `${Object.keys(httpStatusByGrpcStatus).indexOf(status)}`,
     'grpc-message': message
       .slice(0, 600)
       .trim()
@@ -53,7 +53,10 @@ export function isGrpcStream({ grpc }: Pick<Method, 'grpc'>): boolean {
 }
 
 /** Finds the gRPC method with the same service and method name in another contract. Returns its name in that contract, and its definition. */
-export function counterpartIn({ methods }: Contract, { grpc, http }: Method): readonly [string, Method] | undefined {
+export function findMatchingGrpcMethod(
+  { methods }: Contract,
+  { grpc, http }: Method
+): readonly [string, Method] | undefined {
   return grpc && Object.entries(methods).find(([, each]) => each.grpc !== undefined && each.http?.path === http?.path)
 }
 
@@ -61,6 +64,6 @@ export function counterpartIn({ methods }: Contract, { grpc, http }: Method): re
  * Whether a method of a simulation class only forwards its gRPC call unchanged. The peer can then pipe the call to the program, which also
  * works for a stream.
  */
-export function isPassing(run: unknown): boolean {
+export function isGrpcPassThrough(run: unknown): boolean {
   return typeof run === 'function' && 'isPassing' in run
 }

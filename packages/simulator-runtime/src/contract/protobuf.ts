@@ -16,7 +16,7 @@ export type { GrpcMethod } from './grpc.js'
  */
 export function grpcMethods<Methods>(descriptors: string, paths: Readonly<Record<keyof Methods, string>>): Methods {
   const root = protobuf.Root.fromJSON(JSON.parse(descriptors) as protobuf.INamespace)
-  openEnums(root)
+  makeEnumsOpen(root)
   return Object.fromEntries(
     Object.entries<string>(paths).map(([name, path]) => [name, toMethod(root, path)])
   ) as Methods
@@ -26,9 +26,9 @@ export function grpcMethods<Methods>(descriptors: string, paths: Readonly<Record
 const closedEnums = new WeakSet<object>()
 
 /** Makes protobuf.js keep unknown numbers of closed enums, so that a translator sees them. The library has no public setting for that. */
-function openEnums({ nestedArray }: protobuf.Namespace): void {
+function makeEnumsOpen({ nestedArray }: protobuf.Namespace): void {
   for (const each of nestedArray) {
-    if (each instanceof protobuf.Namespace) openEnums(each)
+    if (each instanceof protobuf.Namespace) makeEnumsOpen(each)
     const features = Reflect.get(each, '_features') as { readonly enum_type?: string }
     if (!(each instanceof protobuf.Enum) || features.enum_type !== 'CLOSED') continue
     closedEnums.add(each)
@@ -51,9 +51,9 @@ function toMethod(root: protobuf.Root, path: string): Method {
   return {
     kind: method.options?.['idempotency_level'] === 'NO_SIDE_EFFECTS' ? 'query' : 'command',
     input: toValidator(toArguments),
-    output: toValidator(value => checked(output, value)),
+    output: toValidator(value => validateMessage(output, value)),
     http: { verb: 'POST', path },
-    grpc: { request, response, types: () => typesOf([input, output]) }
+    grpc: { request, response, types: () => collectTypes([input, output]) }
   }
 }
 
@@ -61,11 +61,11 @@ function toSide(type: protobuf.Type, isStream = false): GrpcSide {
   return {
     type: nameOf(type),
     isStream,
-    encode: message => type.encode(type.fromObject(checked(type, message))).finish(),
+    encode: message => type.encode(type.fromObject(validateMessage(type, message))).finish(),
     decode(bytes) {
       const message = type.decode(bytes)
       const plain = type.toObject(message, { longs: BigInt, enums: String, defaults: true })
-      dropUnset(type, message, plain)
+      removeUnsetFields(type, message, plain)
       return plain
     }
   }
@@ -83,7 +83,7 @@ function isOptional({ partOf, hasPresence, required, resolvedType }: protobuf.Fi
  * Removes the default values of unset optional fields. Otherwise a translator would forward them, and the program would assume that the
  * caller had set them.
  */
-function dropUnset(type: protobuf.Type, message: object, plain: object): void {
+function removeUnsetFields(type: protobuf.Type, message: object, plain: object): void {
   for (const field of type.fieldsArray) {
     const { name, resolvedType, map, repeated } = field
     if (!Object.hasOwn(message, name)) {
@@ -94,7 +94,7 @@ function dropUnset(type: protobuf.Type, message: object, plain: object): void {
         return map || repeated ? Object.values(value) : [value]
       }
       const converted = itemsIn(plain)
-      for (const [i, item] of itemsIn(message).entries()) dropUnset(resolvedType, item, converted[i] as object)
+      for (const [i, item] of itemsIn(message).entries()) removeUnsetFields(resolvedType, item, converted[i] as object)
     }
   }
 }
@@ -115,7 +115,7 @@ function toValidator<T>(convert: (value: unknown) => T): StandardSchemaV1<T> {
  * field.
  * @throws TypeError
  */
-function checked(type: protobuf.Type, message: unknown): Record<string, unknown> {
+function validateMessage(type: protobuf.Type, message: unknown): Record<string, unknown> {
   if (!isRecord(message)) throw new TypeError(`${nameOf(type)} must be an object`)
   const unknown = Object.keys(message).find(name => !Object.hasOwn(type.fields, name))
   const valueOf = ({ name }: protobuf.Field): unknown => (Object.hasOwn(message, name) ? message[name] : undefined)
@@ -126,7 +126,7 @@ function checked(type: protobuf.Type, message: unknown): Record<string, unknown>
     const value = valueOf(field) ?? undefined
     if (value === undefined) continue
     const items = field.map ? isRecord(value) && Object.values(value) : field.repeated ? value : [value]
-    if (!Array.isArray(items) || !items.every(item => fits(field, item)))
+    if (!Array.isArray(items) || !items.every(item => matchesFieldType(field, item)))
       throw new TypeError(`${nameOf(field)} has a value that does not fit its type ${field.type}`)
   }
   for (const { name, fieldsArray } of type.oneofsArray)
@@ -135,8 +135,8 @@ function checked(type: protobuf.Type, message: unknown): Record<string, unknown>
   return message
 }
 
-function fits({ type, resolvedType }: protobuf.Field, value: unknown): boolean {
-  if (resolvedType instanceof protobuf.Type) return isRecord(checked(resolvedType, value))
+function matchesFieldType({ type, resolvedType }: protobuf.Field, value: unknown): boolean {
+  if (resolvedType instanceof protobuf.Type) return isRecord(validateMessage(resolvedType, value))
   if (resolvedType !== null)
     return typeof value === 'string' ? Object.hasOwn(resolvedType.values, value) : Number.isInteger(value)
   if (type === 'bytes') return value instanceof Uint8Array
@@ -151,7 +151,7 @@ function isRecord(value: unknown): value is Record<string, unknown> {
   return typeof value === 'object' && value !== null && !Array.isArray(value) && !ArrayBuffer.isView(value)
 }
 
-function typesOf(messages: readonly protobuf.Type[]): Record<string, ProtoType> {
+function collectTypes(messages: readonly protobuf.Type[]): Record<string, ProtoType> {
   const types: Record<string, ProtoType> = {}
   const used = new Set<protobuf.Type | protobuf.Enum>(messages)
   for (const type of used) {

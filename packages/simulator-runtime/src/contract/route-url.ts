@@ -13,23 +13,23 @@ export interface HttpRoute {
 /** The query parameters of a request. A repeated name has an array of values. */
 export type Query = Readonly<Record<string, string | readonly string[] | undefined>>
 
-const parameter = /\{(\w+)\}/g
-const segmentForm = /^[\w.~!$&'()*+,=:@%-]*(\{[A-Za-z]\w*\}[\w.~!$&'()*+,=:@%-]*)?$/
+const parameterPattern = /\{(\w+)\}/g
+const segmentPattern = /^[\w.~!$&'()*+,=:@%-]*(\{[A-Za-z]\w*\}[\w.~!$&'()*+,=:@%-]*)?$/
 
 /** Returns the names of the parameters of a path, in order. @throws TypeError if the path is invalid */
-export function parameterNames(path: string): string[] {
-  if (!path.startsWith('/') || !path.split('/').every(segment => segmentForm.test(segment)))
+export function listPathParameters(path: string): string[] {
+  if (!path.startsWith('/') || !path.split('/').every(segment => segmentPattern.test(segment)))
     throw new TypeError(
       `The path ${path} is invalid: write it like /notes/{id}, without a query and with at most one parameter between two slashes.`
     )
-  const names = [...path.matchAll(parameter)].map(match => match[1] as string)
+  const names = [...path.matchAll(parameterPattern)].map(match => match[1] as string)
   if (new Set([...names, 'query', 'body']).size < names.length + 2)
     throw new TypeError(`The path ${path} is invalid: give each parameter its own name, other than query and body.`)
   return names
 }
 
 /** Converts the validated argument of a route into a request. `url` is the path with the query, and `body` is JSON. */
-export function toHttpRequest(
+export function routeArgumentToHttpRequest(
   { verb, path }: HttpRoute,
   argument: unknown
 ): { readonly verb: HttpVerb; readonly url: string; readonly body: string | undefined } {
@@ -37,7 +37,7 @@ export function toHttpRequest(
   const search = new URLSearchParams()
   for (const [name, values] of Object.entries(query as Record<string, string | string[] | Date | undefined>))
     for (const value of [values ?? []].flat()) search.append(name, value instanceof Date ? value.toISOString() : value)
-  const filled = path.replace(parameter, (_, name: string) => encodeURIComponent(String(parameters[name])))
+  const filled = path.replace(parameterPattern, (_, name: string) => encodeURIComponent(String(parameters[name])))
   return {
     verb,
     url: search.size === 0 ? filled : `${filled}?${search.toString()}`,
@@ -46,18 +46,22 @@ export function toHttpRequest(
 }
 
 /** Returns a pattern for the paths of a route, with a named group for each parameter. @throws TypeError if the path is invalid */
-export function pathPattern(path: string): RegExp {
-  parameterNames(path)
-  return new RegExp(`^${path.replace(/[.$()*+]/g, '\\$&').replace(parameter, '(?<$1>[^/]+)')}$`)
+export function buildRoutePathPattern(path: string): RegExp {
+  listPathParameters(path)
+  return new RegExp(`^${path.replace(/[.$()*+]/g, '\\$&').replace(parameterPattern, '(?<$1>[^/]+)')}$`)
 }
 
 /**
  * Converts a request into the argument of a route. Returns undefined if the path does not match, or has an invalid percent sign.
  *
- * @param pattern the result of {@link pathPattern}
+ * @param pattern the result of {@link buildRoutePathPattern}
  * @param body the parsed JSON, or undefined for an empty body
  */
-export function fromHttpRequest(pattern: RegExp, url: string, body: unknown): Record<string, unknown> | undefined {
+export function httpRequestToRouteArgument(
+  pattern: RegExp,
+  url: string,
+  body: unknown
+): Record<string, unknown> | undefined {
   const [path = ''] = url.split('?', 1)
   const match = pattern.exec(path)
   if (match === null) return undefined

@@ -1,6 +1,6 @@
 import type { StandardSchemaV1 } from '@standard-schema/spec'
 import type { Method, MethodKind } from './contract.js'
-import { routeInput } from './route-input.js'
+import { createRouteInputValidator } from './route-input.js'
 import type { HttpRoute, HttpVerb, Query } from './route-url.js'
 
 /** The last argument of {@link get}, {@link post} and the other route functions. */
@@ -99,7 +99,7 @@ function route<R>(
     throw new TypeError(`The route ${verb} ${path} has the status ${status}: use a status from 200 to 299.`)
   const method: Method = {
     kind: verb === 'GET' ? 'query' : 'command',
-    input: routeInput(path, { query, body }),
+    input: createRouteInputValidator(path, { query, body }),
     output,
     http: status === undefined ? { verb, path } : { verb, path, status }
   }

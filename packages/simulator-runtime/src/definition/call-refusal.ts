@@ -1,4 +1,4 @@
-import { httpStatusOfGrpc, toGrpcTrailers, type GrpcStatus } from '../contract/grpc.js'
+import { httpStatusByGrpcStatus, toGrpcTrailers, type GrpcStatus } from '../contract/grpc.js'
 
 /**
  * Throw this in a simulation object for a call that it cannot serve correctly (R8). The caller gets the error `Disallowed` with the reason,
@@ -58,7 +58,7 @@ export class GrpcFailed extends HttpFailed {
     readonly details = '',
     trailers: HttpFailed['headers'] = {}
   ) {
-    super(httpStatusOfGrpc[code], details, { ...toGrpcTrailers(code, details), ...trailers })
+    super(httpStatusByGrpcStatus[code], details, { ...toGrpcTrailers(code, details), ...trailers })
     Object.assign(this, { reason: `gRPC status ${code}`, message: `gRPC status ${code}` })
   }
 

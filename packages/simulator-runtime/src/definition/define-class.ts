@@ -1,4 +1,4 @@
-import { defined } from '@instar/core/defined'
+import { omitUndefined } from '@instar/core/defined'
 import type { Contract, DeclaredCall, ObjectOf, TimersOf } from '../contract/contract.js'
 import type { StateView } from './state-view.js'
 import type { ConfigOptions } from './config.js'
@@ -90,6 +90,6 @@ export function defineClass<C extends Contract, Config = unknown>(
     contract,
     ...(options.headers === true && { headers: true }),
     implementation: implementation as ClassDefinition['implementation'],
-    ...defined({ config, exampleConfig, calls, simulations, onMembersChanged, initialize, readEntry })
+    ...omitUndefined({ config, exampleConfig, calls, simulations, onMembersChanged, initialize, readEntry })
   }
 }

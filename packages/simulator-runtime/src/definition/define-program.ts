@@ -26,7 +26,7 @@ export function defineProgram<C extends Contract>(
   contract: C,
   { calls, ...options }: ProgramOptions
 ): ClassDefinition<C> {
-  assertConsistent(contract.name, options)
+  assertConsistentOptions(contract.name, options)
   const { files, config = [], endpoints = defaultEndpoints(contract) } = options
   if (endpoints !== undefined && !('port' in endpoints) && Object.keys(contract.methods).length > 0)
     throw new TypeError(
@@ -36,7 +36,7 @@ export function defineProgram<C extends Contract>(
     instar: 'class',
     format: 1,
     contract,
-    implementation: programClass(contract),
+    implementation: createProgramProxyClass(contract),
     directory: {},
     ...(calls !== undefined && { calls }),
     program: {
@@ -45,7 +45,7 @@ export function defineProgram<C extends Contract>(
       files: typeof files === 'string' ? { any: files } : files,
       config
     },
-    config: requiring(config),
+    config: createRequiredConfigValidator(config),
     exampleConfig: Object.fromEntries(config.map(name => [name, '']))
   }
 }
@@ -65,7 +65,7 @@ function defaultEndpoints({ methods }: Contract): ProgramOptions['endpoints'] {
   return Object.values(methods).some(each => each.grpc !== undefined) ? { port: { kind: 'grpc' } } : undefined
 }
 
-function assertConsistent(name: string, options: ProgramOptions): void {
+function assertConsistentOptions(name: string, options: ProgramOptions): void {
   const { config = [], rehearse = false, replicated, caughtUp, settled, endpoints = {}, processes = {} } = options
   for (const [placeholder, value = ''] of [
     ...[options, ...Object.values(processes)].flatMap(({ run, ready, env = {} }) => [run, ready, Object.values(env)]),
@@ -88,7 +88,7 @@ function assertConsistent(name: string, options: ProgramOptions): void {
 }
 
 /** Returns a class whose methods send their routes to the running program. @throws TypeError if a method is not a route */
-export function programClass(contract: Contract): ClassDefinition['implementation'] {
+export function createProgramProxyClass(contract: Contract): ClassDefinition['implementation'] {
   class Program {
     constructor(readonly ctx: object) {}
   }
@@ -108,7 +108,10 @@ export function programClass(contract: Contract): ClassDefinition['implementatio
 }
 
 /** Returns a configuration validator that requires the values in `names`, and also passes on those in `optional`. */
-export function requiring(names: readonly string[], optional: readonly string[] = []): StandardSchemaV1 {
+export function createRequiredConfigValidator(
+  names: readonly string[],
+  optional: readonly string[] = []
+): StandardSchemaV1 {
   const validate = (values: unknown): StandardSchemaV1.Result<unknown> => {
     const entries = [...names, ...optional]
       .map(name => [name, (values as ConfigValues)[name]] as const)

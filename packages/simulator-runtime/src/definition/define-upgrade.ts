@@ -1,12 +1,12 @@
-import { defined } from '@instar/core/defined'
+import { omitUndefined } from '@instar/core/defined'
 import type { Contract, DeclaredCall, ObjectOf } from '../contract/contract.js'
 import { deriveUpgrade, type Derivation, type DeriveOptions } from './derive/derive.js'
-import { assertNamesMatch } from './derive/stored.js'
+import { assertNoMisspeltStoredNames } from './derive/stored.js'
 import type { Change, MethodsByHand, StoredTypes } from './change.js'
 import type { ReadOnlyStateView, StateView } from './state-view.js'
 import type { ClassDefinition, Initialize, ReadEntry } from './define-class.js'
 import type { EntriesTransform } from './entries.js'
-import { healthDefinition, type HealthDefinition, type HealthInit } from './health.js'
+import { type HealthDefinition, type HealthInit, toHealthDefinition } from './health.js'
 import type { ReverseDefinition, ReverseInit } from './reverse.js'
 import type { Disallow, SimulationClass, SimulationDefinition, SimulationInit } from './simulation.js'
 import type { Mapping, TwinClass, TwinInit, TwinSideInit } from './twin.js'
@@ -47,7 +47,7 @@ export interface VerifiedStates {
   readonly pastState: ReadOnlyStateView
 }
 
-interface UpgradeEnds<From extends Contract, To extends Contract> {
+interface CommonUpgradeInit<From extends Contract, To extends Contract> {
   /** The contract of the old class. In a twin upgrade, pass the old class itself if that class has an initial state, a configuration, `calls` or `headers`. */
   readonly from: From | ClassDefinition<From>
   readonly to: ClassDefinition<To>
@@ -62,7 +62,7 @@ interface UpgradeEnds<From extends Contract, To extends Contract> {
 }
 
 /** An upgrade whose two direct simulation objects, transform and reverse transform are derived from its changed types. */
-export interface DerivedUpgradeInit<From extends Contract, To extends Contract> extends UpgradeEnds<From, To> {
+export interface DerivedUpgradeInit<From extends Contract, To extends Contract> extends CommonUpgradeInit<From, To> {
   /** One `change(…)` for each type that differs. New methods, new optional fields and arguments that accept more values need no change. */
   readonly changes: readonly Change[]
   /**
@@ -91,7 +91,7 @@ interface TwinUpgradeInit<
   PastRefuses extends Disallow<From>,
   Future,
   Past
-> extends UpgradeEnds<From, To> {
+> extends CommonUpgradeInit<From, To> {
   readonly twin: TwinInit<From, To, FutureRefuses, PastRefuses, Future, Past>
   readonly changes?: never
   readonly future?: never
@@ -112,7 +112,7 @@ interface SimulatedUpgradeInit<
   PastRefuses extends Disallow<From>,
   Future,
   Past
-> extends UpgradeEnds<From, To> {
+> extends CommonUpgradeInit<From, To> {
   readonly twin?: never
   readonly changes?: never
   /** Serves the new version on a peer that still runs the old class. */
@@ -184,37 +184,40 @@ export function defineUpgrade<
   const { to, twin } = init
   if (to.program !== undefined && init.verify !== undefined)
     throw new TypeError("`verify` cannot read a program's files: check them in its migration, and exit with an error")
-  assertOneKind(init)
+  assertCompatibleOptions(init)
   const from = contractOf(init.from)
   const verify = init.verify === undefined ? {} : { verify: init.verify }
-  const health = init.health === undefined ? {} : { health: healthDefinition(init.health) }
+  const health = init.health === undefined ? {} : { health: toHealthDefinition(init.health) }
   const drops = init.drops === undefined ? {} : { drops: init.drops }
   const old = twin !== undefined && 'instar' in init.from ? init.from : undefined
   const calls = [...new Set([to, old, init].flatMap(each => each?.calls ?? []))]
-  const headers = defined({ headers: to.headers ?? ('instar' in init.from ? init.from.headers : undefined) })
+  const headers = omitUndefined({ headers: to.headers ?? ('instar' in init.from ? init.from.headers : undefined) })
   const ends = { instar: 'upgrade', format: 1, from, to, calls, ...verify, ...health, ...drops, ...headers } as const
   if (twin !== undefined) {
     return {
       ...ends,
-      future: twinSide(twin.future, to),
-      past: twinSide(twin.past, 'instar' in init.from ? init.from : {}),
+      future: toTwinDefinition(twin.future, to),
+      past: toTwinDefinition(twin.past, 'instar' in init.from ? init.from : {}),
       map: twin.map
     }
   }
   return {
     ...ends,
     ...(init.changes === undefined
-      ? defined({ future: init.future && simulation(init.future), past: init.past && simulation(init.past) })
+      ? omitUndefined({
+          future: init.future && toSimulationDefinition(init.future),
+          past: init.past && toSimulationDefinition(init.past)
+        })
       : deriveCode(from, init)),
-    ...transformOf(init.transform),
-    ...defined({ reverse: init.reverse && reverseOf(init.reverse, initializeOf(init.from)) })
+    ...toTransformFields(init.transform),
+    ...omitUndefined({ reverse: init.reverse && toReverseDefinition(init.reverse, initializeOf(init.from)) })
   }
 }
 
 function deriveCode<From extends Contract, To extends Contract>(from: From, init: DerivedUpgradeInit<From, To>) {
   const code = deriveUpgrade({ old: from, new: init.to.contract }, init as DeriveOptions)
   const verify: Verify = async states => {
-    await assertNamesMatch(code.derivation.stored, code.derivation.findStored, states.oldState)
+    await assertNoMisspeltStoredNames(code.derivation.stored, code.derivation.findStored, states.oldState)
     await init.verify?.(states)
   }
   return init.stored === undefined ? code : { ...code, verify }
@@ -223,7 +226,7 @@ function deriveCode<From extends Contract, To extends Contract>(from: From, init
 type KindOption = 'changes' | 'stored' | 'renamed' | 'twin' | 'transform' | 'reverse'
 
 /** Refuses options that would have no effect, and a derived upgrade that does not declare how its stored data is converted. */
-function assertOneKind(init: { readonly to: ClassDefinition } & Partial<Record<KindOption, unknown>>): void {
+function assertCompatibleOptions(init: { readonly to: ClassDefinition } & Partial<Record<KindOption, unknown>>): void {
   const { to, changes, stored, renamed, twin, transform, reverse } = init
   if (changes === undefined) {
     if ((stored ?? renamed) === undefined) return
@@ -240,16 +243,19 @@ function assertOneKind(init: { readonly to: ClassDefinition } & Partial<Record<K
     )
 }
 
-function reverseOf({ transform, ...rest }: ReverseInit, initialize: Initialize | undefined): ReverseDefinition {
+function toReverseDefinition(
+  { transform, ...rest }: ReverseInit,
+  initialize: Initialize | undefined
+): ReverseDefinition {
   if (typeof transform === 'function') return { transform, ...rest }
-  return { entries: transform, ...rest, ...defined({ initialize }) }
+  return { entries: transform, ...rest, ...omitUndefined({ initialize }) }
 }
 
 function initializeOf(from: Contract | ClassDefinition): Initialize | undefined {
   return 'instar' in from ? from.initialize : undefined
 }
 
-function transformOf(
+function toTransformFields(
   given: Transform | EntriesTransform | undefined
 ): Pick<UpgradeDefinition, 'transform' | 'entries'> {
   if (given === undefined) return {}
@@ -260,12 +266,15 @@ function contractOf<C extends Contract>(from: C | ClassDefinition<C>): C {
   return 'instar' in from ? from.contract : from
 }
 
-function twinSide<Serves extends Contract, Other extends Contract, Instance, Refused>(
+function toTwinDefinition<Serves extends Contract, Other extends Contract, Instance, Refused>(
   given: TwinClass<Serves, Other, Instance, Refused> | TwinSideInit<Serves, Other, Instance, Refused>,
   { initialize, readEntry, config }: Pick<ClassDefinition, 'initialize' | 'readEntry' | 'config'>
 ): SimulationDefinition {
   const side = typeof given === 'function' ? { implementation: given } : given
-  return { ...simulation({ ...side, model: 'twin', ...defined({ initialize, readEntry }) }), ...defined({ config }) }
+  return {
+    ...toSimulationDefinition({ ...side, model: 'twin', ...omitUndefined({ initialize, readEntry }) }),
+    ...omitUndefined({ config })
+  }
 }
 
 interface AnySimulationInit {
@@ -277,13 +286,13 @@ interface AnySimulationInit {
   readonly readEntry?: ReadEntry
 }
 
-function simulation(given: (new (ctx: never) => object) | AnySimulationInit): SimulationDefinition {
+function toSimulationDefinition(given: (new (ctx: never) => object) | AnySimulationInit): SimulationDefinition {
   if (typeof given === 'function') return { model: 'direct', implementation: given, disallow: {} }
   return {
     model: given.model ?? 'direct',
     implementation: given.implementation,
-    ...defined({ instead: given.instead }),
+    ...omitUndefined({ instead: given.instead }),
     disallow: (given.disallow ?? {}) as Readonly<Record<string, string>>,
-    ...defined({ initialize: given.initialize, readEntry: given.readEntry })
+    ...omitUndefined({ initialize: given.initialize, readEntry: given.readEntry })
   }
 }

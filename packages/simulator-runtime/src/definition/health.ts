@@ -60,7 +60,7 @@ export interface HealthDefinition extends Omit<HealthInit<Contract>, 'probe'> {
   }
 }
 
-export function healthDefinition<To extends Contract>({ probe, ...words }: HealthInit<To>): HealthDefinition {
+export function toHealthDefinition<To extends Contract>({ probe, ...words }: HealthInit<To>): HealthDefinition {
   if (probe === undefined) return words
   const { args, ...rest } = probe
   return { ...words, probe: { ...rest, ...(args === undefined ? {} : { args: JSON.stringify(args) }) } }

@@ -1,5 +1,5 @@
 import type { Contract, DelegateOf, Method, ObjectOf } from '../contract/contract.js'
-import { counterpartIn, isGrpcStream, type GrpcSide } from '../contract/grpc.js'
+import { findMatchingGrpcMethod, isGrpcStream, type GrpcSide } from '../contract/grpc.js'
 import type { SimulationContext } from './context.js'
 import type { SimulationClass } from './simulation.js'
 
@@ -42,9 +42,12 @@ export function translate<Serves extends Contract, Delegate extends Contract, Gi
     const translator = given.get(name)
     if (translator !== undefined && isGrpcStream(method))
       throw new TypeError(`translate(…) has a function for ${name}, but a stream cannot be translated: disallow it.`)
-    const counterpart = translator === undefined ? counterpartIn(delegate, method) : undefined
+    const counterpart = translator === undefined ? findMatchingGrpcMethod(delegate, method) : undefined
     if (counterpart !== undefined) {
-      Object.defineProperty(Translator.prototype, name, { writable: true, value: passing(method, ...counterpart) })
+      Object.defineProperty(Translator.prototype, name, {
+        writable: true,
+        value: createPassThroughMethod(method, ...counterpart)
+      })
       continue
     }
     if (translator === undefined && delegate.methods[name] !== method) continue
@@ -63,12 +66,12 @@ export function translate<Serves extends Contract, Delegate extends Contract, Gi
  * Returns a method that forwards a gRPC call by re-encoding its messages, with the same effect as piping the bytes. It runs only if a
  * version nearer to the program translates the call.
  */
-function passing({ grpc: own }: Method, name: string, { grpc: other }: Method) {
+function createPassThroughMethod({ grpc: own }: Method, name: string, { grpc: other }: Method) {
   const convert = (message: unknown, from?: GrpcSide, to?: GrpcSide): unknown =>
     from && to?.decode(from.encode(message))
   async function pass(this: { readonly ctx: SimulationContext<Contract> }, request: unknown): Promise<unknown> {
-    const answer = await this.ctx.delegate[name]?.(convert(request, own?.request, other?.request))
-    return convert(answer, other?.response, own?.response)
+    const response = await this.ctx.delegate[name]?.(convert(request, own?.request, other?.request))
+    return convert(response, other?.response, own?.response)
   }
   return Object.assign(pass, { isPassing: true })
 }

@@ -3,104 +3,129 @@
 // batch, the next start repeats the change. If it is killed afterwards, the next start continues with the following change (R13).
 
 import {
-  defined,
-  InstarError,
   type HostPlan,
+  InstarError,
+  omitUndefined,
   type ReverseStep,
   type StateMeta,
-  type UpgradeStep,
-  type StateSpaces
+  type StateSpaces,
+  type UpgradeStep
 } from '@instar/core'
-import type { Database } from '@instar/disk/level'
+import type { BinaryLevelDatabase } from '@instar/disk/level'
 import type { LoadedCode } from '../code/load-code.js'
-import { undoneAnswers } from '../sessions/session-records.js'
-import type { StoredMeta } from '../state/meta.js'
-import { markUnique, unmarkUnique } from '../state/set-aside.js'
-import { asideSpaceOf, listSpaces, spaceNamer, prefixOf, undoSpaceOf } from '../state/spaces.js'
-import { keepObject, ownFieldsOf, withCopyFor, withoutStatesOfOtherCode } from './kept-states.js'
-import { writeRecord, type RecordInit } from './record.js'
-import { rolledBack, upgraded, withoutExtensions } from './take-over.js'
-import { Layer } from '../state/layer.js'
-import { partsOf, storedEntries } from '../state/merged-entries.js'
-import { prefixRange } from '../state/view.js'
-import { withNewHistory } from '../watch/history.js'
-import { BuildAccess } from '../build/build-access.js'
+import { markResponsesAsRolledBack } from '../sessions/session-records.js'
+import type { StoredMetaRecord } from '../state/meta.js'
+import { markUniqueWrites, unmarkUniqueWrites } from '../state/set-aside.js'
+import {
+  createKeySpaceNamer,
+  listKeySpaces,
+  toKeySpacePrefix,
+  toSetAsideKeySpace,
+  toUndoKeySpace
+} from '../state/spaces.js'
+import {
+  dropStaleFutureStates,
+  pickStateVersionFields,
+  retainOldObjectState,
+  useRetainedStateForRollback
+} from './kept-states.js'
+import { writeMetaRecord, type MetaRecordContext } from './record.js'
+import { applyExactRollbackToMeta, applyTwinUpgradeToMeta, rollBackExtensionsInMeta } from './take-over.js'
+import { WriteLayer } from '../state/layer.js'
+import { iterateEntryChunks, iterateStoredEntries } from '../state/merged-entries.js'
+import { toPrefixKeyRange } from '../state/view.js'
+import { resetHistoryIdsInBatch } from '../watch/history.js'
+import { TransformTargetAccess } from '../build/build-access.js'
 
 /** The names of the key spaces that an upgrade fills: one for the new object, and one for the simulation object of the old version. */
-export interface Made {
+export interface NewKeySpaces {
   readonly object: string
   readonly past: string
 }
 
 /** One step that moves the stored state to another version: an upgrade or a rollback. */
-export interface StateChange {
+export interface StateVersionChange {
   readonly from: StateMeta
   readonly to: StateMeta
   /** The upgrade or reverse transform to run. Absent for a rollback to a state that already exists. */
   readonly step?: UpgradeStep | ReverseStep
   /** The key spaces that the caller must fill. Absent if the state of the target version already exists. */
-  readonly made?: Made | undefined
+  readonly made?: NewKeySpaces | undefined
   /** Stores the new `meta` record, and returns it. Call this method before you take the next change from the generator. */
-  record(more?: Pick<StateMeta, 'traces'>): Promise<StoredMeta>
+  record(more?: Pick<StateMeta, 'traces'>): Promise<StoredMetaRecord>
 }
 
 /**
  * Yields the upgrades or rollbacks that bring the stored state to the plan's version. Yields nothing if the state already has that version.
  * @throws InstarError HostFailed if the plan has no path from the state's version
  */
-export function* changesOf(
-  init: RecordInit,
-  stored: StoredMeta,
+export function* planStateVersionChanges(
+  init: MetaRecordContext,
+  stored: StoredMetaRecord,
   reverse?: LoadedCode['reverse']
-): Generator<StateChange> {
+): Generator<StateVersionChange> {
   const { plan } = init
-  const meta = withoutStatesOfOtherCode(stored.meta, plan)
+  const meta = dropStaleFutureStates(stored.meta, plan)
   if (meta.current === plan.object.version) return
-  if (plan.rollBack === undefined) yield* upgrades(init, { ...stored, meta })
-  else if (plan.rollBack === 'transform') yield* reverses(init, meta, reverse)
-  else yield returnOf(init, meta)
+  if (plan.rollBack === undefined) yield* planUpgrades(init, { ...stored, meta })
+  else if (plan.rollBack === 'transform') yield* planReverseTransforms(init, meta, reverse)
+  else yield planRollbackToExistingState(init, meta)
 }
 
 /**
  * Yields one change for each upgrade step. Only the last step changes the current version, so the peer never serves an intermediate
  * version. Earlier steps only store a checkpoint, so the old version can keep running if the upgrade is abandoned (§14).
  */
-function* upgrades(init: RecordInit, { className, meta: { walked, ...start } }: StoredMeta): Generator<StateChange> {
+function* planUpgrades(
+  init: MetaRecordContext,
+  { className, meta: { walked, ...start } }: StoredMetaRecord
+): Generator<StateVersionChange> {
   const { plan, nowMs } = init
-  let now = walked !== undefined && canResume(plan, start.current, walked.meta) ? walked.meta : start
+  let now = walked !== undefined && canResumeUpgrade(plan, start.current, walked.meta) ? walked.meta : start
   const steps = plan.steps.filter(step => step.from >= now.current)
   const reached = steps.reduce((version, step) => (step.from === version ? step.to : version), now.current)
-  if (reached !== plan.object.version) throw missingUpgrade(now.current, plan)
+  if (reached !== plan.object.version) throw createMissingUpgradeError(now.current, plan)
   for (const step of steps) {
     const from = now
-    const { to, made } = afterUpgrade(init, step, from)
-    const record = async (): Promise<StoredMeta> => {
-      now = await withRollback(init, from, to)
+    const { to, made } = planUpgradeStep(init, step, from)
+    const record = async (): Promise<StoredMetaRecord> => {
+      now = await addRollbackCopy(init, from, to)
       if (step !== steps.at(-1))
-        return writeRecord(init, { className, meta: { ...start, walked: { className: plan.className, meta: now } } })
+        return writeMetaRecord(init, {
+          className,
+          meta: { ...start, walked: { className: plan.className, meta: now } }
+        })
       // Retain the old state, so that the operator can restore it. If the rollback mode is `copy`, this happens later, at the commit.
-      const meta = plan.rollback?.by === 'copy' ? now : keepObject(now, start, nowMs)
-      return writeRecord(init, { className: plan.className, meta })
+      const meta = plan.rollback?.by === 'copy' ? now : retainOldObjectState(now, start, nowMs)
+      return writeMetaRecord(init, { className: plan.className, meta })
     }
     yield { from, to, step, made, record }
   }
 }
 
 /** Whether an interrupted upgrade can resume from its checkpoint. The checkpoint must still match the plan's steps and its rollback mode. */
-function canResume({ steps, rollback }: HostPlan, from: number, { current, chainId, before }: StateMeta): boolean {
+function canResumeUpgrade(
+  { steps, rollback }: HostPlan,
+  from: number,
+  { current, chainId, before }: StateMeta
+): boolean {
   const isOnTheWay = steps.slice(0, -1).some(step => step.to === current && step.chainId === chainId)
   const isSameRollback = before?.current === (rollback?.by === 'copy' ? rollback.to : undefined)
   return steps.some(step => step.from === from) && isOnTheWay && isSameRollback
 }
 
-function afterUpgrade(init: RecordInit, step: UpgradeStep, from: StateMeta): Pick<StateChange, 'to' | 'made'> {
+function planUpgradeStep(
+  init: MetaRecordContext,
+  step: UpgradeStep,
+  from: StateMeta
+): Pick<StateVersionChange, 'to' | 'made'> {
   const { prepared, isNew: _wasNew, ...meta } = from
   const { transform, program, fromRevision, toRevision } = step
   // In a twin upgrade, the new state usually exists already. It was built when the peer began to serve the new version (§8).
-  const twin = transform === 'mapping' ? upgraded(meta, step) : undefined
+  const twin = transform === 'mapping' ? applyTwinUpgradeToMeta(meta, step) : undefined
   if (twin !== undefined) return { to: twin }
   const generation = meta.generation + 1
-  const name = spaceNamer(generation, init.random)
+  const name = createKeySpaceNamer(generation, init.random)
   // The previous host has built this state in advance, and no call has changed anything since.
   const isPrepared = transform === 'entries' && prepared?.chainId === step.chainId
   const made = isPrepared ? prepared : { object: name('object', toRevision), past: name('past', fromRevision) }
@@ -116,8 +141,13 @@ function afterUpgrade(init: RecordInit, step: UpgradeStep, from: StateMeta): Pic
     past: isSameContract || !isNew ? meta.spaces.past : { ...meta.spaces.past, [String(fromRevision)]: past },
     future: isSameContract ? meta.spaces.future : future
   }
-  const version = { current: step.to, chainId: step.chainId, revision: toRevision, ...defined({ steps: step.record }) }
-  const to = { ...unmarkUnique(meta, used), ...version, generation, spaces }
+  const version = {
+    current: step.to,
+    chainId: step.chainId,
+    revision: toRevision,
+    ...omitUndefined({ steps: step.record })
+  }
+  const to = { ...unmarkUniqueWrites(meta, used), ...version, generation, spaces }
   return { to, made: isNew && !isPrepared ? made : undefined }
 }
 
@@ -125,52 +155,56 @@ function afterUpgrade(init: RecordInit, step: UpgradeStep, from: StateMeta): Pic
  * If the rollback mode is `copy`, adds the state from before the upgrade to the record. A multi-version upgrade keeps the state from before
  * its first step.
  */
-async function withRollback(init: RecordInit, from: StateMeta, { before: _old, ...to }: StateMeta): Promise<StateMeta> {
+async function addRollbackCopy(
+  init: MetaRecordContext,
+  from: StateMeta,
+  { before: _old, ...to }: StateMeta
+): Promise<StateMeta> {
   const { rollback } = init.plan
   if (rollback?.by !== 'copy') return to
-  const before = from.before?.current === rollback.to ? from.before : ownFieldsOf(from)
+  const before = from.before?.current === rollback.to ? from.before : pickStateVersionFields(from)
   return { ...(await copyStatesForRollback(init, to, before.spaces)), before }
 }
 
 /** Yields one change for each reverse transform of a rollback. Each builds the state of the previous version (§8). */
-function* reverses(
-  init: RecordInit,
+function* planReverseTransforms(
+  init: MetaRecordContext,
   start: StateMeta,
   code: LoadedCode['reverse'] | undefined
-): Generator<StateChange> {
+): Generator<StateVersionChange> {
   const { plan } = init
   let now = start
   for (const step of plan.reverse ?? []) {
     if (step.from !== now.current) continue
     const { before: _before, prepared: _prepared, ...from } = now
     const generation = from.generation + 1
-    const object = spaceNamer(generation, init.random)('object', step.toRevision)
+    const object = createKeySpaceNamer(generation, init.random)('object', step.toRevision)
     const { [String(step.toRevision)]: _isTheObject, ...past } = from.spaces.past
     const spaces = { ...from.spaces, object, past: step.fromRevision === step.toRevision ? from.spaces.past : past }
-    const left = listSpaces(from.spaces).filter(space => !listSpaces(spaces).includes(space))
+    const left = listKeySpaces(from.spaces).filter(space => !listKeySpaces(spaces).includes(space))
     const back = { ...from, current: step.to, chainId: step.chainId, revision: step.toRevision, generation, spaces }
     const setsAside = code?.get(step.from)?.entries?.setsAside === true
-    const lost = left.map(space => (setsAside && space === from.spaces.object ? asideSpaceOf(object) : space))
-    const to = markUnique(back, lost, step.from)
-    const record = (): Promise<StoredMeta> =>
-      writeRecord(init, { className: plan.className, meta: to }, withNewHistory())
+    const lost = left.map(space => (setsAside && space === from.spaces.object ? toSetAsideKeySpace(object) : space))
+    const to = markUniqueWrites(back, lost, step.from)
+    const record = (): Promise<StoredMetaRecord> =>
+      writeMetaRecord(init, { className: plan.className, meta: to }, resetHistoryIdsInBatch())
     yield { from, to, step, made: { object, past: `${object}.none` }, record }
     now = to
   }
-  if (now.current !== plan.object.version) throw missingUpgrade(now.current, plan)
+  if (now.current !== plan.object.version) throw createMissingUpgradeError(now.current, plan)
 }
 
 /**
  * Returns the change for a rollback without a transform. The old version either reuses the current state, or gets the copy from before the
  * upgrade.
  */
-function returnOf(init: RecordInit, from: StateMeta): StateChange {
+function planRollbackToExistingState(init: MetaRecordContext, from: StateMeta): StateVersionChange {
   const { className, object, rollBack, undoneExtensions } = init.plan
-  const { before, ...meta } = rollBack === 'copy' ? withCopyFor(from, object) : from
-  const undo = undoneExtensions === undefined ? rolledBack : withoutExtensions
+  const { before, ...meta } = rollBack === 'copy' ? useRetainedStateForRollback(from, object) : from
+  const undo = undoneExtensions === undefined ? applyExactRollbackToMeta : rollBackExtensionsInMeta
   const exact = rollBack === 'exact' ? undo(meta, object) : undefined
   if (exact !== undefined)
-    return { from, to: exact, record: more => writeRecord(init, { className, meta: { ...exact, ...more } }) }
+    return { from, to: exact, record: more => writeMetaRecord(init, { className, meta: { ...exact, ...more } }) }
   if (before?.current !== object.version)
     throw new InstarError(
       'HostFailed',
@@ -178,20 +212,20 @@ function returnOf(init: RecordInit, from: StateMeta): StateChange {
       { detail: { current: meta.current } }
     )
   const { steps: _undone, ...shared } = meta
-  const to = markUnique(
+  const to = markUniqueWrites(
     { ...shared, ...before, generation: meta.generation + 1 },
-    listSpaces(meta.spaces),
+    listKeySpaces(meta.spaces),
     meta.current
   )
-  const record = async (): Promise<StoredMeta> => {
-    const undone = await undoneAnswers(init.db, before.current)
-    undone.absorb(await undoneWork(init.db, meta))
-    return writeRecord(init, { className, meta: to }, withNewHistory(undone))
+  const record = async (): Promise<StoredMetaRecord> => {
+    const undone = await markResponsesAsRolledBack(init.db, before.current)
+    undone.merge(await buildPendingWorkUndo(init.db, meta))
+    return writeMetaRecord(init, { className, meta: to }, resetHistoryIdsInBatch(undone))
   }
   return { from, to, record }
 }
 
-function missingUpgrade(current: number, { object }: HostPlan): InstarError {
+function createMissingUpgradeError(current: number, { object }: HostPlan): InstarError {
   return new InstarError(
     'HostFailed',
     `The state here has version ${current}, and the plan has no upgrade from it to version ${object.version}.`,
@@ -203,10 +237,10 @@ function missingUpgrade(current: number, { object }: HostPlan): InstarError {
  * Returns the writes that reset an object's timers, and the calls that it has queued for itself, to their values before the upgrade. They
  * then match the restored copy of its state.
  */
-async function undoneWork(db: Database, meta: StateMeta): Promise<Layer> {
-  const prefix = prefixOf(undoSpaceOf(meta))
-  const layer = new Layer()
-  for await (const part of partsOf(storedEntries(db, prefixRange(prefix))))
+async function buildPendingWorkUndo(db: BinaryLevelDatabase, meta: StateMeta): Promise<WriteLayer> {
+  const prefix = toKeySpacePrefix(toUndoKeySpace(meta))
+  const layer = new WriteLayer()
+  for await (const part of iterateEntryChunks(iterateStoredEntries(db, toPrefixKeyRange(prefix))))
     for (const [key, value] of part) layer.entries.set(key.slice(prefix.length), value.length === 0 ? null : value)
   return layer
 }
@@ -215,16 +249,20 @@ async function undoneWork(db: Database, meta: StateMeta): Promise<Layer> {
  * Copies every state that the new version would modify in place, so that a rollback can restore the unchanged data (§8). These include the
  * states of simulation objects, and states that the upgrade does not convert.
  */
-async function copyStatesForRollback(init: RecordInit, meta: StateMeta, before: StateSpaces): Promise<StateMeta> {
-  const kept = new Set(listSpaces(before))
-  const name = spaceNamer(meta.generation, init.random)
+async function copyStatesForRollback(
+  init: MetaRecordContext,
+  meta: StateMeta,
+  before: StateSpaces
+): Promise<StateMeta> {
+  const kept = new Set(listKeySpaces(before))
+  const name = createKeySpaceNamer(meta.generation, init.random)
   let marked = meta
   const copied = async (space: string, role: 'object' | 'past' | 'future', revision: number): Promise<string> => {
     if (!kept.has(space)) return space
     const copy = name(role, revision)
     await copySpace(init, space, copy)
     const writer = meta.unique?.[space]
-    if (writer !== undefined) marked = markUnique(unmarkUnique(marked, space), [copy], writer)
+    if (writer !== undefined) marked = markUniqueWrites(unmarkUniqueWrites(marked, space), [copy], writer)
     return copy
   }
   const side = async (role: 'past' | 'future'): Promise<Record<string, string>> => {
@@ -238,11 +276,11 @@ async function copyStatesForRollback(init: RecordInit, meta: StateMeta, before: 
   return { ...marked, spaces }
 }
 
-async function copySpace({ db, signal }: RecordInit, from: string, to: string): Promise<void> {
-  const prefix = prefixOf(from)
-  const built = new BuildAccess(db, () => signal.throwIfAborted())
-  for await (const part of partsOf(storedEntries(db, prefixRange(prefix))))
-    for (const [key, value] of part) await built.write(prefixOf(to) + key.slice(prefix.length), value)
+async function copySpace({ db, signal }: MetaRecordContext, from: string, to: string): Promise<void> {
+  const prefix = toKeySpacePrefix(from)
+  const built = new TransformTargetAccess(db, () => signal.throwIfAborted())
+  for await (const part of iterateEntryChunks(iterateStoredEntries(db, toPrefixKeyRange(prefix))))
+    for (const [key, value] of part) await built.write(toKeySpacePrefix(to) + key.slice(prefix.length), value)
 
   await built.flush()
 }

@@ -1,42 +1,49 @@
-import { type KeptState, type StateMeta, defined, type HostPlan, type StateSpaces } from '@instar/core'
-import { listSpaces } from '../state/spaces.js'
+import { type HostPlan, type KeptState, omitUndefined, type StateMeta, type StateSpaces } from '@instar/core'
+import { listKeySpaces } from '../state/spaces.js'
 
 type ReplacedState = Omit<KeptState, 'generation' | 'sinceMs'>
 
 /** Returns the fields of the `meta` record that describe one version's state. They are saved with a backup of that state, and restored with it. */
-export function ownFieldsOf({ current, chainId, revision, spaces, steps, isNew }: ReplacedState): ReplacedState {
-  return { current, chainId, revision, spaces, ...defined({ steps, isNew }) }
+export function pickStateVersionFields({
+  current,
+  chainId,
+  revision,
+  spaces,
+  steps,
+  isNew
+}: ReplacedState): ReplacedState {
+  return { current, chainId, revision, spaces, ...omitUndefined({ steps, isNew }) }
 }
 
 /** A hard limit on retained old states, whatever the operator configures. The list must stay short, because every `meta` update rewrites it. */
-const keptMax = 64
+const retainedStatesMax = 64
 
 /** Adds an old state to the list of states that the operator can restore. The state stays listed until the retention policy releases it. */
-export function keep(meta: StateMeta, left: ReplacedState, sinceMs: number): StateMeta {
+export function retainOldState(meta: StateMeta, oldState: ReplacedState, sinceMs: number): StateMeta {
   const generation = Math.max(meta.generation, (meta.kept?.at(-1)?.generation ?? 0) + 1)
-  const state: KeptState = { generation, ...ownFieldsOf(left), sinceMs }
-  return { ...meta, kept: [...(meta.kept ?? []), state].slice(-keptMax) }
+  const state: KeptState = { generation, ...pickStateVersionFields(oldState), sinceMs }
+  return { ...meta, kept: [...(meta.kept ?? []), state].slice(-retainedStatesMax) }
 }
 
 /**
  * Makes the newest retained state of a version the target of a rollback (`meta.before`). A revert needs this, because the commit has moved
  * that state to the list of retained states.
  */
-export function withCopyFor(meta: StateMeta, { chainId }: HostPlan['object']): StateMeta {
+export function useRetainedStateForRollback(meta: StateMeta, { chainId }: HostPlan['object']): StateMeta {
   const { kept = [] } = meta
   const found = kept.findLast(each => each.chainId === chainId)
   if (meta.before !== undefined || found === undefined) return meta
   // Fall back to the current states of past simulation objects. Only an upgrade with the rollback mode `copy` has kept the old ones.
   const spaces = { ...found.spaces, past: { ...meta.spaces.past, ...found.spaces.past } }
-  const before = { ...ownFieldsOf(found), spaces }
+  const before = { ...pickStateVersionFields(found), spaces }
   return { ...meta, before, kept: kept.filter(each => each !== found) }
 }
 
 /** Retains an object's old state after an upgrade, unless that state is still used to serve a version. */
-export function keepObject(meta: StateMeta, left: ReplacedState, sinceMs: number): StateMeta {
-  return listSpaces(meta.spaces).includes(left.spaces.object)
+export function retainOldObjectState(meta: StateMeta, oldState: ReplacedState, sinceMs: number): StateMeta {
+  return listKeySpaces(meta.spaces).includes(oldState.spaces.object)
     ? meta
-    : keep(meta, { ...left, spaces: { object: left.spaces.object, past: {}, future: {} } }, sinceMs)
+    : retainOldState(meta, { ...oldState, spaces: { object: oldState.spaces.object, past: {}, future: {} } }, sinceMs)
 }
 
 /**
@@ -56,14 +63,18 @@ export function retainTwinStates(
     const object = meta.spaces.past[revision]
     if (served[revision] !== undefined) still[revision] = was
     else if (object !== undefined)
-      kept = keep(kept, { ...was, revision: Number(revision), spaces: { object, past: {}, future: {} } }, sinceMs)
+      kept = retainOldState(
+        kept,
+        { ...was, revision: Number(revision), spaces: { object, past: {}, future: {} } },
+        sinceMs
+      )
   }
   const { outgrown: _replaced, ...rest } = kept
   return Object.keys(still).length === 0 ? rest : { ...rest, outgrown: still }
 }
 
 /** Returns the value of `StateMeta.futureBundles` for a plan. */
-export function futureBundlesOf({ future }: HostPlan): StateMeta['futureBundles'] {
+export function mapFutureBundlesByRevision({ future }: HostPlan): StateMeta['futureBundles'] {
   return future.length === 0 ? undefined : Object.fromEntries(future.map(({ revision, bundle }) => [revision, bundle]))
 }
 
@@ -72,7 +83,7 @@ export function futureBundlesOf({ future }: HostPlan): StateMeta['futureBundles'
  * could mistake an empty state for its finished state. The states of later contracts are dropped too, because they were built on the
  * dropped state.
  */
-export function withoutStatesOfOtherCode(meta: StateMeta, { future, steps }: HostPlan): StateMeta {
+export function dropStaleFutureStates(meta: StateMeta, { future, steps }: HostPlan): StateMeta {
   const upgrades = steps.filter(step => step.from >= meta.current && step.toRevision !== step.fromRevision)
   const planned = [...upgrades.map(({ toRevision, bundle }) => ({ revision: toRevision, bundle })), ...future]
   const changed = planned.find(({ revision, bundle }) => (meta.futureBundles?.[revision] ?? bundle) !== bundle)
@@ -84,7 +95,7 @@ export function withoutStatesOfOtherCode(meta: StateMeta, { future, steps }: Hos
     ...meta,
     spaces: { ...spaces, future: below(spaces.future) },
     futureBundles: below(meta.futureBundles ?? {}),
-    ...defined({ withdrawn: withdrawn && { ...withdrawn, future: below(withdrawn.future) } })
+    ...omitUndefined({ withdrawn: withdrawn && { ...withdrawn, future: below(withdrawn.future) } })
   }
 }
 
@@ -92,7 +103,10 @@ export function withoutStatesOfOtherCode(meta: StateMeta, { future, steps }: Hos
  * Returns the states of past simulation objects that the plan does not serve, but that a rollback serves again. This happens during the
  * trial of a version that has a reverse transform and no past simulation object.
  */
-export function dormantStates({ spaces }: StateMeta, { past, steps, rollback }: HostPlan): StateSpaces['past'] {
+export function findPastStatesForRollback(
+  { spaces }: StateMeta,
+  { past, steps, rollback }: HostPlan
+): StateSpaces['past'] {
   if (rollback?.by !== 'transform' || past.length > 0) return {}
   // The previous version needs no simulation state, because the rollback makes that version the object again.
   const { [String(steps.at(-1)?.fromRevision)]: _target, ...older } = spaces.past

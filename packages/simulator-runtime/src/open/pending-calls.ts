@@ -4,26 +4,26 @@
 import type { FacadeCode } from '../code/facade.js'
 import type { LoadedCode } from '../code/load-code.js'
 import { decodeValue, encodeValue } from '../codec/codec.js'
-import { listInputs, type CallConverter } from '../definition/derive/methods.js'
-import { findLostItem } from '../definition/derive/values.js'
-import { decodeSend, encodeSend, outboxSpace, type Send } from '../outbox/send.js'
-import { Layer } from '../state/layer.js'
-import { partsOf, storedEntries } from '../state/merged-entries.js'
-import { Store, writeLayerSynced } from '../state/store.js'
+import { collectArgumentValidators, type CallDowngrader } from '../definition/derive/methods.js'
+import { findLostItemPath } from '../definition/derive/values.js'
+import { decodeOutboxCall, encodeOutboxCall, type OutboxCall, outboxKeyRange } from '../outbox/send.js'
+import { WriteLayer } from '../state/layer.js'
+import { iterateEntryChunks, iterateStoredEntries } from '../state/merged-entries.js'
+import { StateStore, writeBatchSynced } from '../state/store.js'
 import { TimerTable } from '../timers/timer-table.js'
-import type { StateChange } from './changes.js'
-import type { RecordInit } from './record.js'
+import type { StateVersionChange } from './changes.js'
+import type { MetaRecordContext } from './record.js'
 
-type PendingCall = Pick<Send, 'method' | 'args'>
+type PendingCall = Pick<OutboxCall, 'method' | 'args'>
 
 /**
  * After the rollback of an extension or a derived upgrade, converts timers and queued calls to the old contract where possible. Does
  * nothing for other changes. It is idempotent.
  */
-export async function maybeHandBackPendingCalls(
-  { db, plan }: RecordInit,
+export async function maybeDowngradePendingCalls(
+  { db, plan }: MetaRecordContext,
   code: LoadedCode,
-  { from }: StateChange
+  { from }: StateVersionChange
 ): Promise<void> {
   const { version, revision, contractId } = code.object
   const convert = plan.undoneExtensions
@@ -31,41 +31,41 @@ export async function maybeHandBackPendingCalls(
     : code.reverse.get(from.current)?.toOldCall
   if (convert === undefined) return
   const undoneIds = plan.undoneExtensions ?? plan.reverse?.flatMap(each => each.contractId ?? []) ?? []
-  const layer = new Layer()
-  for await (const part of partsOf(storedEntries(db, outboxSpace)))
+  const layer = new WriteLayer()
+  for await (const part of iterateEntryChunks(iterateStoredEntries(db, outboxKeyRange)))
     for (const [key, value] of part) {
-      const send = decodeSend(value)
+      const send = decodeOutboxCall(value)
       if (send === undefined || !undoneIds.includes(send.contractId ?? '')) continue
       const call = await tryToConvert(convert, send)
       // A call that has a sequence number may already have run. Its method must not change, or the receiver would not recognise the retry (§12).
       if (call === undefined || (send.session !== '' && call.method !== send.method)) continue
-      layer.entries.set(key, encodeSend({ ...send, ...call, className: plan.className, version, contractId }))
+      layer.entries.set(key, encodeOutboxCall({ ...send, ...call, className: plan.className, version, contractId }))
     }
-  const timers = new TimerTable(new Store(db, { sync: true, onBroken: () => undefined }), () => from)
+  const timers = new TimerTable(new StateStore(db, { sync: true, onBroken: () => undefined }), () => from)
   for (let undone = revision + 1; undone <= from.revision; undone++)
     for await (const timer of timers.queue(undone)) {
       const call = await tryToConvert(convert, timer)
       if (call !== undefined) timers.put(layer, timer.name, { ...timer, ...call, revision })
     }
-  if (layer.entries.size > 0) await writeLayerSynced(db, layer)
+  if (layer.entries.size > 0) await writeBatchSynced(db, layer)
 }
 
 /**
  * Returns a converter that accepts only calls that use nothing that the extension has added. It checks them with the old validators,
  * because the host no longer loads the extension.
  */
-function createExtensionConverter({ contract }: FacadeCode): CallConverter {
-  const inputs = listInputs(contract)
+function createExtensionConverter({ contract }: FacadeCode): CallDowngrader {
+  const inputs = collectArgumentValidators(contract)
   return async (method, given) => {
     const args = given as unknown[]
     const result = await inputs.get(method)?.validate(structuredClone(args))
     if (result === undefined || result.issues !== undefined) return undefined
     // Many validators drop an unknown field without an error, so also check that validation has lost nothing.
-    return findLostItem(args, result.value as unknown[]) === undefined ? { method, args } : undefined
+    return findLostItemPath(args, result.value as unknown[]) === undefined ? { method, args } : undefined
   }
 }
 
-async function tryToConvert(convert: CallConverter, { method, args }: PendingCall): Promise<PendingCall | undefined> {
+async function tryToConvert(convert: CallDowngrader, { method, args }: PendingCall): Promise<PendingCall | undefined> {
   try {
     const call = await convert(method, decodeValue(args))
     return call && { method: call.method, args: encodeValue(call.args) }

@@ -1,33 +1,43 @@
 // The `meta` record in the database says which version a state has, and which key spaces hold its data (§10). Classes and programs use the
 // same record.
 
-import { defined, InstarError, invariant, type StateMeta, type StateSpaces } from '@instar/core'
+import { InstarError, invariant, omitUndefined, type StateMeta, type StateSpaces } from '@instar/core'
 import type { FacadeCode } from '../code/facade.js'
 import type { LoadedCode } from '../code/load-code.js'
 import type { HostRuntimeInit } from '../host-types.js'
-import type { Place } from '../state/database.js'
-import { initialState } from '../state/initial-state.js'
-import { Layer } from '../state/layer.js'
-import { markDirectory, putMeta, readMeta, type StoredMeta } from '../state/meta.js'
-import { prefixOf, spaceNamer } from '../state/spaces.js'
-import { writeLayerSynced } from '../state/store.js'
-import { dormantStates, futureBundlesOf, keep, retainTwinStates, withoutStatesOfOtherCode } from './kept-states.js'
+import type { DatabaseWithDirectory } from '../state/database.js'
+import { buildInitialState } from '../state/initial-state.js'
+import { WriteLayer } from '../state/layer.js'
+import { putMetaRecord, readMetaRecord, type StoredMetaRecord, writeStateMarkerFile } from '../state/meta.js'
+import { createKeySpaceNamer, toKeySpacePrefix } from '../state/spaces.js'
+import { writeBatchSynced } from '../state/store.js'
+import {
+  dropStaleFutureStates,
+  findPastStatesForRollback,
+  mapFutureBundlesByRevision,
+  retainOldState,
+  retainTwinStates
+} from './kept-states.js'
 
 /** An open state database, and the host plan that says which versions it must serve. */
-export interface RecordInit extends Place, Pick<HostRuntimeInit, 'network' | 'plan' | 'random'> {
+export interface MetaRecordContext extends DatabaseWithDirectory, Pick<HostRuntimeInit, 'network' | 'plan' | 'random'> {
   readonly signal: AbortSignal
   readonly nowMs: number
 }
 
-type Simulations = Pick<LoadedCode, 'past' | 'future'>
+type SimulationObjectsCode = Pick<LoadedCode, 'past' | 'future'>
 
 /**
  * Reads the `meta` record, checks that it belongs to this network, and creates the directory's marker file. Returns `undefined` if there
  * has never been a state.
  * @throws InstarError StateDamaged, WrongNetwork
  */
-export async function readRecord({ db, directory, network }: RecordInit): Promise<StoredMeta | undefined> {
-  const stored = await readMeta(db, directory)
+export async function readValidatedMetaRecord({
+  db,
+  directory,
+  network
+}: MetaRecordContext): Promise<StoredMetaRecord | undefined> {
+  const stored = await readMetaRecord(db, directory)
   if (stored === undefined) return undefined
   if (stored.meta.network !== network)
     throw new InstarError(
@@ -35,15 +45,19 @@ export async function readRecord({ db, directory, network }: RecordInit): Promis
       `The state in ${directory} belongs to network ${stored.meta.network.slice(0, 12)}, not to ${network.slice(0, 12)}.`,
       { detail: { directory } }
     )
-  await markDirectory(directory)
+  await writeStateMarkerFile(directory)
   return stored
 }
 
 /** Stores the `meta` record together with the writes in `layer`, in one synced batch. */
-export async function writeRecord(init: RecordInit, stored: StoredMeta, layer = new Layer()): Promise<StoredMeta> {
+export async function writeMetaRecord(
+  init: MetaRecordContext,
+  stored: StoredMetaRecord,
+  layer = new WriteLayer()
+): Promise<StoredMetaRecord> {
   init.signal.throwIfAborted()
-  putMeta(layer, stored)
-  await writeLayerSynced(init.db, layer)
+  putMetaRecord(layer, stored)
+  await writeBatchSynced(init.db, layer)
   return stored
 }
 
@@ -51,18 +65,21 @@ export async function writeRecord(init: RecordInit, stored: StoredMeta, layer = 
  * Returns the first `meta` record of a new peer.
  * @param space the key space of the object's state, if that state already exists
  */
-export function firstRecord({ plan, network, random }: RecordInit, space?: string): StoredMeta {
+export function createInitialMetaRecord(
+  { plan, network, random }: MetaRecordContext,
+  space?: string
+): StoredMetaRecord {
   const { version: current, chainId, revision, record: steps, program } = plan.object
   const isNew = (space === undefined && program?.onUpgrade !== undefined) || undefined
-  const spaces = { object: space ?? spaceNamer(1, random)('object', revision), past: {}, future: {} }
+  const spaces = { object: space ?? createKeySpaceNamer(1, random)('object', revision), past: {}, future: {} }
   return {
     className: plan.className,
-    meta: { format: 1, network, current, chainId, revision, generation: 1, spaces, ...defined({ steps, isNew }) }
+    meta: { format: 1, network, current, chainId, revision, generation: 1, spaces, ...omitUndefined({ steps, isNew }) }
   }
 }
 
 /** Returns the `meta` record for a copy of the current state. It omits all other states, such as backups and partly built states. */
-export function withoutOtherStates(meta: StateMeta): StateMeta {
+export function keepOnlyCurrentState(meta: StateMeta): StateMeta {
   const { before: _before, prepared: _prepared, kept: _kept, walked: _walked, unique: _unique, ...current } = meta
   return current
 }
@@ -72,15 +89,18 @@ export function withoutOtherStates(meta: StateMeta): StateMeta {
  * missing states of these simulation objects.
  * @throws InstarError StateDamaged or HostFailed if the record does not match the plan
  */
-export async function settleRecord(init: RecordInit, simulations: Simulations | undefined): Promise<StoredMeta> {
-  const found = await readRecord(init)
+export async function finaliseMetaRecord(
+  init: MetaRecordContext,
+  simulations: SimulationObjectsCode | undefined
+): Promise<StoredMetaRecord> {
+  const found = await readValidatedMetaRecord(init)
   invariant(found !== undefined, 'only a record that exists is settled')
   // Drop the partial results of an unfinished upgrade, because they become stale as soon as the host serves a call.
-  const { prepared, walked, ...meta } = withoutStatesOfOtherCode(found.meta, init.plan)
+  const { prepared, walked, ...meta } = dropStaleFutureStates(found.meta, init.plan)
   const stored = { ...found, meta }
-  assertAgrees(init, stored)
-  if ((prepared ?? walked) !== undefined) await writeRecord(init, stored)
-  return simulations === undefined ? stored : conformFacades(init, simulations, stored)
+  assertRecordMatchesPlan(init, stored)
+  if ((prepared ?? walked) !== undefined) await writeMetaRecord(init, stored)
+  return simulations === undefined ? stored : reconcileSimulationStates(init, simulations, stored)
 }
 
 /**
@@ -89,12 +109,16 @@ export async function settleRecord(init: RecordInit, simulations: Simulations | 
  *
  * A failed simulation object stays out of service until a plan omits it (§7).
  */
-async function conformFacades(init: RecordInit, code: Simulations, stored: StoredMeta): Promise<StoredMeta> {
+async function reconcileSimulationStates(
+  init: MetaRecordContext,
+  code: SimulationObjectsCode,
+  stored: StoredMetaRecord
+): Promise<StoredMetaRecord> {
   const { plan } = init
   const { before, withdrawn, futureBundles, ...meta } = stored.meta
   const stillWithdrawn = {
-    past: causesOf(code.past, withdrawn?.past),
-    future: causesOf(code.future, withdrawn?.future)
+    past: pickFailureCauses(code.past, withdrawn?.past),
+    future: pickFailureCauses(code.future, withdrawn?.future)
   }
   const past = code.past.filter(each => stillWithdrawn.past[each.revision] === undefined)
   const future = code.future
@@ -105,17 +129,17 @@ async function conformFacades(init: RecordInit, code: Simulations, stored: Store
   const isNew = (spaces: Readonly<Record<string, string>>) => (each: FacadeCode) => spaces[each.revision] === undefined
   const newPast = past.filter(isNew(meta.spaces.past))
   const newFuture = future.filter(isNew(meta.spaces.future))
-  const dormant = dormantStates(stored.meta, plan)
+  const dormant = findPastStatesForRollback(stored.meta, plan)
   const statesBefore = Object.keys(meta.spaces.past).length + Object.keys(meta.spaces.future).length
   const statesAfter = past.length + future.length + Object.keys(dormant).length
   const gone = statesBefore + newPast.length + newFuture.length - statesAfter
-  const forgiven = count(withdrawn) - count(stillWithdrawn)
+  const forgiven = countWithdrawn(withdrawn) - countWithdrawn(stillWithdrawn)
   const dropBefore = before !== undefined && plan.rollback?.by !== 'copy'
   const areBundlesRecorded = plan.future.every(({ revision, bundle }) => futureBundles?.[revision] === bundle)
   if (newPast.length + newFuture.length + gone + forgiven === 0 && !dropBefore && areBundlesRecorded) return stored
 
   const generation = meta.generation + 1
-  const name = spaceNamer(generation, init.random)
+  const name = createKeySpaceNamer(generation, init.random)
   const pick = (codes: readonly FacadeCode[], old: Readonly<Record<string, string>>): Record<string, string> =>
     Object.fromEntries(codes.map(each => [each.revision, old[each.revision] ?? name(each.role, each.revision)]))
   const spaces: StateSpaces = {
@@ -123,44 +147,47 @@ async function conformFacades(init: RecordInit, code: Simulations, stored: Store
     past: { ...dormant, ...pick(past, meta.spaces.past) },
     future: pick(future, meta.spaces.future)
   }
-  const layer = new Layer()
-  await initialize(init, newPast, spaces.past, layer)
-  await initialize(init, newFuture, spaces.future, layer)
+  const layer = new WriteLayer()
+  await addInitialStates(init, newPast, spaces.past, layer)
+  await addInitialStates(init, newFuture, spaces.future, layer)
   const left = retainTwinStates({ ...meta, generation }, spaces.past, init.nowMs)
   const conformed: StateMeta = {
-    ...(dropBefore ? keep(left, before, init.nowMs) : left),
+    ...(dropBefore ? retainOldState(left, before, init.nowMs) : left),
     spaces,
-    ...defined({
-      futureBundles: futureBundlesOf(plan),
-      withdrawn: count(stillWithdrawn) === 0 ? undefined : stillWithdrawn,
+    ...omitUndefined({
+      futureBundles: mapFutureBundlesByRevision(plan),
+      withdrawn: countWithdrawn(stillWithdrawn) === 0 ? undefined : stillWithdrawn,
       before: before === undefined || dropBefore ? undefined : before
     })
   }
-  return writeRecord(init, { className: stored.className, meta: conformed }, layer)
+  return writeMetaRecord(init, { className: stored.className, meta: conformed }, layer)
 }
 
-function causesOf(codes: readonly FacadeCode[], causes: Readonly<Record<string, string>> = {}): Record<string, string> {
+function pickFailureCauses(
+  codes: readonly FacadeCode[],
+  causes: Readonly<Record<string, string>> = {}
+): Record<string, string> {
   return Object.fromEntries(
     codes.flatMap(({ revision }) => (causes[revision] === undefined ? [] : [[revision, causes[revision]]]))
   )
 }
 
-function count(withdrawn: StateMeta['withdrawn']): number {
+function countWithdrawn(withdrawn: StateMeta['withdrawn']): number {
   return withdrawn === undefined ? 0 : Object.keys(withdrawn.past).length + Object.keys(withdrawn.future).length
 }
 
 /** Runs the `initialize` function of each given object or simulation object, and adds its writes to `layer`. */
-export async function initialize(
-  init: RecordInit,
+export async function addInitialStates(
+  init: MetaRecordContext,
   codes: readonly FacadeCode[],
   spaces: Readonly<Record<string, string>>,
-  layer: Layer
+  layer: WriteLayer
 ): Promise<void> {
   for (const { initialize, revision } of codes)
-    layer.absorb(await initialState(init.db, initialize, prefixOf(spaces[revision] ?? '')))
+    layer.merge(await buildInitialState(init.db, initialize, toKeySpacePrefix(spaces[revision] ?? '')))
 }
 
-function assertAgrees({ plan, directory }: RecordInit, { className, meta }: StoredMeta): void {
+function assertRecordMatchesPlan({ plan, directory }: MetaRecordContext, { className, meta }: StoredMetaRecord): void {
   if (className !== plan.className) {
     throw new InstarError(
       'StateDamaged',

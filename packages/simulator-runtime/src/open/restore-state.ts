@@ -1,15 +1,15 @@
-import { closing, defined, InstarError, type StateMeta } from '@instar/core'
+import { InstarError, omitUndefined, type StateMeta, useAndClose } from '@instar/core'
 import { TableVerifier } from '@instar/disk/level'
-import { undoneAnswers } from '../sessions/session-records.js'
-import { writeLayerSynced } from '../state/store.js'
-import { openDatabase } from '../state/database.js'
-import { keep, ownFieldsOf } from './kept-states.js'
-import { putMeta, readMeta } from '../state/meta.js'
-import { markUnique, unmarkUnique } from '../state/set-aside.js'
-import { withNewHistory } from '../watch/history.js'
+import { markResponsesAsRolledBack } from '../sessions/session-records.js'
+import { writeBatchSynced } from '../state/store.js'
+import { openStateDatabase } from '../state/database.js'
+import { pickStateVersionFields, retainOldState } from './kept-states.js'
+import { putMetaRecord, readMetaRecord } from '../state/meta.js'
+import { markUniqueWrites, unmarkUniqueWrites } from '../state/set-aside.js'
+import { resetHistoryIdsInBatch } from '../watch/history.js'
 
-/** The input of {@link restoreState}. */
-export interface RestoreInit {
+/** The input of {@link restoreRetainedState}. */
+export interface RestoreRetainedStateInit {
   /** The directory of the state database. No host may have it open. */
   readonly directory: string
   /** The generation number that identifies the retained state to restore. */
@@ -27,15 +27,15 @@ export interface RestoreInit {
  *
  * @throws InstarError BadInput if there is no such state, StateDamaged, DataDirectoryInUse, DiskFull
  */
-export async function restoreState({
+export async function restoreRetainedState({
   directory,
   generation,
   className,
   nowMs,
   tables = new TableVerifier()
-}: RestoreInit): Promise<StateMeta> {
-  return closing(await openDatabase(directory, { tables }), async db => {
-    const stored = await readMeta(db, directory)
+}: RestoreRetainedStateInit): Promise<StateMeta> {
+  return useAndClose(await openStateDatabase(directory, { tables }), async db => {
+    const stored = await readMetaRecord(db, directory)
     const chosen = stored?.meta.kept?.find(each => each.generation === generation)
     if (stored === undefined || chosen === undefined)
       throw new InstarError(
@@ -47,19 +47,19 @@ export async function restoreState({
     const meta: StateMeta = {
       format,
       network,
-      ...ownFieldsOf(chosen),
+      ...pickStateVersionFields(chosen),
       generation: stored.meta.generation + 1,
       // Only the object's state is restored. The simulation objects have no states, so the peer serves no older versions.
       spaces: { object: chosen.spaces.object, past: {}, future: {} },
       kept: rest,
-      ...defined({ unique })
+      ...omitUndefined({ unique })
     }
     // Mark all stored responses as undone, so that retries get an error. The restored state may lack the effects of those calls.
-    const layer = await undoneAnswers(db, 0)
+    const layer = await markResponsesAsRolledBack(db, 0)
     const left = { ...stored.meta, spaces: { object: spaces.object, past: {}, future: {} } }
-    const marked = markUnique(unmarkUnique(meta, chosen.spaces.object), [spaces.object], left.current)
-    putMeta(layer, { className, meta: keep(marked, left, nowMs) })
-    await writeLayerSynced(db, withNewHistory(layer))
+    const marked = markUniqueWrites(unmarkUniqueWrites(meta, chosen.spaces.object), [spaces.object], left.current)
+    putMetaRecord(layer, { className, meta: retainOldState(marked, left, nowMs) })
+    await writeBatchSynced(db, resetHistoryIdsInBatch(layer))
     return meta
   })
 }

@@ -1,22 +1,22 @@
 import { AsyncResource } from 'node:async_hooks'
 import { messageOf } from '@instar/core'
 import type { ReadEntry } from '../definition/define-class.js'
-import { EntryOfState } from '../build/state-mapping.js'
-import { shown } from '../build/mapping-run.js'
-import type { ByteKey, Layer } from '../state/layer.js'
-import type { Store } from '../state/store.js'
-import { withinSpace } from '../state/spaces.js'
+import { LazyStateEntry } from '../build/state-mapping.js'
+import { formatStateKey } from '../build/mapping-run.js'
+import type { ByteKey, WriteLayer } from '../state/layer.js'
+import type { StateStore } from '../state/store.js'
+import { stripKeySpacePrefix } from '../state/spaces.js'
 
 /** The maximum number of written keys that wait to be checked. Further keys are skipped: finding one unreadable entry is enough. */
-const waitingMax = 1000
+const pendingKeysMax = 1000
 /** The maximum share of CPU time spent on checking entries, so that calls are not slowed down. */
-const shareMax = 0.02
+const cpuShareMax = 0.02
 
 /** The maximum length of the reported `readEntry` error. It is short because other peers truncate long messages. */
 const errorLengthMax = 100
 
-interface RollbackReaderInit {
-  readonly store: Store
+interface RollbackReadCheckInit {
+  readonly store: StateStore
   /** The key prefix of the object's state. */
   readonly prefix: ByteKey
   readonly readEntry: ReadEntry
@@ -29,19 +29,19 @@ interface RollbackReaderInit {
  * runs in the background, and passes the latest value of each written key to the old class's `readEntry`. The check ends at the first
  * unreadable entry. Returns a function that stops the check.
  */
-export function readForRollback({ store, prefix, readEntry, onUnreadable }: RollbackReaderInit): () => void {
+export function startRollbackReadCheck({ store, prefix, readEntry, onUnreadable }: RollbackReadCheckInit): () => void {
   // The keys waiting to be checked. Values are not queued, to save memory. Each key is stored with the async context of the call that wrote
   // it. If `readEntry` hangs, the peer uses that context to identify the caller.
   const waiting = new Map<ByteKey, AsyncResource>()
   let timer: NodeJS.Timeout | undefined
   let isStopped = false
 
-  const forget = store.onCommit((layer: Layer) => {
+  const unsubscribe = store.onCommit((layer: WriteLayer) => {
     const writer = new AsyncResource('RollbackReader')
     for (const [key, value] of layer.entries) {
       if (!key.startsWith(prefix)) continue
       if (value === null) waiting.delete(key)
-      else if (waiting.size < waitingMax || waiting.has(key)) waiting.set(key, writer)
+      else if (waiting.size < pendingKeysMax || waiting.has(key)) waiting.set(key, writer)
     }
     if (waiting.size > 0) timer ??= setTimeout(() => void readNext(), 0).unref()
   })
@@ -56,16 +56,17 @@ export function readForRollback({ store, prefix, readEntry, onUnreadable }: Roll
     waiting.delete(key)
     const begunMs = performance.now()
     try {
-      const value = storedValue(key)
-      if (value !== undefined) await writer.runInAsyncScope(() => readEntry(new EntryOfState(withinSpace(key), value)))
+      const value = tryReadValue(key)
+      if (value !== undefined)
+        await writer.runInAsyncScope(() => readEntry(new LazyStateEntry(stripKeySpacePrefix(key), value)))
     } catch (error) {
-      refused(key, error)
+      reportUnreadable(key, error)
       return
     }
-    timer = setTimeout(() => void readNext(), (performance.now() - begunMs) / shareMax).unref()
+    timer = setTimeout(() => void readNext(), (performance.now() - begunMs) / cpuShareMax).unref()
   }
 
-  function storedValue(key: ByteKey): Buffer | undefined {
+  function tryReadValue(key: ByteKey): Buffer | undefined {
     try {
       return store.read(key)
     } catch {
@@ -74,16 +75,16 @@ export function readForRollback({ store, prefix, readEntry, onUnreadable }: Roll
     }
   }
 
-  function refused(key: ByteKey, error: unknown): void {
+  function reportUnreadable(key: ByteKey, error: unknown): void {
     // The trial may have ended during the read.
     if (isStopped) return
     stop()
-    onUnreadable(shown(key), messageOf(error, errorLengthMax))
+    onUnreadable(formatStateKey(key), messageOf(error, errorLengthMax))
   }
 
   function stop(): void {
     isStopped = true
-    forget()
+    unsubscribe()
     clearTimeout(timer)
     waiting.clear()
   }

@@ -1,6 +1,6 @@
 import type { HostPlan, StateMeta, ObjectPlan, UpgradeStep } from '@instar/core'
-import { keep } from './kept-states.js'
-import { markUnique, unmarkUnique } from '../state/set-aside.js'
+import { retainOldState } from './kept-states.js'
+import { markUniqueWrites, unmarkUniqueWrites } from '../state/set-aside.js'
 
 /**
  * Returns the new `meta` record if a running host can switch to the plan, or `undefined` if a new process is needed. A running host can
@@ -8,40 +8,46 @@ import { markUnique, unmarkUnique } from '../state/set-aside.js'
  *
  * @param building versions whose state is still being built. The switch does not stop these builds.
  */
-export function takenOver(
+export function planInPlaceSwitch(
   plan: HostPlan,
   meta: StateMeta,
   building: ReadonlySet<number>,
   nowMs: number
 ): StateMeta | undefined {
-  const moved = movedTo(plan, meta)
+  const moved = moveMetaToPlannedVersion(plan, meta)
   if (moved === undefined) return undefined
   const { before, ...rest } = moved
   const future = plan.future.filter(each => !building.has(each.revision))
-  const isSame = sameKeys(moved.spaces.past, plan.past) && sameKeys(moved.spaces.future, future)
+  const isSame = hasSameRevisions(moved.spaces.past, plan.past) && hasSameRevisions(moved.spaces.future, future)
   if (!isSame || moved.withdrawn !== undefined) return undefined
   // If the plan needs a copy of the old state for rollback, that copy must already exist. Only a new process can create it.
   if (plan.rollback?.by === 'copy') return before === undefined ? undefined : moved
-  return before === undefined ? rest : keep(rest, before, nowMs)
+  return before === undefined ? rest : retainOldState(rest, before, nowMs)
 }
 
-function movedTo({ object, steps, rollBack, undoneExtensions }: HostPlan, meta: StateMeta): StateMeta | undefined {
+function moveMetaToPlannedVersion(
+  { object, steps, rollBack, undoneExtensions }: HostPlan,
+  meta: StateMeta
+): StateMeta | undefined {
   if (object.version === meta.current) return meta
   // Most rollbacks need a new process, which unloads the faulty code. A twin upgrade is the exception and is rolled back in this process,
   // because a new process would still run the new version's code.
   if (undoneExtensions !== undefined) return undefined
   if (rollBack !== undefined)
-    return rollBack === 'exact' && object.revision !== meta.revision ? rolledBack(meta, object) : undefined
+    return rollBack === 'exact' && object.revision !== meta.revision
+      ? applyExactRollbackToMeta(meta, object)
+      : undefined
   let moved: StateMeta | undefined = meta
   for (const step of steps) {
     if (step.to <= meta.current) continue
-    moved = moved.current === step.from && step.transform === 'mapping' ? upgraded(moved, step) : undefined
+    moved =
+      moved.current === step.from && step.transform === 'mapping' ? applyTwinUpgradeToMeta(moved, step) : undefined
     if (moved === undefined) return undefined
   }
   return moved.current === object.version ? moved : undefined
 }
 
-function sameKeys(spaces: Readonly<Record<string, string>>, plans: HostPlan['past']): boolean {
+function hasSameRevisions(spaces: Readonly<Record<string, string>>, plans: HostPlan['past']): boolean {
   return plans.length === Object.keys(spaces).length && plans.every(each => spaces[each.revision] !== undefined)
 }
 
@@ -50,11 +56,11 @@ function sameKeys(spaces: Readonly<Record<string, string>>, plans: HostPlan['pas
  * becomes the object, and the old object continues to serve the old version. Both keep their states, so no call's result changes (R10) and
  * no data is lost (R22).
  */
-export function upgraded(meta: StateMeta, step: UpgradeStep): StateMeta | undefined {
+export function applyTwinUpgradeToMeta(meta: StateMeta, step: UpgradeStep): StateMeta | undefined {
   const { [String(step.toRevision)]: built, ...future } = meta.spaces.future
   if (built === undefined || meta.revision !== step.fromRevision) return undefined
   return {
-    ...unmarkUnique(meta, built),
+    ...unmarkUniqueWrites(meta, built),
     current: step.to,
     chainId: step.chainId,
     revision: step.toRevision,
@@ -69,7 +75,7 @@ export function upgraded(meta: StateMeta, step: UpgradeStep): StateMeta | undefi
  * After a twin upgrade, the old version's past simulation object becomes the object again. Simulation objects between the two versions
  * become future simulation objects.
  */
-export function rolledBack(meta: StateMeta, object: ObjectPlan): StateMeta | undefined {
+export function applyExactRollbackToMeta(meta: StateMeta, object: ObjectPlan): StateMeta | undefined {
   const { version: current, chainId, revision } = object
   if (revision === meta.revision) return { ...meta, current, chainId, generation: meta.generation + 1 }
   const { [String(revision)]: kept, ...others } = meta.spaces.past
@@ -79,7 +85,7 @@ export function rolledBack(meta: StateMeta, object: ObjectPlan): StateMeta | und
   if (kept === undefined || revision > meta.revision) return undefined
   const { [String(revision)]: _isTheObject, ...outgrown } = meta.outgrown ?? {}
   return {
-    ...markUnique(meta, [meta.spaces.object, ...Object.values(between)], meta.current),
+    ...markUniqueWrites(meta, [meta.spaces.object, ...Object.values(between)], meta.current),
     outgrown,
     current,
     chainId,
@@ -97,8 +103,8 @@ export function rolledBack(meta: StateMeta, object: ObjectPlan): StateMeta | und
  * Returns the `meta` record after a lossless rollback of extensions, which only add to a contract. The old class reuses the current state,
  * as after the rollback of a patch.
  */
-export function withoutExtensions(meta: StateMeta, object: ObjectPlan): StateMeta | undefined {
+export function rollBackExtensionsInMeta(meta: StateMeta, object: ObjectPlan): StateMeta | undefined {
   const { revision } = object
   const past = Object.fromEntries(Object.entries(meta.spaces.past).filter(([each]) => Number(each) < revision))
-  return rolledBack({ ...meta, revision, spaces: { ...meta.spaces, past } }, object)
+  return applyExactRollbackToMeta({ ...meta, revision, spaces: { ...meta.spaces, past } }, object)
 }

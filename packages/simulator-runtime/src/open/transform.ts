@@ -1,45 +1,45 @@
-import { InstarError, messageOf, raiseWords } from '@instar/core'
-import { BuildAccess, OldAccess } from '../build/build-access.js'
-import { Cursor } from '../build/cursor.js'
+import { formatRaiseTimeoutHint, InstarError, messageOf } from '@instar/core'
+import { TransformSourceAccess, TransformTargetAccess } from '../build/build-access.js'
+import { ConversionCursor } from '../build/cursor.js'
 import type { StateMapping } from '../build/state-mapping.js'
-import { MappingRun } from '../build/mapping-run.js'
+import { EntryConverter } from '../build/mapping-run.js'
 import type { HostRuntimeInit } from '../host-types.js'
-import type { RecordInit } from './record.js'
-import type { Access } from '../state/access.js'
-import { partsOf } from '../state/merged-entries.js'
-import { prefixRange, View } from '../state/view.js'
-import { stateError, machineFaultIn } from '../state/database.js'
-import { prefixOf } from '../state/spaces.js'
+import type { MetaRecordContext } from './record.js'
+import type { StateAccess } from '../state/access.js'
+import { iterateEntryChunks } from '../state/merged-entries.js'
+import { PrefixedStateView, toPrefixKeyRange } from '../state/view.js'
+import { findMachineFault, toStateDatabaseError } from '../state/database.js'
+import { toKeySpacePrefix } from '../state/spaces.js'
 
-/** A function that reads the old state and writes the new one. An entry-by-entry transform resolves with its `MappingRun`. */
+/** A function that reads the old state and writes the new one. An entry-by-entry transform resolves with its `EntryConverter`. */
 export type TransformWork = (states: {
-  readonly old: OldAccess
-  readonly built: BuildAccess
+  readonly old: TransformSourceAccess
+  readonly built: TransformTargetAccess
   readonly signal: AbortSignal
 }) => Promise<unknown>
 
-export function viewOf(access: Access, space: string): View {
-  return new View(access, prefixOf(space))
+export function createKeySpaceView(access: StateAccess, space: string): PrefixedStateView {
+  return new PrefixedStateView(access, toKeySpacePrefix(space))
 }
 
 /**
  * Returns a transform that converts all entries while calls are paused. It is used if the new state was not built in advance, for example
  * in a multi-version upgrade.
  */
-export function entryByEntry(stateMapping: StateMapping): TransformWork {
+export function createEntryByEntryTransform(stateMapping: StateMapping): TransformWork {
   return async ({ old, built }) => {
-    const run = new MappingRun({ stateMapping, read: key => old.read(key), built })
-    for (const [key, value] of stateMapping.initial.entries) built.gather(key, value)
-    const cursor = new Cursor(stateMapping.sources)
+    const run = new EntryConverter({ stateMapping, read: key => old.read(key), built })
+    for (const [key, value] of stateMapping.initial.entries) built.bufferWrite(key, value)
+    const cursor = new ConversionCursor(stateMapping.sources)
     for (const prefix of stateMapping.sources) {
-      for await (const part of partsOf(old.all(prefixRange(prefix)))) {
+      for await (const part of iterateEntryChunks(old.all(toPrefixKeyRange(prefix)))) {
         for (const [key, value] of part) {
-          await run.map(key, value, cursor.isBehind)
-          cursor.mapped(key)
+          await run.map(key, value, cursor.hasPassed)
+          cursor.advanceTo(key)
         }
         if (built.isFull) await built.flush()
       }
-      cursor.next()
+      cursor.advanceToNextSource()
     }
     return run
   }
@@ -52,31 +52,31 @@ export function entryByEntry(stateMapping: StateMapping): TransformWork {
  * @throws InstarError TransformFailed, TransformTimeout, DiskFull, Stopped
  */
 export async function runTransform(
-  init: RecordInit & Pick<HostRuntimeInit, 'onProgress'>,
+  init: MetaRecordContext & Pick<HostRuntimeInit, 'onProgress'>,
   to: number,
   name: string,
   work: TransformWork
-): Promise<MappingRun | undefined> {
+): Promise<EntryConverter | undefined> {
   const { db, signal } = init
   const { transformMs } = init.plan.limits
   let done = 0
   const onRead = (entries: number): void => init.onProgress({ stage: 'transforming', to, done: (done += entries) })
   onRead(0)
-  let over: InstarError | undefined
+  let endError: InstarError | undefined
   const assertOpen = (): void => {
-    if (over !== undefined) throw over
+    if (endError !== undefined) throw endError
   }
   const controller = new AbortController()
-  let unread: { readonly error: unknown } | undefined
+  let readFailure: { readonly error: unknown } | undefined
   const onUnread = (error: unknown): void => {
     // Ignore errors after the end of the transform.
-    if (over === undefined) unread ??= { error }
+    if (endError === undefined) readFailure ??= { error }
   }
-  const old = new OldAccess(db, onUnread, assertOpen, onRead)
-  const built = new BuildAccess(db, assertOpen)
+  const old = new TransformSourceAccess(db, onUnread, assertOpen, onRead)
+  const built = new TransformTargetAccess(db, assertOpen)
   const { promise: stopped, reject } = Promise.withResolvers<never>()
   const stop = (error: InstarError): void => {
-    over = error
+    endError = error
     controller.abort(error)
     reject(error)
   }
@@ -84,7 +84,7 @@ export async function runTransform(
     stop(
       new InstarError(
         'TransformTimeout',
-        `The transform to ${name} took longer than ${transformMs} ms ${raiseWords('transformMs')}. The old state is unchanged.`
+        `The transform to ${name} took longer than ${transformMs} ms ${formatRaiseTimeoutHint('transformMs')}. The old state is unchanged.`
       )
     )
   const abandon = (): void => stop(new InstarError('Stopped', `The transform to ${name} was stopped.`))
@@ -93,19 +93,19 @@ export async function runTransform(
   if (signal.aborted) abandon()
   try {
     const run = await Promise.race([work({ old, built, signal: controller.signal }), stopped])
-    if (unread !== undefined) throw unread.error
+    if (readFailure !== undefined) throw readFailure.error
     await built.flush()
     // Check the type, because an author's whole-state transform can return any value.
-    return run instanceof MappingRun ? run : undefined
+    return run instanceof EntryConverter ? run : undefined
   } catch (error) {
-    const cause = over ?? unread?.error ?? error
+    const cause = endError ?? readFailure?.error ?? error
     if (cause instanceof InstarError) throw cause
-    const fault = machineFaultIn(cause)
-    if (fault !== undefined) throw stateError(fault, init.directory)
+    const fault = findMachineFault(cause)
+    if (fault !== undefined) throw toStateDatabaseError(fault, init.directory)
     const what = `The transform to ${name} threw: ${messageOf(cause)}. The old state is unchanged.`
     throw new InstarError('TransformFailed', what, { cause })
   } finally {
-    over ??= new InstarError('Stopped', `The transform to ${name} has ended.`)
+    endError ??= new InstarError('Stopped', `The transform to ${name} has ended.`)
     clearTimeout(timer)
     signal.removeEventListener('abort', abandon)
     // `stopped` may still reject later. The handler here prevents an unhandled rejection.

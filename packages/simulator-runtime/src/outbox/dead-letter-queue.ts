@@ -1,32 +1,32 @@
 import type { HostLog, HostRuntimeLimits } from '../host-types.js'
-import { Layer } from '../state/layer.js'
-import { partsOf, storedEntries } from '../state/merged-entries.js'
-import type { Store } from '../state/store.js'
+import { WriteLayer } from '../state/layer.js'
+import { iterateEntryChunks, iterateStoredEntries } from '../state/merged-entries.js'
+import type { StateStore } from '../state/store.js'
 import {
-  decodeLetter,
-  isDeliberate,
-  letterKeys,
-  letterSpace,
-  putLetter,
+  deadLetterKeyRange,
+  decodeDeadLetter,
+  isDeliberateDeadLetter,
+  putDeadLetter,
+  toDeadLetterKeys,
   type DeadLetter,
-  type StoredLetter
+  type StoredDeadLetter
 } from './dead-letter.js'
 import type { QueuedCallQuery, QueuedCallSelection } from './queued-call.js'
-import { outboxStopped } from './removals.js'
-import { decodeSend, type StoredSend } from './send.js'
+import { createOutboxStoppedError } from './removals.js'
+import { decodeOutboxCall, type StoredOutboxCall } from './send.js'
 
 /** Selects dead letters by their ids, by their receiver, or all of them. */
 export type DeadLetterSelection = QueuedCallSelection | { readonly all: true }
 
 /** An operator's request to send dead letters again. */
-export interface DeadLetterRetry {
+export interface DeadLetterRetryRequest {
   readonly target: DeadLetterSelection
   /** If true, also resends calls that may already have run. Such a call can then run twice. */
   readonly evenIfRun?: boolean | undefined
 }
 
 /** The result of a retry. Each selected dead letter is in one of the lists. */
-export interface RetriedLetters {
+export interface DeadLetterRetryResult {
   readonly retried: readonly DeadLetter[]
   readonly skipped: ReadonlyArray<{
     readonly id: string
@@ -53,20 +53,20 @@ export interface DeadLetterControl {
    * Moves dead letters to the end of the outbox, in their original order. A call that was declined or removed on purpose moves only if the
    * request gives its id.
    */
-  retry(request: DeadLetterRetry): Promise<RetriedLetters>
+  retry(request: DeadLetterRetryRequest): Promise<DeadLetterRetryResult>
   /** Deletes dead letters permanently, and returns them. Dropping all of them also resets the counter `discarded`. */
   drop(target: DeadLetterSelection): Promise<readonly DeadLetter[]>
 }
 
 interface DeadLetterQueueInit {
-  readonly store: Store
+  readonly store: StateStore
   readonly limits: HostRuntimeLimits
   readonly log: HostLog
   /**
    * Adds a call to the outbox as part of the batch `layer`. Returns a function to call once the batch is stored, or `undefined` if the
    * outbox is too full.
    */
-  readonly requeue: (send: StoredSend, id: string, layer: Layer) => (() => void) | undefined
+  readonly requeue: (send: StoredOutboxCall, id: string, layer: WriteLayer) => (() => void) | undefined
 }
 
 const discardedKey = 'l!discarded'
@@ -80,8 +80,8 @@ const discardedKey = 'l!discarded'
  */
 export class DeadLetterQueue implements DeadLetterControl {
   readonly #init: DeadLetterQueueInit
-  readonly #declined = new Set<StoredLetter>()
-  readonly #others = new Set<StoredLetter>()
+  readonly #declined = new Set<StoredDeadLetter>()
+  readonly #others = new Set<StoredDeadLetter>()
   #bytes = 0
   #discarded = 0
 
@@ -92,33 +92,33 @@ export class DeadLetterQueue implements DeadLetterControl {
   /** Loads the metadata of all stored dead letters. Returns the highest outbox position that any of their calls had, or 0. */
   async load(): Promise<number> {
     const { store, log } = this.#init
-    const found: StoredLetter[] = []
-    for await (const part of partsOf(storedEntries(store.db, letterSpace)))
+    const found: StoredDeadLetter[] = []
+    for await (const part of iterateEntryChunks(iterateStoredEntries(store.db, deadLetterKeyRange)))
       for (const [key, value] of part) {
-        const stored = decodeLetter(value)
+        const stored = decodeDeadLetter(value)
         if (stored === undefined) log.warn({ key }, 'a dead letter cannot be read, and stays stored')
         else found.push(stored)
       }
-    for (const stored of found.sort(byOrder)) this.#remember(stored)
+    for (const stored of found.sort(byOrder)) this.#track(stored)
     this.#discarded = Number(store.read(discardedKey)?.toString() ?? 0)
     return found.at(-1)?.order ?? 0
   }
 
   get stats(): DeadLetterStats {
-    const undelivered = [...this.#others].filter(({ letter }) => !isDeliberate(letter)).length
+    const undelivered = [...this.#others].filter(({ letter }) => !isDeliberateDeadLetter(letter)).length
     return { undelivered, deliberate: this.#size - undelivered, discarded: this.#discarded }
   }
 
   /** Adds a dead letter to the batch that removes its call from the outbox. */
-  add(stored: StoredLetter, call: Buffer, layer: Layer): void {
+  add(stored: StoredDeadLetter, call: Buffer, layer: WriteLayer): void {
     const { letter } = stored
     for (const oldest of this.#declined) {
-      if (this.#hasRoom(stored)) break
+      if (this.#hasCapacityFor(stored)) break
       this.#delete(oldest, layer)
     }
-    if (this.#hasRoom(stored)) {
-      this.#remember(stored)
-      putLetter(layer, stored, call)
+    if (this.#hasCapacityFor(stored)) {
+      this.#track(stored)
+      putDeadLetter(layer, stored, call)
       return
     }
     const { peer, method } = letter
@@ -129,14 +129,14 @@ export class DeadLetterQueue implements DeadLetterControl {
   list({ countMax, peer }: QueuedCallQuery): readonly DeadLetter[] {
     return this.#select(peer === undefined ? { all: true } : { peer })
       .map(({ letter }) => letter)
-      .sort((a, b) => Number(isDeliberate(a)) - Number(isDeliberate(b)))
+      .sort((a, b) => Number(isDeliberateDeadLetter(a)) - Number(isDeliberateDeadLetter(b)))
       .slice(0, countMax)
   }
 
-  async retry(request: DeadLetterRetry): Promise<RetriedLetters> {
-    const layer = new Layer()
+  async retry(request: DeadLetterRetryRequest): Promise<DeadLetterRetryResult> {
+    const layer = new WriteLayer()
     const retried: DeadLetter[] = []
-    const skipped: Array<RetriedLetters['skipped'][number]> = []
+    const skipped: Array<DeadLetterRetryResult['skipped'][number]> = []
     const starts: Array<() => void> = []
     for (const stored of this.#select(request.target)) {
       const result = this.#maybeRequeue(stored.letter, request, layer)
@@ -154,7 +154,7 @@ export class DeadLetterQueue implements DeadLetterControl {
   }
 
   async drop(target: DeadLetterSelection): Promise<readonly DeadLetter[]> {
-    const layer = new Layer()
+    const layer = new WriteLayer()
     const chosen = this.#select(target)
     for (const stored of chosen) this.#delete(stored, layer)
     if ('all' in target) {
@@ -167,25 +167,25 @@ export class DeadLetterQueue implements DeadLetterControl {
   }
 
   /** Queues a dead letter again if that is allowed. Returns the callback from `requeue`, or the reason why the dead letter is skipped. */
-  #maybeRequeue(letter: DeadLetter, { target, evenIfRun = false }: DeadLetterRetry, layer: Layer) {
+  #maybeRequeue(letter: DeadLetter, { target, evenIfRun = false }: DeadLetterRetryRequest, layer: WriteLayer) {
     const { id, mayHaveRun } = letter
     // Retry a removed or declined call only if its id is given. The operator may have done a removed call's work by hand, and a call that
     // was declined long ago could unexpectedly succeed today.
-    if (isDeliberate(letter) && !('ids' in target)) return 'deliberate'
-    const record = this.#init.store.read(letterKeys(id).call)
-    const send = record && decodeSend(record)
+    if (isDeliberateDeadLetter(letter) && !('ids' in target)) return 'deliberate'
+    const record = this.#init.store.read(toDeadLetterKeys(id).call)
+    const send = record && decodeOutboxCall(record)
     if (send === undefined) return 'unreadable'
     if (mayHaveRun && !evenIfRun) return 'mayHaveRun'
     return this.#init.requeue({ ...send, mayHaveRun }, id, layer) ?? 'noRoom'
   }
 
   /** Stores the batch and syncs it to the disk. The operator may next do a call's work by hand, so a power loss must not restore its dead letter. */
-  async #commit(layer: Layer, { length: count }: readonly DeadLetter[], message: string): Promise<void> {
-    if (!(await this.#init.store.tryCommitDurably(layer))) throw outboxStopped()
+  async #commit(layer: WriteLayer, { length: count }: readonly DeadLetter[], message: string): Promise<void> {
+    if (!(await this.#init.store.tryCommitDurably(layer))) throw createOutboxStoppedError()
     this.#init.log.info({ count }, message)
   }
 
-  #select(target: DeadLetterSelection): StoredLetter[] {
+  #select(target: DeadLetterSelection): StoredDeadLetter[] {
     const ids = new Set('ids' in target ? target.ids : [])
     return [...this.#others, ...this.#declined]
       .filter(({ letter }) => 'all' in target || ('peer' in target ? letter.peer === target.peer : ids.has(letter.id)))
@@ -196,28 +196,28 @@ export class DeadLetterQueue implements DeadLetterControl {
     return this.#declined.size + this.#others.size
   }
 
-  #hasRoom({ letter, bytes }: StoredLetter): boolean {
+  #hasCapacityFor({ letter, bytes }: StoredDeadLetter): boolean {
     const { deadLettersMax, declinedLettersMax, deadLetterBytesMax } = this.#init.limits
     if (letter.cause === 'declined' && this.#declined.size >= declinedLettersMax) return false
     return this.#size < deadLettersMax && this.#bytes + bytes <= deadLetterBytesMax
   }
 
-  #remember(stored: StoredLetter): void {
+  #track(stored: StoredDeadLetter): void {
     this.#setOf(stored).add(stored)
     this.#bytes += stored.bytes
   }
 
-  #delete(stored: StoredLetter, layer: Layer): void {
+  #delete(stored: StoredDeadLetter, layer: WriteLayer): void {
     this.#setOf(stored).delete(stored)
     this.#bytes -= stored.bytes
-    for (const key of Object.values(letterKeys(stored.letter.id))) layer.entries.set(key, null)
+    for (const key of Object.values(toDeadLetterKeys(stored.letter.id))) layer.entries.set(key, null)
   }
 
-  #setOf({ letter }: StoredLetter): Set<StoredLetter> {
+  #setOf({ letter }: StoredDeadLetter): Set<StoredDeadLetter> {
     return letter.cause === 'declined' ? this.#declined : this.#others
   }
 }
 
-function byOrder(a: StoredLetter, b: StoredLetter): number {
+function byOrder(a: StoredDeadLetter, b: StoredDeadLetter): number {
   return a.order - b.order
 }

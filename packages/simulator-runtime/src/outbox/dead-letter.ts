@@ -1,9 +1,9 @@
-import { defined } from '@instar/core'
-import { decodeFields, encodeValue } from '../codec/codec.js'
-import type { ByteKey, Layer } from '../state/layer.js'
-import { prefixRange } from '../state/view.js'
-import { idOf, toQueuedCall, type QueuedCall, type Waiting } from './queued-call.js'
-import { orderOf } from './send.js'
+import { omitUndefined } from '@instar/core'
+import { decodeRecordFields, encodeValue } from '../codec/codec.js'
+import type { ByteKey, WriteLayer } from '../state/layer.js'
+import { toPrefixKeyRange } from '../state/view.js'
+import { computeQueuedCallId, toQueuedCall, type OutboxEntry, type QueuedCall } from './queued-call.js'
+import { toOutboxPosition } from './send.js'
 
 /** The reasons why the outbox stops trying to deliver a call. docs/operating/service.md explains each. */
 const deadLetterCauses = ['error', 'expired', 'unknownOutcome', 'unreadable', 'declined', 'removed'] as const
@@ -19,7 +19,7 @@ export interface DeadLetter extends Omit<QueuedCall, 'attempts'> {
 }
 
 /** The stored metadata of a dead letter. The call itself is stored in a second record, so that a starting host need not load the arguments. */
-export interface StoredLetter {
+export interface StoredDeadLetter {
   readonly letter: DeadLetter
   /** The position that the call had in the outbox. */
   readonly order: number
@@ -28,58 +28,68 @@ export interface StoredLetter {
 }
 
 /** The key range of the dead letters' metadata. It lies outside the object states that upgrades replace, so dead letters survive upgrades. */
-export const letterSpace = prefixRange('l!about!')
+export const deadLetterKeyRange = toPrefixKeyRange('l!about!')
 
 /** Returns the database keys of a dead letter's two records: its metadata (`about`) and the call itself. */
-export function letterKeys(id: string): { readonly about: ByteKey; readonly call: ByteKey } {
+export function toDeadLetterKeys(id: string): { readonly about: ByteKey; readonly call: ByteKey } {
   return { about: `l!about!${id}`, call: `l!call!${id}` }
 }
 
 /** Whether the receiver's class has declined the call, or the operator has removed it. Such a dead letter is not reported as a problem. */
-export function isDeliberate({ cause }: DeadLetter): boolean {
+export function isDeliberateDeadLetter({ cause }: DeadLetter): boolean {
   return cause === 'declined' || cause === 'removed'
 }
 
 /** Builds the dead letter's metadata for a queued call that the outbox gives up. */
-export function toStoredLetter(waiting: Waiting, cause: DeadLetterCause): StoredLetter {
+export function toStoredDeadLetter(waiting: OutboxEntry, cause: DeadLetterCause): StoredDeadLetter {
   const { attempts: _attempts, ...call } = toQueuedCall(waiting)
   const mayHaveRun = call.mayHaveRun || cause === 'unknownOutcome'
-  const letter = { ...call, cause, mayHaveRun, ...defined({ reason: waiting.reason }) }
-  return { letter, order: orderOf(waiting.key), bytes: waiting.bytes }
+  const letter = { ...call, cause, mayHaveRun, ...omitUndefined({ reason: waiting.reason }) }
+  return { letter, order: toOutboxPosition(waiting.key), bytes: waiting.bytes }
 }
 
 /** Builds the dead letter's metadata for an outbox record that this release of Instar cannot decode. */
-export function toUnreadableLetter(key: ByteKey, bytes: number, nowMs: number): StoredLetter {
-  const call = { id: idOf({ key, send: { at: nowMs } }), peer: '', className: '', version: 0, method: '' }
-  return { letter: { ...call, queuedMs: nowMs, mayHaveRun: true, cause: 'unreadable' }, order: orderOf(key), bytes }
+export function toUnreadableDeadLetter(key: ByteKey, bytes: number, nowMs: number): StoredDeadLetter {
+  const call = {
+    id: computeQueuedCallId({ key, send: { at: nowMs } }),
+    peer: '',
+    className: '',
+    version: 0,
+    method: ''
+  }
+  return {
+    letter: { ...call, queuedMs: nowMs, mayHaveRun: true, cause: 'unreadable' },
+    order: toOutboxPosition(key),
+    bytes
+  }
 }
 
 /**
  * Adds a dead letter's metadata and its call to a batch.
  * @param call the encoded call, as it was stored in the outbox
  */
-export function putLetter(layer: Layer, stored: StoredLetter, call: Buffer): void {
-  const keys = letterKeys(stored.letter.id)
-  layer.entries.set(keys.about, encodeLetter(stored))
+export function putDeadLetter(layer: WriteLayer, stored: StoredDeadLetter, call: Buffer): void {
+  const keys = toDeadLetterKeys(stored.letter.id)
+  layer.entries.set(keys.about, encodeDeadLetter(stored))
   layer.entries.set(keys.call, call)
 }
 
 const format = 1
 
 /** Encodes the metadata of a dead letter for the database. */
-export function encodeLetter({ letter, order, bytes }: StoredLetter): Buffer {
+export function encodeDeadLetter({ letter, order, bytes }: StoredDeadLetter): Buffer {
   return Buffer.from(encodeValue([format, order, bytes, letter]))
 }
 
 /** Decodes the metadata of a dead letter. Returns `undefined` if this release of Instar cannot read the record. */
-export function decodeLetter(record: Uint8Array): StoredLetter | undefined {
-  const [found, order, bytes, letter] = decodeFields(record)
+export function decodeDeadLetter(record: Uint8Array): StoredDeadLetter | undefined {
+  const [found, order, bytes, letter] = decodeRecordFields(record)
   const fields = (letter ?? {}) as Record<keyof DeadLetter, unknown>
   const { id, peer, className, method, version, queuedMs, lastError = '', reason = '' } = fields
-  const isWhole =
+  const isValid =
     [id, peer, className, method, lastError, reason].every(each => typeof each === 'string') &&
     [order, bytes, version, queuedMs].every(each => typeof each === 'number') &&
     typeof fields.mayHaveRun === 'boolean' &&
     deadLetterCauses.some(each => each === fields.cause)
-  return found === format && isWhole ? ({ letter, order, bytes } as StoredLetter) : undefined
+  return found === format && isValid ? ({ letter, order, bytes } as StoredDeadLetter) : undefined
 }

@@ -1,28 +1,28 @@
-import { CallError, defined, isRetryable, messageOf } from '@instar/core'
-import { callWithValues, committedMethod, openSession, outboxArguments } from '../codec/index.js'
-import { countedOutcome } from '../code/failures.js'
-import type { EndedCall, HostRuntimeInit, HostRuntimeLimits, OutgoingCall } from '../host-types.js'
+import { CallError, isRetryable, messageOf, omitUndefined } from '@instar/core'
+import { callWithCodec, committedMethodName, openSession, outboxSessionArguments } from '../codec/index.js'
+import { classifyOutgoingCallError } from '../code/failures.js'
+import type { CompletedOutgoingCall, HostRuntimeInit, HostRuntimeLimits, OutgoingCall } from '../host-types.js'
 import type { DeadLetterCause } from './dead-letter.js'
-import { Removals } from './removals.js'
-import { unnumbered, type Send } from './send.js'
-import { isHeldByReceiver, verdictOf } from './verdict-of.js'
-import { hasExpired, type Waiting } from './queued-call.js'
+import { PendingCallRemovals } from './removals.js'
+import { noSequenceNumber, type OutboxCall } from './send.js'
+import { classifySendError, isDeferredByReceiver } from './verdict-of.js'
+import { hasQueuedCallExpired, type OutboxEntry } from './queued-call.js'
 
 /** The final outcome of a queued call: it was delivered, or it became a dead letter for this reason. */
-export type Ending = 'delivered' | DeadLetterCause
+export type DeliveryOutcome = 'delivered' | DeadLetterCause
 
-export interface DeliveryInit extends Pick<HostRuntimeInit, 'outgoing' | 'now' | 'log' | 'onCallEnded'> {
+export interface OutboxReceiverQueueInit extends Pick<HostRuntimeInit, 'outgoing' | 'now' | 'log' | 'onCallEnded'> {
   readonly limits: HostRuntimeLimits
   /** When this process opened the outbox, in milliseconds since 1970. */
   readonly startedAt: number
   /** Aborts when the outbox stops. */
   readonly signal: AbortSignal
   /** Writes a call to the database, and syncs the database to the disk. */
-  readonly store: (waiting: Waiting) => Promise<void>
-  readonly remove: (waiting: Waiting, ending: Ending) => Promise<void>
+  readonly store: (waiting: OutboxEntry) => Promise<void>
+  readonly remove: (waiting: OutboxEntry, outcome: DeliveryOutcome) => Promise<void>
   /** Waits before the next attempt. The delay grows with `attempts`, and respects the retry time in `error`. The signal `cut` ends the wait early. */
   readonly pause: (
-    call: Pick<Waiting, 'attempts' | 'wasDisallowed'>,
+    call: Pick<OutboxEntry, 'attempts' | 'wasDisallowed'>,
     error?: unknown,
     cut?: AbortSignal
   ) => Promise<void>
@@ -37,7 +37,7 @@ export interface DeliveryInit extends Pick<HostRuntimeInit, 'outgoing' | 'now' |
 }
 
 /** A receiver can delay the expiry of a call by at most 30 days. Otherwise a dishonest receiver could occupy space in the outbox forever. */
-const heldMsMax = 30 * 86_400_000
+const expiryDelayMsMax = 30 * 86_400_000
 
 const reasonCharactersMax = 300
 
@@ -55,22 +55,22 @@ const reasonCharactersMax = 300
  * If a call fails in a version that is not yet committed at the receiver, the call is parked until the receiver commits or rolls back.
  * Later calls overtake it, because the receiver's trial needs traffic to evaluate that version (decision 9).
  */
-export class Delivery {
-  readonly #init: DeliveryInit
-  readonly #removals = new Removals()
-  #queue: Waiting[] = []
-  #parked: Waiting[] = []
+export class OutboxReceiverQueue {
+  readonly #init: OutboxReceiverQueueInit
+  readonly #removals = new PendingCallRemovals()
+  #queue: OutboxEntry[] = []
+  #parked: OutboxEntry[] = []
   /** How many later calls have been delivered since the oldest parked call failed. */
-  #passed = 0
+  #deliveredSinceParking = 0
   #session: { readonly name: string; nextSeq: number } | undefined
   #isSending = false
   #isPollDue = false
   /** The call that was first in the queue when the outbox last synced its writes to the disk. */
-  #synced: Waiting | undefined
-  /** When the receiver last rejected a call for a temporary reason (see `isHeldByReceiver`). For expiry, a call's age counts from this time. */
+  #synced: OutboxEntry | undefined
+  /** When the receiver last rejected a call for a temporary reason (see `isDeferredByReceiver`). For expiry, a call's age counts from this time. */
   #heldAt = 0
 
-  constructor(init: DeliveryInit) {
+  constructor(init: OutboxReceiverQueueInit) {
     this.#init = init
   }
 
@@ -80,7 +80,7 @@ export class Delivery {
   }
 
   /** The call that is being sent, or is sent next. */
-  get first(): Waiting | undefined {
+  get first(): OutboxEntry | undefined {
     return this.#queue[0]
   }
 
@@ -88,7 +88,7 @@ export class Delivery {
    * The call that the status reports as stalled. It is the first queued call, if that call was disallowed or has failed several times.
    * Otherwise it is the first parked call.
    */
-  get stalled(): Waiting | undefined {
+  get stalled(): OutboxEntry | undefined {
     const { outboxAttemptsMin } = this.#init.limits
     const { first } = this
     const isStalled = first?.lastError !== undefined && (first.wasDisallowed ?? first.attempts >= outboxAttemptsMin)
@@ -96,7 +96,7 @@ export class Delivery {
   }
 
   /** All calls that wait for this receiver. */
-  get calls(): readonly Waiting[] {
+  get calls(): readonly OutboxEntry[] {
     return [...this.#parked, ...this.#queue]
   }
 
@@ -104,13 +104,13 @@ export class Delivery {
     return this.size === 0 && !this.#isSending
   }
 
-  add(waiting: Waiting): void {
+  add(waiting: OutboxEntry): void {
     if (this.size === 0) this.#init.onBusy(1)
     this.#queue.push(waiting)
   }
 
   /** Starts to send the calls whose commands are stored, unless the send loop is already running. */
-  pump(): void {
+  startSending(): void {
     if (!this.#isSending) void this.#sendAll()
   }
 
@@ -118,9 +118,9 @@ export class Delivery {
    * Removes calls from the queue, after waiting for a running attempt to end. Resolves with the calls that were still queued.
    * @throws InstarError Stopped
    */
-  clear(calls: ReadonlySet<Waiting>): Promise<readonly Waiting[]> {
+  clear(calls: ReadonlySet<OutboxEntry>): Promise<readonly OutboxEntry[]> {
     const removed = this.#removals.request(calls)
-    this.pump()
+    this.startSending()
     return removed
   }
 
@@ -142,11 +142,11 @@ export class Delivery {
     void this.#pollLater()
   }
 
-  async #clearNow(calls: ReadonlySet<Waiting>): Promise<readonly Waiting[]> {
+  async #clearNow(calls: ReadonlySet<OutboxEntry>): Promise<readonly OutboxEntry[]> {
     const removed = this.calls.filter(each => calls.has(each))
     this.#queue = this.#queue.filter(each => !calls.has(each))
     this.#parked = this.#parked.filter(each => !calls.has(each))
-    if (this.#parked.length === 0) this.#passed = 0
+    if (this.#parked.length === 0) this.#deliveredSinceParking = 0
     if (removed.length > 0 && this.size === 0) this.#init.onBusy(-1)
     for (const each of removed) this.#warn(each, undefined, 'the operator has removed a call to another peer')
     await Promise.all(removed.map(each => this.#init.remove(each, 'removed')))
@@ -158,33 +158,33 @@ export class Delivery {
   }
 
   /** Performs the next step for the first call in the queue: stores its sequence number durably, or makes one attempt to send it. */
-  async #advance(next: Waiting): Promise<void> {
+  async #advance(next: OutboxEntry): Promise<void> {
     const session = this.#session
     if (next.send.session === '' && session !== undefined) {
       next.send = { ...next.send, session: session.name, seq: session.nextSeq++ }
-      return this.#sync(next)
+      return this.#storeDurably(next)
     }
-    if (next.send.session !== '' && this.#synced !== next) return this.#sync(next)
+    if (next.send.session !== '' && this.#synced !== next) return this.#storeDurably(next)
     const isTooOld = this.#isTooOld(next)
     if (isTooOld) this.#warn(next, undefined, 'a call to another peer was given up: it has waited too long')
-    const ending = isTooOld ? 'expired' : await this.#attempt(next)
-    if (ending === undefined) return
-    if (ending === 'delivered' && this.#parked.length > 0) this.#passed++
+    const outcome = isTooOld ? 'expired' : await this.#attempt(next)
+    if (outcome === undefined) return
+    if (outcome === 'delivered' && this.#parked.length > 0) this.#deliveredSinceParking++
     this.#queue.shift()
     this.#synced = undefined
     if (this.size === 0) this.#init.onBusy(-1)
-    await this.#init.remove(next, ending)
+    await this.#init.remove(next, outcome)
   }
 
   /** Tries once to send a call, and pauses after a failure. Returns `undefined` if the call needs another attempt. */
-  async #attempt(waiting: Waiting): Promise<Ending | undefined> {
+  async #attempt(waiting: OutboxEntry): Promise<DeliveryOutcome | undefined> {
     const { session, seq, method, args } = waiting.send
     waiting.attempts++
     try {
       if (session === '') {
         const name = await openSession(
-          (method, args) => this.#outgoing(waiting.send, { method, args, kind: 'query' }),
-          outboxArguments
+          (method, args) => this.#sendCall(waiting.send, { method, args, kind: 'query' }),
+          outboxSessionArguments
         )
         this.#session = { name, nextSeq: 1 }
         // The receiver is reachable again, so reset the count of failed attempts. Attempts that forced a new sequence number still count.
@@ -193,20 +193,20 @@ export class Delivery {
       }
       const request = { session, seq, doneBelow: seq, isRepeat: waiting.maybeRan }
       waiting.isUnderWay = true
-      await this.#outgoing(waiting.send, { method, args, kind: 'command', request })
-      this.#count(waiting, 'ok')
+      await this.#sendCall(waiting.send, { method, args, kind: 'command', request })
+      this.#reportOutcome(waiting, 'ok')
       // If the outbox has stopped, the response cannot be recorded. The next host repeats the call and gets the stored response.
       return this.#stopped ? undefined : 'delivered'
     } catch (error) {
-      return this.#stopped ? undefined : this.#failed(waiting, error)
+      return this.#stopped ? undefined : this.#handleFailure(waiting, error)
     }
   }
 
-  async #failed(waiting: Waiting, error: unknown): Promise<Ending | undefined> {
+  async #handleFailure(waiting: OutboxEntry, error: unknown): Promise<DeliveryOutcome | undefined> {
     const isNumbered = waiting.send.session !== ''
     waiting.isUnderWay = false
-    if (isNumbered) this.#count(waiting, countedOutcome(error))
-    if (error instanceof CallError) noteError(waiting, error)
+    if (isNumbered) this.#reportOutcome(waiting, classifyOutgoingCallError(error))
+    if (error instanceof CallError) recordError(waiting, error)
     // Set `maybeRan` before the error is classified. The receiver reruns a call when its host exits, so even a first attempt that fails may have run.
     if (isNumbered && (!(error instanceof CallError) || error.detail.executed === 'unknown')) waiting.maybeRan = true
     if (waiting.maybeRan || (error instanceof CallError && error.code === 'DeadlineExceeded')) waiting.wasTried = true
@@ -214,8 +214,8 @@ export class Delivery {
     const isInTheWay =
       isUndone(waiting.send.version) &&
       (isAlmostFull(this.size) || this.#queue.some(({ send }) => !isUndone(send.version)))
-    if (isHeldByReceiver(error, { wasTried: waiting.wasTried === true, isInTheWay })) this.#heldAt = now()
-    let verdict = verdictOf(error, waiting.maybeRan)
+    if (isDeferredByReceiver(error, { wasTried: waiting.wasTried === true, isInTheWay })) this.#heldAt = now()
+    let verdict = classifySendError(error, waiting.maybeRan)
     // This peer has undone the version that queued the call. If that version was halted, the receiver will never serve it, so give the call
     // up. The dead-letter queue keeps the call in case the receiver does get the version.
     const isUnserved = waiting.lastError === 'NotYet' || waiting.lastError === 'Disallowed'
@@ -227,7 +227,7 @@ export class Delivery {
         return verdict
       case 'refused':
         this.#warn(waiting, error, `a call to another peer was refused: ${messageOf(error)}`)
-        return noteRefusal(waiting, error)
+        return recordRejection(waiting, error)
       case 'lost':
         this.#warn(waiting, error, 'it is unknown whether a call to another peer has run; it is not sent again')
         return 'unknownOutcome'
@@ -236,7 +236,7 @@ export class Delivery {
         this.#warn(waiting, error, `a call waits until its receiver has committed or rolled back: ${messageOf(error)}`)
         this.#parked.push(waiting)
         this.#queue.shift()
-        await this.#dropNumber(waiting)
+        await this.#clearSequenceNumber(waiting)
         return undefined
       case 'renumber':
         if (!isNumbered) break
@@ -244,7 +244,7 @@ export class Delivery {
         // Open a new session, because the receiver may have lost this one. A disallowed call is the exception: it can be retried for days,
         // and must not open a session for each attempt.
         if (waiting.lastError !== 'Disallowed') this.#session = undefined
-        await this.#dropNumber(waiting)
+        await this.#clearSequenceNumber(waiting)
         break
       case 'retryOnce':
         waiting.hasFailed = true
@@ -261,7 +261,7 @@ export class Delivery {
    * `Busy`.
    */
   get #mayPark(): boolean {
-    return this.#passed <= this.#parked.length || !this.#init.isHalfFull(this.#parked.length)
+    return this.#deliveredSinceParking <= this.#parked.length || !this.#init.isHalfFull(this.#parked.length)
   }
 
   /**
@@ -269,10 +269,10 @@ export class Delivery {
    * if the query fails permanently or the first parked call has expired, because only the queue can give a call up.
    * @returns false, after a retry delay, if the query failed with a temporary error
    */
-  async #checkParked(first: Waiting): Promise<boolean> {
+  async #checkParked(first: OutboxEntry): Promise<boolean> {
     try {
-      const ask = (args: Uint8Array) => this.#outgoing(first.send, { method: committedMethod, args, kind: 'query' })
-      if ((await callWithValues(committedMethod, [], ask)) !== true) {
+      const ask = (args: Uint8Array) => this.#sendCall(first.send, { method: committedMethodName, args, kind: 'query' })
+      if ((await callWithCodec(committedMethodName, [], ask)) !== true) {
         this.#heldAt = this.#init.now()
         // Raise the attempt count, because a call expires only after several attempts, and a parked call may have had only one.
         first.attempts = Math.max(first.attempts, this.#init.limits.outboxAttemptsMin)
@@ -289,7 +289,7 @@ export class Delivery {
     await this.#init.pause({ attempts: 1 })
     this.#queue = [...this.#parked, ...this.#queue]
     this.#parked = []
-    this.#passed = 0
+    this.#deliveredSinceParking = 0
     return true
   }
 
@@ -300,20 +300,20 @@ export class Delivery {
     this.#isPollDue = true
     await this.#init.pause({ attempts: ++first.attempts })
     this.#isPollDue = false
-    this.pump()
+    this.startSending()
   }
 
-  #outgoing(
-    { peer, className, version, contractId, hops, trail, traceparent }: Send,
+  #sendCall(
+    { peer, className, version, contractId, hops, trail, traceparent }: OutboxCall,
     call: Pick<OutgoingCall, 'method' | 'args' | 'kind' | 'request'>
   ): Promise<Uint8Array> {
     const { outgoing, limits, signal } = this.#init
-    const to = { peer, className, version, ...defined({ contractId, traceparent }) }
+    const to = { peer, className, version, ...omitUndefined({ contractId, traceparent }) }
     return outgoing({ ...to, hops, trail, ...call, remainingMs: limits.outboxAttemptMs, signal })
   }
 
   /** Reports a call's outcome for the health statistics of the version that queued it. Each call is reported once, even if it is retried (§15). */
-  #count(waiting: Waiting, outcome: EndedCall['outcome'] | undefined): void {
+  #reportOutcome(waiting: OutboxEntry, outcome: CompletedOutgoingCall['outcome'] | undefined): void {
     if (outcome === undefined || waiting.countsForHealth !== true) return
     waiting.countsForHealth = false
     const { version, peer, method } = waiting.send
@@ -321,32 +321,32 @@ export class Delivery {
   }
 
   /** Clears the session and sequence number of a call that has certainly not run. */
-  #dropNumber(waiting: Waiting): Promise<void> {
-    waiting.send = { ...waiting.send, ...unnumbered }
+  #clearSequenceNumber(waiting: OutboxEntry): Promise<void> {
+    waiting.send = { ...waiting.send, ...noSequenceNumber }
     waiting.maybeRan = false
-    return this.#sync(waiting)
+    return this.#storeDurably(waiting)
   }
 
   /** Stores a call durably. Its sequence number must be on disk before the call is sent, because a power loss could otherwise make it run twice. */
-  #sync(waiting: Waiting): Promise<void> {
+  #storeDurably(waiting: OutboxEntry): Promise<void> {
     this.#synced = waiting
     return this.#init.store(waiting)
   }
 
-  #isTooOld({ attempts, send }: Waiting): boolean {
+  #isTooOld({ attempts, send }: OutboxEntry): boolean {
     const { now, startedAt, limits } = this.#init
-    const since = Math.min(Math.max(send.at, this.#heldAt), send.at + heldMsMax)
-    return hasExpired({ attempts, ageMs: now() - since, uptimeMs: now() - startedAt }, limits)
+    const since = Math.min(Math.max(send.at, this.#heldAt), send.at + expiryDelayMsMax)
+    return hasQueuedCallExpired({ attempts, ageMs: now() - since, uptimeMs: now() - startedAt }, limits)
   }
 
-  #warn({ send, attempts }: Waiting, error: unknown, message: string): void {
+  #warn({ send, attempts }: OutboxEntry, error: unknown, message: string): void {
     const { peer, className, version, method } = send
     const code = error instanceof CallError ? error.code : undefined
     this.#init.log.warn({ peer, class: className, version, method, attempts, code }, message)
   }
 }
 
-function noteError(waiting: Waiting, { code, detail }: CallError): void {
+function recordError(waiting: OutboxEntry, { code, detail }: CallError): void {
   const isFromAuthor = code === 'Disallowed' || code === 'Failed'
   waiting.lastError = code
   waiting.reason = ((isFromAuthor ? detail.reason : undefined) ?? detail.message).slice(0, reasonCharactersMax)
@@ -354,7 +354,7 @@ function noteError(waiting: Waiting, { code, detail }: CallError): void {
 }
 
 /** Records whether a rejected call may have run, and returns the cause for its dead letter. */
-function noteRefusal(waiting: Waiting, error: unknown): DeadLetterCause {
+function recordRejection(waiting: OutboxEntry, error: unknown): DeadLetterCause {
   if (!(error instanceof CallError)) return 'error'
   const { isStored, executed, http } = error.detail
   // A program reports an exception as `Failed` with an HTTP status of 500 or more. It may have changed its data before the exception.

@@ -1,13 +1,13 @@
 import { createHash } from 'node:crypto'
-import { defined } from '@instar/core'
+import { omitUndefined } from '@instar/core'
 import type { HostRuntimeLimits } from '../host-types.js'
 import type { ByteKey } from '../state/layer.js'
-import type { StoredSend } from './send.js'
+import type { StoredOutboxCall } from './send.js'
 
 /** A call in the outbox, with the results of its attempts so far. Only `send` is stored on disk. */
-export interface Waiting {
+export interface OutboxEntry {
   readonly key: ByteKey
-  send: StoredSend
+  send: StoredOutboxCall
   readonly bytes: number
   /** True once the command that made this call is stored. The call must not be sent until then. */
   committed: boolean
@@ -35,7 +35,12 @@ export interface Waiting {
 }
 
 /** Creates the entry for a call that this process has not tried yet. If the call has a sequence number, an earlier process may have sent it. */
-export function createWaiting(key: ByteKey, send: StoredSend, bytes: number, committed: boolean): Waiting {
+export function createOutboxEntry(
+  key: ByteKey,
+  send: StoredOutboxCall,
+  bytes: number,
+  committed: boolean
+): OutboxEntry {
   return { key, send, bytes, committed, attempts: 0, renumbered: 0, maybeRan: send.session !== '', hasFailed: false }
 }
 
@@ -43,22 +48,22 @@ export function createWaiting(key: ByteKey, send: StoredSend, bytes: number, com
  * After each start of a host, queued calls are retried for another day before they expire, because the peer may have been switched off. A
  * call that is older than a week gets only one hour. Otherwise calls would never expire at a peer that restarts every day.
  */
-const afterRestart = { fullUntilAgeMs: 7 * 86_400_000, laterMs: 3_600_000 }
+const graceAfterRestart = { fullUntilAgeMs: 7 * 86_400_000, laterMs: 3_600_000 }
 
 /**
  * Whether a call is too old, and this process has retried it enough. Age alone is not enough, because the system clock can jump, and the
  * peer may have been switched off.
  */
-export function hasExpired(
+export function hasQueuedCallExpired(
   { attempts, ageMs, uptimeMs }: { readonly attempts: number; readonly ageMs: number; readonly uptimeMs: number },
   { outboxAgeMsMax, outboxAttemptsMin }: HostRuntimeLimits
 ): boolean {
-  const retryMs = ageMs > afterRestart.fullUntilAgeMs ? afterRestart.laterMs : outboxAgeMsMax
+  const retryMs = ageMs > graceAfterRestart.fullUntilAgeMs ? graceAfterRestart.laterMs : outboxAgeMsMax
   return attempts >= outboxAttemptsMin && uptimeMs > retryMs && ageMs > outboxAgeMsMax
 }
 
 /** A call in the outbox, as an operator sees it. The arguments are left out, because they may be private. */
-export interface QueuedCall extends Pick<StoredSend, 'peer' | 'className' | 'version' | 'method'> {
+export interface QueuedCall extends Pick<StoredOutboxCall, 'peer' | 'className' | 'version' | 'method'> {
   /** Identifies the call, also across restarts. */
   readonly id: string
   /** When the call was queued, in milliseconds since 1970. */
@@ -97,16 +102,22 @@ export interface OutboxControl {
  * Derives the id of a queued call from its key and the time at which it was queued. The key alone is not unique, because a new host process
  * reuses the keys of delivered calls.
  */
-export function idOf({ key, send }: { readonly key: ByteKey; readonly send: Pick<StoredSend, 'at'> }): string {
+export function computeQueuedCallId({
+  key,
+  send
+}: {
+  readonly key: ByteKey
+  readonly send: Pick<StoredOutboxCall, 'at'>
+}): string {
   return createHash('sha256').update(`${key} ${send.at}`).digest('hex').slice(0, 12)
 }
 
-export function toQueuedCall(waiting: Waiting): QueuedCall {
+export function toQueuedCall(waiting: OutboxEntry): QueuedCall {
   const { send, attempts, lastError, maybeRan, isUnderWay = false } = waiting
   const mayHaveRun = maybeRan || isUnderWay || send.mayHaveRun === true
   const { peer, className, version, method, at: queuedMs } = send
   return {
-    id: idOf(waiting),
+    id: computeQueuedCallId(waiting),
     peer,
     className,
     version,
@@ -114,6 +125,6 @@ export function toQueuedCall(waiting: Waiting): QueuedCall {
     queuedMs,
     attempts,
     mayHaveRun,
-    ...defined({ lastError })
+    ...omitUndefined({ lastError })
   }
 }

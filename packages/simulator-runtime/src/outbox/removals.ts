@@ -1,9 +1,9 @@
 import { InstarError } from '@instar/core'
-import type { Waiting } from './queued-call.js'
+import type { OutboxEntry } from './queued-call.js'
 
 interface Removal {
-  readonly calls: ReadonlySet<Waiting>
-  readonly resolve: (removed: Promise<readonly Waiting[]>) => void
+  readonly calls: ReadonlySet<OutboxEntry>
+  readonly resolve: (removed: Promise<readonly OutboxEntry[]>) => void
   readonly reject: (error: InstarError) => void
 }
 
@@ -11,7 +11,7 @@ interface Removal {
  * Holds an operator's requests to remove queued calls until no delivery attempt is running. During an attempt it is unknown whether the
  * call has run, and a failed attempt would store the removed call again.
  */
-export class Removals {
+export class PendingCallRemovals {
   readonly #pending: Removal[] = []
   #requested = new AbortController()
 
@@ -24,18 +24,18 @@ export class Removals {
    * Requests the removal of calls. Resolves with the calls that were still queued, and are now removed.
    * @throws InstarError Stopped
    */
-  request(calls: ReadonlySet<Waiting>): Promise<readonly Waiting[]> {
+  request(calls: ReadonlySet<OutboxEntry>): Promise<readonly OutboxEntry[]> {
     this.#requested.abort()
     return new Promise((resolve, reject) => this.#pending.push({ calls, resolve, reject }))
   }
 
   /** Passes the calls of each pending request to `remove`. */
-  perform(remove: (calls: ReadonlySet<Waiting>) => Promise<readonly Waiting[]>): void {
+  perform(remove: (calls: ReadonlySet<OutboxEntry>) => Promise<readonly OutboxEntry[]>): void {
     for (const { calls, resolve } of this.#take()) resolve(remove(calls))
   }
 
   cancel(): void {
-    for (const { reject } of this.#take()) reject(outboxStopped())
+    for (const { reject } of this.#take()) reject(createOutboxStoppedError())
   }
 
   #take(): readonly Removal[] {
@@ -44,6 +44,6 @@ export class Removals {
   }
 }
 
-export function outboxStopped(): InstarError {
+export function createOutboxStoppedError(): InstarError {
   return new InstarError('Stopped', 'The host has stopped before it stored all changes: try again.')
 }

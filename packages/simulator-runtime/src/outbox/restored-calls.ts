@@ -1,11 +1,17 @@
-import { closing } from '@instar/core'
-import { openDatabase } from '../state/database.js'
-import { Layer } from '../state/layer.js'
-import { partsOf, storedEntries } from '../state/merged-entries.js'
-import { writeLayerSynced } from '../state/store.js'
-import { decodeLetter, encodeLetter, letterSpace, putLetter, toStoredLetter } from './dead-letter.js'
-import { createWaiting } from './queued-call.js'
-import { decodeSend, encodeSend, outboxSpace } from './send.js'
+import { useAndClose } from '@instar/core'
+import { openStateDatabase } from '../state/database.js'
+import { WriteLayer } from '../state/layer.js'
+import { iterateEntryChunks, iterateStoredEntries } from '../state/merged-entries.js'
+import { writeBatchSynced } from '../state/store.js'
+import {
+  deadLetterKeyRange,
+  decodeDeadLetter,
+  encodeDeadLetter,
+  putDeadLetter,
+  toStoredDeadLetter
+} from './dead-letter.js'
+import { createOutboxEntry } from './queued-call.js'
+import { decodeOutboxCall, encodeOutboxCall, outboxKeyRange } from './send.js'
 
 /**
  * After the restore of a backup, marks its calls to other peers as calls that may have run. The peer may have sent them after the backup
@@ -14,26 +20,30 @@ import { decodeSend, encodeSend, outboxSpace } from './send.js'
  * @param action with `drop`, the affected queued calls become dead letters
  * @returns the number of affected queued calls
  */
-export async function markRestoredCalls(directory: string, self: string, action: 'send' | 'drop'): Promise<number> {
-  return closing(await openDatabase(directory), async db => {
-    const layer = new Layer()
-    for await (const part of partsOf(storedEntries(db, letterSpace)))
+export async function markRestoredCallsAsMaybeRun(
+  directory: string,
+  self: string,
+  action: 'send' | 'drop'
+): Promise<number> {
+  return useAndClose(await openStateDatabase(directory), async db => {
+    const layer = new WriteLayer()
+    for await (const part of iterateEntryChunks(iterateStoredEntries(db, deadLetterKeyRange)))
       for (const [key, value] of part) {
-        const stored = decodeLetter(value)
+        const stored = decodeDeadLetter(value)
         if (stored === undefined || stored.letter.peer === self) continue
-        layer.entries.set(key, encodeLetter({ ...stored, letter: { ...stored.letter, mayHaveRun: true } }))
+        layer.entries.set(key, encodeDeadLetter({ ...stored, letter: { ...stored.letter, mayHaveRun: true } }))
       }
     let count = 0
-    for await (const part of partsOf(storedEntries(db, outboxSpace)))
+    for await (const part of iterateEntryChunks(iterateStoredEntries(db, outboxKeyRange)))
       for (const [key, value] of part) {
-        const send = decodeSend(value)
+        const send = decodeOutboxCall(value)
         if (send?.session !== '' || send.peer === self) continue
         count++
-        const marked = createWaiting(key, { ...send, mayHaveRun: true }, value.byteLength, true)
-        layer.entries.set(key, action === 'drop' ? null : encodeSend(marked.send))
-        if (action === 'drop') putLetter(layer, toStoredLetter(marked, 'removed'), value)
+        const marked = createOutboxEntry(key, { ...send, mayHaveRun: true }, value.byteLength, true)
+        layer.entries.set(key, action === 'drop' ? null : encodeOutboxCall(marked.send))
+        if (action === 'drop') putDeadLetter(layer, toStoredDeadLetter(marked, 'removed'), value)
       }
-    await writeLayerSynced(db, layer)
+    await writeBatchSynced(db, layer)
     return count
   })
 }

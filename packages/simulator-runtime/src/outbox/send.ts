@@ -1,12 +1,15 @@
 import { createHash } from 'node:crypto'
 import { parseTraceparent } from '@instar/core'
-import { encodeValue, decodeFields } from '../codec/codec.js'
-import type { ByteKey, Layer } from '../state/layer.js'
-import type { CommandAccess } from '../state/request-access.js'
+import { decodeRecordFields, encodeValue } from '../codec/codec.js'
+import type { ByteKey, WriteLayer } from '../state/layer.js'
+import type { CommandStateAccess } from '../state/request-access.js'
 import { type OutgoingCall } from '../host-types.js'
 
 /** A call that a command has queued for another peer. The call is sent once the command is committed (§9). */
-export interface Send extends Pick<OutgoingCall, 'peer' | 'className' | 'method' | 'args' | 'trail' | 'traceparent'> {
+export interface OutboxCall extends Pick<
+  OutgoingCall,
+  'peer' | 'className' | 'method' | 'args' | 'trail' | 'traceparent'
+> {
   /** The version of the code that made the call. It stays the same, even if this peer upgrades before it sends the call. */
   readonly version: number
   /** The hop count. It tells the receiver that the call comes from another object. `trail` names the command that made the call. */
@@ -16,7 +19,7 @@ export interface Send extends Pick<OutgoingCall, 'peer' | 'className' | 'method'
 }
 
 /** A stored call, with the session and sequence number that all its attempts use (§12). */
-export interface StoredSend extends Send {
+export interface StoredOutboxCall extends OutboxCall {
   /** The session at the receiver. Empty until just before the first attempt. A call without a session has not run. */
   readonly session: string
   /** The number of the call in the session, or 0 if the call has no session. */
@@ -24,7 +27,7 @@ export interface StoredSend extends Send {
   /** When the call was committed, in milliseconds since 1970. */
   readonly at: number
   /**
-   * The {@link hashOfSend hashes} of the calls that this call's command has already sent, in runs that were rolled back. Present only for
+   * The {@link hashOutboxCall hashes} of the calls that this call's command has already sent, in runs that were rolled back. Present only for
    * an object's call to itself that a rollback has restored.
    */
   readonly sent?: readonly string[] | undefined
@@ -36,24 +39,24 @@ export interface StoredSend extends Send {
 }
 
 /** The session and sequence number of a call that has certainly not run. */
-export const unnumbered = { session: '', seq: 0 } as const
+export const noSequenceNumber = { session: '', seq: 0 } as const
 
 /** The key range of the outbox. Upgrades replace only object states, which lie outside this range, so queued calls survive upgrades. */
-export const outboxSpace = { lower: 'o!', lowerInside: true, upper: 'o"', upperInside: false }
+export const outboxKeyRange = { lower: 'o!', lowerInside: true, upper: 'o"', upperInside: false }
 
 const format = 1
 
 /** Returns the database key for a position in the outbox. The keys sort calls in the order of their commits. */
-export function sendKey(order: number): ByteKey {
+export function toOutboxKey(order: number): ByteKey {
   return `o!${order.toString(16).padStart(14, '0')}`
 }
 
-export function orderOf(key: ByteKey): number {
+export function toOutboxPosition(key: ByteKey): number {
   return Number.parseInt(key.slice(2), 16)
 }
 
 /** Returns a hash that is equal for two calls with the same receiver, method and arguments. */
-export function hashOfSend({ peer, method, args }: Send): string {
+export function hashOutboxCall({ peer, method, args }: OutboxCall): string {
   return createHash('sha256').update(`${peer} ${method} `).update(args).digest('base64')
 }
 
@@ -62,16 +65,19 @@ export function hashOfSend({ peer, method, args }: Send): string {
  * again, but cannot undo its calls to other peers.
  * @param sent the hashes of the calls that were already sent
  */
-export function withoutSent(queued: readonly Send[], sent: readonly string[] = []): readonly Send[] {
+export function omitAlreadySentCalls(
+  queued: readonly OutboxCall[],
+  sent: readonly string[] = []
+): readonly OutboxCall[] {
   const left = [...sent]
   return queued.filter(send => {
-    const index = left.length === 0 ? -1 : left.indexOf(hashOfSend(send))
+    const index = left.length === 0 ? -1 : left.indexOf(hashOutboxCall(send))
     if (index >= 0) left.splice(index, 1)
     return index < 0
   })
 }
 
-export function encodeSend(send: StoredSend): Buffer {
+export function encodeOutboxCall(send: StoredOutboxCall): Buffer {
   const { session, seq, at, peer, className, version, method, args, hops, trail, contractId, sent } = send
   const record = [format, session, seq, at, peer, className, version, method, args, hops, trail, contractId, sent]
   // New fields go at the end of the record, where Instar 0.4.0 ignores them.
@@ -80,25 +86,38 @@ export function encodeSend(send: StoredSend): Buffer {
 }
 
 /** Decodes a stored outbox call. Returns `undefined` if this release of Instar cannot read the record. */
-export function decodeSend(bytes: Uint8Array): StoredSend | undefined {
-  const record = decodeFields(bytes)
+export function decodeOutboxCall(bytes: Uint8Array): StoredOutboxCall | undefined {
+  const record = decodeRecordFields(bytes)
   if (record[0] !== format) return undefined
   const [, session, seq, at, peer, className, version, method, args, hops, trail, contractId, sent, mayHaveRun] = record
-  const isWhole =
+  const isValid =
     [session, peer, className, method, trail, contractId ?? ''].every(each => typeof each === 'string') &&
     [seq, at, version, hops].every(each => typeof each === 'number') &&
     args instanceof Uint8Array &&
     (sent === undefined || (Array.isArray(sent) && sent.every(each => typeof each === 'string')))
-  if (!isWhole) return undefined
-  const send = { session, seq, at, peer, className, version, method, args, hops, trail, contractId, sent } as StoredSend
+  if (!isValid) return undefined
+  const send = {
+    session,
+    seq,
+    at,
+    peer,
+    className,
+    version,
+    method,
+    args,
+    hops,
+    trail,
+    contractId,
+    sent
+  } as StoredOutboxCall
   const traceparent = parseTraceparent(record[14])
   return { ...send, ...(mayHaveRun === true && { mayHaveRun }), ...(traceparent !== undefined && { traceparent }) }
 }
 
-const mark = Buffer.alloc(0)
+const placeholderValue = Buffer.alloc(0)
 
 /** Returns the key prefix under which one version's outgoing calls are staged. */
-export function stagePrefixOf(prefix: ByteKey): ByteKey {
+export function toStagedCallPrefix(prefix: ByteKey): ByteKey {
   return `o+${prefix}`
 }
 
@@ -106,8 +125,8 @@ export function stagePrefixOf(prefix: ByteKey): ByteKey {
  * The calls that a running command has queued for other peers. Each call is stored as one of the command's writes. So undoing part of the
  * command also cancels the calls queued by that part (R12).
  */
-export class StagedSends {
-  readonly #sends = new Map<ByteKey, Send>()
+export class StagedOutboxCalls {
+  readonly #sends = new Map<ByteKey, OutboxCall>()
   #bytes = 0
 
   get bytes(): number {
@@ -121,17 +140,17 @@ export class StagedSends {
     return { calls: this.#sends.size, toPeer }
   }
 
-  stage(access: CommandAccess, facadePrefix: ByteKey, send: Send): void {
-    const key = `${stagePrefixOf(facadePrefix)}${this.#sends.size}`
-    access.write(key, mark)
+  stage(access: CommandStateAccess, facadePrefix: ByteKey, send: OutboxCall): void {
+    const key = `${toStagedCallPrefix(facadePrefix)}${this.#sends.size}`
+    access.write(key, placeholderValue)
     this.#sends.set(key, send)
     this.#bytes += send.args.byteLength
   }
 
   /** Returns the calls that were not rolled back, in order. Removes their entries from the command's writes. */
-  take(layer: Layer): readonly Send[] {
-    const standing: Send[] = []
-    for (const [key, send] of this.#sends) if (layer.entries.delete(key)) standing.push(send)
-    return standing
+  take(layer: WriteLayer): readonly OutboxCall[] {
+    const remaining: OutboxCall[] = []
+    for (const [key, send] of this.#sends) if (layer.entries.delete(key)) remaining.push(send)
+    return remaining
   }
 }

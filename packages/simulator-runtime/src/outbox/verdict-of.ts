@@ -1,5 +1,5 @@
-import { CallError, dependsOnCode, isRetryable } from '@instar/core'
-import { answerTooLarge } from '../sessions/session-records.js'
+import { CallError, isImplementationError, isRetryable } from '@instar/core'
+import { responseTooLargeReason } from '../sessions/session-records.js'
 
 /**
  * What happens with a call after an attempt to send it:
@@ -18,12 +18,12 @@ export type SendVerdict = 'delivered' | 'refused' | 'retry' | 'retryOnce' | 'ren
  * Decides what to do with a queued call after a failed attempt to send it.
  * @param maybeRan whether this attempt or an earlier one may have run
  */
-export function verdictOf(thrown: unknown, maybeRan: boolean): SendVerdict {
+export function classifySendError(thrown: unknown, maybeRan: boolean): SendVerdict {
   if (!(thrown instanceof CallError)) return 'retry'
-  const isDisallowedForNow = thrown.code === 'Disallowed' && mayEndWithCode(thrown)
+  const isDisallowedForNow = thrown.code === 'Disallowed' && mayBeFixedByCodeChange(thrown)
   // Park the call only if it has certainly not run. If an earlier attempt may have run, retry with the same sequence number, until the
   // receiver returns the error that it has stored for that number.
-  if (!isDisallowedForNow && mayEndWithCode(thrown))
+  if (!isDisallowedForNow && mayBeFixedByCodeChange(thrown))
     return !maybeRan || thrown.detail.isStored === true ? 'park' : 'retry'
   const isTemporary = isRetryable(thrown.code) || thrown.code === 'DeadlineExceeded' || isDisallowedForNow
   // The receiver has stored a temporary error, so every retry with this sequence number would get the same error.
@@ -39,7 +39,7 @@ export function verdictOf(thrown: unknown, maybeRan: boolean): SendVerdict {
     case 'AnswerTooOld':
       // Only `answerTooLarge` proves that the call has taken effect. For the other reasons, the call was interrupted or rolled back, or its
       // outcome is unknown.
-      return thrown.detail.reason === answerTooLarge ? 'delivered' : 'lost'
+      return thrown.detail.reason === responseTooLargeReason ? 'delivered' : 'lost'
     case 'NotAdmitted':
       // The sender's certificate may have expired, so retry until it is renewed. But if the receiver has stored this error, it comes from a
       // call that the receiver itself made.
@@ -72,7 +72,7 @@ export function verdictOf(thrown: unknown, maybeRan: boolean): SendVerdict {
  * @param isInTheWay whether the sender has rolled back or unloaded the code that queued the call, and newer calls wait behind it or the
  *   outbox is almost full. The receiver may never get that version, so the call must expire too.
  */
-export function isHeldByReceiver(
+export function isDeferredByReceiver(
   thrown: unknown,
   { wasTried, isInTheWay }: { readonly wasTried: boolean; readonly isInTheWay: boolean }
 ): boolean {
@@ -80,7 +80,7 @@ export function isHeldByReceiver(
   if (thrown.code === 'NotAdmitted') return true
   if (thrown.code === 'NotYet') return !isInTheWay
   if (thrown.code === 'Disallowed' && isInTheWay) return false
-  return thrown.code === 'MethodBanned' ? !wasTried : mayEndWithCode(thrown)
+  return thrown.code === 'MethodBanned' ? !wasTried : mayBeFixedByCodeChange(thrown)
 }
 
 /**
@@ -88,6 +88,6 @@ export function isHeldByReceiver(
  * error with a retry time. A stored error also qualifies, because its code may already have been replaced, but only if the call has
  * certainly had no effect.
  */
-function mayEndWithCode({ code, detail: { executed, retryAfterMs, isStored } }: CallError): boolean {
-  return dependsOnCode(code) && (isStored === true ? executed === 'no' : retryAfterMs !== undefined)
+function mayBeFixedByCodeChange({ code, detail: { executed, retryAfterMs, isStored } }: CallError): boolean {
+  return isImplementationError(code) && (isStored === true ? executed === 'no' : retryAfterMs !== undefined)
 }

@@ -1,63 +1,63 @@
 import { invariant, type StateMeta } from '@instar/core'
-import type { Database, Snapshot } from '@instar/disk/level'
-import type { BackgroundBuildInit } from '../build/background-build.js'
-import { Pace } from '../state/pace.js'
-import { withoutOtherStates } from '../open/record.js'
-import { openDatabase } from '../state/database.js'
-import { markDirectory, putMeta, readMeta } from '../state/meta.js'
-import { listSpaces, prefixOf } from '../state/spaces.js'
-import { Layer, toBytes } from '../state/layer.js'
-import { writeLayerSynced } from '../state/store.js'
-import { afterPrefix } from '../state/view.js'
-import { sampleEntries, type KeyRange } from './sample-entries.js'
+import type { BinaryLevelDatabase, LevelSnapshot } from '@instar/disk/level'
+import type { BackgroundStateBuildInit } from '../build/background-build.js'
+import { BackgroundThrottle } from '../state/pace.js'
+import { keepOnlyCurrentState } from '../open/record.js'
+import { openStateDatabase } from '../state/database.js'
+import { putMetaRecord, readMetaRecord, writeStateMarkerFile } from '../state/meta.js'
+import { listKeySpaces, toKeySpacePrefix } from '../state/spaces.js'
+import { byteKeyToBuffer, WriteLayer } from '../state/layer.js'
+import { writeBatchSynced } from '../state/store.js'
+import { toPrefixUpperBound } from '../state/view.js'
+import { sampleStateEntries, type BufferKeyRange } from './sample-entries.js'
 
-export interface CopyInit extends Pick<BackgroundBuildInit, 'store' | 'calls' | 'signal'> {
+export interface StateCopyInit extends Pick<BackgroundStateBuildInit, 'store' | 'calls' | 'signal'> {
   /** The directory of the state. `to` is the directory of the copy and must not exist yet. */
   readonly from: string
   readonly to: string
-  readonly onProgress: (progress: CopyProgress) => void
-  readonly sample?: SampleLimits | undefined
+  readonly onProgress: (progress: StateCopyProgress) => void
+  readonly sample?: StateSampleLimits | undefined
 }
 
 /** The limits of a partial copy. The copy ends when it reaches one of them. */
-export interface SampleLimits {
+export interface StateSampleLimits {
   readonly entriesMax: number
   readonly bytesMax: number
   readonly durationMsMax: number
 }
 
 /** How much of the state has been copied so far. */
-export interface CopyProgress {
+export interface StateCopyProgress {
   readonly entries: number
   readonly bytes: number
 }
 
 /** Describes a finished copy of a state. */
-export interface CopiedState extends CopyProgress {
+export interface CopiedState extends StateCopyProgress {
   readonly meta: StateMeta
 }
 
 /** The copy pauses after this many entries or bytes. */
-const entriesAtOnce = 256
-const bytesAtOnce = 256 * 1024
+const entriesPerChunk = 256
+const bytesPerChunk = 256 * 1024
 
 /**
  * Copies the current state while calls continue. The database is read from a snapshot, in small chunks with pauses. Sessions and the
  * outbox are skipped, because the copy serves no calls.
  */
-export async function copyState(init: CopyInit): Promise<CopiedState> {
+export async function copyState(init: StateCopyInit): Promise<CopiedState> {
   const { store } = init
-  const copy = await openDatabase(init.to)
+  const copy = await openStateDatabase(init.to)
   const snapshot = store.db.snapshot()
   try {
-    const taken = await readMeta(store.db, init.from, snapshot)
+    const taken = await readMetaRecord(store.db, init.from, snapshot)
     invariant(taken !== undefined, 'an open state always has a record')
     const progress = await copyEntries(init, snapshot, copy, taken.meta)
-    const meta = withoutOtherStates(taken.meta)
-    const record = new Layer()
-    putMeta(record, { className: taken.className, meta })
-    await writeLayerSynced(copy, record)
-    await markDirectory(init.to)
+    const meta = keepOnlyCurrentState(taken.meta)
+    const record = new WriteLayer()
+    putMetaRecord(record, { className: taken.className, meta })
+    await writeBatchSynced(copy, record)
+    await writeStateMarkerFile(init.to)
     return { ...progress, meta }
   } finally {
     await snapshot.close()
@@ -65,12 +65,20 @@ export async function copyState(init: CopyInit): Promise<CopiedState> {
   }
 }
 
-async function copyEntries(init: CopyInit, snapshot: Snapshot, copy: Database, { spaces }: StateMeta) {
+async function copyEntries(
+  init: StateCopyInit,
+  snapshot: LevelSnapshot,
+  copy: BinaryLevelDatabase,
+  { spaces }: StateMeta
+) {
   const progress = { entries: 0, bytes: 0 }
-  const pace = new Pace(init)
-  const prefixes = [...new Set(listSpaces(spaces))].sort().map(prefixOf)
-  const ranges = prefixes.map(prefix => ({ gte: toBytes(prefix), lt: toBytes(afterPrefix(prefix)) }))
-  const parts = (init.sample === undefined ? listInOrder : sampleEntries)(init.store.db, snapshot, ranges)
+  const pace = new BackgroundThrottle(init)
+  const prefixes = [...new Set(listKeySpaces(spaces))].sort().map(toKeySpacePrefix)
+  const ranges = prefixes.map(prefix => ({
+    gte: byteKeyToBuffer(prefix),
+    lt: byteKeyToBuffer(toPrefixUpperBound(prefix))
+  }))
+  const parts = (init.sample === undefined ? listInOrder : sampleStateEntries)(init.store.db, snapshot, ranges)
   const { entriesMax = Infinity, bytesMax = Infinity, durationMsMax = Infinity } = init.sample ?? {}
   const endMs = performance.now() + durationMsMax
   const copyPart = async (): Promise<boolean> => {
@@ -83,9 +91,9 @@ async function copyEntries(init: CopyInit, snapshot: Snapshot, copy: Database, {
   }
   try {
     for (let hasMore = true; hasMore;) {
-      hasMore = await pace.onDisk(copyPart)
+      hasMore = await pace.measureDiskAccess(copyPart)
       init.onProgress({ ...progress })
-      await pace.rest()
+      await pace.pauseAfterStep()
       init.signal.throwIfAborted()
     }
   } finally {
@@ -95,11 +103,11 @@ async function copyEntries(init: CopyInit, snapshot: Snapshot, copy: Database, {
 }
 
 /** Returns entries in the order of their keys, so that the new database does not have to sort them again. */
-async function* listInOrder(db: Database, snapshot: Snapshot, ranges: readonly KeyRange[]) {
+async function* listInOrder(db: BinaryLevelDatabase, snapshot: LevelSnapshot, ranges: readonly BufferKeyRange[]) {
   for (const range of ranges) {
-    const iterator = db.iterator({ ...range, snapshot, highWaterMarkBytes: bytesAtOnce } as KeyRange)
+    const iterator = db.iterator({ ...range, snapshot, highWaterMarkBytes: bytesPerChunk } as BufferKeyRange)
     try {
-      for (let part; (part = await iterator.nextv(entriesAtOnce)).length > 0;) yield part
+      for (let part; (part = await iterator.nextv(entriesPerChunk)).length > 0;) yield part
     } finally {
       await iterator.close()
     }

@@ -4,23 +4,30 @@
 // The name of a sublevel can be private data, such as a user's name. So a loss is reported only under a name that the authors have
 // declared, or under `entries`.
 
-import { closing, isDeclaredLoss, isTransient, type CountOrder, type DataCount, type Loss } from '@instar/core'
-import type { Database } from '@instar/disk/level'
-import { pathOf } from '../build/state-mapping.js'
-import type { Transformed } from '../open/apply-plan.js'
-import { toBytes, type ByteKey } from '../state/layer.js'
-import { partsOf, storedEntries } from '../state/merged-entries.js'
-import { prefixOf, withinSpace } from '../state/spaces.js'
-import { prefixRange } from '../state/view.js'
+import {
+  isDeclaredLoss,
+  isTransientDataName,
+  useAndClose,
+  type DataCount,
+  type DataCountRequest,
+  type DataLoss
+} from '@instar/core'
+import type { BinaryLevelDatabase } from '@instar/disk/level'
+import { splitSublevelKey } from '../build/state-mapping.js'
+import type { CompletedTransform } from '../open/apply-plan.js'
+import { byteKeyToBuffer, type ByteKey } from '../state/layer.js'
+import { iterateEntryChunks, iterateStoredEntries } from '../state/merged-entries.js'
+import { stripKeySpacePrefix, toKeySpacePrefix } from '../state/spaces.js'
+import { toPrefixKeyRange } from '../state/view.js'
 
-const allEntries = 'entries'
+const allEntriesName = 'entries'
 const blankValues = ['0', '[]', '{}'].map(text => Buffer.from(text))
 
 /** Counts the entries that one transform has dropped, and adds them to the count of the upgrade's `earlier` transforms. Never rejects. */
-export async function countEntries(
-  db: Database,
-  transformed: Transformed,
-  order: CountOrder,
+export async function countTransformLosses(
+  db: BinaryLevelDatabase,
+  transformed: CompletedTransform,
+  order: DataCountRequest,
   earlier: DataCount = { counted: {}, gaps: [], losses: [] }
 ): Promise<DataCount> {
   try {
@@ -34,27 +41,31 @@ export async function countEntries(
   }
 }
 
-async function findLosses(db: Database, { old, made, run }: Transformed, { declared }: CountOrder) {
-  const { entries, guarded, sizes } = await measureSpace(db, old, declared)
+async function findLosses(
+  db: BinaryLevelDatabase,
+  { old, made, run }: CompletedTransform,
+  { declared }: DataCountRequest
+) {
+  const { entries, guarded, sizes } = await countKeySpaceEntries(db, old, declared)
   // A whole-state transform may merge many entries into one, so compare sizes instead of counts. The state counts as emptied if less than
   // one byte per old entry is left.
   const bytesMin = Math.max(1, guarded)
-  if (run === undefined && (await hasBytes(db, made.object, bytesMin))) return { entries, losses: [] }
+  if (run === undefined && (await hasAtLeastBytes(db, made.object, bytesMin))) return { entries, losses: [] }
   const left = new Map(sizes)
   let lost = 0
-  for await (const key of run?.listDropped(db, prefixOf(old)) ?? listFilledKeys(db, old)) {
+  for await (const key of run?.listDropped(db, toKeySpacePrefix(old)) ?? listKeysWithData(db, old)) {
     const collection = toCollectionName(key)
     const name = findDeclaredName(declared, collection)
     if (name !== undefined) left.set(name, (left.get(name) ?? 0) - 1)
-    else if (!isTransient(collection)) lost++
+    else if (!isTransientDataName(collection)) lost++
   }
-  if (run === undefined) lost -= (await measureSpace(db, made.past, [])).entries
+  if (run === undefined) lost -= (await countKeySpaceEntries(db, made.past, [])).entries
   const losses = [...sizes].map(([name, size]) => toLoss(name, size, left.get(name) ?? size))
-  if (10 * lost >= guarded) losses.unshift(toLoss(allEntries, guarded, guarded - lost))
+  if (10 * lost >= guarded) losses.unshift(toLoss(allEntriesName, guarded, guarded - lost))
   return { entries, losses: losses.filter(each => each.after < each.before) }
 }
 
-function toLoss(name: string, before: number, after: number): Loss {
+function toLoss(name: string, before: number, after: number): DataLoss {
   return { kind: 'entries', name, before, after }
 }
 
@@ -62,20 +73,20 @@ function toLoss(name: string, before: number, after: number): Loss {
  * Counts the entries of a key space, in total and for each collection whose loss the authors have declared. `guarded` counts the entries
  * that must not be lost, because they are neither declared nor transient.
  */
-async function measureSpace(db: Database, space: string, declared: readonly string[]) {
+async function countKeySpaceEntries(db: BinaryLevelDatabase, space: string, declared: readonly string[]) {
   const sizes = new Map<string, number>()
   let [entries, guarded] = [0, 0]
-  const { lower, upper } = prefixRange(prefixOf(space))
+  const { lower, upper } = toPrefixKeyRange(toKeySpacePrefix(space))
   // Read the keys as strings, because the database returns strings much faster than buffers.
   const keys = db.keys<string>({ gte: lower, lt: upper, keyEncoding: 'utf8' })
-  await closing(keys, async () => {
+  await useAndClose(keys, async () => {
     for (let part; (part = await keys.nextv(1000)).length > 0;) {
       entries += part.length
       const collections = Map.groupBy(part, key => toCollectionName(Buffer.from(key).toString('latin1')))
       for (const [collection, { length }] of collections) {
         const name = findDeclaredName(declared, collection)
         if (name !== undefined) sizes.set(name, (sizes.get(name) ?? 0) + length)
-        else if (!isTransient(collection)) guarded += length
+        else if (!isTransientDataName(collection)) guarded += length
       }
     }
   })
@@ -83,31 +94,31 @@ async function measureSpace(db: Database, space: string, declared: readonly stri
 }
 
 /** Whether the keys and values in a key space add up to at least `bytesMin`. Blank entries such as `size: 0` do not count. */
-async function hasBytes(db: Database, space: string, bytesMin: number): Promise<boolean> {
+async function hasAtLeastBytes(db: BinaryLevelDatabase, space: string, bytesMin: number): Promise<boolean> {
   let bytes = 0
-  for await (const part of partsOf(storedEntries(db, prefixRange(prefixOf(space))))) {
-    for (const [key, value] of part) if (isFilled(key, value)) bytes += withinSpace(key).length + value.length
+  for await (const part of iterateEntryChunks(iterateStoredEntries(db, toPrefixKeyRange(toKeySpacePrefix(space))))) {
+    for (const [key, value] of part) if (holdsData(key, value)) bytes += stripKeySpacePrefix(key).length + value.length
     if (bytes >= bytesMin) return true
   }
   return false
 }
 
-async function* listFilledKeys(db: Database, space: string): AsyncGenerator<ByteKey> {
-  for await (const part of partsOf(storedEntries(db, prefixRange(prefixOf(space)))))
-    for (const [key, value] of part) if (isFilled(key, value)) yield key
+async function* listKeysWithData(db: BinaryLevelDatabase, space: string): AsyncGenerator<ByteKey> {
+  for await (const part of iterateEntryChunks(iterateStoredEntries(db, toPrefixKeyRange(toKeySpacePrefix(space)))))
+    for (const [key, value] of part) if (holdsData(key, value)) yield key
 }
 
 /** Whether an entry holds real data. A blank top-level entry such as `size: 0` does not, because an object that was never used has it too. */
-function isFilled(key: ByteKey, value: Buffer): boolean {
-  return /[!:/]/.test(withinSpace(key)) || !blankValues.some(blank => blank.equals(value))
+function holdsData(key: ByteKey, value: Buffer): boolean {
+  return /[!:/]/.test(stripKeySpacePrefix(key)) || !blankValues.some(blank => blank.equals(value))
 }
 
 function findDeclaredName(declared: readonly string[], collection: string): string | undefined {
-  return declared.find(name => name !== allEntries && isDeclaredLoss([name], collection))
+  return declared.find(name => name !== allEntriesName && isDeclaredLoss([name], collection))
 }
 
 /** Returns the outermost sublevel of an entry, or else its key up to the first colon or slash. */
 function toCollectionName(key: ByteKey): string {
-  const { names, rest } = pathOf(withinSpace(key))
-  return names[0] ?? toBytes(rest.replace(/[:/].*/s, '')).toString()
+  const { names, rest } = splitSublevelKey(stripKeySpacePrefix(key))
+  return names[0] ?? byteKeyToBuffer(rest.replace(/[:/].*/s, '')).toString()
 }

@@ -1,29 +1,30 @@
 import { InstarError, messageOf } from '@instar/core'
-import { OldAccess } from '../build/build-access.js'
-import { EntryOfState } from '../build/state-mapping.js'
-import { shown } from '../build/mapping-run.js'
+import { TransformSourceAccess } from '../build/build-access.js'
+import { LazyStateEntry } from '../build/state-mapping.js'
+import { formatStateKey } from '../build/mapping-run.js'
 import type { FacadeCode } from '../code/facade.js'
-import type { StepCode } from '../code/load-code.js'
-import { stateError, type Place, machineFaultIn } from '../state/database.js'
-import { prefixOf, withinSpace } from '../state/spaces.js'
-import type { StateChange } from '../open/changes.js'
-import { viewOf } from '../open/transform.js'
-import { partsOf, storedEntries } from '../state/merged-entries.js'
-import { prefixRange, type View } from '../state/view.js'
+import type { UpgradeStepCode } from '../code/load-code.js'
+import { type DatabaseWithDirectory, findMachineFault, toStateDatabaseError } from '../state/database.js'
+import { stripKeySpacePrefix, toKeySpacePrefix } from '../state/spaces.js'
+import type { StateVersionChange } from '../open/changes.js'
+import { createKeySpaceView } from '../open/transform.js'
+import { iterateEntryChunks, iterateStoredEntries } from '../state/merged-entries.js'
+import { type PrefixedStateView, toPrefixKeyRange } from '../state/view.js'
 
 /**
  * Runs the author's `verify` function on the states before and after one upgrade step.
  * @throws InstarError TransformFailed, with the message of the error that `verify` throws
  */
-export async function verifyStep(
-  { db, directory }: Place,
-  { verify }: StepCode,
-  { from, to }: StateChange
+export async function runAuthorVerifyFunction(
+  { db, directory }: DatabaseWithDirectory,
+  { verify }: UpgradeStepCode,
+  { from, to }: StateVersionChange
 ): Promise<void> {
   if (verify === undefined) return
-  let unread: unknown
-  const access = new OldAccess(db, error => (unread ??= error))
-  const view = (space: string | undefined): View => viewOf(access, space ?? `${to.spaces.object}.none`)
+  let readError: unknown
+  const access = new TransformSourceAccess(db, error => (readError ??= error))
+  const view = (space: string | undefined): PrefixedStateView =>
+    createKeySpaceView(access, space ?? `${to.spaces.object}.none`)
   const states = {
     oldState: view(from.spaces.object),
     newState: view(to.spaces.object),
@@ -32,12 +33,12 @@ export async function verifyStep(
   }
   try {
     await verify(states)
-    if (unread !== undefined) throw unread as Error
+    if (readError !== undefined) throw readError as Error
   } catch (error) {
-    const fault = machineFaultIn(unread ?? error)
-    if (fault !== undefined) throw stateError(fault, directory)
+    const fault = findMachineFault(readError ?? error)
+    if (fault !== undefined) throw toStateDatabaseError(fault, directory)
     const what = `The author's check rejects the state after the upgrade to version ${to.current}: ${messageOf(error)}`
-    throw new InstarError('TransformFailed', sentence(what), { cause: error })
+    throw new InstarError('TransformFailed', ensureFullStop(what), { cause: error })
   }
 }
 
@@ -47,42 +48,42 @@ export async function verifyStep(
  * @param maker the code that built the state, for messages
  * @throws InstarError TransformFailed, which names the first entry that the class cannot read
  */
-export async function examineSpace(
-  { db }: Place,
+export async function verifyEntriesAreReadable(
+  { db }: DatabaseWithDirectory,
   space: string,
   code: FacadeCode,
   signal: AbortSignal,
   maker = 'The upgrade'
 ): Promise<{ readonly entries: number; readonly bytes: number }> {
-  const prefix = prefixOf(space)
+  const prefix = toKeySpacePrefix(space)
   let entries = 0
   let bytes = 0
-  for await (const part of partsOf(storedEntries(db, prefixRange(prefix)))) {
+  for await (const part of iterateEntryChunks(iterateStoredEntries(db, toPrefixKeyRange(prefix)))) {
     signal.throwIfAborted()
     for (const [key, value] of part) {
       entries++
       bytes += key.length - prefix.length + value.byteLength
-      if (code.readEntry !== undefined) await readOne(code, key, value, maker)
+      if (code.readEntry !== undefined) await assertEntryIsReadable(code, key, value, maker)
     }
   }
   return { entries, bytes }
 }
 
-async function readOne(
+async function assertEntryIsReadable(
   { readEntry, role, className, revision }: FacadeCode,
   key: string,
   value: Buffer,
   maker: string
 ): Promise<void> {
   try {
-    await readEntry?.(new EntryOfState(withinSpace(key), value))
+    await readEntry?.(new LazyStateEntry(stripKeySpacePrefix(key), value))
   } catch (error) {
     const who = role === 'object' ? className : `the ${role} simulation object of version ${revision}`
-    const what = `${maker} writes the entry ${shown(key)}, which ${who} cannot read: ${messageOf(error)}`
-    throw new InstarError('TransformFailed', sentence(what), { cause: error })
+    const what = `${maker} writes the entry ${formatStateKey(key)}, which ${who} cannot read: ${messageOf(error)}`
+    throw new InstarError('TransformFailed', ensureFullStop(what), { cause: error })
   }
 }
 
-function sentence(text: string): string {
+function ensureFullStop(text: string): string {
   return /[.!?]$/.test(text) ? text : `${text}.`
 }

@@ -1,22 +1,22 @@
-import { defined, messageOf, type StateSpaces } from '@instar/core'
-import type { Database } from '@instar/disk/level'
-import { shown } from '../build/mapping-run.js'
-import { EntryOfState } from '../build/state-mapping.js'
+import { messageOf, omitUndefined, type StateSpaces } from '@instar/core'
+import type { BinaryLevelDatabase } from '@instar/disk/level'
+import { formatStateKey } from '../build/mapping-run.js'
+import { LazyStateEntry } from '../build/state-mapping.js'
 import type { FacadeCode } from '../code/facade.js'
 import type { LoadedCode } from '../code/load-code.js'
-import { partsOf, storedEntries } from '../state/merged-entries.js'
-import { prefixOf, withinSpace } from '../state/spaces.js'
-import { prefixRange } from '../state/view.js'
+import { iterateEntryChunks, iterateStoredEntries } from '../state/merged-entries.js'
+import { stripKeySpacePrefix, toKeySpacePrefix } from '../state/spaces.js'
+import { toPrefixKeyRange } from '../state/view.js'
 
 /** The result of passing stored entries to the `readEntry` functions of new code. */
-export interface ReplayedEntries {
+export interface EntryReplayResult {
   readonly readCount: number
   /** The entries that the new code rejects although the running code accepts them: their count, and the key and error of the first one. */
   readonly refused?: { readonly count: number; readonly key: string; readonly error: string }
 }
 
-interface ReplayInit {
-  readonly db: Database
+interface EntryReplayInit {
+  readonly db: BinaryLevelDatabase
   readonly spaces: StateSpaces
   readonly code: LoadedCode
   /**
@@ -32,31 +32,31 @@ interface ReplayInit {
  * Checks that the new code can read the stored entries, by passing each to the `readEntry` function of its object or simulation object. An
  * entry that the running code also rejects does not count as a failure.
  */
-export async function replayEntries(init: ReplayInit): Promise<ReplayedEntries> {
+export async function replayStoredEntries(init: EntryReplayInit): Promise<EntryReplayResult> {
   const { db, spaces, code, loadRunning, durationMsMax } = init
   const endMs = performance.now() + durationMsMax
   let readCount = 0
-  let refused: ReplayedEntries['refused']
+  let refused: EntryReplayResult['refused']
   let running: Map<string, FacadeCode> | undefined
-  for (const [space, facade] of mapSpacesToCode(spaces, code)) {
+  for (const [space, facade] of mapKeySpacesToCode(spaces, code)) {
     if (facade.readEntry === undefined) continue
-    for await (const part of partsOf(storedEntries(db, prefixRange(prefixOf(space)))))
+    for await (const part of iterateEntryChunks(iterateStoredEntries(db, toPrefixKeyRange(toKeySpacePrefix(space)))))
       for (const [key, value] of part) {
-        if (performance.now() > endMs) return { readCount, ...defined({ refused }) }
+        if (performance.now() > endMs) return { readCount, ...omitUndefined({ refused }) }
         readCount++
-        const entry = new EntryOfState(withinSpace(key), value)
+        const entry = new LazyStateEntry(stripKeySpacePrefix(key), value)
         const error = await validateEntry(facade, entry)
         if (error === undefined) continue
-        running ??= mapSpacesToCode(spaces, await loadRunning())
+        running ??= mapKeySpacesToCode(spaces, await loadRunning())
         if ((await validateEntry(running.get(space), entry)) === undefined)
-          refused = { key: shown(key), error, ...refused, count: (refused?.count ?? 0) + 1 }
+          refused = { key: formatStateKey(key), error, ...refused, count: (refused?.count ?? 0) + 1 }
       }
   }
-  return { readCount, ...defined({ refused }) }
+  return { readCount, ...omitUndefined({ refused }) }
 }
 
 /** Maps each key space to the code of the object or simulation object that uses it. */
-export function mapSpacesToCode(spaces: StateSpaces, { object, past, future }: LoadedCode): Map<string, FacadeCode> {
+export function mapKeySpacesToCode(spaces: StateSpaces, { object, past, future }: LoadedCode): Map<string, FacadeCode> {
   const owners = new Map<string, FacadeCode>()
   for (const facade of [object, ...past, ...future]) {
     const space = facade.role === 'object' ? spaces.object : spaces[facade.role][facade.revision]
@@ -66,7 +66,7 @@ export function mapSpacesToCode(spaces: StateSpaces, { object, past, future }: L
 }
 
 /** Returns the error of `readEntry`, if it throws. Code without that function accepts every entry. */
-async function validateEntry(facade: FacadeCode | undefined, entry: EntryOfState): Promise<string | undefined> {
+async function validateEntry(facade: FacadeCode | undefined, entry: LazyStateEntry): Promise<string | undefined> {
   try {
     await facade?.readEntry?.(entry)
     return undefined

@@ -1,13 +1,13 @@
-import { defined, InstarError, messageOf, type HostPlan, type StateMeta } from '@instar/core'
-import type { Database } from '@instar/disk/level'
-import { applyPlanToState, type ApplyPlanInit } from '../open/apply-plan.js'
-import { partsOf, storedEntries } from '../state/merged-entries.js'
-import { prefixOf, withinSpace } from '../state/spaces.js'
-import { prefixRange } from '../state/view.js'
-import { examineSpace } from './examine-state.js'
+import { InstarError, messageOf, omitUndefined, type HostPlan, type StateMeta } from '@instar/core'
+import type { BinaryLevelDatabase } from '@instar/disk/level'
+import { applyHostPlanToState, type ApplyHostPlanInit } from '../open/apply-plan.js'
+import { iterateEntryChunks, iterateStoredEntries } from '../state/merged-entries.js'
+import { stripKeySpacePrefix, toKeySpacePrefix } from '../state/spaces.js'
+import { toPrefixKeyRange } from '../state/view.js'
+import { verifyEntriesAreReadable } from './examine-state.js'
 
 /** The results of a rehearsed rollback, run right after the upgrade. */
-export interface BackRun {
+export interface RollbackRehearsalResult {
   /** How long the rollback took. In a real rollback, calls would be paused for this long. */
   readonly pauseMs: number
   readonly entries: number
@@ -17,7 +17,7 @@ export interface BackRun {
   readonly differs: number
 }
 
-interface RunBackInit extends Omit<ApplyPlanInit, 'nowMs' | 'onProgress'> {
+interface RollbackRehearsalInit extends Omit<ApplyHostPlanInit, 'nowMs' | 'onProgress'> {
   /** The host plan for the rollback. */
   readonly plan: HostPlan
   readonly before: StateMeta
@@ -28,13 +28,13 @@ interface RunBackInit extends Omit<ApplyPlanInit, 'nowMs' | 'onProgress'> {
  *
  * @throws InstarError TransformFailed, TransformTimeout, DiskFull, StateDamaged, Stopped
  */
-export async function runBack(init: RunBackInit): Promise<BackRun> {
+export async function rehearseStateRollback(init: RollbackRehearsalInit): Promise<RollbackRehearsalResult> {
   const { db, plan, code, before, signal } = init
   const begun = performance.now()
   try {
-    const meta = await applyPlanToState({ ...init, nowMs: 0, onProgress: () => undefined })
+    const meta = await applyHostPlanToState({ ...init, nowMs: 0, onProgress: () => undefined })
     const pauseMs = performance.now() - begun
-    const { entries } = await examineSpace(init, meta.spaces.object, code.object, signal, 'The rollback')
+    const { entries } = await verifyEntriesAreReadable(init, meta.spaces.object, code.object, signal, 'The rollback')
     return {
       pauseMs,
       entries,
@@ -42,23 +42,28 @@ export async function runBack(init: RunBackInit): Promise<BackRun> {
     }
   } catch (error) {
     signal.throwIfAborted()
-    throw rollbackTestFailed(error, plan)
+    throw toRollbackRehearsalError(error, plan)
   }
 }
 
 /** Explains the failure of a rehearsed reverse transform. Returns other errors unchanged. */
-export function rollbackTestFailed(error: unknown, back: HostPlan): Error {
+export function toRollbackRehearsalError(error: unknown, back: HostPlan): Error {
   if (!(error instanceof InstarError) || !error.code.startsWith('Transform')) return error as Error
   const what = `If the trial failed, this peer could not roll back to version ${back.object.version}: ${messageOf(error)}`
-  const detail = { reason: 'rollbackTest', ...defined({ how: error.detail['how'] }) }
+  const detail = { reason: 'rollbackTest', ...omitUndefined({ how: error.detail['how'] }) }
   return new InstarError(error.code, what, { cause: error, detail })
 }
 
 /** Counts the entries in which two states differ. It reads both at the same time, in the order of their keys. */
-async function countDifferences(db: Database, one: string, other: string, signal: AbortSignal): Promise<number> {
+async function countDifferences(
+  db: BinaryLevelDatabase,
+  one: string,
+  other: string,
+  signal: AbortSignal
+): Promise<number> {
   let count = 0
-  const a = entriesIn(db, one)
-  const b = entriesIn(db, other)
+  const a = iterateKeySpace(db, one)
+  const b = iterateKeySpace(db, other)
   try {
     let [left, right] = [(await a.next()).value, (await b.next()).value]
     while (left !== undefined || right !== undefined) {
@@ -77,7 +82,10 @@ async function countDifferences(db: Database, one: string, other: string, signal
 }
 
 /** Yields the entries of a state, without the state's key prefix. */
-async function* entriesIn(db: Database, space: string): AsyncGenerator<{ key: string; value: Buffer }, undefined> {
-  for await (const part of partsOf(storedEntries(db, prefixRange(prefixOf(space)))))
-    for (const [key, value] of part) yield { key: withinSpace(key), value }
+async function* iterateKeySpace(
+  db: BinaryLevelDatabase,
+  space: string
+): AsyncGenerator<{ key: string; value: Buffer }, undefined> {
+  for await (const part of iterateEntryChunks(iterateStoredEntries(db, toPrefixKeyRange(toKeySpacePrefix(space)))))
+    for (const [key, value] of part) yield { key: stripKeySpacePrefix(key), value }
 }

@@ -3,11 +3,11 @@
 // range at the first byte in which its keys differ. Both halves go to the end of a queue. Without a limit, this breadth-first search
 // returns every entry exactly once.
 
-import { closing } from '@instar/core'
-import type { Database, Snapshot } from '@instar/disk/level'
+import { useAndClose } from '@instar/core'
+import type { BinaryLevelDatabase, LevelSnapshot } from '@instar/disk/level'
 
 /** The keys from `gte` (inclusive) to `lt` (exclusive). */
-export interface KeyRange {
+export interface BufferKeyRange {
   readonly gte: Buffer
   readonly lt: Buffer
 }
@@ -15,16 +15,16 @@ export interface KeyRange {
 const entriesPerRange = 16
 
 /** Returns the entries of these ranges in small chunks, in an order that reaches many different key prefixes early. */
-export async function* sampleEntries(
-  db: Database,
-  snapshot: Snapshot,
-  ranges: readonly KeyRange[]
+export async function* sampleStateEntries(
+  db: BinaryLevelDatabase,
+  snapshot: LevelSnapshot,
+  ranges: readonly BufferKeyRange[]
 ): AsyncGenerator<Array<[Buffer, Buffer]>, void> {
   const queue = [...ranges]
   for (const { gte, lt } of queue) {
     const iterator = db.iterator({ gte, lt, snapshot })
     // The database may return fewer entries than requested if they are large, so a short chunk does not mean that the range has ended.
-    const part = await closing(iterator, () => iterator.nextv(entriesPerRange))
+    const part = await useAndClose(iterator, () => iterator.nextv(entriesPerRange))
     const [taken] = part.at(-1) ?? []
     if (taken === undefined) continue
     yield part

@@ -1,15 +1,22 @@
-import { defined, invariant, type CountOrder, type DataCount, type HostPlan, type StateMeta } from '@instar/core'
-import type { Database } from '@instar/disk/level'
-import { defaultLimits } from '../default-limits.js'
+import {
+  invariant,
+  omitUndefined,
+  type DataCount,
+  type DataCountRequest,
+  type HostPlan,
+  type StateMeta
+} from '@instar/core'
+import type { BinaryLevelDatabase } from '@instar/disk/level'
+import { defaultHostLimits } from '../default-limits.js'
 import type { HostRuntimeInit } from '../host-types.js'
-import { applyPlanToState } from '../open/apply-plan.js'
-import { openDatabase, stateError, type Place } from '../state/database.js'
-import { loadCode, type LoadedCode } from '../code/load-code.js'
-import { readMeta } from '../state/meta.js'
-import { runBack, type BackRun } from './run-back.js'
-import { countEntries } from './count-entries.js'
-import { examineSpace, verifyStep } from './examine-state.js'
-import { mapSpacesToCode, replayEntries, type ReplayedEntries } from './replay-entries.js'
+import { applyHostPlanToState } from '../open/apply-plan.js'
+import { openStateDatabase, toStateDatabaseError, type DatabaseWithDirectory } from '../state/database.js'
+import { type LoadedCode, loadHostPlanCode } from '../code/load-code.js'
+import { readMetaRecord } from '../state/meta.js'
+import { rehearseStateRollback, type RollbackRehearsalResult } from './run-back.js'
+import { countTransformLosses } from './count-entries.js'
+import { runAuthorVerifyFunction, verifyEntriesAreReadable } from './examine-state.js'
+import { mapKeySpacesToCode, replayStoredEntries, type EntryReplayResult } from './replay-entries.js'
 
 /** The input of a rehearsal. `stateDirectory` is the directory with the copy of the state. */
 export interface TransformRehearsalInit extends Pick<
@@ -24,7 +31,7 @@ export interface TransformRehearsalInit extends Pick<
 }
 
 /** The results of a rehearsal. Times are in milliseconds. Sizes are the bytes of keys and values. */
-export interface RehearsalRun {
+export interface TransformRehearsalResult {
   /** The time spent in transforms. Callers would wait only for `pauseMs`, which is shorter if part of the work can run in advance. */
   readonly transformMs: number
   readonly pauseMs: number
@@ -33,9 +40,9 @@ export interface RehearsalRun {
   /** Classes without a function `readEntry`. The entries of their states could not be checked. */
   readonly unread: readonly string[]
   /** The results of the rehearsed rollback. Present only if there is a reverse transform. */
-  readonly back?: BackRun
+  readonly back?: RollbackRehearsalResult
   /** The result of passing the stored entries to the new code. Present only if the upgrade keeps the state unchanged. */
-  readonly replayed?: ReplayedEntries
+  readonly replayed?: EntryReplayResult
   /** The count of entries before and after the upgrade. Present only if the caller has requested a count, and a transform has run. */
   readonly count?: DataCount
 }
@@ -58,8 +65,8 @@ export class TransformRehearsal {
    * @throws InstarError BundleLoadFailed
    */
   async load(): Promise<void> {
-    this.#code = await loadCode(this.#init.plan, this.#init.load)
-    if (this.#init.back !== undefined) this.#backCode = await loadCode(this.#init.back, this.#init.load)
+    this.#code = await loadHostPlanCode(this.#init.plan, this.#init.load)
+    if (this.#init.back !== undefined) this.#backCode = await loadHostPlanCode(this.#init.back, this.#init.load)
   }
 
   /**
@@ -67,16 +74,16 @@ export class TransformRehearsal {
    *
    * @throws InstarError TransformFailed, TransformTimeout, DiskFull, StateDamaged, Stopped
    */
-  async run(counts?: CountOrder): Promise<RehearsalRun> {
+  async run(counts?: DataCountRequest): Promise<TransformRehearsalResult> {
     const replayed = this.#init.running && (await this.replay(Infinity))
     const begun = performance.now()
     return this.#withCopy(async (place, before) => {
-      const watch = new Watch()
+      const watch = new TransformStopwatch()
       const { meta, count } = await this.#applyPlanToState(place.db, watch, counts)
-      const pauseMs = performance.now() - begun - watch.besideMs - this.#beforeThePause(watch, before)
-      const examined = await this.#examine(place, meta, replayed && before)
+      const pauseMs = performance.now() - begun - watch.besideMs - this.#estimateWorkBeforePauseMs(watch, before)
+      const examined = await this.#verifyStates(place, meta, replayed && before)
       const back = await this.#rollBack(place, before)
-      return { transformMs: watch.transformMs, pauseMs, ...examined, ...defined({ back, replayed, count }) }
+      return { transformMs: watch.transformMs, pauseMs, ...examined, ...omitUndefined({ back, replayed, count }) }
     })
   }
 
@@ -85,34 +92,34 @@ export class TransformRehearsal {
    *
    * @throws InstarError BundleLoadFailed, DiskFull, StateDamaged, Stopped
    */
-  replay(durationMsMax: number): Promise<ReplayedEntries> {
+  replay(durationMsMax: number): Promise<EntryReplayResult> {
     const { running, load } = this.#init
     const code = this.#code
     invariant(code !== undefined && running !== undefined, 'a replay has the new code and the running plan')
-    const loadRunning = (): Promise<LoadedCode> => loadCode(running, load)
-    return this.#withCopy(({ db }, { spaces }) => replayEntries({ db, spaces, code, loadRunning, durationMsMax }))
+    const loadRunning = (): Promise<LoadedCode> => loadHostPlanCode(running, load)
+    return this.#withCopy(({ db }, { spaces }) => replayStoredEntries({ db, spaces, code, loadRunning, durationMsMax }))
   }
 
-  async #withCopy<T>(work: (place: Place, meta: StateMeta) => Promise<T>): Promise<T> {
+  async #withCopy<T>(work: (place: DatabaseWithDirectory, meta: StateMeta) => Promise<T>): Promise<T> {
     const { stateDirectory: directory, signal } = this.#init
-    const db = await openDatabase(directory)
+    const db = await openStateDatabase(directory)
     try {
-      const found = await readMeta(db, directory)
+      const found = await readMetaRecord(db, directory)
       invariant(found !== undefined, 'the copy of a state has a record')
       return await work({ db, directory }, found.meta)
     } catch (error) {
       signal.throwIfAborted()
-      throw stateError(error, directory)
+      throw toStateDatabaseError(error, directory)
     } finally {
       await db.close()
     }
   }
 
-  async #applyPlanToState(db: Database, watch: Watch, counts: CountOrder | undefined) {
+  async #applyPlanToState(db: BinaryLevelDatabase, watch: TransformStopwatch, counts: DataCountRequest | undefined) {
     invariant(this.#code !== undefined, 'a rehearsal loads its code before it runs it')
     const { steps } = this.#code
     let count: DataCount | undefined
-    const meta = await applyPlanToState({
+    const meta = await applyHostPlanToState({
       ...this.#init,
       db,
       directory: this.#init.stateDirectory,
@@ -124,36 +131,39 @@ export class TransformRehearsal {
         this.#init.onProgress(progress)
       },
       onTransformed: async transformed => {
-        if (counts !== undefined) count = await watch.runBeside(() => countEntries(db, transformed, counts, count))
+        if (counts !== undefined)
+          count = await watch.runUntimed(() => countTransformLosses(db, transformed, counts, count))
       },
       onChanged: async change => {
         const stepCode = steps.get(change.to.current)
         if (stepCode === undefined) return
-        await watch.runBeside(() => verifyStep({ db, directory: this.#init.stateDirectory }, stepCode, change))
+        await watch.runUntimed(() =>
+          runAuthorVerifyFunction({ db, directory: this.#init.stateDirectory }, stepCode, change)
+        )
       }
     })
     return { meta, count }
   }
 
   /** Rolls back immediately after the upgrade, as if the trial had failed. */
-  async #rollBack(place: Place, before: StateMeta): Promise<BackRun | undefined> {
+  async #rollBack(place: DatabaseWithDirectory, before: StateMeta): Promise<RollbackRehearsalResult | undefined> {
     if (this.#init.back === undefined || this.#backCode === undefined) return undefined
-    return runBack({ ...this.#init, ...place, plan: this.#init.back, code: this.#backCode, before })
+    return rehearseStateRollback({ ...this.#init, ...place, plan: this.#init.back, code: this.#backCode, before })
   }
 
   /** Checks that each version that the peer will serve can read its state. States that the replay has already checked are only counted. */
-  async #examine(
-    place: Place,
+  async #verifyStates(
+    place: DatabaseWithDirectory,
     { spaces }: StateMeta,
     replayed: StateMeta | undefined
-  ): Promise<Pick<RehearsalRun, 'entries' | 'bytes' | 'unread'>> {
+  ): Promise<Pick<TransformRehearsalResult, 'entries' | 'bytes' | 'unread'>> {
     const found = { entries: 0, bytes: 0, unread: [] as string[] }
     const code = this.#code
     invariant(code !== undefined, 'a rehearsal loads its code before it runs it')
-    const checked = new Set(replayed && mapSpacesToCode(replayed.spaces, code).values())
-    for (const [space, facade] of mapSpacesToCode(spaces, code)) {
+    const checked = new Set(replayed && mapKeySpacesToCode(replayed.spaces, code).values())
+    for (const [space, facade] of mapKeySpacesToCode(spaces, code)) {
       const reader = checked.has(facade) ? { ...facade, readEntry: undefined } : facade
-      const { entries, bytes } = await examineSpace(place, space, reader, this.#init.signal)
+      const { entries, bytes } = await verifyEntriesAreReadable(place, space, reader, this.#init.signal)
       found.entries += entries
       found.bytes += bytes
       if (entries > 0 && facade.readEntry === undefined)
@@ -166,15 +176,15 @@ export class TransformRehearsal {
    * Returns the part of the transform's time that passes before calls are paused (§8). An entry-by-entry transform does most of its work in
    * advance.
    */
-  #beforeThePause({ transformMs, read }: Watch, { current }: StateMeta): number {
+  #estimateWorkBeforePauseMs({ transformMs, read }: TransformStopwatch, { current }: StateMeta): number {
     const [step, next] = this.#init.plan.steps.filter(each => each.from >= current)
     if (step?.transform !== 'entries' || next !== undefined) return 0
-    const left = Math.min(1, defaultLimits.buildLastRoundMax / Math.max(1, read.get(step.to) ?? 0))
+    const left = Math.min(1, defaultHostLimits.buildLastRoundMax / Math.max(1, read.get(step.to) ?? 0))
     return transformMs * (1 - left)
   }
 }
 
-class Watch {
+class TransformStopwatch {
   transformMs = 0
   /** The time spent on checks that a rehearsal makes but the real upgrade does not. */
   besideMs = 0
@@ -182,7 +192,7 @@ class Watch {
   #begun: number | undefined
 
   /** Runs a check, and excludes its duration from the measured transform time and pause time. */
-  async runBeside<T>(check: () => Promise<T>): Promise<T> {
+  async runUntimed<T>(check: () => Promise<T>): Promise<T> {
     const begun = performance.now()
     const result = await check()
     const elapsedMs = performance.now() - begun

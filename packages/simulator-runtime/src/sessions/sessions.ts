@@ -1,18 +1,18 @@
 import { hash, randomBytes } from 'node:crypto'
 import { CallError, InFlightMap } from '@instar/core'
-import type { Database } from '@instar/disk/level'
-import type { HostRuntimeLimits, CallRequest } from '../host-types.js'
-import type { ByteKey, Layer } from '../state/layer.js'
-import { busy } from '../code/failures.js'
+import type { BinaryLevelDatabase } from '@instar/disk/level'
+import type { HostCallRequest, HostRuntimeLimits } from '../host-types.js'
+import type { ByteKey, WriteLayer } from '../state/layer.js'
+import { createBusyError } from '../code/failures.js'
 import {
-  RecordGroups,
-  contentOf,
-  eachRecord,
-  encodeRecord,
-  outcomeIn,
-  tooOld,
-  type Content,
-  type Outcome
+  createAnswerTooOldError,
+  encodeSessionRecord,
+  extractStoredOutcome,
+  forEachSessionRecord,
+  type SessionRecordContent,
+  SessionRecordGroups,
+  type SessionRequestOutcome,
+  toSessionRecordContent
 } from './session-records.js'
 
 export type SessionLimits = Pick<
@@ -20,7 +20,10 @@ export type SessionLimits = Pick<
   'sessionsMax' | 'outcomesMax' | 'sessionWindow' | 'keptAnswerBytesMax'
 >
 
-export interface SessionRequest extends Pick<CallRequest, 'caller' | 'seq' | 'doneBelow' | 'isRepeat' | 'method'> {
+export interface IncomingSessionRequest extends Pick<
+  HostCallRequest,
+  'caller' | 'seq' | 'doneBelow' | 'isRepeat' | 'method'
+> {
   readonly session: string
 }
 
@@ -28,21 +31,24 @@ export interface SessionRequest extends Pick<CallRequest, 'caller' | 'seq' | 'do
  * The quota against which a session counts. The outbox of an admitted peer has a separate quota, because strangers can make that peer open
  * many sessions for flows.
  */
-export type Quota = 'stranger' | 'admitted' | 'admittedOutbox'
+export type SessionQuotaKind = 'stranger' | 'admitted' | 'admittedOutbox'
 
 /** How a request in a session proceeds: it gets a stored response, joins a run that is already in progress, or runs now. */
-export type Begun = { readonly answer: Outcome } | { readonly join: Promise<Uint8Array> } | { readonly permit: Permit }
+export type SessionBeginResult =
+  | { readonly answer: SessionRequestOutcome }
+  | { readonly join: Promise<Uint8Array> }
+  | { readonly permit: SessionRequestPermit }
 
 /** The permission to run one request of a session. To release it, call either `keep` followed by `committed`, or `drop`. */
-export interface Permit {
+export interface SessionRequestPermit {
   readonly session: string
   readonly seq: number
   /** Records that the request has begun, so that no retry reruns it. A flow must call this before its first effect (§9). */
-  begin(layer: Layer): void
+  begin(layer: WriteLayer): void
   /** Registers the request's pending response, so that a retry that arrives while the request runs can wait for it. */
-  answeredBy(answer: Promise<Uint8Array>): void
-  /** Adds the outcome to the batch that stores the command's effects. For `nextBatch`, see {@link RecordGroups.append}. */
-  keep(outcome: Outcome, layer: Layer, nextBatch?: Layer): void
+  setPendingResponse(answer: Promise<Uint8Array>): void
+  /** Adds the outcome to the batch that stores the command's effects. For `nextBatch`, see {@link SessionRecordGroups.append}. */
+  keep(outcome: SessionRequestOutcome, layer: WriteLayer, nextBatch?: WriteLayer): void
   committed(): void
   /** Releases the request without storing an outcome. A retry can then run the request, unless `begin` was called. */
   drop(): void
@@ -50,28 +56,28 @@ export interface Permit {
 
 interface Session {
   readonly name: string
-  readonly owner: Owner
+  readonly owner: SessionOwner
   /** The caller that opened the session. After a restart, the caller is unknown until the session is used again. */
   caller: string | undefined
   lastUse: number
   doneBelow: number
   /** The sequence numbers of the requests that have a stored record. */
   readonly kept: Set<number>
-  readonly records: RecordGroups
+  readonly records: SessionRecordGroups
   readonly running: InFlightMap<number, Promise<Uint8Array> | undefined>
   /** The sequence numbers of records that are no longer needed. The session's next request deletes these records. */
   stale: number[]
 }
 
 /** The number of idle sessions, and the number of records stored for them. */
-interface AtRest {
+interface IdleSessionCounts {
   sessions: number
   outcomes: number
 }
 
-interface Owner extends AtRest {
+interface SessionOwner extends IdleSessionCounts {
   /** The totals of all callers that have the same kind of quota as this caller. */
-  readonly pool: AtRest
+  readonly pool: IdleSessionCounts
   /** The number of the caller's sessions, including those with running requests. */
   names: number
 }
@@ -86,41 +92,41 @@ interface Owner extends AtRest {
  * deleted in one batch.
  *
  * If there are too many sessions, the caller with the most sessions loses its least recently used session. Sessions with running requests
- * are never deleted. Each {@link Quota} has a pool of its own, so that strangers cannot evict the sessions of admitted callers or outboxes.
+ * are never deleted. Each {@link SessionQuotaKind} has a pool of its own, so that strangers cannot evict the sessions of admitted callers or outboxes.
  */
-export class Sessions {
-  readonly #db: Database
+export class SessionTable {
+  readonly #db: BinaryLevelDatabase
   readonly #limits: SessionLimits
   readonly #version: number
   readonly #sessions = new Map<string, Session>()
-  readonly #owners = new Map<string, Owner>()
+  readonly #owners = new Map<string, SessionOwner>()
   /** The totals for each kind of quota, keyed by the two digits that mark the quota in a session's name. */
-  readonly #pools = new Map<string, AtRest>()
+  readonly #pools = new Map<string, IdleSessionCounts>()
   #uses = 0
   /** Keys of the records of deleted sessions. The next batch deletes these records. */
-  #forgotten: ByteKey[] = []
+  #evictedKeys: ByteKey[] = []
 
-  private constructor(db: Database, limits: SessionLimits, version: number) {
+  private constructor(db: BinaryLevelDatabase, limits: SessionLimits, version: number) {
     this.#db = db
     this.#limits = limits
     this.#version = version
   }
 
-  static async read(db: Database, limits: SessionLimits, version: number): Promise<Sessions> {
-    const sessions = new Sessions(db, limits, version)
-    await eachRecord(db, (name, seq, { doneBelow, use }, key) => {
+  static async load(db: BinaryLevelDatabase, limits: SessionLimits, version: number): Promise<SessionTable> {
+    const sessions = new SessionTable(db, limits, version)
+    await forEachSessionRecord(db, (name, seq, { doneBelow, use }, key) => {
       const session = sessions.#sessions.get(name) ?? sessions.#add(name)
       session.kept.add(seq)
-      session.records.found(seq, key)
+      session.records.register(seq, key)
       session.doneBelow = Math.max(session.doneBelow, doneBelow)
       session.lastUse = Math.max(session.lastUse, use)
       sessions.#uses = Math.max(sessions.#uses, use)
     })
     for (const session of sessions.#sessions.values()) {
       markStale(session)
-      sessions.#count(session, 1)
+      sessions.#updateIdleCounts(session, 1)
     }
-    for (const pool of sessions.#pools.values()) sessions.#makeRoom(pool)
+    for (const pool of sessions.#pools.values()) sessions.#evictOverLimit(pool)
     return sessions
   }
 
@@ -129,14 +135,14 @@ export class Sessions {
   }
 
   /** Opens a session for the caller and returns the session's name. The name becomes valid once the batch is written. */
-  open(caller: string, quota: Quota, layer: Layer): string {
-    const session = this.#add(`${tagOf(caller)}${marks[quota]}${randomBytes(7).toString('hex')}`)
+  open(caller: string, quota: SessionQuotaKind, layer: WriteLayer): string {
+    const session = this.#add(`${hashCaller(caller)}${quotaMarks[quota]}${randomBytes(7).toString('hex')}`)
     session.caller = caller
     session.lastUse = ++this.#uses
     this.#write(session, openingSeq, '', ['opened'], layer)
     session.stale.push(openingSeq)
-    this.#count(session, 1)
-    this.#makeRoom(session.owner.pool)
+    this.#updateIdleCounts(session, 1)
+    this.#evictOverLimit(session.owner.pool)
     return session.name
   }
 
@@ -144,38 +150,38 @@ export class Sessions {
    * Starts a request of a session. A retry gets the stored outcome or joins the running request, and a new request gets a permit to run.
    * @throws CallError if the request is not allowed to run: its session is unknown, its numbers are invalid, or too many requests are open
    */
-  begin(request: SessionRequest): Begun {
+  begin(request: IncomingSessionRequest): SessionBeginResult {
     const { seq, method } = request
     const doneBelow = Math.max(request.doneBelow, 1)
-    const session = this.#known(request)
+    const session = this.#requireSession(request)
     if (!Number.isSafeInteger(seq) || !Number.isSafeInteger(doneBelow) || seq < doneBelow) {
       const message = 'the numbers of a session start at 1, and doneBelow must not exceed seq'
       throw new CallError('InvalidInput', { message })
     }
     session.lastUse = ++this.#uses
-    if (seq < session.doneBelow) throw tooOld('the caller has already acknowledged this answer')
+    if (seq < session.doneBelow) throw createAnswerTooOldError('the caller has already acknowledged this answer')
     const join = session.running.get(seq)
     if (join !== undefined) return { join }
     if (session.kept.has(seq)) {
-      return { answer: outcomeIn(session.records.read(this.#db, seq), method) }
+      return { answer: extractStoredOutcome(session.records.read(this.#db, seq), method) }
     }
     if (seq >= Math.max(doneBelow, session.doneBelow) + this.#limits.sessionWindow) {
-      throw busy(`at most ${this.#limits.sessionWindow} requests of a session may be open`)
+      throw createBusyError(`at most ${this.#limits.sessionWindow} requests of a session may be open`)
     }
-    if (session.running.size === 0) this.#count(session, -1)
+    if (session.running.size === 0) this.#updateIdleCounts(session, -1)
     if (doneBelow > session.doneBelow) {
       session.doneBelow = doneBelow
       markStale(session)
     }
     session.running.set(seq, undefined)
-    return { permit: this.#permit(session, seq, method) }
+    return { permit: this.#createPermit(session, seq, method) }
   }
 
   /** Returns the session. @throws CallError if it does not exist or belongs to another caller */
-  #known({ caller, session: name, isRepeat = false }: SessionRequest): Session {
+  #requireSession({ caller, session: name, isRepeat = false }: IncomingSessionRequest): Session {
     const session = this.#sessions.get(name)
     if (session?.caller === caller) return session
-    if (session !== undefined && name.startsWith(tagOf(caller))) {
+    if (session !== undefined && name.startsWith(hashCaller(caller))) {
       session.caller = caller
       return session
     }
@@ -200,7 +206,7 @@ export class Sessions {
       lastUse: 0,
       doneBelow: 1,
       kept: new Set(),
-      records: new RecordGroups(name),
+      records: new SessionRecordGroups(name),
       running: new InFlightMap(),
       stale: []
     }
@@ -208,67 +214,74 @@ export class Sessions {
     return session
   }
 
-  #permit(session: Session, seq: number, method: string): Permit {
+  #createPermit(session: Session, seq: number, method: string): SessionRequestPermit {
     let hasBegun = false
     return {
       session: session.name,
       seq,
-      answeredBy: answer => session.running.set(seq, answer),
+      setPendingResponse: answer => session.running.set(seq, answer),
       begin: layer => {
         hasBegun = true
         session.kept.add(seq)
         this.#write(session, seq, method, ['begun'], layer)
       },
       keep: (outcome, layer, nextBatch) => {
-        const content = contentOf(outcome, this.#limits.keptAnswerBytesMax)
+        const content = toSessionRecordContent(outcome, this.#limits.keptAnswerBytesMax)
         // If `begin` wrote a record, the outcome must overwrite it. The outcome then cannot share a database entry with other records.
         this.#write(session, seq, method, content, layer, hasBegun ? undefined : nextBatch)
       },
       committed: () => {
         if (seq >= session.doneBelow) session.kept.add(seq)
         else session.stale.push(seq)
-        this.#ended(session, seq)
+        this.#finishRequest(session, seq)
       },
-      drop: () => this.#ended(session, seq)
+      drop: () => this.#finishRequest(session, seq)
     }
   }
 
-  #write(session: Session, seq: number, method: string, content: Content, layer: Layer, nextBatch?: Layer): void {
+  #write(
+    session: Session,
+    seq: number,
+    method: string,
+    content: SessionRecordContent,
+    layer: WriteLayer,
+    nextBatch?: WriteLayer
+  ): void {
     for (const old of session.stale) session.records.delete(old, layer)
     session.stale = []
-    for (const key of this.#forgotten) layer.entries.set(key, null)
-    this.#forgotten = []
+    for (const key of this.#evictedKeys) layer.entries.set(key, null)
+    this.#evictedKeys = []
     const { doneBelow, lastUse: use } = session
-    const record = encodeRecord({ doneBelow, use, version: this.#version, method, content })
+    const record = encodeSessionRecord({ doneBelow, use, version: this.#version, method, content })
     if (nextBatch === undefined) layer.entries.set(session.records.keyOf(seq), record)
     else session.records.append(seq, record, layer, nextBatch)
   }
 
-  #ended(session: Session, seq: number): void {
+  #finishRequest(session: Session, seq: number): void {
     if (!session.running.delete(seq) || session.running.size > 0) return
-    session.records.shrink()
-    this.#count(session, 1)
-    this.#makeRoom(session.owner.pool)
+    session.records.releaseBuffer()
+    this.#updateIdleCounts(session, 1)
+    this.#evictOverLimit(session.owner.pool)
   }
 
   /**
    * Updates the counts of idle sessions and of their records, for the session's owner and its pool.
    * @param sign 1 when the session becomes idle, -1 when it becomes active
    */
-  #count({ owner, kept }: Session, sign: 1 | -1): void {
+  #updateIdleCounts({ owner, kept }: Session, sign: 1 | -1): void {
     for (const each of [owner, owner.pool]) {
       each.sessions += sign
       each.outcomes += sign * kept.size
     }
   }
 
-  #makeRoom(pool: AtRest): void {
+  #evictOverLimit(pool: IdleSessionCounts): void {
     const { sessionsMax, outcomesMax } = this.#limits
-    while (pool.sessions > sessionsMax) this.#forgetOneOfMost(pool, 'sessions')
-    while (pool.outcomes > outcomesMax) this.#forgetOneOfMost(pool, 'outcomes')
+    while (pool.sessions > sessionsMax) this.#evictFromLargestOwner(pool, 'sessions')
+    while (pool.outcomes > outcomesMax) this.#evictFromLargestOwner(pool, 'outcomes')
   }
 
-  #forgetOneOfMost(pool: AtRest, what: keyof AtRest): void {
+  #evictFromLargestOwner(pool: IdleSessionCounts, what: keyof IdleSessionCounts): void {
     let found: Session | undefined
     for (const each of this.#sessions.values()) {
       if (each.running.size > 0 || each.owner.pool !== pool) continue
@@ -277,10 +290,10 @@ export class Sessions {
     }
     if (found === undefined) return
     const { name, owner, kept, stale } = found
-    this.#count(found, -1)
+    this.#updateIdleCounts(found, -1)
     this.#sessions.delete(name)
     if (--owner.names === 0) this.#owners.delete(name.slice(0, ownerDigits))
-    for (const seq of [...kept, ...stale]) this.#forgotten.push(found.records.keyOf(seq))
+    for (const seq of [...kept, ...stale]) this.#evictedKeys.push(found.records.keyOf(seq))
   }
 }
 
@@ -291,11 +304,11 @@ export class Sessions {
 const openingSeq = 0
 const tagDigits = 16
 /** The two digits that record the quota in a session's name. They follow the caller's tag. */
-const marks: Readonly<Record<Quota, string>> = { stranger: '00', admitted: '01', admittedOutbox: '02' }
-const ownerDigits = tagDigits + marks.admitted.length
+const quotaMarks: Readonly<Record<SessionQuotaKind, string>> = { stranger: '00', admitted: '01', admittedOutbox: '02' }
+const ownerDigits = tagDigits + quotaMarks.admitted.length
 
 /** Returns a hash of the caller, used as the first half of a session's name. The hash identifies the session's owner after a restart. */
-function tagOf(caller: string): string {
+function hashCaller(caller: string): string {
   return hash('sha256', caller).slice(0, tagDigits)
 }
 

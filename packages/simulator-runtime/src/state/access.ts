@@ -1,7 +1,7 @@
-import type { ByteKey, KeyRange } from './layer.js'
+import type { ByteKey, ByteKeyRange } from './layer.js'
 
 /** An iterator that returns database entries in key order, in chunks. An empty chunk marks the end. */
-export interface EntrySource {
+export interface EntryChunkIterator {
   next(count: number): Promise<Array<[key: ByteKey, value: Buffer]>>
   close(): Promise<void>
 }
@@ -10,7 +10,7 @@ export interface EntrySource {
  * Reads and writes the database for one request, one transform or one initialisation. Reads are synchronous because that is faster: a
  * cached LevelDB read blocks the process for 1.5 µs, but a read on another thread takes 13 µs.
  */
-export interface Access {
+export interface StateAccess {
   /**
    * Returns the value of a key, or `undefined` if the key does not exist.
    * @throws if the request has ended
@@ -18,7 +18,7 @@ export interface Access {
   read(key: ByteKey): Buffer | undefined
   /** Writes a value. `null` deletes the key. @throws if the state is read-only */
   write(key: ByteKey, value: Buffer | null): void | Promise<void>
-  entries(range: KeyRange, reverse: boolean, limit: number): EntrySource
+  entries(range: ByteKeyRange, reverse: boolean, limit: number): EntryChunkIterator
   /** Marks the start of an asynchronous operation. The request must not finish until `end` is called. */
   begin(): void
   end(): void

@@ -1,7 +1,12 @@
 import { errorCodeOf, InstarError, messageOf, type ErrorCode } from '@instar/core'
 import { Level } from 'level'
-import { type Database, openVerified, type Patience, type TableVerifier } from '@instar/disk/level'
-import { toBytes, type ByteKey } from './layer.js'
+import {
+  type BinaryLevelDatabase,
+  type LockTimeout,
+  openVerifiedDatabase,
+  type TableVerifier
+} from '@instar/disk/level'
+import { byteKeyToBuffer, type ByteKey } from './layer.js'
 
 /**
  * Opens the state database of a peer and verifies that no stored batch is missing.
@@ -10,24 +15,24 @@ import { toBytes, type ByteKey } from './layer.js'
  * @param how.patience how long to wait for a process that is about to close the database
  * @throws InstarError DataDirectoryInUse, StateDamaged, DiskFull
  */
-export async function openDatabase(
+export async function openStateDatabase(
   directory: string,
-  how: { readonly tables?: TableVerifier; readonly patience?: Patience } = {}
-): Promise<Database> {
+  how: { readonly tables?: TableVerifier; readonly patience?: LockTimeout } = {}
+): Promise<BinaryLevelDatabase> {
   try {
-    return await openVerified({
+    return await openVerifiedDatabase({
       directory,
-      damaged: damagedState,
+      damaged: createDamagedStateFileError,
       ...how,
       make: () => new Level<Buffer, Buffer>(directory, { keyEncoding: 'buffer', valueEncoding: 'buffer' })
     })
   } catch (error) {
-    throw stateError(error, directory)
+    throw toStateDatabaseError(error, directory)
   }
 }
 
 /** Returns the error for a state file whose contents have changed since they were written. */
-export function damagedState(path: string, what: string): InstarError {
+export function createDamagedStateFileError(path: string, what: string): InstarError {
   return new InstarError(
     'StateDamaged',
     `The state is damaged: ${path} has changed since it was written (${what}). Restore the state and the journal from the same moment, or start over with a new peer.`,
@@ -36,7 +41,7 @@ export function damagedState(path: string, what: string): InstarError {
 }
 
 /** Node-only methods of `level`. Its type declarations omit them because they do not exist in browsers. */
-interface OnDisk {
+interface NodeLevelMethods {
   compactRange(start: Buffer, end: Buffer): Promise<void>
   approximateSize(start: Buffer, end: Buffer): Promise<number>
   /** Reads a LevelDB statistic. An in-memory database lacks this method. */
@@ -47,8 +52,8 @@ interface OnDisk {
 const afterAllKeys = Buffer.from([0xff])
 
 /** Moves all entries from LevelDB's log into its tables. LevelDB does this whenever it is asked to compact, even for an empty range. */
-export async function writeTables(db: Database): Promise<void> {
-  await (db as Database & OnDisk).compactRange(afterAllKeys, afterAllKeys)
+export async function flushLogToTables(db: BinaryLevelDatabase): Promise<void> {
+  await (db as BinaryLevelDatabase & NodeLevelMethods).compactRange(afterAllKeys, afterAllKeys)
 }
 
 /**
@@ -59,44 +64,46 @@ export async function writeTables(db: Database): Promise<void> {
 const newTablesMax = 10
 
 /** Returns whether LevelDB merges its tables more slowly than new ones arrive. Background work should then write less. */
-export function isCompactionLagging(db: Database): boolean {
-  return Number((db as Database & OnDisk).getProperty?.('leveldb.num-files-at-level0')) >= newTablesMax
+export function isCompactionLagging(db: BinaryLevelDatabase): boolean {
+  return (
+    Number((db as BinaryLevelDatabase & NodeLevelMethods).getProperty?.('leveldb.num-files-at-level0')) >= newTablesMax
+  )
 }
 
 /** Estimates how many bytes a range of entries uses in LevelDB's tables. Entries that are only in the log are not counted. */
-export async function sizeOnDisk(db: Database, from: ByteKey, to: ByteKey): Promise<number> {
-  return (db as Database & OnDisk).approximateSize(toBytes(from), toBytes(to))
+export async function estimateRangeBytesOnDisk(db: BinaryLevelDatabase, from: ByteKey, to: ByteKey): Promise<number> {
+  return (db as BinaryLevelDatabase & NodeLevelMethods).approximateSize(byteKeyToBuffer(from), byteKeyToBuffer(to))
 }
 
 /**
  * Returns the error for an open database that can no longer be written. The message asks the user to restart the peer, because only a
  * restart reveals whether the data is damaged.
  */
-export function unwritable(error: unknown, directory: string): InstarError {
-  const explained = stateError(error, directory)
+export function toStateWriteError(error: unknown, directory: string): InstarError {
+  const explained = toStateDatabaseError(error, directory)
   if (explained.code !== 'StateDamaged') return explained
   const what = `The state in ${directory} cannot be written any more (${messageOf(causeOf(error))}): start the peer again. If that does not help, restore the state from a copy.`
-  return failureIn(directory, error)('StateDamaged', what)
+  return createErrorFactory(directory, error)('StateDamaged', what)
 }
 
 /**
  * Returns the error for a new state that could not be built. The message does not ask the user to restore anything, because the current
  * state is not affected.
  */
-export function unbuildable(error: unknown, directory: string): InstarError {
-  const explained = stateError(error, directory)
+export function toStateBuildError(error: unknown, directory: string): InstarError {
+  const explained = toStateDatabaseError(error, directory)
   if (explained.code !== 'StateDamaged') return explained
   const what = `A state could not be read or written in ${directory}: ${messageOf(error)}.`
-  return failureIn(directory, error)('StateDamaged', what)
+  return createErrorFactory(directory, error)('StateDamaged', what)
 }
 
 /** Converts a database error to an `InstarError` whose message tells the user what to do. */
-export function stateError(error: unknown, directory: string): InstarError {
+export function toStateDatabaseError(error: unknown, directory: string): InstarError {
   if (error instanceof InstarError) return error
   const cause = causeOf(error)
   const code = errorCodeOf(cause)
   const text = messageOf(cause)
-  const fail = failureIn(directory, error)
+  const fail = createErrorFactory(directory, error)
   if (code === 'LEVEL_LOCKED')
     return fail('DataDirectoryInUse', `The state in ${directory} is open in another process. Stop that process first.`)
   if (/no space left|ENOSPC|EDQUOT|quota exceeded/i.test(text) || code === 'ENOSPC')
@@ -115,7 +122,7 @@ export function stateError(error: unknown, directory: string): InstarError {
   )
 }
 
-function failureIn(directory: string, cause: unknown): (code: ErrorCode, message: string) => InstarError {
+function createErrorFactory(directory: string, cause: unknown): (code: ErrorCode, message: string) => InstarError {
   return (code, message) => new InstarError(code, message, { detail: { directory }, cause })
 }
 
@@ -124,8 +131,8 @@ function causeOf(error: unknown): unknown {
 }
 
 /** A state database and its directory. */
-export interface Place {
-  readonly db: Database
+export interface DatabaseWithDirectory {
+  readonly db: BinaryLevelDatabase
   readonly directory: string
 }
 
@@ -141,7 +148,7 @@ const causesMax = 8
  * Returns the disk or operating system error in an error's `cause` chain, or `undefined` if there is none. Such failures must not be blamed
  * on the version's code (§1).
  */
-export function machineFaultIn(error: unknown): Error | undefined {
+export function findMachineFault(error: unknown): Error | undefined {
   let each = error
   for (let i = 0; i < causesMax && each instanceof Error; i++, each = each.cause) if (isMachineFault(each)) return each
   return undefined

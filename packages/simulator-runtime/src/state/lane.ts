@@ -1,12 +1,12 @@
 /** A job that must run alone. `start` resolves when the next job may begin. At that time, the job's result may not be on the disk yet. */
-export interface LaneJob {
+export interface CommandQueueJob {
   start(): Promise<void>
 }
 
 /** Runs the commands of one object one after the other, in the order of their arrival (§9). */
-export class Lane {
-  readonly #waiting: LaneJob[] = []
-  #running: LaneJob | undefined
+export class SerialCommandQueue {
+  readonly #waiting: CommandQueueJob[] = []
+  #running: CommandQueueJob | undefined
   readonly #idle: Array<() => void> = []
 
   get waiting(): number {
@@ -17,7 +17,7 @@ export class Lane {
     return this.#running !== undefined
   }
 
-  push(job: LaneJob): void {
+  push(job: CommandQueueJob): void {
     if (this.#running === undefined) {
       this.#run(job)
       return
@@ -35,7 +35,7 @@ export class Lane {
   }
 
   /** Runs the given work while no command runs, and returns its result. */
-  alone<T>(work: () => Promise<T>): Promise<T> {
+  runExclusive<T>(work: () => Promise<T>): Promise<T> {
     return new Promise((resolve, reject) => this.push({ start: () => work().then(resolve, reject) }))
   }
 
@@ -43,7 +43,7 @@ export class Lane {
     if (this.#running !== undefined) await new Promise<void>(resolve => this.#idle.push(resolve))
   }
 
-  #run(job: LaneJob): void {
+  #run(job: CommandQueueJob): void {
     this.#running = job
     void job.start().then(() => {
       this.#running = undefined

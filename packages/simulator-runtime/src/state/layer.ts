@@ -2,7 +2,7 @@
 export type ByteKey = string
 
 /** A set of buffered writes that are not in the database yet. The value `null` deletes its key. */
-export class Layer {
+export class WriteLayer {
   readonly entries = new Map<ByteKey, Buffer | null>()
 
   get(key: ByteKey): Buffer | null | undefined {
@@ -10,20 +10,20 @@ export class Layer {
   }
 
   /** Adds later writes. They replace earlier writes to the same keys. */
-  absorb(later: Layer): void {
+  merge(later: WriteLayer): void {
     for (const [key, value] of later.entries) this.entries.set(key, value)
   }
 }
 
 /** A range of database keys. `lowerInside` and `upperInside` say whether the bounds belong to the range. */
-export interface KeyRange {
+export interface ByteKeyRange {
   readonly lower: ByteKey
   readonly lowerInside: boolean
   readonly upper: ByteKey
   readonly upperInside: boolean
 }
 
-export function isInRange(range: KeyRange, key: ByteKey): boolean {
+export function isKeyInRange(range: ByteKeyRange, key: ByteKey): boolean {
   if (key < range.lower || (key === range.lower && !range.lowerInside)) return false
   return key < range.upper || (key === range.upper && range.upperInside)
 }
@@ -32,19 +32,19 @@ export function isInRange(range: KeyRange, key: ByteKey): boolean {
  * Merges the writes of several layers, in the order of their keys. If layers write the same key, the last one wins. The result is a copy,
  * so later writes do not change it.
  */
-export function entriesOf(
-  layers: readonly Layer[],
-  range: KeyRange,
+export function mergeLayerEntries(
+  layers: readonly WriteLayer[],
+  range: ByteKeyRange,
   reverse: boolean
 ): Array<[key: ByteKey, value: Buffer | null]> {
   const merged = new Map<ByteKey, Buffer | null>()
   for (const layer of layers) {
-    for (const [key, value] of layer.entries) if (isInRange(range, key)) merged.set(key, value)
+    for (const [key, value] of layer.entries) if (isKeyInRange(range, key)) merged.set(key, value)
   }
   const sorted = [...merged].sort(([a], [b]) => (a < b ? -1 : 1))
   return reverse ? sorted.reverse() : sorted
 }
 
-export function toBytes(key: ByteKey): Buffer {
+export function byteKeyToBuffer(key: ByteKey): Buffer {
   return Buffer.from(key, 'latin1')
 }

@@ -1,13 +1,13 @@
 import type { StateMeta } from '@instar/core'
 import type { HostLog } from '../host-types.js'
-import { Layer } from './layer.js'
-import { Pace } from './pace.js'
-import type { Store } from './store.js'
-import { deleteOtherSpaces, spacesOf } from './spaces.js'
-import { dueToSetAside, setAside } from './set-aside.js'
+import { WriteLayer } from './layer.js'
+import { BackgroundThrottle } from './pace.js'
+import type { StateStore } from './store.js'
+import { collectReferencedKeySpaces, deleteUnusedKeySpaces } from './spaces.js'
+import { exportStateToAsideFolder, listStatesToSetAside } from './set-aside.js'
 
-export interface LeftOversInit {
-  readonly store: Store
+export interface UnusedStateCleanerInit {
+  readonly store: StateStore
   readonly directory: string
   /** Returns the current `meta` record, which lists the states in use. It may not be on disk yet. */
   readonly meta: () => StateMeta
@@ -25,26 +25,26 @@ export interface LeftOversInit {
  * Deletes unused states in the background. A state is deleted only after a `meta` record without it has reached the disk. Deleting it
  * earlier would let a crash leave `meta` pointing to a deleted state.
  */
-export class LeftOvers {
-  readonly #init: LeftOversInit
+export class UnusedStateCleaner {
+  readonly #init: UnusedStateCleanerInit
   readonly #stopping = new AbortController()
   /** The names of the states that the `meta` record on disk may still refer to. */
-  #named: Set<string>
+  #protectedSpaces: Set<string>
   #done: Promise<unknown> = Promise.resolve()
   #runs = 0
 
-  constructor(init: LeftOversInit) {
+  constructor(init: UnusedStateCleanerInit) {
     this.#init = init
-    this.#named = new Set(spacesOf(init.meta()))
+    this.#protectedSpaces = new Set(collectReferencedKeySpaces(init.meta()))
   }
 
-  get underWay(): boolean {
+  get isRunning(): boolean {
     return this.#runs > 0
   }
 
   /** Protects all states listed in the current `meta` record from deletion. Call this method after each change to `meta`. */
-  changed(): void {
-    for (const space of spacesOf(this.#init.meta())) this.#named.add(space)
+  protectListedStates(): void {
+    for (const space of collectReferencedKeySpaces(this.#init.meta())) this.#protectedSpaces.add(space)
   }
 
   /** Deletes unused states, after waiting for earlier calls of this method to finish. */
@@ -67,10 +67,10 @@ export class LeftOvers {
   async #setAside(): Promise<void> {
     const { store, directory, meta, onSetAside, log } = this.#init
     const { signal } = this.#stopping
-    for (const [space, version] of this.#init.setsAside ? dueToSetAside(meta()) : []) {
+    for (const [space, version] of this.#init.setsAside ? listStatesToSetAside(meta()) : []) {
       try {
-        if (signal.aborted || !(await store.tryCommit(new Layer()))) return
-        await setAside({ db: store.db, directory }, space, version, signal)
+        if (signal.aborted || !(await store.tryCommit(new WriteLayer()))) return
+        await exportStateToAsideFolder({ db: store.db, directory }, space, version, signal)
         signal.throwIfAborted()
         await onSetAside(space)
       } catch (error) {
@@ -83,16 +83,16 @@ export class LeftOvers {
   async #clean(): Promise<void> {
     const { store, meta, isBuilding, calls } = this.#init
     const { signal } = this.#stopping
-    const before = this.#named
-    this.#named = new Set(spacesOf(meta()))
+    const before = this.#protectedSpaces
+    this.#protectedSpaces = new Set(collectReferencedKeySpaces(meta()))
     // After a failed write, protect the previous states again, because the `meta` record on disk may still refer to them.
-    if (!(await store.tryCommit(new Layer()))) for (const space of before) this.#named.add(space)
-    const isNamed = (space: string): boolean => this.#named.has(space) || isBuilding(space)
-    const pace = new Pace({ calls, signal })
-    await deleteOtherSpaces(store.db, isNamed, {
+    if (!(await store.tryCommit(new WriteLayer()))) for (const space of before) this.#protectedSpaces.add(space)
+    const isNamed = (space: string): boolean => this.#protectedSpaces.has(space) || isBuilding(space)
+    const pace = new BackgroundThrottle({ calls, signal })
+    await deleteUnusedKeySpaces(store.db, isNamed, {
       signal,
-      pause: tookMs => pace.rest(tookMs),
-      aside: write => store.aside(write)
+      pause: tookMs => pace.pauseAfterStep(tookMs),
+      aside: write => store.runBackgroundWrite(write)
     })
   }
 }

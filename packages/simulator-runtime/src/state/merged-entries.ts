@@ -1,26 +1,30 @@
-import { defined } from '@instar/core'
-import type { Database, Snapshot } from '@instar/disk/level'
-import type { EntrySource } from './access.js'
-import { toBytes, type ByteKey, type KeyRange, entriesOf, type Layer } from './layer.js'
+import { omitUndefined } from '@instar/core'
+import type { BinaryLevelDatabase, LevelSnapshot } from '@instar/disk/level'
+import type { EntryChunkIterator } from './access.js'
+import { type ByteKey, type ByteKeyRange, byteKeyToBuffer, mergeLayerEntries, type WriteLayer } from './layer.js'
 
 interface ReadOptions {
   readonly reverse: boolean
   readonly limit: number
-  readonly snapshot?: Snapshot | undefined
+  readonly snapshot?: LevelSnapshot | undefined
   /** The maximum number of bytes that one read from the database returns. Default: 16 KiB. */
   readonly highWaterMarkBytes?: number
 }
 
 /** The options for reading a whole range in large chunks. With small chunks, most of the time would be spent waiting for LevelDB's worker thread. */
-const inBulk: ReadOptions = { reverse: false, limit: -1, highWaterMarkBytes: 256 * 1024 }
+const bulkReadOptions: ReadOptions = { reverse: false, limit: -1, highWaterMarkBytes: 256 * 1024 }
 
-export function storedEntries(db: Database, range: KeyRange, options = inBulk): EntrySource {
+export function iterateStoredEntries(
+  db: BinaryLevelDatabase,
+  range: ByteKeyRange,
+  options = bulkReadOptions
+): EntryChunkIterator {
   const iterator = db.iterator({
-    [range.lowerInside ? 'gte' : 'gt']: toBytes(range.lower),
-    [range.upperInside ? 'lte' : 'lt']: toBytes(range.upper),
+    [range.lowerInside ? 'gte' : 'gt']: byteKeyToBuffer(range.lower),
+    [range.upperInside ? 'lte' : 'lt']: byteKeyToBuffer(range.upper),
     reverse: options.reverse,
     limit: options.limit,
-    ...defined({ snapshot: options.snapshot, highWaterMarkBytes: options.highWaterMarkBytes })
+    ...omitUndefined({ snapshot: options.snapshot, highWaterMarkBytes: options.highWaterMarkBytes })
   })
   return {
     next: async count => {
@@ -32,11 +36,16 @@ export function storedEntries(db: Database, range: KeyRange, options = inBulk): 
 }
 
 /** Merges stored entries with the writes of `layers`, which are not stored yet. A write replaces the stored entry with the same key. */
-export function mergedEntries(db: Database, layers: readonly Layer[], range: KeyRange, how: ReadOptions): EntrySource {
+export function iterateMergedEntries(
+  db: BinaryLevelDatabase,
+  layers: readonly WriteLayer[],
+  range: ByteKeyRange,
+  how: ReadOptions
+): EntryChunkIterator {
   const { reverse, limit } = how
-  const writes = entriesOf(layers, range, reverse)
-  if (writes.length === 0) return storedEntries(db, range, { reverse, limit })
-  const stored = storedEntries(db, range, { reverse, limit: -1 })
+  const writes = mergeLayerEntries(layers, range, reverse)
+  if (writes.length === 0) return iterateStoredEntries(db, range, { reverse, limit })
+  const stored = iterateStoredEntries(db, range, { reverse, limit: -1 })
   let at = 0
   let ahead: Array<[ByteKey, Buffer]> = []
   let ended = false
@@ -67,7 +76,10 @@ export function mergedEntries(db: Database, layers: readonly Layer[], range: Key
 }
 
 /** Yields all entries of `source` in chunks. Closes the source afterwards, even if the consumer stops early. */
-export async function* partsOf(source: EntrySource, count = 500): AsyncGenerator<Array<[key: ByteKey, value: Buffer]>> {
+export async function* iterateEntryChunks(
+  source: EntryChunkIterator,
+  count = 500
+): AsyncGenerator<Array<[key: ByteKey, value: Buffer]>> {
   try {
     for (let part = await source.next(count); part.length > 0; part = await source.next(count)) yield part
   } finally {

@@ -1,17 +1,17 @@
 import { lstat, stat } from 'node:fs/promises'
 import { join } from 'node:path'
-import { closing, InstarError, sha256Hex, unlessMissing, type StateMeta } from '@instar/core'
+import { ignoreMissingFile, InstarError, sha256Hex, useAndClose, type StateMeta } from '@instar/core'
 import { writeFileSynced } from '@instar/disk'
-import { type Database, type Snapshot, TableVerifier } from '@instar/disk/level'
-import { openDatabase } from './database.js'
-import { toBytes, type ByteKey, type Layer } from './layer.js'
+import { type BinaryLevelDatabase, type LevelSnapshot, TableVerifier } from '@instar/disk/level'
+import { openStateDatabase } from './database.js'
+import { byteKeyToBuffer, type ByteKey, type WriteLayer } from './layer.js'
 
 const metaKey: ByteKey = 'meta'
 /** The name of a marker file in the directory of the database. LevelDB ignores files that it does not know. */
-const markName = 'INSTAR'
+const markerFileName = 'INSTAR'
 
 /** The record `meta`, and the name of the class whose state it describes. */
-export interface StoredMeta {
+export interface StoredMetaRecord {
   readonly className: string
   readonly meta: StateMeta
 }
@@ -25,41 +25,50 @@ export interface StoredMeta {
  * @param snapshot the snapshot to read from. Default: the current state.
  * @throws InstarError StateDamaged
  */
-export async function readMeta(db: Database, directory: string, snapshot?: Snapshot): Promise<StoredMeta | undefined> {
-  const bytes = db.getSync(toBytes(metaKey), snapshot === undefined ? {} : { snapshot })
+export async function readMetaRecord(
+  db: BinaryLevelDatabase,
+  directory: string,
+  snapshot?: LevelSnapshot
+): Promise<StoredMetaRecord | undefined> {
+  const bytes = db.getSync(byteKeyToBuffer(metaKey), snapshot === undefined ? {} : { snapshot })
   if (bytes !== undefined) return parseMeta(bytes, directory)
   const [key] = await db.keys({ limit: 1 }).all()
-  if (key === undefined && !(await isMarked(directory))) return undefined
-  throw damaged(directory, 'the record of its version is missing')
+  if (key === undefined && !(await hasMarkerFile(directory))) return undefined
+  throw createDamagedMetaError(directory, 'the record of its version is missing')
 }
 
-export function putMeta(layer: Layer, { className, meta }: StoredMeta): void {
+export function putMetaRecord(layer: WriteLayer, { className, meta }: StoredMetaRecord): void {
   const text = JSON.stringify({ format: 1, className, meta })
   layer.entries.set(metaKey, Buffer.from(`${sha256Hex(text)} ${text}`))
 }
 
 /** Creates the marker file. From then on, an empty database in this directory is treated as damaged. */
-export async function markDirectory(directory: string): Promise<void> {
-  if (await isMarked(directory)) return
-  await writeFileSynced(join(directory, markName), 'This directory contains the state of an Instar object.\n', 'w')
+export async function writeStateMarkerFile(directory: string): Promise<void> {
+  if (await hasMarkerFile(directory)) return
+  await writeFileSynced(
+    join(directory, markerFileName),
+    'This directory contains the state of an Instar object.\n',
+    'w'
+  )
 }
 
-async function isMarked(directory: string): Promise<boolean> {
-  return (await lstat(join(directory, markName)).catch(unlessMissing)) !== undefined
+async function hasMarkerFile(directory: string): Promise<boolean> {
+  return (await lstat(join(directory, markerFileName)).catch(ignoreMissingFile)) !== undefined
 }
 
-function parseMeta(bytes: Buffer, directory: string): StoredMeta {
+function parseMeta(bytes: Buffer, directory: string): StoredMetaRecord {
   const record = bytes.toString('utf8')
   const text = record.slice(65)
   if (record[64] !== ' ' || sha256Hex(text) !== record.slice(0, 64)) {
-    throw damaged(directory, 'the record of its version has a wrong checksum')
+    throw createDamagedMetaError(directory, 'the record of its version has a wrong checksum')
   }
-  const { format, className, meta } = JSON.parse(text) as StoredMeta & { readonly format: number }
-  if (format !== 1) throw damaged(directory, `its record has format ${format}, which this release cannot read`)
+  const { format, className, meta } = JSON.parse(text) as StoredMetaRecord & { readonly format: number }
+  if (format !== 1)
+    throw createDamagedMetaError(directory, `its record has format ${format}, which this release cannot read`)
   return { className, meta }
 }
 
-function damaged(directory: string, what: string): InstarError {
+function createDamagedMetaError(directory: string, what: string): InstarError {
   return new InstarError(
     'StateDamaged',
     `The state in ${directory} is damaged: ${what}. Restore it from a copy, or start a new peer with an empty directory.`,
@@ -75,6 +84,9 @@ function damaged(directory: string, what: string): InstarError {
  */
 export async function readStateMeta(directory: string, tables = new TableVerifier()): Promise<StateMeta | undefined> {
   // A database exists only if LevelDB's file CURRENT exists. Check that first, because opening a missing database would create one.
-  if ((await stat(join(directory, 'CURRENT')).catch(unlessMissing)) === undefined) return undefined
-  return closing(await openDatabase(directory, { tables }), async db => (await readMeta(db, directory))?.meta)
+  if ((await stat(join(directory, 'CURRENT')).catch(ignoreMissingFile)) === undefined) return undefined
+  return useAndClose(
+    await openStateDatabase(directory, { tables }),
+    async db => (await readMetaRecord(db, directory))?.meta
+  )
 }

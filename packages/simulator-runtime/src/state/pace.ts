@@ -1,6 +1,6 @@
 import { setImmediate as nextTurn, setTimeout as wait } from 'node:timers/promises'
 
-export interface PaceInit {
+export interface BackgroundThrottleInit {
   /** Returns a counter of incoming calls. While no calls arrive, the work runs without pauses. Without this function, the work always pauses. */
   readonly calls?: () => number
   /** Returns whether the database's compaction lags behind its writes. More writes would soon stall the database, which would also block commands. */
@@ -10,32 +10,32 @@ export interface PaceInit {
 }
 
 /** While calls arrive, background work gets at most this share of the time. */
-const shareMax = 3 / 4
+const timeShareMax = 3 / 4
 /**
  * A pause is at most seven times as long as the work before it. So background work gets at least an eighth of the time, and finishes even
  * on a busy machine.
  */
-export const restFactor = 7
+export const backgroundPauseFactorMax = 7
 /** While the database's compaction lags, a pause is at most this many times as long as the work before it. */
-const laggingFactor = 31
+const laggingPauseFactorMax = 31
 /** A process counts as idle when no call has arrived for this long. */
-const quietMs = 100
-const lookAgainMs = 5
+const idleAfterMs = 100
+const lagPollIntervalMs = 5
 /** The load of the process is measured during pauses, as a moving average over about this many milliseconds. */
-const loadSpanMs = 100
+const loadWindowMs = 100
 /** The pauses are shortest while the load of the process is at most `loadMin`, and longest once it reaches `loadMax`. */
 const loadMin = 0.45
 const loadMax = 0.7
 
 /** Returns the fraction of time that background work may use at the given load of the process. */
-function shareAt(load: number): number {
-  const shareMin = 1 / (1 + restFactor)
-  return shareMax - ((shareMax - shareMin) * Math.max(0, load - loadMin)) / (loadMax - loadMin)
+function computeTimeShare(load: number): number {
+  const shareMin = 1 / (1 + backgroundPauseFactorMax)
+  return timeShareMax - ((timeShareMax - shareMin) * Math.max(0, load - loadMin)) / (loadMax - loadMin)
 }
 
 /** Throttles one background task by pausing between its short steps, so that calls have priority. */
-export class Pace {
-  readonly #init: PaceInit
+export class BackgroundThrottle {
+  readonly #init: BackgroundThrottleInit
   #calls: number | undefined
   #calledMs = -Infinity
   /** The load of the process: the fraction of the recent pauses during which its event loop was busy. */
@@ -45,7 +45,7 @@ export class Pace {
   #restedMs = performance.now()
   #step = { busyMs: 0, waitedMs: 0 }
 
-  constructor(init: PaceInit = {}) {
+  constructor(init: BackgroundThrottleInit = {}) {
     this.#init = init
     this.#calls = init.calls?.()
   }
@@ -54,7 +54,7 @@ export class Pace {
    * Runs a database read or write of the current step. It measures the time on this thread and the wait for the disk separately, because
    * the next pause treats them differently.
    */
-  async onDisk<T>(access: () => Promise<T>): Promise<T> {
+  async measureDiskAccess<T>(access: () => Promise<T>): Promise<T> {
     const before = performance.eventLoopUtilization()
     const result = await access()
     const { active, idle } = performance.eventLoopUtilization(before)
@@ -67,30 +67,30 @@ export class Pace {
   /**
    * Pauses after a step of the work, and always yields to the event loop. The pause grows with the step's work and with the load of the
    * process. It lasts at least as long as the step has waited for the disk, so that a slow disk also has time for calls.
-   * @param tookMs how long the step has blocked calls, not counting {@link onDisk}
+   * @param tookMs how long the step has blocked calls, not counting {@link measureDiskAccess}
    * @param factorMax the maximum ratio of pause to work. A pause can be longer while the database lags.
    */
-  async rest(tookMs = 0, factorMax = restFactor): Promise<void> {
+  async pauseAfterStep(tookMs = 0, factorMax = backgroundPauseFactorMax): Promise<void> {
     const begunMs = performance.now()
     const { busyMs, waitedMs } = this.#step
     this.#step = { busyMs: 0, waitedMs: 0 }
     const workMs = tookMs + busyMs
-    const share = shareAt(this.#load)
+    const share = computeTimeShare(this.#load)
     // In a busy process, a step also waits for the event loop several times. Subtract that waiting time from the maximum pause.
     const queuedMs = Math.max(0, begunMs - this.#restedMs - workMs)
     const pauseMs = Math.min(workMs * (1 / share - 1), workMs * factorMax - queuedMs)
-    if (this.#isCalled(begunMs)) this.#owedMs += Math.max(pauseMs, waitedMs)
+    if (this.#hasRecentCalls(begunMs)) this.#owedMs += Math.max(pauseMs, waitedMs)
     await (this.#owedMs < 1 ? nextTurn() : this.#pause())
-    const latestMs = begunMs + (workMs + waitedMs) * laggingFactor
-    while (this.#isLagging() && performance.now() < latestMs) await this.#wait(lookAgainMs)
+    const latestMs = begunMs + (workMs + waitedMs) * laggingPauseFactorMax
+    while (this.#isLagging() && performance.now() < latestMs) await this.#wait(lagPollIntervalMs)
     this.#restedMs = performance.now()
   }
 
-  #isCalled(nowMs: number): boolean {
+  #hasRecentCalls(nowMs: number): boolean {
     const calls = this.#init.calls?.()
     if (calls === undefined || calls !== this.#calls) this.#calledMs = nowMs
     this.#calls = calls
-    return nowMs - this.#calledMs < quietMs
+    return nowMs - this.#calledMs < idleAfterMs
   }
 
   #isLagging(): boolean {
@@ -109,6 +109,6 @@ export class Pace {
     const { idle, active, utilization } = performance.eventLoopUtilization(before)
     // Credit at most 1 ms for a pause that was too long. Otherwise the next steps would run without any pauses.
     this.#owedMs = Math.max(-1, this.#owedMs - idle - active)
-    this.#load += (Math.min(utilization, loadMax) - this.#load) * Math.min(1, (idle + active) / loadSpanMs)
+    this.#load += (Math.min(utilization, loadMax) - this.#load) * Math.min(1, (idle + active) / loadWindowMs)
   }
 }

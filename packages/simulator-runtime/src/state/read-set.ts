@@ -1,22 +1,22 @@
-import type { EntrySource } from './access.js'
-import type { ByteKey, KeyRange } from './layer.js'
+import type { EntryChunkIterator } from './access.js'
+import type { ByteKey, ByteKeyRange } from './layer.js'
 
 /** Something on which a query's result can depend, besides the state and the HTTP headers. */
-export type QueryInput = 'caller' | 'members' | 'peers' | 'random' | 'time'
+export type QueryDependency = 'caller' | 'members' | 'peers' | 'random' | 'time'
 
 /**
  * Records what one run of a watched query reads. It records full database keys, so it also covers the states of the simulation objects that
  * the query passes through.
  */
-export class ReadSet {
+export class QueryReadSet {
   readonly keys = new Set<ByteKey>()
   /** The lower-case names of the HTTP headers that the query has read, including headers that the request does not have. */
   readonly headers = new Set<string>()
-  readonly inputs = new Set<QueryInput>()
-  readonly #scans = new Map<EntrySource, KeyRange>()
+  readonly inputs = new Set<QueryDependency>()
+  readonly #scans = new Map<EntryChunkIterator, ByteKeyRange>()
 
   /** The part of each range that the query has read. */
-  get ranges(): readonly KeyRange[] {
+  get ranges(): readonly ByteKeyRange[] {
     return [...this.#scans.values()]
   }
 
@@ -28,7 +28,7 @@ export class ReadSet {
    * Wraps an iterator, and records how far the query actually reads the range. For example, a write to an old message then does not rerun a
    * query for the newest ten.
    */
-  trackScan(source: EntrySource, range: KeyRange, reverse: boolean): EntrySource {
+  trackScan(source: EntryChunkIterator, range: ByteKeyRange, reverse: boolean): EntryChunkIterator {
     return {
       next: async count => {
         const entries = await source.next(count)

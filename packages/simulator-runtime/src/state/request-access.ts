@@ -1,17 +1,17 @@
-import type { ReadSet } from './read-set.js'
-import type { Access, EntrySource } from './access.js'
-import { Layer, toBytes, type ByteKey, type KeyRange } from './layer.js'
-import { storedEntries, mergedEntries } from './merged-entries.js'
-import type { Epoch, Store } from './store.js'
+import type { QueryReadSet } from './read-set.js'
+import type { EntryChunkIterator, StateAccess } from './access.js'
+import { byteKeyToBuffer, WriteLayer, type ByteKey, type ByteKeyRange } from './layer.js'
+import { iterateMergedEntries, iterateStoredEntries } from './merged-entries.js'
+import type { ReadEpoch, StateStore } from './store.js'
 
 /** Access to the database that ends with its request. After `revoke`, every read and write throws the given error. */
-abstract class Revocable {
-  #over: (() => Error) | undefined
+abstract class RevocableAccess {
+  #createEndError: (() => Error) | undefined
   /** The number of unfinished asynchronous operations. */
   underWay = 0
 
   revoke(error: () => Error): void {
-    this.#over ??= error
+    this.#createEndError ??= error
   }
 
   begin(): void {
@@ -24,10 +24,10 @@ abstract class Revocable {
   }
 
   protected assertOpen(): void {
-    if (this.#over !== undefined) throw this.#over()
+    if (this.#createEndError !== undefined) throw this.#createEndError()
   }
 
-  protected guarded(source: EntrySource): EntrySource {
+  protected guarded(source: EntryChunkIterator): EntryChunkIterator {
     return {
       next: count => {
         this.assertOpen()
@@ -39,12 +39,12 @@ abstract class Revocable {
 }
 
 /** The database access of a query. All its reads see the state as it was when the query began (§9). */
-export class QueryAccess extends Revocable implements Access {
-  readonly #store: Store
-  readonly #epoch: Epoch
-  readonly #reads: ReadSet | undefined
+export class QueryStateAccess extends RevocableAccess implements StateAccess {
+  readonly #store: StateStore
+  readonly #epoch: ReadEpoch
+  readonly #reads: QueryReadSet | undefined
 
-  constructor(store: Store, reads?: ReadSet) {
+  constructor(store: StateStore, reads?: QueryReadSet) {
     super()
     this.#reads = reads
     this.#store = store
@@ -55,7 +55,7 @@ export class QueryAccess extends Revocable implements Access {
     this.assertOpen()
     this.#reads?.keys.add(key)
     const snapshot = this.#epoch.snapshot
-    return this.#store.db.getSync(toBytes(key), snapshot === undefined ? {} : { snapshot })
+    return this.#store.db.getSync(byteKeyToBuffer(key), snapshot === undefined ? {} : { snapshot })
   }
 
   write(): void {
@@ -63,9 +63,9 @@ export class QueryAccess extends Revocable implements Access {
     throw new TypeError('a query cannot change state: make the method a command')
   }
 
-  entries(range: KeyRange, reverse: boolean, limit: number): EntrySource {
+  entries(range: ByteKeyRange, reverse: boolean, limit: number): EntryChunkIterator {
     this.assertOpen()
-    const source = storedEntries(this.#store.db, range, { reverse, limit, snapshot: this.#epoch.snapshot })
+    const source = iterateStoredEntries(this.#store.db, range, { reverse, limit, snapshot: this.#epoch.snapshot })
     return this.guarded(this.#reads?.trackScan(source, range, reverse) ?? source)
   }
 
@@ -75,24 +75,24 @@ export class QueryAccess extends Revocable implements Access {
   }
 }
 
-const none = new Layer()
+const emptyLayer = new WriteLayer()
 
-interface Undo {
+interface UndoEntry {
   readonly key: ByteKey
   readonly before: Buffer | null | undefined
 }
 
 /** The database access of a command. It sees its own writes and those of all earlier commands, including writes not yet stored (§9). */
-export class CommandAccess extends Revocable implements Access {
-  readonly layer = new Layer()
-  readonly #store: Store
+export class CommandStateAccess extends RevocableAccess implements StateAccess {
+  readonly layer = new WriteLayer()
+  readonly #store: StateStore
   /**
    * Earlier values of keys that this command has written. They are needed to roll back a part of the command. Absent until the first call
    * of {@link mark}.
    */
-  #undo: Undo[] | undefined
+  #undo: UndoEntry[] | undefined
 
-  constructor(store: Store) {
+  constructor(store: StateStore) {
     super()
     this.#store = store
   }
@@ -109,8 +109,8 @@ export class CommandAccess extends Revocable implements Access {
     this.layer.entries.set(key, value)
   }
 
-  entries(range: KeyRange, reverse: boolean, limit: number): EntrySource {
-    return this.entriesUnder(none, range, reverse, limit)
+  entries(range: ByteKeyRange, reverse: boolean, limit: number): EntryChunkIterator {
+    return this.entriesWithOverlay(emptyLayer, range, reverse, limit)
   }
 
   /** Returns a mark: a savepoint in this command's writes, for use with {@link rollBack}. */
@@ -130,8 +130,8 @@ export class CommandAccess extends Revocable implements Access {
   }
 
   /** For each key written since the mark, returns the value that the key had at the mark. */
-  asOf(mark: number): Layer {
-    const then = new Layer()
+  valuesAtMark(mark: number): WriteLayer {
+    const then = new WriteLayer()
     for (const { key, before } of (this.#undo ?? []).slice(mark)) {
       if (then.get(key) !== undefined) continue
       then.entries.set(key, before === undefined ? (this.#store.read(key) ?? null) : before)
@@ -140,10 +140,10 @@ export class CommandAccess extends Revocable implements Access {
   }
 
   /** Like {@link entries}, but overlays the writes in `top`. */
-  entriesUnder(top: Layer, range: KeyRange, reverse: boolean, limit: number): EntrySource {
+  entriesWithOverlay(top: WriteLayer, range: ByteKeyRange, reverse: boolean, limit: number): EntryChunkIterator {
     this.assertOpen()
     const layers = [...this.#store.layers(), this.layer, top]
-    return this.guarded(mergedEntries(this.#store.db, layers, range, { reverse, limit }))
+    return this.guarded(iterateMergedEntries(this.#store.db, layers, range, { reverse, limit }))
   }
 }
 
@@ -151,37 +151,37 @@ export class CommandAccess extends Revocable implements Access {
  * The database access of a shadow method, which mirrors a command in another version. It wraps the command's access, but can be revoked
  * separately if the shadow method times out (P2).
  */
-export class ShadowAccess extends Revocable implements Access {
-  readonly #lender: CommandAccess
+export class ShadowMethodStateAccess extends RevocableAccess implements StateAccess {
+  readonly #command: CommandStateAccess
 
-  constructor(lender: CommandAccess) {
+  constructor(command: CommandStateAccess) {
     super()
-    this.#lender = lender
+    this.#command = command
   }
 
   read(key: ByteKey): Buffer | undefined {
     this.assertOpen()
-    return this.#lender.read(key)
+    return this.#command.read(key)
   }
 
   write(key: ByteKey, value: Buffer | null): void {
     this.assertOpen()
-    this.#lender.write(key, value)
+    this.#command.write(key, value)
   }
 
-  entries(range: KeyRange, reverse: boolean, limit: number): EntrySource {
+  entries(range: ByteKeyRange, reverse: boolean, limit: number): EntryChunkIterator {
     this.assertOpen()
-    return this.guarded(this.#lender.entries(range, reverse, limit))
+    return this.guarded(this.#command.entries(range, reverse, limit))
   }
 }
 
 /** Read-only access to the state during a command. It shows either the current state or the state at an earlier savepoint (`mark`). */
-export class ViewAccess extends Revocable implements Access {
-  readonly #command: CommandAccess
+export class ReadOnlyStateAccess extends RevocableAccess implements StateAccess {
+  readonly #command: CommandStateAccess
   readonly #mark: number | undefined
-  #then: Layer | undefined
+  #valuesAtMark: WriteLayer | undefined
 
-  constructor(command: CommandAccess, mark?: number) {
+  constructor(command: CommandStateAccess, mark?: number) {
     super()
     this.#command = command
     this.#mark = mark
@@ -198,18 +198,18 @@ export class ViewAccess extends Revocable implements Access {
     throw new TypeError('a shadow cannot change its delegate through a view')
   }
 
-  entries(range: KeyRange, reverse: boolean, limit: number): EntrySource {
+  entries(range: ByteKeyRange, reverse: boolean, limit: number): EntryChunkIterator {
     this.assertOpen()
-    return this.guarded(this.#command.entriesUnder(this.#asOfMark() ?? none, range, reverse, limit))
+    return this.guarded(this.#command.entriesWithOverlay(this.#asOfMark() ?? emptyLayer, range, reverse, limit))
   }
 
   /**
    * Returns the values that changed keys had at the savepoint `#mark`. Caching them is safe, because no other code of the command runs
    * concurrently.
    */
-  #asOfMark(): Layer | undefined {
-    if (this.#mark !== undefined) this.#then ??= this.#command.asOf(this.#mark)
-    return this.#then
+  #asOfMark(): WriteLayer | undefined {
+    if (this.#mark !== undefined) this.#valuesAtMark ??= this.#command.valuesAtMark(this.#mark)
+    return this.#valuesAtMark
   }
 }
 
@@ -217,7 +217,7 @@ export class ViewAccess extends Revocable implements Access {
  * Refuses all state access by a flow, which is a method with several steps. A flow is not atomic, so it must not write. It must not read
  * either, because commands can run between two reads. Instead, a flow calls queries and commands of its own object (§9).
  */
-export class FlowAccess extends Revocable implements Access {
+export class ForbiddenFlowStateAccess extends RevocableAccess implements StateAccess {
   read(): never {
     throw new TypeError('a flow cannot use its state directly: read and change it by ctx.self(contract).method(…)')
   }
@@ -226,7 +226,7 @@ export class FlowAccess extends Revocable implements Access {
     return this.read()
   }
 
-  entries(): EntrySource {
+  entries(): EntryChunkIterator {
     return this.read()
   }
 

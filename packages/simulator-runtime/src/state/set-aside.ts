@@ -5,17 +5,17 @@
 import { isUtf8 } from 'node:buffer'
 import { open, type FileHandle } from 'node:fs/promises'
 import { dirname, join } from 'node:path'
-import { closing, InstarError, invariant, type StateMeta } from '@instar/core'
-import { noLinks, syncPath, writeSynced, freeBytes } from '@instar/disk'
-import { Pace } from './pace.js'
-import type { Place } from './database.js'
-import { toBytes } from './layer.js'
-import { partsOf, storedEntries } from './merged-entries.js'
-import { prefixRange } from './view.js'
-import { prefixOf, spacesOf, withinSpace } from './spaces.js'
+import { InstarError, invariant, type StateMeta, useAndClose } from '@instar/core'
+import { measureFreeDiskBytes, symlinkSafeFs, syncPath, writeSynced } from '@instar/disk'
+import { BackgroundThrottle } from './pace.js'
+import type { DatabaseWithDirectory } from './database.js'
+import { byteKeyToBuffer } from './layer.js'
+import { iterateEntryChunks, iterateStoredEntries } from './merged-entries.js'
+import { toPrefixKeyRange } from './view.js'
+import { collectReferencedKeySpaces, stripKeySpacePrefix, toKeySpacePrefix } from './spaces.js'
 
 /** The data of a version that the peer has rolled back or unloaded. It is kept in the folder `aside` until the operator deletes it. */
-export interface SetAside {
+export interface SetAsideData {
   readonly version: number
   /** A folder with the version's files, or a file with one JSON line for each entry of its state. */
   readonly path: string
@@ -23,79 +23,94 @@ export interface SetAside {
   readonly isComplete: boolean
 }
 
-const folder = 'aside'
-const asideName = /^version-([1-9]\d{0,8})\.[\w.-]+$/
-const partial = '.partial'
+const asideFolderName = 'aside'
+const asideNamePattern = /^version-([1-9]\d{0,8})\.[\w.-]+$/
+const partialSuffix = '.partial'
 /** The export of a state stops if less than this much disk space would remain for the running version. */
-const spareBytes = 32 * 1024 * 1024
+const freeBytesMin = 32 * 1024 * 1024
 
 /** Marks states as holding writes of `version` that no other state has. A marked state is exported for the operator instead of being deleted. */
-export function markUnique(meta: StateMeta, spaces: readonly string[], version: number): StateMeta {
+export function markUniqueWrites(meta: StateMeta, spaces: readonly string[], version: number): StateMeta {
   return { ...meta, unique: { ...Object.fromEntries(spaces.map(space => [space, version])), ...meta.unique } }
 }
 
 /** Removes the mark that protects a state from deletion, once its writes are safe elsewhere. */
-export function unmarkUnique({ unique = {}, ...meta }: StateMeta, space: string | undefined): StateMeta {
+export function unmarkUniqueWrites({ unique = {}, ...meta }: StateMeta, space: string | undefined): StateMeta {
   const others = Object.entries(unique).filter(([each]) => each !== space)
   return others.length === 0 ? meta : { ...meta, unique: Object.fromEntries(others) }
 }
 
 /** Lists the states that are no longer in use but hold writes that no other state has. Each comes with the version that wrote it. */
-export function dueToSetAside({ unique = {}, ...meta }: StateMeta): Array<[space: string, version: number]> {
-  const used = spacesOf(meta)
+export function listStatesToSetAside({ unique = {}, ...meta }: StateMeta): Array<[space: string, version: number]> {
+  const used = collectReferencedKeySpaces(meta)
   return Object.entries(unique).filter(([space]) => !used.has(space))
 }
 
 /** Returns the path to which a state is exported for the operator, and creates its parent folder `aside`. */
-export async function makeAsidePath(directory: string, space: string, version: number): Promise<string> {
+export async function prepareSetAsidePath(directory: string, space: string, version: number): Promise<string> {
   // Validate the name, because `version` and `space` come from the `meta` record, which the author's code in a host could have forged.
   const name = `version-${version}.${space}`
-  invariant(asideName.test(name), 'the name of a state that is set aside stays in its folder')
-  await noLinks.makeFolder(join(directory, folder))
+  invariant(asideNamePattern.test(name), 'the name of a state that is set aside stays in its folder')
+  await symlinkSafeFs.makeFolder(join(directory, asideFolderName))
   await syncPath(directory)
-  return join(directory, folder, name)
+  return join(directory, asideFolderName, name)
 }
 
 /**
  * Writes the entries of a state to a JSON Lines file in the folder `aside`. Does nothing if the state is empty. It is idempotent.
  * @throws InstarError DiskFull
  */
-export async function setAside(place: Place, space: string, version: number, signal: AbortSignal): Promise<void> {
+export async function exportStateToAsideFolder(
+  place: DatabaseWithDirectory,
+  space: string,
+  version: number,
+  signal: AbortSignal
+): Promise<void> {
   const { db, directory } = place
-  const { lower, upper } = prefixRange(prefixOf(space))
-  if ((await db.keys({ gte: toBytes(lower), lt: toBytes(upper), limit: 1 }).all()).length === 0) return
-  const path = await makeAsidePath(directory, space, version)
-  const unfinished = `${path}.jsonl${partial}`
-  await noLinks.remove(unfinished)
-  const file = await noLinks.at(unfinished, name => open(name, 'wx', 0o600))
-  await closing(file, () => writeEntries(place, space, file, signal))
-  await noLinks.rename(unfinished, `${path}.jsonl`)
+  const { lower, upper } = toPrefixKeyRange(toKeySpacePrefix(space))
+  if ((await db.keys({ gte: byteKeyToBuffer(lower), lt: byteKeyToBuffer(upper), limit: 1 }).all()).length === 0) return
+  const path = await prepareSetAsidePath(directory, space, version)
+  const unfinished = `${path}.jsonl${partialSuffix}`
+  await symlinkSafeFs.remove(unfinished)
+  const file = await symlinkSafeFs.at(unfinished, name => open(name, 'wx', 0o600))
+  await useAndClose(file, () => writeEntries(place, space, file, signal))
+  await symlinkSafeFs.rename(unfinished, `${path}.jsonl`)
   await syncPath(dirname(path))
 }
 
 /** Lists the data of undone versions that is kept in the folder `aside` of a directory. It works without a running host. */
-export function listSetAside(directory: string): SetAside[] {
-  const aside = join(directory, folder)
-  return noLinks.list(aside).flatMap(name => {
-    const version = asideName.exec(name)?.[1]
-    const path = join(aside, name.replace(partial, ''))
-    return version === undefined ? [] : { version: Number(version), path, isComplete: !name.endsWith(partial) }
+export function listSetAsideData(directory: string): SetAsideData[] {
+  const aside = join(directory, asideFolderName)
+  return symlinkSafeFs.list(aside).flatMap(name => {
+    const version = asideNamePattern.exec(name)?.[1]
+    const path = join(aside, name.replace(partialSuffix, ''))
+    return version === undefined ? [] : { version: Number(version), path, isComplete: !name.endsWith(partialSuffix) }
   })
 }
 
-async function writeEntries({ db, directory }: Place, space: string, file: FileHandle, signal: AbortSignal) {
-  const pace = new Pace({ signal })
+async function writeEntries(
+  { db, directory }: DatabaseWithDirectory,
+  space: string,
+  file: FileHandle,
+  signal: AbortSignal
+) {
+  const pace = new BackgroundThrottle({ signal })
   try {
     await writeSynced(file, async () => {
-      for await (const part of partsOf(storedEntries(db, prefixRange(prefixOf(space))))) {
+      for await (const part of iterateEntryChunks(
+        iterateStoredEntries(db, toPrefixKeyRange(toKeySpacePrefix(space)))
+      )) {
         signal.throwIfAborted()
         const begunMs = performance.now()
         const lines = part
-          .map(([key, value]) => ({ ...field('key', toBytes(withinSpace(key))), ...field('value', value) }))
+          .map(([key, value]) => ({
+            ...toJsonField('key', byteKeyToBuffer(stripKeySpacePrefix(key))),
+            ...toJsonField('value', value)
+          }))
           .map(entry => `${JSON.stringify(entry)}\n`)
           .join('')
-        await pace.rest(performance.now() - begunMs)
-        if ((await freeBytes(directory)) < lines.length + spareBytes)
+        await pace.pauseAfterStep(performance.now() - begunMs)
+        if ((await measureFreeDiskBytes(directory)) < lines.length + freeBytesMin)
           throw new InstarError('DiskFull', `The disk that holds ${directory} has no room for the data to set aside.`)
         await file.appendFile(lines)
       }
@@ -107,6 +122,6 @@ async function writeEntries({ db, directory }: Place, space: string, file: FileH
   }
 }
 
-function field(name: string, bytes: Buffer): Record<string, string> {
+function toJsonField(name: string, bytes: Buffer): Record<string, string> {
   return isUtf8(bytes) ? { [name]: bytes.toString() } : { [`${name}Base64`]: bytes.toString('base64') }
 }

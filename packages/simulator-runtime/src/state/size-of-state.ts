@@ -1,11 +1,11 @@
 import type { OldState, StateMeta, StateSpaces } from '@instar/core'
-import type { Database } from '@instar/disk/level'
-import { sizeOnDisk } from './database.js'
-import { listSpaces, prefixOf } from './spaces.js'
-import { afterPrefix } from './view.js'
+import type { BinaryLevelDatabase } from '@instar/disk/level'
+import { estimateRangeBytesOnDisk } from './database.js'
+import { listKeySpaces, toKeySpacePrefix } from './spaces.js'
+import { toPrefixUpperBound } from './view.js'
 
 /** Lists the old states that are kept for the operator. `measure` returns the size of one state in bytes. */
-export async function oldStates(
+export async function listOldStatesWithSizes(
   { kept = [], unique = {} }: StateMeta,
   measure: (spaces: StateSpaces) => Promise<number>
 ): Promise<readonly OldState[]> {
@@ -18,8 +18,9 @@ export async function oldStates(
 }
 
 /** Estimates how many bytes a state uses in the database. */
-export async function sizeOfSpaces(db: Database, spaces: StateSpaces): Promise<number> {
+export async function estimateKeySpacesBytes(db: BinaryLevelDatabase, spaces: StateSpaces): Promise<number> {
   let bytes = 0
-  for (const prefix of listSpaces(spaces).map(prefixOf)) bytes += await sizeOnDisk(db, prefix, afterPrefix(prefix))
+  for (const prefix of listKeySpaces(spaces).map(toKeySpacePrefix))
+    bytes += await estimateRangeBytesOnDisk(db, prefix, toPrefixUpperBound(prefix))
   return bytes
 }

@@ -7,10 +7,10 @@ import type {
   StateIterator,
   StateView
 } from '../definition/state-view.js'
-import type { Access, EntrySource } from './access.js'
-import type { ByteKey, KeyRange } from './layer.js'
+import type { EntryChunkIterator, StateAccess } from './access.js'
+import type { ByteKey, ByteKeyRange } from './layer.js'
 
-export type Codec = TranscodedEncoding<unknown, Buffer, unknown>
+export type StateCodec = TranscodedEncoding<unknown, Buffer, unknown>
 
 const transcoder = new Transcoder<Buffer>(['buffer'])
 const utf8 = codecOf('utf8')
@@ -22,13 +22,13 @@ const ascii = /^[\x00-\x7f]*$/
  * checks that both behave alike. It does not extend abstract-level's class, because constructing that class would cost more than a whole
  * request.
  */
-export class View implements StateView {
-  readonly #access: Access
+export class PrefixedStateView implements StateView {
+  readonly #access: StateAccess
   readonly #prefix: ByteKey
-  readonly #keyCodec: Codec
-  readonly #valueCodec: Codec
+  readonly #keyCodec: StateCodec
+  readonly #valueCodec: StateCodec
 
-  constructor(access: Access, prefix: ByteKey, keyCodec: Codec = utf8, valueCodec: Codec = json) {
+  constructor(access: StateAccess, prefix: ByteKey, keyCodec: StateCodec = utf8, valueCodec: StateCodec = json) {
     this.#access = access
     this.#prefix = prefix
     this.#keyCodec = keyCodec
@@ -36,30 +36,30 @@ export class View implements StateView {
   }
 
   async get<VT>(key: unknown, options?: EncodingOptions): Promise<VT | undefined> {
-    return this.#decode(this.#access.read(this.#whole(key, options)), options) as VT | undefined
+    return this.#decode(this.#access.read(this.#toFullKey(key, options)), options) as VT | undefined
   }
 
   async getMany<VT>(keys: readonly unknown[], options?: EncodingOptions): Promise<Array<VT | undefined>> {
-    return keys.map(key => this.#decode(this.#access.read(this.#whole(key, options)), options) as VT | undefined)
+    return keys.map(key => this.#decode(this.#access.read(this.#toFullKey(key, options)), options) as VT | undefined)
   }
 
   async has(key: unknown, options?: EncodingOptions): Promise<boolean> {
-    return this.#access.read(this.#whole(key, options)) !== undefined
+    return this.#access.read(this.#toFullKey(key, options)) !== undefined
   }
 
   async put(key: unknown, value: unknown, options?: EncodingOptions): Promise<void> {
-    return this.#access.write(this.#whole(key, options), this.#encode(value, options))
+    return this.#access.write(this.#toFullKey(key, options), this.#encode(value, options))
   }
 
   async del(key: unknown, options?: EncodingOptions): Promise<void> {
-    return this.#access.write(this.#whole(key, options), null)
+    return this.#access.write(this.#toFullKey(key, options), null)
   }
 
   async batch<KT, VT>(operations: ReadonlyArray<BatchOperation<KT, VT>>, options?: EncodingOptions): Promise<void> {
     // Encode everything before the first write, so that an invalid operation cannot leave half a batch behind.
     const writes = operations.map((operation): [ByteKey, Buffer | null] => {
       const encodings = options === undefined ? operation : { ...options, ...operation }
-      const key = this.#whole(operation.key, encodings)
+      const key = this.#toFullKey(operation.key, encodings)
       return [key, operation.type === 'put' ? this.#encode(operation.value, encodings) : null]
     })
     for (const [key, value] of writes) {
@@ -70,12 +70,12 @@ export class View implements StateView {
 
   iterator<KT, VT>(options: RangeOptions<KT> & EncodingOptions = {}): StateIterator<[KT, VT]> {
     const key = this.#keyDecoder(options)
-    return this.#iterate(options, (whole, value) => [key(whole), this.#decode(value, options)] as [KT, VT])
+    return this.#iterate(options, (fullKey, value) => [key(fullKey), this.#decode(value, options)] as [KT, VT])
   }
 
   keys<KT>(options: RangeOptions<KT> & EncodingOptions = {}): StateIterator<KT> {
     const key = this.#keyDecoder(options)
-    return this.#iterate(options, whole => key(whole) as KT)
+    return this.#iterate(options, fullKey => key(fullKey) as KT)
   }
 
   values<KT, VT>(options: RangeOptions<KT> & EncodingOptions = {}): StateIterator<VT> {
@@ -101,9 +101,9 @@ export class View implements StateView {
   }
 
   sublevel<KT, VT>(name: string, options: EncodingOptions = {}): StateView<KT, VT> {
-    return new View(
+    return new PrefixedStateView(
       this.#access,
-      `${this.#prefix}!${sublevelName(name)}!`,
+      `${this.#prefix}!${validateSublevelName(name)}!`,
       options.keyEncoding === undefined ? utf8 : codecOf(options.keyEncoding),
       options.valueEncoding === undefined ? json : codecOf(options.valueEncoding)
     )
@@ -117,8 +117,8 @@ export class View implements StateView {
     return new ViewIterator(this.#access.entries(range, options.reverse === true, limit), limit, convert)
   }
 
-  #range<KT>(options: RangeOptions<KT> & EncodingOptions): { range: KeyRange; limit: number } {
-    const bound = (key: KT): ByteKey => this.#prefix + this.#bytesOf(key, options)
+  #range<KT>(options: RangeOptions<KT> & EncodingOptions): { range: ByteKeyRange; limit: number } {
+    const bound = (key: KT): ByteKey => this.#prefix + this.#encodeKey(key, options)
     const { gt, gte, lt, lte } = options
     const lower = gte ?? gt
     const upper = lte ?? lt
@@ -128,32 +128,33 @@ export class View implements StateView {
       range: {
         lower: lower === undefined ? this.#prefix : bound(lower),
         lowerInside: lower === undefined || gte !== undefined,
-        upper: upper === undefined ? afterPrefix(this.#prefix) : bound(upper),
+        upper: upper === undefined ? toPrefixUpperBound(this.#prefix) : bound(upper),
         upperInside: upper !== undefined && lte !== undefined
       }
     }
   }
 
-  #whole(key: unknown, options: EncodingOptions | undefined): ByteKey {
-    if (key === null || key === undefined) throw levelError('LEVEL_INVALID_KEY', 'a key cannot be null or undefined')
-    return this.#prefix + this.#bytesOf(key, options)
+  #toFullKey(key: unknown, options: EncodingOptions | undefined): ByteKey {
+    if (key === null || key === undefined)
+      throw createLevelError('LEVEL_INVALID_KEY', 'a key cannot be null or undefined')
+    return this.#prefix + this.#encodeKey(key, options)
   }
 
-  #bytesOf(key: unknown, options: EncodingOptions | undefined): ByteKey {
+  #encodeKey(key: unknown, options: EncodingOptions | undefined): ByteKey {
     const codec = options?.keyEncoding === undefined ? this.#keyCodec : codecOf(options.keyEncoding)
     if (codec === utf8 && typeof key === 'string' && ascii.test(key)) return key
     return codec.encode(key).toString('latin1')
   }
 
-  #keyDecoder(options: EncodingOptions): (whole: ByteKey) => unknown {
+  #keyDecoder(options: EncodingOptions): (fullKey: ByteKey) => unknown {
     const codec = options.keyEncoding === undefined ? this.#keyCodec : codecOf(options.keyEncoding)
     const prefixBytes = this.#prefix.length
-    return whole => codec.decode(Buffer.from(whole.slice(prefixBytes), 'latin1'))
+    return fullKey => codec.decode(Buffer.from(fullKey.slice(prefixBytes), 'latin1'))
   }
 
   #encode(value: unknown, options: EncodingOptions | undefined): Buffer {
     if (value === null || value === undefined) {
-      throw levelError('LEVEL_INVALID_VALUE', 'a value cannot be null or undefined')
+      throw createLevelError('LEVEL_INVALID_VALUE', 'a value cannot be null or undefined')
     }
     const codec = options?.valueEncoding === undefined ? this.#valueCodec : codecOf(options.valueEncoding)
     const bytes = codec.encode(value)
@@ -169,39 +170,39 @@ export class View implements StateView {
 }
 
 /** Decodes a stored key. The caller must first strip the state prefix and the sublevel names. */
-export function decodedKey(key: ByteKey, { keyEncoding }: EncodingOptions = {}): unknown {
+export function toDecodedStateKey(key: ByteKey, { keyEncoding }: EncodingOptions = {}): unknown {
   if (keyEncoding === undefined && ascii.test(key)) return key
   return (keyEncoding === undefined ? utf8 : codecOf(keyEncoding)).decode(Buffer.from(key, 'latin1'))
 }
 
 /** Decodes a stored value. The result never shares memory with `bytes`. */
-export function decodedValue(bytes: Buffer, { valueEncoding }: EncodingOptions = {}): unknown {
+export function toDecodedStateValue(bytes: Buffer, { valueEncoding }: EncodingOptions = {}): unknown {
   const codec = valueEncoding === undefined ? json : codecOf(valueEncoding)
   return codec.decode(codec === json || codec === utf8 ? bytes : Buffer.from(bytes))
 }
 
-function codecOf(encoding: Encoding): Codec {
+function codecOf(encoding: Encoding): StateCodec {
   return transcoder.encoding(encoding as 'json')
 }
 
 /** Returns the first key after all keys with the prefix. The prefix must end with `!`. */
-export function afterPrefix(prefix: ByteKey): ByteKey {
+export function toPrefixUpperBound(prefix: ByteKey): ByteKey {
   return `${prefix.slice(0, -1)}"`
 }
 
 /** Returns the range of all keys with the prefix. The prefix must end with `!`. */
-export function prefixRange(prefix: ByteKey): KeyRange {
-  return { lower: prefix, lowerInside: true, upper: afterPrefix(prefix), upperInside: false }
+export function toPrefixKeyRange(prefix: ByteKey): ByteKeyRange {
+  return { lower: prefix, lowerInside: true, upper: toPrefixUpperBound(prefix), upperInside: false }
 }
 
 /**
  * Checks the name of a sublevel as abstract-level does. Removes `!` at both ends. Allows only characters that keep the entries of different
  * sublevels apart.
  */
-function sublevelName(name: string): string {
+function validateSublevelName(name: string): string {
   const trimmed = name.replace(/^!+|!+$/g, '')
   if (!/^[#-~]+$/.test(trimmed)) {
-    throw levelError(
+    throw createLevelError(
       'LEVEL_INVALID_PREFIX',
       `a sublevel's name may use only bytes from # to ~, but it is ${JSON.stringify(name)}`
     )
@@ -209,22 +210,22 @@ function sublevelName(name: string): string {
   return trimmed
 }
 
-function levelError(code: string, message: string): Error {
+function createLevelError(code: string, message: string): Error {
   return Object.assign(new TypeError(message), { code })
 }
 
-const readAhead = 100
+const readAheadCount = 100
 
 /** Returns entries one by one or in groups, like the iterators of the package abstract-level. */
 class ViewIterator<T> implements StateIterator<T> {
-  readonly #source: EntrySource
+  readonly #source: EntryChunkIterator
   readonly #convert: (key: ByteKey, value: Buffer) => T
   #left: number
   /** Entries that were read but not returned yet, in reverse order. */
   #ahead: Array<[ByteKey, Buffer]> = []
   #closed = false
 
-  constructor(source: EntrySource, limit: number, convert: (key: ByteKey, value: Buffer) => T) {
+  constructor(source: EntryChunkIterator, limit: number, convert: (key: ByteKey, value: Buffer) => T) {
     this.#source = source
     this.#convert = convert
     this.#left = limit < 0 ? Infinity : limit
@@ -233,7 +234,8 @@ class ViewIterator<T> implements StateIterator<T> {
   async next(): Promise<T | undefined> {
     this.#assertOpen()
     if (this.#left <= 0) return undefined
-    if (this.#ahead.length === 0) this.#ahead = (await this.#source.next(Math.min(readAhead, this.#left))).reverse()
+    if (this.#ahead.length === 0)
+      this.#ahead = (await this.#source.next(Math.min(readAheadCount, this.#left))).reverse()
     const entry = this.#ahead.pop()
     if (entry === undefined) {
       this.#left = 0

@@ -1,5 +1,5 @@
 import type { ConfigValues } from '../definition/config.js'
-import { Configs } from '../code/configs.js'
+import { ConfigResolver } from '../code/configs.js'
 import type { TestVersions } from './test-plans.js'
 
 /**
@@ -7,14 +7,14 @@ import type { TestVersions } from './test-plans.js'
  *
  * @throws TypeError if the validator of a version refuses the result
  */
-export function exampleConfigOf(versions: TestVersions): ConfigValues {
+export function mergeExampleConfigs(versions: TestVersions): ConfigValues {
   const classes = versions.map(each => (each.instar === 'class' ? each : each.to))
   const values = Object.fromEntries(classes.flatMap(each => Object.entries(each.exampleConfig ?? {})))
-  const configs = new Configs(values)
+  const configs = new ConfigResolver(values)
   for (const [i, { contract, config }] of classes.entries()) {
-    const flaw = configs.flawFor({ className: contract.name, version: i + 1, config })
-    if (flaw !== undefined)
-      throw new TypeError(`${flaw}: put values for tests into the option \`exampleConfig\` of defineClass.`)
+    const problem = configs.validateFor({ className: contract.name, version: i + 1, config })
+    if (problem !== undefined)
+      throw new TypeError(`${problem}: put values for tests into the option \`exampleConfig\` of defineClass.`)
   }
   return values
 }

@@ -1,21 +1,21 @@
 import { CallError } from '@instar/core'
 import { encodeValue } from '../codec/index.js'
 import type { HostRuntime } from '../host-runtime.js'
-import type { CallRequest } from '../host-types.js'
-import { anyRevision, timerLimits } from '../timers/timer.js'
+import type { HostCallRequest } from '../host-types.js'
+import { anyTimerRevision, timerLimits } from '../timers/timer.js'
 
 /** A due timer, with the call that runs it. */
 export interface TimerCall {
   readonly name: string
   readonly isFlow: boolean
-  readonly request: CallRequest
+  readonly request: HostCallRequest
 }
 
 /** Runs timers as a peer does, until no timer is due. @throws CallError the first error that would make a peer retry */
-export async function runTimers(host: HostRuntime, now: () => number): Promise<void> {
+export async function runDueTimers(host: HostRuntime, now: () => number): Promise<void> {
   const errors: unknown[] = []
   for (;;) {
-    const { calls, nextMs } = await takeDueTimers(host)
+    const { calls, nextMs } = await takeDueTimerCalls(host)
     if (nextMs > now()) break
     for (const { request, isFlow } of calls) {
       await host.call(request).catch((error: unknown) => {
@@ -30,15 +30,15 @@ export async function runTimers(host: HostRuntime, now: () => number): Promise<v
  * Takes the due timers from the host, and returns the calls that run them. `nextMs` is the time at which to poll again.
  * @param underWay the names of the timers that are still running
  */
-export async function takeDueTimers(
+export async function takeDueTimerCalls(
   host: HostRuntime,
   underWay: readonly string[] = []
 ): Promise<{ readonly calls: readonly TimerCall[]; readonly nextMs: number }> {
   const facades = host.describe()
   const running = facades.find(each => each.role === 'object')?.revision ?? 1
-  const taken = await host.timers()?.takeDue([anyRevision, ...facades.map(each => each.revision)], underWay)
+  const taken = await host.timers()?.takeDue([anyTimerRevision, ...facades.map(each => each.revision)], underWay)
   const calls = (taken?.due ?? []).map(({ name, method, caller, revision: asked }) => {
-    const revision = asked === anyRevision ? running : asked
+    const revision = asked === anyTimerRevision ? running : asked
     const call = { revision, version: revision, method, args: encodeValue(name), caller, seq: 0, doneBelow: 0 }
     const served = facades.find(each => each.revision === revision)?.methods.find(each => each.name === method)
     const isFlow = served?.kind === 'flow'

@@ -1,5 +1,5 @@
 import { parseTraceparent, type CallError } from '@instar/core'
-import type { CallRequest, ResponseHead } from '../host-types.js'
+import type { HostCallRequest, HttpResponseHead } from '../host-types.js'
 
 /** An HTTP client for tests. It sends back all cookies that it receives, whatever their path, domain or age, and does not follow redirects. */
 export class TestBrowser {
@@ -16,13 +16,13 @@ export class TestBrowser {
   }
 
   /** Returns the fields that a peer adds to the call of an HTTP caller. @hidden */
-  toRequest(): Pick<CallRequest, 'http' | 'traceparent'> {
+  toRequest(): Pick<HostCallRequest, 'http' | 'traceparent'> {
     const headers = Object.fromEntries(this.headers)
     return { http: { headers, answered: () => undefined }, traceparent: parseTraceparent(headers['traceparent']) }
   }
 
   /** Records the response headers of a call that has ended at the time `nowMs`, and updates the cookies. @hidden */
-  receive(head: ResponseHead | undefined, nowMs: number): void {
+  receive(head: HttpResponseHead | undefined, nowMs: number): void {
     this.response = { status: head?.status, headers: new Headers(head?.headers.map(each => [...each])) }
     for (const line of this.response.headers.getSetCookie()) {
       const [pair = ''] = line.split(';')

@@ -10,15 +10,15 @@ import { join } from 'node:path'
 import { setImmediate as nextTurn, setTimeout as sleep } from 'node:timers/promises'
 import { CallError, isRetryable, messageOf } from '@instar/core'
 import pLimit from 'p-limit'
-import { committedMethod, decodeValue, openSessionMethod } from '../codec/index.js'
+import { committedMethodName, decodeValue, openSessionMethodName } from '../codec/index.js'
 import type { Contract, MethodKind, StubOf } from '../contract/contract.js'
 import type { OutgoingCall } from '../host-types.js'
 import type { DeadLetter } from '../outbox/dead-letter.js'
 import type { TestBrowser } from './test-browser.js'
 import { TestNode, type TestNodeInit } from './test-node.js'
 import type { TestObject } from './test-object.js'
-import { VirtualClock } from './virtual-clock.js'
-import { createStub } from '../call/peer-calls.js'
+import { TestVirtualClock } from './virtual-clock.js'
+import { createContractStub } from '../call/peer-calls.js'
 
 /** The input of {@link createTestNetwork}. */
 export interface TestNetworkInit {
@@ -48,8 +48,8 @@ export interface NodeCall {
   readonly error?: CallError
 }
 
-const firstMs = Date.UTC(2026, 0, 1)
-const clientCallMs = 30_000
+const startTimeMs = Date.UTC(2026, 0, 1)
+const clientCallTimeoutMs = 30_000
 const delayMsMax = { fast: 10, slow: 3000 }
 /** The maximum number of peers that a call may pass through. A real peer has the same limit. */
 const hopsMax = 32
@@ -67,7 +67,7 @@ export class TestNetwork {
   /** The fraction of messages that are slow, and take up to three seconds. The others take up to 10 ms. */
   slowShare = 0.1
   readonly #init: TestNetworkInit
-  readonly #clock = new VirtualClock()
+  readonly #clock = new TestVirtualClock()
   readonly #nodes = new Map<string, TestNode>()
   readonly #draws = new Map<string, number>()
   /** The nodes that have not yet received the latest list of members. */
@@ -75,7 +75,7 @@ export class TestNetwork {
   #seed: number
   #added = 0
   #writes = 0
-  readonly #inTurn = pLimit(1)
+  readonly #serialize = pLimit(1)
 
   private constructor(init: TestNetworkInit) {
     this.#init = init
@@ -86,13 +86,13 @@ export class TestNetwork {
   static async open(init: TestNetworkInit): Promise<TestNetwork> {
     const network = new TestNetwork(init)
     for (const [name, node] of Object.entries(init.nodes)) await network.#add(name, node)
-    await network.#alone(() => network.#nodes.forEach(node => network.#inform(node)))
+    await network.#runExclusive(() => network.#nodes.forEach(node => network.#sendMembersTo(node)))
     return network
   }
 
   /** The network's virtual time, in milliseconds since 1970. It starts on 1 January 2026. */
   get nowMs(): number {
-    return firstMs + Math.floor(this.#clock.elapsedMs)
+    return startTimeMs + Math.floor(this.#clock.elapsedMs)
   }
 
   /** Whether all nodes have received the list of members after the last {@link join} or {@link remove}. */
@@ -118,7 +118,7 @@ export class TestNetwork {
 
   /** Returns a stub with the methods of one version at one node. Each call runs the network until its response arrives. */
   at<C extends Contract>(name: string, version: number, contract: C, browser?: TestBrowser): StubOf<C> {
-    return createStub(contract, (method, args) =>
+    return createContractStub(contract, (method, args) =>
       this.until(this.begin(name, version, method, args, undefined, browser))
     )
   }
@@ -136,11 +136,11 @@ export class TestNetwork {
     browser?: TestBrowser
   ): Promise<unknown> {
     const node = this.#node(name)
-    if (!node.isUp) throw unreachable(`${name} is down`)
+    if (!node.isUp) throw createUnreachableError(`${name} is down`)
     return node.object
-      .call(version, method, args, { caller, browser, remainingMs: clientCallMs })
+      .call(version, method, args, { caller, browser, remainingMs: clientCallTimeoutMs })
       .catch((error: unknown) => {
-        throw node.isUp ? error : unreachable(`${name} has crashed`, 'unknown')
+        throw node.isUp ? error : createUnreachableError(`${name} has crashed`, 'unknown')
       })
   }
 
@@ -154,8 +154,8 @@ export class TestNetwork {
     const waiting = { isOver: false }
     const end = (): boolean => (waiting.isOver = true)
     promise.then(end, end)
-    await this.#alone(async () => {
-      while (!waiting.isOver && this.#clock.runNext()) await this.#settle()
+    await this.#runExclusive(async () => {
+      while (!waiting.isOver && this.#clock.runNext()) await this.#waitUntilIdle()
     })
     return promise
   }
@@ -167,46 +167,46 @@ export class TestNetwork {
       object: Pick<TestObject, 'introduce' | 'withdraw' | 'upgrade' | 'rollBack' | 'commit' | 'retire'>
     ) => Promise<unknown>
   ): Promise<void> {
-    return this.#alone(() => {
+    return this.#runExclusive(() => {
       const node = this.#node(name)
       if (!node.isUp) throw new TypeError(`The node ${name} is down. Restart it before you change its version.`)
-      return node.finish(step(node.object), () => this.#settle())
+      return node.finish(step(node.object), () => this.#waitUntilIdle())
     })
   }
 
   /** Kills a node. Its running calls and its messages in flight are lost, and it stays down until {@link restart}. */
   crash(name: string): Promise<void> {
-    return this.#alone(() => {
+    return this.#runExclusive(() => {
       const node = this.#node(name)
       node.isUp = false
       node.crashes++
-      this.#announce()
+      this.#broadcastMembers()
       return node.object.close()
     })
   }
 
   /** Starts a node again, on its stored state. */
   restart(name: string): Promise<void> {
-    return this.#alone(async () => {
+    return this.#runExclusive(async () => {
       const node = this.#node(name)
-      await node.finish(node.object.restart(), () => this.#settle())
+      await node.finish(node.object.restart(), () => this.#waitUntilIdle())
       node.isUp = true
-      this.#announce()
+      this.#broadcastMembers()
     })
   }
 
   /** Cuts a node off from the other nodes, or connects it again. Clients still reach it. */
   setConnected(name: string, isConnected: boolean): void {
     this.#node(name).isConnected = isConnected
-    this.#announce()
+    this.#broadcastMembers()
   }
 
   /** Adds a node as a member. Each other node receives the new list of members after its own network delay. */
   join(name: string, init: TestNodeInit): Promise<void> {
-    return this.#alone(async () => {
+    return this.#runExclusive(async () => {
       for (const node of this.#nodes.values()) this.#uninformed.add(node)
-      this.#inform(await this.#add(name, init))
-      this.#announce()
+      this.#sendMembersTo(await this.#add(name, init))
+      this.#broadcastMembers()
     })
   }
 
@@ -240,22 +240,23 @@ export class TestNetwork {
       clock: this.#clock,
       directory: join(this.#init.directory, `node-${++this.#added}`),
       now: () => this.nowMs,
-      draw: purpose => this.#draw(`${name} ${purpose}`),
+      draw: purpose => this.#nextRandom(`${name} ${purpose}`),
       outgoing: call => this.#send(node, call),
       onWrite: () => this.#writes++,
-      onTimer: ({ request: { version, method } }, answer) =>
-        this.#report({ from: name, to: name, kind: 'timer', version, method, args: [], trail: '' }, answer)
+      onTimer: ({ request: { version, method } }, response) =>
+        this.#report({ from: name, to: name, kind: 'timer', version, method, args: [], trail: '' }, response)
     })
     await node.open()
     this.#nodes.set(name, node)
     return node
   }
 
-  #announce(): void {
-    for (const node of this.#nodes.values()) void this.#travel(`members ${node.name}`).then(() => this.#inform(node))
+  #broadcastMembers(): void {
+    for (const node of this.#nodes.values())
+      void this.#simulateLatency(`members ${node.name}`).then(() => this.#sendMembersTo(node))
   }
 
-  #inform(node: TestNode): void {
+  #sendMembersTo(node: TestNode): void {
     this.#uninformed.delete(node)
     const classes = Map.groupBy(this.#nodes.values(), each => each.init.versions[0].contract.name)
     node.object.setClasses(
@@ -281,7 +282,8 @@ export class TestNetwork {
         const mayRetry = error instanceof CallError && isRetryable(error.code) && error.detail.executed === 'no'
         // Retry only half of the time. A real peer retries until the deadline, but giving up early produces the same error without a long
         // outage. Calls from the outbox are not retried here, because the outbox does that itself.
-        const retries = mayRetry && call.request === undefined && this.#draw(`retry ${from.name} ${call.peer}`) < 0.5
+        const retries =
+          mayRetry && call.request === undefined && this.#nextRandom(`retry ${from.name} ${call.peer}`) < 0.5
         if (!retries) return reject(error)
         this.#clock.after(200, () => (call.signal.aborted || this.nowMs >= endMs ? giveUp() : attempt()))
       })
@@ -298,25 +300,25 @@ export class TestNetwork {
   async #attempt(from: TestNode, call: OutgoingCall, endMs: number): Promise<Uint8Array> {
     const { peer, method, kind, trail } = call
     const sentAfter = from.crashes
-    await this.#travel(`call ${from.name} ${peer} ${method}`)
+    await this.#simulateLatency(`call ${from.name} ${peer} ${method}`)
     const to = this.#nodes.get(peer)
     const arrivedAfter = to?.crashes
     const arrives = to !== undefined && areLinked(from, to) && from.crashes === sentAfter
-    const answer = arrives
+    const response = arrives
       ? deliver(to, { ...call, remainingMs: Math.max(endMs - this.nowMs, 1) }, from.name)
-      : Promise.reject(unreachable(`the call did not reach ${peer}`))
-    if (method !== openSessionMethod && method !== committedMethod) {
+      : Promise.reject(createUnreachableError(`the call did not reach ${peer}`))
+    if (method !== openSessionMethodName && method !== committedMethodName) {
       const [version, args] = [to?.object.versionFor(call) ?? 0, decodeValue(call.args) as unknown[]]
-      this.#report({ from: from.name, to: peer, kind, version, method, args, trail }, answer)
+      this.#report({ from: from.name, to: peer, kind, version, method, args, trail }, response)
     }
-    await Promise.allSettled([answer])
-    await this.#travel(`answer ${from.name} ${peer} ${method}`)
-    if (!arrives || (areLinked(from, to) && to.crashes === arrivedAfter)) return answer
-    throw unreachable(`the answer of ${peer} was lost`, kind === 'query' ? 'no' : 'unknown')
+    await Promise.allSettled([response])
+    await this.#simulateLatency(`answer ${from.name} ${peer} ${method}`)
+    if (!arrives || (areLinked(from, to) && to.crashes === arrivedAfter)) return response
+    throw createUnreachableError(`the answer of ${peer} was lost`, kind === 'query' ? 'no' : 'unknown')
   }
 
-  #report(call: NodeCall, answer: Promise<Uint8Array>): void {
-    answer.then(
+  #report(call: NodeCall, response: Promise<Uint8Array>): void {
+    response.then(
       bytes => this.#init.onCall?.({ ...call, result: decodeValue(bytes) }),
       (thrown: unknown) => {
         const error = thrown instanceof CallError ? thrown : new CallError('Failed', { message: messageOf(thrown) })
@@ -325,8 +327,8 @@ export class TestNetwork {
     )
   }
 
-  #travel(purpose: string): Promise<void> {
-    const chance = this.#draw(purpose)
+  #simulateLatency(purpose: string): Promise<void> {
+    const chance = this.#nextRandom(purpose)
     const { slowShare } = this
     const { fast, slow } = delayMsMax
     const delayMs =
@@ -337,18 +339,18 @@ export class TestNetwork {
   }
 
   /** Returns the next seeded random number from 0 to 1. Each `purpose` has its own independent sequence. */
-  #draw(purpose: string): number {
+  #nextRandom(purpose: string): number {
     const count = this.#draws.get(purpose) ?? 0
     this.#draws.set(purpose, count + 1)
     return Number.parseInt(hash('sha256', `${this.#seed} ${purpose} ${count}`).slice(0, 12), 16) / 2 ** 48
   }
 
   /** Runs `work` after all work that was queued earlier. Waits until the hosts are idle, both before and afterwards. */
-  #alone(work: () => void | Promise<void>): Promise<void> {
-    return this.#inTurn(async () => {
-      await this.#settle()
+  #runExclusive(work: () => void | Promise<void>): Promise<void> {
+    return this.#serialize(async () => {
+      await this.#waitUntilIdle()
       await work()
-      await this.#settle()
+      await this.#waitUntilIdle()
     })
   }
 
@@ -356,7 +358,7 @@ export class TestNetwork {
    * Waits until the hosts are idle. A host writes at the end of an event loop iteration, so two iterations without a write show that no
    * write is pending.
    */
-  async #settle(): Promise<void> {
+  async #waitUntilIdle(): Promise<void> {
     for (;;) {
       const writes = this.#writes
       await nextTurn()
@@ -386,6 +388,6 @@ function areLinked(a: TestNode, b: TestNode): boolean {
   return a.isUp && b.isUp && (a === b || (a.isConnected && b.isConnected))
 }
 
-function unreachable(message: string, executed: 'no' | 'unknown' = 'no'): CallError {
+function createUnreachableError(message: string, executed: 'no' | 'unknown' = 'no'): CallError {
   return new CallError('Unreachable', { message, executed })
 }

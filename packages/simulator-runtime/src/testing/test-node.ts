@@ -1,12 +1,18 @@
 import { mkdir } from 'node:fs/promises'
 import { setTimeout as sleep } from 'node:timers/promises'
-import type { Database } from '@instar/disk/level'
+import type { BinaryLevelDatabase } from '@instar/disk/level'
 import { MemoryLevel } from 'memory-level'
-import type { Deadline } from '../deadlines.js'
+import type { DeadlineHandle } from '../deadlines.js'
 import type { HostRuntimeInit } from '../host-types.js'
-import { takeDueTimers, type TimerCall } from './run-timers.js'
-import { createTestObject, drainMs, type TestMember, type TestObject, type TestObjectInit } from './test-object.js'
-import { VirtualDeadlines, type VirtualClock } from './virtual-clock.js'
+import { takeDueTimerCalls, type TimerCall } from './run-timers.js'
+import {
+  createTestObject,
+  testDrainTimeoutMs,
+  type TestMember,
+  type TestObject,
+  type TestObjectInit
+} from './test-object.js'
+import { VirtualDeadlines, type TestVirtualClock } from './virtual-clock.js'
 
 /** The options for one node of a test network. */
 export interface TestNodeInit
@@ -17,19 +23,19 @@ export interface TestNodeInit
 }
 
 /** The clock, the random numbers and the callbacks that the test network provides to a node. */
-interface Surroundings extends Pick<HostRuntimeInit, 'outgoing' | 'now'> {
-  readonly clock: VirtualClock
+interface TestNodeEnvironment extends Pick<HostRuntimeInit, 'outgoing' | 'now'> {
+  readonly clock: TestVirtualClock
   readonly directory: string
   readonly draw: (purpose: string) => number
   readonly onWrite: () => void
-  readonly onTimer: (call: TimerCall, answer: Promise<Uint8Array>) => void
+  readonly onTimer: (call: TimerCall, response: Promise<Uint8Array>) => void
 }
 
 /**
  * A running call that is not waiting for another node counts as hanging after this many polls, which take about two seconds. Polls are
  * counted because a timeout would fail correct calls on a busy machine.
  */
-const ownWorkPollsMax = 2000
+const busyPollsMax = 2000
 
 /**
  * A test object that runs its timers on a virtual clock. Its state is in memory, because disk timing would make the order of events
@@ -43,22 +49,22 @@ export class TestNode {
   isConnected = true
   /** Counts the crashes. A message is lost if its sender crashes before it arrives. */
   crashes = 0
-  readonly #around: Surroundings
+  readonly #environment: TestNodeEnvironment
   readonly #deadlines: VirtualDeadlines
   readonly #runningTimers = new Set<string>()
-  #nextPoll: Deadline | undefined
+  #nextPoll: DeadlineHandle | undefined
   #openCalls = 0
   #ownWorkPolls = 0
 
-  constructor(name: string, init: TestNodeInit, around: Surroundings) {
+  constructor(name: string, init: TestNodeInit, environment: TestNodeEnvironment) {
     this.name = name
     this.init = init
-    this.#around = around
-    this.#deadlines = new VirtualDeadlines(around.clock)
+    this.#environment = environment
+    this.#deadlines = new VirtualDeadlines(environment.clock)
   }
 
   async open(): Promise<void> {
-    const { directory, draw, outgoing, onWrite } = this.#around
+    const { directory, draw, outgoing, onWrite } = this.#environment
     const db = new MemoryLevel<Buffer, Buffer>({ keyEncoding: 'buffer', valueEncoding: 'buffer' })
     db.on('write', onWrite)
     this.object = await createTestObject({
@@ -79,7 +85,7 @@ export class TestNode {
         openState: async path => {
           await mkdir(path, { recursive: true })
           await db.open()
-          return Object.assign(db, { approximateSize: () => Promise.resolve(0) }) as unknown as Database
+          return Object.assign(db, { approximateSize: () => Promise.resolve(0) }) as unknown as BinaryLevelDatabase
         }
       }
     })
@@ -87,11 +93,11 @@ export class TestNode {
 
   /**
    * Whether the node is busy with work that will finish without a message or a clock tick. Each call of this method counts towards
-   * {@link ownWorkPollsMax}.
+   * {@link busyPollsMax}.
    */
   isWorking(): boolean {
     const { cleaning, running } = this.object.host.stats()
-    if (running > 0 && this.#openCalls === 0) return this.#ownWorkPolls++ < ownWorkPollsMax
+    if (running > 0 && this.#openCalls === 0) return this.#ownWorkPolls++ < busyPollsMax
     this.#ownWorkPolls = 0
     return cleaning
   }
@@ -107,17 +113,17 @@ export class TestNode {
       const isDraining = (): boolean => host.timers() === undefined && host.stats().running > 0
       if (!isDraining()) continue
       await settle()
-      if (isDraining()) this.#deadlines.skip(drainMs)
+      if (isDraining()) this.#deadlines.skip(testDrainTimeoutMs)
     }
     this.#pollAfter(0)
   }
 
   #now(): number {
-    return this.#around.now() + (this.init.clockAheadMs ?? 0)
+    return this.#environment.now() + (this.init.clockAheadMs ?? 0)
   }
 
   #pollAfter(delayMs: number): void {
-    const { clock, draw } = this.#around
+    const { clock, draw } = this.#environment
     this.#nextPoll?.cancel()
     if (delayMs < Infinity)
       this.#nextPoll = clock.after(Math.max(delayMs, 0) + 1 + 10 * draw('timer'), () => void this.#poll())
@@ -125,15 +131,15 @@ export class TestNode {
 
   async #poll(): Promise<void> {
     const { host } = this.object
-    const { calls, nextMs } = await takeDueTimers(host, [...this.#runningTimers])
+    const { calls, nextMs } = await takeDueTimerCalls(host, [...this.#runningTimers])
     this.#pollAfter(nextMs - this.#now())
     for (const call of calls) {
       this.#runningTimers.add(call.name)
-      const answer = host.call(call.request).finally(() => {
+      const response = host.call(call.request).finally(() => {
         this.#runningTimers.delete(call.name)
         this.#pollAfter(0)
       })
-      this.#around.onTimer(call, answer)
+      this.#environment.onTimer(call, response)
     }
   }
 }

@@ -2,38 +2,55 @@ import { cp, readdir, rm } from 'node:fs/promises'
 import { join } from 'node:path'
 import { existsSync, realpathSync } from 'node:fs'
 import {
-  InstarError,
   assertNodeVersion,
   CallError,
-  defined,
   errorCodeOf,
+  InstarError,
   isProvisionalRevision,
-  toCallError,
-  toProvisional,
+  omitUndefined,
+  planKeepsState,
   type Rollback,
   type StateMeta,
-  keepsState
+  toCallError,
+  toProvisionalError
 } from '@instar/core'
-import { committedMethod, decodeValue, encodeValue, openSessionMethod, parseSessionName } from '../codec/index.js'
+import {
+  committedMethodName,
+  decodeValue,
+  encodeValue,
+  openSessionMethodName,
+  parseSessionName
+} from '../codec/index.js'
 import type { Contract, StubOf } from '../contract/contract.js'
 import type { ConfigValues } from '../definition/config.js'
 import { HostRuntime } from '../host-runtime.js'
-import type { CallRequest, HostRuntimeInit, OutgoingCall, StateProgress } from '../host-types.js'
-import { encodeMembers, onlyMember, standInId, type ClassMembers, type ListedMember } from '../members.js'
-import type { CopiedState, SampleLimits } from '../rehearse/copy-state.js'
+import type { HostCallRequest, HostRuntimeInit, OutgoingCall, StateOpenProgress } from '../host-types.js'
+import {
+  createSinglePeerMembership,
+  encodeMembers,
+  placeholderPeerId,
+  type ClassMembers,
+  type MemberWithGroups
+} from '../members.js'
+import type { CopiedState, StateSampleLimits } from '../rehearse/copy-state.js'
 import { TransformRehearsal } from '../rehearse/transform-rehearsal.js'
-import { exampleConfigOf } from './example-config.js'
-import { runTimers } from './run-timers.js'
+import { mergeExampleConfigs } from './example-config.js'
+import { runDueTimers } from './run-timers.js'
 import type { TestBrowser } from './test-browser.js'
-import { afterUpgrade, TestPlans, type ServedVersions, type TestVersions } from './test-plans.js'
-import { createStub } from '../call/peer-calls.js'
+import {
+  TestHostPlanBuilder,
+  toVersionStateAfterUpgrade,
+  type TestObjectVersionState,
+  type TestVersions
+} from './test-plans.js'
+import { createContractStub } from '../call/peer-calls.js'
 import { toTestSeed } from '../call/random-stream.js'
 
-const network = '0'.repeat(64)
+const testNetworkId = '0'.repeat(64)
 const defaultCaller = 'test'
 /** How long running calls may take before a test object replaces its host. */
-export const drainMs = 1000
-const startsNoProgram =
+export const testDrainTimeoutMs = 1000
+const cannotStartProgramMessage =
   'A test object does not start or upgrade programs: start one version yourself, and pass `programPort` and `start`.'
 
 /** The input of {@link createTestObject}. */
@@ -112,26 +129,26 @@ export function createTestObject(init: TestObjectInit): Promise<TestObject> {
 /** An object that runs inside the test process. The test can call it, upgrade it, roll it back, restart it and crash it. */
 export class TestObject {
   /** The progress reports of all hosts that this object has started. */
-  readonly progress: StateProgress[] = []
+  readonly progress: StateOpenProgress[] = []
   /** The value of `ctx.id`: `overrides.peer`, or `self`. */
   readonly id: string
   #members: readonly ClassMembers[]
   readonly #init: TestObjectInit
-  readonly #plans: TestPlans
+  readonly #plans: TestHostPlanBuilder
   readonly #config: ConfigValues
-  #servedVersions: ServedVersions
+  #servedVersions: TestObjectVersionState
   #directory: string
   #copies = 0
-  readonly #dropped: HostRuntime[] = []
+  readonly #crashedHosts: HostRuntime[] = []
   #meta!: StateMeta
   #host!: HostRuntime
 
   private constructor(init: TestObjectInit) {
     this.#init = { ...init, directory: existsSync(init.directory) ? realpathSync(init.directory) : init.directory }
-    this.id = init.overrides?.peer ?? standInId
-    this.#members = [onlyMember(this.id)]
-    this.#plans = new TestPlans(init)
-    this.#config = init.config ?? exampleConfigOf(init.versions)
+    this.id = init.overrides?.peer ?? placeholderPeerId
+    this.#members = [createSinglePeerMembership(this.id)]
+    this.#plans = new TestHostPlanBuilder(init)
+    this.#config = init.config ?? mergeExampleConfigs(init.versions)
     const first = init.start ?? 1
     this.#servedVersions = {
       current: first,
@@ -161,12 +178,12 @@ export class TestObject {
 
   /** Returns a stub with the methods of one version, as a caller sees them. If `browser` is given, the calls carry its HTTP headers. */
   at<C extends Contract>(version: number, contract: C, browser?: TestBrowser): StubOf<C> {
-    return createStub(contract, (method, args) => this.call(version, method, args, { browser }))
+    return createContractStub(contract, (method, args) => this.call(version, method, args, { browser }))
   }
 
   /** Makes a call with full control over its options. @throws CallError */
   async call(version: number, method: string, args: readonly unknown[], options: TestCall = {}): Promise<unknown> {
-    const request: CallRequest = {
+    const request: HostCallRequest = {
       revision: this.#plans.revisionOf(version),
       version,
       method,
@@ -177,7 +194,7 @@ export class TestObject {
       isRepeat: options.isRepeat,
       caller: options.caller ?? defaultCaller,
       signal: options.signal ?? new AbortController().signal,
-      ...defined({ session: options.session })
+      ...omitUndefined({ session: options.session })
     }
     const { browser } = options
     if (browser === undefined) return decodeValue(await this.#host.call(request))
@@ -192,7 +209,7 @@ export class TestObject {
 
   /** Returns the first version of this object with the contract that another test object is calling. @hidden */
   versionFor({ contractId }: OutgoingCall): number | undefined {
-    return this.#plans.revisionWith(contractId)
+    return this.#plans.findRevisionByContractId(contractId)
   }
 
   /** Whether the object serves this version: its contract has been introduced, and has not been retired. */
@@ -207,7 +224,7 @@ export class TestObject {
    * @throws CallError
    */
   async answer({ request, ...call }: OutgoingCall, from: string): Promise<Uint8Array> {
-    const revision = this.#plans.revisionWith(call.contractId)
+    const revision = this.#plans.findRevisionByContractId(call.contractId)
     if (revision === undefined)
       throw new CallError('UnknownClass', {
         message: `no version of this object has the called contract of ${call.className}`
@@ -215,7 +232,7 @@ export class TestObject {
     const isProvisional = (): boolean =>
       isProvisionalRevision(revision, this.#plans.revisionOf(this.current), this.#servedVersions.onTrial)
     const wasProvisional = isProvisional()
-    if (call.method === committedMethod) return encodeValue(!wasProvisional)
+    if (call.method === committedMethodName) return encodeValue(!wasProvisional)
     try {
       return await this.#host.call({
         ...call,
@@ -228,17 +245,20 @@ export class TestObject {
       })
     } catch (thrown) {
       const error = toCallError(thrown)
-      throw wasProvisional || isProvisional() ? toProvisional(error) : error
+      throw wasProvisional || isProvisional() ? toProvisionalError(error) : error
     }
   }
 
   /**
-   * Sets the result of `ctx.members(contract)`. At first, this object is the only member of every class. Call {@link runTimers} afterwards
+   * Sets the result of `ctx.members(contract)`. At first, this object is the only member of every class. Call {@link runDueTimers} afterwards
    * to run the method `onMembersChanged`.
    */
   setMembers({ name }: Contract, members: readonly TestMember[]): void {
     const own = this.#init.versions.map(each => (each.instar === 'class' ? each : each.to).contract.name)
-    this.setClasses([{ names: own.includes(name) ? own : [name], members: members.map(toListed) }, ...this.#members])
+    this.setClasses([
+      { names: own.includes(name) ? own : [name], members: members.map(toMemberWithGroups) },
+      ...this.#members
+    ])
   }
 
   /** Replaces the members of all classes. @hidden */
@@ -253,18 +273,20 @@ export class TestObject {
    * @throws CallError the first error that would make a peer retry
    */
   runTimers(): Promise<void> {
-    return runTimers(this.#host, this.#init.overrides?.now ?? (() => Date.now()))
+    return runDueTimers(this.#host, this.#init.overrides?.now ?? (() => Date.now()))
   }
 
   /** Opens a session. The commands of a session are numbered from 1 (§12). */
   async openSession(caller = defaultCaller, isAdmitted = false): Promise<string> {
-    return parseSessionName(await this.call(this.#servedVersions.current, openSessionMethod, [isAdmitted], { caller }))
+    return parseSessionName(
+      await this.call(this.#servedVersions.current, openSessionMethodName, [isAdmitted], { caller })
+    )
   }
 
   /** Serves all versions up to `version`, without upgrading to them. Resolves when the new versions can be called. */
   async introduce(version: number): Promise<StateMeta> {
     await this.beginToIntroduce(version)
-    return this.#built()
+    return this.#waitForTwinStates()
   }
 
   /** Like {@link introduce}, but does not wait until the new states of twin upgrades are built. `host.built()` waits for them. */
@@ -279,24 +301,24 @@ export class TestObject {
 
   /** Builds as much as possible of the state for the upgrade to this version, while calls continue. {@link upgrade} uses the result. */
   prepare(version: number, signal: AbortSignal = new AbortController().signal): Promise<void> {
-    return this.#host.prepare(this.#plans.planOf(afterUpgrade(this.#servedVersions, version)), signal)
+    return this.#host.prepare(this.#plans.buildPlan(toVersionStateAfterUpgrade(this.#servedVersions, version)), signal)
   }
 
   /** Copies the current state, and prepares a test of the upgrade on this copy. */
   async rehearse(
     version: number,
-    sample?: SampleLimits
+    sample?: StateSampleLimits
   ): Promise<{ readonly copied: CopiedState; readonly rehearsal: TransformRehearsal }> {
     const to = join(this.#init.directory, `copy-${++this.#copies}`)
     const { signal } = new AbortController()
     const copied = await this.#host.copyState(to, { signal, sample, onProgress: () => undefined })
-    const plan = this.#plans.planOf(afterUpgrade(this.#servedVersions, version))
+    const plan = this.#plans.buildPlan(toVersionStateAfterUpgrade(this.#servedVersions, version))
     const steps = plan.steps.filter(step => step.to > copied.meta.current)
     const rehearsal = new TransformRehearsal({
       plan,
-      ...(keepsState({ steps }) && { running: this.#plans.planOf(this.#servedVersions) }),
-      ...this.#plans.backFrom(version, this.#servedVersions),
-      network,
+      ...(planKeepsState({ steps }) && { running: this.#plans.buildPlan(this.#servedVersions) }),
+      ...this.#plans.buildRollbackPlan(version, this.#servedVersions),
+      network: testNetworkId,
       load: ref => this.#plans.load(ref),
       stateDirectory: to,
       random: Math.random,
@@ -309,7 +331,7 @@ export class TestObject {
 
   /** Upgrades through all versions up to `version` in one operation. */
   upgrade(version = this.#servedVersions.current + 1): Promise<StateMeta> {
-    return this.#switchHost(afterUpgrade(this.#servedVersions, version))
+    return this.#switchHost(toVersionStateAfterUpgrade(this.#servedVersions, version))
   }
 
   /**
@@ -319,8 +341,8 @@ export class TestObject {
   rollBack(version: number, by?: 'transform' | 'copy'): Promise<StateMeta> {
     return this.#switchHost(
       // After a rollback with a reverse transform, stop serving the newer version, as a real peer does.
-      { current: version, onTrial: false, ...defined({ highest: by === undefined ? undefined : version }) },
-      by ?? this.#plans.backOf(version + 1)
+      { current: version, onTrial: false, ...omitUndefined({ highest: by === undefined ? undefined : version }) },
+      by ?? this.#plans.selectRollbackMode(version + 1)
     )
   }
 
@@ -336,25 +358,25 @@ export class TestObject {
 
   /** Closes the host normally and starts a new one. */
   async restart(): Promise<StateMeta> {
-    await this.#host.drain(drainMs)
+    await this.#host.drain(testDrainTimeoutMs)
     await this.#host.close()
     this.#host = await this.#start()
-    return this.#built()
+    return this.#waitForTwinStates()
   }
 
   /** Simulates SIGKILL: abandons the host without closing it, and starts a new host on a copy of the current files. */
   async crash(): Promise<StateMeta> {
-    this.#dropped.push(this.#host)
-    const copy = join(this.#init.directory, `state-${this.#dropped.length + 1}`)
-    await copyAtRest(this.#directory, copy)
+    this.#crashedHosts.push(this.#host)
+    const copy = join(this.#init.directory, `state-${this.#crashedHosts.length + 1}`)
+    await copyDirectoryConsistently(this.#directory, copy)
     this.#directory = copy
     this.#host = await this.#start()
-    return this.#built()
+    return this.#waitForTwinStates()
   }
 
   /** Closes the current host and any hosts that `crash` left behind. */
   async close(): Promise<void> {
-    for (const each of [this.#host, ...this.#dropped]) await each.close()
+    for (const each of [this.#host, ...this.#crashedHosts]) await each.close()
   }
 
   async #callItself(call: OutgoingCall): Promise<Uint8Array> {
@@ -364,11 +386,11 @@ export class TestObject {
 
   async #start(rollBack?: Rollback['by'], from?: number): Promise<HostRuntime> {
     const outgoing = this.#init.overrides?.outgoing ?? (call => this.#callItself(call))
-    const plan = this.#plans.planOf(this.#servedVersions, rollBack, from)
+    const plan = this.#plans.buildPlan(this.#servedVersions, rollBack, from)
     const random = this.#init.overrides?.random
     const next: HostRuntime = new HostRuntime({
       plan,
-      network,
+      network: testNetworkId,
       load: ref => this.#plans.load(ref),
       stateDirectory: this.#directory,
       peer: this.id,
@@ -381,20 +403,20 @@ export class TestObject {
       onProgress: step => this.progress.push(step),
       ...this.#init.overrides,
       // After a simulated crash the old host still runs, so block its outgoing calls as if it were dead.
-      outgoing: call => (this.#dropped.includes(next) ? new Promise(() => undefined) : outgoing(call))
+      outgoing: call => (this.#crashedHosts.includes(next) ? new Promise(() => undefined) : outgoing(call))
     })
     if (plan.object.program !== undefined && plan.object.port === undefined)
-      throw new InstarError('BadInput', startsNoProgram)
+      throw new InstarError('BadInput', cannotStartProgramMessage)
     await next.load()
     this.#meta = await next.open(new AbortController().signal)
     return next
   }
 
-  async #switchHost(to: Partial<ServedVersions>, rollBack?: Rollback['by']): Promise<StateMeta> {
+  async #switchHost(to: Partial<TestObjectVersionState>, rollBack?: Rollback['by']): Promise<StateMeta> {
     const last = this.#servedVersions
-    if ((to.current ?? last.current) !== last.current && this.#plans.planOf(last).object.program !== undefined)
-      throw new InstarError('BadInput', startsNoProgram)
-    const plan = this.#plans.planOf({ ...last, ...to }, rollBack, last.current)
+    if ((to.current ?? last.current) !== last.current && this.#plans.buildPlan(last).object.program !== undefined)
+      throw new InstarError('BadInput', cannotStartProgramMessage)
+    const plan = this.#plans.buildPlan({ ...last, ...to }, rollBack, last.current)
     this.#servedVersions = { ...last, ...to }
     const taken = (await this.#host.takeOver(plan))?.meta
     if (taken !== undefined) return (this.#meta = taken)
@@ -404,7 +426,7 @@ export class TestObject {
       this.#servedVersions = last
       throw error
     }
-    await this.#host.drain(drainMs)
+    await this.#host.drain(testDrainTimeoutMs)
     await this.#host.close()
     try {
       this.#host = await this.#start(rollBack, last.current)
@@ -417,18 +439,18 @@ export class TestObject {
     return this.#meta
   }
 
-  async #built(): Promise<StateMeta> {
+  async #waitForTwinStates(): Promise<StateMeta> {
     await this.#host.built()
     return this.#meta
   }
 }
 
-function toListed(member: TestMember): ListedMember {
+function toMemberWithGroups(member: TestMember): MemberWithGroups {
   return { labels: {}, groups: [], isReachable: true, ...member }
 }
 
 /** Copies a directory. If LevelDB adds or removes files in the meantime, it starts again. */
-async function copyAtRest(from: string, to: string): Promise<void> {
+async function copyDirectoryConsistently(from: string, to: string): Promise<void> {
   for (;;) {
     const before = await readdir(from)
     await rm(to, { recursive: true, force: true })

@@ -1,19 +1,19 @@
 import {
-  defined,
   type CodeRef,
   type HostPlan,
   type ObjectPlan,
+  omitUndefined,
   type ReverseStep,
+  type Rollback,
   type SimulationModel,
   type SimulationPlan,
   type TransformKind,
-  type UpgradeStep,
-  type Rollback
+  type UpgradeStep
 } from '@instar/core'
-import { declaredContract, type Contract, type DeclaredCall } from '../contract/contract.js'
+import { contractOfDeclaredCall, type Contract, type DeclaredCall } from '../contract/contract.js'
 import type { ClassDefinition } from '../definition/define-class.js'
 import type { UpgradeDefinition } from '../definition/define-upgrade.js'
-import { compareContractTypes, describeContract } from '../definition/derive/derive.js'
+import { compareContractTypes, serialiseContractTypes } from '../definition/derive/derive.js'
 
 /**
  * Version 1, followed by the upgrades to versions 2, 3 and so on. If an entry is a class instead of an upgrade, it is a patch, or an
@@ -22,7 +22,7 @@ import { compareContractTypes, describeContract } from '../definition/derive/der
 export type TestVersions = readonly [ClassDefinition, ...Array<UpgradeDefinition | ClassDefinition>]
 
 /** The versions that a test object runs and serves. */
-export interface ServedVersions {
+export interface TestObjectVersionState {
   /** The version that the object runs. */
   readonly current: number
   readonly lowest: number
@@ -33,12 +33,12 @@ export interface ServedVersions {
 }
 
 /** Returns the served versions after an upgrade. */
-export function afterUpgrade(served: ServedVersions, version: number): ServedVersions {
+export function toVersionStateAfterUpgrade(served: TestObjectVersionState, version: number): TestObjectVersionState {
   const highest = Math.max(served.highest, version)
   return { ...served, current: version, highest, onTrial: true, before: served.current }
 }
 
-interface TestPlansInit {
+interface TestHostPlanBuilderInit {
   readonly versions: TestVersions
   readonly durability?: HostPlan['durability']
   readonly transformMs?: number
@@ -48,15 +48,15 @@ interface TestPlansInit {
 }
 
 /** Creates the plans that a peer would give to its host. A plan lists the versions to run and to serve. */
-export class TestPlans {
-  readonly #init: TestPlansInit
+export class TestHostPlanBuilder {
+  readonly #init: TestHostPlanBuilderInit
   readonly #revisions: readonly number[]
   readonly #distinctRevisions: number[]
-  #plans = 0
+  #planCount = 0
 
-  constructor(init: TestPlansInit) {
+  constructor(init: TestHostPlanBuilderInit) {
     this.#init = init
-    this.#revisions = revisionsOf(init.versions)
+    this.#revisions = computeContractRevisions(init.versions)
     this.#distinctRevisions = [...new Set(this.#revisions)]
   }
 
@@ -64,7 +64,7 @@ export class TestPlans {
    * Builds the host plan for the given versions.
    * @param from in a rollback, the version that is being undone
    */
-  planOf(served: ServedVersions, rollBack?: Rollback['by'], from = served.current + 1): HostPlan {
+  buildPlan(served: TestObjectVersionState, rollBack?: Rollback['by'], from = served.current + 1): HostPlan {
     const { current, lowest, highest } = served
     const undoneExtensions = rollBack === 'exact' ? this.#listExtensions(current, from) : []
     const revision = this.revisionOf(current)
@@ -72,7 +72,7 @@ export class TestPlans {
     const future = this.#distinctRevisions.filter(each => each > revision && each <= this.revisionOf(highest))
     return {
       format: 1,
-      plan: ++this.#plans,
+      plan: ++this.#planCount,
       className: contractOf(this.#definitionOf(current)).name,
       object: this.#objectPlan(current),
       past: past.map(each => this.#pastPlan(each, current)),
@@ -80,7 +80,7 @@ export class TestPlans {
       steps: Array.from({ length: current - 1 }, (_, i) => this.#stepTo(i + 2)),
       rollBack,
       ...(undoneExtensions.length > 0 && { undoneExtensions }),
-      ...defined({ reverse: rollBack === 'transform' ? [this.#reverseStep(current + 1)] : undefined }),
+      ...omitUndefined({ reverse: rollBack === 'transform' ? [this.#reverseStep(current + 1)] : undefined }),
       ...this.#rollback(served),
       durability: this.#init.durability ?? 'os',
       limits: { loadMs: 10_000, drainMs: 1000, transformMs: this.#init.transformMs ?? 10_000, heapMiB: 512 }
@@ -88,17 +88,17 @@ export class TestPlans {
   }
 
   /** Returns the plan for rolling back the given version, if the author has written a reverse transform. */
-  backFrom(version: number, served: ServedVersions): { readonly back?: HostPlan } {
+  buildRollbackPlan(version: number, served: TestObjectVersionState): { readonly back?: HostPlan } {
     const definition = this.#definitionOf(version)
     if (definition?.instar !== 'upgrade' || definition.reverse === undefined) return {}
     const current = version - 1
-    return { back: this.planOf({ ...served, current, highest: current, onTrial: false }, 'transform') }
+    return { back: this.buildPlan({ ...served, current, highest: current, onTrial: false }, 'transform') }
   }
 
   /** Returns the revision with the contract that another test object has called, if this class has it. */
-  revisionWith(contractId: string | undefined): number | undefined {
+  findRevisionByContractId(contractId: string | undefined): number | undefined {
     const contract = contractsById[Number(contractId)]
-    return contract && this.#distinctRevisions.find(each => this.#has(each, contract))
+    return contract && this.#distinctRevisions.find(each => this.#hasContract(each, contract))
   }
 
   revisionOf(version: number): number {
@@ -108,9 +108,11 @@ export class TestPlans {
   /**
    * Returns how this version is rolled back without a reverse transform: losslessly (`exact`), or by restoring a `copy` of the old state.
    */
-  backOf(version: number): 'exact' | 'copy' {
+  selectRollbackMode(version: number): 'exact' | 'copy' {
     const definition = this.#definitionOf(version)
-    return isOfTwin(definition) || (this.#init.keepBefore !== true && isOnSameState(definition)) ? 'exact' : 'copy'
+    return isTwinUpgrade(definition) || (this.#init.keepBefore !== true && isStatePreservingVersion(definition))
+      ? 'exact'
+      : 'copy'
   }
 
   /** Loads the definition that a plan names. */
@@ -135,7 +137,7 @@ export class TestPlans {
   #listExtensions(low: number, high: number): string[] {
     const revisions = this.#distinctRevisions.filter(each => each > low && each <= high)
     const extensions = revisions.filter(each => this.#isExtension(each))
-    if (extensions.length > 0 && revisions.some(each => isOfTwin(this.#definitionOf(each))))
+    if (extensions.length > 0 && revisions.some(each => isTwinUpgrade(this.#definitionOf(each))))
       throw new RangeError('one switch cannot pass both a twin and an extension: upgrade one version at a time')
     return extensions.map(each => contractIdOf(contractOf(this.#definitionOf(each))))
   }
@@ -143,11 +145,11 @@ export class TestPlans {
   #futurePlan(revision: number): SimulationPlan {
     if (this.#isExtension(revision)) return this.#derivedPlan(revision)
     const model = this.#modelOf(revision, 'future')
-    return { ...ref(revision), ...this.#contracts(revision, this.#definitionOf(revision)?.calls), model }
+    return { ...toCodeRef(revision), ...this.#contracts(revision, this.#definitionOf(revision)?.calls), model }
   }
 
   #derivedPlan(revision: number): SimulationPlan {
-    return { ...ref(revision), ...this.#contracts(revision), model: 'direct', isDerived: true }
+    return { ...toCodeRef(revision), ...this.#contracts(revision), model: 'direct', isDerived: true }
   }
 
   /**
@@ -158,12 +160,15 @@ export class TestPlans {
     const left = this.#nextRevision(revision)
     const model = this.#modelOf(left, 'past')
     for (let version = current; version > left; version--) {
-      const mended = (classOf(this.#definitionOf(version)).simulations ?? []) as readonly UpgradeDefinition[]
-      const index = mended.findIndex(({ from, to }) => this.#has(revision, from) && this.#has(left, to.contract))
-      if (index >= 0) return { ...ref(version), ...this.#contracts(revision, mended[index]?.calls), model, index }
+      const replacements = (classOf(this.#definitionOf(version)).simulations ?? []) as readonly UpgradeDefinition[]
+      const index = replacements.findIndex(
+        ({ from, to }) => this.#hasContract(revision, from) && this.#hasContract(left, to.contract)
+      )
+      if (index >= 0)
+        return { ...toCodeRef(version), ...this.#contracts(revision, replacements[index]?.calls), model, index }
     }
     if (this.#isExtension(left)) return this.#derivedPlan(revision)
-    return { ...ref(left), ...this.#contracts(revision, this.#definitionOf(left)?.calls), model }
+    return { ...toCodeRef(left), ...this.#contracts(revision, this.#definitionOf(left)?.calls), model }
   }
 
   /** Returns the plan fields that describe the contract that a revision serves, and the contracts that it calls. */
@@ -172,15 +177,15 @@ export class TestPlans {
     calls: readonly DeclaredCall[] = []
   ): Pick<ObjectPlan, 'revision' | 'contractId' | 'isExtension' | 'calls'> {
     const called = calls.map(call => {
-      const alike = this.#distinctRevisions.filter(each => this.#has(each, declaredContract(call)))
+      const alike = this.#distinctRevisions.filter(each => this.#hasContract(each, contractOfDeclaredCall(call)))
       const own = alike.find(each => 'version' in call && each === this.revisionOf(call.version)) ?? alike[0]
-      return defined({ revision: own, contractId: contractIdOf(declaredContract(call)) })
+      return omitUndefined({ revision: own, contractId: contractIdOf(contractOfDeclaredCall(call)) })
     })
     const contractId = contractIdOf(contractOf(this.#definitionOf(revision)))
     return { revision, contractId, calls: called, ...(this.#isExtension(revision) && { isExtension: true }) }
   }
 
-  #has(version: number, contract: Contract): boolean {
+  #hasContract(version: number, contract: Contract): boolean {
     const all = this.#init.versions.map(contractOf)
     const own = contractOf(this.#definitionOf(version))
     return all.includes(contract)
@@ -190,9 +195,9 @@ export class TestPlans {
 
   #objectPlan(version: number): ObjectPlan {
     return {
-      ...ref(version),
+      ...toCodeRef(version),
       ...programOf(this.#definitionOf(version)),
-      ...defined({ port: this.#init.programPort }),
+      ...omitUndefined({ port: this.#init.programPort }),
       version,
       chainId: chainIdOf(version),
       ...this.#contracts(this.revisionOf(version), classOf(this.#definitionOf(version)).calls)
@@ -202,7 +207,7 @@ export class TestPlans {
   #stepTo(version: number): UpgradeStep {
     const before = version - 1
     return {
-      ...ref(version),
+      ...toCodeRef(version),
       from: before,
       to: version,
       chainId: chainIdOf(version),
@@ -217,7 +222,7 @@ export class TestPlans {
     const to = from - 1
     const contractId = contractIdOf(contractOf(this.#definitionOf(from)))
     return {
-      ...ref(from),
+      ...toCodeRef(from),
       from,
       to,
       chainId: chainIdOf(to),
@@ -227,11 +232,11 @@ export class TestPlans {
     }
   }
 
-  #rollback({ current, onTrial, before }: ServedVersions): { rollback?: Rollback } {
+  #rollback({ current, onTrial, before }: TestObjectVersionState): { rollback?: Rollback } {
     const definition = this.#definitionOf(current)
     if (!onTrial) return {}
     if (definition?.instar === 'upgrade' && definition.reverse !== undefined) return { rollback: { by: 'transform' } }
-    if (this.backOf(current) === 'exact') {
+    if (this.selectRollbackMode(current) === 'exact') {
       const isExtended = this.#listExtensions(before, current).length > 0
       return { rollback: { by: 'exact', object: this.#objectPlan(before), ...(isExtended && { isExtended }) } }
     }
@@ -257,10 +262,10 @@ function contractIdOf(contract: Contract): string {
 
 function programOf(definition: TestVersions[number] | undefined): Pick<ObjectPlan, 'program'> {
   const { program } = (definition?.instar === 'upgrade' ? definition.to : definition) ?? {}
-  return defined({ program: program && { bundle: '', run: [...program.run], ready: 'port', config: [] } })
+  return omitUndefined({ program: program && { bundle: '', run: [...program.run], ready: 'port', config: [] } })
 }
 
-function ref(version: number): CodeRef {
+function toCodeRef(version: number): CodeRef {
   return { bundle: `${version}`.padStart(64, '0'), entry: `${version}` }
 }
 
@@ -292,7 +297,7 @@ export function areSameContracts(a: Contract, b: Contract): boolean {
 }
 
 /** Returns each version's revision, which is the version that last changed the contract (§6). */
-export function revisionsOf(versions: TestVersions): readonly number[] {
+export function computeContractRevisions(versions: TestVersions): readonly number[] {
   const revisions: number[] = []
   for (const [i, definition] of versions.entries()) {
     const compatible =
@@ -306,23 +311,23 @@ export function revisionsOf(versions: TestVersions): readonly number[] {
 
 function extendsContract(old: Contract, next: Contract): boolean {
   if (old === next || old.name !== next.name) return false
-  const { additions, differences } = compareContractTypes(describeContract(old), describeContract(next))
+  const { additions, differences } = compareContractTypes(serialiseContractTypes(old), serialiseContractTypes(next))
   return additions.length > 0 && differences.length === 0
 }
 
 function transformOf(definition: TestVersions[number] | undefined): TransformKind {
   if (definition?.instar !== 'upgrade') return 'none'
-  if (isOfTwin(definition)) return 'mapping'
+  if (isTwinUpgrade(definition)) return 'mapping'
   if (definition.entries !== undefined) return 'entries'
   return definition.transform === undefined ? 'none' : 'whole'
 }
 
 /** Returns whether the upgrade to this version leaves the state as it is, like a patch or an extension (§8). */
-export function isOnSameState(definition: TestVersions[number] | undefined): boolean {
+export function isStatePreservingVersion(definition: TestVersions[number] | undefined): boolean {
   if (definition?.instar !== 'upgrade') return definition !== undefined
   return definition.from === definition.to.contract && transformOf(definition) === 'none'
 }
 
-function isOfTwin(definition: TestVersions[number] | undefined): boolean {
+function isTwinUpgrade(definition: TestVersions[number] | undefined): boolean {
   return definition?.instar === 'upgrade' && definition.map !== undefined
 }

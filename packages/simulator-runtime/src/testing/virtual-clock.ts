@@ -1,4 +1,4 @@
-import { Deadlines, type Deadline } from '../deadlines.js'
+import { DeadlineScheduler, type DeadlineHandle } from '../deadlines.js'
 
 interface Task {
   readonly atMs: number
@@ -7,12 +7,12 @@ interface Task {
 }
 
 /** A clock that jumps from one scheduled task to the next, so that waiting takes no real time. */
-export class VirtualClock {
+export class TestVirtualClock {
   /** The virtual time since the start. It can be fractional, which orders the tasks within one millisecond. */
   elapsedMs = 0
   readonly #tasks = new Set<Task>()
 
-  after(delayMs: number, run: () => void, owner?: object): Deadline {
+  after(delayMs: number, run: () => void, owner?: object): DeadlineHandle {
     const task = { atMs: this.elapsedMs + Math.max(delayMs, 0), run, owner }
     this.#tasks.add(task)
     return { cancel: () => void this.#tasks.delete(task) }
@@ -38,15 +38,15 @@ export class VirtualClock {
 }
 
 /** The deadlines of one host on a virtual clock. */
-export class VirtualDeadlines extends Deadlines {
-  readonly #clock: VirtualClock
+export class VirtualDeadlines extends DeadlineScheduler {
+  readonly #clock: TestVirtualClock
 
-  constructor(clock: VirtualClock) {
+  constructor(clock: TestVirtualClock) {
     super(() => Math.floor(clock.elapsedMs))
     this.#clock = clock
   }
 
-  override add(remainingMs: number, overrun: () => void): Deadline {
+  override add(remainingMs: number, overrun: () => void): DeadlineHandle {
     return this.#clock.after(remainingMs, overrun, this)
   }
 

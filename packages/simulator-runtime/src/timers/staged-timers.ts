@@ -3,12 +3,12 @@ import { encodeValue } from '../codec/codec.js'
 import type { Contract, ArgumentsSchema } from '../contract/contract.js'
 import type { TimerOptions } from '../definition/timer.js'
 import type { Facade } from '../code/facade.js'
-import { calledContract, outOfContract } from '../code/failures.js'
-import { validate } from '../code/validate.js'
-import { stagePrefixOf } from '../outbox/send.js'
-import type { ByteKey, Layer } from '../state/layer.js'
-import type { CommandAccess } from '../state/request-access.js'
-import { anyRevision, membersTimerName, type Timer } from './timer.js'
+import { createOutOfContractError, resolveCalledContract } from '../code/failures.js'
+import { validateWithSchema } from '../code/validate.js'
+import { toStagedCallPrefix } from '../outbox/send.js'
+import type { ByteKey, WriteLayer } from '../state/layer.js'
+import type { CommandStateAccess } from '../state/request-access.js'
+import { anyTimerRevision, membersChangedTimerName, type StoredTimer } from './timer.js'
 
 const nameLengthMax = 200
 const argumentBytesMax = 4096
@@ -17,7 +17,7 @@ const everyMsMin = 100
 const timeMsMax = 1e14
 
 /** A timer to store, or the name of a timer to remove. */
-type TimerChange = readonly [name: string, timer: Timer | undefined]
+type TimerChange = readonly [name: string, timer: StoredTimer | undefined]
 
 /**
  * The timers that a running command sets and clears. Each change is stored as one of the command's writes. So undoing part of the command
@@ -27,11 +27,11 @@ export class StagedTimers {
   readonly #changes = new Map<ByteKey, TimerChange>()
   /** The stubs that `ctx.setTimer` has returned, and that the author's code has not yet used to schedule a command. */
   readonly #unusedStubs = new Map<object, Facade>()
-  readonly #access: CommandAccess
+  readonly #access: CommandStateAccess
   readonly #nowMs: number
   readonly #caller: string
 
-  constructor(access: CommandAccess, nowMs: number, caller: string) {
+  constructor(access: CommandStateAccess, nowMs: number, caller: string) {
     this.#access = access
     this.#nowMs = nowMs
     this.#caller = toTimerCaller(caller)
@@ -41,14 +41,14 @@ export class StagedTimers {
    * Returns the result of `ctx.setTimer`: a stub with one function for each command and flow. Calling such a function sets the timer.
    * @throws CallError OutOfContract
    */
-  stub(facade: Facade, name: string, contract: Contract, options: TimerOptions): object {
-    const flaw = flawOf(name, options)
-    if (flaw !== undefined) throw outOfContract(facade, 'ctx.setTimer', flaw)
+  createStub(facade: Facade, name: string, contract: Contract, options: TimerOptions): object {
+    const problem = validateTimerOptions(name, options)
+    if (problem !== undefined) throw createOutOfContractError(facade, 'ctx.setTimer', problem)
     const { afterMs, atMs, everyMs = 0, anyVersion = false } = options
     const dueMs = Math.ceil(atMs ?? this.#nowMs + (afterMs ?? everyMs))
-    const revision = anyVersion ? anyRevision : calledContract(facade, contract, 'ctx.setTimer').revision
+    const revision = anyVersion ? anyTimerRevision : resolveCalledContract(facade, contract, 'ctx.setTimer').revision
     if (revision === undefined)
-      throw outOfContract(
+      throw createOutOfContractError(
         facade,
         'ctx.setTimer',
         `a timer calls its own object, but ${contract.name} is another class: use ctx.after`
@@ -64,7 +64,7 @@ export class StagedTimers {
     for (const [method, { kind, input }] of Object.entries(contract.methods)) {
       if (kind === 'query') continue
       stub[method] = (...args) => {
-        const call = { revision, method, args: encodeArguments(facade, method, input, args) }
+        const call = { revision, method, args: encodeTimerArguments(facade, method, input, args) }
         this.#stage(facade, [name, { name, ...call, ...times, caller: this.#caller, attempts: 0 }])
       }
     }
@@ -88,7 +88,7 @@ export class StagedTimers {
   assertComplete(only?: Facade): void {
     for (const facade of this.#unusedStubs.values())
       if (only === undefined || facade === only)
-        throw outOfContract(
+        throw createOutOfContractError(
           facade,
           'ctx.setTimer',
           'the timer has no command to run: write ctx.setTimer(name, contract, options).method(…)'
@@ -100,25 +100,29 @@ export class StagedTimers {
    * @throws CallError OutOfContract
    */
   clear(facade: Facade, name: unknown): void {
-    if (typeof name !== 'string') throw outOfContract(facade, 'ctx.clearTimer', 'the name must be a text')
+    if (typeof name !== 'string') throw createOutOfContractError(facade, 'ctx.clearTimer', 'the name must be a text')
     this.#stage(facade, [name, undefined])
   }
 
   /** Returns the changes that were not rolled back, in order. Removes their entries from the command's writes. */
-  take(layer: Layer): readonly TimerChange[] {
+  take(layer: WriteLayer): readonly TimerChange[] {
     return [...this.#changes].filter(([key]) => layer.entries.delete(key)).map(([, change]) => change)
   }
 
   #stage(facade: Facade, change: TimerChange): void {
-    if (change[0] === membersTimerName)
-      throw outOfContract(facade, 'timers', `the name ${membersTimerName} is reserved: choose another one`)
-    const key = `${stagePrefixOf(facade.prefix)}timer${this.#changes.size}`
+    if (change[0] === membersChangedTimerName)
+      throw createOutOfContractError(
+        facade,
+        'timers',
+        `the name ${membersChangedTimerName} is reserved: choose another one`
+      )
+    const key = `${toStagedCallPrefix(facade.prefix)}timer${this.#changes.size}`
     this.#access.write(key, Buffer.alloc(0))
     this.#changes.set(key, change)
   }
 }
 
-function flawOf(name: unknown, { afterMs, atMs, everyMs }: TimerOptions): string | undefined {
+function validateTimerOptions(name: unknown, { afterMs, atMs, everyMs }: TimerOptions): string | undefined {
   // Reject lone UTF-16 surrogates, because encoding replaces them and would change the timer's name.
   if (typeof name !== 'string' || name === '' || name.length > nameLengthMax || /\p{Surrogate}/u.test(name))
     return `the name must be a text of 1 to ${nameLengthMax} characters`
@@ -130,9 +134,15 @@ function flawOf(name: unknown, { afterMs, atMs, everyMs }: TimerOptions): string
   return everyMs !== undefined && everyMs < everyMsMin ? `everyMs must be at least ${everyMsMin}` : undefined
 }
 
-function encodeArguments(facade: Facade, method: string, input: ArgumentsSchema, args: readonly unknown[]): Uint8Array {
-  const refuse = (flaw: string): Error => outOfContract(facade, 'ctx.setTimer', `the arguments for ${method} ${flaw}`)
-  const valid = validate(input['~standard'], args, flaw => refuse(`are invalid: ${flaw}`))
+function encodeTimerArguments(
+  facade: Facade,
+  method: string,
+  input: ArgumentsSchema,
+  args: readonly unknown[]
+): Uint8Array {
+  const refuse = (problem: string): Error =>
+    createOutOfContractError(facade, 'ctx.setTimer', `the arguments for ${method} ${problem}`)
+  const valid = validateWithSchema(input['~standard'], args, problem => refuse(`are invalid: ${problem}`))
   // Do not wait for an asynchronous validator, because the arguments are validated again when the timer runs.
   if (valid instanceof Promise) valid.catch(() => undefined)
   const bytes = encodeValue(args)

@@ -1,13 +1,13 @@
 import type { StateMeta } from '@instar/core'
-import { prefixOf, undoSpaceOf } from '../state/spaces.js'
-import type { ByteKey, Layer } from '../state/layer.js'
-import { partsOf } from '../state/merged-entries.js'
-import { CommandAccess } from '../state/request-access.js'
-import type { Store } from '../state/store.js'
-import { prefixRange } from '../state/view.js'
-import { decodeTimer, encodeTimer, keepsFailing, type Timer } from './timer.js'
+import { toKeySpacePrefix, toUndoKeySpace } from '../state/spaces.js'
+import type { ByteKey, WriteLayer } from '../state/layer.js'
+import { iterateEntryChunks } from '../state/merged-entries.js'
+import { CommandStateAccess } from '../state/request-access.js'
+import type { StateStore } from '../state/store.js'
+import { toPrefixKeyRange } from '../state/view.js'
+import { decodeTimer, encodeTimer, isTimerFailingRepeatedly, type StoredTimer } from './timer.js'
 
-interface Summary {
+interface TimerSummary {
   /** The number of timers per contract version. Versions without timers are omitted. */
   readonly counts: Readonly<Record<string, number>>
   /** The latest system time at which a timer was written. */
@@ -26,10 +26,10 @@ const failingNamesMax = 10
  * index maps timer names to queue entries. Nothing is loaded into memory, so the number of timers does not affect a host's startup time.
  */
 export class TimerTable {
-  readonly #store: Store
+  readonly #store: StateStore
   readonly #meta: () => StateMeta
 
-  constructor(store: Store, meta: () => StateMeta) {
+  constructor(store: StateStore, meta: () => StateMeta) {
     this.#store = store
     this.#meta = meta
   }
@@ -38,19 +38,19 @@ export class TimerTable {
    * Returns the stored summary of all timers.
    * @param layer writes that are not committed yet
    */
-  summary(layer?: Layer): Summary {
+  summary(layer?: WriteLayer): TimerSummary {
     const bytes = this.#read(summaryKey, layer)
-    return bytes === undefined ? { counts: {}, clockMs: 0 } : (JSON.parse(bytes.toString()) as Summary)
+    return bytes === undefined ? { counts: {}, clockMs: 0 } : (JSON.parse(bytes.toString()) as TimerSummary)
   }
 
-  get(name: string, layer?: Layer): Timer | undefined {
+  get(name: string, layer?: WriteLayer): StoredTimer | undefined {
     const key = this.#read(indexKey(name), layer)
     const bytes = key && this.#read(key.toString('latin1'), layer)
     return bytes && decodeTimer(bytes)
   }
 
   /** Adds the writes that replace or remove a timer. The caller must commit the layer before another command runs. */
-  put(layer: Layer, name: string, timer: Timer | undefined): void {
+  put(layer: WriteLayer, name: string, timer: StoredTimer | undefined): void {
     const old = this.get(name, layer)
     if (old === undefined && timer === undefined) return
     const summary = this.summary(layer)
@@ -65,7 +65,7 @@ export class TimerTable {
     }
     this.#write(layer, indexKey(name), timer === undefined ? null : Buffer.from(queueKey(timer), 'latin1'))
     const names = new Set([...(summary.failing ?? []), name])
-    const failing = [...names].filter(each => keepsFailing(each === name ? timer : this.get(each, layer)))
+    const failing = [...names].filter(each => isTimerFailingRepeatedly(each === name ? timer : this.get(each, layer)))
     this.putSummary(layer, {
       ...summary,
       failing: failing.length === 0 ? undefined : failing.slice(0, failingNamesMax),
@@ -78,10 +78,10 @@ export class TimerTable {
    * Records the hashes of the calls that a timer's run has queued, if a rollback would repeat that run. The repeated run then skips these
    * calls. Call this method after the timer's `put`.
    */
-  markSent(layer: Layer, { name, dueMs }: Timer, hashes: readonly string[]): void {
+  markSent(layer: WriteLayer, { name, dueMs }: StoredTimer, hashes: readonly string[]): void {
     const meta = this.#meta()
     if (meta.before === undefined) return
-    const prefix = prefixOf(undoSpaceOf(meta))
+    const prefix = toKeySpacePrefix(toUndoKeySpace(meta))
     const undoKey = prefix + (this.#read(prefix + indexKey(name), layer)?.toString('latin1') ?? '')
     const bytes = this.#read(undoKey, layer)
     const original = bytes && decodeTimer(bytes)
@@ -89,25 +89,26 @@ export class TimerTable {
       layer.entries.set(undoKey, encodeTimer({ ...original, sent: [...(original.sent ?? []), ...hashes] }))
   }
 
-  putSummary(layer: Layer, summary: Summary): void {
+  putSummary(layer: WriteLayer, summary: TimerSummary): void {
     this.#write(layer, summaryKey, Buffer.from(JSON.stringify(summary)))
   }
 
   /** Reads the timers of a contract version, earliest first. */
-  async *queue(revision: number): AsyncGenerator<Timer> {
-    const source = new CommandAccess(this.#store).entries(prefixRange(queuePrefix(revision)), false, -1)
-    for await (const part of partsOf(source, 64)) yield* part.flatMap(([, value]) => decodeTimer(value) ?? [])
+  async *queue(revision: number): AsyncGenerator<StoredTimer> {
+    const source = new CommandStateAccess(this.#store).entries(toPrefixKeyRange(queuePrefix(revision)), false, -1)
+    for await (const part of iterateEntryChunks(source, 64))
+      yield* part.flatMap(([, value]) => decodeTimer(value) ?? [])
   }
 
-  #read(key: ByteKey, layer: Layer | undefined): Buffer | undefined {
+  #read(key: ByteKey, layer: WriteLayer | undefined): Buffer | undefined {
     const own = layer?.get(key)
     return own === undefined ? this.#store.read(key) : (own ?? undefined)
   }
 
   /** Writes a key. If a rollback would restore a copy of the state, also saves the key's original value in the undo range. */
-  #write(layer: Layer, key: ByteKey, value: Buffer | null): void {
+  #write(layer: WriteLayer, key: ByteKey, value: Buffer | null): void {
     const meta = this.#meta()
-    const undoKey = prefixOf(undoSpaceOf(meta)) + key
+    const undoKey = toKeySpacePrefix(toUndoKeySpace(meta)) + key
     if (meta.before !== undefined && this.#read(undoKey, layer) === undefined)
       layer.entries.set(undoKey, this.#read(key, layer) ?? Buffer.alloc(0))
     layer.entries.set(key, value)
@@ -122,6 +123,6 @@ function queuePrefix(revision: number): ByteKey {
   return `t!queue!${revision}!`
 }
 
-function queueKey({ revision, nextMs, name }: Timer): ByteKey {
+function queueKey({ revision, nextMs, name }: StoredTimer): ByteKey {
   return `${queuePrefix(revision)}${Math.ceil(nextMs).toString(16).padStart(14, '0')}!${Buffer.from(name).toString('latin1')}`
 }

@@ -1,10 +1,10 @@
-import { backoffMs } from '@instar/core'
-import { encodeValue, decodeFields } from '../codec/codec.js'
+import { computeBackoffMs } from '@instar/core'
+import { decodeRecordFields, encodeValue } from '../codec/codec.js'
 
 /** A scheduled call to one of the object's own commands or flows. All timestamps are in milliseconds since 1970. */
-export interface Timer {
+export interface StoredTimer {
   readonly name: string
-  /** The contract version to call, or {@link anyRevision}. */
+  /** The contract version to call, or {@link anyTimerRevision}. */
   readonly revision: number
   readonly method: string
   readonly args: Uint8Array
@@ -26,10 +26,10 @@ export interface Timer {
 }
 
 /** A special value for `revision`: the timer calls whichever version the peer is running. */
-export const anyRevision = 0
+export const anyTimerRevision = 0
 
 /** The name of the timer that runs the class's method `onMembersChanged`. Authors cannot set or clear it. */
-export const membersTimerName = 'onMembersChanged'
+export const membersChangedTimerName = 'onMembersChanged'
 
 /** Limits for the methods that timers run. */
 export const timerLimits = {
@@ -41,24 +41,24 @@ export const timerLimits = {
   timerFlowsMax: 100
 } as const
 
-const retries = { retryMinMs: 1000, retryMaxMs: 600_000 }
+const retryBackoff = { retryMinMs: 1000, retryMaxMs: 600_000 }
 
 /**
  * Whether at least five attempts in a row have failed, which takes half a minute. `attempts` must exceed five, because the last counted
  * attempt may still be running.
  */
-export function keepsFailing(timer: Timer | undefined): timer is Timer {
+export function isTimerFailingRepeatedly(timer: StoredTimer | undefined): timer is StoredTimer {
   return timer !== undefined && timer.attempts > 5
 }
 
 /** Returns the timer with a retry already scheduled. It is stored before each attempt, so that even a crash leads to a retry. */
-export function beforeAttempt(timer: Timer, nowMs: number): Timer {
+export function scheduleTimerRetry(timer: StoredTimer, nowMs: number): StoredTimer {
   const attempts = timer.attempts + 1
-  return { ...timer, attempts, nextMs: nowMs + backoffMs(retries, attempts), writtenMs: nowMs }
+  return { ...timer, attempts, nextMs: nowMs + computeBackoffMs(retryBackoff, attempts), writtenMs: nowMs }
 }
 
 /** Returns the timer after its command has run, or undefined if it does not recur. Missed runs are skipped. */
-export function afterRun(timer: Timer, nowMs: number): Timer | undefined {
+export function scheduleNextTimerRun(timer: StoredTimer, nowMs: number): StoredTimer | undefined {
   const { everyMs } = timer
   if (everyMs === 0) return undefined
   // Do not schedule the same run again if the clock was set back during the run.
@@ -68,7 +68,7 @@ export function afterRun(timer: Timer, nowMs: number): Timer | undefined {
 }
 
 /** Corrects a timer that was written while the clock was ahead. A delay restarts from now, and a recurring timer shifts by whole intervals. */
-export function afterClockJumpedBack(timer: Timer, nowMs: number): Timer {
+export function correctTimerForClockJump(timer: StoredTimer, nowMs: number): StoredTimer {
   const { everyMs, isDate, attempts } = timer
   const aheadMs = isDate ? 0 : timer.writtenMs - nowMs
   const dueMs = timer.dueMs - (everyMs === 0 ? aheadMs : aheadMs - (aheadMs % everyMs))
@@ -77,7 +77,7 @@ export function afterClockJumpedBack(timer: Timer, nowMs: number): Timer {
 
 const format = 1
 
-export function encodeTimer(timer: Timer): Buffer {
+export function encodeTimer(timer: StoredTimer): Buffer {
   const { name, revision, method, args, dueMs, everyMs, isDate, attempts, nextMs, writtenMs, caller } = timer
   const fields = [format, name, revision, method, args, dueMs, everyMs, isDate, attempts, nextMs, writtenMs, caller]
   const { sent = [] } = timer
@@ -85,16 +85,28 @@ export function encodeTimer(timer: Timer): Buffer {
 }
 
 /** Decodes a stored timer. Returns `undefined` if this release of Instar cannot read the record. */
-export function decodeTimer(bytes: Uint8Array): Timer | undefined {
-  const record = decodeFields(bytes)
+export function decodeTimer(bytes: Uint8Array): StoredTimer | undefined {
+  const record = decodeRecordFields(bytes)
   if (record[0] !== format) return undefined
   const [, name, revision, method, args, dueMs, everyMs, isDate, attempts, nextMs, writtenMs, caller, sent] = record
-  const isWhole =
+  const isValid =
     [name, method, caller].every(each => typeof each === 'string') &&
     [revision, dueMs, everyMs, attempts, nextMs, writtenMs].every(each => typeof each === 'number') &&
     typeof isDate === 'boolean' &&
     args instanceof Uint8Array
-  if (!isWhole) return undefined
-  const timer = { name, revision, method, args, dueMs, everyMs, isDate, attempts, nextMs, writtenMs, caller } as Timer
+  if (!isValid) return undefined
+  const timer = {
+    name,
+    revision,
+    method,
+    args,
+    dueMs,
+    everyMs,
+    isDate,
+    attempts,
+    nextMs,
+    writtenMs,
+    caller
+  } as StoredTimer
   return Array.isArray(sent) ? { ...timer, sent: sent.map(String) } : timer
 }

@@ -1,19 +1,19 @@
 import { CallError, toTimerCaller, type StateMeta } from '@instar/core'
 import { encodeValue } from '../codec/codec.js'
-import { standInId } from '../members.js'
-import type { Lane } from '../state/lane.js'
-import { hashOfSend, withoutSent, type Send } from '../outbox/send.js'
-import { Layer } from '../state/layer.js'
-import type { Store } from '../state/store.js'
+import { placeholderPeerId } from '../members.js'
+import type { SerialCommandQueue } from '../state/lane.js'
+import { hashOutboxCall, omitAlreadySentCalls, type OutboxCall } from '../outbox/send.js'
+import { WriteLayer } from '../state/layer.js'
+import type { StateStore } from '../state/store.js'
 import { TimerTable } from './timer-table.js'
 import {
-  afterClockJumpedBack,
-  afterRun,
-  anyRevision,
-  beforeAttempt,
-  keepsFailing,
-  membersTimerName,
-  type Timer
+  anyTimerRevision,
+  correctTimerForClockJump,
+  isTimerFailingRepeatedly,
+  membersChangedTimerName,
+  scheduleNextTimerRun,
+  scheduleTimerRetry,
+  type StoredTimer
 } from './timer.js'
 import type { HostRuntimeInit } from '../host-types.js'
 
@@ -25,7 +25,7 @@ import type { HostRuntimeInit } from '../host-types.js'
 // A flow has no single commit. Its timer is removed after it has returned, so the flow runs at least once.
 
 /** Describes a timer without its arguments. */
-export type TimerInfo = Pick<Timer, 'name' | 'revision' | 'method' | 'caller' | 'nextMs' | 'everyMs' | 'attempts'>
+export type TimerInfo = Pick<StoredTimer, 'name' | 'revision' | 'method' | 'caller' | 'nextMs' | 'everyMs' | 'attempts'>
 
 /** The timers to run now. */
 export interface DueTimers {
@@ -56,19 +56,19 @@ export interface TimerControl {
   clear(selection: TimerSelection): Promise<number>
 }
 
-interface TimersInit extends Pick<HostRuntimeInit, 'peer' | 'now' | 'onTimers'> {
-  readonly store: Store
-  readonly lane: Lane
+interface TimerManagerInit extends Pick<HostRuntimeInit, 'peer' | 'now' | 'onTimers'> {
+  readonly store: StateStore
+  readonly lane: SerialCommandQueue
   readonly meta: () => StateMeta
 }
 
-const dueAtOnce = 32
+const dueTimersPerPollMax = 32
 /** Backward clock jumps smaller than this are not corrected. They merely delay timers by the size of the jump. */
 const clockToleranceMs = 60_000
 
 /** Manages the timers of one object. Timers change only inside a command or between two commands, so changes never overlap. */
-export class Timers implements TimerControl {
-  readonly #init: TimersInit
+export class TimerManager implements TimerControl {
+  readonly #init: TimerManagerInit
   readonly #table: TimerTable
   /** The latest time at which the peer will next ask for due timers. */
   #nextMs = Infinity
@@ -76,7 +76,7 @@ export class Timers implements TimerControl {
   /** The value of `members` in the stored summary, including a change that is not written yet. */
   #members: string | undefined
 
-  constructor(init: TimersInit) {
+  constructor(init: TimerManagerInit) {
     this.#init = init
     this.#table = new TimerTable(init.store, init.meta)
     this.#members = this.#table.summary().members
@@ -90,7 +90,7 @@ export class Timers implements TimerControl {
     const { failing = [] } = this.#table.summary()
     return failing
       .map(name => this.#table.get(name))
-      .filter(keepsFailing)
+      .filter(isTimerFailingRepeatedly)
       .map(toInfo)
   }
 
@@ -100,7 +100,7 @@ export class Timers implements TimerControl {
   }
 
   /** Adds the writes that set or remove a timer to the batch of a command. */
-  put(layer: Layer, name: string, timer: Timer | undefined): void {
+  put(layer: WriteLayer, name: string, timer: StoredTimer | undefined): void {
     this.#table.put(layer, name, timer)
     if (timer === undefined || (timer.nextMs >= this.#nextMs && this.#reported.includes(timer.revision))) return
     this.#nextMs = Math.min(this.#nextMs, timer.nextMs)
@@ -108,30 +108,30 @@ export class Timers implements TimerControl {
   }
 
   /** Looks up a timer that `takeDue` handed out. @throws CallError Failed if a command has since replaced or cleared the timer */
-  taken(name: string): Timer {
+  requireTakenTimer(name: string): StoredTimer {
     const timer = this.#table.get(name)
-    if (timer === undefined || timer.attempts === 0) throw timerGone()
+    if (timer === undefined || timer.attempts === 0) throw createTimerGoneError()
     return timer
   }
 
-  /** Returns whether the stored timer is unchanged since `taken` returned it. */
-  isUnchanged({ name, attempts, nextMs }: Timer): boolean {
+  /** Returns whether the stored timer is unchanged since `requireTakenTimer` returned it. */
+  isUnchanged({ name, attempts, nextMs }: StoredTimer): boolean {
     const stored = this.#table.get(name)
     return stored?.attempts === attempts && stored.nextMs === nextMs
   }
 
   /** Records in a command's batch that the timer has run. */
-  finish(layer: Layer, timer: Timer): void {
-    this.put(layer, timer.name, afterRun(timer, this.#init.now()))
+  finish(layer: WriteLayer, timer: StoredTimer): void {
+    this.put(layer, timer.name, scheduleNextTimerRun(timer, this.#init.now()))
   }
 
   /**
    * Records the end of a timer's flow, unless the timer was replaced or cleared meanwhile. A flow that has failed waits for its retry, or
    * for its next regular run if that comes first.
    */
-  async flowEnded(timer: Timer, how: 'returned' | 'failed'): Promise<void> {
+  async recordFlowEnd(timer: StoredTimer, how: 'returned' | 'failed'): Promise<void> {
     await this.#tryChange(layer => {
-      const nextRunMs = afterRun(timer, this.#init.now())?.nextMs ?? Infinity
+      const nextRunMs = scheduleNextTimerRun(timer, this.#init.now())?.nextMs ?? Infinity
       if (this.isUnchanged(timer) && (how === 'returned' || nextRunMs <= timer.nextMs)) this.finish(layer, timer)
     })
   }
@@ -142,16 +142,21 @@ export class Timers implements TimerControl {
    * has undone its run.
    * @param watched undefined if the running class has no such method
    */
-  followMembers(watched: { readonly method: string; readonly hash: string } | undefined): void {
+  syncMembersTimer(watched: { readonly method: string; readonly hash: string } | undefined): void {
     const members = watched && `${watched.method} ${watched.hash}`
     if (members === this.#members) return
     this.#members = members
     void this.#tryChange(layer => {
-      const { now, peer = standInId } = this.#init
+      const { now, peer = placeholderPeerId } = this.#init
       const nowMs = now()
-      const call = { name: membersTimerName, revision: anyRevision, args: encodeValue([]), caller: toTimerCaller(peer) }
+      const call = {
+        name: membersChangedTimerName,
+        revision: anyTimerRevision,
+        args: encodeValue([]),
+        caller: toTimerCaller(peer)
+      }
       const times = { dueMs: nowMs, nextMs: nowMs, writtenMs: nowMs, everyMs: 0, isDate: false, attempts: 0 }
-      this.put(layer, membersTimerName, watched && { ...call, ...times, method: watched.method })
+      this.put(layer, membersChangedTimerName, watched && { ...call, ...times, method: watched.method })
       this.#table.putSummary(layer, { ...this.#table.summary(layer), members })
     })
   }
@@ -160,11 +165,11 @@ export class Timers implements TimerControl {
    * Returns the calls that a timer's command may send. A rollback to a copy makes a timer run again, but cannot undo the calls that it has
    * sent. So the second run leaves out each call that the first run has sent to another peer. Call this method after `finish`.
    */
-  withoutRepeatedCalls(layer: Layer, timer: Timer, queued: readonly Send[]): readonly Send[] {
-    const sends = withoutSent(queued, timer.sent)
+  withoutRepeatedCalls(layer: WriteLayer, timer: StoredTimer, queued: readonly OutboxCall[]): readonly OutboxCall[] {
+    const sends = omitAlreadySentCalls(queued, timer.sent)
     // Calls to this peer itself must be sent again, because the rollback undoes them, whether or not they were delivered.
     const toOthers = sends.filter(({ peer }) => peer !== this.#init.peer)
-    if (toOthers.length > 0) this.#table.markSent(layer, timer, toOthers.map(hashOfSend))
+    if (toOthers.length > 0) this.#table.markSent(layer, timer, toOthers.map(hashOutboxCall))
     return sends
   }
 
@@ -172,15 +177,15 @@ export class Timers implements TimerControl {
     return this.#change(async layer => {
       const nowMs = this.#init.now()
       if (this.#table.summary().clockMs > nowMs + clockToleranceMs) {
-        await this.#followClockBack(layer, nowMs)
+        await this.#correctForClockJump(layer, nowMs)
         return { due: [], nextMs: nowMs }
       }
-      const next = await this.#first(
+      const next = await this.#findEarliest(
         this.#revisions().filter(each => revisions.includes(each)),
-        dueAtOnce,
+        dueTimersPerPollMax,
         running
       )
-      const due = next.filter(each => each.nextMs <= nowMs).map(each => beforeAttempt(each, nowMs))
+      const due = next.filter(each => each.nextMs <= nowMs).map(each => scheduleTimerRetry(each, nowMs))
       for (const timer of due) this.#table.put(layer, timer.name, timer)
       this.#nextMs = next[0]?.nextMs ?? Infinity
       return { due: due.map(toInfo), nextMs: this.#nextMs }
@@ -188,7 +193,7 @@ export class Timers implements TimerControl {
   }
 
   async list(countMax: number): Promise<readonly TimerInfo[]> {
-    return (await this.#first(this.#revisions(), countMax)).map(toInfo)
+    return (await this.#findEarliest(this.#revisions(), countMax)).map(toInfo)
   }
 
   clear(selection: TimerSelection): Promise<number> {
@@ -206,15 +211,19 @@ export class Timers implements TimerControl {
   }
 
   /** Reschedules timers after the clock is set back. Otherwise a clock that was briefly a year ahead would stop recurring timers for a year. */
-  async #followClockBack(layer: Layer, nowMs: number): Promise<void> {
+  async #correctForClockJump(layer: WriteLayer, nowMs: number): Promise<void> {
     for (const revision of this.#revisions())
       for await (const timer of this.#table.queue(revision))
-        if (timer.writtenMs > nowMs) this.#table.put(layer, timer.name, afterClockJumpedBack(timer, nowMs))
+        if (timer.writtenMs > nowMs) this.#table.put(layer, timer.name, correctTimerForClockJump(timer, nowMs))
     this.#table.putSummary(layer, { ...this.#table.summary(layer), clockMs: nowMs })
   }
 
-  async #first(revisions: readonly number[], countMax: number, skipped: readonly string[] = []): Promise<Timer[]> {
-    const found: Timer[] = []
+  async #findEarliest(
+    revisions: readonly number[],
+    countMax: number,
+    skipped: readonly string[] = []
+  ): Promise<StoredTimer[]> {
+    const found: StoredTimer[] = []
     for (const revision of revisions) {
       const enough = found.length + countMax
       for await (const timer of this.#table.queue(revision))
@@ -228,14 +237,14 @@ export class Timers implements TimerControl {
   }
 
   /** Like `#change`, but ignores a failed write. The store reports the failure, and the next host process repeats the change. */
-  #tryChange(work: (layer: Layer) => void): Promise<void> {
+  #tryChange(work: (layer: WriteLayer) => void): Promise<void> {
     return this.#change(work).catch(() => undefined)
   }
 
-  #change<T>(work: (layer: Layer) => T | Promise<T>): Promise<T> {
+  #change<T>(work: (layer: WriteLayer) => T | Promise<T>): Promise<T> {
     const { lane, store } = this.#init
-    return lane.alone(async () => {
-      const layer = new Layer()
+    return lane.runExclusive(async () => {
+      const layer = new WriteLayer()
       const result = await work(layer)
       await new Promise<void>((resolve, reject) => store.commit(layer, resolve, reject))
       // Report only after all writes are stored, because the peer may stop serving an old version as soon as that version has no timers
@@ -251,10 +260,10 @@ export class Timers implements TimerControl {
   }
 }
 
-export function timerGone(): CallError {
+export function createTimerGoneError(): CallError {
   return new CallError('Failed', { message: 'the timer was replaced or cleared before its command began' })
 }
 
-function toInfo({ name, revision, method, caller, nextMs, everyMs, attempts }: Timer): TimerInfo {
+function toInfo({ name, revision, method, caller, nextMs, everyMs, attempts }: StoredTimer): TimerInfo {
   return { name, revision, method, caller, nextMs, everyMs, attempts }
 }

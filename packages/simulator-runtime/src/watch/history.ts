@@ -3,27 +3,27 @@
 // subscriber.
 
 import { randomBytes } from 'node:crypto'
-import { closing } from '@instar/core'
-import { openDatabase } from '../state/database.js'
-import { Layer } from '../state/layer.js'
-import { writeLayerSynced, type Store } from '../state/store.js'
+import { useAndClose } from '@instar/core'
+import { openStateDatabase } from '../state/database.js'
+import { WriteLayer } from '../state/layer.js'
+import { writeBatchSynced, type StateStore } from '../state/store.js'
 
 const historyKey = 'history'
 
 /** Adds the deletion of all history ids to a batch that rolls the state back, so that subscribers get a reset. */
-export function withNewHistory(layer = new Layer()): Layer {
+export function resetHistoryIdsInBatch(layer = new WriteLayer()): WriteLayer {
   layer.entries.set(historyKey, null)
   return layer
 }
 
 /** Deletes the history ids of a state that was restored from a backup, so that subscribers get a reset. No host may have the state open. */
-export async function beginNewHistory(directory: string): Promise<void> {
-  await closing(await openDatabase(directory), db => writeLayerSynced(db, withNewHistory()))
+export async function resetSubscriptionHistory(directory: string): Promise<void> {
+  await useAndClose(await openStateDatabase(directory), db => writeBatchSynced(db, resetHistoryIdsInBatch()))
 }
 
 /** The random ids by which subscribers detect that the state was rolled back. Each contract revision has its own id. */
-export class Histories {
-  readonly #store: Store
+export class SubscriptionHistoryIds {
+  readonly #store: StateStore
   readonly #ids: Map<number, string>
 
   /**
@@ -31,7 +31,7 @@ export class Histories {
    * @param isServed whether the host serves a revision. Other revisions lose their id, because they may later be served again without their
    *   data.
    */
-  constructor(store: Store, isServed: (revision: number) => boolean) {
+  constructor(store: StateStore, isServed: (revision: number) => boolean) {
     const stored = JSON.parse(store.read(historyKey)?.toString() ?? '[]') as Array<[number, string]>
     this.#store = store
     this.#ids = new Map(stored.filter(([revision]) => isServed(revision)))
@@ -50,7 +50,7 @@ export class Histories {
 
   /** Stores the ids in the background. If a crash loses a new id, subscribers only get an unnecessary reset. */
   #save(): void {
-    const layer = new Layer()
+    const layer = new WriteLayer()
     layer.entries.set(historyKey, Buffer.from(JSON.stringify([...this.#ids])))
     void this.#store.tryCommit(layer)
   }

@@ -1,15 +1,15 @@
 import { IntervalTree } from '@flatten-js/interval-tree'
-import { isInRange, type ByteKey, type KeyRange } from '../state/layer.js'
-import { allStates } from '../state/spaces.js'
+import { isKeyInRange, type ByteKey, type ByteKeyRange } from '../state/layer.js'
+import { allStatesKeyRange } from '../state/spaces.js'
 
 /** The keys and ranges that one run of a query has read. */
 export interface StateReads {
   readonly keys: ReadonlySet<ByteKey>
-  readonly ranges: readonly KeyRange[]
+  readonly ranges: readonly ByteKeyRange[]
 }
 
 interface RangeReaders {
-  readonly range: KeyRange
+  readonly range: ByteKeyRange
   readonly ids: Set<number>
 }
 
@@ -26,10 +26,10 @@ interface RangeTree {
 /** The approximate memory use of one index entry in bytes, not counting its keys. */
 const entryBytes = 256
 /** The fraction of the index's memory that one run of a query may use. */
-const shareMax = 1 / 64
+const sharePerRunMax = 1 / 64
 
 /** An index from database keys to the runs of watched queries that have read them. A lookup takes logarithmic time. */
-export class ReadIndex {
+export class QueryReadIndex {
   readonly #bytesMax: number
   readonly #runs = new Map<number, StateReads>()
   readonly #byKey = new Map<ByteKey, Set<number>>()
@@ -55,12 +55,12 @@ export class ReadIndex {
 
   add(id: number, exact: StateReads): void {
     this.delete(id)
-    const fits = estimateBytes(exact) <= Math.min(this.#bytesMax * shareMax, this.#bytesMax - this.#bytes)
-    const reads = fits ? exact : { keys: new Set<ByteKey>(), ranges: [allStates] }
+    const fits = estimateBytes(exact) <= Math.min(this.#bytesMax * sharePerRunMax, this.#bytesMax - this.#bytes)
+    const reads = fits ? exact : { keys: new Set<ByteKey>(), ranges: [allStatesKeyRange] }
     this.#runs.set(id, reads)
     this.#bytes += estimateBytes(reads)
     for (const key of reads.keys) this.#byKey.set(key, (this.#byKey.get(key) ?? new Set<number>()).add(id))
-    for (const range of reads.ranges) (this.#byRange.get(toName(range)) ?? this.#addRange(range)).ids.add(id)
+    for (const range of reads.ranges) (this.#byRange.get(toRangeId(range)) ?? this.#addRange(range)).ids.add(id)
   }
 
   delete(id: number): void {
@@ -73,7 +73,7 @@ export class ReadIndex {
       ids?.delete(id)
       if (ids?.size === 0) this.#byKey.delete(key)
     }
-    for (const name of reads.ranges.map(toName)) {
+    for (const name of reads.ranges.map(toRangeId)) {
       const readers = this.#byRange.get(name)
       readers?.ids.delete(id)
       if (readers?.ids.size !== 0) continue
@@ -86,19 +86,19 @@ export class ReadIndex {
   findReaders(key: ByteKey): number[] {
     const found = [...(this.#byKey.get(key) ?? [])]
     // Check the range again, because the tree treats both bounds as inclusive.
-    for (const { range, ids } of this.#tree.search([key, key])) if (isInRange(range, key)) found.push(...ids)
+    for (const { range, ids } of this.#tree.search([key, key])) if (isKeyInRange(range, key)) found.push(...ids)
     return found
   }
 
-  #addRange(range: KeyRange): RangeReaders {
+  #addRange(range: ByteKeyRange): RangeReaders {
     const readers = { range, ids: new Set<number>() }
-    this.#byRange.set(toName(range), readers)
+    this.#byRange.set(toRangeId(range), readers)
     this.#tree.insert([range.lower, range.upper], readers)
     return readers
   }
 }
 
-function toName({ lower, lowerInside, upper, upperInside }: KeyRange): string {
+function toRangeId({ lower, lowerInside, upper, upperInside }: ByteKeyRange): string {
   return JSON.stringify([lower, lowerInside, upper, upperInside])
 }
 

@@ -2,34 +2,34 @@
 // reports the id once when a stored write makes the result stale. The gateway decides whether and when the query runs again.
 
 import { CallError } from '@instar/core'
-import { target } from '../call/dispatch.js'
-import type { Serving } from '../call/requests.js'
+import { resolveCallTarget } from '../call/dispatch.js'
+import type { ServingComponents } from '../call/requests.js'
 import { encodeValue } from '../codec/codec.js'
-import type { CallRequest } from '../host-types.js'
-import { isInRange, type ByteKey, type Layer } from '../state/layer.js'
-import { allStates } from '../state/spaces.js'
-import { Histories } from './history.js'
-import { ReadIndex, type StateReads } from './read-index.js'
-import { ReadSet, type QueryInput } from '../state/read-set.js'
+import type { HostCallRequest } from '../host-types.js'
+import { isKeyInRange, type ByteKey, type WriteLayer } from '../state/layer.js'
+import { allStatesKeyRange } from '../state/spaces.js'
+import { SubscriptionHistoryIds } from './history.js'
+import { QueryReadIndex, type StateReads } from './read-index.js'
+import { QueryReadSet, type QueryDependency } from '../state/read-set.js'
 
 /** The response to a call with a `watchId`. */
-export interface WatchedRun {
+export interface WatchedQueryResult {
   /** The query's encoded result. */
   readonly bytes: Uint8Array
   /** A random id that changes when the state is rolled back or restored. Subscribers then get a reset. */
   readonly history: string
   /** The names of the headers that the query has read, sorted. */
   readonly headers: readonly string[]
-  readonly inputs: readonly QueryInput[]
+  readonly inputs: readonly QueryDependency[]
 }
 
-interface WatchedQueriesInit extends Pick<Serving, 'store' | 'simulations'> {
+interface WatchedQueryTrackerInit extends Pick<ServingComponents, 'store' | 'simulations'> {
   readonly bytesMax: number
   readonly onStale: ((ids: readonly number[]) => void) | undefined
 }
 
 /** The keys that were written since a running query took its snapshot. */
-interface Missed {
+interface ConcurrentWrites {
   readonly keys: Set<ByteKey>
   isEverything: boolean
 }
@@ -39,47 +39,52 @@ const missedKeysMax = 1024
  * A pseudo key that represents the list of members in the index. It lies in the key range of the states, so a run that counts as reading
  * all keys also depends on the members.
  */
-const membersKey = allStates.lower
+const membersKey = allStatesKeyRange.lower
 
 /** Runs watched queries, and finds those that a write makes stale. */
-export class WatchedQueries {
-  readonly #init: WatchedQueriesInit
-  readonly #index: ReadIndex
-  readonly #histories: Histories
-  readonly #running = new Set<Missed>()
+export class WatchedQueryTracker {
+  readonly #init: WatchedQueryTrackerInit
+  readonly #index: QueryReadIndex
+  readonly #histories: SubscriptionHistoryIds
+  readonly #running = new Set<ConcurrentWrites>()
 
-  constructor(init: WatchedQueriesInit) {
+  constructor(init: WatchedQueryTrackerInit) {
     this.#init = init
-    this.#index = new ReadIndex(init.bytesMax)
-    this.#histories = new Histories(init.store, revision => init.simulations.chain.facades.has(revision))
+    this.#index = new QueryReadIndex(init.bytesMax)
+    this.#histories = new SubscriptionHistoryIds(init.store, revision => init.simulations.chain.facades.has(revision))
   }
 
   /**
-   * Runs a query with `call`, and returns an encoded {@link WatchedRun}.
+   * Runs a query with `call`, and returns an encoded {@link WatchedQueryResult}.
    *
    * @throws CallError InvalidInput if the method is no query, Disallowed if it calls another peer, and the errors of `call`
    */
   async run(
     id: number,
-    request: CallRequest,
-    call: (request: CallRequest) => Promise<Uint8Array>
+    request: HostCallRequest,
+    call: (request: HostCallRequest) => Promise<Uint8Array>
   ): Promise<Uint8Array> {
-    const { name, kind } = target(this.#init.simulations.chain, request).method
+    const { name, kind } = resolveCallTarget(this.#init.simulations.chain, request).method
     if (kind !== 'query')
       throw new CallError('InvalidInput', { message: `${name} is a ${kind}, and only a query can be watched` })
-    const reads = new ReadSet()
-    const missed: Missed = { keys: new Set(), isEverything: false }
+    const reads = new QueryReadSet()
+    const missed: ConcurrentWrites = { keys: new Set(), isEverything: false }
     this.#running.add(missed)
     try {
       // Check for calls to other peers only after the query has ended. An error thrown inside the query could be caught by the author's
       // code, or would count as a failure of an interceptor.
-      const bytes = await call({ ...request, reads }).finally(() => assertLocal(name, reads))
+      const bytes = await call({ ...request, reads }).finally(() => assertNoPeerCalls(name, reads))
       const { keys, ranges, headers, inputs } = reads
       if (inputs.has('members')) keys.add(membersKey)
       if (hasRead({ keys, ranges }, missed)) this.#init.onStale?.([id])
       else this.#index.add(id, { keys, ranges })
       const history = this.#histories.getOrCreate(request.revision)
-      return encodeValue({ bytes, history, headers: [...headers].sort(), inputs: [...inputs] } satisfies WatchedRun)
+      return encodeValue({
+        bytes,
+        history,
+        headers: [...headers].sort(),
+        inputs: [...inputs]
+      } satisfies WatchedQueryResult)
     } finally {
       this.#running.delete(missed)
     }
@@ -91,9 +96,9 @@ export class WatchedQueries {
   }
 
   /** Reports the runs that have read a key of this batch as stale. Call it once the batch is visible to queries. */
-  invalidateWritten({ entries }: Layer): void {
+  invalidateWritten({ entries }: WriteLayer): void {
     if (this.#index.isEmpty && this.#running.size === 0) return
-    this.#invalidate([...entries.keys()].filter(key => isInRange(allStates, key)))
+    this.#invalidate([...entries.keys()].filter(key => isKeyInRange(allStatesKeyRange, key)))
   }
 
   invalidateMembers(): void {
@@ -123,12 +128,12 @@ export class WatchedQueries {
   }
 }
 
-function hasRead({ keys, ranges }: StateReads, missed: Missed): boolean {
-  const isRead = (key: ByteKey): boolean => keys.has(key) || ranges.some(range => isInRange(range, key))
+function hasRead({ keys, ranges }: StateReads, missed: ConcurrentWrites): boolean {
+  const isRead = (key: ByteKey): boolean => keys.has(key) || ranges.some(range => isKeyInRange(range, key))
   return missed.isEverything || [...missed.keys].some(isRead)
 }
 
-function assertLocal(method: string, { inputs }: ReadSet): void {
+function assertNoPeerCalls(method: string, { inputs }: QueryReadSet): void {
   if (!inputs.has('peers')) return
   const reason = 'it calls another peer'
   const message = `${method} cannot be watched, because ${reason}: watch the query at that peer, or copy its data with ctx.after`

@@ -4,11 +4,11 @@
 import type { Contract } from '../contract/contract.js'
 import { inspectContract } from '../definition/derive/shapes/inspect.js'
 import {
-  conditionInCode,
+  customConditionRule,
   expandUnion,
-  listShapes,
-  normalization,
-  type Shape
+  listShapesRecursively,
+  normalisationRule,
+  type ValidatorShape
 } from '../definition/derive/shapes/shape.js'
 
 /** A recursive type is unrolled to this depth. */
@@ -22,35 +22,42 @@ const fingerprints = new WeakMap<Contract, string>()
  */
 export function fingerprintContract(contract: Contract): string {
   const fingerprint =
-    fingerprints.get(contract) ?? hashContract(contract, [conditionInCode, normalization]) + hashContract(contract, [])
+    fingerprints.get(contract) ??
+    hashContract(contract, [customConditionRule, normalisationRule]) + hashContract(contract, [])
   fingerprints.set(contract, fingerprint)
   return fingerprint
 }
 
 /** Returns the candidates with this fingerprint. If there are none, returns those that differ only in custom validation code, such as `refine`. */
-export function matchFingerprint<T extends { readonly fingerprint?: string }>(all: readonly T[], wanted: string): T[] {
+export function filterByFingerprint<T extends { readonly fingerprint?: string }>(
+  all: readonly T[],
+  wanted: string
+): T[] {
   const exact = all.filter(each => each.fingerprint === wanted)
   return exact.length > 0 ? exact : all.filter(each => each.fingerprint?.startsWith(wanted.slice(0, hashDigits)))
 }
 
 /** Finds a method whose validator Instar cannot inspect. A change to such a validator would not change the contract's fingerprint. */
-export function findOpaqueMethod(contract: Contract): { readonly name: string; readonly reason: string } | undefined {
+export function findMethodWithOpaqueSchema(
+  contract: Contract
+): { readonly name: string; readonly reason: string } | undefined {
   for (const [name, { input, output }] of Object.entries(inspectContract(contract)))
-    for (const shape of listShapes(input, output)) if (shape.kind === 'opaque') return { name, reason: shape.reason }
+    for (const shape of listShapesRecursively(input, output))
+      if (shape.kind === 'opaque') return { name, reason: shape.reason }
   return undefined
 }
 
 function hashContract(contract: Contract, ignoredRules: readonly string[]): string {
-  const byDepth = new Map<Shape, string[]>()
+  const byDepth = new Map<ValidatorShape, string[]>()
 
-  function hashShape(shape: Shape | undefined, depth = 0): string {
+  function hashShape(shape: ValidatorShape | undefined, depth = 0): string {
     if (shape === undefined || depth > depthMax) return ''
     const known = byDepth.get(shape) ?? []
     byDepth.set(shape, known)
     return (known[depth] ??= hashSet(expandUnion(shape).flatMap(each => describeOption(each, depth))))
   }
 
-  function describeOption(shape: Shape, depth: number): unknown[][] {
+  function describeOption(shape: ValidatorShape, depth: number): unknown[][] {
     const { kind, min, max, rules = [] } = shape
     const kept = rules.filter(each => !ignoredRules.includes(each))
     if (kind === 'union' && (min ?? max ?? kept[0]) === undefined) return []
@@ -64,7 +71,7 @@ function hashContract(contract: Contract, ignoredRules: readonly string[]): stri
   ])
 }
 
-function describeParts(shape: Shape, hash: (nested: Shape | undefined) => string): unknown {
+function describeParts(shape: ValidatorShape, hash: (nested: ValidatorShape | undefined) => string): unknown {
   if (shape.kind === 'list') return [...shape.items, shape.rest].map(hash)
   if (shape.kind !== 'object') return 'name' in shape && shape.name
   const fields = Object.entries(shape.fields).map(([name, field]) => [name, hash(field)])

@@ -1,10 +1,10 @@
 import { mkdtemp, rm } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
-import type { Database } from '@instar/disk/level'
+import type { BinaryLevelDatabase } from '@instar/disk/level'
 import { afterEach, beforeEach, expect, it } from 'vitest'
-import type { SimulationFailed } from '../../src/host.js'
-import { openDatabase } from '../../src/state/database.js'
+import type { SimulationObjectFailure } from '../../src/host.js'
+import { openStateDatabase } from '../../src/state/database.js'
 import { createTestObject, type TestObject } from '../../src/testing/index.js'
 import { badges, badgesContract, holders } from '../fixtures/twins.js'
 
@@ -13,7 +13,7 @@ const people = 1100
 
 let directory: string
 let object: TestObject
-let failed: SimulationFailed[]
+let failed: SimulationObjectFailure[]
 /** Runs after the database has read a part for the build, and before the build gets that part. It gets the part's number, from 1. */
 let afterRead: (part: number) => unknown
 let afterSlice: () => void
@@ -22,8 +22,8 @@ let writable: Promise<unknown>
 
 const isOld = (key?: Buffer): boolean => /^d![^!]*\.1!/.test(String(key))
 
-async function openState(path: string): Promise<Database> {
-  const db = await openDatabase(path)
+async function openState(path: string): Promise<BinaryLevelDatabase> {
+  const db = await openStateDatabase(path)
   const batch = db.batch.bind(db)
   const iterator = db.iterator.bind(db)
   let parts = 0

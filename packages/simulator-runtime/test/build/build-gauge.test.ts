@@ -3,17 +3,17 @@ import { mkdtemp, rm } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { afterEach, beforeEach, expect, it } from 'vitest'
-import type { Database } from '@instar/disk/level'
-import { BuildGauge } from '../../src/build/build-gauge.js'
-import { Cursor } from '../../src/build/cursor.js'
-import { openDatabase, writeTables } from '../../src/state/database.js'
+import type { BinaryLevelDatabase } from '@instar/disk/level'
+import { BuildProgressEstimator } from '../../src/build/build-gauge.js'
+import { ConversionCursor } from '../../src/build/cursor.js'
+import { flushLogToTables, openStateDatabase } from '../../src/state/database.js'
 
 let directory: string
-let db: Database
+let db: BinaryLevelDatabase
 
 beforeEach(async () => {
   directory = await mkdtemp(join(tmpdir(), 'instar-gauge-'))
-  db = await openDatabase(directory)
+  db = await openStateDatabase(directory)
 })
 
 afterEach(async () => {
@@ -36,26 +36,26 @@ it('returns the share of the states that has been mapped, judged by their sizes 
   await fill('a!', 3000)
   await fill('b!', 1000)
   await fill('c!', 5000)
-  await writeTables(db)
+  await flushLogToTables(db)
   const sources = ['a!', 'b!']
-  const shareAt = async (cursor: Cursor): Promise<number | undefined> =>
-    (await new BuildGauge(db, sources).look(cursor)).share
+  const shareAt = async (cursor: ConversionCursor): Promise<number | undefined> =>
+    (await new BuildProgressEstimator(db, sources).estimate(cursor)).share
 
-  const cursor = new Cursor(sources)
+  const cursor = new ConversionCursor(sources)
   expect(await shareAt(cursor)).toBeUndefined()
-  cursor.mapped(keyOf('a!', 1500))
+  cursor.advanceTo(keyOf('a!', 1500))
   expect(await shareAt(cursor)).toBeCloseTo(0.375, 1)
-  cursor.next()
+  cursor.advanceToNextSource()
   expect(await shareAt(cursor)).toBeCloseTo(0.75, 1)
-  cursor.mapped(keyOf('b!', 500))
+  cursor.advanceTo(keyOf('b!', 500))
   expect(await shareAt(cursor)).toBeCloseTo(0.875, 1)
-  cursor.next()
-  expect(await new BuildGauge(db, sources).look(cursor)).toEqual({ share: 1, leftMs: 0 })
+  cursor.advanceToNextSource()
+  expect(await new BuildProgressEstimator(db, sources).estimate(cursor)).toEqual({ share: 1, leftMs: 0 })
 })
 
 it('returns no share for a state that is only in memory', async () => {
   await fill('a!', 100)
-  const cursor = new Cursor(['a!'])
-  cursor.mapped(keyOf('a!', 50))
-  expect(await new BuildGauge(db, ['a!']).look(cursor)).toEqual({})
+  const cursor = new ConversionCursor(['a!'])
+  cursor.advanceTo(keyOf('a!', 50))
+  expect(await new BuildProgressEstimator(db, ['a!']).estimate(cursor)).toEqual({})
 })

@@ -5,7 +5,7 @@ import { join } from 'node:path'
 import { Level } from 'level'
 import { afterEach, beforeEach, describe, expect, it } from 'vitest'
 import { z } from 'zod'
-import type { BuildProgress } from '../../src/host.js'
+import type { TwinBuildProgress } from '../../src/host.js'
 import {
   command,
   defineClass,
@@ -125,7 +125,7 @@ const v2 = defineUpgrade({
 
 let directory: string
 let object: TestObject
-let built: BuildProgress[]
+let built: TwinBuildProgress[]
 
 beforeEach(async () => {
   asked = []

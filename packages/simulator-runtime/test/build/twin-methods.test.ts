@@ -3,10 +3,10 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { afterEach, beforeEach, expect, it } from 'vitest'
 import { createTestObject, type TestObject } from '../../src/testing/index.js'
-import { bank, bank2, bankV1, bankV2Twin, Post, unreachable, until } from '../fixtures/bank.js'
+import { bank, bank2, bankV1, bankV2Twin, createUnreachableError, FakeTransport, until } from '../fixtures/bank.js'
 
 let directory: string
-let post: Post
+let post: FakeTransport
 let object: TestObject
 let other: TestObject
 
@@ -20,7 +20,7 @@ const open = (name: string): Promise<TestObject> =>
 
 beforeEach(async () => {
   directory = await mkdtemp(join(tmpdir(), 'instar-twin-methods-'))
-  post = new Post()
+  post = new FakeTransport()
   other = await open('other')
   object = await open('object')
   post.deliverTo('other', other)
@@ -47,7 +47,7 @@ it("sends a command's calls once, although both classes run", async () => {
 
 it('continues to send through an upgrade and rolling back without a new host', async () => {
   post.before = () => {
-    throw unreachable('no')
+    throw createUnreachableError('no')
   }
   await object.at(1, bank).pay('other', [1])
   const { host } = object

@@ -3,15 +3,26 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { Level } from 'level'
 import { afterEach, beforeEach, describe, expect, it, vi } from 'vitest'
-import { listSetAside, type BuildProgress, type SimulationFailed } from '../../src/host.js'
+import { listSetAsideData, type SimulationObjectFailure, type TwinBuildProgress } from '../../src/host.js'
 import type { Mapping } from '../../src/index.js'
 import { createTestObject, type TestObject, type TestObjectInit } from '../../src/testing/index.js'
-import { badges, badgesContract, colours, failing, holders, numbers, things, v1, v2, v3 } from '../fixtures/twins.js'
+import {
+  badges,
+  badgesContract,
+  colours,
+  failureTriggers,
+  holders,
+  numbers,
+  things,
+  v1,
+  v2,
+  v3
+} from '../fixtures/twins.js'
 
 let directory: string
 let object: TestObject
-let failed: SimulationFailed[]
-let built: BuildProgress[]
+let failed: SimulationObjectFailure[]
+let built: TwinBuildProgress[]
 
 beforeEach(async () => {
   directory = await mkdtemp(join(tmpdir(), 'instar-twin-'))
@@ -25,8 +36,8 @@ afterEach(async () => {
 })
 
 async function create(versions: TestObjectInit['versions'], limits: object = {}): Promise<void> {
-  const onSimulationFailed = (each: SimulationFailed): unknown => failed.push(each)
-  const onBuilding = (each: BuildProgress): unknown => built.push(each)
+  const onSimulationFailed = (each: SimulationObjectFailure): unknown => failed.push(each)
+  const onBuilding = (each: TwinBuildProgress): unknown => built.push(each)
   object = await createTestObject({ versions, directory, overrides: { onSimulationFailed, onBuilding, limits } })
 }
 
@@ -250,42 +261,50 @@ describe('a twin that fails', () => {
     if (when === 'on trial') await object.upgrade(2)
     if (when !== 'never') await at2().paint(1, 'red')
     if (when === 'on trial') await object.rollBack(1)
-    await at1().insert(failing.v2)
+    await at1().insert(failureTriggers.v2)
     await object.restart()
     await vi.waitUntil(() => !object.host.stats().cleaning, 30_000)
-    const texts = listSetAside(join(directory, 'state-1')).map(({ path }) => readFile(path, 'utf8'))
+    const texts = listSetAsideData(join(directory, 'state-1')).map(({ path }) => readFile(path, 'utf8'))
     expect(await Promise.all(texts)).toEqual(when === 'never' ? [] : [containing('red')])
   })
 
   it('before the upgrade stops serving its version, and no call to the old version fails', async () => {
     await introduced()
-    await at1().insert(failing.v2)
-    expect(await answers()).toMatchObject({ v1: [1, 2, 3, failing.v2], v2: 'NotYet', v3: 'NotYet' })
+    await at1().insert(failureTriggers.v2)
+    expect(await answers()).toMatchObject({ v1: [1, 2, 3, failureTriggers.v2], v2: 'NotYet', v3: 'NotYet' })
     expect(failed).toMatchObject([{ revision: 2, role: 'future', cause: containing('the new twin fails') }])
   })
 
   it('affects only the twins that depend on it', async () => {
     await introduced()
-    await at2().paint(failing.v3, 'red')
-    expect(await answers()).toMatchObject({ v1: [1, 2, 3, failing.v3], red: [3, failing.v3], v3: 'NotYet' })
+    await at2().paint(failureTriggers.v3, 'red')
+    expect(await answers()).toMatchObject({
+      v1: [1, 2, 3, failureTriggers.v3],
+      red: [3, failureTriggers.v3],
+      v3: 'NotYet'
+    })
   })
 
   it('in the shadow that updates the running object rolls back its own call', async () => {
     await introduced()
-    await expect(at2().paint(failing.v1, 'red')).rejects.toThrow(code('NotYet'))
+    await expect(at2().paint(failureTriggers.v1, 'red')).rejects.toThrow(code('NotYet'))
     expect(await answers()).toMatchObject({ v1: [1, 2, 3], v2: 'NotYet', v3: 'NotYet' })
     expect(failed).toMatchObject([{ revision: 2, role: 'future', cause: containing('the old twin fails') }])
   })
 
   it('stops the dependent twins whose shadows it cannot trigger', async () => {
     await introduced()
-    await at1().insert(failing.opaque)
-    expect(await answers()).toMatchObject({ v1: [1, 2, 3, failing.opaque], blue: [1, 2, failing.opaque], v3: 'NotYet' })
+    await at1().insert(failureTriggers.opaque)
+    expect(await answers()).toMatchObject({
+      v1: [1, 2, 3, failureTriggers.opaque],
+      blue: [1, 2, failureTriggers.opaque],
+      v3: 'NotYet'
+    })
   })
 
   it.each([
-    ['a call of the new version', () => at2().paint(failing.v1, 'red')],
-    ['a call of the old version', () => at1().insert(failing.v2)]
+    ['a call of the new version', () => at2().paint(failureTriggers.v1, 'red')],
+    ['a call of the old version', () => at1().insert(failureTriggers.v2)]
   ])('on trial rolls back %s, and the peer can still roll back', async (_, call) => {
     await introduced()
     await object.upgrade(2)
@@ -300,8 +319,8 @@ describe('a twin that fails', () => {
     await introduced()
     await object.upgrade(2)
     await object.commit()
-    await expect(at2().paint(failing.v1, 'red')).rejects.toThrow(code('Upgrading'))
-    await expect(at1().insert(failing.v2)).rejects.toThrow(code('Upgrading'))
+    await expect(at2().paint(failureTriggers.v1, 'red')).rejects.toThrow(code('Upgrading'))
+    await expect(at1().insert(failureTriggers.v2)).rejects.toThrow(code('Upgrading'))
     expect(await answers()).toEqual(everywhere)
   })
 })

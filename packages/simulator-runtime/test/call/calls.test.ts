@@ -7,7 +7,7 @@ import { encodeValue } from '../../src/codec/codec.js'
 import type { OutgoingCall } from '../../src/host-types.js'
 import { defineClass, defineContract, query } from '../../src/index.js'
 import { createTestObject, type TestObject } from '../../src/testing/index.js'
-import { late, ledger, ledger2, ledgerV1, ledgerV2 } from '../fixtures/ledger.js'
+import { hangingCall, ledger, ledger2, ledgerV1, ledgerV2 } from '../fixtures/ledger.js'
 
 let directory: string
 let object: TestObject
@@ -30,7 +30,7 @@ beforeEach(async () => {
 })
 
 afterEach(async () => {
-  late.release()
+  hangingCall.release()
   await object.close()
   await rm(directory, { recursive: true })
 })
@@ -71,9 +71,9 @@ describe('commands', () => {
     const next = object.at(1, ledger).move(1)
     await expect(hanging).rejects.toEqual(code('DeadlineExceeded'))
     expect(await next).toBe(49)
-    late.release()
+    hangingCall.release()
     await new Promise(resolve => setImmediate(resolve))
-    await expect(late.write).rejects.toMatchObject({ name: 'RequestOver' })
+    await expect(hangingCall.write).rejects.toMatchObject({ name: 'RequestOver' })
     expect(await both()).toEqual([49, 51])
   })
 
@@ -119,9 +119,9 @@ describe('queries', () => {
   })
 
   it('that never answer are ended at their deadline, and their signal aborts', async () => {
-    late.aborted = false
+    hangingCall.aborted = false
     await expect(object.call(1, 'hangQuery', [], { remainingMs: 20 })).rejects.toEqual(code('DeadlineExceeded'))
-    expect(late.aborted).toBe(true)
+    expect(hangingCall.aborted).toBe(true)
     expect(object.host.stats().running).toBe(0)
   })
 

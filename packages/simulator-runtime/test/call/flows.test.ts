@@ -4,11 +4,20 @@ import { join } from 'node:path'
 import { afterEach, beforeEach, describe, expect, it } from 'vitest'
 import type { HostRuntimeLimits } from '../../src/host-types.js'
 import { createTestObject, type TestObject } from '../../src/testing/index.js'
-import { bank, bank2, bankV1, bankV2, bankV2Intercepted, Post, unreachable, until } from '../fixtures/bank.js'
-import { watchWrites } from '../fixtures/synced-writes.js'
+import {
+  bank,
+  bank2,
+  bankV1,
+  bankV2,
+  bankV2Intercepted,
+  createUnreachableError,
+  FakeTransport,
+  until
+} from '../fixtures/bank.js'
+import { spyOnSyncedWrites } from '../fixtures/synced-writes.js'
 
 let directory: string
-let post: Post
+let post: FakeTransport
 let object: TestObject
 let other: TestObject
 
@@ -22,7 +31,7 @@ async function open(name: string, limits: Partial<HostRuntimeLimits> = {}): Prom
 
 beforeEach(async () => {
   directory = await mkdtemp(join(tmpdir(), 'instar-flows-'))
-  post = new Post()
+  post = new FakeTransport()
   other = await open('other')
   object = await open('object')
   request = { session: await object.openSession(), seq: 1 }
@@ -50,7 +59,7 @@ function holdPost(): { readonly arrived: () => boolean; release: () => void } {
 
 describe('a flow', () => {
   it('calls another peer only when a power loss cannot erase that the flow has begun', async () => {
-    const isSynced = watchWrites()
+    const isSynced = spyOnSyncedWrites()
     const line = holdPost()
     const flow = object.call(1, 'payInSteps', ['other', 7], request)
     await until(line.arrived)
@@ -158,7 +167,7 @@ describe('a flow in a session', () => {
 
   it('reports that it may have run if it fails in the middle', async () => {
     post.before = () => {
-      throw unreachable('no')
+      throw createUnreachableError('no')
     }
     await expect(transfer(7)).rejects.toMatchObject({ code: 'Failed', detail: { executed: 'unknown' } })
     expect(await object.at(1, bank).deposits()).toEqual([-7])

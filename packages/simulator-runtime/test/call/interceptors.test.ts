@@ -2,13 +2,13 @@ import { mkdtemp, rm } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { afterEach, beforeEach, describe, expect, it } from 'vitest'
-import type { SimulationFailed } from '../../src/host.js'
+import type { SimulationObjectFailure } from '../../src/host.js'
 import { createTestObject, type TestObject } from '../../src/testing/index.js'
-import { hanging, registers, type Versions } from '../fixtures/registers.js'
+import { createRegisterVersions, hangingShadow, type Versions } from '../fixtures/registers.js'
 
 let directory: string
 let object: TestObject
-let failed: SimulationFailed[]
+let failed: SimulationObjectFailure[]
 
 beforeEach(async () => {
   directory = await mkdtemp(join(tmpdir(), 'instar-interceptors-'))
@@ -16,13 +16,13 @@ beforeEach(async () => {
 })
 
 afterEach(async () => {
-  hanging.release()
+  hangingShadow.release()
   await object.close()
   await rm(directory, { recursive: true })
 })
 
 async function create(versions: Versions, keepBefore = false): Promise<void> {
-  const overrides = { onSimulationFailed: (each: SimulationFailed) => failed.push(each) }
+  const overrides = { onSimulationFailed: (each: SimulationObjectFailure) => failed.push(each) }
   object = await createTestObject({ versions, directory, keepBefore, overrides })
 }
 
@@ -36,7 +36,10 @@ const code = (code: string): unknown => expect.objectContaining({ code })
  */
 async function intercepted(keepBefore = false): Promise<void> {
   const direct = { future: 'direct', past: 'direct' } as const
-  await create(registers(4, { 2: direct, 3: { future: 'interceptor', past: 'interceptor' }, 4: direct }), keepBefore)
+  await create(
+    createRegisterVersions(4, { 2: direct, 3: { future: 'interceptor', past: 'interceptor' }, 4: direct }),
+    keepBefore
+  )
   await object.upgrade(2)
   await object.introduce(4)
 }
@@ -116,7 +119,7 @@ describe('an interceptor', () => {
 
   it.each([true, false])('of a past version that fails changes nothing, and stays (on trial: %s)', async isOnTrial => {
     const direct = { future: 'direct', past: 'interceptor' } as const
-    await create(registers(2, { 2: direct }), isOnTrial)
+    await create(createRegisterVersions(2, { 2: direct }), isOnTrial)
     await object.upgrade(2)
     await expect(put(2, 'throw')).rejects.toEqual(code('Upgrading'))
     expect(await object.call(2, 'get', ['badQuery'])).toBeUndefined()
@@ -131,10 +134,15 @@ describe('an interceptor', () => {
 
 describe('a plan', () => {
   it.each([
-    ['a shadowed simulation object on a direct one', registers(3, { 2: { future: 'direct' } }), 1, 3],
-    ['a shadowed one on an interceptor', registers(3, { 2: { future: 'interceptor' } }), 1, 3],
-    ['an interceptor on another', registers(3, { 2: { future: 'interceptor' }, 3: { future: 'interceptor' } }), 1, 3],
-    ['an interceptor across from a shadowed one', registers(3, { 3: { future: 'interceptor' } }), 2, 3]
+    ['a shadowed simulation object on a direct one', createRegisterVersions(3, { 2: { future: 'direct' } }), 1, 3],
+    ['a shadowed one on an interceptor', createRegisterVersions(3, { 2: { future: 'interceptor' } }), 1, 3],
+    [
+      'an interceptor on another',
+      createRegisterVersions(3, { 2: { future: 'interceptor' }, 3: { future: 'interceptor' } }),
+      1,
+      3
+    ],
+    ['an interceptor across from a shadowed one', createRegisterVersions(3, { 3: { future: 'interceptor' } }), 2, 3]
   ])('with %s is refused, because its shadows would not run', async (_, versions, running, introduced) => {
     await create(versions)
     if (running > 1) await object.upgrade(running)

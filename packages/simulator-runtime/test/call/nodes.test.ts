@@ -3,7 +3,7 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { afterEach, beforeEach, describe, expect, it } from 'vitest'
 import { z } from 'zod'
-import { isErrorOfIgnoredCall } from '../../src/call/open-calls.js'
+import { isUnawaitedCallError } from '../../src/call/open-calls.js'
 import { encodeValue } from '../../src/codec/index.js'
 import type { OutgoingCall } from '../../src/host-types.js'
 import {
@@ -18,7 +18,7 @@ import {
   type ObjectContext
 } from '../../src/index.js'
 import { createTestObject, type TestObject, type TestObjectInit } from '../../src/testing/index.js'
-import { unreachable, until } from '../fixtures/bank.js'
+import { createUnreachableError, until } from '../fixtures/bank.js'
 
 // The methods `act`, `work` and `look` run whatever code the test has put into these variables.
 type Body = (ctx: ObjectContext) => unknown
@@ -258,7 +258,7 @@ describe('the flow of a timer', () => {
   it('gives a neighbour ten seconds, and is retried if the neighbour is down', async () => {
     const { ended } = await begin()
     expect(sent[0]?.remainingMs).toBe(10_000)
-    sent[0]?.reject(unreachable('no'))
+    sent[0]?.reject(createUnreachableError('no'))
     expect(await ended).toMatchObject({ code: 'Failed' })
     expect(await notesAfter(999)).toEqual([])
     expect(await notesAfter(1)).toEqual(['timer'])
@@ -324,8 +324,8 @@ describe('the calls of a flow that has returned', () => {
       late = [call, Promise.any([call]), call.catch(() => ctx.peer('c', node).look()), call.catch(() => BigInt('bug'))]
     }
     await stub().work()
-    sent[0]?.reject(unreachable('no'))
-    expect(await Promise.all(late.map(each => each.catch(isErrorOfIgnoredCall)))).toEqual([true, true, true, false])
+    sent[0]?.reject(createUnreachableError('no'))
+    expect(await Promise.all(late.map(each => each.catch(isUnawaitedCallError)))).toEqual([true, true, true, false])
     expect(sent).toHaveLength(1)
   })
 })

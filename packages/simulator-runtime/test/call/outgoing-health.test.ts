@@ -4,10 +4,10 @@ import { join } from 'node:path'
 import { CallError } from '@instar/core'
 import { afterEach, beforeEach, describe, expect, it } from 'vitest'
 import * as z from 'zod'
-import type { EndedCall } from '../../src/host-types.js'
+import type { CompletedOutgoingCall } from '../../src/host-types.js'
 import { command, defineClass, defineContract, Disallowed, Failed, flow, type ObjectContext } from '../../src/index.js'
 import { createTestObject, type TestObject } from '../../src/testing/index.js'
-import { Post, unreachable, until } from '../fixtures/bank.js'
+import { createUnreachableError, FakeTransport, until } from '../fixtures/bank.js'
 
 const replica = defineContract('Replica', {
   keep: command(z.tuple([z.string().min(1)]), z.void()),
@@ -49,14 +49,14 @@ class Replica {
 }
 
 let directory: string
-let post: Post
-let ended: EndedCall[]
+let post: FakeTransport
+let ended: CompletedOutgoingCall[]
 let sender: TestObject
 let receiver: TestObject
 
 beforeEach(async () => {
   directory = await mkdtemp(join(tmpdir(), 'instar-outgoing-'))
-  post = new Post()
+  post = new FakeTransport()
   ended = []
   const versions = [defineClass(replica, Replica)] as const
   const limits = { outboxRetryMsMin: 1, outboxRetryMsMax: 2 }
@@ -118,13 +118,13 @@ it('counts an unknown method, a ban and the status 500, but no absent, busy or s
 })
 
 it('counts a queued call once, although it is sent three times', async () => {
-  failWith(unreachable('no'), new CallError('InvalidInput', { message: '', retryAfterMs: 1 }))
+  failWith(createUnreachableError('no'), new CallError('InvalidInput', { message: '', retryAfterMs: 1 }))
   await sender.at(1, replica).queue('good')
   expect([await outcomes(), post.sent.length]).toEqual([['InvalidInput'], 3])
 })
 
 it('does not count a call that an earlier host has queued', async () => {
-  post.before = () => Promise.reject(unreachable('no'))
+  post.before = () => Promise.reject(createUnreachableError('no'))
   await sender.at(1, replica).queue('throw')
   await sender.restart()
   failWith()

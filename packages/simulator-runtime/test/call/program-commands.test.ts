@@ -19,7 +19,7 @@ import {
 } from '../../src/index.js'
 import { createTestObject, type TestObject, type TestObjectInit } from '../../src/testing/index.js'
 import { asProgram } from '../fixtures/as-program.js'
-import { watchWrites } from '../fixtures/synced-writes.js'
+import { spyOnSyncedWrites } from '../fixtures/synced-writes.js'
 
 let directory: string
 let object: TestObject
@@ -131,7 +131,7 @@ describe('a command of a program', () => {
   it('starts only when a power loss cannot erase that it has begun', async () => {
     await start([v1])
     const session = await object.openSession()
-    const isSynced = watchWrites()
+    const isSynced = spyOnSyncedWrites()
     const answer = object.call(1, 'addSlowly', ['half'], { session })
     await reached.promise
     expect(isSynced('s!')).toBe(true)

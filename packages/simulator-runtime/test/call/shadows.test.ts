@@ -2,13 +2,13 @@ import { mkdtemp, rm } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { afterEach, beforeEach, describe, expect, it } from 'vitest'
-import type { SimulationFailed } from '../../src/host.js'
+import type { SimulationObjectFailure } from '../../src/host.js'
 import { createTestObject, type TestObject } from '../../src/testing/index.js'
-import { hanging, registers } from '../fixtures/registers.js'
+import { createRegisterVersions, hangingShadow } from '../fixtures/registers.js'
 
 let directory: string
 let object: TestObject
-let failed: SimulationFailed[]
+let failed: SimulationObjectFailure[]
 
 beforeEach(async () => {
   directory = await mkdtemp(join(tmpdir(), 'instar-shadows-'))
@@ -16,7 +16,7 @@ beforeEach(async () => {
 })
 
 afterEach(async () => {
-  hanging.release()
+  hangingShadow.release()
   await object.close()
   await rm(directory, { recursive: true })
 })
@@ -24,7 +24,7 @@ afterEach(async () => {
 /** Creates an object that runs version 3. Simulation objects serve versions 1, 2, 4 and 5. */
 async function middle(keepBefore = false): Promise<void> {
   object = await createTestObject({
-    versions: registers(5),
+    versions: createRegisterVersions(5),
     directory,
     keepBefore,
     overrides: { onSimulationFailed: each => failed.push(each) }
@@ -50,7 +50,7 @@ const code = (code: string): unknown => expect.objectContaining({ code })
 
 describe('shadows', () => {
   it('leave no trial data in outer simulation objects after rolling back by copy', async () => {
-    object = await createTestObject({ versions: registers(3), directory, keepBefore: true })
+    object = await createTestObject({ versions: createRegisterVersions(3), directory, keepBefore: true })
     await object.upgrade(2)
     await put(2, 'before')
     await object.commit()
@@ -150,7 +150,7 @@ describe('a shadow that fails', () => {
       await middle()
       const answer = object.call(3, 'put3', [`${how}@4`, [1]], { remainingMs: 2000 })
       expect(await answer).toEqual([])
-      hanging.release()
+      hangingShadow.release()
       expect(await object.call(3, 'get', [`${how}@4`])).toEqual([1])
       const lines = await recorded()
       expect(lines).toMatchObject({ 4: ['NotYet'], 5: ['NotYet'] })
@@ -167,8 +167,8 @@ describe('a shadow that fails', () => {
       ])
       // If the shadow method continues after its time limit, it can neither read nor write.
       if (how === 'hang') {
-        await expect(hanging.write).rejects.toMatchObject({ name: 'RequestOver' })
-        expect(await hanging.view).toMatchObject({ name: 'RequestOver' })
+        await expect(hangingShadow.write).rejects.toMatchObject({ name: 'RequestOver' })
+        expect(await hangingShadow.view).toMatchObject({ name: 'RequestOver' })
       }
     }
   )
@@ -194,7 +194,7 @@ describe('a shadow that fails', () => {
     async (key, remainingMs) => {
       await middle()
       await expect(object.call(3, 'put3', [key, [1]], { remainingMs })).rejects.toEqual(code('DeadlineExceeded'))
-      hanging.release()
+      hangingShadow.release()
       expect(await object.call(3, 'get', [key])).toBeUndefined()
       expect(await recorded()).toEqual({ 1: [], 2: [], 4: [], 5: [] })
       expect(failed).toEqual([])

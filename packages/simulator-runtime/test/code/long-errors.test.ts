@@ -1,7 +1,7 @@
 import { messageOf } from '@instar/core'
 import { expect, it } from 'vitest'
 import { z } from 'zod'
-import { validate } from '../../src/code/validate.js'
+import { validateWithSchema } from '../../src/code/validate.js'
 
 // An error text can quote the input of a caller. A quadratic search in this text would block the host for minutes.
 const spaces = ' '.repeat(100_000)
@@ -18,6 +18,6 @@ it('the message of an error with many spaces takes little time', () => {
 })
 
 it('an invalid argument with many spaces is refused in little time', () => {
-  const refuse = () => validate(z.strictObject({})['~standard'], { [spaces]: 1 }, flaw => new Error(flaw))
+  const refuse = () => validateWithSchema(z.strictObject({})['~standard'], { [spaces]: 1 }, flaw => new Error(flaw))
   expect(cpuMsOf(() => expect(refuse).toThrow('Unrecognized key'))).toBeLessThan(1000)
 })

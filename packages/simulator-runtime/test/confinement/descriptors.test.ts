@@ -3,11 +3,11 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { Level } from 'level'
 import { expect, it } from 'vitest'
-import { hideDescriptors } from '../../src/confinement/descriptors.js'
+import { maskInheritedFileDescriptors } from '../../src/confinement/descriptors.js'
 import { needs } from '../../../../test/fixtures/needs.js'
 
 it('hides files that LevelDB has opened after an earlier call', needs('Linux'), async () => {
-  hideDescriptors(0)
+  maskInheritedFileDescriptors(0)
   const folder = await mkdtemp(join(tmpdir(), 'instar-descriptors-'))
   const database = new Level(folder)
   await database.open()
@@ -15,7 +15,7 @@ it('hides files that LevelDB has opened after an earlier call', needs('Linux'), 
   const paths = await Promise.all(open.map(each => readlink(`/proc/self/fd/${each}`).catch(() => '')))
   const files = open.map(Number).filter((_, i) => paths[i]!.startsWith(folder))
   expect(files.length).toBeGreaterThan(0)
-  const hidden = hideDescriptors(0)
+  const hidden = maskInheritedFileDescriptors(0)
   for (const file of files) expect(hidden[file]).toBeTypeOf('number')
   await database.close()
   await rm(folder, { recursive: true })

@@ -2,7 +2,11 @@ import fc from 'fast-check'
 import { expect, test } from 'vitest'
 import * as z from 'zod'
 import { get, json, put } from '../../src/contract/route.js'
-import { fromHttpRequest, pathPattern, toHttpRequest } from '../../src/contract/route-url.js'
+import {
+  buildRoutePathPattern,
+  httpRequestToRouteArgument,
+  routeArgumentToHttpRequest
+} from '../../src/contract/route-url.js'
 
 test('an argument is unchanged after conversion to an HTTP request and back', () => {
   const { http } = put('/notes/{id}.json', json(), json())
@@ -13,8 +17,8 @@ test('an argument is unchanged after conversion to an HTTP request and back', ()
   const query = fc.record({ one: word, many: fc.array(word, { minLength: 2 }) })
   fc.assert(
     fc.property(fc.record({ id: word, query, body: word }), argument => {
-      const { url, body = '' } = toHttpRequest(http, argument)
-      expect(fromHttpRequest(pathPattern(http.path), url, JSON.parse(body))).toEqual(argument)
+      const { url, body = '' } = routeArgumentToHttpRequest(http, argument)
+      expect(httpRequestToRouteArgument(buildRoutePathPattern(http.path), url, JSON.parse(body))).toEqual(argument)
     })
   )
 })

@@ -8,7 +8,7 @@ export function contract(methods: Record<string, Method>): Contract {
 }
 
 /** A contract whose only method, `get`, has this result. */
-export function returning(type: StandardSchemaV1): Contract {
+export function contractReturning(type: StandardSchemaV1): Contract {
   return contract({ get: query(z.tuple([]), type) })
 }
 
@@ -18,7 +18,7 @@ export function derive(old: Contract, next: Contract, options: Partial<DeriveOpt
 
 /** Derives an upgrade between two result types, and returns the converters that it generates for the result. */
 export function convertersBetween(old: StandardSchemaV1, next: StandardSchemaV1, ...changes: Change[]) {
-  const [method] = derive(returning(old), returning(next), { changes }).derivation.methods
+  const [method] = derive(contractReturning(old), contractReturning(next), { changes }).derivation.methods
   if (method === undefined) throw new Error('the methods are not paired')
   return method.result
 }

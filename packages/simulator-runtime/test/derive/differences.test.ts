@@ -6,16 +6,16 @@ import { z } from 'zod'
 import { z as zod3 } from 'zod/v3'
 import {
   compareContractTypes,
-  describeContract,
+  serialiseContractTypes,
   type ContractTypes,
   type DeriveOptions
 } from '../../src/definition/derive/derive.js'
 import { change, command, get, json, post, query, type ArgumentsSchema, type Contract } from '../../src/index.js'
-import { contract, derive, returning } from './builders.js'
+import { contract, contractReturning, derive } from './builders.js'
 
 /** Compares two contracts as the build does, which gets their types from two processes. */
 function compare(old: Contract, next: Contract): string[] {
-  const sent = (each: Contract) => JSON.parse(JSON.stringify(describeContract(each))) as ContractTypes
+  const sent = (each: Contract) => JSON.parse(JSON.stringify(serialiseContractTypes(each))) as ContractTypes
   const { additions, differences } = compareContractTypes(sent(old), sent(next))
   return [...additions.map(each => `+ ${each}`), ...differences.map(({ path, what }) => `${path} ${what}`)]
 }
@@ -57,7 +57,7 @@ describe('two contracts', () => {
       text
     ]
   ])('differ in their results: %s', (expected, old, next) => {
-    expect(compare(returning(old), returning(next))).toEqual([expected])
+    expect(compare(contractReturning(old), contractReturning(next))).toEqual([expected])
   })
 
   it.each<[string, () => StandardSchemaV1]>([
@@ -68,12 +68,12 @@ describe('two contracts', () => {
     ['valibot', () => v.pipe(v.string(), v.trim(), v.email(), v.transform(Number), v.minValue(1))],
     ['arktype', () => type({ a: 'string.trim', b: 'Date', c: 'unknown[]', 'd?': 'this' })]
   ])('are the same with equal validators of %s', (_, create) => {
-    expect(compare(returning(create()), returning(create()))).toEqual([])
+    expect(compare(contractReturning(create()), contractReturning(create()))).toEqual([])
   })
 
   it('may be the same if only their code differs, so that a patch can add a condition', () => {
     const [old, next] = [taking(z.tuple([text])), taking(z.tuple([text.trim().refine(Boolean)]))]
-    const { differences } = compareContractTypes(describeContract(old), describeContract(next))
+    const { differences } = compareContractTypes(serialiseContractTypes(old), serialiseContractTypes(next))
     expect(differences.map(each => each.isUncertain)).toEqual([true, true])
   })
 
@@ -82,7 +82,7 @@ describe('two contracts', () => {
       z.object({ a: text.max(3).optional() }),
       v.object({ a: v.optional(v.pipe(v.string(), v.maxLength(3))) })
     ]
-    expect(compare(returning(old), returning(next))).toEqual([])
+    expect(compare(contractReturning(old), contractReturning(next))).toEqual([])
   })
 
   it('differ in their methods and routes', () => {
@@ -100,7 +100,7 @@ describe('two contracts', () => {
 
   it('cannot be compared if a type never ends', () => {
     const endless = (): z.ZodType => z.array(z.lazy(endless))
-    expect(compare(returning(endless()), returning(text))[0]).toContain('more than 100 levels')
+    expect(compare(contractReturning(endless()), contractReturning(text))[0]).toContain('more than 100 levels')
   })
 })
 
@@ -173,7 +173,7 @@ describe('a derived upgrade', () => {
     const [Dollars, Cents] = [z.number(), z.number()]
     const changes = [change(Dollars, Cents, { up: x => x * 100, down: x => x / 100 })]
     const [old, next] = [z.object({ price: Dollars, tip: Dollars }), z.object({ price: Cents, tip: z.number() })]
-    expect(() => derive(returning(old), returning(next), { changes })).toThrow(
+    expect(() => derive(contractReturning(old), contractReturning(next), { changes })).toThrow(
       'get().tip has the old type of change 1 in only one version'
     )
   })
@@ -183,7 +183,7 @@ describe('a derived upgrade', () => {
     const changes = [
       change(Dollars, Cents, { up: x => ({ price: x.price * 100 }), down: x => ({ price: x.price / 100 }) })
     ]
-    const offers = (price: typeof Dollars) => returning(z.tuple([price, price.extend({ name: text })]))
+    const offers = (price: typeof Dollars) => contractReturning(z.tuple([price, price.extend({ name: text })]))
     expect(() => derive(offers(Dollars), offers(Cents), { changes })).toThrow(
       'get()[1] is built from the types of change 1'
     )
@@ -193,7 +193,7 @@ describe('a derived upgrade', () => {
     const [Author, Login] = [type({ name: 'string' }), type({ login: 'string' })]
     const changes = [change(Author, Login, { renamed: { name: 'login' } })]
     const deriveWith = (teams: NonNullable<DeriveOptions['stored']>[string]) =>
-      derive(returning(Author), returning(Login), { changes, stored: { teams } })
+      derive(contractReturning(Author), contractReturning(Login), { changes, stored: { teams } })
     expect(() => deriveWith(type({ name: 'string' }))).toThrow("name both types, as in stored: { 'teams': [Old, New] }")
     expect(deriveWith([Author, Login]).derivation.stored).toEqual(['teams'])
   })

@@ -17,7 +17,7 @@ import {
   type StateView,
   type UpgradeDefinition
 } from '../../src/index.js'
-import { listSetAside } from '../../src/state/set-aside.js'
+import { listSetAsideData } from '../../src/state/set-aside.js'
 import { createTestNetwork, createTestObject } from '../../src/testing/index.js'
 
 const text = z.string()
@@ -98,7 +98,7 @@ async function start(
     await rm(directory, { recursive: true })
   })
   await object.introduce(2)
-  const aside = () => listSetAside(join(directory, 'state-1')).filter(each => each.isComplete)
+  const aside = () => listSetAsideData(join(directory, 'state-1')).filter(each => each.isComplete)
   return { object, v1: object.at(1, first), v2: object.at(2, second), aside }
 }
 

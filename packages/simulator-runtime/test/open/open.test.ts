@@ -14,7 +14,7 @@ import {
   type Transform
 } from '../../src/index.js'
 import { encodeValue } from '../../src/codec/codec.js'
-import { HostRuntime, type CallRequest, type HostRuntimeInit } from '../../src/host.js'
+import { HostRuntime, type HostCallRequest, type HostRuntimeInit } from '../../src/host.js'
 import { createTestObject, type TestObject } from '../../src/testing/index.js'
 
 const methods = {
@@ -324,7 +324,7 @@ describe('the state of a peer', () => {
     await host.open(new AbortController().signal)
     return host
   }
-  const request = (method: string, ...args: string[]): CallRequest => ({
+  const request = (method: string, ...args: string[]): HostCallRequest => ({
     revision: 1,
     version: 1,
     method,

@@ -14,7 +14,7 @@ import {
   type ReadEntry,
   type SimulationContext
 } from '../../src/index.js'
-import { loadCode } from '../../src/code/load-code.js'
+import { loadHostPlanCode } from '../../src/code/load-code.js'
 import { createTestObject, type TestObject } from '../../src/testing/index.js'
 
 let directory: string
@@ -170,7 +170,7 @@ it('a class alone is refused as an upgrade with a transform', async () => {
     durability: 'os',
     limits: { loadMs: 1, drainMs: 1, transformMs: 1, heapMiB: 1 }
   }
-  await expect(loadCode(plan, async () => patch)).rejects.toMatchObject({
+  await expect(loadHostPlanCode(plan, async () => patch)).rejects.toMatchObject({
     code: 'BundleLoadFailed',
     message: expect.stringContaining('it defines a class, but an upgrade is needed') as string
   })

@@ -13,7 +13,7 @@ import {
   type ReverseInit,
   type ReverseTransform
 } from '../../src/index.js'
-import { restoreState } from '../../src/host.js'
+import { restoreRetainedState } from '../../src/host.js'
 import { createTestObject, type TestObject } from '../../src/testing/index.js'
 
 const word = z.string()
@@ -228,9 +228,11 @@ it("keeps the trial's state for the operator, who can restore it", async () => {
   object = undefined
   const state = join(directory, 'state-1')
   const generation = old?.generation ?? 0
-  const restored = await restoreState({ directory: state, generation, className: 'Things', nowMs: 5 })
+  const restored = await restoreRetainedState({ directory: state, generation, className: 'Things', nowMs: 5 })
   expect(restored).toMatchObject({ current: 1, chainId: '0000000000000001' })
-  await expect(restoreState({ directory: state, generation, className: 'Things', nowMs: 5 })).rejects.toMatchObject({
+  await expect(
+    restoreRetainedState({ directory: state, generation, className: 'Things', nowMs: 5 })
+  ).rejects.toMatchObject({
     code: 'BadInput'
   })
   object = await createTestObject({ versions: [v1], directory })

@@ -14,7 +14,7 @@ import {
   type Mapping,
   type ObjectContext
 } from '../../src/index.js'
-import { TestPlans, type TestVersions } from '../../src/testing/test-plans.js'
+import { TestHostPlanBuilder, type TestVersions } from '../../src/testing/test-plans.js'
 import { v1, v2, v3 } from '../fixtures/twins.js'
 
 // A repair has one module for each version that it starts from. So after a rollback, the same contract can come from another module.
@@ -27,18 +27,18 @@ afterEach(() => rm(directory, { recursive: true }))
 type Call = [version: number, method: string, ...args: unknown[]]
 
 const plansOf = (versions: TestVersions) =>
-  new TestPlans({ versions, durability: 'os', transformMs: 10_000, keepBefore: false })
+  new TestHostPlanBuilder({ versions, durability: 'os', transformMs: 10_000, keepBefore: false })
 
 /** Makes a call at a host whose version 2 is in this bundle. */
 function callAt(bundle: string, map: Mapping | undefined, [current, highest]: [number, number], call: Call) {
   const plans = plansOf([v1, v2(map), v3])
-  const made = plans.planOf({ current, highest, lowest: 1, onTrial: false, before: 1 })
+  const made = plans.buildPlan({ current, highest, lowest: 1, onTrial: false, before: 1 })
   const moved = <T extends { entry: string }>(ref: T): T => (ref.entry === '2' ? { ...ref, bundle } : ref)
   return callOnce(plans, { ...made, future: made.future.map(moved), steps: made.steps.map(moved) }, call)
 }
 
 /** Starts a host, makes one call, and stops the host. */
-async function callOnce(plans: TestPlans, plan: HostPlan, call: Call): Promise<unknown> {
+async function callOnce(plans: TestHostPlanBuilder, plan: HostPlan, call: Call): Promise<unknown> {
   const host = new HostRuntime({
     plan,
     network: 'ab'.repeat(32),
@@ -94,8 +94,8 @@ it('a past simulation object that is not served during a trial has its state aga
     defineUpgrade({ from: second, to: third, transform, reverse: { transform, loses: 'the count' } })
   ])
   const atSecond = { current: 2, highest: 2, lowest: 1, onTrial: false, before: 1 }
-  const onTrial = plans.planOf({ current: 3, highest: 3, lowest: 3, onTrial: true, before: 2 })
-  expect(await callOnce(plans, plans.planOf(atSecond), [1, 'next'])).toBe(1)
+  const onTrial = plans.buildPlan({ current: 3, highest: 3, lowest: 3, onTrial: true, before: 2 })
+  expect(await callOnce(plans, plans.buildPlan(atSecond), [1, 'next'])).toBe(1)
   await callOnce(plans, { ...onTrial, rollback: { by: 'transform' } }, [3, 'next'])
-  expect(await callOnce(plans, plans.planOf(atSecond, 'transform'), [1, 'next'])).toBe(2)
+  expect(await callOnce(plans, plans.buildPlan(atSecond, 'transform'), [1, 'next'])).toBe(2)
 })

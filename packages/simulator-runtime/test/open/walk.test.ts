@@ -1,6 +1,6 @@
 // A peer that is several versions behind catches up in one upgrade (§14). Each step is stored separately, but no intermediate version runs.
 
-import { defined } from '@instar/core'
+import { omitUndefined } from '@instar/core'
 import { Level } from 'level'
 import { cp, mkdtemp, rm } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
@@ -84,7 +84,7 @@ async function open(
     directory: init.in ?? directory,
     versions: chain as unknown as TestObjectInit['versions'],
     start,
-    ...defined({ keepBefore })
+    ...omitUndefined({ keepBefore })
   })
 }
 

@@ -1,17 +1,17 @@
 import { mkdtemp, rm } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
-import { CallError, closing } from '@instar/core'
+import { CallError, useAndClose } from '@instar/core'
 import { afterEach, beforeEach, expect, it } from 'vitest'
 import type { HostRuntimeLimits } from '../../src/host-types.js'
-import { markRestoredCalls } from '../../src/outbox/restored-calls.js'
-import { sendKey } from '../../src/outbox/send.js'
-import { openDatabase } from '../../src/state/database.js'
+import { markRestoredCallsAsMaybeRun } from '../../src/outbox/restored-calls.js'
+import { toOutboxKey } from '../../src/outbox/send.js'
+import { openStateDatabase } from '../../src/state/database.js'
 import { createTestObject, type TestObject } from '../../src/testing/index.js'
-import { bank, bankV1, Post, unreachable, until } from '../fixtures/bank.js'
+import { bank, bankV1, createUnreachableError, FakeTransport, until } from '../fixtures/bank.js'
 
 let directory: string
-let post: Post
+let post: FakeTransport
 let sender: TestObject
 let receiver: TestObject
 /** The key prefixes that each of the sender's batches has changed. */
@@ -20,7 +20,7 @@ let batches: string[][]
 /** The clock stands still, so the ids of calls cannot rely on it. */
 async function openSender(limits: Partial<HostRuntimeLimits> = {}): Promise<void> {
   const openState = async (path: string) => {
-    const db = await openDatabase(path)
+    const db = await openStateDatabase(path)
     db.on('write', (writes: Array<{ type: string; key: Buffer }>) =>
       batches.push(writes.map(({ type, key }) => `${type} ${key.toString('latin1', 0, 2)}`).sort())
     )
@@ -42,7 +42,7 @@ async function openSender(limits: Partial<HostRuntimeLimits> = {}): Promise<void
 
 beforeEach(async () => {
   directory = await mkdtemp(join(tmpdir(), 'instar-letters-'))
-  post = new Post()
+  post = new FakeTransport()
   batches = []
   receiver = await createTestObject({ versions: [bankV1], directory: join(directory, 'receiver') })
   post.deliverTo('other', receiver)
@@ -114,7 +114,7 @@ it('a call that may have run is retried only on request, and keeps that mark if 
   await payInVain(lost, [1])
   expect(await retry()).toMatchObject({ retried: [], skipped: [{ why: 'mayHaveRun' }] })
   post.onTheWay = () => {
-    throw unreachable('no')
+    throw createUnreachableError('no')
   }
   await queue().retry({ target: all, evenIfRun: true })
   await sender.restart()
@@ -182,7 +182,9 @@ it.each([false, true])(
 
 it('an unreadable call becomes one dead letter, which a retry keeps', async () => {
   await sender.close()
-  await closing(await openDatabase(stateDirectory()), db => db.put(Buffer.from(sendKey(1)), Buffer.from('damaged')))
+  await useAndClose(await openStateDatabase(stateDirectory()), db =>
+    db.put(Buffer.from(toOutboxKey(1)), Buffer.from('damaged'))
+  )
   await openSender()
   await sender.restart()
   expect((await retry()).skipped).toMatchObject([{ why: 'unreadable' }])
@@ -193,7 +195,7 @@ it('the dead letters and dropped calls of a restored backup may have run', async
   await payInVain(bug, [1])
   await sender.at(1, bank).pay('gone', [2])
   await sender.close()
-  expect(await markRestoredCalls(stateDirectory(), 'self', 'drop')).toBe(1)
+  expect(await markRestoredCallsAsMaybeRun(stateDirectory(), 'self', 'drop')).toBe(1)
   await openSender()
   expect(sender.host.stats().outbox.waiting).toBe(0)
   expect(letters()).toMatchObject(['error', 'removed'].map(cause => ({ cause, mayHaveRun: true })))

@@ -6,10 +6,10 @@ import { afterEach, beforeEach, expect, it } from 'vitest'
 import { decodeValue } from '../../src/codec/index.js'
 import type { OutgoingCall } from '../../src/host-types.js'
 import { createTestObject, type TestObject } from '../../src/testing/index.js'
-import { bank, bankV1, Post, unreachable, until } from '../fixtures/bank.js'
+import { bank, bankV1, createUnreachableError, FakeTransport, until } from '../fixtures/bank.js'
 
 let directory: string
-let post: Post
+let post: FakeTransport
 let sender: TestObject
 let receiver: TestObject
 
@@ -23,7 +23,7 @@ const openSender = () =>
 
 beforeEach(async () => {
   directory = await mkdtemp(join(tmpdir(), 'instar-outbox-'))
-  post = new Post()
+  post = new FakeTransport()
   receiver = await createTestObject({ versions: [bankV1], directory: join(directory, 'receiver') })
   sender = await openSender()
   post.deliverTo('other', receiver)
@@ -80,7 +80,7 @@ it('a call that the receiver has never started is not suspected of causing a ban
 })
 
 it('a call keeps its id after a restart, and a removed call stays removed', async () => {
-  failThirteen(unreachable('no'))
+  failThirteen(createUnreachableError('no'))
   await sender.at(1, bank).pay('other', [13, 2, 3])
   const ids = listed().map(({ id }) => id)
   await outbox().clear({ ids: [ids[1]!] })
@@ -109,7 +109,7 @@ it('a removed call whose answer was lost is reported as one that may have run, a
   await until(async () => (await deposits()).length === 1)
   const removed = clearFirst()
   post.after = () => undefined
-  release(unreachable('unknown'))
+  release(createUnreachableError('unknown'))
   expect(await removed).toMatchObject([{ mayHaveRun: true }])
   await settled()
   expect(await deposits()).toEqual([1, 2])

@@ -8,17 +8,17 @@ import { z } from 'zod'
 import { command, defineClass, defineContract, type ObjectContext } from '../../src/index.js'
 import { encodeValue } from '../../src/codec/codec.js'
 import { createTestObject, type TestObject } from '../../src/testing/index.js'
-import { bank, bankV1, Post, until } from '../fixtures/bank.js'
-import { watchWrites } from '../fixtures/synced-writes.js'
+import { bank, bankV1, FakeTransport, until } from '../fixtures/bank.js'
+import { spyOnSyncedWrites } from '../fixtures/synced-writes.js'
 
 let directory: string
-let post: Post
+let post: FakeTransport
 let sender: TestObject
 let receiver: TestObject
 
 beforeEach(async () => {
   directory = await mkdtemp(join(tmpdir(), 'instar-outbox-'))
-  post = new Post()
+  post = new FakeTransport()
   receiver = await createTestObject({ versions: [bankV1], directory: join(directory, 'receiver') })
   sender = await createTestObject({
     versions: [bankV1],
@@ -37,7 +37,7 @@ afterEach(async () => {
 const settled = (): Promise<void> => until(() => sender.host.stats().outbox.waiting === 0)
 
 it('a call is sent only when a power loss can neither undo its command nor resend an earlier call', async () => {
-  const isSynced = watchWrites()
+  const isSynced = spyOnSyncedWrites()
   const wasSynced: boolean[] = []
   post.before = () => void wasSynced.push(isSynced('o!'))
   for (const amounts of [[1, 2], [3]]) {

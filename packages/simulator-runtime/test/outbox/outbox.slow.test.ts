@@ -8,10 +8,10 @@ import type { HostRuntimeLimits } from '../../src/host-types.js'
 import { defineClass, defineContract } from '../../src/index.js'
 import { createTestObject, type TestObject } from '../../src/testing/index.js'
 import { asProgram } from '../fixtures/as-program.js'
-import { bank, bank2, bankV1, bankV2, Post, unreachable, until } from '../fixtures/bank.js'
+import { bank, bank2, bankV1, bankV2, createUnreachableError, FakeTransport, until } from '../fixtures/bank.js'
 
 let directory: string
-let post: Post
+let post: FakeTransport
 let sender: TestObject
 let receiver: TestObject
 let wallMs: number
@@ -33,7 +33,7 @@ async function open(name: string, limits: Partial<HostRuntimeLimits> = {}): Prom
 
 beforeEach(async () => {
   directory = await mkdtemp(join(tmpdir(), 'instar-outbox-'))
-  post = new Post()
+  post = new FakeTransport()
   wallMs = 1_000_000
   warnings = []
   receiver = await open('receiver')
@@ -133,10 +133,10 @@ describe('a call in the outbox', () => {
   it('is retried until it is answered, and runs once', async () => {
     let lost = 0
     post.before = () => {
-      if (++lost <= 2) throw unreachable('no')
+      if (++lost <= 2) throw createUnreachableError('no')
     }
     post.after = () => {
-      if (++lost <= 5) throw unreachable('unknown')
+      if (++lost <= 5) throw createUnreachableError('unknown')
     }
     await pay(5)
     await settled()
@@ -147,7 +147,7 @@ describe('a call in the outbox', () => {
   it('runs once if the answers that contain its session are lost', async () => {
     let lost = 0
     post.afterOpening = () => {
-      if (++lost <= 2) throw unreachable('unknown')
+      if (++lost <= 2) throw createUnreachableError('unknown')
     }
     await pay(1, 2)
     await settled()
@@ -182,7 +182,7 @@ describe('a call in the outbox', () => {
       post.before = () => {
         throw new CallError('Retired', { message: 'long gone' })
       }
-      throw unreachable('unknown')
+      throw createUnreachableError('unknown')
     }
     await pay(1)
     await settled()
@@ -192,7 +192,7 @@ describe('a call in the outbox', () => {
 
   it('runs once if the sender is killed between commit and sending', async () => {
     post.before = () => {
-      throw unreachable('no')
+      throw createUnreachableError('no')
     }
     await pay(1)
     await pay(2)
@@ -233,7 +233,7 @@ describe('a call in the outbox', () => {
 
   it('continues after an upgrade, at the version that sent it', async () => {
     post.before = () => {
-      throw unreachable('no')
+      throw createUnreachableError('no')
     }
     await pay(4)
     await sender.upgrade()
@@ -246,7 +246,7 @@ describe('a call in the outbox', () => {
   it('stays in the outbox when the object rolls back to an earlier state', async () => {
     await sender.upgrade()
     post.before = () => {
-      throw unreachable('no')
+      throw createUnreachableError('no')
     }
     await sender.at(2, bank2).pay('other', [9])
     await sender.rollBack(1)
@@ -333,7 +333,7 @@ describe('a call in the outbox', () => {
     receiver = await open('forgetful', { keptAnswerBytesMax: 0 })
     post.deliverTo('other', receiver)
     post.after = () => {
-      throw unreachable('unknown')
+      throw createUnreachableError('unknown')
     }
     await pay(1)
     await settled()
@@ -346,7 +346,7 @@ describe('a call in the outbox', () => {
     post.after = async () => {
       post.after = () => undefined
       await receiver.rollBack(1)
-      throw unreachable('unknown')
+      throw createUnreachableError('unknown')
     }
     await pay(1)
     await settled()
@@ -383,7 +383,7 @@ describe('a call in the outbox', () => {
     await pay(1)
     await settled()
     post.after = call => {
-      if (call.request?.seq === 2) throw unreachable('unknown')
+      if (call.request?.seq === 2) throw createUnreachableError('unknown')
     }
     post.before = async call => {
       if (call.request?.seq !== 2 || post.sent.length < 4) return
@@ -446,7 +446,7 @@ describe('a call in the outbox', () => {
         }),
         receiver.host.call({ ...call, ...request, method, caller: 'sender', remainingMs: 10 })
       ])
-      throw unreachable('unknown')
+      throw createUnreachableError('unknown')
     }
     await pay(1, 2)
     await settled()
@@ -522,7 +522,7 @@ describe('a call in the outbox', () => {
     }
     await (story.upgrades ? sender.upgrade() : sender.introduce(2))
     post.before = () => {
-      throw unreachable('no')
+      throw createUnreachableError('no')
     }
     await sender.at(2, bank2).pay('other', [1])
     if (story.rollsBack) await sender.rollBack(1).then(() => sender.withdraw(2))
@@ -573,7 +573,7 @@ describe('a call in the outbox', () => {
     'whose sender was off for %i days, and whose receiver returns %d hours later, is %s',
     async (days, hours, end) => {
       post.before = () => {
-        throw unreachable('no')
+        throw createUnreachableError('no')
       }
       await pay(1)
       await sender.close()
@@ -581,7 +581,7 @@ describe('a call in the outbox', () => {
       let refusals = 0
       post.before = () => {
         if (refusals === 0) wallMs += hours * 3_600_000
-        if (refusals++ < 7) throw unreachable('no')
+        if (refusals++ < 7) throw createUnreachableError('no')
       }
       sender = await open('sender')
       await settled()
@@ -591,7 +591,7 @@ describe('a call in the outbox', () => {
 
   it('is abandoned if it is too old, but only after some attempts', async () => {
     post.before = () => {
-      throw unreachable('no')
+      throw createUnreachableError('no')
     }
     await pay(1)
     wallMs += 48 * 3_600_000
@@ -674,7 +674,7 @@ describe('a call that fails in code that its receiver has not committed', () => 
     await until(() => warnings.length > 0)
     post.onTheWay = () => {
       wallMs += 6 * 3_600_000
-      throw unreachable('no')
+      throw createUnreachableError('no')
     }
     await settled()
     expect(stats()).toMatchObject({ givenUp: 1 })
@@ -720,7 +720,7 @@ describe('a call that fails in code that its receiver has not committed', () => 
       if (post.sent.length === 2) throw new CallError('InvalidInput', { message: 'too strict', retryAfterMs: 1 })
     }
     post.after = () => {
-      if (post.sent.length === 1) throw unreachable('unknown')
+      if (post.sent.length === 1) throw createUnreachableError('unknown')
     }
     post.isCommitted = true
     await pay(1)
@@ -734,7 +734,7 @@ describe('a full outbox', () => {
     await sender.close()
     sender = await open('small', { outboxCallsPerPeerMax: 2 })
     post.before = () => {
-      throw unreachable('no')
+      throw createUnreachableError('no')
     }
     await pay(1, 2)
     expect(stats().fullest).toBe('other')
@@ -745,7 +745,7 @@ describe('a full outbox', () => {
     // The limit applies to each receiver, so calls to other peers are still possible.
     await sender.at(1, bank).pay('another', [1])
     post.before = call => {
-      if (call.peer === 'another') throw unreachable('no')
+      if (call.peer === 'another') throw createUnreachableError('no')
     }
     await until(() => stats().waiting === 1)
     expect(stats().fullest).toBeUndefined()

@@ -1,31 +1,32 @@
 import fc from 'fast-check'
 import { expect, test } from 'vitest'
-import { Layer } from '../../src/state/layer.js'
-import { RecordGroups, recordsIn, toEntryValue } from '../../src/sessions/session-records.js'
+import { WriteLayer } from '../../src/state/layer.js'
+import { packSessionRecords, SessionRecordGroups, unpackSessionRecords } from '../../src/sessions/session-records.js'
 
 const session = 'ab'.repeat(16)
-const entriesOf = (layer: Layer) =>
+const entriesOf = (layer: WriteLayer) =>
   [...layer.entries].flatMap(([key, value]) => (value === null ? [] : [{ key, value }]))
 
 test('every record is readable after a restart until it is deleted, and no entry is left at the end', () => {
   fc.assert(
     fc.property(fc.array(fc.array(fc.nat(9000))), batches => {
-      const disk = new Layer()
-      const writer = new RecordGroups(session)
+      const disk = new WriteLayer()
+      const writer = new SessionRecordGroups(session)
       const records: Buffer[] = []
       for (const lengths of batches) {
-        const batch = new Layer()
+        const batch = new WriteLayer()
         for (const length of lengths) {
           const record = Buffer.alloc(length, records.length)
           writer.append(records.push(record) - 1, record, batch, batch)
         }
-        disk.absorb(batch)
+        disk.merge(batch)
       }
-      const restarted = new RecordGroups(session)
-      for (const { key, value } of entriesOf(disk)) for (const [seq] of recordsIn(key, value)) restarted.found(seq, key)
+      const restarted = new SessionRecordGroups(session)
+      for (const { key, value } of entriesOf(disk))
+        for (const [seq] of unpackSessionRecords(key, value)) restarted.register(seq, key)
       for (const [seq, record] of records.entries()) {
         const key = restarted.keyOf(seq)
-        expect(new Map(recordsIn(key, disk.get(key)!)).get(seq)?.equals(record)).toBe(true)
+        expect(new Map(unpackSessionRecords(key, disk.get(key)!)).get(seq)?.equals(record)).toBe(true)
         restarted.delete(seq, disk)
       }
       expect(entriesOf(disk)).toEqual([])
@@ -34,11 +35,11 @@ test('every record is readable after a restart until it is deleted, and no entry
 })
 
 test('the records of one batch share an entry, which is refused if it is truncated', () => {
-  const batch = new Layer()
-  const groups = new RecordGroups(session)
+  const batch = new WriteLayer()
+  const groups = new SessionRecordGroups(session)
   for (const seq of [1, 2, 3]) groups.append(seq, Buffer.from('answer'), batch, batch)
   expect(batch.entries.size).toBe(1)
   const { key, value } = entriesOf(batch)[0]!
-  expect(toEntryValue(key, recordsIn(key, value))).toEqual(value)
-  expect(() => recordsIn(key, value.subarray(0, -1))).toThrow('complete')
+  expect(packSessionRecords(key, unpackSessionRecords(key, value))).toEqual(value)
+  expect(() => unpackSessionRecords(key, value.subarray(0, -1))).toThrow('complete')
 })

@@ -4,7 +4,7 @@ import { join } from 'node:path'
 import { afterEach, beforeEach, describe, expect, it } from 'vitest'
 import { createTestObject, type TestCall, type TestObject } from '../../src/testing/index.js'
 import { bank, bankV1, bankV2, until } from '../fixtures/bank.js'
-import { late, ledger, ledgerV1, ledgerV2 } from '../fixtures/ledger.js'
+import { hangingCall, ledger, ledgerV1, ledgerV2 } from '../fixtures/ledger.js'
 
 let directory: string
 let object: TestObject
@@ -21,7 +21,7 @@ beforeEach(async () => {
 })
 
 afterEach(async () => {
-  late.release()
+  hangingCall.release()
   await object.close()
   await rm(directory, { recursive: true })
 })

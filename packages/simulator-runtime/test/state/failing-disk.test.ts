@@ -3,16 +3,16 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import type { InstarError } from '@instar/core'
 import { afterEach, beforeEach, describe, expect, it } from 'vitest'
-import type { Database } from '@instar/disk/level'
-import { openDatabase } from '../../src/state/database.js'
-import type { SimulationFailed } from '../../src/host.js'
+import type { BinaryLevelDatabase } from '@instar/disk/level'
+import { openStateDatabase } from '../../src/state/database.js'
+import type { SimulationObjectFailure } from '../../src/host.js'
 import type { Mapping } from '../../src/index.js'
 import { createTestObject, type TestObject } from '../../src/testing/index.js'
 import { colours, numbers, v1, v2 } from '../fixtures/twins.js'
 
 let directory: string
 let object: TestObject
-let failed: SimulationFailed[]
+let failed: SimulationObjectFailure[]
 let broken: InstarError[]
 /** A one-time error to inject into the next read or write of the given revision's state. */
 let next: { readonly on: 'read' | 'write'; readonly revision: number; readonly says: string } | undefined
@@ -25,8 +25,8 @@ function fail(on: 'read' | 'write', key: Buffer): void {
   throw Object.assign(new Error(`IO error: /state/000007.log: ${says}`), { code: 'LEVEL_IO_ERROR' })
 }
 
-async function openState(path: string): Promise<Database> {
-  const db = await openDatabase(path)
+async function openState(path: string): Promise<BinaryLevelDatabase> {
+  const db = await openStateDatabase(path)
   const batch = db.batch.bind(db)
   const getSync = db.getSync.bind(db)
   return Object.assign(db, {

@@ -1,6 +1,6 @@
 import { setTimeout as wait } from 'node:timers/promises'
 import { expect, it } from 'vitest'
-import { Pace } from '../../src/state/pace.js'
+import { BackgroundThrottle } from '../../src/state/pace.js'
 
 /** Tests report a step of this length. If the pace then makes a pause, the test times out. */
 const hourMs = 3_600_000
@@ -12,46 +12,46 @@ async function durationOf(work: Promise<void>): Promise<number> {
 }
 
 it('makes no pause while no calls arrive', async () => {
-  await expect(new Pace({ calls: () => 7 }).rest(hourMs)).resolves.toBeUndefined()
+  await expect(new BackgroundThrottle({ calls: () => 7 }).pauseAfterStep(hourMs)).resolves.toBeUndefined()
 })
 
 it('leaves at least a quarter of the time to calls', async () => {
   let calls = 0
-  expect(await durationOf(new Pace({ calls: () => calls++ }).rest(90))).toBeGreaterThan(25)
+  expect(await durationOf(new BackgroundThrottle({ calls: () => calls++ }).pauseAfterStep(90))).toBeGreaterThan(25)
 })
 
 it('makes its longest pauses in a busy process, but still goes on', async () => {
-  const pace = new Pace()
+  const pace = new BackgroundThrottle()
   let next = setImmediate(function work() {
     next = setImmediate(work)
   })
   // The first pause must be long enough to measure the load.
-  await pace.rest(450)
-  const pauseMs = await durationOf(pace.rest(20))
+  await pace.pauseAfterStep(450)
+  const pauseMs = await durationOf(pace.pauseAfterStep(20))
   clearImmediate(next)
   expect(pauseMs).toBeGreaterThan(100)
 })
 
 it('leaves a slow disk to calls for as long as it has waited for that disk', async () => {
-  const pace = new Pace()
-  await pace.onDisk(() => wait(50))
-  expect(await durationOf(pace.rest())).toBeGreaterThan(20)
+  const pace = new BackgroundThrottle()
+  await pace.measureDiskAccess(() => wait(50))
+  expect(await durationOf(pace.pauseAfterStep())).toBeGreaterThan(20)
 })
 
 it('waits until the database has caught up', async () => {
   let looks = 0
-  await new Pace({ calls: () => 0, isLagging: () => ++looks < 3 }).rest(hourMs)
+  await new BackgroundThrottle({ calls: () => 0, isLagging: () => ++looks < 3 }).pauseAfterStep(hourMs)
   expect(looks).toBe(3)
 })
 
 it('goes on after a longer pause if the database never catches up', async () => {
-  expect(await durationOf(new Pace({ isLagging: () => true }).rest(2))).toBeGreaterThan(55)
+  expect(await durationOf(new BackgroundThrottle({ isLagging: () => true }).pauseAfterStep(2))).toBeGreaterThan(55)
 })
 
 it('ends the current pause and all later ones when its signal aborts', async () => {
   const hurry = new AbortController()
-  const pace = new Pace({ signal: hurry.signal, isLagging: () => true })
-  const resting = pace.rest(hourMs)
+  const pace = new BackgroundThrottle({ signal: hurry.signal, isLagging: () => true })
+  const resting = pace.pauseAfterStep(hourMs)
   hurry.abort()
-  await expect(resting.then(() => pace.rest(hourMs))).resolves.toBeUndefined()
+  await expect(resting.then(() => pace.pauseAfterStep(hourMs))).resolves.toBeUndefined()
 })

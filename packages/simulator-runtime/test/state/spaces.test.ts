@@ -1,15 +1,17 @@
-import type { Database } from '@instar/disk/level'
+import type { BinaryLevelDatabase } from '@instar/disk/level'
 import { MemoryLevel } from 'memory-level'
 import { expect, it, vi } from 'vitest'
-import { deleteOtherSpaces, prefixOf } from '../../src/state/spaces.js'
+import { deleteUnusedKeySpaces, toKeySpacePrefix } from '../../src/state/spaces.js'
 
 it('deletes a large state in parts, and leaves its neighbours as they are', async () => {
   const db = new MemoryLevel<Buffer, Buffer>({ keyEncoding: 'buffer', valueEncoding: 'buffer' })
-  const keys = ['a', 'b', 'c'].flatMap(space => Array.from({ length: 1200 }, (_, i) => `${prefixOf(space)}${i}`))
+  const keys = ['a', 'b', 'c'].flatMap(space =>
+    Array.from({ length: 1200 }, (_, i) => `${toKeySpacePrefix(space)}${i}`)
+  )
   await db.batch(keys.map(key => ({ type: 'put', key: Buffer.from(key), value: Buffer.of(1) })))
   const pause = vi.fn(() => Promise.resolve())
   const options = { signal: new AbortController().signal, pause }
-  expect(await deleteOtherSpaces(db as unknown as Database, space => space !== 'b', options)).toBe(1)
+  expect(await deleteUnusedKeySpaces(db as unknown as BinaryLevelDatabase, space => space !== 'b', options)).toBe(1)
   expect(pause).toHaveBeenCalledTimes(3)
-  expect((await db.keys().all()).map(String)).toEqual(keys.filter(key => !key.startsWith(prefixOf('b'))).sort())
+  expect((await db.keys().all()).map(String)).toEqual(keys.filter(key => !key.startsWith(toKeySpacePrefix('b'))).sort())
 })

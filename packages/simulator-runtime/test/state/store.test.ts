@@ -1,7 +1,7 @@
 import { describe, expect, it } from 'vitest'
-import type { Database } from '@instar/disk/level'
-import { Layer } from '../../src/state/layer.js'
-import { Store } from '../../src/state/store.js'
+import type { BinaryLevelDatabase } from '@instar/disk/level'
+import { WriteLayer } from '../../src/state/layer.js'
+import { StateStore } from '../../src/state/store.js'
 
 /** Creates a database in which the test decides when each write completes or fails. */
 function fakeDatabase() {
@@ -20,11 +20,11 @@ function fakeDatabase() {
     batch: (operations: unknown[], { sync }: { sync: boolean }) =>
       new Promise<void>((done, fail) => batches.push({ size: operations.length, sync, done, fail }))
   }
-  return { db: db as unknown as Database, batches, openSnapshots: () => snapshots }
+  return { db: db as unknown as BinaryLevelDatabase, batches, openSnapshots: () => snapshots }
 }
 
-const layerOf = (...keys: string[]): Layer => {
-  const layer = new Layer()
+const layerOf = (...keys: string[]): WriteLayer => {
+  const layer = new WriteLayer()
   for (const key of keys) layer.entries.set(key, Buffer.from(key))
   return layer
 }
@@ -34,7 +34,7 @@ const turn = (): Promise<void> => new Promise(resolve => setImmediate(resolve))
 describe('group commit', () => {
   it('writes the commands of one event loop turn in one batch, and answers afterwards', async () => {
     const { db, batches } = fakeDatabase()
-    const store = new Store(db, { sync: true, onBroken: () => undefined })
+    const store = new StateStore(db, { sync: true, onBroken: () => undefined })
     const answered: string[] = []
     for (const key of ['a', 'b', 'c']) store.commit(layerOf(key), () => answered.push(key), never)
     await turn()
@@ -52,7 +52,7 @@ describe('group commit', () => {
 
   it('answers a read-only command only after the writes that it may have read are stored', async () => {
     const { db, batches } = fakeDatabase()
-    const store = new Store(db, { sync: false, onBroken: () => undefined })
+    const store = new StateStore(db, { sync: false, onBroken: () => undefined })
     const answered: string[] = []
     store.commit(layerOf(), () => answered.push('alone'), never)
     expect(answered).toEqual(['alone'])
@@ -67,7 +67,7 @@ describe('group commit', () => {
 
   it('releases a snapshot with its last reader', async () => {
     const { db, batches, openSnapshots } = fakeDatabase()
-    const store = new Store(db, { sync: false, onBroken: () => undefined })
+    const store = new StateStore(db, { sync: false, onBroken: () => undefined })
     const epoch = store.acquire()
     store.commit(layerOf('a'), () => undefined, never)
     await turn()
@@ -81,7 +81,7 @@ describe('group commit', () => {
   it('refuses all later commands after a failed batch', async () => {
     const { db, batches } = fakeDatabase()
     const errors: unknown[] = []
-    const store = new Store(db, { sync: false, onBroken: error => errors.push(error) })
+    const store = new StateStore(db, { sync: false, onBroken: error => errors.push(error) })
     const failed: string[] = []
     const commit = (key: string): void => store.commit(layerOf(key), never, () => failed.push(key))
     commit('a')
@@ -100,18 +100,18 @@ describe('group commit', () => {
   it('acknowledges nothing after a failed background write, because LevelDB would lose later records', async () => {
     const { db, batches } = fakeDatabase()
     const broken: unknown[] = []
-    const store = new Store(db, { sync: false, onBroken: error => broken.push(error) })
+    const store = new StateStore(db, { sync: false, onBroken: error => broken.push(error) })
     const failed: string[] = []
     const commit = (key: string): void => store.commit(layerOf(key), never, () => failed.push(key))
     commit('under way')
     await turn()
     commit('waiting')
     const cause = new Error('IO error')
-    await expect(store.aside(() => Promise.reject(cause))).rejects.toThrow(cause)
+    await expect(store.runBackgroundWrite(() => Promise.reject(cause))).rejects.toThrow(cause)
     batches[0]!.done()
     await store.idle()
     commit('later')
-    await expect(store.aside(() => Promise.resolve())).rejects.toThrow(cause)
+    await expect(store.runBackgroundWrite(() => Promise.resolve())).rejects.toThrow(cause)
     expect(failed.sort()).toEqual(['later', 'under way', 'waiting'])
     expect(broken).toEqual([cause])
     expect(batches).toHaveLength(1)

@@ -3,16 +3,16 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { Level } from 'level'
 import { expect, it, onTestFinished, vi } from 'vitest'
-import { Layer } from '../../src/state/layer.js'
-import { Store, writeLayerSynced } from '../../src/state/store.js'
+import { WriteLayer } from '../../src/state/layer.js'
+import { StateStore, writeBatchSynced } from '../../src/state/store.js'
 
 async function openStore(options: { sync: boolean }) {
   const directory = await mkdtemp(join(tmpdir(), 'instar-logs-'))
   const db = new Level<Buffer, Buffer>(directory, { keyEncoding: 'buffer', valueEncoding: 'buffer' })
   onTestFinished(() => db.close().then(() => rm(directory, { recursive: true })))
   await db.open()
-  const store = new Store(db, { ...options, onBroken: () => undefined })
-  const layer = new Layer()
+  const store = new StateStore(db, { ...options, onBroken: () => undefined })
+  const layer = new WriteLayer()
   layer.entries.set('key', Buffer.from('value'))
   const handle = await open(directory)
   const sync = vi.spyOn(Object.getPrototypeOf(handle) as FileHandle, 'sync')
@@ -36,12 +36,12 @@ it('a durable commit also syncs a log that LevelDB has left behind unsynced', as
 it('with durability disk, a write during or after the deletion of an old state syncs the older log', async () => {
   const { directory, store, layer, sync } = await openStore({ sync: true })
   await writeFile(join(directory, '000001.log'), '')
-  await store.aside(() => store.db.clear().then(() => store.tryCommit(layer)))
+  await store.runBackgroundWrite(() => store.db.clear().then(() => store.tryCommit(layer)))
   expect(sync).toHaveBeenCalledTimes(2)
   await store.tryCommit(layer)
   expect(sync).toHaveBeenCalledTimes(4)
   await store.tryCommit(layer)
   expect(sync, 'later commits cost nothing extra').toHaveBeenCalledTimes(4)
-  await writeLayerSynced(store.db, layer)
+  await writeBatchSynced(store.db, layer)
   expect(sync).toHaveBeenCalledTimes(6)
 })

@@ -4,14 +4,14 @@ import { mkdtemp, rm } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { afterAll, beforeAll, describe, expect, it } from 'vitest'
-import type { Database } from '@instar/disk/level'
-import { BuildAccess } from '../../src/build/build-access.js'
-import { CommandAccess, QueryAccess } from '../../src/state/request-access.js'
-import { Store } from '../../src/state/store.js'
-import { View } from '../../src/state/view.js'
+import type { BinaryLevelDatabase } from '@instar/disk/level'
+import { TransformTargetAccess } from '../../src/build/build-access.js'
+import { CommandStateAccess, QueryStateAccess } from '../../src/state/request-access.js'
+import { StateStore } from '../../src/state/store.js'
+import { PrefixedStateView } from '../../src/state/view.js'
 
 let directory: string
-let db: Database
+let db: BinaryLevelDatabase
 let oracle: Level
 let round = 0
 
@@ -120,8 +120,8 @@ describe('a state view', () => {
       fc.asyncProperty(fc.array(operation, { maxLength: 40 }), async operations => {
         const name = `r${++round}`
         const truth = oracle.sublevel(name, { valueEncoding: 'json' }) as unknown as Anything
-        const store = new Store(db, { sync: false, onBroken: () => undefined })
-        let access = new CommandAccess(store)
+        const store = new StateStore(db, { sync: false, onBroken: () => undefined })
+        let access = new CommandStateAccess(store)
         for (const operation of operations) {
           if (operation.op === 'command' || operation.op === 'flush') {
             store.commit(
@@ -130,10 +130,10 @@ describe('a state view', () => {
               () => undefined
             )
             if (operation.op === 'flush') await store.idle()
-            access = new CommandAccess(store)
+            access = new CommandStateAccess(store)
             continue
           }
-          const mine = new View(access, `d!${name}!`) as unknown as Anything
+          const mine = new PrefixedStateView(access, `d!${name}!`) as unknown as Anything
           expect(await perform(inPlace(mine, operation.at), operation)).toEqual(
             await perform(inPlace(truth, operation.at), operation)
           )
@@ -144,8 +144,8 @@ describe('a state view', () => {
           () => undefined
         )
         await store.idle()
-        const query = new QueryAccess(store)
-        const left = await new View(query, `d!${name}!`).iterator().all()
+        const query = new QueryStateAccess(store)
+        const left = await new PrefixedStateView(query, `d!${name}!`).iterator().all()
         query.release()
         expect(left).toEqual(await truth.iterator({}).all())
       })
@@ -157,8 +157,8 @@ describe('a state view', () => {
       fc.asyncProperty(fc.array(operation, { maxLength: 40 }), async operations => {
         const name = `b${++round}`
         const truth = oracle.sublevel(name, { valueEncoding: 'json' }) as unknown as Anything
-        const access = new BuildAccess(db, () => undefined)
-        const mine = new View(access, `d!${name}!`) as unknown as Anything
+        const access = new TransformTargetAccess(db, () => undefined)
+        const mine = new PrefixedStateView(access, `d!${name}!`) as unknown as Anything
         for (const operation of operations) {
           if (operation.op === 'command' || operation.op === 'flush') void access.flush()
           else {
@@ -174,8 +174,8 @@ describe('a state view', () => {
   })
 
   it('accepts binary keys and values and every named encoding', async () => {
-    const store = new Store(db, { sync: false, onBroken: () => undefined })
-    const view = new View(new CommandAccess(store), 'd!binary!').sublevel<Buffer, Buffer>('x', {
+    const store = new StateStore(db, { sync: false, onBroken: () => undefined })
+    const view = new PrefixedStateView(new CommandStateAccess(store), 'd!binary!').sublevel<Buffer, Buffer>('x', {
       keyEncoding: 'buffer',
       valueEncoding: 'buffer'
     })
@@ -189,8 +189,8 @@ describe('a state view', () => {
   })
 
   it('refuses null and undefined keys and values, and ambiguous sublevel names', async () => {
-    const store = new Store(db, { sync: false, onBroken: () => undefined })
-    const view = new View(new CommandAccess(store), 'd!invalid!')
+    const store = new StateStore(db, { sync: false, onBroken: () => undefined })
+    const view = new PrefixedStateView(new CommandStateAccess(store), 'd!invalid!')
     await expect(view.put('a', null)).rejects.toMatchObject({ code: 'LEVEL_INVALID_VALUE' })
     await expect(view.get(undefined)).rejects.toMatchObject({ code: 'LEVEL_INVALID_KEY' })
     await expect(view.put(null, 1)).rejects.toMatchObject({ code: 'LEVEL_INVALID_KEY' })
@@ -200,8 +200,8 @@ describe('a state view', () => {
   })
 
   it('writes nothing of a batch with one invalid operation', async () => {
-    const store = new Store(db, { sync: false, onBroken: () => undefined })
-    const view = new View(new CommandAccess(store), 'd!half!')
+    const store = new StateStore(db, { sync: false, onBroken: () => undefined })
+    const view = new PrefixedStateView(new CommandStateAccess(store), 'd!half!')
     const bad = [
       { type: 'put' as const, key: 'a', value: 1 as unknown },
       { type: 'put' as const, key: 'b', value: undefined }

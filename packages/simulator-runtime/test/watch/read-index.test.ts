@@ -1,7 +1,7 @@
 import fc from 'fast-check'
 import { describe, expect, it } from 'vitest'
-import { isInRange } from '../../src/state/layer.js'
-import { ReadIndex, type StateReads } from '../../src/watch/read-index.js'
+import { isKeyInRange } from '../../src/state/layer.js'
+import { QueryReadIndex, type StateReads } from '../../src/watch/read-index.js'
 
 const key = fc.string({ unit: fc.constantFrom('a', 'b', 'c', '\xff'), maxLength: 3 })
 const range = fc.record({ lower: key, lowerInside: fc.boolean(), upper: key, upperInside: fc.boolean() })
@@ -15,14 +15,15 @@ describe('the index of reads', () => {
     const step = fc.tuple(fc.nat(40), fc.option(reads, { freq: 3 }), key)
     fc.assert(
       fc.property(fc.array(step, { minLength: 100, maxLength: 200 }), steps => {
-        const index = new ReadIndex(Infinity)
+        const index = new QueryReadIndex(Infinity)
         const all = new Map<number, StateReads | null>()
         for (const [id, read, written] of steps) {
           all.set(id, read)
           if (read === null) index.delete(id)
           else index.add(id, read)
           const readers = [...all].filter(
-            ([, each]) => each !== null && (each.keys.has(written) || each.ranges.some(one => isInRange(one, written)))
+            ([, each]) =>
+              each !== null && (each.keys.has(written) || each.ranges.some(one => isKeyInRange(one, written)))
           )
           expect(new Set(index.findReaders(written))).toEqual(new Set(readers.map(([reader]) => reader)))
         }
@@ -32,7 +33,7 @@ describe('the index of reads', () => {
   })
 
   it('takes a run that does not fit for a reader of all keys, until there is room again', () => {
-    const index = new ReadIndex(64 * 300)
+    const index = new QueryReadIndex(64 * 300)
     const add = (id: number) => index.add(id, { keys: new Set([`d!${id}`]), ranges: [] })
     for (let id = 0; id < 100; id++) add(id)
     expect(index.findReaders('d!other')).toContain(99)

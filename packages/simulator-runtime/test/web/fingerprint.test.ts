@@ -4,7 +4,7 @@ import { expect, test } from 'vitest'
 import * as z from 'zod'
 import * as mini from 'zod/mini'
 import { defineContract, query, type ResultSchema } from '../../src/index.js'
-import { fingerprintContract, matchFingerprint } from '../../src/web/fingerprint.js'
+import { filterByFingerprint, fingerprintContract } from '../../src/web/fingerprint.js'
 
 const print = (result: ResultSchema) => fingerprintContract(defineContract('A', { get: query(z.tuple([]), result) }))
 const tree = (leaf: z.ZodType) => {
@@ -52,6 +52,6 @@ test('order, descriptions and shared validators do not change the fingerprint', 
 
 test('a rule in code matters only if two contracts differ in nothing else', () => {
   const [plain, trimmed] = [{ fingerprint: print(z.string()) }, { fingerprint: print(z.string().trim()) }]
-  expect(matchFingerprint([trimmed], plain.fingerprint)).toEqual([trimmed])
-  expect(matchFingerprint([trimmed, plain], plain.fingerprint)).toEqual([plain])
+  expect(filterByFingerprint([trimmed], plain.fingerprint)).toEqual([trimmed])
+  expect(filterByFingerprint([trimmed, plain], plain.fingerprint)).toEqual([plain])
 })

@@ -1,20 +1,20 @@
 // Calls the real peer at a fixed rate. This caller has its own process, so that the work of emulating members does not add to the measured latency.
 
-import { answerParent } from '../../processes/answer-parent.js'
-import { tryCall } from '../real-peer.js'
-import type { CallerRequest, CallerResult } from '../stages.js'
+import { serveParentRequests } from '../../processes/answer-parent.js'
+import { tryServiceCall } from '../real-peer.js'
+import type { CallerWorkerRequest, CallerWorkerResult } from '../stages.js'
 
 const callEveryMs = 200
 const calls: Array<Promise<{ readonly isOk: boolean; readonly tookMs: number }>> = []
 let timer: NodeJS.Timeout | undefined
 
-answerParent<CallerRequest, CallerResult>(async request => {
+serveParentRequests<CallerWorkerRequest, CallerWorkerResult>(async request => {
   clearInterval(timer)
   if (request !== 'stop') {
-    await tryCall(request.port)
+    await tryServiceCall(request.port)
     timer = setInterval(() => {
       const startMs = performance.now()
-      calls.push(tryCall(request.port).then(isOk => ({ isOk, tookMs: performance.now() - startMs })))
+      calls.push(tryServiceCall(request.port).then(isOk => ({ isOk, tookMs: performance.now() - startMs })))
     }, callEveryMs)
   }
   const ended = await Promise.all(calls)

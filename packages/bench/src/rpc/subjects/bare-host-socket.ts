@@ -1,5 +1,5 @@
 /** File descriptor of the socket between peer and host process in the benchmark case `Instar without versions`. */
-export const bareDescriptor = 4
+export const bareHostSocketFd = 4
 
 export const bareChannelLimits = {
   servingMax: 20_000,

@@ -1,20 +1,20 @@
-import type { Echo } from '../../measurement/drive.js'
-import { connectBare } from './bare.js'
-import { connectChannel } from './channel.js'
+import type { EchoFunction } from '../../measurement/drive.js'
+import { connectUnversionedEcho } from './bare.js'
+import { connectChannelEcho } from './channel.js'
 import { connectGrpc } from './grpc.js'
 import { connectHttp2 } from './http2.js'
 import { connectInstar } from './instar.js'
-import { connectRaw } from './raw-stream.js'
-import type { Target } from './target.js'
+import { connectRawStreamEcho } from './raw-stream.js'
+import type { RpcBenchTarget } from './target.js'
 
-export function connectTo(target: Target): Promise<Echo> {
+export function connectToRpcTarget(target: RpcBenchTarget): Promise<EchoFunction> {
   switch (target.kind) {
     case 'raw':
-      return connectRaw(target.address)
+      return connectRawStreamEcho(target.address)
     case 'channel':
-      return connectChannel(target.address)
+      return connectChannelEcho(target.address)
     case 'bare':
-      return connectBare(target.address)
+      return connectUnversionedEcho(target.address)
     case 'http2':
       return connectHttp2(target.address, target.certificate)
     case 'grpc':

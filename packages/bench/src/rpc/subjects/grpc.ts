@@ -8,9 +8,9 @@ import {
   type ServiceDefinition
 } from '@grpc/grpc-js'
 import { fromJSON } from '@grpc/proto-loader'
-import type { Echo } from '../../measurement/drive.js'
-import { createSelfSigned } from './self-signed.js'
-import type { Target } from './target.js'
+import type { EchoFunction } from '../../measurement/drive.js'
+import { createSelfSignedCertificate } from './self-signed.js'
+import type { RpcBenchTarget } from './target.js'
 
 interface Message {
   readonly bytes: Uint8Array
@@ -28,8 +28,8 @@ const service = fromJSON({
 
 const hostName = 'localhost'
 
-export async function serveGrpc(): Promise<Target> {
-  const { certificate, privateKey } = createSelfSigned({ hostName })
+export async function serveGrpc(): Promise<RpcBenchTarget> {
+  const { certificate, privateKey } = createSelfSignedCertificate({ hostName })
   const server = new Server()
   server.addService(service, {
     Echo: ({ request }: ServerUnaryCall<Message, Message>, answer: sendUnaryData<Message>) => answer(null, request)
@@ -43,7 +43,7 @@ export async function serveGrpc(): Promise<Target> {
   return { kind: 'grpc', address: `127.0.0.1:${port}`, certificate }
 }
 
-export async function connectGrpc(address: string, certificate: string): Promise<Echo> {
+export async function connectGrpc(address: string, certificate: string): Promise<EchoFunction> {
   const Client = makeClientConstructor(service, 'Bench')
   const client = new Client(address, credentials.createSsl(Buffer.from(certificate)), {
     'grpc.ssl_target_name_override': hostName

@@ -1,7 +1,7 @@
 import type { Stream } from '@libp2p/interface'
-import type { Echo } from '../../measurement/drive.js'
-import { listenFor, openStream } from './libp2p-node.js'
-import type { Target } from './target.js'
+import type { EchoFunction } from '../../measurement/drive.js'
+import { dialProtocolStream, startProtocolListener } from './libp2p-node.js'
+import type { RpcBenchTarget } from './target.js'
 
 // The benchmark case `raw libp2p stream`: a minimal call protocol over one stream, with frames of the form `u32 length | u32 id | bytes`.
 // Frames written in the same event-loop tick are sent together, because encrypting each frame separately is four times slower.
@@ -10,16 +10,16 @@ const protocol = '/bench/raw/1'
 const headBytes = 8
 const sendBytesMax = 64 * 1024
 
-export async function serveRaw(): Promise<Target> {
-  const address = await listenFor('plain', protocol, stream => {
+export async function serveRawStreamEcho(): Promise<RpcBenchTarget> {
+  const address = await startProtocolListener('plain', protocol, stream => {
     const send = createSender(stream)
     readFrames(stream, (id, payload) => send(id, payload, false))
   })
   return { kind: 'raw', address }
 }
 
-export async function connectRaw(address: string): Promise<Echo> {
-  const stream = await openStream('plain', address, protocol)
+export async function connectRawStreamEcho(address: string): Promise<EchoFunction> {
+  const stream = await dialProtocolStream('plain', address, protocol)
   const send = createSender(stream)
   const waiting = new Map<number, (bytes: Uint8Array) => void>()
   let lastId = 0
@@ -67,15 +67,15 @@ function createSender(stream: Stream): (id: number, bytes: Uint8Array, more: boo
 
 function readFrames(stream: Stream, onFrame: (id: number, payload: Uint8Array) => void): void {
   /** The received chunks of an incomplete frame. They are joined only when the frame is complete. */
-  let pieces: Uint8Array[] = []
+  let chunks: Uint8Array[] = []
   let held = 0
   let needed = headBytes
   stream.addEventListener('message', ({ data }) => {
     const chunk = data instanceof Uint8Array ? data : data.subarray()
     held += chunk.byteLength
-    pieces.push(chunk)
+    chunks.push(chunk)
     if (held < needed) return
-    const bytes = pieces.length === 1 ? toBuffer(chunk) : Buffer.concat(pieces)
+    const bytes = chunks.length === 1 ? toBuffer(chunk) : Buffer.concat(chunks)
     let at = 0
     needed = headBytes
     while (bytes.byteLength - at >= headBytes) {
@@ -88,7 +88,7 @@ function readFrames(stream: Stream, onFrame: (id: number, payload: Uint8Array) =
       at = end
     }
     held = bytes.byteLength - at
-    pieces = held === 0 ? [] : [bytes.subarray(at)]
+    chunks = held === 0 ? [] : [bytes.subarray(at)]
   })
 }
 

@@ -1,5 +1,5 @@
 /** The server to which a client process connects, and the method that it calls. This is plain data, because one process sends it to another. */
-export type Target =
+export type RpcBenchTarget =
   | { readonly kind: 'raw' | 'channel' | 'bare'; readonly address: string }
   | { readonly kind: 'grpc' | 'http2'; readonly address: string; readonly certificate: string }
   | {
@@ -11,4 +11,4 @@ export type Target =
     }
 
 /** The benchmark cases whose server is `server/main.ts`. Instar peers are started with the `instar` command instead. */
-export type ServedKind = Exclude<Target['kind'], 'instar'>
+export type BaselineServerKind = Exclude<RpcBenchTarget['kind'], 'instar'>

@@ -4,7 +4,7 @@ import { once } from 'node:events'
 import { createServer, type ServerResponse } from 'node:http'
 import type { AddressInfo } from 'node:net'
 import { json } from 'node:stream/consumers'
-import { answerParent } from '../../processes/answer-parent.js'
+import { serveParentRequests } from '../../processes/answer-parent.js'
 
 /** A dummy event id, as long as the event ids of a real peer. */
 const id = 'x'.repeat(20)
@@ -24,7 +24,7 @@ const server = createServer((request, response) => {
   })
 })
 
-answerParent<'listen', string>(async () => {
+serveParentRequests<'listen', string>(async () => {
   await once(server.listen(0, '127.0.0.1'), 'listening')
   return `http://127.0.0.1:${(server.address() as AddressInfo).port}`
 })

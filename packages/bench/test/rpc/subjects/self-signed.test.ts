@@ -3,10 +3,10 @@ import type { AddressInfo } from 'node:net'
 import { connect, createServer } from 'node:tls'
 import { expect, test } from 'vitest'
 import { needs } from '../../../../../test/fixtures/needs.js'
-import { createSelfSigned } from '../../../src/rpc/subjects/self-signed.js'
+import { createSelfSignedCertificate } from '../../../src/rpc/subjects/self-signed.js'
 
 test('a TLS client accepts the certificate only if it is in its list of trusted ones', needs('openssl'), async () => {
-  const { certificate, privateKey } = createSelfSigned({ hostName: 'localhost' })
+  const { certificate, privateKey } = createSelfSignedCertificate({ hostName: 'localhost' })
   const server = createServer({ cert: certificate, key: privateKey }, socket => socket.end('hello')).listen(
     0,
     '127.0.0.1'

@@ -11,7 +11,7 @@ import {
 } from '@instar/simulator-runtime'
 import { defineSpecification } from '@instar/check'
 import * as z from 'zod'
-import type { Checked } from '../mistake.js'
+import type { UpgradeUnderTest } from '../mistake.js'
 import { entriesView, mapValues } from './entries-view.js'
 
 // A test upgrade: a twin upgrade of accounts with bookings. Version 1 stores a booking's time in milliseconds, and version 2 as a UTC day
@@ -89,13 +89,13 @@ interface Parts {
   readonly past: typeof PastAccounts
 }
 
-export function accounting({
+export function createAccountsUpgrade({
   mapKey = account => account,
   mapBooking = toLine,
   mapLines = lines => lines,
   future = FutureStatements,
   past = PastAccounts
-}: Partial<Parts> = {}): Checked {
+}: Partial<Parts> = {}): UpgradeUnderTest {
   const upgrade = defineUpgrade({
     from: accounts,
     to: defineClass(statements, Statements),
@@ -121,4 +121,4 @@ export function accounting({
   return { versions: [defineClass(accounts, Accounts), upgrade], specifications: [specification] }
 }
 
-export const rightAccounts = accounting()
+export const correctAccounts = createAccountsUpgrade()

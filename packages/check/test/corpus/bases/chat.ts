@@ -12,7 +12,7 @@ import {
 } from '@instar/simulator-runtime'
 import { defineSpecification } from '@instar/check'
 import * as z from 'zod'
-import type { Checked } from '../mistake.js'
+import type { UpgradeUnderTest } from '../mistake.js'
 import { entriesView, mapValues } from './entries-view.js'
 
 // A test upgrade: a twin upgrade of chat rooms. Version 2 adds threads, with ids such as "a general" and "a #1" in the room "a". Version 1
@@ -38,10 +38,10 @@ interface Message {
 }
 
 const roomOf = (thread: string): string => thread.split(' ')[0] ?? ''
-const generalOf = (room: string): string => `${room} general`
+const generalThreadOf = (room: string): string => `${room} general`
 
 export function toMessages(texts: string[], room: string): Message[] {
-  return texts.map(text => ({ thread: generalOf(room), text }))
+  return texts.map(text => ({ thread: generalThreadOf(room), text }))
 }
 
 class Rooms {
@@ -71,7 +71,7 @@ class Threads {
   }
 
   async threads(room: string): Promise<string[]> {
-    return [...new Set([generalOf(room), ...(await this.#messages(room)).map(each => each.thread)])]
+    return [...new Set([generalThreadOf(room), ...(await this.#messages(room)).map(each => each.thread)])]
   }
 
   async read(thread: string): Promise<string[]> {
@@ -90,8 +90,8 @@ class Threads {
 
 class FutureThreads extends Threads {
   async $post({ args: [room, text] }: Shadowed<typeof rooms, 'post'>) {
-    await this.reply(generalOf(room), text)
-    return [callsOf(threads).reply(generalOf(room), text)]
+    await this.reply(generalThreadOf(room), text)
+    return [callsOf(threads).reply(generalThreadOf(room), text)]
   }
 }
 
@@ -112,7 +112,7 @@ interface Parts {
   readonly past: typeof PastRooms
 }
 
-export function chat({ mapRoom = toMessages, past = PastRooms }: Partial<Parts> = {}): Checked {
+export function createChatUpgrade({ mapRoom = toMessages, past = PastRooms }: Partial<Parts> = {}): UpgradeUnderTest {
   const upgrade = defineUpgrade({
     from: rooms,
     to: defineClass(threads, Threads),
@@ -138,4 +138,4 @@ export function chat({ mapRoom = toMessages, past = PastRooms }: Partial<Parts> 
   return { versions: [defineClass(rooms, Rooms), upgrade], specifications: [specification] }
 }
 
-export const rightChat = chat()
+export const correctChat = createChatUpgrade()

@@ -12,13 +12,13 @@ import {
 } from '@instar/simulator-runtime'
 import { defineSpecification } from '@instar/check'
 import * as z from 'zod'
-import type { Checked } from '../mistake.js'
+import type { UpgradeUnderTest } from '../mistake.js'
 import {
   colorSet,
   ColorSet,
-  colours,
-  coloursInit,
   coloursSpecification,
+  coloursSpecificationInit,
+  coloursView,
   genesis,
   shadowedUpgrade,
   type Colour
@@ -140,29 +140,29 @@ function countedUpgrade({ future = FutureCountedSet, past = PastColorSet }: Part
   })
 }
 
-type Colours = Awaited<ReturnType<typeof colours.read>>
+type Colours = Awaited<ReturnType<typeof coloursView.read>>
 
 function countedSpecification(upgrade: UpgradeDefinition<typeof colorSet, typeof countedSet>) {
   const same = (_: Colours, { after }: { readonly after: Colours }): Colours => after
   return defineSpecification(upgrade, {
-    views: { old: colours, new: colours },
-    invariant: (old, next) => show(old) === show(next) || 'the sets differ',
+    views: { old: coloursView, new: coloursView },
+    invariant: (old, next) => formatColours(old) === formatColours(next) || 'the sets differ',
     map: old => old,
     shadows: { old: { insertColor: same, delete: same }, new: { insertColor: same, delete: same, replace: same } },
     disallow: { new: { count: notYet } },
     arguments: {
-      ...coloursInit.arguments,
+      ...coloursSpecificationInit.arguments,
       replace: fc => fc.tuple(fc.constantFrom(1, 2, 10), fc.constantFrom(1, 2, 10))
     }
   })
 }
 
-function show(set: Colours): string {
+function formatColours(set: Colours): string {
   return JSON.stringify(Object.entries(set).sort())
 }
 
 /** Builds three versions of the set class. Every simulation object mirrors its delegate's commands in its own state. */
-export function countedSets(parts: Partial<Parts> = {}): Checked {
+export function createCountedSetUpgrades(parts: Partial<Parts> = {}): UpgradeUnderTest {
   const under = parts.under ?? shadowedUpgrade()
   const upgrade = countedUpgrade(parts)
   return {
@@ -171,4 +171,4 @@ export function countedSets(parts: Partial<Parts> = {}): Checked {
   }
 }
 
-export const rightCountedSets = countedSets()
+export const correctCountedSets = createCountedSetUpgrades()

@@ -7,7 +7,7 @@ import {
   type ObjectContext
 } from '@instar/simulator-runtime'
 import * as z from 'zod'
-import type { Checked } from '../mistake.js'
+import type { UpgradeUnderTest } from '../mistake.js'
 
 // A test upgrade: a patch of a diary of meter readings. The pagination cursor is a time in microseconds.
 
@@ -53,11 +53,11 @@ export class Diary {
   }
 }
 
-export function patchedDiary(patch: typeof Diary): Checked {
+export function createDiaryPatch(patch: typeof Diary): UpgradeUnderTest {
   return {
     versions: [defineClass(diary, Diary), defineUpgrade({ from: diary, to: defineClass(diary, patch) })],
     specifications: []
   }
 }
 
-export const rightDiary = patchedDiary(Diary)
+export const correctDiary = createDiaryPatch(Diary)

@@ -1,6 +1,6 @@
 import { defineUpgrade, type ObjectOf, type SimulationContext } from '@instar/simulator-runtime'
-import type { Checked } from '../mistake.js'
-import { checked, colored, FutureColorSet, intSet, PastIntSet, transform } from './sets.js'
+import type { UpgradeUnderTest } from '../mistake.js'
+import { colored, FutureColorSet, intSet, PastIntSet, transform, withSpecification } from './sets.js'
 
 /** Intercepts the calls to version 1 before the upgrade to version 2. If an element is deleted, this also deletes its colour. */
 export class IntSetMeanwhile implements ObjectOf<typeof intSet> {
@@ -24,8 +24,8 @@ export class IntSetMeanwhile implements ObjectOf<typeof intSet> {
   }
 }
 
-export function interceptedSets(instead: typeof IntSetMeanwhile = IntSetMeanwhile): Checked {
-  return checked(
+export function createInterceptorUpgrade(instead: typeof IntSetMeanwhile = IntSetMeanwhile): UpgradeUnderTest {
+  return withSpecification(
     defineUpgrade({
       from: intSet,
       to: colored,
@@ -36,4 +36,4 @@ export function interceptedSets(instead: typeof IntSetMeanwhile = IntSetMeanwhil
   )
 }
 
-export const rightInterceptedSets = interceptedSets()
+export const correctInterceptedSets = createInterceptorUpgrade()

@@ -11,7 +11,7 @@ import {
 } from '@instar/simulator-runtime'
 import { defineSpecification } from '@instar/check'
 import * as z from 'zod'
-import type { Checked } from '../mistake.js'
+import type { UpgradeUnderTest } from '../mistake.js'
 import { entriesView } from './entries-view.js'
 
 // A queue of jobs with random ids. A worker leases a job, and needs the receipt to finish it. Version 2 takes id and receipt as one object.
@@ -121,11 +121,11 @@ interface Parts {
   readonly past: typeof PastJobs
 }
 
-export function jobQueue({
+export function createJobsUpgrade({
   transformJob = job => job,
   future = FutureLeases,
   past = PastJobs
-}: Partial<Parts> = {}): Checked {
+}: Partial<Parts> = {}): UpgradeUnderTest {
   const upgrade = defineUpgrade({
     from: jobs,
     to: defineClass(leases, Jobs),
@@ -145,12 +145,12 @@ export function jobQueue({
   return { versions: [defineClass(jobs, Jobs), upgrade], specifications: [specification] }
 }
 
-export function patchedJobs(patch: typeof Jobs): Checked {
+export function createJobsPatch(patch: typeof Jobs): UpgradeUnderTest {
   return {
     versions: [defineClass(jobs, Jobs), defineUpgrade({ from: jobs, to: defineClass(jobs, patch) })],
     specifications: []
   }
 }
 
-export const rightJobs = jobQueue()
-export const rightJobsPatch = patchedJobs(Jobs)
+export const correctJobs = createJobsUpgrade()
+export const correctJobsPatch = createJobsPatch(Jobs)

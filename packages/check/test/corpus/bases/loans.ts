@@ -14,7 +14,7 @@ import {
 } from '@instar/simulator-runtime'
 import { defineSpecification, type Lens } from '@instar/check'
 import * as z from 'zod'
-import type { Checked } from '../mistake.js'
+import type { UpgradeUnderTest } from '../mistake.js'
 
 // A test upgrade of a class that lends items for a limited time. Version 2 also stores the borrower.
 
@@ -37,7 +37,7 @@ export const namedLoans = defineContract('NamedLoans', {
   borrower: query(z.tuple([thing]), person.nullable())
 })
 
-export const somebody = 'somebody'
+export const unknownBorrower = 'somebody'
 const v1 = callsOf(loans)
 export const v2 = callsOf(namedLoans)
 
@@ -116,12 +116,12 @@ export class FutureNamedLoans implements ObjectOf<typeof namedLoans> {
 
   async borrower(thing: Thing): Promise<string | null> {
     if (!(await this.isLent(thing))) return null
-    return (await this.ctx.state.get<string, string>(thing)) ?? somebody
+    return (await this.ctx.state.get<string, string>(thing)) ?? unknownBorrower
   }
 
   async $lend({ args: [thing, ms], result: until }: Shadowed<typeof loans, 'lend'>) {
     await this.ctx.state.del(thing)
-    return [v2.lend(thing, somebody, ms).answering(until)]
+    return [v2.lend(thing, unknownBorrower, ms).answering(until)]
   }
 
   async $giveBack({ args: [thing] }: Shadowed<typeof loans, 'giveBack'>) {
@@ -134,7 +134,7 @@ class PastLoans implements ObjectOf<typeof loans> {
   constructor(protected readonly ctx: SimulationContext<typeof namedLoans>) {}
 
   lend(thing: Thing, ms: number): Promise<number> {
-    return this.ctx.delegate.lend(thing, somebody, ms)
+    return this.ctx.delegate.lend(thing, unknownBorrower, ms)
   }
 
   giveBack(thing: Thing): Promise<void> {
@@ -160,7 +160,7 @@ interface Parts {
   readonly past: typeof PastLoans
 }
 
-function entriesOf<T>(): Lens<Readonly<Record<string, T>>> {
+function recordView<T>(): Lens<Readonly<Record<string, T>>> {
   return {
     read: async state => Object.fromEntries(await state.iterator<string, T>().all()),
     write: async (value, state: StateView) => {
@@ -169,11 +169,11 @@ function entriesOf<T>(): Lens<Readonly<Record<string, T>>> {
   }
 }
 
-export function lending({
+export function createLoansUpgrade({
   to = NamedLoans,
   future = FutureNamedLoans,
   past = PastLoans
-}: Partial<Parts> = {}): Checked {
+}: Partial<Parts> = {}): UpgradeUnderTest {
   const upgrade = defineUpgrade({
     from: loans,
     to: defineClass(namedLoans, to),
@@ -181,18 +181,22 @@ export function lending({
     past: { model: 'shadowed', implementation: past },
     transform: async ({ oldState, futureState, newState }) => {
       for await (const [thing, until] of oldState.iterator<string, number>()) {
-        await newState.put(thing, { borrower: (await futureState.get<string, string>(thing)) ?? somebody, until })
+        await newState.put(thing, {
+          borrower: (await futureState.get<string, string>(thing)) ?? unknownBorrower,
+          until
+        })
       }
     }
   })
   const specification = defineSpecification(upgrade, {
-    views: { old: entriesOf<number>(), new: entriesOf<Loan>() },
+    views: { old: recordView<number>(), new: recordView<Loan>() },
     invariant: (old, next) =>
       ['bike', 'boat'].every(each => old[each] === next[each]?.until) || 'the versions have not lent the same',
-    map: old => Object.fromEntries(Object.entries(old).map(([each, until]) => [each, { borrower: somebody, until }])),
+    map: old =>
+      Object.fromEntries(Object.entries(old).map(([each, until]) => [each, { borrower: unknownBorrower, until }])),
     shadows: {
       old: {
-        lend: (next, { args: [thing], result: until }) => ({ ...next, [thing]: { borrower: somebody, until } }),
+        lend: (next, { args: [thing], result: until }) => ({ ...next, [thing]: { borrower: unknownBorrower, until } }),
         giveBack: (next, { args: [thing] }) => without(next, thing)
       },
       new: {
@@ -215,4 +219,4 @@ function without<T>(from: Readonly<Record<string, T>>, key: string): Readonly<Re
   return others
 }
 
-export const rightLoans = lending()
+export const correctLoans = createLoansUpgrade()

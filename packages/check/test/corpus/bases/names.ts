@@ -12,7 +12,7 @@ import {
 } from '@instar/simulator-runtime'
 import { defineSpecification, type Lens } from '@instar/check'
 import * as z from 'zod'
-import type { Checked } from '../mistake.js'
+import type { UpgradeUnderTest } from '../mistake.js'
 
 // A list of names. Version 2 is case-insensitive, so several names in version 1 can become one name in version 2.
 
@@ -36,7 +36,7 @@ export const foldedNames = defineContract('FoldedNames', {
 
 export const v1 = callsOf(spelledNames)
 const v2 = callsOf(foldedNames)
-export const fold = (name: string): string => name.toLowerCase()
+export const foldCase = (name: string): string => name.toLowerCase()
 
 /** The keys of the state are the names. Each begins with a dot, because a key must not be empty. */
 class Names implements ObjectOf<typeof spelledNames> {
@@ -63,15 +63,15 @@ class FoldedNames implements ObjectOf<typeof foldedNames> {
   constructor(protected readonly ctx: ObjectContext) {}
 
   add(name: string): Promise<void> {
-    return this.ctx.state.put(`.${fold(name)}`, true)
+    return this.ctx.state.put(`.${foldCase(name)}`, true)
   }
 
   remove(name: string): Promise<void> {
-    return this.ctx.state.del(`.${fold(name)}`)
+    return this.ctx.state.del(`.${foldCase(name)}`)
   }
 
   has(name: string): Promise<boolean> {
-    return this.ctx.state.has(`.${fold(name)}`)
+    return this.ctx.state.has(`.${foldCase(name)}`)
   }
 
   async names(): Promise<string[]> {
@@ -84,29 +84,29 @@ export class FutureFoldedNames implements ObjectOf<typeof foldedNames> {
   constructor(protected readonly ctx: SimulationContext<typeof spelledNames>) {}
 
   async add(name: string): Promise<void> {
-    if (!(await this.has(name))) await this.ctx.delegate.add(fold(name))
+    if (!(await this.has(name))) await this.ctx.delegate.add(foldCase(name))
   }
 
   async remove(name: string): Promise<void> {
     for (const each of await this.ctx.delegate.names()) {
-      if (fold(each) === fold(name)) await this.ctx.delegate.remove(each)
+      if (foldCase(each) === foldCase(name)) await this.ctx.delegate.remove(each)
     }
   }
 
   async has(name: string): Promise<boolean> {
-    return (await this.ctx.delegate.names()).some(each => fold(each) === fold(name))
+    return (await this.ctx.delegate.names()).some(each => foldCase(each) === foldCase(name))
   }
 
   async names(): Promise<string[]> {
-    return [...new Set((await this.ctx.delegate.names()).map(fold))].sort().slice(0, namesMax)
+    return [...new Set((await this.ctx.delegate.names()).map(foldCase))].sort().slice(0, namesMax)
   }
 
   $add({ args: [name] }: Shadowed<typeof spelledNames, 'add'>) {
-    return [v2.add(fold(name))]
+    return [v2.add(foldCase(name))]
   }
 
   async $remove({ args: [name], after }: Shadowed<typeof spelledNames, 'remove'>) {
-    return (await after.names()).some(each => fold(each) === fold(name)) ? [] : [v2.remove(fold(name))]
+    return (await after.names()).some(each => foldCase(each) === foldCase(name)) ? [] : [v2.remove(foldCase(name))]
   }
 }
 
@@ -121,7 +121,7 @@ export class PastNames implements ObjectOf<typeof spelledNames> {
 
   async remove(name: string): Promise<void> {
     await this.ctx.state.del(`.${name}`)
-    if (!(await this.names()).some(each => fold(each) === fold(name))) await this.ctx.delegate.remove(name)
+    if (!(await this.names()).some(each => foldCase(each) === foldCase(name))) await this.ctx.delegate.remove(name)
   }
 
   has(name: string): Promise<boolean> {
@@ -133,13 +133,13 @@ export class PastNames implements ObjectOf<typeof spelledNames> {
   }
 
   async $add({ args: [name] }: Shadowed<typeof foldedNames, 'add'>) {
-    if ((await this.names()).some(each => fold(each) === fold(name))) return []
-    await this.ctx.state.put(`.${fold(name)}`, true)
-    return [v1.add(fold(name))]
+    if ((await this.names()).some(each => foldCase(each) === foldCase(name))) return []
+    await this.ctx.state.put(`.${foldCase(name)}`, true)
+    return [v1.add(foldCase(name))]
   }
 
   async $remove({ args: [name] }: Shadowed<typeof foldedNames, 'remove'>) {
-    const spelled = (await this.names()).filter(each => fold(each) === fold(name))
+    const spelled = (await this.names()).filter(each => foldCase(each) === foldCase(name))
     for (const each of spelled) await this.ctx.state.del(`.${each}`)
     return spelled.map(each => v1.remove(each))
   }
@@ -150,7 +150,7 @@ interface Parts {
   readonly past: typeof PastNames
 }
 
-const stored: Lens<readonly string[]> = {
+const namesView: Lens<readonly string[]> = {
   read: async state => (await state.keys().all()).map(key => key.slice(1)),
   write: async (names, state) => {
     for (const name of names) await state.put(`.${name}`, true)
@@ -160,7 +160,10 @@ const stored: Lens<readonly string[]> = {
 const unique = (names: readonly string[]): readonly string[] => [...new Set(names)].sort()
 
 /** Creates the upgrade and its specification, which requires that every name of version 1 appears in lower case in version 2. */
-export function names({ future = FutureFoldedNames, past = PastNames }: Partial<Parts> = {}): Checked {
+export function createNamesUpgrade({
+  future = FutureFoldedNames,
+  past = PastNames
+}: Partial<Parts> = {}): UpgradeUnderTest {
   const upgrade = defineUpgrade({
     from: spelledNames,
     to: defineClass(foldedNames, FoldedNames),
@@ -168,24 +171,24 @@ export function names({ future = FutureFoldedNames, past = PastNames }: Partial<
     past: { model: 'shadowed', implementation: past },
     transform: async ({ oldState, newState, pastState }) => {
       for await (const key of oldState.keys()) {
-        await newState.put(fold(key), true)
+        await newState.put(foldCase(key), true)
         await pastState.put(key, true)
       }
     }
   })
   const specification = defineSpecification(upgrade, {
-    views: { old: stored, new: stored },
-    invariant: (old, next) => unique(old.map(fold)).join() === unique(next).join() || 'the names differ',
-    map: old => unique(old.map(fold)),
+    views: { old: namesView, new: namesView },
+    invariant: (old, next) => unique(old.map(foldCase)).join() === unique(next).join() || 'the names differ',
+    map: old => unique(old.map(foldCase)),
     shadows: {
       old: {
-        add: (next, { args: [name] }) => unique([...next, fold(name)]),
-        remove: (_, { after }) => unique(after.map(fold))
+        add: (next, { args: [name] }) => unique([...next, foldCase(name)]),
+        remove: (_, { after }) => unique(after.map(foldCase))
       },
       new: {
         add: (old, { args: [name] }) =>
-          old.some(each => fold(each) === fold(name)) ? old : unique([...old, fold(name)]),
-        remove: (old, { args: [name] }) => old.filter(each => fold(each) !== fold(name))
+          old.some(each => foldCase(each) === foldCase(name)) ? old : unique([...old, foldCase(name)]),
+        remove: (old, { args: [name] }) => old.filter(each => foldCase(each) !== foldCase(name))
       }
     },
     arguments: {
@@ -197,4 +200,4 @@ export function names({ future = FutureFoldedNames, past = PastNames }: Partial<
   return { versions: [defineClass(spelledNames, Names), upgrade], specifications: [specification] }
 }
 
-export const rightNames = names()
+export const correctNames = createNamesUpgrade()

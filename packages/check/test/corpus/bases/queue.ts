@@ -13,7 +13,7 @@ import {
 } from '@instar/simulator-runtime'
 import { defineSpecification, type Lens, type SpecificationInit } from '@instar/check'
 import * as z from 'zod'
-import type { Checked } from '../mistake.js'
+import type { UpgradeUnderTest } from '../mistake.js'
 
 // A test upgrade of a queue. Version 2 adds urgent entries, which come first. The simulation objects refuse calls that they cannot serve correctly.
 
@@ -36,24 +36,24 @@ class Queue implements ObjectOf<typeof queue> {
   constructor(protected readonly ctx: ObjectContext) {}
 
   async push(entry: string): Promise<void> {
-    const last = (await inOrder(this.ctx.state)).at(-1)
+    const last = (await readEntriesInOrder(this.ctx.state)).at(-1)
     await this.ctx.state.put(String(last === undefined ? 5 : last.place + 5), entry)
   }
 
   async take(): Promise<string | null> {
-    const [first] = await inOrder(this.ctx.state)
+    const [first] = await readEntriesInOrder(this.ctx.state)
     if (first === undefined) return null
     await this.ctx.state.del(String(first.place))
     return first.entry
   }
 
   async waiting(): Promise<string[]> {
-    return (await inOrder(this.ctx.state)).map(({ entry }) => entry)
+    return (await readEntriesInOrder(this.ctx.state)).map(({ entry }) => entry)
   }
 }
 
 /** Returns the entries in queue order. They need sorting because the state orders numeric keys as strings. */
-async function inOrder(state: Pick<ObjectContext['state'], 'iterator'>) {
+async function readEntriesInOrder(state: Pick<ObjectContext['state'], 'iterator'>) {
   const entries = await state.iterator<string, string>().all()
   return entries.map(([key, entry]) => ({ place: Number(key), entry })).sort((a, b) => a.place - b.place)
 }
@@ -124,7 +124,7 @@ class PastQueue implements ObjectOf<typeof queue> {
 }
 
 const transform: Transform = async ({ oldState, newState }) => {
-  const others = (await inOrder(oldState)).map(({ entry }) => entry)
+  const others = (await readEntriesInOrder(oldState)).map(({ entry }) => entry)
   if (others.length > 0) await newState.put('waiting', { urgent: [], others })
 }
 
@@ -136,7 +136,7 @@ interface Parts {
 }
 
 const entries: Lens<readonly string[]> = {
-  read: async state => (await inOrder(state)).map(({ entry }) => entry),
+  read: async state => (await readEntriesInOrder(state)).map(({ entry }) => entry),
   write: async (old, state) => {
     for (const [i, entry] of old.entries()) await state.put(String(5 * (i + 1)), entry)
   }
@@ -148,7 +148,7 @@ const waiting: Lens<Waiting> = {
 }
 
 /** The specification of the upgrade: both versions must have the same entries in the same order. */
-export const queueInit: SpecificationInit<typeof queue, typeof urgentQueue, readonly string[], Waiting> = {
+export const queueSpecificationInit: SpecificationInit<typeof queue, typeof urgentQueue, readonly string[], Waiting> = {
   views: { old: entries, new: waiting },
   invariant: (old, { urgent, others }) => old.join() === [...urgent, ...others].join() || 'the queues differ',
   map: old => ({ urgent: [], others: old }),
@@ -172,7 +172,10 @@ export const queueInit: SpecificationInit<typeof queue, typeof urgentQueue, read
   }
 }
 
-export function queues(parts: Partial<Parts> = {}, changes: Partial<typeof queueInit> = {}): Checked {
+export function createQueueUpgrade(
+  parts: Partial<Parts> = {},
+  changes: Partial<typeof queueSpecificationInit> = {}
+): UpgradeUnderTest {
   const upgrade: UpgradeDefinition<typeof queue, typeof urgentQueue> = defineUpgrade({
     from: queue,
     to: defineClass(urgentQueue, parts.to ?? UrgentQueue),
@@ -182,8 +185,8 @@ export function queues(parts: Partial<Parts> = {}, changes: Partial<typeof queue
   })
   return {
     versions: [defineClass(queue, Queue), upgrade],
-    specifications: [defineSpecification(upgrade, { ...queueInit, ...changes })]
+    specifications: [defineSpecification(upgrade, { ...queueSpecificationInit, ...changes })]
   }
 }
 
-export const rightQueues = queues()
+export const correctQueues = createQueueUpgrade()

@@ -16,7 +16,7 @@ import {
 } from '@instar/simulator-runtime'
 import { defineSpecification, type Lens, type SpecificationInit } from '@instar/check'
 import * as z from 'zod'
-import type { Checked } from '../mistake.js'
+import type { UpgradeUnderTest } from '../mistake.js'
 
 // A test upgrade from a set of numbers to a set of coloured numbers. It is example A of docs/internals/rules.md.
 
@@ -191,14 +191,14 @@ export function shadowedUpgrade(parts: Partial<Parts> = {}) {
 
 type Colours = Readonly<Record<string, Colour>>
 
-const numbers: Lens<readonly string[]> = {
+const numbersView: Lens<readonly string[]> = {
   read: state => state.keys().all(),
   write: async (old, state) => {
     for (const x of old) await state.put(x, true)
   }
 }
 
-export const colours: Lens<Colours> = {
+export const coloursView: Lens<Colours> = {
   read: async state => Object.fromEntries(await state.iterator<string, Colour>().all()),
   write: async (next, state) => {
     for (const [x, color] of Object.entries(next)) await state.put(x, color)
@@ -206,8 +206,8 @@ export const colours: Lens<Colours> = {
 }
 
 /** The specification of the upgrade: both versions must contain the same numbers. When a peer starts to serve version 2, all numbers become blue. */
-export const coloursInit: SpecificationInit<typeof intSet, typeof colorSet, readonly string[], Colours> = {
-  views: { old: numbers, new: colours },
+export const coloursSpecificationInit: SpecificationInit<typeof intSet, typeof colorSet, readonly string[], Colours> = {
+  views: { old: numbersView, new: coloursView },
   invariant: (old, next) => old.join() === Object.keys(next).sort().join() || 'the sets differ',
   map: old => Object.fromEntries(old.map(x => [x, 'blue'])),
   shadows: {
@@ -236,20 +236,20 @@ function without(next: Colours, x: number): Colours {
 
 export function coloursSpecification(
   upgrade: UpgradeDefinition<typeof intSet, typeof colorSet>,
-  changes: Partial<typeof coloursInit> = {}
+  changes: Partial<typeof coloursSpecificationInit> = {}
 ) {
-  return defineSpecification(upgrade, { ...coloursInit, ...changes })
+  return defineSpecification(upgrade, { ...coloursSpecificationInit, ...changes })
 }
 
-export function checked(
+export function withSpecification(
   upgrade: UpgradeDefinition<typeof intSet, typeof colorSet>,
-  changes: Partial<typeof coloursInit> = {}
-): Checked {
+  changes: Partial<typeof coloursSpecificationInit> = {}
+): UpgradeUnderTest {
   return { versions: [genesis, upgrade], specifications: [coloursSpecification(upgrade, changes)] }
 }
 
-export function shadowedSets(parts: Partial<Parts> = {}): Checked {
-  return checked(shadowedUpgrade(parts))
+export function createShadowedSets(parts: Partial<Parts> = {}): UpgradeUnderTest {
+  return withSpecification(shadowedUpgrade(parts))
 }
 
-export const rightSets = shadowedSets()
+export const correctSets = createShadowedSets()

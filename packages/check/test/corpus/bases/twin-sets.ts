@@ -6,8 +6,8 @@ import {
   type UpgradeDefinition
 } from '@instar/simulator-runtime'
 import type { intSet } from './sets.js'
-import { checked, colorSet, ColorSet, genesis, IntSet, v1, v2 } from './sets.js'
-import type { Checked } from '../mistake.js'
+import { colorSet, ColorSet, genesis, IntSet, v1, v2, withSpecification } from './sets.js'
+import type { UpgradeUnderTest } from '../mistake.js'
 
 // The upgrade to coloured numbers as a twin upgrade: each version's class has a complete state.
 
@@ -54,8 +54,8 @@ function twinUpgrade(parts: Partial<Parts> = {}): UpgradeDefinition<typeof intSe
   })
 }
 
-export function twinSets(parts: Partial<Parts> = {}): Checked {
-  return checked(twinUpgrade(parts))
+export function createTwinSets(parts: Partial<Parts> = {}): UpgradeUnderTest {
+  return withSpecification(twinUpgrade(parts))
 }
 
-export const rightTwinSets = twinSets()
+export const correctTwinSets = createTwinSets()

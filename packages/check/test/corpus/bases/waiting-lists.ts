@@ -12,7 +12,7 @@ import {
 } from '@instar/simulator-runtime'
 import { defineSpecification } from '@instar/check'
 import * as z from 'zod'
-import type { Checked } from '../mistake.js'
+import type { UpgradeUnderTest } from '../mistake.js'
 import { entriesView } from './entries-view.js'
 
 // Waiting lists for shows, upgraded by a transform. Version 1 stores one entry for each guest, and version 2 one list for each show.
@@ -30,7 +30,7 @@ type Lists = ReadonlyMap<string, string[]>
 /** Returns the key of a guest in version 1. Positions in the waiting list start at 0. */
 const keyOf = (show: string, place: number): string => `${show}:${place}`
 
-export function listsOf(entries: ReadonlyArray<readonly [key: string, guest: string]>): Lists {
+export function groupGuestsByShow(entries: ReadonlyArray<readonly [key: string, guest: string]>): Lists {
   const lists = new Map<string, string[]>()
   for (const [key, guest] of entries) {
     const show = key.slice(0, key.lastIndexOf(':'))
@@ -41,8 +41,8 @@ export function listsOf(entries: ReadonlyArray<readonly [key: string, guest: str
   return lists
 }
 
-export async function allLists(state: ReadOnlyStateView): Promise<Lists> {
-  return listsOf(await state.iterator<string, string>().all())
+export async function readAllLists(state: ReadOnlyStateView): Promise<Lists> {
+  return groupGuestsByShow(await state.iterator<string, string>().all())
 }
 
 class Seats {
@@ -55,12 +55,14 @@ class Seats {
 
   async waiting(show: string): Promise<string[]> {
     return (
-      listsOf(await this.ctx.state.iterator<string, string>({ gt: `${show}:`, lt: `${show};` }).all()).get(show) ?? []
+      groupGuestsByShow(await this.ctx.state.iterator<string, string>({ gt: `${show}:`, lt: `${show};` }).all()).get(
+        show
+      ) ?? []
     )
   }
 
   async shows(): Promise<string[]> {
-    return [...(await allLists(this.ctx.state)).keys()].sort()
+    return [...(await readAllLists(this.ctx.state)).keys()].sort()
   }
 }
 
@@ -125,12 +127,12 @@ async function writeGuests(lists: Lists, state: StateView): Promise<void> {
     for (const [place, guest] of guests.entries()) await state.put(keyOf(show, place), guest)
 }
 
-export function waitingLists({
-  collect = allLists,
+export function createWaitingListsUpgrade({
+  collect = readAllLists,
   to = Groups,
   future = FutureGroups,
   past = PastSeats
-}: Partial<Parts> = {}): Checked {
+}: Partial<Parts> = {}): UpgradeUnderTest {
   const upgrade = defineUpgrade({
     from: seats,
     to: defineClass(groups, to),
@@ -141,7 +143,7 @@ export function waitingLists({
     }
   })
   const specification = defineSpecification(upgrade, {
-    views: { old: { read: allLists, write: writeGuests }, new: entriesView<string[]>() },
+    views: { old: { read: readAllLists, write: writeGuests }, new: entriesView<string[]>() },
     invariant: (old, next) => isDeepStrictEqual(old, next) || 'other lists',
     map: old => old,
     shadows: { old: { join: (_, { after }) => after }, new: { joinAll: (_, { after }) => after } },
@@ -155,4 +157,4 @@ export function waitingLists({
   return { versions: [defineClass(seats, Seats), upgrade], specifications: [specification] }
 }
 
-export const rightWaitingLists = waitingLists()
+export const correctWaitingLists = createWaitingListsUpgrade()

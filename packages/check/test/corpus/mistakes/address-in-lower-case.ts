@@ -1,4 +1,4 @@
-import { PastSeats, rightWaitingLists, waitingLists } from '../bases/waiting-lists.js'
+import { correctWaitingLists, createWaitingListsUpgrade, PastSeats } from '../bases/waiting-lists.js'
 import type { Mistake } from '../mistake.js'
 
 class Lowers extends PastSeats {
@@ -11,6 +11,6 @@ export default {
   planted: 'one version writes e-mail addresses in lower case, and the other does not',
   needs: 'edge cases',
   found: { kind: 'shadow', naming: /v1\.join\(".+", "A/ },
-  wrong: waitingLists({ past: Lowers }),
-  corrected: rightWaitingLists
+  wrong: createWaitingListsUpgrade({ past: Lowers }),
+  corrected: correctWaitingLists
 } satisfies Mistake

@@ -1,11 +1,20 @@
 import { defineClass, defineUpgrade } from '@instar/simulator-runtime'
-import { checked, colorSet, ColorSet, FutureColorSet, intSet, PastIntSet, transform, rightSets } from '../bases/sets.js'
+import {
+  colorSet,
+  ColorSet,
+  correctSets,
+  FutureColorSet,
+  intSet,
+  PastIntSet,
+  transform,
+  withSpecification
+} from '../bases/sets.js'
 import type { Mistake } from '../mistake.js'
 
 export default {
   planted: 'a new object of the new class begins with an element, but one of the old class is empty',
   found: { kind: 'specification', naming: /initial states/ },
-  wrong: checked(
+  wrong: withSpecification(
     defineUpgrade({
       from: intSet,
       to: defineClass(colorSet, ColorSet, { initialize: state => state.put('1', 'blue') }),
@@ -14,5 +23,5 @@ export default {
       transform
     })
   ),
-  corrected: rightSets
+  corrected: correctSets
 } satisfies Mistake

@@ -1,6 +1,6 @@
 import { defineClass, defineUpgrade, Failed } from '@instar/simulator-runtime'
-import { colorSet, ColorSet, shadowedSets } from '../bases/sets.js'
-import type { Checked, Mistake } from '../mistake.js'
+import { colorSet, ColorSet, createShadowedSets } from '../bases/sets.js'
+import type { Mistake, UpgradeUnderTest } from '../mistake.js'
 
 class Stricter extends ColorSet {
   override async delete(x: number): Promise<void> {
@@ -15,8 +15,8 @@ class Patched extends ColorSet {
   }
 }
 
-function patched(by: typeof ColorSet): Checked {
-  const { versions, specifications } = shadowedSets()
+function patched(by: typeof ColorSet): UpgradeUnderTest {
+  const { versions, specifications } = createShadowedSets()
   const patch = defineUpgrade({ from: colorSet, to: defineClass(colorSet, by) })
   return { versions: [...versions, patch], specifications }
 }

@@ -1,4 +1,4 @@
-import { FutureLeases, jobQueue, rightJobs } from '../bases/jobs.js'
+import { correctJobs, createJobsUpgrade, FutureLeases } from '../bases/jobs.js'
 import type { Mistake } from '../mistake.js'
 
 class FirstPage extends FutureLeases {
@@ -11,6 +11,6 @@ export default {
   planted: 'a simulation object always returns the first page',
   needs: 'earlier results',
   found: { kind: ['sequence', 'identity'], naming: /→ v2\.list\(\{ after: "job-/ },
-  wrong: jobQueue({ future: FirstPage }),
-  corrected: rightJobs
+  wrong: createJobsUpgrade({ future: FirstPage }),
+  corrected: correctJobs
 } satisfies Mistake

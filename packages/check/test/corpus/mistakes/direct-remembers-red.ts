@@ -1,5 +1,13 @@
 import { defineUpgrade, Disallowed, type SimulationContext } from '@instar/simulator-runtime'
-import { checked, colored, FutureColorSet, intSet, PastIntSet, transform, type Colour } from '../bases/sets.js'
+import {
+  colored,
+  FutureColorSet,
+  intSet,
+  PastIntSet,
+  transform,
+  withSpecification,
+  type Colour
+} from '../bases/sets.js'
 import type { Mistake } from '../mistake.js'
 
 /** Refuses all colours except blue. A version 1 call can reset an element to blue, and this simulation object would not see that call. */
@@ -15,7 +23,7 @@ const reason = 'calls of version 1 would change the colour unnoticed'
 const past = { model: 'shadowed', implementation: PastIntSet } as const
 
 const sets = (future: new (ctx: SimulationContext<typeof intSet>) => FutureColorSet) =>
-  checked(defineUpgrade({ from: intSet, to: colored, future, past, transform }), {
+  withSpecification(defineUpgrade({ from: intSet, to: colored, future, past, transform }), {
     disallow: { new: { insertColor: ([, color]) => (color === 'blue' ? undefined : reason) } }
   })
 

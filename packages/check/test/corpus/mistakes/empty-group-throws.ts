@@ -1,4 +1,4 @@
-import { FutureGroups, rightWaitingLists, waitingLists } from '../bases/waiting-lists.js'
+import { correctWaitingLists, createWaitingListsUpgrade, FutureGroups } from '../bases/waiting-lists.js'
 import type { Mistake } from '../mistake.js'
 
 class Leads extends FutureGroups {
@@ -15,6 +15,6 @@ export default {
     kind: 'type',
     naming: /joinAll\(".*", \[\]\)[^]*Leads\.joinAll in the future simulation object of version 2 threw/
   },
-  wrong: waitingLists({ future: Leads }),
-  corrected: rightWaitingLists
+  wrong: createWaitingListsUpgrade({ future: Leads }),
+  corrected: correctWaitingLists
 } satisfies Mistake

@@ -1,4 +1,4 @@
-import { countedSets, PastColorSet, v2, rightCountedSets } from '../bases/counted-sets.js'
+import { correctCountedSets, createCountedSetUpgrades, PastColorSet, v2 } from '../bases/counted-sets.js'
 import type { Mistake } from '../mistake.js'
 
 class ReplacesItself extends PastColorSet {
@@ -10,6 +10,6 @@ class ReplacesItself extends PastColorSet {
 export default {
   planted: 'a shadow describes replacing an element by itself as a deletion and an insertion, although nothing changes',
   found: { kind: 'shadow', naming: /replace\((\d+), \1\)/ },
-  wrong: countedSets({ past: ReplacesItself }),
-  corrected: rightCountedSets
+  wrong: createCountedSetUpgrades({ past: ReplacesItself }),
+  corrected: correctCountedSets
 } satisfies Mistake

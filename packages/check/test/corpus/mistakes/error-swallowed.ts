@@ -1,4 +1,4 @@
-import { FutureColorSet, shadowedSets, type Colour, rightSets } from '../bases/sets.js'
+import { type Colour, correctSets, createShadowedSets, FutureColorSet } from '../bases/sets.js'
 import type { Mistake } from '../mistake.js'
 
 class Swallows extends FutureColorSet {
@@ -10,6 +10,6 @@ class Swallows extends FutureColorSet {
 export default {
   planted: 'a missing element is reported as blue instead of an error',
   found: { kind: 'sequence', naming: /v2\.getColor\(\d+\) = "blue"[^]*Failed/ },
-  wrong: shadowedSets({ future: Swallows }),
-  corrected: rightSets
+  wrong: createShadowedSets({ future: Swallows }),
+  corrected: correctSets
 } satisfies Mistake

@@ -1,4 +1,4 @@
-import { FutureQueue, queues, rightQueues } from '../bases/queue.js'
+import { correctQueues, createQueueUpgrade, FutureQueue } from '../bases/queue.js'
 import type { Mistake } from '../mistake.js'
 
 class DoesNotWait extends FutureQueue {
@@ -10,6 +10,6 @@ class DoesNotWait extends FutureQueue {
 export default {
   planted: 'a call of the delegate is not awaited, so its result is unknown',
   found: { kind: 'type', naming: /v2\.push[^]*still running/ },
-  wrong: queues({ future: DoesNotWait }),
-  corrected: rightQueues
+  wrong: createQueueUpgrade({ future: DoesNotWait }),
+  corrected: correctQueues
 } satisfies Mistake

@@ -1,4 +1,4 @@
-import { FutureColorSet, shadowedSets, type Colour, rightSets } from '../bases/sets.js'
+import { type Colour, correctSets, createShadowedSets, FutureColorSet } from '../bases/sets.js'
 import type { Mistake } from '../mistake.js'
 
 const cache = new Map<number, Colour>()
@@ -24,6 +24,6 @@ class Caches extends FutureColorSet {
 export default {
   planted: 'colours are cached in a module variable, which calls of version 1, withdrawals and restarts do not update',
   found: { kind: 'sequence', naming: /v2\.getColor\(\d+\) = / },
-  wrong: shadowedSets({ future: Caches }),
-  corrected: rightSets
+  wrong: createShadowedSets({ future: Caches }),
+  corrected: correctSets
 } satisfies Mistake

@@ -1,4 +1,4 @@
-import { queues, rightQueues, UrgentQueue } from '../bases/queue.js'
+import { correctQueues, createQueueUpgrade, UrgentQueue } from '../bases/queue.js'
 import type { Mistake } from '../mistake.js'
 
 /** The entry that `take` is removing. The mistake: the author keeps it in this module variable, so that concurrent queries still return it. */
@@ -23,6 +23,6 @@ class ShowsWhatIsInHand extends UrgentQueue {
 export default {
   planted: 'a query reads a variable that a running command has set, and returns an entry twice',
   found: { kind: 'interleaving', naming: /beside it, v[12]\.waiting\(\)/ },
-  wrong: queues({ to: ShowsWhatIsInHand }),
-  corrected: rightQueues
+  wrong: createQueueUpgrade({ to: ShowsWhatIsInHand }),
+  corrected: correctQueues
 } satisfies Mistake

@@ -1,4 +1,4 @@
-import { jobQueue, PastJobs, rightJobs } from '../bases/jobs.js'
+import { correctJobs, createJobsUpgrade, PastJobs } from '../bases/jobs.js'
 import type { Mistake } from '../mistake.js'
 
 class Swaps extends PastJobs {
@@ -11,6 +11,6 @@ export default {
   planted: 'a simulation object passes on two values of an earlier result in the wrong order',
   needs: 'earlier results',
   found: { kind: ['sequence', 'shadow'], naming: /→ v1\.finish\(.*"job-/ },
-  wrong: jobQueue({ past: Swaps }),
-  corrected: rightJobs
+  wrong: createJobsUpgrade({ past: Swaps }),
+  corrected: correctJobs
 } satisfies Mistake

@@ -1,4 +1,4 @@
-import { interceptedSets, IntSetMeanwhile, rightInterceptedSets } from '../bases/intercepted-sets.js'
+import { correctInterceptedSets, createInterceptorUpgrade, IntSetMeanwhile } from '../bases/intercepted-sets.js'
 import type { Mistake } from '../mistake.js'
 
 class LetsPass extends IntSetMeanwhile {
@@ -10,6 +10,6 @@ class LetsPass extends IntSetMeanwhile {
 export default {
   planted: 'an interceptor passes on a deletion of version 1 without deleting the colour',
   found: { kind: 'sequence', naming: /v1\.delete[^]*v2\.getColor\(\d+\) = "(red|green)"/ },
-  wrong: interceptedSets(LetsPass),
-  corrected: rightInterceptedSets
+  wrong: createInterceptorUpgrade(LetsPass),
+  corrected: correctInterceptedSets
 } satisfies Mistake

@@ -1,19 +1,19 @@
-import { queueInit, queues, rightQueues } from '../bases/queue.js'
+import { correctQueues, createQueueUpgrade, queueSpecificationInit } from '../bases/queue.js'
 import type { Mistake } from '../mistake.js'
 
 export default {
   planted: 'the invariant throws if there is no first entry',
   found: { kind: 'specification', naming: /invariant of Queue → UrgentQueue is not total/ },
-  wrong: queues(
+  wrong: createQueueUpgrade(
     {},
     {
       invariant: (old, next) => {
         const first = old[0]?.length ?? raise()
-        return first >= 0 ? queueInit.invariant(old, next) : 'no length'
+        return first >= 0 ? queueSpecificationInit.invariant(old, next) : 'no length'
       }
     }
   ),
-  corrected: rightQueues
+  corrected: correctQueues
 } satisfies Mistake
 
 function raise(): never {

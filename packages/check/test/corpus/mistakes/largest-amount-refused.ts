@@ -1,4 +1,4 @@
-import { accounting, centsMax, PastAccounts, rightAccounts } from '../bases/accounts.js'
+import { centsMax, correctAccounts, createAccountsUpgrade, PastAccounts } from '../bases/accounts.js'
 import type { Mistake } from '../mistake.js'
 
 class Careful extends PastAccounts {
@@ -15,6 +15,6 @@ export default {
     kind: 'simulation',
     naming: /cents: 5000000000[^]*Careful\.\$book in the past simulation object of version 1 threw: too much/
   },
-  wrong: accounting({ past: Careful }),
-  corrected: rightAccounts
+  wrong: createAccountsUpgrade({ past: Careful }),
+  corrected: correctAccounts
 } satisfies Mistake

@@ -1,4 +1,4 @@
-import { Jobs, patchedJobs, rightJobsPatch } from '../bases/jobs.js'
+import { correctJobsPatch, createJobsPatch, Jobs } from '../bases/jobs.js'
 import type { Mistake } from '../mistake.js'
 
 class Slow extends Jobs {
@@ -9,6 +9,6 @@ export default {
   planted: 'a patch lets leases last ten hours instead of ten minutes',
   needs: 'another clock',
   found: { kind: 'sequence', naming: /→ v\d\.take\(\)/ },
-  wrong: patchedJobs(Slow),
-  corrected: rightJobsPatch
+  wrong: createJobsPatch(Slow),
+  corrected: correctJobsPatch
 } satisfies Mistake

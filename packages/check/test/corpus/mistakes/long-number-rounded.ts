@@ -1,10 +1,10 @@
-import { accounting, rightAccounts } from '../bases/accounts.js'
+import { correctAccounts, createAccountsUpgrade } from '../bases/accounts.js'
 import type { Mistake } from '../mistake.js'
 
 export default {
   planted: 'a mapping converts account numbers to numbers, which are not exact beyond 2^53',
   needs: 'edge cases',
   found: { kind: ['sequence', 'identity', 'transform'], naming: /"9007199254740993"/ },
-  wrong: accounting({ mapKey: account => (/^[1-9]\d*$/.test(account) ? String(Number(account)) : account) }),
-  corrected: rightAccounts
+  wrong: createAccountsUpgrade({ mapKey: account => (/^[1-9]\d*$/.test(account) ? String(Number(account)) : account) }),
+  corrected: correctAccounts
 } satisfies Mistake

@@ -1,10 +1,10 @@
-import { accounting, rightAccounts, toLine } from '../bases/accounts.js'
+import { correctAccounts, createAccountsUpgrade, toLine } from '../bases/accounts.js'
 import type { Mistake } from '../mistake.js'
 
 export default {
   planted: 'a mapping cuts the last letter off a note of the largest allowed length',
   needs: 'edge cases',
   found: { kind: ['sequence', 'identity'], naming: /note: "\w{140}"/ },
-  wrong: accounting({ mapBooking: booking => toLine({ ...booking, note: booking.note?.slice(0, 139) }) }),
-  corrected: rightAccounts
+  wrong: createAccountsUpgrade({ mapBooking: booking => toLine({ ...booking, note: booking.note?.slice(0, 139) }) }),
+  corrected: correctAccounts
 } satisfies Mistake

@@ -1,17 +1,17 @@
-import { queues, queueInit, rightQueues } from '../bases/queue.js'
+import { correctQueues, createQueueUpgrade, queueSpecificationInit } from '../bases/queue.js'
 import type { Mistake } from '../mistake.js'
 
 export default {
   planted: 'the mapping function of the specification fails for an empty queue',
   found: { kind: 'specification', naming: /map of \[\][^]*not total/ },
-  wrong: queues(
+  wrong: createQueueUpgrade(
     {},
     {
       map: old => {
         if (old.length === 0) throw new RangeError('nothing to map')
-        return queueInit.map(old)
+        return queueSpecificationInit.map(old)
       }
     }
   ),
-  corrected: rightQueues
+  corrected: correctQueues
 } satisfies Mistake

@@ -1,4 +1,4 @@
-import { Diary, patchedDiary, rightDiary } from '../bases/diary.js'
+import { correctDiary, createDiaryPatch, Diary } from '../bases/diary.js'
 import type { Mistake } from '../mistake.js'
 
 class Patched extends Diary {
@@ -11,6 +11,6 @@ export default {
   planted: 'a patch counts two names as one if they differ only in case',
   needs: 'names in both cases',
   found: { kind: ['sequence', 'identity'], naming: /record\("[A-C]"/ },
-  wrong: patchedDiary(Patched),
-  corrected: rightDiary
+  wrong: createDiaryPatch(Patched),
+  corrected: correctDiary
 } satisfies Mistake

@@ -1,4 +1,4 @@
-import { lending, NamedLoans, rightLoans } from '../bases/loans.js'
+import { correctLoans, createLoansUpgrade, NamedLoans } from '../bases/loans.js'
 import type { Mistake } from '../mistake.js'
 
 class OneTooLong extends NamedLoans {
@@ -10,6 +10,6 @@ class OneTooLong extends NamedLoans {
 export default {
   planted: 'in the new version a loan still counts at the moment of its end',
   found: { kind: 'sequence', naming: /→ v\d\.(isLent|borrower|lend)\("(bike|boat)"/ },
-  wrong: lending({ to: OneTooLong }),
-  corrected: rightLoans
+  wrong: createLoansUpgrade({ to: OneTooLong }),
+  corrected: correctLoans
 } satisfies Mistake

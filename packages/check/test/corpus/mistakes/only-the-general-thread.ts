@@ -1,4 +1,4 @@
-import { chat, PastRooms, rightChat } from '../bases/chat.js'
+import { correctChat, createChatUpgrade, PastRooms } from '../bases/chat.js'
 import type { Mistake } from '../mistake.js'
 
 class Ignores extends PastRooms {
@@ -13,6 +13,6 @@ export default {
   planted: 'a shadow ignores replies in all threads but the general one',
   needs: 'earlier results',
   found: { kind: 'shadow', naming: /→ v2\.reply\("\w+ #\d+"/ },
-  wrong: chat({ past: Ignores }),
-  corrected: rightChat
+  wrong: createChatUpgrade({ past: Ignores }),
+  corrected: correctChat
 } satisfies Mistake

@@ -1,4 +1,4 @@
-import { FutureNamedLoans, lending, rightLoans } from '../bases/loans.js'
+import { correctLoans, createLoansUpgrade, FutureNamedLoans } from '../bases/loans.js'
 import type { Mistake } from '../mistake.js'
 
 class ReadsTheClock extends FutureNamedLoans {
@@ -12,6 +12,6 @@ class ReadsTheClock extends FutureNamedLoans {
 export default {
   planted: 'a simulation object reads the clock of the machine instead of the time of the request',
   found: { kind: 'sequence', naming: /v2\.lend/ },
-  wrong: lending({ future: ReadsTheClock }),
-  corrected: rightLoans
+  wrong: createLoansUpgrade({ future: ReadsTheClock }),
+  corrected: correctLoans
 } satisfies Mistake

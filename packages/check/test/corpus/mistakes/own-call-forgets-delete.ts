@@ -1,4 +1,4 @@
-import { FutureColorSet, shadowedSets, rightSets } from '../bases/sets.js'
+import { correctSets, createShadowedSets, FutureColorSet } from '../bases/sets.js'
 import type { Mistake } from '../mistake.js'
 
 class LosesTheDefault extends FutureColorSet {
@@ -10,6 +10,6 @@ class LosesTheDefault extends FutureColorSet {
 export default {
   planted: 'an element that version 2 has deleted keeps its colour when it is inserted again',
   found: { kind: 'sequence', naming: /v2\.delete[^]*v1\.insert[^]*v2\.getColor\(\d+\) = "(red|green)"/ },
-  wrong: shadowedSets({ future: LosesTheDefault }),
-  corrected: rightSets
+  wrong: createShadowedSets({ future: LosesTheDefault }),
+  corrected: correctSets
 } satisfies Mistake

@@ -1,4 +1,4 @@
-import { Diary, patchedDiary, rightDiary } from '../bases/diary.js'
+import { correctDiary, createDiaryPatch, Diary } from '../bases/diary.js'
 import type { Mistake } from '../mistake.js'
 
 class Patched extends Diary {
@@ -11,6 +11,6 @@ export default {
   planted: 'a patch begins a page with the last item of the page before',
   needs: 'a cursor',
   found: { kind: ['sequence', 'identity'], naming: /page\(\d{16}\)/ },
-  wrong: patchedDiary(Patched),
-  corrected: rightDiary
+  wrong: createDiaryPatch(Patched),
+  corrected: correctDiary
 } satisfies Mistake

@@ -1,5 +1,5 @@
 import { defineUpgrade, type ObjectOf } from '@instar/simulator-runtime'
-import { checked, colored, FutureColorSet, intSet, PastIntSet, transform } from '../bases/sets.js'
+import { colored, FutureColorSet, intSet, PastIntSet, transform, withSpecification } from '../bases/sets.js'
 import type { Mistake } from '../mistake.js'
 
 class CannotCount implements Omit<ObjectOf<typeof intSet>, 'size'> {
@@ -28,8 +28,8 @@ const disallow = { size: 'a colour set cannot say how many elements it has' }
 export default {
   planted: 'a direct past simulation object counts elements itself and misses the calls of version 2',
   found: { kind: 'sequence', naming: /v1\.size\(\) = / },
-  wrong: checked(defineUpgrade({ from: intSet, to: colored, future, past: PastIntSet, transform })),
-  corrected: checked(
+  wrong: withSpecification(defineUpgrade({ from: intSet, to: colored, future, past: PastIntSet, transform })),
+  corrected: withSpecification(
     defineUpgrade({ from: intSet, to: colored, future, past: { implementation: CannotCount, disallow }, transform }),
     { disallow: { old: disallow } }
   )

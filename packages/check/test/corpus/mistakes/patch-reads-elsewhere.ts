@@ -1,6 +1,6 @@
 import { defineClass, defineUpgrade, type StateView } from '@instar/simulator-runtime'
-import { colorSet, ColorSet, shadowedSets } from '../bases/sets.js'
-import type { Checked, Mistake } from '../mistake.js'
+import { colorSet, ColorSet, createShadowedSets } from '../bases/sets.js'
+import type { Mistake, UpgradeUnderTest } from '../mistake.js'
 
 class Tidier extends ColorSet {
   protected override get items(): StateView {
@@ -8,8 +8,8 @@ class Tidier extends ColorSet {
   }
 }
 
-function patched(withTransform: boolean): Checked {
-  const { versions, specifications } = shadowedSets()
+function patched(withTransform: boolean): UpgradeUnderTest {
+  const { versions, specifications } = createShadowedSets()
   const ends = { from: colorSet, to: defineClass(colorSet, Tidier) }
   const patch = defineUpgrade(
     withTransform

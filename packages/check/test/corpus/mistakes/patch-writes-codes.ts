@@ -1,6 +1,6 @@
 import { defineClass, defineUpgrade } from '@instar/simulator-runtime'
-import { colorSet, ColorSet, shadowedSets, type Colour } from '../bases/sets.js'
-import type { Checked, Mistake } from '../mistake.js'
+import { colorSet, ColorSet, createShadowedSets, type Colour } from '../bases/sets.js'
+import type { Mistake, UpgradeUnderTest } from '../mistake.js'
 
 const codes: readonly Colour[] = ['blue', 'red', 'green']
 
@@ -18,8 +18,8 @@ class WritesCodes extends ReadsBoth {
   }
 }
 
-function patched(by: typeof ColorSet): Checked {
-  const { versions, specifications } = shadowedSets()
+function patched(by: typeof ColorSet): UpgradeUnderTest {
+  const { versions, specifications } = createShadowedSets()
   const patch = defineUpgrade({ from: colorSet, to: defineClass(colorSet, by) })
   return { versions: [...versions, patch], specifications }
 }

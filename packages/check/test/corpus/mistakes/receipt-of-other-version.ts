@@ -1,4 +1,4 @@
-import { FutureLeases, jobQueue, rightJobs, type Lease } from '../bases/jobs.js'
+import { correctJobs, createJobsUpgrade, FutureLeases, type Lease } from '../bases/jobs.js'
 import type { Mistake } from '../mistake.js'
 
 class OwnReceipts extends FutureLeases {
@@ -17,6 +17,6 @@ export default {
   planted: 'a simulation object accepts only the receipts that were returned at its own version',
   needs: 'earlier results',
   found: { kind: ['sequence', 'shadow'], naming: /\.take\(\)[^]*→ v2\.complete\(\{ id: "job-/ },
-  wrong: jobQueue({ future: OwnReceipts }),
-  corrected: rightJobs
+  wrong: createJobsUpgrade({ future: OwnReceipts }),
+  corrected: correctJobs
 } satisfies Mistake

@@ -1,5 +1,5 @@
 import { Disallowed } from '@instar/simulator-runtime'
-import { FutureQueue, queues, rightQueues } from '../bases/queue.js'
+import { correctQueues, createQueueUpgrade, FutureQueue } from '../bases/queue.js'
 import type { Mistake } from '../mistake.js'
 
 class RefusesTooMuch extends FutureQueue {
@@ -12,6 +12,6 @@ class RefusesTooMuch extends FutureQueue {
 export default {
   planted: 'a simulation object refuses a call that the specification requires it to serve',
   found: { kind: 'disallow', naming: /v2\.push\("", false\)/ },
-  wrong: queues({ future: RefusesTooMuch }),
-  corrected: rightQueues
+  wrong: createQueueUpgrade({ future: RefusesTooMuch }),
+  corrected: correctQueues
 } satisfies Mistake

@@ -1,5 +1,5 @@
 import { Disallowed } from '@instar/simulator-runtime'
-import { interceptedSets, IntSetMeanwhile, rightInterceptedSets } from '../bases/intercepted-sets.js'
+import { correctInterceptedSets, createInterceptorUpgrade, IntSetMeanwhile } from '../bases/intercepted-sets.js'
 import type { Mistake } from '../mistake.js'
 
 class Refuses extends IntSetMeanwhile {
@@ -12,6 +12,6 @@ class Refuses extends IntSetMeanwhile {
 export default {
   planted: 'an interceptor refuses a call of the running version, so it is withdrawn and the object answers',
   found: { kind: 'simulation', naming: /v1\.delete\(10\)[^]*Refuses\.delete .* threw: version 2 still needs it/ },
-  wrong: interceptedSets(Refuses),
-  corrected: rightInterceptedSets
+  wrong: createInterceptorUpgrade(Refuses),
+  corrected: correctInterceptedSets
 } satisfies Mistake

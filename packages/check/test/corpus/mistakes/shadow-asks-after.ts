@@ -1,4 +1,4 @@
-import { PastIntSet, shadowedSets, v1, rightSets } from '../bases/sets.js'
+import { correctSets, createShadowedSets, PastIntSet, v1 } from '../bases/sets.js'
 import type { Mistake } from '../mistake.js'
 
 class LooksTooLate extends PastIntSet {
@@ -12,6 +12,6 @@ class LooksTooLate extends PastIntSet {
 export default {
   planted: "a shadow reads the delegate's state after the call instead of before it",
   found: { kind: 'shadow', naming: /v2\.insertColor/ },
-  wrong: shadowedSets({ past: LooksTooLate }),
-  corrected: rightSets
+  wrong: createShadowedSets({ past: LooksTooLate }),
+  corrected: correctSets
 } satisfies Mistake

@@ -1,4 +1,4 @@
-import { PastIntSet, shadowedSets, v1, rightSets } from '../bases/sets.js'
+import { correctSets, createShadowedSets, PastIntSet, v1 } from '../bases/sets.js'
 import type { Mistake } from '../mistake.js'
 
 class CountsTwice extends PastIntSet {
@@ -11,6 +11,6 @@ class CountsTwice extends PastIntSet {
 export default {
   planted: 'a shadow counts an element that was already in the set',
   found: { kind: 'sequence', naming: /v1\.size\(\) = / },
-  wrong: shadowedSets({ past: CountsTwice }),
-  corrected: rightSets
+  wrong: createShadowedSets({ past: CountsTwice }),
+  corrected: correctSets
 } satisfies Mistake

@@ -1,4 +1,4 @@
-import { FutureColorSet, shadowedSets, v2, rightSets } from '../bases/sets.js'
+import { correctSets, createShadowedSets, FutureColorSet, v2 } from '../bases/sets.js'
 import type { Mistake } from '../mistake.js'
 
 class Forgetful extends FutureColorSet {
@@ -10,6 +10,6 @@ class Forgetful extends FutureColorSet {
 export default {
   planted: 'the shadow of delete does not delete the colour',
   found: { kind: 'sequence', naming: /v1\.delete[^]*v1\.insert[^]*v2\.getColor\(\d+\) = "(red|green)"/ },
-  wrong: shadowedSets({ future: Forgetful }),
-  corrected: rightSets
+  wrong: createShadowedSets({ future: Forgetful }),
+  corrected: correctSets
 } satisfies Mistake

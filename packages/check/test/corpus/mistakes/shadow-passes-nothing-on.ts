@@ -1,4 +1,4 @@
-import { countedSets, PastColorSet, rightCountedSets } from '../bases/counted-sets.js'
+import { correctCountedSets, createCountedSetUpgrades, PastColorSet } from '../bases/counted-sets.js'
 import type { Mistake } from '../mistake.js'
 
 class Silent extends PastColorSet {
@@ -10,6 +10,6 @@ class Silent extends PastColorSet {
 export default {
   planted: 'a shadow of version 2 returns no call for a deletion, so only the third version misses it',
   found: { kind: 'shadow', naming: /translates delete\(\d+\) to no call/ },
-  wrong: countedSets({ past: Silent }),
-  corrected: rightCountedSets
+  wrong: createCountedSetUpgrades({ past: Silent }),
+  corrected: correctCountedSets
 } satisfies Mistake

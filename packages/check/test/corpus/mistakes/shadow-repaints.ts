@@ -1,4 +1,4 @@
-import { FutureColorSet, shadowedSets, v2, rightSets } from '../bases/sets.js'
+import { correctSets, createShadowedSets, FutureColorSet, v2 } from '../bases/sets.js'
 import type { Mistake } from '../mistake.js'
 
 class Repaints extends FutureColorSet {
@@ -11,6 +11,6 @@ class Repaints extends FutureColorSet {
 export default {
   planted: 'the shadow of insert makes an element blue that was already in the set',
   found: { kind: 'shadow', naming: /v1\.insert/ },
-  wrong: shadowedSets({ future: Repaints }),
-  corrected: rightSets
+  wrong: createShadowedSets({ future: Repaints }),
+  corrected: correctSets
 } satisfies Mistake

@@ -1,4 +1,4 @@
-import { accounting, FutureStatements, rightAccounts } from '../bases/accounts.js'
+import { correctAccounts, createAccountsUpgrade, FutureStatements } from '../bases/accounts.js'
 import type { Mistake } from '../mistake.js'
 
 class Logs extends FutureStatements {
@@ -15,6 +15,6 @@ export default {
   planted: 'a shadow ignores commands after it has followed 40 of them',
   needs: 'a long history',
   found: { kind: 'shadow', naming: /(v1\.book[^]*?){41}/ },
-  wrong: accounting({ future: Logs }),
-  corrected: rightAccounts
+  wrong: createAccountsUpgrade({ future: Logs }),
+  corrected: correctAccounts
 } satisfies Mistake

@@ -1,4 +1,4 @@
-import { FutureFoldedNames, names, rightNames } from '../bases/names.js'
+import { correctNames, createNamesUpgrade, FutureFoldedNames } from '../bases/names.js'
 import type { Mistake } from '../mistake.js'
 
 class NeedsALetter extends FutureFoldedNames {
@@ -11,6 +11,6 @@ class NeedsALetter extends FutureFoldedNames {
 export default {
   planted: 'a shadow throws on a value that the other version accepts: the empty name',
   found: { kind: 'simulation', naming: /\$add[^]*begins with a letter/ },
-  wrong: names({ future: NeedsALetter }),
-  corrected: rightNames
+  wrong: createNamesUpgrade({ future: NeedsALetter }),
+  corrected: correctNames
 } satisfies Mistake

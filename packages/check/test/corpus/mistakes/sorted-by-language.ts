@@ -1,4 +1,4 @@
-import { Groups, rightWaitingLists, waitingLists } from '../bases/waiting-lists.js'
+import { correctWaitingLists, createWaitingListsUpgrade, Groups } from '../bases/waiting-lists.js'
 import type { Mistake } from '../mistake.js'
 
 class Collates extends Groups {
@@ -11,6 +11,6 @@ export default {
   planted: 'the new class sorts names like a dictionary, and the old one by character codes',
   needs: 'edge cases',
   found: { kind: ['sequence', 'identity'], naming: /→ v\d\.shows\(\)/ },
-  wrong: waitingLists({ to: Collates }),
-  corrected: rightWaitingLists
+  wrong: createWaitingListsUpgrade({ to: Collates }),
+  corrected: correctWaitingLists
 } satisfies Mistake

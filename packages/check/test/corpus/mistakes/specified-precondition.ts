@@ -1,23 +1,23 @@
-import { queueInit, queues, rightQueues } from '../bases/queue.js'
+import { correctQueues, createQueueUpgrade, queueSpecificationInit } from '../bases/queue.js'
 import type { Mistake } from '../mistake.js'
 
 export default {
   planted: 'a specified shadow throws for an empty queue, although the call itself accepts it',
   found: { kind: 'specification', naming: /shadows\.old\.take[^]*threw although take\(\) was executed/ },
-  wrong: queues(
+  wrong: createQueueUpgrade(
     {},
     {
       shadows: {
-        ...queueInit.shadows,
+        ...queueSpecificationInit.shadows,
         old: {
-          ...queueInit.shadows.old,
+          ...queueSpecificationInit.shadows.old,
           take: (next, call) => {
             if (next.urgent.length + next.others.length === 0) throw new RangeError('nothing to take')
-            return queueInit.shadows.old.take(next, call)
+            return queueSpecificationInit.shadows.old.take(next, call)
           }
         }
       }
     }
   ),
-  corrected: rightQueues
+  corrected: correctQueues
 } satisfies Mistake

@@ -1,4 +1,4 @@
-import { FutureColorSet, shadowedSets, type Colour, rightSets } from '../bases/sets.js'
+import { type Colour, correctSets, createShadowedSets, FutureColorSet } from '../bases/sets.js'
 import type { Mistake } from '../mistake.js'
 
 class Remembers extends FutureColorSet {
@@ -18,6 +18,6 @@ class Remembers extends FutureColorSet {
 export default {
   planted: 'a colour is stored in a field of the instance, which is gone after the call',
   found: { kind: 'sequence', naming: /v2\.insertColor[^]*v2\.getColor\(\d+\) = "blue"/ },
-  wrong: shadowedSets({ future: Remembers }),
-  corrected: rightSets
+  wrong: createShadowedSets({ future: Remembers }),
+  corrected: correctSets
 } satisfies Mistake

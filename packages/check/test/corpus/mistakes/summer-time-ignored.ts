@@ -1,4 +1,4 @@
-import { accounting, rightAccounts, toLine } from '../bases/accounts.js'
+import { correctAccounts, createAccountsUpgrade, toLine } from '../bases/accounts.js'
 import type { Mistake } from '../mistake.js'
 
 function toUtc(date: Date): number {
@@ -10,6 +10,6 @@ export default {
   planted: 'a mapping assumes that a time zone has the same offset all year',
   needs: 'another clock',
   found: { kind: ['sequence', 'identity'], naming: /time zone (America|Europe|Australia)\// },
-  wrong: accounting({ mapBooking: booking => toLine({ ...booking, atMs: toUtc(new Date(booking.atMs)) }) }),
-  corrected: rightAccounts
+  wrong: createAccountsUpgrade({ mapBooking: booking => toLine({ ...booking, atMs: toUtc(new Date(booking.atMs)) }) }),
+  corrected: correctAccounts
 } satisfies Mistake

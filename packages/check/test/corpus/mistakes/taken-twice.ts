@@ -1,4 +1,4 @@
-import { FutureQueue, queues, rightQueues } from '../bases/queue.js'
+import { correctQueues, createQueueUpgrade, FutureQueue } from '../bases/queue.js'
 import type { Mistake } from '../mistake.js'
 
 class TriesAgain extends FutureQueue {
@@ -12,6 +12,6 @@ class TriesAgain extends FutureQueue {
 export default {
   planted: 'an empty answer is taken for a missing one, so the command runs again and takes two entries',
   found: { kind: ['shadow', 'sequence'], naming: /→ v2\.take\(\)/ },
-  wrong: queues({ future: TriesAgain }),
-  corrected: rightQueues
+  wrong: createQueueUpgrade({ future: TriesAgain }),
+  corrected: correctQueues
 } satisfies Mistake

@@ -1,4 +1,4 @@
-import { FutureQueue, queues, rightQueues } from '../bases/queue.js'
+import { correctQueues, createQueueUpgrade, FutureQueue } from '../bases/queue.js'
 import type { Mistake } from '../mistake.js'
 
 class DropsRepetitions extends FutureQueue {
@@ -11,6 +11,6 @@ class DropsRepetitions extends FutureQueue {
 export default {
   planted: 'a simulation object drops an equal call because it takes it for a retry, which sessions already handle',
   found: { kind: 'shadow', naming: /translates push\(".*", \w+\) to no call/ },
-  wrong: queues({ future: DropsRepetitions }),
-  corrected: rightQueues
+  wrong: createQueueUpgrade({ future: DropsRepetitions }),
+  corrected: correctQueues
 } satisfies Mistake

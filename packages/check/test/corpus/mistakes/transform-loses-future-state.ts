@@ -1,10 +1,10 @@
-import { checked, shadowedUpgrade, rightSets } from '../bases/sets.js'
+import { correctSets, shadowedUpgrade, withSpecification } from '../bases/sets.js'
 import type { Mistake } from '../mistake.js'
 
 export default {
   planted: 'the transform ignores the state of the future simulation object',
   found: { kind: 'identity', naming: /upgrade to 2[^]*v2\.getColor\(\d+\) = "blue"/ },
-  wrong: checked(
+  wrong: withSpecification(
     shadowedUpgrade({
       transform: async ({ oldState, newState, pastState }) => {
         let size = 0
@@ -16,5 +16,5 @@ export default {
       }
     })
   ),
-  corrected: rightSets
+  corrected: correctSets
 } satisfies Mistake

@@ -1,10 +1,10 @@
-import { checked, shadowedUpgrade, transform, rightSets } from '../bases/sets.js'
+import { correctSets, shadowedUpgrade, transform, withSpecification } from '../bases/sets.js'
 import type { Mistake } from '../mistake.js'
 
 export default {
   planted: 'the transform chooses the colour of some elements at random',
   found: { kind: ['transform', 'identity'], naming: /upgrade to 2|transform/ },
-  wrong: checked(
+  wrong: withSpecification(
     shadowedUpgrade({
       transform: async states => {
         await transform(states)
@@ -16,5 +16,5 @@ export default {
       }
     })
   ),
-  corrected: rightSets
+  corrected: correctSets
 } satisfies Mistake

@@ -1,4 +1,4 @@
-import { checked, shadowedUpgrade, rightSets } from '../bases/sets.js'
+import { correctSets, shadowedUpgrade, withSpecification } from '../bases/sets.js'
 import type { Mistake } from '../mistake.js'
 
 /** The entries that earlier attempts have written. The mistake: this variable survives a failed attempt, but the written entries do not. */
@@ -7,7 +7,7 @@ const done = new Set<string>()
 export default {
   planted: 'the transform continues where it stopped, although its earlier writes are lost',
   found: { kind: 'transform', naming: /restart|again|killed|attempt/i },
-  wrong: checked(
+  wrong: withSpecification(
     shadowedUpgrade({
       transform: async ({ oldState, futureState, newState, pastState }) => {
         let size = 0
@@ -22,5 +22,5 @@ export default {
       }
     })
   ),
-  corrected: rightSets
+  corrected: correctSets
 } satisfies Mistake

@@ -1,4 +1,4 @@
-import { Diary, patchedDiary, rightDiary } from '../bases/diary.js'
+import { correctDiary, createDiaryPatch, Diary } from '../bases/diary.js'
 import type { Mistake } from '../mistake.js'
 
 class Patched extends Diary {
@@ -11,6 +11,6 @@ export default {
   planted: 'a patch rounds numbers to twelve digits',
   needs: 'large numbers',
   found: { kind: ['sequence', 'identity'], naming: /record\(.*\d{13}/ },
-  wrong: patchedDiary(Patched),
-  corrected: rightDiary
+  wrong: createDiaryPatch(Patched),
+  corrected: correctDiary
 } satisfies Mistake

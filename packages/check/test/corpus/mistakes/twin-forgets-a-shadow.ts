@@ -1,5 +1,5 @@
 import { v1 } from '../bases/sets.js'
-import { PastNumbers, rightTwinSets, twinSets } from '../bases/twin-sets.js'
+import { correctTwinSets, createTwinSets, PastNumbers } from '../bases/twin-sets.js'
 import type { Mistake } from '../mistake.js'
 
 class SaysAndDoesNot extends PastNumbers {
@@ -11,6 +11,6 @@ class SaysAndDoesNot extends PastNumbers {
 export default {
   planted: 'the shadow of a twin returns the right call, but does not change its own state',
   found: { kind: 'sequence', naming: /v2\.insertColor[^]*v1\.(contains\(\d+\) = false|size\(\) = 0)/ },
-  wrong: twinSets({ past: SaysAndDoesNot }),
-  corrected: rightTwinSets
+  wrong: createTwinSets({ past: SaysAndDoesNot }),
+  corrected: correctTwinSets
 } satisfies Mistake

@@ -1,5 +1,5 @@
 import type { Colour } from '../bases/sets.js'
-import { rightTwinSets, twinSets } from '../bases/twin-sets.js'
+import { correctTwinSets, createTwinSets } from '../bases/twin-sets.js'
 import type { Mistake } from '../mistake.js'
 
 const colours: readonly Colour[] = ['blue', 'red', 'green']
@@ -9,8 +9,8 @@ export default {
   planted:
     'the mapping of a twin counts its calls in a module variable, so mapping an entry again gives another result',
   found: { kind: ['sequence', 'identity', 'transform'], naming: /v2\.getColor\(\d+\) = "(red|green)"|mapping/ },
-  wrong: twinSets({
+  wrong: createTwinSets({
     map: ({ key }, { newState }) => newState.put(key, colours[mapped++ % 3] ?? 'blue')
   }),
-  corrected: rightTwinSets
+  corrected: correctTwinSets
 } satisfies Mistake

@@ -1,5 +1,5 @@
 import { v2, type Colour } from '../bases/sets.js'
-import { FutureColors, rightTwinSets, twinSets } from '../bases/twin-sets.js'
+import { correctTwinSets, createTwinSets, FutureColors } from '../bases/twin-sets.js'
 import type { Mistake } from '../mistake.js'
 
 class PaintsByChance extends FutureColors {
@@ -14,6 +14,6 @@ class PaintsByChance extends FutureColors {
 export default {
   planted: 'a shadow uses its own random numbers, so its effect differs from the call that it returns',
   found: { kind: ['shadow', 'determinism'], naming: /insertColor\(\d+, "green"\)|depends on something else/ },
-  wrong: twinSets({ future: PaintsByChance }),
-  corrected: rightTwinSets
+  wrong: createTwinSets({ future: PaintsByChance }),
+  corrected: correctTwinSets
 } satisfies Mistake

@@ -1,5 +1,5 @@
 import { v2 } from '../bases/sets.js'
-import { FutureColors, rightTwinSets, twinSets } from '../bases/twin-sets.js'
+import { correctTwinSets, createTwinSets, FutureColors } from '../bases/twin-sets.js'
 import type { Mistake } from '../mistake.js'
 
 class Repaints extends FutureColors {
@@ -12,6 +12,6 @@ class Repaints extends FutureColors {
 export default {
   planted: 'an insertion at version 1 changes the colour of an existing element in the twin',
   found: { kind: 'shadow', naming: /v1\.insert/ },
-  wrong: twinSets({ future: Repaints }),
-  corrected: rightTwinSets
+  wrong: createTwinSets({ future: Repaints }),
+  corrected: correctTwinSets
 } satisfies Mistake

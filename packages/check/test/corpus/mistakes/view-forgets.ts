@@ -1,12 +1,12 @@
-import { queueInit, queues, rightQueues } from '../bases/queue.js'
+import { correctQueues, createQueueUpgrade, queueSpecificationInit } from '../bases/queue.js'
 import type { Mistake } from '../mistake.js'
 
-const { views } = queueInit
+const { views } = queueSpecificationInit
 
 export default {
   planted: 'a view of the specification does not contain which entries are urgent',
   found: { kind: 'specification', naming: /views\.new loses data: .*v2\.waiting\(\)/ },
-  wrong: queues(
+  wrong: createQueueUpgrade(
     {},
     {
       views: {
@@ -21,5 +21,5 @@ export default {
       }
     }
   ),
-  corrected: rightQueues
+  corrected: correctQueues
 } satisfies Mistake

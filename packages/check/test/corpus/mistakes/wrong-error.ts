@@ -1,4 +1,4 @@
-import { FutureColorSet, shadowedSets, type Colour, rightSets } from '../bases/sets.js'
+import { type Colour, correctSets, createShadowedSets, FutureColorSet } from '../bases/sets.js'
 import type { Mistake } from '../mistake.js'
 
 class ThrowsWrongly extends FutureColorSet {
@@ -11,6 +11,6 @@ class ThrowsWrongly extends FutureColorSet {
 export default {
   planted: 'an expected error is thrown as an unexpected one',
   found: { kind: 'type', naming: /v2\.getColor[^]*OutOfContract/ },
-  wrong: shadowedSets({ future: ThrowsWrongly }),
-  corrected: rightSets
+  wrong: createShadowedSets({ future: ThrowsWrongly }),
+  corrected: correctSets
 } satisfies Mistake

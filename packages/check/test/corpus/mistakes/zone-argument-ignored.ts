@@ -1,4 +1,4 @@
-import { Diary, patchedDiary, rightDiary } from '../bases/diary.js'
+import { correctDiary, createDiaryPatch, Diary } from '../bases/diary.js'
 import type { Mistake } from '../mistake.js'
 
 class Patched extends Diary {
@@ -11,6 +11,6 @@ export default {
   planted: 'a patch ignores the time zone that the caller names',
   needs: 'a named time zone',
   found: { kind: ['sequence', 'identity'], naming: /today\("\w+\// },
-  wrong: patchedDiary(Patched),
-  corrected: rightDiary
+  wrong: createDiaryPatch(Patched),
+  corrected: correctDiary
 } satisfies Mistake

@@ -1,59 +1,81 @@
-import { traitsOf } from '../../traits.js'
-import { waitsForMax } from '../../announcement/announcement.js'
-import { isOnSameState, type ClassUpgrade } from '../../descriptor/descriptor.js'
-import { durationWords } from '../../words.js'
+import { serviceTraitsOf } from '../../traits.js'
+import { awaitedPeersMax } from '../../announcement/announcement.js'
+import { upgradeSharesState, type ClassUpgrade } from '../../descriptor/descriptor.js'
+import { formatDuration } from '../../words.js'
 import type { HostPlan } from '../../host-plan/host-plan.js'
-import { loadingGates } from '../../gates/all-gates.js'
-import { classAt, upgradeAt } from '../../version-log/version-log.js'
-import { ensureClass, ensureFunctions } from './bundles.js'
-import { backoffMs, isFinalFailure } from '../../config.js'
-import { isPatchOfBadCode, isServableBefore, planBack, planOf } from '../../hosting/goal.js'
-import { refusedVersion } from '../../hosting/programs.js'
+import { evaluateLoadingGates } from '../../gates/all-gates.js'
+import { classAtVersion, findClassUpgrade } from '../../version-log/version-log.js'
+import { ensureClassBundles, ensureScheduleBundles } from './bundles.js'
+import { computeBackoffMs, isFinalFailure } from '../../config.js'
+import {
+  buildHostPlan,
+  buildReverseTransformPlan,
+  isPatchOfBadCode,
+  isServableBeforeUpgrade
+} from '../../hosting/goal.js'
+import { findUnrunnableVersion } from '../../hosting/programs.js'
 import { rollbackTargetOf } from '../../state/history.js'
-import { failIntroduction, isLeftOut, isLeftOutPermanently, maybeServeAgain } from '../../hosting/probation.js'
+import {
+  failIntroduction,
+  isSimulationDisabled,
+  isSimulationUnloaded,
+  maybeReloadSimulation
+} from '../../hosting/probation.js'
 import type { LoadOutcome } from '../../state/input.js'
 import type { PreflightStep } from '../../state/host-state.js'
-import { comparePhases, isFailurePhase, isStopped, isSwitching } from '../../phase.js'
-import { maybeMeasureMachine, preflight, recheckLack } from './preflight.js'
-import { isLooping } from '../../hosting/supervise.js'
+import { comparePhases, isFailurePhase, isStoppedPhase, isSwitchingPhase } from '../../phase.js'
+import { maybeMeasureMachine, recheckResourceShortage, runPreflightCheck } from './preflight.js'
+import { isInRestartLoop } from '../../hosting/supervise.js'
 import { recentCrashes } from '../../health/crashes.js'
 import { isStuckRollingBack } from '../trial/trial.js'
-import { isWaived, type LoadingWait, type PeerState, type VersionProgress } from '../../state/state.js'
-import { newWaited, nextEffectId, setPhase, wakeAtMono, wakeAtWall, type Turn } from '../../state/turn.js'
-import { inSentence, reasonCodeOf, type Words } from '../../reason.js'
-import { isOffPath } from '../../state/upgrade-path.js'
-import { peersWhere } from '../../gates/count.js'
-import { overdueFromMs } from '../../gates/schedule-gate.js'
 import {
-  defaultOrder,
+  type IntroductionWait,
+  isCheckWaivedByOperator,
+  type PeerState,
+  type VersionProgress
+} from '../../state/state.js'
+import {
+  allocateEffectId,
+  createPeerWaitTimes,
+  setPhase,
+  wakeAtMonotonicTime,
+  wakeAtWallClockTime,
+  type StepContext
+} from '../../state/turn.js'
+import { embedReasonInSentence, reasonCodeOf, type ReasonOrText } from '../../reason.js'
+import { isOffUpgradePath } from '../../state/upgrade-path.js'
+import { listMatchingPeers } from '../../gates/count.js'
+import { effectiveDeadlineMs } from '../../gates/schedule-gate.js'
+import {
+  buildIntroductionWaveOrder,
+  computeWaveWait,
+  defaultWaveOrder,
   hasWaves,
-  introductionOrderOf,
   isIntroducedInWaves,
-  patienceMs,
   toWavePeer,
-  waitForWave,
+  unreadyPeerGraceMs,
   type WaveStatus
 } from '../../gates/waves.js'
-import { isReachable, phaseAt, serves } from '../../roster/entry.js'
-import type { PeerFacts, WaveWait } from '../../state/schedule-inputs.js'
-import { restMsOf, selfFacts } from '../schedule/schedule-inputs.js'
-import { noteWaits, schedulePeers, waitedMs } from '../schedule/schedule-peers.js'
+import { findAnnouncedPhase, isReachable, isServingVersion } from '../../roster/entry.js'
+import type { RemotePeerAttributes, WaveWait } from '../../state/schedule-inputs.js'
+import { buildSelfFacts, scheduleThrottleMs } from '../schedule/schedule-inputs.js'
+import { buildSchedulePeerInputs, recordAwaitedPeers, totalWaitedMs } from '../schedule/schedule-peers.js'
 
 /**
  * Moves each pending version from `known` to `introduced`, so that the peer serves it before upgrading (§2). The peer fetches the code,
  * tests it in a scratch process, and waits for its wave. The peer then loads the code into its host, and monitors the code
  * for a probation period. Each version depends on its predecessor, so a failed version blocks all later versions, unless the peer skips it (R4).
  */
-export function introduceVersions(turn: Turn): void {
+export function introduceVersions(turn: StepContext): void {
   const { state } = turn
   repeatMissedProbations(turn)
   for (let version = state.running + 1; version <= state.log.length; version++) {
     const progress = state.versions.get(version)
     if (progress === undefined) return
     if (progress.phase === 'superseded') continue
-    introduce(turn, progress)
-    if (!isSettledIntroduction(progress)) prefetchFrom(turn, version)
-    if (!isSettledIntroduction(progress)) return
+    advanceIntroduction(turn, progress)
+    if (!isIntroductionComplete(progress)) prefetchFrom(turn, version)
+    if (!isIntroductionComplete(progress)) return
   }
 }
 
@@ -61,43 +83,43 @@ export function introduceVersions(turn: Turn): void {
  * Restarts the introduction of a version that has missed its probation, once its code can be loaded. Otherwise unmonitored code would enter
  * the host, and other peers would rely on a probation that never happened.
  */
-function repeatMissedProbations(turn: Turn): void {
+function repeatMissedProbations(turn: StepContext): void {
   for (const { version, phase, missedProbation } of turn.state.versions.values())
-    if (missedProbation && !isSwitching(phase) && !isUnloaded(turn, version)) setPhase(turn, version, 'known')
+    if (missedProbation && !isSwitchingPhase(phase) && !isUnloaded(turn, version)) setPhase(turn, version, 'known')
 }
 
 /** Whether the code of this version stays out of the host, because of failures or because no simulation object can serve it now. */
-function isUnloaded(turn: Turn, version: number): boolean {
+function isUnloaded(turn: StepContext, version: number): boolean {
   const { versions, running } = turn.state
   const needed = [...versions.values()].filter(each => each.version > running && each.version <= version)
-  return skipsProbation(turn, version) || needed.some(isLeftOut)
+  return skipsProbation(turn, version) || needed.some(isSimulationUnloaded)
 }
 
-function isSettledIntroduction({ phase }: VersionProgress): boolean {
+function isIntroductionComplete({ phase }: VersionProgress): boolean {
   if (phase === 'introduceFailed' || phase === 'halted' || phase === 'forked') return false
   return comparePhases(phase, 'introduced') >= 0
 }
 
 /** Prefetches the bundles of later versions and of those that wait for an approval, without loading their code. */
-function prefetchFrom(turn: Turn, version: number): void {
+function prefetchFrom(turn: StepContext, version: number): void {
   const { state } = turn
   for (let above = version; above <= state.log.length; above++) {
-    const upgrade = state.lineage === undefined ? undefined : upgradeAt(state.log, state.lineage, above)
+    const upgrade = state.lineage === undefined ? undefined : findClassUpgrade(state.log, state.lineage, above)
     // Fetch before the approval, because the author's peer may have left by then. Halted, forked and superseded versions are skipped.
     const { phase, reason } = state.versions.get(above) ?? {}
     const isWanted = phase === 'halted' ? reasonCodeOf(reason) === 'approval' : phase === 'known' && above > version
     if (upgrade === undefined || !isWanted) continue
-    ensureClass(turn, upgrade)
-    ensureFunctions(turn, upgrade.schedule)
+    ensureClassBundles(turn, upgrade)
+    ensureScheduleBundles(turn, upgrade.schedule)
   }
 }
 
-function introduce(turn: Turn, progress: VersionProgress): void {
+function advanceIntroduction(turn: StepContext, progress: VersionProgress): void {
   const { state, now } = turn
   if (state.lineage === undefined) return
   const { version } = progress
-  const upgrade = upgradeAt(state.log, state.lineage, version)
-  maybeServeAgain(turn, progress)
+  const upgrade = findClassUpgrade(state.log, state.lineage, version)
+  maybeReloadSimulation(turn, progress)
   if (progress.phase === 'known') {
     if (!checkMachine(turn, progress, 'fetch')) return
     progress.isRehearsed = upgrade !== undefined && changesOnlyFiles(state, upgrade)
@@ -105,13 +127,16 @@ function introduce(turn: Turn, progress: VersionProgress): void {
     setPhase(turn, version, upgrade === undefined ? 'introducing' : 'fetching')
   }
   if (progress.phase === 'fetching' && upgrade !== undefined) {
-    const missing = ensureClass(turn, upgrade)
+    const missing = ensureClassBundles(turn, upgrade)
     // Fetch the scheduling functions along with the class's bundles, but do not wait for them.
-    ensureFunctions(turn, upgrade.schedule)
+    ensureScheduleBundles(turn, upgrade.schedule)
     progress.reason =
       missing?.cause === undefined
         ? 'its bundle is being fetched'
-        : inSentence(missing.cause, clause => `its bundle could not be fetched: ${clause}; trying other peers`)
+        : embedReasonInSentence(
+            missing.cause,
+            clause => `its bundle could not be fetched: ${clause}; trying other peers`
+          )
     if (missing === undefined)
       setPhase(
         turn,
@@ -122,76 +147,81 @@ function introduce(turn: Turn, progress: VersionProgress): void {
   }
   if (progress.phase === 'rehearsing' && progress.effect === undefined) {
     // Wait if this peer refuses to run this or an earlier version. The rehearsal would fail, and the version would be wrongly blamed.
-    const refused = refusedVersion(state)
+    const refused = findUnrunnableVersion(state)
     if (refused !== undefined && refused.version <= version)
       progress.reason = `this peer cannot run version ${refused.version}`
-    else if (progress.isRehearsed) maybeBegin(turn, progress, upgrade)
+    else if (progress.isRehearsed) maybeBeginLoading(turn, progress, upgrade)
     else if (progress.neededConfig !== undefined)
-      progress.reason = inSentence(progress.neededConfig, clause => `it waits for its configuration: ${clause}`)
-    else if (isUndecided(state, version)) progress.reason = 'waiting for the switch to a superseded version to end'
-    else if (now.monoMs >= progress.retryMonoMs) rehearse(turn, progress)
-    else wakeAtMono(turn, progress.retryMonoMs)
+      progress.reason = embedReasonInSentence(
+        progress.neededConfig,
+        clause => `it waits for its configuration: ${clause}`
+      )
+    else if (isSourceVersionUncertain(state, version))
+      progress.reason = 'waiting for the switch to a superseded version to end'
+    else if (now.monoMs >= progress.retryMonoMs) startRehearsal(turn, progress)
+    else wakeAtMonotonicTime(turn, progress.retryMonoMs)
   }
   if (progress.phase === 'introducing') {
     maybeMarkBuildAsSlow(turn, progress)
-    progress.reason = closedGate(turn, version) ?? pauseOfHost(turn)
+    progress.reason = findLoadingBlocker(turn, version) ?? describeHostRetryDelay(turn)
     // Peers of other classes wait for this peer, even if the version leaves its class unchanged.
     if (upgrade === undefined ? isBlockedByFailure(turn, version) : skipsProbation(turn, version)) {
       progress.missedProbation = true
       setPhase(turn, version, 'introduced')
     }
   }
-  if (progress.phase === 'probation') watch(turn, progress, upgrade?.probationMs ?? 0)
+  if (progress.phase === 'probation') advanceProbation(turn, progress, upgrade?.probationMs ?? 0)
 }
 
 /** Whether an upgrade only replaces a program's files or commands. The host already runs its module, so a test load would show nothing. */
 function changesOnlyFiles({ log, lineage, running }: PeerState, upgrade: ClassUpgrade): boolean {
-  if (lineage === undefined || !traitsOf(upgrade).hasOwnRelease || !isOnSameState(upgrade)) return false
-  const before = classAt(log, lineage, running).upgrade
-  const { requiredConfig } = traitsOf(before)
+  if (lineage === undefined || !serviceTraitsOf(upgrade).hasOwnRelease || !upgradeSharesState(upgrade)) return false
+  const before = classAtVersion(log, lineage, running).upgrade
+  const { requiredConfig } = serviceTraitsOf(before)
   return (
-    upgrade.bundle === before.bundle && traitsOf(upgrade).requiredConfig.every(each => requiredConfig.includes(each))
+    upgrade.bundle === before.bundle &&
+    serviceTraitsOf(upgrade).requiredConfig.every(each => requiredConfig.includes(each))
   )
 }
 
 /** Whether no simulation object can serve the version before the upgrade. The peer then has nothing to load, and skips the probation. */
-function skipsProbation(turn: Turn, version: number): boolean {
+function skipsProbation(turn: StepContext, version: number): boolean {
   const { state } = turn
-  const isServable = state.lineage !== undefined && isServableBefore(state, state.lineage, version)
+  const isServable = state.lineage !== undefined && isServableBeforeUpgrade(state, state.lineage, version)
   return !isServable || isBlockedByFailure(turn, version)
 }
 
 /** Whether a lasting failure keeps this peer from serving the version. */
-function isBlockedByFailure(turn: Turn, version: number): boolean {
-  return isLooping(turn) || isStuckRollingBack(turn.state) || isLeftOutPermanently(turn.state, version)
+function isBlockedByFailure(turn: StepContext, version: number): boolean {
+  return isInRestartLoop(turn) || isStuckRollingBack(turn.state) || isSimulationDisabled(turn.state, version)
 }
 
 /**
  * Begins to load the version into the host if three conditions hold. The trust and health checks pass (P1), the wave of this peer
  * has begun (§2b), and the machine has enough resources.
  */
-function maybeBegin(turn: Turn, progress: VersionProgress, upgrade: ClassUpgrade | undefined): void {
-  if (turn.now.monoMs < progress.retryMonoMs) return wakeAtMono(turn, progress.retryMonoMs)
-  recheckLack(turn, progress, 'introduce')
-  const gate = closedGate(turn, progress.version)
+function maybeBeginLoading(turn: StepContext, progress: VersionProgress, upgrade: ClassUpgrade | undefined): void {
+  if (turn.now.monoMs < progress.retryMonoMs) return wakeAtMonotonicTime(turn, progress.retryMonoMs)
+  recheckResourceShortage(turn, progress, 'introduce')
+  const gate = findLoadingBlocker(turn, progress.version)
   const loads = gate === undefined && upgrade !== undefined && !skipsProbation(turn, progress.version)
-  const wait = loads ? waitToLoad(turn, progress, upgrade) : undefined
+  const wait = loads ? checkLoadingWave(turn, progress, upgrade) : undefined
   // Reset the timeouts for the peers ahead. A closed gate probably blocks them too, so their delay is not their fault.
   if (!loads) progress.loading = undefined
-  progress.wait = wait && { kind: wait.kind, for: wait.waitsFor.slice(0, waitsForMax) }
+  progress.wait = wait && { kind: wait.kind, for: wait.waitsFor.slice(0, awaitedPeersMax) }
   const reason = gate ?? wait?.reason
-  if (reason !== undefined) progress.reason = inSentence(reason, clause => `its rehearsal passed: ${clause}`)
+  if (reason !== undefined) progress.reason = embedReasonInSentence(reason, clause => `its rehearsal passed: ${clause}`)
   else if (checkMachine(turn, progress, 'introduce')) setPhase(turn, progress.version, 'introducing')
 }
 
-function closedGate({ state, now }: Turn, version: number): Words | undefined {
-  const gates = loadingGates(state, version, now).map(each => each.state)
+function findLoadingBlocker({ state, now }: StepContext, version: number): ReasonOrText | undefined {
+  const gates = evaluateLoadingGates(state, version, now).map(each => each.state)
   return gates.find(each => !each.open)?.why
 }
 
 /** Measures the machine, and returns whether it suffices for the next step. If not, records the shortage as the reason for the delay (R18). */
-function checkMachine(turn: Turn, progress: VersionProgress, step: PreflightStep): boolean {
-  const checked = preflight(turn, progress, step)
+function checkMachine(turn: StepContext, progress: VersionProgress, step: PreflightStep): boolean {
+  const checked = runPreflightCheck(turn, progress, step)
   if (typeof checked === 'object') progress.reason = checked.lacks
   return checked === 'clear'
 }
@@ -200,18 +230,18 @@ function checkMachine(turn: Turn, progress: VersionProgress, step: PreflightStep
  * Whether the peer is still cancelling a host switch to a superseded version. That switch may yet succeed. Until it ends, the peer does not
  * know from which version the next upgrade starts (§4).
  */
-function isUndecided(state: PeerState, version: number): boolean {
+function isSourceVersionUncertain(state: PeerState, version: number): boolean {
   const { versions, running } = state
   const between = [...versions.values()].filter(each => each.version > running && each.version < version)
-  return between.some(each => isSwitching(each.phase) && isOffPath(state, each.version))
+  return between.some(each => isSwitchingPhase(each.phase) && isOffUpgradePath(state, each.version))
 }
 
-function rehearse(turn: Turn, progress: VersionProgress): void {
+function startRehearsal(turn: StepContext, progress: VersionProgress): void {
   const { state } = turn
   const { version } = progress
   const before = rollbackTargetOf(state, version)
-  const old = planOf(state, { object: before, high: version, low: before, rollBack: false }, 0)
-  progress.effect = nextEffectId(turn)
+  const old = buildHostPlan(state, { object: before, high: version, low: before, rollBack: false }, 0)
+  progress.effect = allocateEffectId(turn)
   turn.effects.push({
     effect: 'rehearse',
     id: progress.effect,
@@ -221,19 +251,19 @@ function rehearse(turn: Turn, progress: VersionProgress): void {
     plans: [
       // Omit the old version if the patch repairs it. Otherwise the bad old code could fail the patch's rehearsal.
       ...(isPatchOfBadCode(state, version) ? [] : [old]),
-      planOf(state, { object: version, high: version, low: before, rollBack: false }, 0),
-      ...reversed(state, version, before, old)
+      buildHostPlan(state, { object: version, high: version, low: before, rollBack: false }, 0),
+      ...planRollbackTest(state, version, before, old)
     ]
   })
 }
 
-function reversed(state: PeerState, version: number, before: number, old: HostPlan): readonly HostPlan[] {
+function planRollbackTest(state: PeerState, version: number, before: number, old: HostPlan): readonly HostPlan[] {
   const { log, lineage } = state
-  const isByCode = lineage !== undefined && upgradeAt(log, lineage, version)?.back === 'transform'
-  return isByCode ? [{ ...planBack(state, version, before), past: old.past }] : []
+  const isByCode = lineage !== undefined && findClassUpgrade(log, lineage, version)?.back === 'transform'
+  return isByCode ? [{ ...buildReverseTransformPlan(state, version, before), past: old.past }] : []
 }
 
-export function rehearsed(turn: Turn, progress: VersionProgress, outcome: LoadOutcome): void {
+export function recordLoadRehearsal(turn: StepContext, progress: VersionProgress, outcome: LoadOutcome): void {
   progress.effect = undefined
   if (outcome.ok) {
     progress.attempt = 0
@@ -245,27 +275,30 @@ export function rehearsed(turn: Turn, progress: VersionProgress, outcome: LoadOu
   } else if (!isFinalFailure(turn.state.config.timing, progress.attempt + 1, outcome)) {
     progress.attempt++
     progress.cause = outcome.cause
-    progress.reason = inSentence(outcome.cause, clause => `its rehearsal could not run: ${clause}; it is retried`)
-    progress.retryMonoMs = turn.now.monoMs + backoffMs(turn.state.config.timing, progress.attempt)
+    progress.reason = embedReasonInSentence(
+      outcome.cause,
+      clause => `its rehearsal could not run: ${clause}; it is retried`
+    )
+    progress.retryMonoMs = turn.now.monoMs + computeBackoffMs(turn.state.config.timing, progress.attempt)
   } else {
     failIntroduction(turn, progress.version, outcome.cause)
   }
 }
 
 /** Returns a reason to wait if the host's last start failed and the retry delay has not passed yet. */
-function pauseOfHost({ state: { host }, now }: Turn): Words | undefined {
+function describeHostRetryDelay({ state: { host }, now }: StepContext): ReasonOrText | undefined {
   if (now.monoMs >= host.retryMonoMs || host.lastError === undefined) return undefined
-  return inSentence(host.lastError, clause => `its host process restarts after a delay: ${clause}`)
+  return embedReasonInSentence(host.lastError, clause => `its host process restarts after a delay: ${clause}`)
 }
 
-function watch(turn: Turn, progress: VersionProgress, probationMs: number): void {
+function advanceProbation(turn: StepContext, progress: VersionProgress, probationMs: number): void {
   const endsAt = progress.watchedMonoMs + probationMs
   if (isUnloaded(turn, progress.version)) progress.missedProbation = true
-  progress.reason = `watching the new code for crashes for ${durationWords(probationMs)}`
+  progress.reason = `watching the new code for crashes for ${formatDuration(probationMs)}`
   const { probes, missedBefore } = progress.probation
   // After a missed probe, the probation does not end until further probes succeed or fail the version.
   if (probes.missed > 0 && !missedBefore && !progress.missedProbation) return
-  if (turn.now.monoMs < endsAt) wakeAtMono(turn, endsAt)
+  if (turn.now.monoMs < endsAt) wakeAtMonotonicTime(turn, endsAt)
   else if (turn.state.host.status === 'up') {
     // Discard any pending probe. From now on, the probe calls the running version, to get a baseline for evaluating the new version.
     progress.probe = { effect: undefined, nextMonoMs: 0, before: undefined }
@@ -277,9 +310,9 @@ function watch(turn: Turn, progress: VersionProgress, probationMs: number): void
  * Whether a version cannot serve calls yet, because the state of a twin is still being built. A twin is a simulation object with its own
  * state.
  */
-export function isBeingBuilt({ host, log, lineage }: PeerState, version: number): boolean {
+export function isTwinBeingBuilt({ host, log, lineage }: PeerState, version: number): boolean {
   if (lineage === undefined || host.building.size === 0) return false
-  const { revision } = classAt(log, lineage, version)
+  const { revision } = classAtVersion(log, lineage, version)
   return [...host.building].some(each => each <= revision)
 }
 
@@ -287,15 +320,15 @@ export function isBeingBuilt({ host, log, lineage }: PeerState, version: number)
 const builtBytesPerMsMin = 100
 
 /** Marks a twin's build as slow if it takes too long, so that other peers stop waiting for this peer (§1). The build itself continues. */
-function maybeMarkBuildAsSlow(turn: Turn, progress: VersionProgress): void {
+function maybeMarkBuildAsSlow(turn: StepContext, progress: VersionProgress): void {
   const { state, now } = turn
-  if (!isBeingBuilt(state, progress.version) || !maybeMeasureMachine(turn, progress.version, Infinity)) return
+  if (!isTwinBeingBuilt(state, progress.version) || !maybeMeasureMachine(turn, progress.version, Infinity)) return
   const allowedMs = state.config.timing.introduceGraceMs + (state.machine.facts?.stateBytes ?? 0) / builtBytesPerMsMin
-  if (now.wallMs < progress.sinceWallMs + allowedMs) wakeAtWall(turn, progress.sinceWallMs + allowedMs)
+  if (now.wallMs < progress.sinceWallMs + allowedMs) wakeAtWallClockTime(turn, progress.sinceWallMs + allowedMs)
   else progress.isBuildSlow = true
 }
 
-export function simulationBuilt(turn: Turn, plan: number, revision: number): void {
+export function recordSimulationBuilt(turn: StepContext, plan: number, revision: number): void {
   const { host } = turn.state
   if (host.plan?.plan === plan) host.building.delete(revision)
 }
@@ -304,64 +337,65 @@ export function simulationBuilt(turn: Turn, plan: number, revision: number): voi
  * Returns why this peer must not load a version yet, or undefined if its wave has begun (§2b). The waves are those of the upgrade, but
  * they wait only for probations. So a bad module is noticed before it runs in every host.
  */
-function waitToLoad(turn: Turn, progress: VersionProgress, upgrade: ClassUpgrade): WaveWait | undefined {
+function checkLoadingWave(turn: StepContext, progress: VersionProgress, upgrade: ClassUpgrade): WaveWait | undefined {
   const { state, now } = turn
-  if (!isIntroducedInWaves(upgrade) || isWaived(progress, 'turn')) return undefined
+  if (!isIntroducedInWaves(upgrade) || isCheckWaivedByOperator(progress, 'turn')) return undefined
   const loading = (progress.loading ??= {
     sinceMs: now.wallMs,
-    waited: newWaited(),
+    waited: createPeerWaitTimes(),
     decidedMonoMs: -Infinity,
     wait: undefined
   })
-  const lookAgainMs = Math.max(1000, patienceOf(turn) / 3)
+  const recheckMs = Math.max(1000, downloadGraceMs(turn) / 3)
   const isOutdated = progress.evaluating !== state.rosterRevision
-  const dueMonoMs = loading.decidedMonoMs + (isOutdated ? restMsOf(state) : lookAgainMs)
+  const dueMonoMs = loading.decidedMonoMs + (isOutdated ? scheduleThrottleMs(state) : recheckMs)
   if (loading.wait !== undefined && now.monoMs < dueMonoMs) {
-    wakeAtMono(turn, dueMonoMs)
+    wakeAtMonotonicTime(turn, dueMonoMs)
     return loading.wait
   }
   progress.evaluating = state.rosterRevision
   loading.decidedMonoMs = now.monoMs
-  loading.wait = decide(turn, progress, upgrade, loading)
-  noteWaits(state, loading.waited, loading.wait?.kind === 'peers' ? loading.wait.waitsFor : [], now.monoMs)
-  wakeAtMono(turn, now.monoMs + lookAgainMs)
+  loading.wait = decideLoadingWave(turn, progress, upgrade, loading)
+  recordAwaitedPeers(state, loading.waited, loading.wait?.kind === 'peers' ? loading.wait.waitsFor : [], now.monoMs)
+  wakeAtMonotonicTime(turn, now.monoMs + recheckMs)
   return loading.wait
 }
 
 /** Returns how long to wait for a peer that lacks the code. In a large network, peers announce a download up to a minute late (§13). */
-function patienceOf({ state: { config, roster } }: Turn): number {
-  return Math.min(patienceMs + 1000 * Math.min(roster.size, 60), config.timing.introduceGraceMs)
+function downloadGraceMs({ state: { config, roster } }: StepContext): number {
+  return Math.min(unreadyPeerGraceMs + 1000 * Math.min(roster.size, 60), config.timing.introduceGraceMs)
 }
 
-function decide(
-  turn: Turn,
+function decideLoadingWave(
+  turn: StepContext,
   progress: VersionProgress,
   { schedule, probationMs }: ClassUpgrade,
-  { sinceMs, waited }: LoadingWait
+  { sinceMs, waited }: IntroductionWait
 ): WaveWait | undefined {
   const { state, now } = turn
   const { version } = progress
-  const own = selfFacts(state, { ...progress, freeSinceMs: sinceMs }, now)
-  const { self, members } = schedulePeers(state, progress, { self: own, isWholeClass: true }, now)
-  const unproven = peersWhere(
+  const own = buildSelfFacts(state, { ...progress, freeSinceMs: sinceMs }, now)
+  const { self, members } = buildSchedulePeerInputs(state, progress, { self: own, isWholeClass: true }, now)
+  const unproven = listMatchingPeers(
     state,
     now,
     'introduced without serving',
     version,
     ({ announcement }) =>
-      !serves(announcement, version) && comparePhases(phaseAt(announcement, version) ?? 'known', 'introduced') >= 0
+      !isServingVersion(announcement, version) &&
+      comparePhases(findAnnouncedPhase(announcement, version) ?? 'known', 'introduced') >= 0
   )
   const pauses = hasWaves(schedule.strategy)
 
-  function statusOf({ peer, phase = 'known', reachable, isBlocked }: PeerFacts): WaveStatus {
+  function statusOf({ peer, phase = 'known', reachable, isBlocked }: RemotePeerAttributes): WaveStatus {
     // A schedule without waves does not pause. The next peer takes the place of a failed one, until the health gate closes.
     if (isFailurePhase(phase)) return !pauses ? 'gone' : isBlocked ? 'unfit' : 'failed'
-    if (isStopped(phase) || phase === 'diverged') return 'gone'
+    if (isStoppedPhase(phase) || phase === 'diverged') return 'gone'
     // A peer that has skipped its probation does not serve the version, so it does not count as passed.
     if (phase === 'committed' || (comparePhases(phase, 'introduced') >= 0 && !unproven.has(peer))) return 'passed'
     const hasCode = comparePhases(phase, 'rehearsing') >= 0
-    const allowedMs = hasCode ? state.config.timing.introduceGraceMs + probationMs : patienceOf(turn)
-    if (isBlocked || waitedMs(waited, peer, now.monoMs) > allowedMs) return 'gone'
+    const allowedMs = hasCode ? state.config.timing.introduceGraceMs + probationMs : downloadGraceMs(turn)
+    if (isBlocked || totalWaitedMs(waited, peer, now.monoMs) > allowedMs) return 'gone'
     // A peer that goes silent during its probation keeps its position in the wave, because the version may be the cause (R18).
     if (phase === 'introducing' || phase === 'probation') return 'trying'
     // The start of a probation is announced with a delay (§13). So the version may also have killed a silent peer whose last announced
@@ -372,9 +406,9 @@ function decide(
   }
 
   // After the deadline, use the default waves, so that a canary that stays offline cannot delay the others forever.
-  const isOverdue = now.wallMs >= overdueFromMs(state, schedule, version)
-  const order = isOverdue ? defaultOrder : introductionOrderOf(schedule.strategy)
-  return waitForWave(
+  const isOverdue = now.wallMs >= effectiveDeadlineMs(state, schedule, version)
+  const order = isOverdue ? defaultWaveOrder : buildIntroductionWaveOrder(schedule.strategy)
+  return computeWaveWait(
     order,
     self,
     members.map(each => toWavePeer(each, statusOf(each)))

@@ -1,18 +1,18 @@
-import { traitsOf } from '../../traits.js'
-import { canRunOn, type ClassUpgrade, type Needs } from '../../descriptor/descriptor.js'
-import { durationWords, sizeWords } from '../../words.js'
-import { codeOfPlan, type HostPlan } from '../../host-plan/host-plan.js'
-import { entryOf, needsNewerInstar, upgradeAt } from '../../version-log/version-log.js'
+import { serviceTraitsOf } from '../../traits.js'
+import { type ClassUpgrade, satisfiesNodeRequirement, type SystemRequirements } from '../../descriptor/descriptor.js'
+import { formatDuration, formatSize } from '../../words.js'
+import { type HostPlan, listPlanModules } from '../../host-plan/host-plan.js'
+import { findClassUpgrade, needsNewerInstar, versionEntryOf } from '../../version-log/version-log.js'
 import { ensureBundle } from './bundles.js'
-import { backoffMs } from '../../config.js'
-import { bundlesOf, planOf } from '../../hosting/goal.js'
-import { refusalOf } from '../../hosting/programs.js'
-import { committedRelease } from '../../hosting/releases.js'
+import { computeBackoffMs } from '../../config.js'
+import { buildHostPlan, listPlanBundles } from '../../hosting/goal.js'
+import { findRunBlocker } from '../../hosting/programs.js'
+import { committedInstarRelease } from '../../hosting/releases.js'
 import { rollbackTargetOf } from '../../state/history.js'
-import type { Lack, MachineFacts, PreflightStep } from '../../state/host-state.js'
+import type { MachineMeasurement, PreflightStep, ResourceShortage } from '../../state/host-state.js'
 import { findFullRehearsal } from './rehearse-state.js'
 import type { PeerState, VersionProgress } from '../../state/state.js'
-import { nextEffectId, wakeAtMono, type Turn } from '../../state/turn.js'
+import { allocateEffectId, wakeAtMonotonicTime, type StepContext } from '../../state/turn.js'
 
 // The peer checks the machine's resources before it fetches, introduces or upgrades to a version. If resources are short, the peer waits
 // and reports the shortage. It repeats the check with backoff, so it notices freed disk space without a restart.
@@ -20,9 +20,9 @@ import { nextEffectId, wakeAtMono, type Turn } from '../../state/turn.js'
 /**
  * The result of a check of the machine. `clear`: there are enough resources for the step. `asked`: the measurement has not finished yet.
  */
-export type Preflight = 'clear' | 'asked' | { readonly lacks: string }
+export type PreflightResult = 'clear' | 'asked' | { readonly lacks: string }
 
-const factsFreshMs = 5_000
+const measurementValidMs = 5_000
 
 /** The disk space that is needed besides the new state: for the journal, a bundle, and the temporary files of the database. */
 const spareDiskBytes = 8 * 1024 * 1024
@@ -31,42 +31,45 @@ const spareDiskBytes = 8 * 1024 * 1024
 const hostMemoryBytes = 64 * 1024 * 1024
 
 /** Checks whether this machine has enough resources for the next step of a version, and records what is missing. */
-export function preflight(turn: Turn, progress: VersionProgress, step: PreflightStep): Preflight {
-  const answer = judge(turn, progress, step)
+export function runPreflightCheck(turn: StepContext, progress: VersionProgress, step: PreflightStep): PreflightResult {
+  const result = evaluatePreflight(turn, progress, step)
   // A passed check clears a recorded resource shortage only if the shortage blocked this same step.
-  if (answer === 'clear' && progress.lack?.step === step) progress.lack = undefined
-  return answer
+  if (result === 'clear' && progress.lack?.step === step) progress.lack = undefined
+  return result
 }
 
 /** Keeps a recorded resource shortage up to date while the version waits for another reason. */
-export function recheckLack(turn: Turn, progress: VersionProgress, step: PreflightStep): void {
-  if (progress.lack?.step === step) preflight(turn, progress, step)
+export function recheckResourceShortage(turn: StepContext, progress: VersionProgress, step: PreflightStep): void {
+  if (progress.lack?.step === step) runPreflightCheck(turn, progress, step)
 }
 
-function judge(turn: Turn, progress: VersionProgress, step: PreflightStep): Preflight {
+function evaluatePreflight(turn: StepContext, progress: VersionProgress, step: PreflightStep): PreflightResult {
   const { state, now } = turn
   const { version } = progress
   // If the installed Instar release is too old, skip the resource check. The operator must update Instar and restart the peer (§16). A
   // release on trial does not count, because the peer may roll it back.
-  const [entry, release] = [entryOf(state.log, version), committedRelease(state)]
+  const [entry, release] = [versionEntryOf(state.log, version), committedInstarRelease(state)]
   if (needsNewerInstar(entry, release))
     return { lacks: `it needs Instar ${entry.descriptor.runtime}, and this peer runs ${release}: update Instar here` }
-  const upgrade = state.lineage === undefined ? undefined : upgradeAt(state.log, state.lineage, version)
-  const refusal = upgrade && refusalOf(state, version)
-  if (refusal !== undefined) return { lacks: refusal }
-  if (upgrade === undefined || !asksMachine(upgrade, step)) return 'clear'
+  const upgrade = state.lineage === undefined ? undefined : findClassUpgrade(state.log, state.lineage, version)
+  const blocker = upgrade && findRunBlocker(state, version)
+  if (blocker !== undefined) return { lacks: blocker }
+  if (upgrade === undefined || !needsMachineCheck(upgrade, step)) return 'clear'
   const { facts, measuredMonoMs } = state.machine
-  const lookAtMono = measuredMonoMs + pauseMs(state, progress.lack)
+  const lookAtMono = measuredMonoMs + remeasureDelayMs(state, progress.lack)
   if (facts === undefined || now.monoMs >= lookAtMono) {
-    measure(turn, version, step)
+    startMeasurement(turn, version, step)
     return progress.lack === undefined ? 'asked' : { lacks: progress.lack.words }
   }
-  const lacking = [...lacksOf(facts, upgrade, step, state, progress), ...lostBundles(turn, version, step)]
+  const lacking = [
+    ...listShortages(facts, upgrade, step, state, progress),
+    ...refetchMissingBundles(turn, version, step)
+  ]
   if (lacking.length === 0) return 'clear'
-  const lacks = `this machine cannot run it now: ${lacking.join('; ')}; it is checked again within ${durationWords(state.config.timing.lookEveryMs)}`
+  const lacks = `this machine cannot run it now: ${lacking.join('; ')}; it is checked again within ${formatDuration(state.config.timing.lookEveryMs)}`
   if (progress.lack?.measuredMonoMs !== measuredMonoMs)
     progress.lack = { words: lacks, times: (progress.lack?.times ?? 0) + 1, step, measuredMonoMs }
-  wakeAtMono(turn, measuredMonoMs + pauseMs(state, progress.lack))
+  wakeAtMonotonicTime(turn, measuredMonoMs + remeasureDelayMs(state, progress.lack))
   return { lacks }
 }
 
@@ -74,59 +77,59 @@ function judge(turn: Turn, progress: VersionProgress, step: PreflightStep): Pref
  * Whether the machine must be checked before this step. A download needs a check only if the upgrade restricts the platform or the Node
  * release.
  */
-function asksMachine({ needs }: ClassUpgrade, step: PreflightStep): boolean {
+function needsMachineCheck({ needs }: ClassUpgrade, step: PreflightStep): boolean {
   return step !== 'fetch' || needs?.platforms !== undefined || needs?.node !== undefined
 }
 
 /** Returns how long a resource measurement stays valid. The period grows with each consecutive check that finds a shortage. */
-function pauseMs({ config: { timing } }: PeerState, lack: Lack | undefined): number {
-  return lack === undefined ? factsFreshMs : Math.min(backoffMs(timing, lack.times), timing.lookEveryMs)
+function remeasureDelayMs({ config: { timing } }: PeerState, lack: ResourceShortage | undefined): number {
+  return lack === undefined ? measurementValidMs : Math.min(computeBackoffMs(timing, lack.times), timing.lookEveryMs)
 }
 
 /** Measures the machine if the last measurement is older than `ageMsMax`. Returns whether there is any measurement yet. */
-export function maybeMeasureMachine(turn: Turn, version: number, ageMsMax: number): boolean {
+export function maybeMeasureMachine(turn: StepContext, version: number, ageMsMax: number): boolean {
   const { facts, measuredMonoMs } = turn.state.machine
-  if (facts === undefined || turn.now.monoMs - measuredMonoMs > ageMsMax) measure(turn, version, 'fetch')
+  if (facts === undefined || turn.now.monoMs - measuredMonoMs > ageMsMax) startMeasurement(turn, version, 'fetch')
   return facts !== undefined
 }
 
-function measure(turn: Turn, version: number, step: PreflightStep): void {
+function startMeasurement(turn: StepContext, version: number, step: PreflightStep): void {
   const { machine } = turn.state
   if (machine.measuring !== undefined) return
-  machine.measuring = nextEffectId(turn)
+  machine.measuring = allocateEffectId(turn)
   turn.effects.push({
     effect: 'preflight',
     id: machine.measuring,
     version,
-    code: step === 'upgrade' ? codeOfPlan(planToCome(turn.state, version)) : []
+    code: step === 'upgrade' ? listPlanModules(buildPlanAfterUpgrade(turn.state, version)) : []
   })
 }
 
-export function measured({ state, now }: Turn, facts: MachineFacts): void {
+export function recordMachineMeasurement({ state, now }: StepContext, facts: MachineMeasurement): void {
   state.machine = { measuring: undefined, facts, measuredMonoMs: now.monoMs }
 }
 
-function lacksOf(
-  facts: MachineFacts,
+function listShortages(
+  facts: MachineMeasurement,
   upgrade: ClassUpgrade,
   step: PreflightStep,
   state: PeerState,
   progress: VersionProgress
 ): string[] {
-  const needs: Needs = upgrade.needs ?? {}
+  const needs: SystemRequirements = upgrade.needs ?? {}
   const lacks: string[] = []
   if (needs.platforms !== undefined && !needs.platforms.includes(facts.platform))
     lacks.push(`it runs on ${needs.platforms.join(', ')}, and this is ${facts.platform}`)
-  if (needs.node !== undefined && !canRunOn(facts.node, needs.node))
+  if (needs.node !== undefined && !satisfiesNodeRequirement(facts.node, needs.node))
     lacks.push(`it needs Node ${needs.node}, and this is ${facts.node}`)
   if (step === 'fetch') return lacks
   if (facts.isInstarReplaced === true) lacks.push('Instar was updated or moved, so restart this peer')
-  const diskBytes = diskNeed(facts, upgrade, step, state, progress)
+  const diskBytes = requiredDiskBytes(facts, upgrade, step, state, progress)
   if (facts.freeDiskBytes !== undefined && facts.freeDiskBytes < diskBytes)
-    lacks.push(`its disk has ${sizeWords(facts.freeDiskBytes)} free, but it needs ${sizeWords(diskBytes)}`)
-  const memoryBytes = memoryNeed(upgrade)
+    lacks.push(`its disk has ${formatSize(facts.freeDiskBytes)} free, but it needs ${formatSize(diskBytes)}`)
+  const memoryBytes = requiredMemoryBytes(upgrade)
   if (facts.freeMemoryBytes !== undefined && facts.freeMemoryBytes < memoryBytes)
-    lacks.push(`it has ${sizeWords(facts.freeMemoryBytes)} of memory free, but it needs ${sizeWords(memoryBytes)}`)
+    lacks.push(`it has ${formatSize(facts.freeMemoryBytes)} of memory free, but it needs ${formatSize(memoryBytes)}`)
   return lacks
 }
 
@@ -135,8 +138,8 @@ function lacksOf(
  * The rehearsal measures the size of the new state. Without a rehearsal, the size of the current state is used. An upgrade through several
  * versions can need space for two new states.
  */
-function diskNeed(
-  facts: MachineFacts,
+function requiredDiskBytes(
+  facts: MachineMeasurement,
   upgrade: ClassUpgrade,
   step: Exclude<PreflightStep, 'fetch'>,
   state: PeerState,
@@ -144,18 +147,20 @@ function diskNeed(
 ): number {
   if (!buildsState(upgrade, step)) return spareDiskBytes
   // A snapshot shares files with earlier snapshots, and checks the free disk space itself.
-  const reckoned = traitsOf(upgrade).takesSnapshot
+  const estimatedBytes = serviceTraitsOf(upgrade).takesSnapshot
     ? 0
-    : Math.ceil((facts.stateBytes ?? 0) / statesKept(state.host.plan))
-  const built = findFullRehearsal(state, progress)?.diskBytes ?? reckoned
-  return Math.max(built, upgrade.needs?.diskBytes ?? 0) * statesAtOnce(state, progress.version) + spareDiskBytes
+    : Math.ceil((facts.stateBytes ?? 0) / countStoredStates(state.host.plan))
+  const built = findFullRehearsal(state, progress)?.diskBytes ?? estimatedBytes
+  return (
+    Math.max(built, upgrade.needs?.diskBytes ?? 0) * countConcurrentNewStates(state, progress.version) + spareDiskBytes
+  )
 }
 
-function statesAtOnce({ walk, log, lineage }: PeerState, version: number): number {
+function countConcurrentNewStates({ walk, log, lineage }: PeerState, version: number): number {
   if (walk === undefined || lineage === undefined || version <= walk.from || version > walk.to) return 1
   let built = 0
   for (let each = walk.from + 1; each <= walk.to; each++) {
-    const upgrade = upgradeAt(log, lineage, each)
+    const upgrade = findClassUpgrade(log, lineage, each)
     if (upgrade !== undefined && upgrade.transform !== 'none') built++
   }
   return Math.min(2, Math.max(1, built))
@@ -168,28 +173,28 @@ function statesAtOnce({ walk, log, lineage }: PeerState, version: number): numbe
 function buildsState(upgrade: ClassUpgrade, step: PreflightStep): boolean {
   const { transform, back } = upgrade
   if (transform === 'mapping') return step === 'introduce'
-  return step === 'upgrade' && (transform !== 'none' || back === 'copy' || traitsOf(upgrade).takesSnapshot)
+  return step === 'upgrade' && (transform !== 'none' || back === 'copy' || serviceTraitsOf(upgrade).takesSnapshot)
 }
 
-function statesKept(plan: HostPlan | undefined): number {
+function countStoredStates(plan: HostPlan | undefined): number {
   const simulated = plan === undefined ? [] : [...plan.past, ...plan.future]
   return 1 + simulated.filter(each => each.model === 'twin').length
 }
 
-function memoryNeed({ needs }: ClassUpgrade): number {
+function requiredMemoryBytes({ needs }: ClassUpgrade): number {
   return Math.max(hostMemoryBytes, (needs?.memoryMiB ?? 0) * 1024 * 1024)
 }
 
 /** Refetches any incomplete bundles that the upgrade needs. Returns a short description for each such bundle. */
-function lostBundles(turn: Turn, version: number, step: PreflightStep): string[] {
+function refetchMissingBundles(turn: StepContext, version: number, step: PreflightStep): string[] {
   if (step !== 'upgrade') return []
-  return bundlesOf(planToCome(turn.state, version)).flatMap(id => {
+  return listPlanBundles(buildPlanAfterUpgrade(turn.state, version)).flatMap(id => {
     const bundle = ensureBundle(turn, id)
     return bundle.status === 'ready' ? [] : [`the bundle ${id.slice(0, 12)}… is missing; fetching it again`]
   })
 }
 
-function planToCome(state: PeerState, version: number): HostPlan {
+function buildPlanAfterUpgrade(state: PeerState, version: number): HostPlan {
   const low = rollbackTargetOf(state, version)
-  return planOf(state, { object: version, high: version, low, rollBack: false }, 0)
+  return buildHostPlan(state, { object: version, high: version, low, rollBack: false }, 0)
 }

@@ -1,37 +1,54 @@
-import { traitsOf } from '../../traits.js'
-import { healthGate } from '../../gates/health-gate.js'
-import { settledGate } from '../../gates/schedule-gate.js'
-import { askingWords, askSettled } from '../../gates/settled-check.js'
-import { trustGate } from '../../gates/trust-gate.js'
-import { durationWords, plural } from '../../words.js'
+import { serviceTraitsOf } from '../../traits.js'
+import { evaluateHealthGate } from '../../gates/health-gate.js'
+import { evaluateSettledGate } from '../../gates/schedule-gate.js'
+import { ensureProgramSettled, settledCheckPendingText } from '../../gates/settled-check.js'
+import { evaluateTrustGate } from '../../gates/trust-gate.js'
+import { formatCount, formatDuration } from '../../words.js'
 import type { HostPlan, SwitchStage } from '../../host-plan/host-plan.js'
-import { upgradeAt } from '../../version-log/version-log.js'
-import { backoffMs, isFinalFailure } from '../../config.js'
-import { bundlesOf, goalAt, planBack, planOf, upgradePlanOf, needsRoundTrip } from '../../hosting/goal.js'
+import { findClassUpgrade } from '../../version-log/version-log.js'
+import { computeBackoffMs, isFinalFailure } from '../../config.js'
+import {
+  buildHostPlan,
+  buildReverseTransformPlan,
+  buildUpgradePlan,
+  hostGoalForVersion,
+  listPlanBundles,
+  needsRoundTripTest
+} from '../../hosting/goal.js'
 import { planExactRollback } from '../../hosting/extensions.js'
-import { refusalOf } from '../../hosting/programs.js'
+import { findRunBlocker } from '../../hosting/programs.js'
 import { rollbackTargetOf } from '../../state/history.js'
 import type { RehearsalOutcome, SwitchOutcome } from '../../state/input.js'
 import type { Now } from '../../now.js'
-import { unmeasured, type RehearsedState, type RoundTripPlans } from '../../state/rehearsed-state.js'
-import { isWaived, type PeerState, type VersionProgress } from '../../state/state.js'
-import { stopOf } from '../../state/stop.js'
-import { isLooping } from '../../hosting/supervise.js'
-import { nextEffectId, setPhase, wakeAtMono, type Turn } from '../../state/turn.js'
-import { defined } from '../../primitives/defined.js'
+import {
+  sampleRehearsalDefaults,
+  type RollbackTestPlans,
+  type StateRehearsalSummary
+} from '../../state/rehearsed-state.js'
+import { isCheckWaivedByOperator, type PeerState, type VersionProgress } from '../../state/state.js'
+import { findVersionStop } from '../../state/stop.js'
+import { isInRestartLoop } from '../../hosting/supervise.js'
+import { allocateEffectId, setPhase, wakeAtMonotonicTime, type StepContext } from '../../state/turn.js'
+import { omitUndefined } from '../../primitives/defined.js'
 import type { ClassUpgrade } from '../../descriptor/descriptor.js'
-import type { CountOrder } from '../../health/data-count.js'
-import { healthPolicyOf } from '../../health/policy.js'
-import { isSwitching } from '../../phase.js'
-import type { InconclusiveRehearsal } from '../../health/inconclusive.js'
-import { ensureClass } from './bundles.js'
-import { isCaught } from '../../hosting/judged-version.js'
-import { countOrderFor, reconcileCount } from '../../state/counts.js'
-import { acceptReplay, keepRehearsed, toSampleOrder, whyNoReplay, type SampleOrder } from '../../state/replays.js'
-import { toReason, wholeWords, inSentence, type Words } from '../../reason.js'
-import { followsSkip, skipReason } from '../../state/skips.js'
-import { inconclusiveWords } from '../../problems/obstacles.js'
-import { isReady } from '../../problems/problems.js'
+import type { DataCountRequest } from '../../health/data-count.js'
+import { resolveHealthPolicy } from '../../health/policy.js'
+import { isSwitchingPhase } from '../../phase.js'
+import type { InconclusiveRehearsalKind } from '../../health/inconclusive.js'
+import { ensureClassBundles } from './bundles.js'
+import { isCaughtByRehearsal } from '../../hosting/judged-version.js'
+import { buildDataCountRequest, reconcileDataCount } from '../../state/counts.js'
+import {
+  acceptReplayDifferences,
+  buildSampleReplayRequest,
+  findReasonToSkipReplay,
+  recordRehearsalResult,
+  type SampleReplayRequest
+} from '../../state/replays.js'
+import { createFailureReason, embedReasonInSentence, fullTextOf, type ReasonOrText } from '../../reason.js'
+import { createSkipReason, skipsEarlierVersion } from '../../state/skips.js'
+import { describeInconclusiveVersion } from '../../problems/obstacles.js'
+import { isReadyToUpgrade } from '../../problems/problems.js'
 
 // A transform can fail on a single entry among a million. So the peer first rehearses the whole transform on a copy of its real state (R13,
 // P2), while the host keeps serving. The stored result stays valid until the state's version changes.
@@ -58,43 +75,45 @@ const sampleAttemptsMax = 3
  * Starts a dry run of the version's transform if one is needed, and returns why the upgrade must wait for it. Returns undefined if no dry
  * run is needed, or if a gate blocks the upgrade anyway.
  */
-export function rehearseBeforeUpgrade(turn: Turn, progress: VersionProgress): Words | undefined {
+export function rehearseBeforeUpgrade(turn: StepContext, progress: VersionProgress): ReasonOrText | undefined {
   const reason = maybeRehearse(turn, progress)
-  const doubt = inconclusiveWords(turn.state, progress)
+  const doubt = describeInconclusiveVersion(turn.state, progress)
   if (doubt === undefined) return reason
   // If the version is stopped, report that instead. An approval by the operator would not let it continue.
-  return stopOf(turn.state, progress.version)?.reason ?? inSentence(doubt, clause => `it is ${clause}`)
+  return (
+    findVersionStop(turn.state, progress.version)?.reason ?? embedReasonInSentence(doubt, clause => `it is ${clause}`)
+  )
 }
 
-function maybeRehearse(turn: Turn, progress: VersionProgress): Words | undefined {
+function maybeRehearse(turn: StepContext, progress: VersionProgress): ReasonOrText | undefined {
   const { state, now } = turn
   const { version, rehearsal } = progress
-  const sample = findSampleOrder(state, progress)
-  if (!(sample ?? needsRehearsal(state, version)) || rehearsalOf(state, progress) !== undefined) return undefined
+  const sample = findSampleRequest(state, progress)
+  if (!(sample ?? needsRehearsal(state, version)) || findValidRehearsal(state, progress) !== undefined) return undefined
   // Skip the rehearsal if the host keeps crashing. Only a running host can copy the state, and a failed upgrade would disturb no calls
   // anyway.
-  if (state.host.status === 'down' && isLooping(turn)) return undefined
-  const upgrade = state.lineage && upgradeAt(state.log, state.lineage, version)
+  if (state.host.status === 'down' && isInRestartLoop(turn)) return undefined
+  const upgrade = state.lineage && findClassUpgrade(state.log, state.lineage, version)
   const subject = sample || upgrade?.transform === 'none' ? 'the new release' : 'its transform'
   const onCopy = 'on a copy of the state'
   const tried =
     rehearsal.cause === undefined
       ? undefined
-      : inSentence(rehearsal.cause, clause => `${subject} could not be tried yet: ${clause}; it is retried`)
+      : embedReasonInSentence(rehearsal.cause, clause => `${subject} could not be tried yet: ${clause}; it is retried`)
   if (rehearsal.effect !== undefined) return tried ?? `testing ${subject} ${onCopy}`
   if (now.monoMs < rehearsal.retryMonoMs) {
-    wakeAtMono(turn, rehearsal.retryMonoMs)
+    wakeAtMonotonicTime(turn, rehearsal.retryMonoMs)
     return tried
   }
   // Do not rehearse while one of these gates is closed. The caller reports the closed gate.
-  if (!trustGate(state, version, now).open || !healthGate(state, version, now).open) return tried
-  if (!settledGate(state, progress, now).open) return undefined
+  if (!evaluateTrustGate(state, version, now).open || !evaluateHealthGate(state, version, now).open) return tried
+  if (!evaluateSettledGate(state, progress, now).open) return undefined
   // Fetch again if necessary. After a halt, a migration step can come from a different release than at the first download.
-  if (upgrade !== undefined) ensureClass(turn, upgrade)
-  const plan = rehearsalPlan(state, version, now)
+  if (upgrade !== undefined) ensureClassBundles(turn, upgrade)
+  const plan = buildRehearsalPlans(state, version, now)
   if ('refused' in plan) return tried ?? `${subject} has yet to be tried ${onCopy}: ${plan.refused}`
-  if (!askSettled(turn, progress)) return tried ?? askingWords
-  rehearsal.effect = nextEffectId(turn)
+  if (!ensureProgramSettled(turn, progress)) return tried ?? settledCheckPendingText
+  rehearsal.effect = allocateEffectId(turn)
   const { stateVersion: _, ...plans } = plan
   turn.effects.push({ effect: 'rehearseState', id: rehearsal.effect, version, ...plans, ...sample })
   return tried ?? `testing ${subject} ${onCopy}`
@@ -102,32 +121,35 @@ function maybeRehearse(turn: Turn, progress: VersionProgress): Words | undefined
 
 /** Whether the upgrade or its rollback runs the author's code over the whole state. */
 function needsRehearsal({ log, lineage }: Readonly<PeerState>, version: number): boolean {
-  const upgrade = lineage === undefined ? undefined : upgradeAt(log, lineage, version)
-  if (traitsOf(upgrade).takesSnapshot) return true
+  const upgrade = lineage === undefined ? undefined : findClassUpgrade(log, lineage, version)
+  if (serviceTraitsOf(upgrade).takesSnapshot) return true
   return upgrade?.transform === 'whole' || upgrade?.transform === 'entries' || upgrade?.back === 'transform'
 }
 
 /** Returns the request to replay sampled entries and queries, if the upgrade needs no full rehearsal on the real state. */
-function findSampleOrder(
+function findSampleRequest(
   state: Readonly<PeerState>,
   { version, hasReadEntry }: VersionProgress
-): SampleOrder | undefined {
+): SampleReplayRequest | undefined {
   if (needsRehearsal(state, version)) return undefined
-  const upgrade = state.lineage && upgradeAt(state.log, state.lineage, version)
-  return upgrade && toSampleOrder(state, version, hasReadEntry === true && upgrade.transform === 'none')
+  const upgrade = state.lineage && findClassUpgrade(state.log, state.lineage, version)
+  return upgrade && buildSampleReplayRequest(state, version, hasReadEntry === true && upgrade.transform === 'none')
 }
 
 /** Returns the last rehearsal on the current state, if it has measured the upgrade's pause and disk space. */
-export function findFullRehearsal(state: Readonly<PeerState>, progress: VersionProgress): RehearsedState | undefined {
-  const passed = rehearsalOf(state, progress)
+export function findFullRehearsal(
+  state: Readonly<PeerState>,
+  progress: VersionProgress
+): StateRehearsalSummary | undefined {
+  const passed = findValidRehearsal(state, progress)
   return passed?.isSample ? undefined : passed
 }
 
 /** Returns the result of the last successful rehearsal, or undefined if it does not apply to the current state. */
-function rehearsalOf(
+function findValidRehearsal(
   { host }: Readonly<PeerState>,
   { rehearsal: { passed } }: VersionProgress
-): RehearsedState | undefined {
+): StateRehearsalSummary | undefined {
   return passed?.stateVersion === host.stateVersion ? passed : undefined
 }
 
@@ -135,11 +157,11 @@ function rehearsalOf(
 export interface RehearsedPlans {
   readonly plan: HostPlan
   readonly back?: HostPlan
-  readonly roundTrip?: RoundTripPlans
+  readonly roundTrip?: RollbackTestPlans
   /** Set if the rehearsal also replays recent reads or stored entries. */
   readonly replays?: true
   /** Set if the rehearsal also counts the data. */
-  readonly counts?: CountOrder
+  readonly counts?: DataCountRequest
   /** Set if the rehearsal only replays samples: of the entries, and of recent queries. */
   readonly isSample?: true
   /** Set if a rehearsal with `isSample` replays no stored entries. */
@@ -151,7 +173,7 @@ export interface RehearsedPlans {
  * Returns the host plans for a rehearsal on a copy of the state, or the reason why it cannot run now. A rehearsal loads code, so the trust
  * metadata must be fresh (P1). Failures at other peers do not prevent a rehearsal.
  */
-export function rehearsalPlan(
+export function buildRehearsalPlans(
   state: Readonly<PeerState>,
   version: number,
   now: Now
@@ -159,46 +181,46 @@ export function rehearsalPlan(
   const { lineage, running, host } = state
   if (lineage === undefined) return refused('it has not joined the network yet')
   if (version <= running) return refused(`version ${running} runs here already`)
-  const upgrade = upgradeAt(state.log, lineage, version)
+  const upgrade = findClassUpgrade(state.log, lineage, version)
   if (upgrade === undefined)
     return refused(`version ${version} does not change the class: there is nothing to rehearse`)
-  const refusal = refusalOf(state, version)
-  if (refusal !== undefined) return refused(refusal)
-  const stop = stopOf(state, version)
+  const blocker = findRunBlocker(state, version)
+  if (blocker !== undefined) return refused(blocker)
+  const stop = findVersionStop(state, version)
   if (stop !== undefined) return refused(stop.reason)
-  const trust = trustGate(state, version, now)
+  const trust = evaluateTrustGate(state, version, now)
   if (!trust.open) return refused(trust.reason)
   if (host.status !== 'up' || host.stateVersion === undefined) return refused('its host is down')
   if (host.switching !== undefined) return refused('its host process is being replaced')
   const progress = state.versions.get(version)
-  if (progress?.skippedFor !== undefined) return refused(skipReason(progress.skippedFor).words)
-  const settled = progress && settledGate(state, progress, now)
+  if (progress?.skippedFor !== undefined) return refused(createSkipReason(progress.skippedFor).words)
+  const settled = progress && evaluateSettledGate(state, progress, now)
   if (settled?.open === false) return refused(settled.reason)
-  const plan = upgradePlanOf(state, version)
+  const plan = buildUpgradePlan(state, version)
   const before = rollbackTargetOf(state, version)
-  const back = upgrade.back === 'transform' ? planBack(state, version, before) : undefined
-  const needed = [...bundlesOf(plan), ...(back === undefined ? [] : bundlesOf(back))]
+  const back = upgrade.back === 'transform' ? buildReverseTransformPlan(state, version, before) : undefined
+  const needed = [...listPlanBundles(plan), ...(back === undefined ? [] : listPlanBundles(back))]
   const missing = needed.find(bundle => state.bundles.get(bundle)?.status !== 'ready')
   if (missing !== undefined) return refused(`bundle ${missing.slice(0, 12)}… is not here yet`)
   const roundTrip =
-    needsRoundTrip(upgrade) && plan.steps.length === 1 && !followsSkip(state, version)
-      ? roundTripPlans(state, plan, upgrade)
+    needsRoundTripTest(upgrade) && plan.steps.length === 1 && !skipsEarlierVersion(state, version)
+      ? buildRoundTripPlans(state, plan, upgrade)
       : undefined
-  const replays = whyNoReplay(state, version) === undefined || undefined
+  const replays = findReasonToSkipReplay(state, version) === undefined || undefined
   return {
     plan: roundTrip?.upgraded ?? plan,
-    ...defined({ back, roundTrip, replays, counts: countOrderFor(state, version) }),
+    ...omitUndefined({ back, roundTrip, replays, counts: buildDataCountRequest(state, version) }),
     stateVersion: host.stateVersion
   }
 }
 
-function roundTripPlans(state: Readonly<PeerState>, plan: HostPlan, upgrade: ClassUpgrade): RoundTripPlans {
-  const before = planOf(state, goalAt(state, state.running), 0)
+function buildRoundTripPlans(state: Readonly<PeerState>, plan: HostPlan, upgrade: ClassUpgrade): RollbackTestPlans {
+  const before = buildHostPlan(state, hostGoalForVersion(state, state.running), 0)
   return {
     before,
     upgraded: { ...plan, rollback: { by: 'exact', object: before.object } },
     back: { ...before, ...planExactRollback(state, plan.object.version, state.running) },
-    ...defined({ probe: upgrade.health?.probe && healthPolicyOf(upgrade).probe })
+    ...omitUndefined({ probe: upgrade.health?.probe && resolveHealthPolicy(upgrade).probe })
   }
 }
 
@@ -207,7 +229,7 @@ function refused(reason: string): { readonly refused: string } {
 }
 
 /** Stores the result of a rehearsal, whether it ran automatically or at an operator's request. */
-export function stateRehearsed(turn: Turn, progress: VersionProgress, outcome: RehearsalOutcome): void {
+export function recordStateRehearsal(turn: StepContext, progress: VersionProgress, outcome: RehearsalOutcome): void {
   const { state, now } = turn
   const { version, rehearsal } = progress
   rehearsal.effect = undefined
@@ -215,56 +237,64 @@ export function stateRehearsed(turn: Turn, progress: VersionProgress, outcome: R
     if (outcome.rehearsed.stateVersion !== state.host.stateVersion) return
     // Ignore a result that arrives after the upgrade has begun. By then, the peer has already decided whether to keep a copy of the old
     // state.
-    if (isSwitching(progress.phase)) return
+    if (isSwitchingPhase(progress.phase)) return
     const { count, ...rehearsed } = outcome.rehearsed
     const { doubt, skipped, replay } = rehearsed
-    const before = rehearsalOf(state, progress)
+    const before = findValidRehearsal(state, progress)
     const last = before?.replay
-    const counted = defined({
-      count: reconcileCount(count, before?.count, countOrderFor(state, version))
+    const counted = omitUndefined({
+      count: reconcileDataCount(count, before?.count, buildDataCountRequest(state, version))
     })
     const { routes = [], ...kept } = replay ?? { reads: 0, differences: [] }
     // If an earlier replay has blocked the release, only a replay of the same routes can clear it. The exception is a replay of entries,
     // because the operator's rehearsal reads all entries of a class.
     const missesRoute = last?.differences.some(each => each.isCaught && !routes.includes(each.route)) === true
-    if (before !== undefined && isCaught(progress) && (skipped !== undefined || (missesRoute && !last.isOfEntries)))
-      return keepRehearsed(turn, progress, { ...before, ...counted })
-    if (doubt !== undefined && doubt !== state.isolationCauses && !isWaived(progress, 'rehearsal')) {
-      const retryMonoMs = now.monoMs + backoffMs(inconclusiveRetries, ++rehearsal.attempt)
-      rehearsal.doubt = skipped === undefined ? undefined : toReason(doubt, skipped)
+    if (
+      before !== undefined &&
+      isCaughtByRehearsal(progress) &&
+      (skipped !== undefined || (missesRoute && !last.isOfEntries))
+    )
+      return recordRehearsalResult(turn, progress, { ...before, ...counted })
+    if (doubt !== undefined && doubt !== state.isolationCauses && !isCheckWaivedByOperator(progress, 'rehearsal')) {
+      const retryMonoMs = now.monoMs + computeBackoffMs(inconclusiveRetries, ++rehearsal.attempt)
+      rehearsal.doubt = skipped === undefined ? undefined : createFailureReason(doubt, skipped)
       Object.assign(rehearsal, { retryMonoMs, cause: undefined, passed: undefined })
       return
     }
     // A later attempt that tests nothing leaves the rehearsal inconclusive.
     if (doubt === undefined && skipped !== undefined && rehearsal.doubt !== undefined) {
-      rehearsal.retryMonoMs = now.monoMs + backoffMs(inconclusiveRetries, ++rehearsal.attempt)
+      rehearsal.retryMonoMs = now.monoMs + computeBackoffMs(inconclusiveRetries, ++rehearsal.attempt)
       return
     }
     if (skipped === undefined) setIsolationCauses(turn, undefined)
     Object.assign(rehearsal, { attempt: 0, retryMonoMs: 0, cause: undefined, doubt: undefined })
-    keepRehearsed(turn, progress, { ...rehearsed, ...counted, ...(replay && { replay: kept }) })
-    if (last?.isAccepted === true || state.resumed.has(version)) acceptReplay(turn, progress)
+    recordRehearsalResult(turn, progress, { ...rehearsed, ...counted, ...(replay && { replay: kept }) })
+    if (last?.isAccepted === true || state.resumed.has(version)) acceptReplayDifferences(turn, progress)
   } else if (!isFinalFailure(state.config.timing, rehearsal.attempt + 1, outcome)) {
     rehearsal.attempt++
     rehearsal.cause = outcome.cause
-    rehearsal.retryMonoMs = now.monoMs + backoffMs(state.config.timing, rehearsal.attempt)
+    rehearsal.retryMonoMs = now.monoMs + computeBackoffMs(state.config.timing, rehearsal.attempt)
     if (rehearsal.attempt >= sampleAttemptsMax) maybeSkipSample(turn, progress, outcome.cause)
-  } else if (isReady(progress)) {
+  } else if (isReadyToUpgrade(progress)) {
     const { cause } = outcome
-    const withOutput = `its rehearsal on a copy of the state failed: ${wholeWords(cause)}`
+    const withOutput = `its rehearsal on a copy of the state failed: ${fullTextOf(cause)}`
     setPhase(turn, version, 'failed', { cause, reason: { ...cause, withOutput } })
   }
 }
 
-function maybeSkipSample(turn: Turn, progress: VersionProgress, cause: Words): void {
+function maybeSkipSample(turn: StepContext, progress: VersionProgress, cause: ReasonOrText): void {
   const { state, now } = turn
   const { stateVersion } = state.host
-  if (!findSampleOrder(state, progress) || stateVersion === undefined || rehearsalOf(state, progress) !== undefined)
+  if (
+    !findSampleRequest(state, progress) ||
+    stateVersion === undefined ||
+    findValidRehearsal(state, progress) !== undefined
+  )
     return
-  const skipped = `${sampleAttemptsMax} attempts failed: ${wholeWords(cause)}`
+  const skipped = `${sampleAttemptsMax} attempts failed: ${fullTextOf(cause)}`
   const replay = { isOfEntries: true, reads: 0, differences: [], skipped } as const
   Object.assign(progress.rehearsal, { attempt: 0, retryMonoMs: 0, cause: undefined })
-  keepRehearsed(turn, progress, { ...unmeasured, stateVersion, atMs: now.wallMs, replay })
+  recordRehearsalResult(turn, progress, { ...sampleRehearsalDefaults, stateVersion, atMs: now.wallMs, replay })
 }
 
 const stagesWithNewProgram = new Set<SwitchStage | undefined>(['opened', 'transforming', 'transformed'])
@@ -273,7 +303,11 @@ const stagesWithNewProgram = new Set<SwitchStage | undefined>(['opened', 'transf
  * After an inconclusive rehearsal, uses the real switch to find out whether only the rehearsal's isolation kept the program from starting.
  * If so, the peer does not ask its operator about that cause again.
  */
-export function compareWithRealStart(turn: Turn, { rehearsal }: VersionProgress, outcome: SwitchOutcome): void {
+export function compareRehearsalWithSwitch(
+  turn: StepContext,
+  { rehearsal }: VersionProgress,
+  outcome: SwitchOutcome
+): void {
   const doubt = rehearsal.passed?.doubt
   if (doubt === undefined) return
   if (outcome.ok) setIsolationCauses(turn, doubt)
@@ -285,38 +319,45 @@ export function compareWithRealStart(turn: Turn, { rehearsal }: VersionProgress,
     setIsolationCauses(turn, doubt)
 }
 
-function setIsolationCauses({ state, entries }: Turn, causes: InconclusiveRehearsal | undefined): void {
-  if (state.isolationCauses !== causes) entries.push({ type: 'isolation', ...defined({ causes }) })
+function setIsolationCauses({ state, entries }: StepContext, causes: InconclusiveRehearsalKind | undefined): void {
+  if (state.isolationCauses !== causes) entries.push({ type: 'isolation', ...omitUndefined({ causes }) })
   state.isolationCauses = causes
 }
 
 /** Ends rehearsals that are no longer needed, because the version was stopped or the upgrade has begun. */
-export function endRehearsals(turn: Turn): void {
+export function cancelUnneededRehearsals(turn: StepContext): void {
   const { state } = turn
   for (const progress of state.versions.values()) {
     const { rehearsal, version } = progress
     if (rehearsal.effect === undefined) continue
-    if (isReady(progress) && version > state.running && stopOf(state, version) === undefined) continue
+    if (isReadyToUpgrade(progress) && version > state.running && findVersionStop(state, version) === undefined) continue
     turn.effects.push({ effect: 'cancelRehearsal', id: rehearsal.effect })
     rehearsal.effect = undefined
   }
 }
 
 /** Extends a status text with how long calls will have to wait during the upgrade (§8). */
-export function withPause(state: Readonly<PeerState>, progress: VersionProgress, reason: Words): Words {
-  const pause = pauseReason(state, progress).reason
-  return pause === undefined ? reason : inSentence(reason, clause => `${clause}; ${pause}`)
+export function withExpectedPause(
+  state: Readonly<PeerState>,
+  progress: VersionProgress,
+  reason: ReasonOrText
+): ReasonOrText {
+  const pause = describeExpectedPause(state, progress).reason
+  return pause === undefined ? reason : embedReasonInSentence(reason, clause => `${clause}; ${pause}`)
 }
 
 /** Describes how long calls will wait during the upgrade, if a rehearsal has measured that pause. The peer announces the text in advance. */
-export function pauseReason(state: Readonly<PeerState>, progress: VersionProgress): { readonly reason?: string } {
+export function describeExpectedPause(
+  state: Readonly<PeerState>,
+  progress: VersionProgress
+): { readonly reason?: string } {
   const passed = findFullRehearsal(state, progress)
   if (passed === undefined) return {}
   if (passed.overlaps === true) return { reason: 'calls will not wait, because the releases overlap' }
-  const pause = durationWords(Math.max(1, passed.pauseMs))
+  const pause = formatDuration(Math.max(1, passed.pauseMs))
   const reason =
     passed.skipped === undefined
-      ? `calls will wait about ${pause}, based on a rehearsal with ${contentWords(passed)}`
+      ? `calls will wait about ${pause}, based on a rehearsal with ${describeRehearsedData(passed)}`
       : `calls will wait ${pause} for the snapshot, and an unknown time for the rest, because the rehearsal was skipped`
   const { whyNoOverlap } = passed
   return {
@@ -324,7 +365,7 @@ export function pauseReason(state: Readonly<PeerState>, progress: VersionProgres
   }
 }
 
-function contentWords({ entries, files }: RehearsedState): string {
-  const parts = [entries > 0 || files === 0 ? `${entries} entries` : '', files > 0 ? plural(files, 'file') : '']
+function describeRehearsedData({ entries, files }: StateRehearsalSummary): string {
+  const parts = [entries > 0 || files === 0 ? `${entries} entries` : '', files > 0 ? formatCount(files, 'file') : '']
   return parts.filter(part => part !== '').join(' and ')
 }

@@ -1,23 +1,35 @@
 import { invariant } from '../../errors.js'
 import type { ClassUpgrade } from '../../descriptor/descriptor.js'
-import { postponedMs } from '../../gates/schedule-gate.js'
-import { trustGate } from '../../gates/trust-gate.js'
-import { namePeers } from '../../state/gate.js'
+import { extendTimeLimitMs } from '../../gates/schedule-gate.js'
+import { evaluateTrustGate } from '../../gates/trust-gate.js'
+import { formatShortPeerIds } from '../../state/gate.js'
 import { hasService, type RosterEntry } from '../../roster/entry.js'
-import { peersWhere } from '../../gates/count.js'
+import { listMatchingPeers } from '../../gates/count.js'
 import type { Sequence } from '../../roster/sorted-list.js'
-import { callsContract, contractIdAt } from '../../version-log/same-contract.js'
-import { chainIdPrefix, classAt, upgradeAt, upgradePathTo, type Lineage } from '../../version-log/version-log.js'
+import { findContractIdAtVersion, isCallerOfContract } from '../../version-log/same-contract.js'
+import {
+  chainIdPrefixOf,
+  classAtVersion,
+  findClassUpgrade,
+  listUpgradePathToVersion,
+  type ClassLineage
+} from '../../version-log/version-log.js'
 import type { Now } from '../../now.js'
-import { floorOf, isSkipped } from '../../state/history.js'
-import type { PeerState, Quiet } from '../../state/state.js'
-import { newProgress, setPhase, wakeAtMono, wakeAtWall, type Turn } from '../../state/turn.js'
-import { defined } from '../../primitives/defined.js'
-import { durationWords, plural } from '../../words.js'
+import { lowestRunnableVersion, wasVersionSkipped } from '../../state/history.js'
+import type { PeerState, VersionIdleState } from '../../state/state.js'
+import {
+  createVersionProgress,
+  setPhase,
+  wakeAtMonotonicTime,
+  wakeAtWallClockTime,
+  type StepContext
+} from '../../state/turn.js'
+import { omitUndefined } from '../../primitives/defined.js'
+import { formatCount, formatDuration } from '../../words.js'
 import type { Reason } from '../../reason.js'
-import { isOfOtherChannel, isSkippedHere } from '../../state/upgrade-path.js'
+import { isSkippedLocally, isVersionOfOtherChannel } from '../../state/upgrade-path.js'
 import { channelOf } from '../../version-log/channels.js'
-import type { CountedPeer } from '../../roster/tally.js'
+import type { AdmittedPeerSnapshot } from '../../roster/tally.js'
 import { findRetirementFault, findSimulationFault } from '../../hosting/past-failures.js'
 import type { JournalEntry, SimulationFault } from '../../state/journal-entries.js'
 
@@ -32,36 +44,38 @@ import type { JournalEntry, SimulationFault } from '../../state/journal-entries.
  *
  * After the retirement date in the descriptor, only the first condition applies.
  */
-export function retireVersions(turn: Turn): void {
+export function retireVersions(turn: StepContext): void {
   const { state } = turn
   if (state.lineage === undefined) return
-  for (let version = state.lowest; version < floorOf(state); version++)
-    if (!isOfOtherChannel(state, version)) recordUnusedTime(turn, version)
-  while (state.lowest < floorOf(state)) {
+  for (let version = state.lowest; version < lowestRunnableVersion(state); version++)
+    if (!isVersionOfOtherChannel(state, version)) recordUnusedTime(turn, version)
+  while (state.lowest < lowestRunnableVersion(state)) {
     const version = state.lowest
-    if (passSkipped(turn, version)) continue
-    const progress = state.versions.get(version) ?? newProgress(version, 'committed', turn.now.wallMs)
+    if (advancePastSkipped(turn, version)) continue
+    const progress = state.versions.get(version) ?? createVersionProgress(version, 'committed', turn.now.wallMs)
     state.versions.set(version, progress)
-    const need = needOf(state, version, turn.now, upgradesOf(state))
-    if (need.reason !== undefined) {
-      progress.reason = need.reason
-      if (need.notAfterMs !== undefined) wakeAtWall(turn, need.notAfterMs)
-      if (need.quietLeftMs !== undefined && need.quietLeftMs > 0) wakeAtMono(turn, turn.now.monoMs + need.quietLeftMs)
+    const status = computeRetirementStatus(state, version, turn.now, listPathUpgrades(state))
+    if (status.reason !== undefined) {
+      progress.reason = status.reason
+      if (status.notAfterMs !== undefined) wakeAtWallClockTime(turn, status.notAfterMs)
+      if (status.quietLeftMs !== undefined && status.quietLeftMs > 0)
+        wakeAtMonotonicTime(turn, turn.now.monoMs + status.quietLeftMs)
       return
     }
     const fault = findSimulationFault(state, version, turn.now)
-    retire(turn, version, fault && { ...fault.cause, code: 'retiredAfterFailure' })
+    retireVersion(turn, version, fault && { ...fault.cause, code: 'retiredAfterFailure' })
     state.quiet.delete(version)
   }
 }
 
 /** Retires all versions below `low` at once, although callers may still need them. */
-export function retireBelow(turn: Turn, low: number, cause: Reason): void {
+export function retireVersionsBelow(turn: StepContext, low: number, cause: Reason): void {
   const { state } = turn
   for (let version = state.lowest; version < low; version++) {
-    if (passSkipped(turn, version)) continue
-    if (!state.versions.has(version)) state.versions.set(version, newProgress(version, 'committed', turn.now.wallMs))
-    retire(turn, version, cause)
+    if (advancePastSkipped(turn, version)) continue
+    if (!state.versions.has(version))
+      state.versions.set(version, createVersionProgress(version, 'committed', turn.now.wallMs))
+    retireVersion(turn, version, cause)
   }
 }
 
@@ -69,36 +83,36 @@ export function retireBelow(turn: Turn, low: number, cause: Reason): void {
  * Retires a version and all older ones at the operator's command. If a failure has already retired one of them, the status stops reporting
  * that failure.
  */
-export function retireByOrder(turn: Turn, newest: number): void {
+export function retireByOperatorCommand(turn: StepContext, newest: number): void {
   const { state, entries } = turn
   const reason: Reason = { code: 'operator', words: 'the operator has retired it' }
   for (const progress of state.versions.values()) {
     const { version, phase } = progress
     if (version > newest || findRetirementFault(state, version) === undefined) continue
     progress.cause = progress.reason = reason
-    const chainId = chainIdPrefix(state.log, version) ?? ''
+    const chainId = chainIdPrefixOf(state.log, version) ?? ''
     entries.push({ type: 'phase', version, chainId, phase, cause: reason.words, reason })
   }
-  retireBelow(turn, Math.min(newest + 1, floorOf(state)), reason)
+  retireVersionsBelow(turn, Math.min(newest + 1, lowestRunnableVersion(state)), reason)
 }
 
 /** Retires one version. A version that this peer has skipped keeps its phase, so that a revert never rolls back to it. */
-function retire(turn: Turn, version: number, cause?: Reason): void {
-  if (isSkippedHere(turn.state, version)) turn.entries.push({ type: 'served', low: version + 1 })
-  else setPhase(turn, version, 'retired', defined({ cause, reason: cause }))
+function retireVersion(turn: StepContext, version: number, cause?: Reason): void {
+  if (isSkippedLocally(turn.state, version)) turn.entries.push({ type: 'served', low: version + 1 })
+  else setPhase(turn, version, 'retired', omitUndefined({ cause, reason: cause }))
   turn.state.lowest = version + 1
 }
 
 /** Moves the lowest served version past this one, if the peer has skipped it. Returns whether it did. */
-function passSkipped({ state, entries }: Turn, version: number): boolean {
-  if (!isSkipped(state, version)) return false
+function advancePastSkipped({ state, entries }: StepContext, version: number): boolean {
+  if (!wasVersionSkipped(state, version)) return false
   state.lowest = version + 1
   entries.push({ type: 'served', low: state.lowest })
   return true
 }
 
 /** Why this peer still serves an older version, and when it can stop (§14). */
-export interface Need {
+export interface RetirementStatus {
   readonly version: number
   /** Why the version is still served. If undefined, the peer retires the version the next time the rules run. */
   readonly reason: string | undefined
@@ -126,45 +140,45 @@ interface PeerBehind {
 }
 
 /** Returns the old versions that this peer still serves, in the order in which it will retire them. */
-export function servedOldVersions(state: PeerState, now: Now): readonly Need[] {
+export function listServedOldVersions(state: PeerState, now: Now): readonly RetirementStatus[] {
   if (state.lineage === undefined) return []
-  const needs: Need[] = []
-  const upgrades = upgradesOf(state)
-  for (let version = state.lowest; version < floorOf(state); version++) {
-    if (isOfOtherChannel(state, version)) continue
-    const need = needOf(state, version, now, upgrades)
-    const entries = [...need.peers].flatMap(peer => state.roster.get(peer) ?? [])
-    needs.push({ ...need, peers: entries.map(entry => toPeerBehind(entry)) })
+  const statuses: RetirementStatus[] = []
+  const upgrades = listPathUpgrades(state)
+  for (let version = state.lowest; version < lowestRunnableVersion(state); version++) {
+    if (isVersionOfOtherChannel(state, version)) continue
+    const status = computeRetirementStatus(state, version, now, upgrades)
+    const entries = [...status.peers].flatMap(peer => state.roster.get(peer) ?? [])
+    statuses.push({ ...status, peers: entries.map(entry => toPeerBehind(entry)) })
   }
-  return needs
+  return statuses
 }
 
-function needOf(
+function computeRetirementStatus(
   state: PeerState,
   version: number,
   now: Now,
   upgrades: readonly PathUpgrade[]
-): Omit<Need, 'peers'> & { readonly peers: Sequence<string> } {
+): Omit<RetirementStatus, 'peers'> & { readonly peers: Sequence<string> } {
   const next = upgrades.find(each => each.version > version)?.upgrade
   // Keep serving the version if no later version changes the class. The object serves such calls directly, so retirement would gain nothing.
   if (next === undefined)
     return { version, reason: 'no later version changes this class, so its calls go to the object itself', peers: [] }
   const rule = next.retirement
-  const behind = peersWhere(state, now, 'behind', version, peer => needsVersion(state, peer, version, next))
+  const behind = listMatchingPeers(state, now, 'behind', version, peer => needsVersion(state, peer, version, next))
   const { usedAtMs, fromMs } = lastUseOf(state, version)
   const quietLeftMs = Math.max(0, fromMs + rule.quietMs - servingMs(state, now))
-  const notAfterMs = dateOf(state, version, upgrades)
+  const notAfterMs = retirementDeadlineMs(state, version, upgrades)
   const known = {
     version,
     peers: behind,
-    ...defined({ usedAtMs, notAfterMs })
+    ...omitUndefined({ usedAtMs, notAfterMs })
   }
-  const trust = trustGate(state, state.running, now)
+  const trust = evaluateTrustGate(state, state.running, now)
   if (!trust.open) return { ...known, reason: `it is still served: ${trust.reason}` }
   if (notAfterMs !== undefined && now.wallMs >= notAfterMs) return { ...known, reason: undefined }
   if (behind.length > 0) {
-    const peers = plural(behind.length, 'peer')
-    const names = namePeers(behind)
+    const peers = formatCount(behind.length, 'peer')
+    const names = formatShortPeerIds(behind)
     return {
       ...known,
       quietLeftMs,
@@ -172,11 +186,17 @@ function needOf(
     }
   }
   // Objects and timers call a contract, and not a version. After a compatible upgrade, the next version serves their calls.
-  const called = next.compatible ? undefined : (callerReason(state, version, now) ?? timerReason(state, version))
+  const called = next.compatible
+    ? undefined
+    : (findCallerBlocker(state, version, now) ?? findTimerBlocker(state, version))
   if (called !== undefined) return { ...known, quietLeftMs, reason: called }
   if (quietLeftMs === 0) return { ...known, reason: undefined }
   // Leave the time of the last call out of the reason, or each call would trigger a new announcement.
-  return { ...known, quietLeftMs, reason: `it is retired after ${durationWords(rule.quietMs, 'exact')} without a call` }
+  return {
+    ...known,
+    quietLeftMs,
+    reason: `it is retired after ${formatDuration(rule.quietMs, 'exact')} without a call`
+  }
 }
 
 /**
@@ -185,7 +205,7 @@ function needOf(
  */
 function needsVersion(
   { log, lineage }: PeerState,
-  { announcement }: CountedPeer,
+  { announcement }: AdmittedPeerSnapshot,
   version: number,
   next: ClassUpgrade
 ): boolean {
@@ -193,36 +213,39 @@ function needsVersion(
   if (!hasService(announcement)) return false
   if (lineage === undefined || channelOf(announcement) === channelOf(lineage)) return floor <= version
   if (next.compatible || floor < lineage.since || floor > log.length) return false
-  return floor <= version || contractIdAt(log, lineage, floor) === contractIdAt(log, lineage, version)
+  return (
+    floor <= version || findContractIdAtVersion(log, lineage, floor) === findContractIdAtVersion(log, lineage, version)
+  )
 }
 
-function callerReason(state: PeerState, version: number, now: Now): string | undefined {
+function findCallerBlocker(state: PeerState, version: number, now: Now): string | undefined {
   const { log, lineage, running } = state
   if (lineage === undefined) return undefined
-  const contractId = contractIdAt(log, lineage, version)
+  const contractId = findContractIdAtVersion(log, lineage, version)
   // If a repair has restored this contract, a newer version serves its callers.
-  if (contractId === contractIdAt(log, lineage, floorOf(state))) return undefined
-  if (callsContract(log, { lineage, floor: floorOf(state), running }, contractId))
+  if (contractId === findContractIdAtVersion(log, lineage, lowestRunnableVersion(state))) return undefined
+  if (isCallerOfContract(log, { lineage, floor: lowestRunnableVersion(state), running }, contractId))
     return "this peer's class calls its contract: it is served until a release ends these calls"
-  const callers = peersWhere(state, now, 'callers', version, ({ objectsAs, announcement }) => {
+  const callers = listMatchingPeers(state, now, 'callers', version, ({ objectsAs, announcement }) => {
     const versions = { floor: announcement.floor, running: announcement.running.version }
     return (
       objectsAs !== undefined &&
-      callsContract(log, { lineage: withChannel(objectsAs, announcement.channel), ...versions }, contractId)
+      isCallerOfContract(log, { lineage: withChannel(objectsAs, announcement.channel), ...versions }, contractId)
     )
   })
   if (callers.length === 0) return undefined
-  return `the class of ${plural(callers.length, 'peer')} calls its contract (${namePeers(callers)}): it is served until a release ends these calls`
+  return `the class of ${formatCount(callers.length, 'peer')} calls its contract (${formatShortPeerIds(callers)}): it is served until a release ends these calls`
 }
 
-function withChannel(lineage: Lineage, channel: string | undefined): Lineage {
+function withChannel(lineage: ClassLineage, channel: string | undefined): ClassLineage {
   return channel === undefined ? lineage : { ...lineage, channel }
 }
 
-function timerReason({ host, log, lineage }: PeerState, version: number): string | undefined {
+function findTimerBlocker({ host, log, lineage }: PeerState, version: number): string | undefined {
   if (lineage === undefined || host.goal === undefined) return 'the host has not yet reported whether timers need it'
   // A timer delays the retirement only if the host can still serve the version.
-  const isNeeded = version >= host.goal.low && host.timerRevisions.includes(classAt(log, lineage, version).revision)
+  const isNeeded =
+    version >= host.goal.low && host.timerRevisions.includes(classAtVersion(log, lineage, version).revision)
   return isNeeded ? 'timers of the object will call it (`instar service timers`)' : undefined
 }
 
@@ -235,13 +258,13 @@ function toPeerBehind({ announcement: { peer, floor }, admission }: RosterEntry)
  * Returns the latest date for retiring a version. Calls to the version pass through the later versions, so the result is the earliest
  * retirement date among all of them.
  */
-function dateOf(state: PeerState, version: number, upgrades: readonly PathUpgrade[]): number | undefined {
+function retirementDeadlineMs(state: PeerState, version: number, upgrades: readonly PathUpgrade[]): number | undefined {
   const dates: number[] = []
-  const floor = floorOf(state)
+  const floor = lowestRunnableVersion(state)
   for (const next of upgrades) {
     if (next.version <= version) continue
     const { notAfter } = next.upgrade.retirement
-    if (notAfter !== undefined) dates.push(postponedMs(state, next.version, notAfter))
+    if (notAfter !== undefined) dates.push(extendTimeLimitMs(state, next.version, notAfter))
     if (next.version >= floor) break
   }
   return dates.length === 0 ? undefined : Math.min(...dates)
@@ -251,10 +274,10 @@ function dateOf(state: PeerState, version: number, upgrades: readonly PathUpgrad
  * Returns the class upgrades that have replaced a served version, in ascending order. It scans the whole log, so call it once and pass the
  * result on.
  */
-function upgradesOf({ log, lineage, lowest, running }: PeerState): PathUpgrade[] {
+function listPathUpgrades({ log, lineage, lowest, running }: PeerState): PathUpgrade[] {
   if (lineage === undefined) return []
-  return upgradePathTo(log, lineage, running).flatMap(version => {
-    const upgrade = version > lowest ? upgradeAt(log, lineage, version) : undefined
+  return listUpgradePathToVersion(log, lineage, running).flatMap(version => {
+    const upgrade = version > lowest ? findClassUpgrade(log, lineage, version) : undefined
     return upgrade === undefined ? [] : { version, upgrade }
   })
 }
@@ -277,7 +300,7 @@ function servingMs({ downtime }: Readonly<PeerState>, { monoMs }: Now): number {
 }
 
 /** Adds the time since the last call of `step` to the downtime, unless a host was running. */
-export function countDowntime({ state, now }: Turn): void {
+export function accumulateDowntime({ state, now }: StepContext): void {
   const { downtime, host } = state
   // Other peers cannot call while the roster is being loaded.
   if (host.status !== 'up' || state.isLoadingRoster) downtime.ms += now.monoMs - downtime.lookMonoMs
@@ -285,7 +308,7 @@ export function countDowntime({ state, now }: Turn): void {
 }
 
 /** Returns when a version was last called. If no call is known, the version counts as unused since the process started. */
-function lastUseOf({ quiet, downtime }: Readonly<PeerState>, version: number): Readonly<Quiet> {
+function lastUseOf({ quiet, downtime }: Readonly<PeerState>, version: number): Readonly<VersionIdleState> {
   return (
     quiet.get(version) ?? {
       fromMs: downtime.sinceMonoMs,
@@ -297,48 +320,48 @@ function lastUseOf({ quiet, downtime }: Readonly<PeerState>, version: number): R
 }
 
 /** Records a call at this version. */
-export function noteUse(turn: Turn, version: number): void {
+export function recordVersionUse(turn: StepContext, version: number): void {
   const { state, now } = turn
   const quiet = { ...lastUseOf(state, version), fromMs: servingMs(state, now), usedAtMs: now.wallMs }
   state.quiet.set(version, quiet)
   // The running version cannot be retired, so the journal needs no record of its calls.
   if (version >= state.running) return
   // The call resets the version's idle time. Update the journal, or a restart would restore the old idle time.
-  if (quiet.writtenMs > quiet.writtenFromMs) write(turn, version, quiet)
+  if (quiet.writtenMs > quiet.writtenFromMs) journalUnusedTime(turn, version, quiet)
 }
 
 /** Records a failure of this version's simulation object. Callers retry, so the same code causes at most one journal entry per hour. */
-export function recordSimulationFault(turn: Turn, version: number, fault: SimulationFault): void {
+export function recordSimulationFault(turn: StepContext, version: number, fault: SimulationFault): void {
   const last = lastUseOf(turn.state, version)
   if (last.fault?.bundle === fault.bundle && Math.abs(fault.atMs - last.fault.atMs) < quietWriteEveryMs) return
   const quiet = { ...last, fault }
   turn.state.quiet.set(version, quiet)
-  write(turn, version, quiet)
+  journalUnusedTime(turn, version, quiet)
 }
 
 /** Once an hour, records in the journal how long a version has been unused. */
-function recordUnusedTime(turn: Turn, version: number): void {
+function recordUnusedTime(turn: StepContext, version: number): void {
   const { state, now } = turn
   const quiet = { ...lastUseOf(state, version) }
   state.quiet.set(version, quiet)
   const dueInMs = Math.max(quiet.writtenMs, quiet.fromMs) + quietWriteEveryMs - servingMs(state, now)
-  if (dueInMs <= 0) write(turn, version, quiet)
-  else wakeAtMono(turn, now.monoMs + dueInMs)
+  if (dueInMs <= 0) journalUnusedTime(turn, version, quiet)
+  else wakeAtMonotonicTime(turn, now.monoMs + dueInMs)
 }
 
-function write({ state, now, entries }: Turn, version: number, quiet: Quiet): void {
+function journalUnusedTime({ state, now, entries }: StepContext, version: number, quiet: VersionIdleState): void {
   quiet.writtenMs = servingMs(state, now)
   quiet.writtenFromMs = quiet.fromMs
-  entries.push(unusedTimeEntry(state, version, quiet))
+  entries.push(toUnusedTimeEntry(state, version, quiet))
 }
 
-export function unusedTimeEntry(state: Readonly<PeerState>, version: number, quiet: Quiet): JournalEntry {
+export function toUnusedTimeEntry(state: Readonly<PeerState>, version: number, quiet: VersionIdleState): JournalEntry {
   return {
     type: 'quiet',
     version,
-    chainId: chainIdPrefix(state.log, version) ?? '',
+    chainId: chainIdPrefixOf(state.log, version) ?? '',
     quietMs: Math.max(0, Math.round(quiet.writtenMs - quiet.writtenFromMs)),
-    ...defined({ usedAtMs: quiet.usedAtMs, fault: quiet.fault })
+    ...omitUndefined({ usedAtMs: quiet.usedAtMs, fault: quiet.fault })
   }
 }
 

@@ -1,17 +1,22 @@
 import type { Announcement } from '../../announcement/announcement.js'
-import { namedMax, placeSteps, type PeerCount, type PeerFacts } from '../../state/schedule-inputs.js'
-import type { CountedPeer } from '../../roster/tally.js'
-import { groupsOf, phaseAt } from '../../roster/entry.js'
-import { prefixLength, type SortedList } from '../../roster/sorted-list.js'
+import {
+  peerIdsPerRowMax,
+  rollOutPositionBuckets,
+  type PeerCountRow,
+  type RemotePeerAttributes
+} from '../../state/schedule-inputs.js'
+import type { AdmittedPeerSnapshot } from '../../roster/tally.js'
+import { findAnnouncedPhase, listPermittedGroups } from '../../roster/entry.js'
+import { countMatchingPrefix, type SortedList } from '../../roster/sorted-list.js'
 import type { Phase } from '../../phase.js'
 
 // A schedule sees peers with identical attributes as one row with a count. This file builds these rows, and caches them.
 
-/** The attributes shared by all peers in one `PeerCount` row. */
-export type Row = [
+/** The attributes shared by all peers in one `PeerCountRow` row. */
+export type PeerRowKey = [
   className: string,
   groups: readonly string[],
-  labels: PeerFacts['labels'],
+  labels: RemotePeerAttributes['labels'],
   running: number,
   reachable: boolean,
   place: number,
@@ -20,41 +25,45 @@ export type Row = [
 ]
 
 /** A peer that gets roll-out position 0. */
-export type First = Pick<PeerFacts, 'peer' | 'place' | 'class'>
+export type FirstPeerOfClass = Pick<RemotePeerAttributes, 'peer' | 'place' | 'class'>
 
 const noLabels = Object.freeze({})
 
 /** Returns the attributes by which a peer is grouped with others. */
-export function rowOf(
-  { entry, announcement, committed, isReachable }: CountedPeer,
+export function toPeerRowKey(
+  { entry, announcement, committed, isReachable }: AdmittedPeerSnapshot,
   className: string,
   version: number,
   place: number
-): Row {
+): PeerRowKey {
   const { labels = noLabels, running } = announcement
   return [
     className,
-    groupsOf(entry),
+    listPermittedGroups(entry),
     labels,
     running.version,
     isReachable,
     place,
-    phaseAt(announcement, version, committed) ?? null,
-    isHeld(announcement, version)
+    findAnnouncedPhase(announcement, version, committed) ?? null,
+    runsFailedVersion(announcement, version)
   ]
 }
 
 // The next two functions list every field explicitly. Spread syntax would create objects that are larger and several times slower.
 
 /** Returns the entry of one peer in a schedule's `members` input. */
-export function toMember(row: Row, { announcement: { peer, load = 0 } }: CountedPeer, overstays: boolean): PeerFacts {
+export function toMemberFacts(
+  row: PeerRowKey,
+  { announcement: { peer, load = 0 } }: AdmittedPeerSnapshot,
+  overstays: boolean
+): RemotePeerAttributes {
   const [name, groups, labels, running, reachable, place, phase] = row
   return phase === null
     ? { peer, class: name, groups, labels, running, reachable, place, load, overstays }
     : { peer, class: name, groups, labels, running, reachable, place, load, overstays, phase }
 }
 
-function toCount(row: Row, count: number, named: readonly string[]): PeerCount {
+function toPeerCount(row: PeerRowKey, count: number, named: readonly string[]): PeerCountRow {
   const [name, groups, labels, running, reachable, place, phase, hasFailed] = row
   if (phase !== null && hasFailed)
     return { class: name, groups, labels, running, reachable, place, count, named, phase, hasFailed }
@@ -63,34 +72,34 @@ function toCount(row: Row, count: number, named: readonly string[]): PeerCount {
     : { class: name, groups, labels, running, reachable, place, count, named, phase }
 }
 
-/** Rounds a roll-out position up to one of `placeSteps`. Position 0 stays 0. */
-export function stepOf(place: number): number {
-  return place === 0 ? 0 : (placeSteps.find(step => place < step) ?? 1)
+/** Rounds a roll-out position up to one of `rollOutPositionBuckets`. Position 0 stays 0. */
+export function roundRollOutPosition(place: number): number {
+  return place === 0 ? 0 : (rollOutPositionBuckets.find(step => place < step) ?? 1)
 }
 
 /** Whether a peer announces that it still runs a version that has failed. */
-export function isHeld({ versions }: Announcement, version: number): boolean {
+export function runsFailedVersion({ versions }: Announcement, version: number): boolean {
   const progress = versions.find(each => each.version === version)
   return progress?.phase === 'rollingBack' || progress?.hasFailed === true
 }
 
-/** Returns the `PeerCount` rows, sorted by each row's lowest peer id. A peer at roll-out position 0 gets its own row. */
-export function countsOf(lists: Lists, firsts: readonly First[]): PeerCount[] {
-  const counts: PeerCount[] = []
-  const split: PeerCount[] = []
+/** Returns the `PeerCountRow` rows, sorted by each row's lowest peer id. A peer at roll-out position 0 gets its own row. */
+export function buildPeerCounts(lists: Lists, firsts: readonly FirstPeerOfClass[]): PeerCountRow[] {
+  const counts: PeerCountRow[] = []
+  const split: PeerCountRow[] = []
   for (const { count: row, peers } of currentRows(lists)) {
-    const first = firsts.find(each => stepOf(each.place) === row.place && peers.has(each.peer))
+    const first = firsts.find(each => roundRollOutPosition(each.place) === row.place && peers.has(each.peer))
     if (first === undefined) {
       counts.push(row)
       continue
     }
     split.push({ ...row, place: 0, count: 1, named: [first.peer] })
-    const named = peers.first(namedMax + 1).filter(peer => peer !== first.peer)
-    if (named.length > 0) split.push({ ...row, count: row.count - 1, named: named.slice(0, namedMax) })
+    const named = peers.first(peerIdsPerRowMax + 1).filter(peer => peer !== first.peer)
+    if (named.length > 0) split.push({ ...row, count: row.count - 1, named: named.slice(0, peerIdsPerRowMax) })
   }
   for (const row of split)
     counts.splice(
-      prefixLength(counts, each => byFirstNamed(each, row) < 0),
+      countMatchingPrefix(counts, each => byFirstNamed(each, row) < 0),
       0,
       row
     )
@@ -99,37 +108,37 @@ export function countsOf(lists: Lists, firsts: readonly First[]): PeerCount[] {
 
 type Lists = ReadonlyMap<string, SortedList<string>>
 
-interface KeptRow {
-  readonly row: Row
+interface CachedRow {
+  readonly row: PeerRowKey
   readonly peers: SortedList<string>
   /** The value of `peers.revision` when `count` was computed, used to detect a stale `count`. */
   revision: number
-  count: PeerCount
+  count: PeerCountRow
 }
 
 /** Caches the rows from the schedule's last evaluation. Few rows change between evaluations, so sorting them again is cheap. */
-const lastRows = new WeakMap<Lists, readonly KeptRow[]>()
+const lastRows = new WeakMap<Lists, readonly CachedRow[]>()
 
-function currentRows(lists: Lists): readonly KeptRow[] {
+function currentRows(lists: Lists): readonly CachedRow[] {
   // Drop cached rows that have no peers left. If such peers appear again, the roster creates a new list for them.
   const rows = (lastRows.get(lists) ?? []).filter(({ peers }) => peers.length > 0)
   if (rows.length < lists.size) {
     const known = new Set(rows.map(({ peers }) => peers))
     for (const [key, peers] of lists) {
       if (known.has(peers)) continue
-      const row = JSON.parse(key) as Row
-      rows.push({ row, peers, revision: 0, count: toCount(row, 0, []) })
+      const row = JSON.parse(key) as PeerRowKey
+      rows.push({ row, peers, revision: 0, count: toPeerCount(row, 0, []) })
     }
   }
   for (const kept of rows) {
     if (kept.revision === kept.peers.revision) continue
     kept.revision = kept.peers.revision
-    kept.count = toCount(kept.row, kept.peers.length, kept.peers.first(namedMax))
+    kept.count = toPeerCount(kept.row, kept.peers.length, kept.peers.first(peerIdsPerRowMax))
   }
   lastRows.set(lists, rows)
   return rows.sort((a, b) => byFirstNamed(a.count, b.count))
 }
 
-function byFirstNamed(a: PeerCount, b: PeerCount): number {
+function byFirstNamed(a: PeerCountRow, b: PeerCountRow): number {
   return (a.named[0] ?? '') < (b.named[0] ?? '') ? -1 : 1
 }

@@ -6,31 +6,31 @@
 // If the databases respond at `asking` or `stopping`, the trial fails. The second check runs with the program stopped, to detect a program
 // that overloads its own database. A trial restarts only once for an outage, because a bad release can also crash its database repeatedly.
 
-import { classAt } from '../../version-log/version-log.js'
+import { classAtVersion } from '../../version-log/version-log.js'
 import { resetCrashCounts } from '../../hosting/supervise.js'
-import type { DatabasesOutcome } from '../../state/input.js'
-import { nextEffectId, wakeAtMono, type Turn } from '../../state/turn.js'
-import { note } from './trial-journal.js'
+import type { DatabaseCheckOutcome } from '../../state/input.js'
+import { allocateEffectId, wakeAtMonotonicTime, type StepContext } from '../../state/turn.js'
+import { appendTrialEntry } from './trial-journal.js'
 import { endFailedTrial, restartTrialChecks } from './trial.js'
 
-const askEveryMs = 1000
+const databasePollMs = 1000
 
 /** Checks the databases of a program whose trial is about to fail, or polls a database that is down. */
-export function driveOutage(turn: Turn): void {
+export function advanceDatabaseOutageCheck(turn: StepContext): void {
   const { state, now } = turn
   const { log, lineage, running, host } = state
   const outage = state.versions.get(running)?.trial?.outage
   // The peer cannot stop a program during a switch.
   if (outage === undefined || outage.effect !== undefined || lineage === undefined || host.switching !== undefined)
     return
-  if (now.monoMs < outage.nextMonoMs) return wakeAtMono(turn, outage.nextMonoMs)
-  outage.effect = nextEffectId(turn)
-  const { volumes } = classAt(log, lineage, running).upgrade.program ?? {}
+  if (now.monoMs < outage.nextMonoMs) return wakeAtMonotonicTime(turn, outage.nextMonoMs)
+  outage.effect = allocateEffectId(turn)
+  const { volumes } = classAtVersion(log, lineage, running).upgrade.program ?? {}
   turn.effects.push({ effect: 'checkDatabases', id: outage.effect, volumes, stopsProgram: outage.step === 'stopping' })
 }
 
 /** Handles the result of `checkDatabases`. */
-export function databasesChecked(turn: Turn, id: number, outcome: DatabasesOutcome): void {
+export function handleDatabaseCheck(turn: StepContext, id: number, outcome: DatabaseCheckOutcome): void {
   const { state, now } = turn
   const progress = state.versions.get(state.running)
   const trial = progress?.trial
@@ -42,7 +42,7 @@ export function databasesChecked(turn: Turn, id: number, outcome: DatabasesOutco
     if (outage.step === 'stopping') restartTrialChecks(turn, progress)
     outage.step = outage.step === 'asking' ? 'stopping' : 'waiting'
     if (outage.step === 'waiting')
-      Object.assign(outage, { silent: outcome.silent, nextMonoMs: now.monoMs + askEveryMs })
+      Object.assign(outage, { silent: outcome.silent, nextMonoMs: now.monoMs + databasePollMs })
     return
   }
   trial.outage = undefined
@@ -50,7 +50,7 @@ export function databasesChecked(turn: Turn, id: number, outcome: DatabasesOutco
   restartTrialChecks(turn, progress)
   trial.probes.answered = 0
   trial.hadOutage = true
-  note(turn, progress.version, { hadOutage: true })
+  appendTrialEntry(turn, progress.version, { hadOutage: true })
   resetCrashCounts(turn)
   // Give the program its full start timeout again, as after a start of the peer.
   state.host.startingMonoMs = now.monoMs

@@ -12,22 +12,22 @@
 // interrupted.
 
 import { hasContainers } from '../../descriptor/container.js'
-import { hasOwnCheck, processesOf } from '../../descriptor/program.js'
+import { hasCustomReadyCheck, listProgramProcesses } from '../../descriptor/program.js'
 import type { Reason } from '../../reason.js'
 import type { VersionProgress } from '../../state/state.js'
-import type { Turn } from '../../state/turn.js'
-import { upgradeAt } from '../../version-log/version-log.js'
-import { note, toFirstStartNote } from './trial-journal.js'
+import type { StepContext } from '../../state/turn.js'
+import { findClassUpgrade } from '../../version-log/version-log.js'
+import { appendTrialEntry, toFirstStartFields } from './trial-journal.js'
 
 /** The reason that is shown while a commit, a backup or a restart waits for the end of a first start. */
-export const firstStartWait: Reason = {
+export const firstStartWaitReason: Reason = {
   code: 'firstStart',
   words: 'a changed service has no health check, and may be migrating its data until its start timeout has passed'
 }
 
 /** Changes the state of a version's first start. Its journal entry comes before the entry that makes the version the running one. */
 export function recordFirstStart(
-  turn: Turn,
+  turn: StepContext,
   progress: VersionProgress,
   firstStart: VersionProgress['firstStart']
 ): void {
@@ -35,18 +35,18 @@ export function recordFirstStart(
   progress.firstStart = firstStart
   if (firstStart === undefined) progress.undoNeedsOperator = undefined
   if (firstStart === 'interrupted') progress.interruptions++
-  note(turn, progress.version, toFirstStartNote(progress))
+  appendTrialEntry(turn, progress.version, toFirstStartFields(progress))
 }
 
 /** Records that a switch has begun a first start. If an earlier attempt was interrupted, that mark stays, because the data may be partly migrated. */
-export function beginFirstStart(turn: Turn, progress: VersionProgress, writesOutside: boolean): void {
+export function beginFirstStart(turn: StepContext, progress: VersionProgress, writesOutside: boolean): void {
   if (progress.firstStart === 'interrupted') return
   if (writesOutside) progress.undoNeedsOperator = true
   recordFirstStart(turn, progress, 'running')
 }
 
 /** Ends the first start of the running version, if it is still in progress. */
-export function endFirstStart(turn: Turn, outcome: 'finished' | 'interrupted' | 'stopped'): void {
+export function endFirstStart(turn: StepContext, outcome: 'finished' | 'interrupted' | 'stopped'): void {
   const progress = turn.state.versions.get(turn.state.running)
   if (progress?.firstStart !== 'running') return
   if (outcome === 'stopped') progress.undoNeedsOperator = true
@@ -57,11 +57,11 @@ export function endFirstStart(turn: Turn, outcome: 'finished' | 'interrupted' | 
  * Handles a switch that has changed the state's version, but has not reported success. Its processes have exited, so a first start counts
  * as interrupted.
  */
-export function assumeInterruption(turn: Turn, progress: VersionProgress): void {
+export function assumeFirstStartInterrupted(turn: StepContext, progress: VersionProgress): void {
   const { log, lineage } = turn.state
-  const program = lineage && upgradeAt(log, lineage, progress.version)?.program
+  const program = lineage && findClassUpgrade(log, lineage, progress.version)?.program
   if (program === undefined || program.replicated === true || !hasContainers(program)) return
-  if (processesOf(program).some(each => !each.once && !hasOwnCheck(each)))
+  if (listProgramProcesses(program).some(each => !each.once && !hasCustomReadyCheck(each)))
     recordFirstStart(turn, progress, 'interrupted')
 }
 
@@ -69,7 +69,7 @@ export function assumeInterruption(turn: Turn, progress: VersionProgress): void 
  * Ends an upgrade attempt whose data the peer no longer uses. Returns whether the version gets another attempt after an interruption. If
  * not, the count of interruptions is reset, so that a resume starts from zero.
  */
-export function closeAttempt(turn: Turn, progress: VersionProgress): boolean {
+export function closeUpgradeAttempt(turn: StepContext, progress: VersionProgress): boolean {
   const mayRetry = progress.interruptions < turn.state.config.timing.upgradeAttemptsMax
   if (progress.firstStart === undefined) return mayRetry
   if (!mayRetry) progress.interruptions = 0

@@ -1,13 +1,13 @@
-import { healthPolicyOf } from '../../health/policy.js'
+import { resolveHealthPolicy } from '../../health/policy.js'
 import type { JournalEntry } from '../../state/journal-entries.js'
-import { chainIdPrefix, upgradeAt } from '../../version-log/version-log.js'
-import { createTrialWatch, type CallSignals, type TrialWatch } from '../../health/judge.js'
+import { chainIdPrefixOf, findClassUpgrade } from '../../version-log/version-log.js'
+import { createTrialMonitor, type CallSignals, type TrialMonitor } from '../../health/judge.js'
 import type { Now } from '../../now.js'
-import { isWaived, type PeerState, type VersionProgress } from '../../state/state.js'
-import { trialPolicy } from '../../state/policy.js'
-import { wakeAtMono, type Turn } from '../../state/turn.js'
-import { defined } from '../../primitives/defined.js'
-import { toReason, wholeWords, toStoredReason, fromStoredReason } from '../../reason.js'
+import { isCheckWaivedByOperator, type PeerState, type VersionProgress } from '../../state/state.js'
+import { resolveTrialHealthPolicy } from '../../state/policy.js'
+import { wakeAtMonotonicTime, type StepContext } from '../../state/turn.js'
+import { omitUndefined } from '../../primitives/defined.js'
+import { createFailureReason, fromStoredReason, fullTextOf, toStoredReason } from '../../reason.js'
 
 // The journal stores when a trial began, its baseline, its crashes and all decisions (§11). It does not store the calls and probes during
 // the trial, so these are counted from zero after a restart.
@@ -15,15 +15,15 @@ import { toReason, wholeWords, toStoredReason, fromStoredReason } from '../../re
 // The journal also stores how long the trial has lasted, without the peer's downtime. This is a duration, so a clock jump cannot make the
 // trial commit or time out early.
 
-type TrialNote = Omit<Extract<Turn['entries'][number], { type: 'trial' }>, 'type' | 'version' | 'chainId'>
+type TrialEntryFields = Omit<Extract<StepContext['entries'][number], { type: 'trial' }>, 'type' | 'version' | 'chainId'>
 
-export function note(turn: Turn, version: number, fields: TrialNote): void {
+export function appendTrialEntry(turn: StepContext, version: number, fields: TrialEntryFields): void {
   // The trial of an update of Instar needs no entries, because it starts again with each start of the new release.
   if (turn.state.update.launch.trial?.version === version) return
   turn.entries.push({
     type: 'trial',
     version,
-    chainId: chainIdPrefix(turn.state.log, version) ?? '',
+    chainId: chainIdPrefixOf(turn.state.log, version) ?? '',
     ...fields
   })
 }
@@ -33,7 +33,12 @@ export function note(turn: Turn, version: number, fields: TrialNote): void {
  * @param crashesBefore how often the previous version has crashed recently
  * @param replaced the trial that this version ends, if it is a repair and the operator has not approved that trial
  */
-export function beginTrial(turn: Turn, progress: VersionProgress, crashesBefore: number, replaced?: TrialWatch): void {
+export function beginTrial(
+  turn: StepContext,
+  progress: VersionProgress,
+  crashesBefore: number,
+  replaced?: TrialMonitor
+): void {
   const { state, now } = turn
   const { version, probe, probation } = progress
   if (state.lineage === undefined || progress.phase !== 'trial') return
@@ -42,7 +47,7 @@ export function beginTrial(turn: Turn, progress: VersionProgress, crashesBefore:
   const { crashes, lastCrash } = probation.crashesBefore === 0 ? probation : { crashes: 0, lastCrash: undefined }
   progress.approval.delete('keepTrial')
   progress.trial = {
-    ...createTrialWatch(now),
+    ...createTrialMonitor(now),
     crashes,
     lastCrash,
     crashesBefore,
@@ -50,18 +55,28 @@ export function beginTrial(turn: Turn, progress: VersionProgress, crashesBefore:
     // Keep the older baseline, so that a repair does not pass just because it is no worse than the inconclusive version.
     answersBefore: replaced?.doubt && replaced.answersBefore
   }
-  const upgrade = upgradeAt(state.log, state.lineage, version)
+  const upgrade = findClassUpgrade(state.log, state.lineage, version)
   // Discard any pending probe, because it was sent to the old version.
-  progress.probe = { effect: undefined, nextMonoMs: now.monoMs + healthPolicyOf(upgrade).waitMs, before: undefined }
+  progress.probe = {
+    effect: undefined,
+    nextMonoMs: now.monoMs + resolveHealthPolicy(upgrade).waitMs,
+    before: undefined
+  }
   // A version that does not change the class is committed immediately, so its trial needs no journal entry.
   if (upgrade === undefined) return
-  note(turn, version, beginningOf(progress.trial))
+  appendTrialEntry(turn, version, toTrialStartFields(progress.trial))
 }
 
-function beginningOf({ beganAtMs, crashes, crashesBefore, missedBefore, answersBefore }: TrialWatch): TrialNote {
+function toTrialStartFields({
+  beganAtMs,
+  crashes,
+  crashesBefore,
+  missedBefore,
+  answersBefore
+}: TrialMonitor): TrialEntryFields {
   return {
     beganAtMs,
-    ...defined({
+    ...omitUndefined({
       crashes: crashes || undefined,
       crashesBefore: crashesBefore || undefined,
       missedBefore: missedBefore || undefined,
@@ -71,17 +86,25 @@ function beginningOf({ beganAtMs, crashes, crashesBefore, missedBefore, answersB
 }
 
 /** Returns the fields that the journal stores about a trial's incoming and outgoing calls. */
-export function callNoteOf(trial: TrialWatch): TrialNote {
-  const kept = ({ before, wasSuspect }: CallSignals) => ({ wasSuspect, ...defined({ before }) })
+export function toCallSignalFields(trial: TrialMonitor): TrialEntryFields {
+  const kept = ({ before, wasSuspect }: CallSignals) => ({ wasSuspect, ...omitUndefined({ before }) })
   return { ...kept(trial), outgoing: kept(trial.outgoing) }
 }
 
 /** Returns the fields that the journal keeps about a first start. */
-export function toFirstStartNote({ firstStart, interruptions, undoNeedsOperator }: VersionProgress): TrialNote {
-  return { firstStart: { interruptions, ...defined({ state: firstStart, undoNeedsOperator }) } }
+export function toFirstStartFields({
+  firstStart,
+  interruptions,
+  undoNeedsOperator
+}: VersionProgress): TrialEntryFields {
+  return { firstStart: { interruptions, ...omitUndefined({ state: firstStart, undoNeedsOperator }) } }
 }
 
-export function foldTrial(state: PeerState, entry: Extract<JournalEntry, { type: 'trial' }>, { monoMs }: Now): void {
+export function replayTrialEntry(
+  state: PeerState,
+  entry: Extract<JournalEntry, { type: 'trial' }>,
+  { monoMs }: Now
+): void {
   const progress = state.versions.get(entry.version)
   if (progress === undefined) return
   const { beganAtMs, lastedMs, before, failure, firstStart } = entry
@@ -93,11 +116,11 @@ export function foldTrial(state: PeerState, entry: Extract<JournalEntry, { type:
   if (beganAtMs !== undefined) {
     const { crashesBefore = 0, missedBefore = false } = entry
     progress.approval.delete('keepTrial')
-    progress.trial = { ...createTrialWatch({ wallMs: beganAtMs, monoMs }), crashesBefore, missedBefore }
+    progress.trial = { ...createTrialMonitor({ wallMs: beganAtMs, monoMs }), crashesBefore, missedBefore }
   }
   const { trial } = progress
   // After the commit, `state.afterCommit` refers to the same `trial` object, so later journal entries update it too.
-  if (entry.verdict !== undefined) applyVerdict(state, entry.version, entry.verdict, trial)
+  if (entry.verdict !== undefined) applyAfterCommitVerdict(state, entry.version, entry.verdict, trial)
   if (trial === undefined) return
   if (lastedMs !== undefined) trial.begunMonoMs = monoMs - lastedMs
   if (before !== undefined) trial.before = before
@@ -105,19 +128,19 @@ export function foldTrial(state: PeerState, entry: Extract<JournalEntry, { type:
   Object.assign(trial.outgoing, entry.outgoing)
   if (entry.crashes !== undefined) trial.crashes = entry.crashes
   if (failure !== undefined) trial.failure = failure === '' ? undefined : fromStoredReason(failure, entry.reason)
-  if (entry.unreadable !== undefined) trial.unreadable = toReason('unreadable', entry.unreadable)
+  if (entry.unreadable !== undefined) trial.unreadable = createFailureReason('unreadable', entry.unreadable)
   if (entry.approved === true) progress.approval.add('keepTrial')
   if (entry.doubt !== undefined) trial.doubt = entry.doubt || undefined
   const { answersBefore, doubtedMs, wasInTime, hadOutage } = entry
-  Object.assign(trial, defined({ answersBefore, doubtedMs, wasInTime, hadOutage }))
+  Object.assign(trial, omitUndefined({ answersBefore, doubtedMs, wasInTime, hadOutage }))
 }
 
 /** Stores the verdict on the calls of a committed version. The verdict `open` means that monitoring continues, and needs the argument `watch`. */
-export function applyVerdict(
+export function applyAfterCommitVerdict(
   state: PeerState,
   version: number,
-  verdict: TrialNote['verdict'],
-  watch?: TrialWatch
+  verdict: TrialEntryFields['verdict'],
+  watch?: TrialMonitor
 ): void {
   state.afterCommit = verdict === 'open' && watch !== undefined ? { version, watch } : undefined
   if (verdict === 'passed') state.tested = version
@@ -132,32 +155,39 @@ const writesMax = 16
 /**
  * Writes to the journal how long the trial has lasted. This happens once a minute, or less often if the health policy allows long trials.
  */
-export function rememberTrial(turn: Turn, { version }: VersionProgress, trial: TrialWatch): void {
+export function maybeJournalTrialDuration(turn: StepContext, { version }: VersionProgress, trial: TrialMonitor): void {
   const { state, now } = turn
-  const { timeoutMs, idleCommitMs } = trialPolicy(state, version)
+  const { timeoutMs, idleCommitMs } = resolveTrialHealthPolicy(state, version)
   const firstMs = Math.min(idleCommitMs, timeoutMs === 0 ? Infinity : timeoutMs)
   const dueMonoMs = trial.writtenMonoMs + Math.max(writeEveryMsMin, trial.doubt === undefined ? firstMs / writesMax : 0)
-  if (now.monoMs < dueMonoMs) return wakeAtMono(turn, dueMonoMs)
+  if (now.monoMs < dueMonoMs) return wakeAtMonotonicTime(turn, dueMonoMs)
   trial.writtenMonoMs = now.monoMs
-  note(turn, version, durationsOf(trial, now.monoMs))
+  appendTrialEntry(turn, version, toDurationFields(trial, now.monoMs))
 }
 
-function durationsOf({ begunMonoMs, doubtedMs }: TrialWatch, monoMs: number): TrialNote {
+function toDurationFields({ begunMonoMs, doubtedMs }: TrialMonitor, monoMs: number): TrialEntryFields {
   return {
     lastedMs: Math.max(0, Math.round(monoMs - begunMonoMs)),
-    ...defined({ doubtedMs: Math.round(doubtedMs) || undefined })
+    ...omitUndefined({ doubtedMs: Math.round(doubtedMs) || undefined })
   }
 }
 
 /** Returns everything about a trial as a single journal entry, so that the journal can be shortened. */
-export function compactTrial(trial: TrialWatch, { monoMs }: Now, progress?: VersionProgress): TrialNote {
+export function toCompactTrialEntry(
+  trial: TrialMonitor,
+  { monoMs }: Now,
+  progress?: VersionProgress
+): TrialEntryFields {
   return {
-    ...beginningOf(trial),
-    ...durationsOf(trial, monoMs),
-    ...defined({ doubt: trial.doubt, wasInTime: trial.wasInTime || undefined }),
+    ...toTrialStartFields(trial),
+    ...toDurationFields(trial, monoMs),
+    ...omitUndefined({ doubt: trial.doubt, wasInTime: trial.wasInTime || undefined }),
     ...(trial.hadOutage === true && { hadOutage: true }),
-    ...callNoteOf(trial),
-    ...defined({ failure: wholeWords(trial.failure), reason: toStoredReason(trial.failure) }),
-    ...defined({ unreadable: wholeWords(trial.unreadable), approved: isWaived(progress, 'health') || undefined })
+    ...toCallSignalFields(trial),
+    ...omitUndefined({ failure: fullTextOf(trial.failure), reason: toStoredReason(trial.failure) }),
+    ...omitUndefined({
+      unreadable: fullTextOf(trial.unreadable),
+      approved: isCheckWaivedByOperator(progress, 'health') || undefined
+    })
   }
 }

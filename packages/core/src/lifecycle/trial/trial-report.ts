@@ -1,15 +1,15 @@
-import { upgradeAt } from '../../version-log/version-log.js'
+import { findClassUpgrade } from '../../version-log/version-log.js'
 import {
   errorPercentOf,
-  keptCrashingBefore,
-  type CallFigures,
+  hadCrashLoopBefore,
+  type CallStats,
   type FailedOutgoingCall,
-  type TrialWatch
+  type TrialMonitor
 } from '../../health/judge.js'
-import { isWaived, type PeerState } from '../../state/state.js'
-import { trialPolicy } from '../../state/policy.js'
-import { defined } from '../../primitives/defined.js'
-import { wholeWords } from '../../reason.js'
+import { isCheckWaivedByOperator, type PeerState } from '../../state/state.js'
+import { resolveTrialHealthPolicy } from '../../state/policy.js'
+import { omitUndefined } from '../../primitives/defined.js'
+import { fullTextOf } from '../../reason.js'
 
 /** The state of a trial, as the status shows it to operators (R18). */
 export interface TrialReport {
@@ -22,7 +22,7 @@ export interface TrialReport {
   /** The results of calls before the upgrade. Absent until the first report on the trial's calls. */
   readonly before?: { readonly calls: number; readonly errorPercent: number }
   /** The recent calls that the version has made. Absent if there are none. */
-  readonly outgoing?: CallFigures & { readonly lastError?: FailedOutgoingCall }
+  readonly outgoing?: CallStats & { readonly lastError?: FailedOutgoingCall }
   readonly crashes: number
   readonly probes?: { readonly method: string; readonly answered: number; readonly missedInARow: number }
   /**
@@ -39,48 +39,54 @@ export interface TrialReport {
 }
 
 /** Returns the report on a version, or undefined if it is not on trial. */
-export function trialReport(state: Readonly<PeerState>, version: number, nowMonoMs: number): TrialReport | undefined {
+export function buildTrialReport(
+  state: Readonly<PeerState>,
+  version: number,
+  nowMonoMs: number
+): TrialReport | undefined {
   const progress = state.versions.get(version)
   const trial = progress?.trial
   if (trial === undefined || state.lineage === undefined) return undefined
-  const policy = trialPolicy(state, version)
+  const policy = resolveTrialHealthPolicy(state, version)
   const { figures, before, probes, crashes, failure } = trial
   const left = (ms: number): number => Math.max(0, ms - nowMonoMs)
-  const stableMs = upgradeAt(state.log, state.lineage, version)?.stableMs ?? 0
+  const stableMs = findClassUpgrade(state.log, state.lineage, version)?.stableMs ?? 0
   const idleLeftMs = left(trial.begunMonoMs + policy.idleCommitMs)
   return {
     calls: figures?.calls ?? 0,
     errors: figures?.errors ?? 0,
     answered: trial.answered,
     answeredMin: policy.minCalls,
-    ...defined({ before: before && { calls: before.calls, errorPercent: errorPercentOf(before) } }),
-    ...outgoingOf(trial),
+    ...omitUndefined({ before: before && { calls: before.calls, errorPercent: errorPercentOf(before) } }),
+    ...buildOutgoingField(trial),
     crashes,
-    ...defined({
+    ...omitUndefined({
       probes: policy.probe && { method: policy.probe.method, answered: probes.answered, missedInARow: probes.missed }
     }),
     stableLeftMs: left((progress?.watchedMonoMs ?? 0) + stableMs + policy.waitMs),
-    ...defined({
+    ...omitUndefined({
       timeoutLeftMs: policy.timeoutMs === 0 ? undefined : left(trial.begunMonoMs + policy.timeoutMs),
       idleLeftMs: trial.answered >= policy.minCalls || idleLeftMs === 0 ? undefined : idleLeftMs
     }),
     remarks: policy.off
       ? ['its authors have turned off the health checks']
-      : remarksOf(trial, isWaived(progress, 'health')),
-    ...defined({ failure: wholeWords(failure) })
+      : listRemarks(trial, isCheckWaivedByOperator(progress, 'health')),
+    ...omitUndefined({ failure: fullTextOf(failure) })
   }
 }
 
-function outgoingOf({ outgoing: { figures, lastError } }: TrialWatch): Pick<TrialReport, 'outgoing'> {
-  return figures === undefined || figures.calls === 0 ? {} : { outgoing: { ...figures, ...defined({ lastError }) } }
+function buildOutgoingField({ outgoing: { figures, lastError } }: TrialMonitor): Pick<TrialReport, 'outgoing'> {
+  return figures === undefined || figures.calls === 0
+    ? {}
+    : { outgoing: { ...figures, ...omitUndefined({ lastError }) } }
 }
 
-function remarksOf(trial: TrialWatch, isKept: boolean): readonly string[] {
+function listRemarks(trial: TrialMonitor, isKept: boolean): readonly string[] {
   const { missedBefore, unreadable } = trial
   if (isKept) return ['an operator has approved it, so its health is not checked']
   return [
-    ...(unreadable === undefined ? [] : [`it does not roll back by itself: ${wholeWords(unreadable)}`]),
-    ...(keptCrashingBefore(trial) ? ['its crashes are ignored: the previous version kept crashing too'] : []),
+    ...(unreadable === undefined ? [] : [`it does not roll back by itself: ${fullTextOf(unreadable)}`]),
+    ...(hadCrashLoopBefore(trial) ? ['its crashes are ignored: the previous version kept crashing too'] : []),
     ...(missedBefore ? ['its probes are ignored: the previous version missed them too'] : [])
   ]
 }

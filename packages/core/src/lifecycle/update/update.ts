@@ -10,188 +10,203 @@
 // version of an update, and the service never waits for an update that has failed. An update is committed when the peer's release is at
 // least as new.
 
-import { backoffMs } from '../../config.js'
-import { skipsSeries } from '../../descriptor/runtime.js'
-import { peersWhere } from '../../gates/count.js'
-import { askForSlot } from '../../gates/limit-gate.js'
-import { keepsCrashing, recentCrashes } from '../../health/crashes.js'
-import { createTrialWatch, noCalls, type TrialWatch } from '../../health/judge.js'
-import { type PublishedUpdate, pendingUpdates } from '../../hosting/releases.js'
+import { computeBackoffMs } from '../../config.js'
+import { skipsReleaseSeries } from '../../descriptor/runtime.js'
+import { listMatchingPeers } from '../../gates/count.js'
+import { requestSlot } from '../../gates/limit-gate.js'
+import { crashLoopThreshold, recentCrashes } from '../../health/crashes.js'
+import { createTrialMonitor, emptyCallStats, type TrialMonitor } from '../../health/judge.js'
+import { listPendingUpdates, type PublishedUpdate } from '../../hosting/releases.js'
 import { isChangingVersion, isUpdatingInstar } from '../../hosting/standing.js'
 import { type Phase, isFailurePhase } from '../../phase.js'
 import type { GateState } from '../../state/gate.js'
-import type { Fact, LoadOutcome } from '../../state/input.js'
-import { isHeld, updateStopOf } from '../../state/stop.js'
+import type { CoreEvent, LoadOutcome } from '../../state/input.js'
+import { findInstarUpdateStop, isVersionOnHold } from '../../state/stop.js'
 import type { PeerState, UpdateProgress } from '../../state/state.js'
-import { type Turn, wakeAtMono } from '../../state/turn.js'
-import { classesAt, updateAt } from '../../version-log/version-log.js'
-import { durationWords } from '../../words.js'
+import { type StepContext, wakeAtMonotonicTime } from '../../state/turn.js'
+import { classesAtVersion, findInstarUpdate } from '../../version-log/version-log.js'
+import { formatDuration } from '../../words.js'
 import { ensureBundle } from '../introduce/bundles.js'
-import { announcedWait, maybeEvaluateSchedule } from '../upgrade/upgrade.js'
-import { maybeStartTask, moveUpdate, ensureUpdateProgress } from '../progress/update-progress.js'
-import { toReason, inSentence, reasonCodeOf, type Reason, type Words } from '../../reason.js'
-import { askSettled } from '../../gates/settled-check.js'
-import { raiseWords } from '../../time-limits.js'
-import { firstClosed } from '../../gates/all-gates.js'
-import { healthGate } from '../../gates/health-gate.js'
+import { maybeEvaluateSchedule, toAnnouncedWait } from '../upgrade/upgrade.js'
+import { ensureUpdateProgress, maybeStartUpdateTask, setUpdatePhase } from '../progress/update-progress.js'
+import {
+  createFailureReason,
+  embedReasonInSentence,
+  type Reason,
+  reasonCodeOf,
+  type ReasonOrText
+} from '../../reason.js'
+import { ensureProgramSettled } from '../../gates/settled-check.js'
+import { formatRaiseTimeoutHint } from '../../time-limits.js'
+import { findFirstClosedGate } from '../../gates/all-gates.js'
+import { evaluateHealthGate } from '../../gates/health-gate.js'
 import { scheduleOf } from '../../gates/schedule-gate.js'
-import { whyInconclusive } from '../../hosting/judged-version.js'
-import { countStandstill } from '../schedule/schedule-inputs.js'
+import { findInconclusiveReason } from '../../hosting/judged-version.js'
+import { accumulateRollOutPause } from '../schedule/schedule-inputs.js'
 import { lacksProbeBaseline } from '../trial/probe.js'
-import { judgeTrial, missingForCommit, recordTrialCalls } from '../trial/trial.js'
-import { defined } from '../../primitives/defined.js'
+import { evaluateTrial, findCommitBlocker, recordTrialCalls } from '../trial/trial.js'
+import { omitUndefined } from '../../primitives/defined.js'
 import { hasService } from '../../roster/entry.js'
 
-/** Advances the pending updates of Instar. Call it before `driveSlots`. */
-export function driveUpdates(turn: Turn): void {
+/** Advances the pending updates of Instar. Call it before `reconcileSlots`. */
+export function advanceInstarUpdates(turn: StepContext): void {
   const { state } = turn
   const { versions, launch } = state.update
-  if (launch.trial !== undefined) return judgeCandidate(turn, ensureUpdateProgress(turn, launch.trial.version))
-  const pending = pendingUpdates(state)
+  if (launch.trial !== undefined) return evaluateCandidate(turn, ensureUpdateProgress(turn, launch.trial.version))
+  const pending = listPendingUpdates(state)
   for (const version of versions.keys()) if (!pending.some(each => each.version === version)) versions.delete(version)
   const { platform } = state.config.updates ?? {}
   if (platform === undefined || isUpdatingInstar(state)) return
-  const next = pending.findLast(each => obstacleTo(state, each, platform) === undefined)
+  const next = pending.findLast(each => findUpdateBlocker(state, each, platform) === undefined)
   for (const update of pending) {
     const progress = ensureUpdateProgress(turn, update.version)
     if (isFailurePhase(progress.phase)) continue
-    if (update === next) prepare(turn, progress, update, update.files[platform] ?? '')
+    if (update === next) prepareUpdate(turn, progress, update, update.files[platform] ?? '')
     else {
-      const { phase, reason } = standingBeside(next, obstacleTo(state, update, platform))
-      moveUpdate(turn, progress, phase)
+      const { phase, reason } = describeOtherUpdate(next, findUpdateBlocker(state, update, platform))
+      setUpdatePhase(turn, progress, phase)
       progress.reason = reason
     }
   }
 }
 
-interface Standing {
+interface UpdateStatus {
   readonly phase: Phase
   readonly reason: string
 }
 
-function obstacleTo(
+function findUpdateBlocker(
   state: PeerState,
   { version, release, files }: PublishedUpdate,
   platform: string
-): Standing | undefined {
-  const stop = updateStopOf(state, version)
+): UpdateStatus | undefined {
+  const stop = findInstarUpdateStop(state, version)
   if (stop !== undefined) return stop
   if (files[platform] === undefined)
     return { phase: 'halted', reason: `Instar ${release} has no archive for ${platform}` }
-  if (!skipsSeries(release, state.config.instar)) return undefined
+  if (!skipsReleaseSeries(release, state.config.instar)) return undefined
   return { phase: 'known', reason: `the peer must first run the series after Instar ${state.config.instar}` }
 }
 
 /** Returns the phase and the reason of an update that the peer does not install next. */
-function standingBeside(next: PublishedUpdate | undefined, obstacle: Standing | undefined): Standing {
-  if (obstacle === undefined)
+function describeOtherUpdate(next: PublishedUpdate | undefined, blocker: UpdateStatus | undefined): UpdateStatus {
+  if (blocker === undefined)
     return { phase: 'superseded', reason: `the update of version ${next?.version} replaces it` }
-  if (obstacle.phase !== 'known' || next !== undefined) return obstacle
-  return { phase: 'halted', reason: `${obstacle.reason}, which no version delivers: install it by hand` }
+  if (blocker.phase !== 'known' || next !== undefined) return blocker
+  return { phase: 'halted', reason: `${blocker.reason}, which no version delivers: install it by hand` }
 }
 
 /**
  * Fetches the new release of Instar, and restarts the peer once all gates are open. Even the rehearsal waits for the gates, because it runs
  * outside the sandbox.
  */
-function prepare(turn: Turn, progress: UpdateProgress, update: PublishedUpdate, bundle: string): void {
+function prepareUpdate(turn: StepContext, progress: UpdateProgress, update: PublishedUpdate, bundle: string): void {
   const { state, now } = turn
   const { version, release } = update
   const { status, cause } = ensureBundle(turn, bundle)
-  moveUpdate(turn, progress, status === 'ready' ? 'waiting' : 'fetching')
+  setUpdatePhase(turn, progress, status === 'ready' ? 'waiting' : 'fetching')
   if (status !== 'ready') {
     progress.reason =
       cause === undefined
         ? 'its archive is being fetched'
-        : inSentence(cause, clause => `its archive could not be fetched: ${clause}`)
+        : embedReasonInSentence(cause, clause => `its archive could not be fetched: ${clause}`)
     return
   }
   const isOpen = (gate: GateState): boolean => {
     // The short wait for each decision of the schedule is not worth an announcement.
     if (!gate.open && reasonCodeOf(gate.why) !== 'evaluating')
-      Object.assign(progress, { reason: gate.why, wait: announcedWait(gate) })
+      Object.assign(progress, { reason: gate.why, wait: toAnnouncedWait(gate) })
     return gate.open
   }
-  countStandstill(turn, progress)
+  accumulateRollOutPause(turn, progress)
   if (now.monoMs < progress.retryMonoMs) {
     const why = progress.cause ?? 'no cause is known'
     Object.assign(progress, {
-      reason: inSentence(why, clause => `this machine cannot install it now: ${clause}`),
+      reason: embedReasonInSentence(why, clause => `this machine cannot install it now: ${clause}`),
       wait: undefined
     })
-    return wakeAtMono(turn, progress.retryMonoMs)
+    return wakeAtMonotonicTime(turn, progress.retryMonoMs)
   }
   maybeEvaluateSchedule(turn, progress)
-  // Do not stop at a closed limit gate. `askForSlot` must run below, to keep this peer's position in the queue for a slot.
-  const gate = firstClosed(state, progress, now)
+  // Do not stop at a closed limit gate. `requestSlot` must run below, to keep this peer's position in the queue for a slot.
+  const gate = findFirstClosedGate(state, progress, now)
   if (gate !== undefined && (gate.gate !== 'limit' || isChangingVersion(state)) && !isOpen(gate)) return
   if (!progress.isRehearsed) {
     Object.assign(progress, { reason: `Instar ${release} is tested on a copy of the peer's data`, wait: undefined })
-    return maybeStartTask(turn, progress, { step: 'rehearse', version, release, bundle })
+    return maybeStartUpdateTask(turn, progress, { step: 'rehearse', version, release, bundle })
   }
   if (lacksProbeBaseline(turn, progress)) return
-  if (state.host.switching !== undefined || state.update.work !== undefined || !isOpen(askForSlot(turn, 'restart')))
+  if (state.host.switching !== undefined || state.update.work !== undefined || !isOpen(requestSlot(turn, 'restart')))
     return
-  if (!askSettled(turn, progress)) return
+  if (!ensureProgramSettled(turn, progress)) return
   progress.before = {
-    hadContact: sourcesOf(turn).length > 0,
+    hadContact: listFetchSources(turn).length > 0,
     wasServing: state.host.status === 'up' && recentCrashes(state, now.monoMs).length === 0,
     hasAnsweredProbe: progress.probe.before === 'answered',
     ...state.update.calls
   }
-  moveUpdate(turn, progress, 'activating')
-  maybeStartTask(turn, progress, { step: 'restart', version, release, bundle })
+  setUpdatePhase(turn, progress, 'activating')
+  maybeStartUpdateTask(turn, progress, { step: 'restart', version, release, bundle })
 }
 
 /** Commits or rolls back the trial of an update. It runs in the process of the new release. */
-function judgeCandidate(turn: Turn, progress: UpdateProgress): void {
+function evaluateCandidate(turn: StepContext, progress: UpdateProgress): void {
   const { state } = turn
   const { version } = progress
-  const update = updateAt(state.log, version)
+  const update = findInstarUpdate(state.log, version)
   if (state.update.work?.task.step === 'commit') return
   if (progress.phase !== 'rollingBack') {
-    moveUpdate(turn, progress, 'trial')
-    const cause = failureToStart(turn, progress)
-    const isStopped = updateStopOf(state, version) !== undefined || isHeld(state, version)
+    setUpdatePhase(turn, progress, 'trial')
+    const cause = findStartFailure(turn, progress)
+    const isStopped = findInstarUpdateStop(state, version) !== undefined || isVersionOnHold(state, version)
     if (cause === undefined && update?.release === state.config.instar && !isStopped)
       maybeCommit(turn, progress, update.stableMs)
     // A halt or a hold is not a failure of the release, so `cause` is undefined in that case.
-    else moveUpdate(turn, progress, 'rollingBack', cause)
+    else setUpdatePhase(turn, progress, 'rollingBack', cause)
   }
   if (progress.phase !== 'rollingBack') return
   if (state.update.work?.task.step !== 'leave') state.update.work = undefined
-  maybeStartTask(turn, progress, { step: 'leave', version })
+  maybeStartUpdateTask(turn, progress, { step: 'leave', version })
 }
 
 /** Returns why the new release of Instar works worse than the previous one: it reaches no member, or the service does not start. */
-function failureToStart(turn: Turn, { before }: UpdateProgress): Reason | undefined {
+function findStartFailure(turn: StepContext, { before }: UpdateProgress): Reason | undefined {
   const { state, now } = turn
   const { host, update, config, startedMonoMs } = state
   const { updateSilenceMs } = config.timing
   const elapsedMs = now.monoMs - startedMonoMs
-  if (elapsedMs < updateSilenceMs) wakeAtMono(turn, startedMonoMs + updateSilenceMs)
+  if (elapsedMs < updateSilenceMs) wakeAtMonotonicTime(turn, startedMonoMs + updateSilenceMs)
   else if (before?.hadContact === true && !update.hasProof)
     return {
       code: 'trialTimeout',
-      words: `it could not sync with another member and fetch from it within ${durationWords(updateSilenceMs)} ${raiseWords('updateSilenceMs')}`
+      words: `it could not sync with another member and fetch from it within ${formatDuration(updateSilenceMs)} ${formatRaiseTimeoutHint('updateSilenceMs')}`
     }
   // A program may take long for its first start.
   const limit = host.failures > 1 ? 'updateSilenceMs' : 'transformMs'
   const isLate = host.status === 'down' && elapsedMs >= config.timing[limit]
   // If the host has run and then crashed, the trial's health evaluation handles that.
   if (before?.wasServing !== true || !isLate || (host.crashes > 0 && host.failures <= 1)) return undefined
-  return inSentence(
-    host.lastError ?? toReason('notStarted', 'it does not start'),
-    clause => `the service does not run under it: ${clause} ${raiseWords(limit)}`
+  return embedReasonInSentence(
+    host.lastError ?? createFailureReason('notStarted', 'it does not start'),
+    clause => `the service does not run under it: ${clause} ${formatRaiseTimeoutHint(limit)}`
   )
 }
 
 /** Updates and returns the health signals of the update's trial. All crashes since the start of this process count. */
-function updateWatch({ state: { host, startedMonoMs }, now }: Turn, progress: UpdateProgress): TrialWatch {
-  const { wasServing = false, hasAnsweredProbe = false, calls = noCalls, outgoing, answers } = progress.before ?? {}
+function refreshTrialMonitor(
+  { state: { host, startedMonoMs }, now }: StepContext,
+  progress: UpdateProgress
+): TrialMonitor {
+  const {
+    wasServing = false,
+    hasAnsweredProbe = false,
+    calls = emptyCallStats,
+    outgoing,
+    answers
+  } = progress.before ?? {}
   const watch = (progress.trial ??= {
-    ...createTrialWatch(now),
-    crashesBefore: wasServing ? 0 : keepsCrashing.times,
+    ...createTrialMonitor(now),
+    crashesBefore: wasServing ? 0 : crashLoopThreshold.times,
     missedBefore: !hasAnsweredProbe,
     before: calls,
     answersBefore: answers
@@ -204,17 +219,17 @@ function updateWatch({ state: { host, startedMonoMs }, now }: Turn, progress: Up
 }
 
 /** Stores a report on the service's calls: as the baseline before an update, or as evidence in its trial. */
-export function recordUpdateCalls(turn: Turn, report: Extract<Fact, { fact: 'calls' }>): void {
+export function recordUpdateCalls(turn: StepContext, report: Extract<CoreEvent, { fact: 'calls' }>): void {
   const { update } = turn.state
   const { figures: calls, outgoing, answers } = report
-  update.calls = { calls, ...defined({ outgoing: outgoing?.figures, answers }) }
+  update.calls = { calls, ...omitUndefined({ outgoing: outgoing?.figures, answers }) }
   const { version = 0, trial, before } = update.versions.get(update.launch.trial?.version ?? 0) ?? {}
   if (trial === undefined) return
   // Without a baseline, failed outgoing calls would count against a candidate that has not caused them.
   const { outgoing: _, ...incoming } = report
-  const judged = before?.outgoing === undefined ? incoming : report
+  const evaluated = before?.outgoing === undefined ? incoming : report
   recordTrialCalls(turn, trial, {
-    ...judged,
+    ...evaluated,
     fact: 'health',
     version,
     round: trial.round,
@@ -223,50 +238,50 @@ export function recordUpdateCalls(turn: Turn, report: Extract<Fact, { fact: 'cal
 }
 
 /** How long a trial may delay later releases after its minimum duration has passed. */
-const overtimeMs = 10 * 60_000
+const trialOvertimeMs = 10 * 60_000
 
-function maybeCommit(turn: Turn, progress: UpdateProgress, stableMs: number): void {
+function maybeCommit(turn: StepContext, progress: UpdateProgress, stableMs: number): void {
   const { state, now } = turn
   const { version } = progress
-  const watch = updateWatch(turn, progress)
-  judgeTrial(turn, progress, watch)
+  const watch = refreshTrialMonitor(turn, progress)
+  evaluateTrial(turn, progress, watch)
   if (progress.phase !== 'trial') return
-  const missing = requestProof(turn, progress) ?? missingForCommit(state, progress, watch, now)
-  if (missing === undefined) return maybeStartTask(turn, progress, { step: 'commit', version })
+  const missing = runUpdateChecks(turn, progress) ?? findCommitBlocker(state, progress, watch, now)
+  if (missing === undefined) return maybeStartUpdateTask(turn, progress, { step: 'commit', version })
   progress.reason = missing
   // An inconclusive trial or a paused roll-out waits for a person. If a later release is waiting too, roll the update back, so that it does
   // not block that release.
   const isStalled =
-    whyInconclusive(progress) !== undefined ||
-    !healthGate(state, version, now, progress).open ||
-    now.monoMs >= progress.watchedMonoMs + stableMs + overtimeMs
-  const waiting = isStalled ? versionWaitingFor(state, version) : undefined
+    findInconclusiveReason(progress) !== undefined ||
+    !evaluateHealthGate(state, version, now, progress).open ||
+    now.monoMs >= progress.watchedMonoMs + stableMs + trialOvertimeMs
+  const waiting = isStalled ? findWaitingVersion(state, version) : undefined
   if (waiting === undefined) return
   const words = `its trial had not passed when version ${waiting} was waiting for it`
-  moveUpdate(turn, progress, 'rollingBack', { code: 'replaced', words })
+  setUpdatePhase(turn, progress, 'rollingBack', { code: 'replaced', words })
 }
 
 /** Starts the checks that only an update of Instar needs. Returns the reason to wait if one has not passed yet. */
-function requestProof(turn: Turn, progress: UpdateProgress): Words | undefined {
+function runUpdateChecks(turn: StepContext, progress: UpdateProgress): ReasonOrText | undefined {
   const { state } = turn
   const { version, before } = progress
   if (state.host.status === 'up' && !state.update.areListenersChecked) {
-    maybeStartTask(turn, progress, { step: 'checkListeners', version })
+    maybeStartUpdateTask(turn, progress, { step: 'checkListeners', version })
     return "it sends the service's check through each listener"
   }
   if (before?.hadContact !== true || state.update.hasProof) return undefined
-  const asked = sourcesOf(turn).filter(({ peer }) => state.asked.has(peer))
+  const asked = listFetchSources(turn).filter(({ peer }) => state.asked.has(peer))
   // Skip members that run a version which is not in this peer's log. The release on trial does not store the versions that need it, and
   // such a member may have deleted all older code.
   const sources = asked.filter(({ peer }) => (state.roster.get(peer)?.announcement.floor ?? 0) <= state.log.length)
-  if (asked.length > 0) maybeStartTask(turn, progress, { step: 'prove', version, sources })
+  if (asked.length > 0) maybeStartUpdateTask(turn, progress, { step: 'prove', version, sources })
   return 'it must sync with another member and fetch from it, to prove that it could receive its own repair'
 }
 
 /** Returns a later update, or a version of the service, that is ready to follow the trial of this update. */
-function versionWaitingFor(state: PeerState, update: number): number | undefined {
-  const later = pendingUpdates(state).find(
-    ({ version }) => version > update && updateStopOf(state, version) === undefined
+function findWaitingVersion(state: PeerState, update: number): number | undefined {
+  const later = listPendingUpdates(state).find(
+    ({ version }) => version > update && findInstarUpdateStop(state, version) === undefined
   )
   const ready = [...state.versions.values()].find(
     ({ version, phase }) => (phase === 'introduced' || phase === 'waiting') && scheduleOf(state, version) !== undefined
@@ -278,9 +293,9 @@ function versionWaitingFor(state: PeerState, update: number): number | undefined
  * Lists the connected members from which the new release can test a download. Each comes with a small bundle that it must have: the module
  * of its class.
  */
-function sourcesOf({ state, now }: Turn): Array<{ peer: string; bundle: string }> {
+function listFetchSources({ state, now }: StepContext): Array<{ peer: string; bundle: string }> {
   const { log, neighbours = [], roster } = state
-  const members = peersWhere(
+  const members = listMatchingPeers(
     state,
     now,
     'sources',
@@ -291,13 +306,14 @@ function sourcesOf({ state, now }: Turn): Array<{ peer: string; bundle: string }
     const own = members.has(peer) ? roster.get(peer)?.announcement : undefined
     // A member without a service keeps the code that this peer runs.
     const announced = own && (hasService(own) ? own : state.announced)
-    const upgrade = announced && classesAt(log, Math.min(announced.running.version, log.length)).get(announced.class)
+    const upgrade =
+      announced && classesAtVersion(log, Math.min(announced.running.version, log.length)).get(announced.class)
     return upgrade === undefined ? [] : { peer, bundle: upgrade.bundle }
   })
 }
 
 /** Records the result of an `updateInstar` effect. A task that stops the peer reports only its failure. */
-export function updateTaskDone(turn: Turn, id: number, outcome: LoadOutcome): void {
+export function handleUpdateTaskResult(turn: StepContext, id: number, outcome: LoadOutcome): void {
   const { update, config } = turn.state
   if (update.work?.id !== id) return
   const { task } = update.work
@@ -311,8 +327,9 @@ export function updateTaskDone(turn: Turn, id: number, outcome: LoadOutcome): vo
     return
   }
   if (!outcome.transient)
-    return moveUpdate(turn, progress, progress.phase === 'trial' ? 'rollingBack' : 'failed', outcome.cause)
-  if (task.step === 'restart') moveUpdate(turn, progress, 'waiting')
+    return setUpdatePhase(turn, progress, progress.phase === 'trial' ? 'rollingBack' : 'failed', outcome.cause)
+  if (task.step === 'restart') setUpdatePhase(turn, progress, 'waiting')
   if (progress.phase === 'waiting') progress.cause = outcome.cause
-  progress.retryMonoMs = turn.now.monoMs + backoffMs(config.timing, task.step === 'prove' ? 1 : ++progress.attempt)
+  progress.retryMonoMs =
+    turn.now.monoMs + computeBackoffMs(config.timing, task.step === 'prove' ? 1 : ++progress.attempt)
 }

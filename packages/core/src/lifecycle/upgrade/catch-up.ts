@@ -1,25 +1,37 @@
-import { traitsOf } from '../../traits.js'
-import { isExtension, isSkippable, type ClassUpgrade } from '../../descriptor/descriptor.js'
-import { durationWords } from '../../words.js'
-import { open, type GateState } from '../../state/gate.js'
-import { healthGate } from '../../gates/health-gate.js'
-import { askForSlot } from '../../gates/limit-gate.js'
-import { contactGate, mayBypassStrategy, policyGate, strategyGate } from '../../gates/schedule-gate.js'
-import { trustGate } from '../../gates/trust-gate.js'
-import { peersWhere, admittedOfOwnClass, isInRollOut } from '../../gates/count.js'
-import { chainIdPrefix, upgradeAt } from '../../version-log/version-log.js'
-import { unavailableBundle } from '../../hosting/programs.js'
-import { ensureClass } from '../introduce/bundles.js'
-import { goalAt, planOf, needsRoundTrip } from '../../hosting/goal.js'
+import { serviceTraitsOf } from '../../traits.js'
+import { isExtension, isSkippableInCatchUp, type ClassUpgrade } from '../../descriptor/descriptor.js'
+import { formatDuration } from '../../words.js'
+import { gateOpenState, type GateState } from '../../state/gate.js'
+import { evaluateHealthGate } from '../../gates/health-gate.js'
+import { requestSlot } from '../../gates/limit-gate.js'
+import {
+  evaluateConnectivityGate,
+  evaluatePolicyGate,
+  evaluateStrategyGate,
+  mayBypassStrategy
+} from '../../gates/schedule-gate.js'
+import { evaluateTrustGate } from '../../gates/trust-gate.js'
+import { countAdmittedInOwnClass, isInRollOut, listMatchingPeers } from '../../gates/count.js'
+import { chainIdPrefixOf, findClassUpgrade } from '../../version-log/version-log.js'
+import { findUnavailableBundle } from '../../hosting/programs.js'
+import { ensureClassBundles } from '../introduce/bundles.js'
+import { buildHostPlan, hostGoalForVersion, needsRoundTripTest } from '../../hosting/goal.js'
 import type { Now } from '../../now.js'
-import { preflight } from '../introduce/preflight.js'
-import { comparePhases, isStopped, isSwitching, isFailurePhase } from '../../phase.js'
-import { answerMs, isAlone, awaitAnnouncements } from '../join.js'
-import { isLooping } from '../../hosting/supervise.js'
-import type { PeerState, VersionProgress, Walk } from '../../state/state.js'
-import { unattempted, nextEffectId, progressOf, setPhase, wakeAtMono, type Turn } from '../../state/turn.js'
+import { runPreflightCheck } from '../introduce/preflight.js'
+import { comparePhases, isFailurePhase, isStoppedPhase, isSwitchingPhase } from '../../phase.js'
+import { announcementWaitMs, awaitAnnouncements, runsStandalone } from '../join.js'
+import { isInRestartLoop } from '../../hosting/supervise.js'
+import type { MultiVersionUpgrade, PeerState, VersionProgress } from '../../state/state.js'
+import {
+  allocateEffectId,
+  initialRetryState,
+  progressOf,
+  setPhase,
+  type StepContext,
+  wakeAtMonotonicTime
+} from '../../state/turn.js'
 import { maybeEvaluateSchedule } from './upgrade.js'
-import type { Words } from '../../reason.js'
+import type { ReasonOrText } from '../../reason.js'
 import { announcesSkip } from '../../roster/entry.js'
 
 // A peer that has fallen behind upgrades through several versions in one host switch (§14). Such a *multi-version upgrade* is stored in the
@@ -30,79 +42,81 @@ import { announcesSkip } from '../../roster/entry.js'
 // upgrades one version at a time.
 
 /** The highest number of versions in one upgrade. It is limited because the host plan lists the code of every step. */
-const stepsMax = 64
+const upgradeStepsMax = 64
 
 /**
  * Upgrades through several versions in one host switch if possible. If it returns true, the peer must not load those versions one by one.
  */
-export function catchUp(turn: Turn): boolean {
+export function advanceMultiVersionUpgrade(turn: StepContext): boolean {
   const { state } = turn
-  settlePassed(turn)
+  commitIntermediateVersions(turn)
   if (state.oneByOne !== undefined && state.running >= state.oneByOne.last) state.oneByOne = undefined
-  if (isUnderWay(state)) return state.walk?.isBegun === true && state.running === state.walk.from
-  const to = state.lineage === undefined || state.lostCode !== undefined ? undefined : chooseDestination(turn)
+  if (isUpgradeInProgress(state)) return state.walk?.isBegun === true && state.running === state.walk.from
+  const to = state.lineage === undefined || state.lostCode !== undefined ? undefined : chooseTargetVersion(turn)
   if (to === undefined) {
-    abandonWalk(turn)
+    cancelPlannedUpgrade(turn)
     return false
   }
-  if (!isAlone(state) && awaitAnnouncements(turn)) {
-    progressOf(state, to).reason = `it asks the other peers for their versions, for at most ${durationWords(answerMs)}`
+  if (!runsStandalone(state) && awaitAnnouncements(turn)) {
+    progressOf(state, to).reason =
+      `it asks the other peers for their versions, for at most ${formatDuration(announcementWaitMs)}`
     return true
   }
-  const walk = state.walk?.to === to && state.walk.from === state.running ? state.walk : beginWalk(turn, to)
-  const waitsFor = prepareWalk(turn, walk)
+  const walk =
+    state.walk?.to === to && state.walk.from === state.running ? state.walk : beginMultiVersionUpgrade(turn, to)
+  const waitsFor = prepareMultiVersionUpgrade(turn, walk)
   const last = progressOf(state, to)
   if (waitsFor !== undefined) last.reason = waitsFor
-  else if (state.host.switching === undefined && (state.host.status === 'up' || isLooping(turn))) {
+  else if (state.host.switching === undefined && (state.host.status === 'up' || isInRestartLoop(turn))) {
     walk.isBegun = true
-    turn.entries.push({ type: 'walk', from: walk.from, version: to, chainId: chainIdPrefix(state.log, to) ?? '' })
+    turn.entries.push({ type: 'walk', from: walk.from, version: to, chainId: chainIdPrefixOf(state.log, to) ?? '' })
     setPhase(turn, to, 'preparing')
   }
   return true
 }
 
 /** Prepares a multi-version upgrade. Returns a description of what is still missing, or undefined if the host switch can begin. */
-function prepareWalk(turn: Turn, walk: Walk): Words | undefined {
+function prepareMultiVersionUpgrade(turn: StepContext, walk: MultiVersionUpgrade): ReasonOrText | undefined {
   const { state, now } = turn
-  const steps = stepsTo(state, walk.to)
+  const steps = listVersionSteps(state, walk.to)
   for (const { progress } of steps) {
     progress.reason = `it is part of one switch to version ${walk.to}`
     progress.loading = progress.wait = undefined
   }
   // This requests all bundles at the same time.
-  const run = steps.filter(each => each === steps.at(-1) || !isSkippable(each.upgrade))
-  const missing = run.filter(each => ensureClass(turn, each.upgrade) !== undefined)
+  const run = steps.filter(each => each === steps.at(-1) || !isSkippableInCatchUp(each.upgrade))
+  const missing = run.filter(each => ensureClassBundles(turn, each.upgrade) !== undefined)
   if (missing.length > 0) return `${missing.length} of the ${run.length} bundles needed for it are being fetched`
-  const checked = run.map(each => preflight(turn, each.progress, 'upgrade'))
+  const checked = run.map(each => runPreflightCheck(turn, each.progress, 'upgrade'))
   const lacking = checked.find(each => typeof each === 'object')
   if (lacking !== undefined) return lacking.lacks
   if (checked.includes('asked')) return 'its machine is being checked'
   if (!walk.isRehearsed) {
-    if (now.monoMs < walk.retryMonoMs) wakeAtMono(turn, walk.retryMonoMs)
-    else if (walk.effect === undefined) rehearse(turn, walk)
+    if (now.monoMs < walk.retryMonoMs) wakeAtMonotonicTime(turn, walk.retryMonoMs)
+    else if (walk.effect === undefined) startRehearsal(turn, walk)
     return `the ${steps.length} upgrades leading to it are tried in a test process`
   }
-  const gates = steps.map(({ progress, upgrade }) => timeGate(state, progress, upgrade, now))
-  const gate = gates.find(each => !each.open) ?? askForSlot(turn, walk.to)
+  const gates = steps.map(({ progress, upgrade }) => evaluateCatchUpGate(state, progress, upgrade, now))
+  const gate = gates.find(each => !each.open) ?? requestSlot(turn, walk.to)
   return gate.open ? undefined : gate.why
 }
 
 /** Whether a switch or a trial is in progress. If so, no other upgrade begins (§4). */
-function isUnderWay({ versions, running }: PeerState): boolean {
-  return versions.get(running)?.phase === 'trial' || [...versions.values()].some(each => isSwitching(each.phase))
+function isUpgradeInProgress({ versions, running }: PeerState): boolean {
+  return versions.get(running)?.phase === 'trial' || [...versions.values()].some(each => isSwitchingPhase(each.phase))
 }
 
-interface Step {
+interface VersionStep {
   readonly progress: VersionProgress
   readonly upgrade: ClassUpgrade
 }
 
 /** Returns the versions above the running one, up to `to`, that change the class of this peer. Superseded versions are skipped (R4). */
-function stepsTo(state: PeerState, to: number): Step[] {
-  const steps: Step[] = []
+function listVersionSteps(state: PeerState, to: number): VersionStep[] {
+  const steps: VersionStep[] = []
   for (let version = state.running + 1; version <= to; version++) {
     const progress = state.versions.get(version)
-    const upgrade = state.lineage === undefined ? undefined : upgradeAt(state.log, state.lineage, version)
+    const upgrade = state.lineage === undefined ? undefined : findClassUpgrade(state.log, state.lineage, version)
     if (progress === undefined || progress.phase === 'superseded' || upgrade === undefined) continue
     steps.push({ progress, upgrade })
   }
@@ -110,35 +124,38 @@ function stepsTo(state: PeerState, to: number): Step[] {
 }
 
 /** Returns the highest version that this peer can reach in one switch, or undefined if the switch would cover only one version. */
-function chooseDestination(turn: Turn): number | undefined {
+function chooseTargetVersion(turn: StepContext): number | undefined {
   const { state } = turn
   if (state.log.length - state.running < 2) return undefined
   let end = state.running
   for (let version = state.running + 1; version <= state.log.length; version++) {
     const progress = state.versions.get(version)
     if (progress?.phase === 'superseded') continue
-    if (progress === undefined || !checkForWalk(turn, progress)) break
+    if (progress === undefined || !canIncludeVersion(turn, progress)) break
     end = version
   }
   // Do not add versions to an upgrade that is already rehearsed. Later versions can follow in a separate upgrade.
   const { walk } = state
   const isTried = walk !== undefined && (walk.isRehearsed || walk.effect !== undefined)
   if (isTried && walk.from === state.running && walk.to <= end) return walk.to
-  const steps = stepsTo(state, end).slice(0, stepsMax)
-  while (steps.length > 1 && !canEndWalk(state, steps)) steps.pop()
+  const steps = listVersionSteps(state, end).slice(0, upgradeStepsMax)
+  while (steps.length > 1 && !canEndAtLastStep(state, steps)) steps.pop()
   return steps.length > 1 ? steps.at(-1)?.progress.version : undefined
 }
 
-function canEndWalk(state: PeerState, steps: readonly Step[]): boolean {
+function canEndAtLastStep(state: PeerState, steps: readonly VersionStep[]): boolean {
   const upgrades = steps.map(each => each.upgrade)
-  return keepsPromise(upgrades) && upgrades.slice(-1).every(last => unavailableBundle(state, last) === undefined)
+  return (
+    keepsRollbackGuarantee(upgrades) &&
+    upgrades.slice(-1).every(last => findUnavailableBundle(state, last) === undefined)
+  )
 }
 
 /**
  * Whether these upgrades can be combined and still keep the rollback guarantee (`back`) of the last upgrade (R22). A rollback undoes every
  * step, so the step with the weakest guarantee determines how much data is lost.
  */
-function keepsPromise(upgrades: readonly ClassUpgrade[]): boolean {
+function keepsRollbackGuarantee(upgrades: readonly ClassUpgrade[]): boolean {
   const backs = upgrades.map(each => each.back)
   switch (backs.at(-1)) {
     case 'none':
@@ -149,48 +166,49 @@ function keepsPromise(upgrades: readonly ClassUpgrade[]): boolean {
       // A twin rolls back to its own state, and an extension keeps the object's state. One rollback cannot do both.
       if (upgrades.some(isExtension) && upgrades.some(each => each.past === 'twin')) return false
       // Exclude upgrades whose lossless rollback must first be tested on the real state. A combined upgrade does not run that test.
-      return upgrades.every(each => each.back === 'exact' && !needsRoundTrip(each))
+      return upgrades.every(each => each.back === 'exact' && !needsRoundTripTest(each))
     default:
       return false
   }
 }
 
 /** Starts the checks of a version, and returns whether a multi-version upgrade can include it. If not, the peer upgrades to the version separately. */
-function checkForWalk(turn: Turn, progress: VersionProgress): boolean {
+function canIncludeVersion(turn: StepContext, progress: VersionProgress): boolean {
   const { state, now } = turn
   const { version, phase } = progress
   const { oneByOne } = state
   if (oneByOne !== undefined && version >= oneByOne.first && version <= oneByOne.last) return false
-  if (isFailurePhase(phase) || isStopped(phase)) return false
+  if (isFailurePhase(phase) || isStoppedPhase(phase)) return false
   // If the machine lacked resources for this version, repeat the check until it passes.
-  if (typeof preflight(turn, progress, progress.lack === undefined ? 'fetch' : 'upgrade') === 'object') return false
-  const upgrade = state.lineage === undefined ? undefined : upgradeAt(state.log, state.lineage, version)
-  if (traitsOf(upgrade).takesSnapshot || state.hasExec === true) return false
+  if (typeof runPreflightCheck(turn, progress, progress.lack === undefined ? 'fetch' : 'upgrade') === 'object')
+    return false
+  const upgrade = state.lineage === undefined ? undefined : findClassUpgrade(state.log, state.lineage, version)
+  if (serviceTraitsOf(upgrade).takesSnapshot || state.hasExec === true) return false
   // Each version with a `settled` check must finish its work before the next one starts.
-  if ([upgrade, state.host.plan?.object].some(each => traitsOf(each).hasSettledCheck)) return false
+  if ([upgrade, state.host.plan?.object].some(each => serviceTraitsOf(each).hasSettledCheck)) return false
   // With `beforeLast`, the last member of a group must wait before this version, so the version needs its own upgrade.
   if (upgrade?.schedule.beforeLast !== undefined) return false
   const gates = [
-    trustGate(state, version, now),
-    healthGate(state, version, now),
-    policyGate(state, progress, upgrade?.schedule, now)
+    evaluateTrustGate(state, version, now),
+    evaluateHealthGate(state, version, now),
+    evaluatePolicyGate(state, progress, upgrade?.schedule, now)
   ]
-  if (gates.some(each => !each.open) || !isCommittedElsewhere(state, version, now)) return false
+  if (gates.some(each => !each.open) || !isCommittedByMajority(state, version, now)) return false
   if (upgrade === undefined) return true
-  if (!isSkippable(upgrade) && unavailableBundle(state, upgrade) !== undefined) return false
+  if (!isSkippableInCatchUp(upgrade) && findUnavailableBundle(state, upgrade) !== undefined) return false
   maybeEvaluateSchedule(turn, progress)
   // Include a version that waits only for a `rolling` schedule, because that wait ends by itself. Exclude a version that waits for an
   // approval or a date.
-  const isRow = upgrade.schedule.strategy.type === 'rolling'
-  return isRow || progress.schedule?.decision !== 'wait' || timeGate(state, progress, upgrade, now).open
+  const isRolling = upgrade.schedule.strategy.type === 'rolling'
+  return isRolling || progress.schedule?.decision !== 'wait' || evaluateCatchUpGate(state, progress, upgrade, now).open
 }
 
 /**
  * Whether more than half of the admitted peers of this class have committed the version. If so, this peer may skip its own trial of the
  * version.
  */
-export function isCommittedElsewhere(state: PeerState, version: number, now: Now): boolean {
-  const committed = peersWhere(
+export function isCommittedByMajority(state: PeerState, version: number, now: Now): boolean {
+  const committed = listMatchingPeers(
     state,
     now,
     'committed',
@@ -201,25 +219,38 @@ export function isCommittedElsewhere(state: PeerState, version: number, now: Now
       peer.committed >= version &&
       !announcesSkip(peer.announcement, version)
   )
-  return committed.length > admittedOfOwnClass(state, version, now) / 2
+  return committed.length > countAdmittedInOwnClass(state, version, now) / 2
 }
 
-/** Like `scheduleGate`, but does not check that all other peers serve the version. The first peer to upgrade already checked that (§1). */
-function timeGate(state: PeerState, progress: VersionProgress, { schedule }: ClassUpgrade, now: Now): GateState {
-  const strategy = mayBypassStrategy(state, progress, schedule, now) ? open : strategyGate(state, progress, now)
-  return strategy.open ? contactGate(state, progress, now) : strategy
+/** Like `evaluateScheduleGate`, but does not check that all other peers serve the version. The first peer to upgrade already checked that (§1). */
+function evaluateCatchUpGate(
+  state: PeerState,
+  progress: VersionProgress,
+  { schedule }: ClassUpgrade,
+  now: Now
+): GateState {
+  const strategy = mayBypassStrategy(state, progress, schedule, now)
+    ? gateOpenState
+    : evaluateStrategyGate(state, progress, now)
+  return strategy.open ? evaluateConnectivityGate(state, progress, now) : strategy
 }
 
 /** Returns the schedule gate that a version has to pass as part of a multi-version upgrade. Undefined if the version is not part of one. */
-export function walkGate(state: PeerState, progress: VersionProgress, now: Now): GateState | undefined {
-  const step = stepsTo(state, state.walk?.to ?? 0).find(each => each.progress === progress)
-  return step && timeGate(state, progress, step.upgrade, now)
+export function evaluateMultiVersionGate(state: PeerState, progress: VersionProgress, now: Now): GateState | undefined {
+  const step = listVersionSteps(state, state.walk?.to ?? 0).find(each => each.progress === progress)
+  return step && evaluateCatchUpGate(state, progress, step.upgrade, now)
 }
 
-function beginWalk(turn: Turn, to: number): Walk {
+function beginMultiVersionUpgrade(turn: StepContext, to: number): MultiVersionUpgrade {
   const { state } = turn
-  abandonWalk(turn)
-  const walk: Walk = { from: state.running, to, isBegun: false, isRehearsed: false, ...unattempted }
+  cancelPlannedUpgrade(turn)
+  const walk: MultiVersionUpgrade = {
+    from: state.running,
+    to,
+    isBegun: false,
+    isRehearsed: false,
+    ...initialRetryState
+  }
   state.walk = walk
   for (const { version, phase, effect } of [...state.versions.values()]) {
     if (version <= state.running || version > to || comparePhases(phase, 'probation') >= 0) continue
@@ -236,18 +267,19 @@ function beginWalk(turn: Turn, to: number): Walk {
 }
 
 /** Cancels a multi-version upgrade whose host switch has not begun yet. */
-function abandonWalk(turn: Turn): void {
+function cancelPlannedUpgrade(turn: StepContext): void {
   const { state } = turn
   const { walk } = state
   if (walk === undefined) return
   if (walk.effect !== undefined) turn.effects.push({ effect: 'cancelRehearsal', id: walk.effect })
-  for (const { progress } of stepsTo(state, walk.to)) if (progress.phase === 'known') progress.reason = undefined
+  for (const { progress } of listVersionSteps(state, walk.to))
+    if (progress.phase === 'known') progress.reason = undefined
   state.walk = undefined
 }
 
-function rehearse(turn: Turn, walk: Walk): void {
+function startRehearsal(turn: StepContext, walk: MultiVersionUpgrade): void {
   const { state } = turn
-  walk.effect = nextEffectId(turn)
+  walk.effect = allocateEffectId(turn)
   turn.effects.push({
     effect: 'rehearse',
     id: walk.effect,
@@ -255,14 +287,14 @@ function rehearse(turn: Turn, walk: Walk): void {
     // Both plans run on the same state, which is initially empty. The first plan runs the old version. The second plan runs all upgrade
     // steps.
     plans: [
-      planOf(state, { object: walk.from, high: walk.from, low: walk.from, rollBack: false }, 0),
-      planOf(state, goalAt(state, walk.to), 0)
+      buildHostPlan(state, { object: walk.from, high: walk.from, low: walk.from, rollBack: false }, 0),
+      buildHostPlan(state, hostGoalForVersion(state, walk.to), 0)
     ]
   })
 }
 
 /** After a multi-version upgrade is committed, marks the versions in between as committed too. */
-function settlePassed(turn: Turn): void {
+function commitIntermediateVersions(turn: StepContext): void {
   const { state } = turn
   const phase = state.versions.get(state.running)?.phase
   if (phase === 'trial' || phase === 'rollingBack') return

@@ -1,47 +1,52 @@
-import { traitsOf } from '../../traits.js'
-import { durationWords } from '../../words.js'
+import { serviceTraitsOf } from '../../traits.js'
+import { formatDuration } from '../../words.js'
 import { isSameJson } from '../../codec/json.js'
-import { defined } from '../../primitives/defined.js'
-import { mayBeWorker } from '../../descriptor/program.js'
-import { healthGate } from '../../gates/health-gate.js'
-import { askForSlot } from '../../gates/limit-gate.js'
-import { patienceOf, recordSettledCheck } from '../../gates/settled-check.js'
-import { trustGate } from '../../gates/trust-gate.js'
+import { omitUndefined } from '../../primitives/defined.js'
+import { mayBeUndeclaredWorker } from '../../descriptor/program.js'
+import { evaluateHealthGate } from '../../gates/health-gate.js'
+import { requestSlot } from '../../gates/limit-gate.js'
+import { planSwitchPreconditions, recordSettledCheck } from '../../gates/settled-check.js'
+import { evaluateTrustGate } from '../../gates/trust-gate.js'
 import type { HostPlan, SwitchStage } from '../../host-plan/host-plan.js'
-import { classAt, upgradeAt } from '../../version-log/version-log.js'
+import { classAtVersion, findClassUpgrade } from '../../version-log/version-log.js'
 import { ensureBundle } from '../introduce/bundles.js'
-import { backoffMs, isFinalFailure, type Timing } from '../../config.js'
-import { isBeingBuilt } from '../introduce/introduce.js'
-import { bundlesOf, isSameHost, planOf } from '../../hosting/goal.js'
+import { computeBackoffMs, isFinalFailure, type Timing } from '../../config.js'
+import { isTwinBeingBuilt } from '../introduce/introduce.js'
+import { buildHostPlan, isSameHostPlan, listPlanBundles } from '../../hosting/goal.js'
 import { failIntroduction } from '../../hosting/probation.js'
-import type { Fact, SwitchOutcome } from '../../state/input.js'
-import { isStopped, isSwitching, type Phase } from '../../phase.js'
-import { recordUpgradeTo, leave } from './record-upgrade.js'
-import { heldOnPathTo, stopOf } from '../../state/stop.js'
-import { needsRefusedVersion } from '../../hosting/programs.js'
-import { rehearsePendingAgain, countHostCrash, goalNow } from '../../hosting/supervise.js'
-import { assumeInterruption, beginFirstStart } from '../trial/first-start.js'
-import { crashesMax } from '../../health/judge.js'
+import type { CoreEvent, SwitchOutcome } from '../../state/input.js'
+import { isStoppedPhase, isSwitchingPhase, type Phase } from '../../phase.js'
+import { recordRollback, recordUpgradeTo } from './record-upgrade.js'
+import { findHeldVersionOnPath, findVersionStop } from '../../state/stop.js'
+import { needsUnrunnableVersion } from '../../hosting/programs.js'
+import { currentHostGoal, recordHostCrash, rehearsePendingAgain } from '../../hosting/supervise.js'
+import { assumeFirstStartInterrupted, beginFirstStart } from '../trial/first-start.js'
+import { trialCrashesMax } from '../../health/judge.js'
 import {
   failTrial,
-  restartStablePeriod,
+  handleRollbackFailure,
   maybeReturnToTrial,
   recordUnreadableData,
-  rollbackFailed
+  restartStablePeriod
 } from '../trial/trial.js'
-import { type HostState, type Goal, type SwitchPurpose } from '../../state/host-state.js'
+import { type HostGoal, type HostState, type SwitchPurpose } from '../../state/host-state.js'
 import type { PeerState } from '../../state/state.js'
-import { nextEffectId, progressOf, setPhase, wakeAtMono, type Turn } from '../../state/turn.js'
-import { abortWalk, isWalkStopped, walkFailed, walkTo } from './multi-version-upgrade.js'
-import { compareWithRealStart } from '../introduce/rehearse-state.js'
-import { toReason, wholeWords, inSentence, type Words } from '../../reason.js'
+import { allocateEffectId, progressOf, setPhase, wakeAtMonotonicTime, type StepContext } from '../../state/turn.js'
+import {
+  abortMultiVersionUpgrade,
+  activeMultiVersionUpgrade,
+  failMultiVersionUpgrade,
+  isMultiVersionUpgradeStopped
+} from './multi-version-upgrade.js'
+import { compareRehearsalWithSwitch } from '../introduce/rehearse-state.js'
+import { createFailureReason, embedReasonInSentence, fullTextOf, type ReasonOrText } from '../../reason.js'
 
 /**
  * Starts or replaces the host process whenever a phase change alters the versions that it must serve. Only one `switchHost` effect runs at
  * a time (§10). The running process is kept if it can already serve those versions, for example after an upgrade that does not change the
  * class.
  */
-export function driveHost(turn: Turn): void {
+export function reconcileHost(turn: StepContext): void {
   const { state, now } = turn
   const { host } = state
   if (state.damage !== undefined) return
@@ -49,65 +54,66 @@ export function driveHost(turn: Turn): void {
     cancelIfUnwanted(turn)
     return
   }
-  const goal = gatedGoal(turn)
+  const goal = applyGatesToGoal(turn)
   if (goal === undefined) return
-  const plan = planOf(state, goal, host.lastPlan + 1)
-  if (host.status === 'up' && !host.isSpent && host.plan !== undefined && isSameHost(plan, host.plan)) {
+  const plan = buildHostPlan(state, goal, host.lastPlan + 1)
+  if (host.status === 'up' && !host.isSpent && host.plan !== undefined && isSameHostPlan(plan, host.plan)) {
     if (!isSameJson(goal, host.goal)) turn.changesCount++
     host.goal = goal
-    reached(turn, goal)
+    handleGoalReached(turn, goal)
     return
   }
   // The program stays stopped while its trial waits for a database. A rollback and a repair do not wait.
   if (goal.object === state.running && state.versions.get(state.running)?.trial?.outage !== undefined) return
   if (now.monoMs < host.retryMonoMs) {
-    wakeAtMono(turn, host.retryMonoMs)
+    wakeAtMonotonicTime(turn, host.retryMonoMs)
     return
   }
-  if (needsRefusedVersion(state, plan)) return
-  const missing = bundlesOf(plan).filter(bundle => ensureBundle(turn, bundle).status !== 'ready')
+  if (needsUnrunnableVersion(state, plan)) return
+  const missing = listPlanBundles(plan).filter(bundle => ensureBundle(turn, bundle).status !== 'ready')
   if (missing.length > 0) return
-  if (restartsForConfig(state, goal, plan) && !askForSlot(turn, 'restart').open) return
-  switchHost(turn, goal, plan)
+  if (restartsForConfig(state, goal, plan) && !requestSlot(turn, 'restart').open) return
+  startHostSwitch(turn, goal, plan)
 }
 
 /** Whether the next switch restarts a working service for a changed configuration. An upgrade or a rollback has its slot already. */
-function restartsForConfig(state: PeerState, goal: Goal, { configChanges }: HostPlan): boolean {
+function restartsForConfig(state: PeerState, goal: HostGoal, { configChanges }: HostPlan): boolean {
   const { status, isSpent, plan } = state.host
   if (status === 'down' || isSpent || plan?.configChanges === configChanges || goal.object !== state.running)
     return false
   // Every new host gets the new configuration, and restarts its program with it. A class is exempt when it withdraws a version, because it
   // must unload bad code at once.
-  return traitsOf(plan?.object).restartsService || purposeOf(state, goal).purpose !== 'withdraw'
+  return serviceTraitsOf(plan?.object).restartsService || classifySwitch(state, goal).purpose !== 'withdraw'
 }
 
 /**
  * Returns the versions that the host must serve. A new version is left out while the trust or health check forbids running its code (P1).
  */
-function gatedGoal(turn: Turn): Goal | undefined {
+function applyGatesToGoal(turn: StepContext): HostGoal | undefined {
   const { state, now } = turn
-  const goal = goalNow(turn)
+  const goal = currentHostGoal(turn)
   if (goal === undefined) return undefined
   const introducing = state.versions.get(goal.high)
   if (introducing?.phase !== 'introducing' || goal.high === goal.object) return goal
-  const isOpen = trustGate(state, goal.high, now).open && healthGate(state, goal.high, now).open
+  const isOpen = evaluateTrustGate(state, goal.high, now).open && evaluateHealthGate(state, goal.high, now).open
   return isOpen ? goal : { ...goal, high: Math.max(goal.object, goal.high - 1) }
 }
 
-function switchHost(turn: Turn, goal: Goal, planned: HostPlan): void {
+function startHostSwitch(turn: StepContext, goal: HostGoal, planned: HostPlan): void {
   const { state, now } = turn
   const { host } = state
-  const { purpose, version } = purposeOf(state, goal)
+  const { purpose, version } = classifySwitch(state, goal)
   // Only an upgrade may wait for the running program. A rollback cannot cancel the other kinds of switch, so they must not take long.
-  const patience = purpose === 'upgrade' ? patienceOf(state, progressOf(state, goal.object), now) : undefined
-  const plan = { ...planned, ...defined({ patience }) }
+  const patience =
+    purpose === 'upgrade' ? planSwitchPreconditions(state, progressOf(state, goal.object), now) : undefined
+  const plan = { ...planned, ...omitUndefined({ patience }) }
   host.lastPlan = plan.plan
-  const effect = nextEffectId(turn)
+  const effect = allocateEffectId(turn)
   host.switching = { effect, goal, plan, purpose, version, stage: undefined, isCancelled: false }
   turn.effects.push({ effect: 'switchHost', id: effect, plan, purpose, version })
 }
 
-function purposeOf(state: PeerState, goal: Goal): { purpose: SwitchPurpose; version: number | undefined } {
+function classifySwitch(state: PeerState, goal: HostGoal): { purpose: SwitchPurpose; version: number | undefined } {
   const before = state.host.goal
   if (goal.rollBack) return { purpose: 'rollBack', version: state.running }
   if (goal.object > state.running) return { purpose: 'upgrade', version: goal.object }
@@ -123,32 +129,32 @@ function purposeOf(state: PeerState, goal: Goal): { purpose: SwitchPurpose; vers
  * Cancels a running host switch if its version has been stopped in the meantime, for example by a halt. A rollback also cancels a switch
  * that loads a new version. The switch ends at its next safe point (§10, P1).
  */
-function cancelIfUnwanted(turn: Turn): void {
+function cancelIfUnwanted(turn: StepContext): void {
   const { state } = turn
   const { switching } = state.host
   if (switching?.version === undefined || switching.isCancelled) return
   const { purpose, version } = switching
   if (purpose !== 'upgrade' && purpose !== 'introduce') return
   const phase = state.versions.get(version)?.phase
-  const walk = walkTo(state, version)
+  const walk = activeMultiVersionUpgrade(state, version)
   const isUnwanted =
     purpose === 'upgrade'
-      ? stopOf(state, version) !== undefined ||
-        heldOnPathTo(state, version) !== undefined ||
-        (walk !== undefined && isWalkStopped(state, walk))
-      : (phase !== undefined && isStopped(phase)) || state.versions.get(state.running)?.phase === 'rollingBack'
+      ? findVersionStop(state, version) !== undefined ||
+        findHeldVersionOnPath(state, version) !== undefined ||
+        (walk !== undefined && isMultiVersionUpgradeStopped(state, walk))
+      : (phase !== undefined && isStoppedPhase(phase)) || state.versions.get(state.running)?.phase === 'rollingBack'
   if (!isUnwanted) return
   switching.isCancelled = true
   turn.effects.push({ effect: 'cancelSwitch', id: switching.effect })
 }
 
 /** Advances the phase of each version that was waiting for the host process to serve it. */
-function reached(turn: Turn, goal: Goal): void {
+function handleGoalReached(turn: StepContext, goal: HostGoal): void {
   const { state } = turn
   for (const progress of [...state.versions.values()]) {
     const { version, phase } = progress
     if (phase === 'introducing' && version <= goal.high && version > goal.object) {
-      if (isBeingBuilt(state, version)) {
+      if (isTwinBeingBuilt(state, version)) {
         const slow = progress.isBuildSlow ? '; this takes so long that other peers no longer wait for it' : ''
         progress.reason = `its state is being built while the old version runs${slow}`
         continue
@@ -157,12 +163,12 @@ function reached(turn: Turn, goal: Goal): void {
       progress.attempt = 0
       // Only a future simulation object runs new code before the upgrade. Without one, a probation would watch the old code.
       const hasNewCode =
-        state.lineage !== undefined && upgradeAt(state.log, state.lineage, version)?.future !== undefined
+        state.lineage !== undefined && findClassUpgrade(state.log, state.lineage, version)?.future !== undefined
       setPhase(turn, version, hasNewCode ? 'probation' : 'introduced')
-    } else if (isSwitching(phase) && phase !== 'rollingBack' && version === goal.object) {
+    } else if (isSwitchingPhase(phase) && phase !== 'rollingBack' && version === goal.object) {
       recordUpgradeTo(turn, version)
     } else if (phase === 'rollingBack' && goal.rollBack) {
-      leave(turn, version)
+      recordRollback(turn, version)
     }
   }
 }
@@ -174,7 +180,10 @@ const phaseOfStage: Readonly<Partial<Record<SwitchStage, Phase>>> = {
 }
 
 /** Updates the version's phase as the host switch progresses, so that other peers can see the progress. */
-export function switchStage(turn: Turn, { id, stage, awaitsTransfers }: Extract<Fact, { fact: 'switchStage' }>): void {
+export function recordSwitchStage(
+  turn: StepContext,
+  { id, stage, awaitsTransfers }: Extract<CoreEvent, { fact: 'switchStage' }>
+): void {
   const { switching } = turn.state.host
   if (switching?.effect !== id) return
   switching.stage = stage
@@ -182,13 +191,13 @@ export function switchStage(turn: Turn, { id, stage, awaitsTransfers }: Extract<
   const phase = phaseOfStage[stage]
   if (phase !== undefined) setPhase(turn, switching.version, phase)
   else if (awaitsTransfers === true) {
-    const limit = durationWords(switching.plan.patience?.transfersMs ?? 0)
+    const limit = formatDuration(switching.plan.patience?.transfersMs ?? 0)
     progressOf(turn.state, switching.version).reason =
       `it lets running uploads and downloads finish, for at most ${limit}`
   }
 }
 
-export function switched(turn: Turn, outcome: SwitchOutcome): void {
+export function handleSwitchOutcome(turn: StepContext, outcome: SwitchOutcome): void {
   const { state } = turn
   const { host } = state
   const { switching } = host
@@ -198,7 +207,7 @@ export function switched(turn: Turn, outcome: SwitchOutcome): void {
   // reports `hostSpent` again later.
   if (outcome.ok || !outcome.restored || switching.purpose === 'renew') host.isSpent = false
   const upgraded = switching.purpose === 'upgrade' ? state.versions.get(switching.version ?? 0) : undefined
-  if (upgraded !== undefined) compareWithRealStart(turn, upgraded, outcome)
+  if (upgraded !== undefined) compareRehearsalWithSwitch(turn, upgraded, outcome)
   if (outcome.stateVersion !== undefined) {
     host.stateVersion = outcome.stateVersion
     host.steps = outcome.steps
@@ -220,7 +229,7 @@ export function switched(turn: Turn, outcome: SwitchOutcome): void {
     if (!host.began) turn.entries.push({ type: 'began' })
     host.began = true
     if (upgraded !== undefined && outcome.isMigrating) beginFirstStart(turn, upgraded, outcome.writesOutside === true)
-    reached(turn, switching.goal)
+    handleGoalReached(turn, switching.goal)
     if (switching.unreadable !== undefined) recordUnreadableData(turn, switching.plan.plan, switching.unreadable)
     return
   }
@@ -233,10 +242,10 @@ export function switched(turn: Turn, outcome: SwitchOutcome): void {
   if (outcome.programFailed === true && !outcome.restored && !looksLikeWorker(host, switching.plan, outcome))
     host.lastError = {
       ...outcome.cause,
-      withOutput: `${wholeWords(outcome.cause)} If it needs a server that is down, bring it back; the peer keeps trying.`
+      withOutput: `${fullTextOf(outcome.cause)} If it needs a server that is down, bring it back; the peer keeps trying.`
     }
   if (!outcome.restored) host.status = 'down'
-  switchFailed(turn, switching, outcome)
+  handleSwitchFailure(turn, switching, outcome)
   if (outcome.needsConfig !== true) return
   rehearsePendingAgain(turn)
   // The operator changed the service's configuration during the switch, so retry without a delay.
@@ -247,10 +256,14 @@ type SwitchFailure = Extract<SwitchOutcome, { ok: false }>
 
 /** Whether a program that has never been ready here may be a worker without a port. Its failure message then already contains specific advice. */
 function looksLikeWorker(host: HostState, { object: { program } }: HostPlan, { cause }: SwitchFailure): boolean {
-  return !host.began && cause.code === 'programLate' && program !== undefined && mayBeWorker(program)
+  return !host.began && cause.code === 'programLate' && program !== undefined && mayBeUndeclaredWorker(program)
 }
 
-function switchFailed(turn: Turn, switching: NonNullable<HostState['switching']>, outcome: SwitchFailure): void {
+function handleSwitchFailure(
+  turn: StepContext,
+  switching: NonNullable<HostState['switching']>,
+  outcome: SwitchFailure
+): void {
   const { state, now } = turn
   const { timing } = state.config
   const { host } = state
@@ -259,28 +272,28 @@ function switchFailed(turn: Turn, switching: NonNullable<HostState['switching']>
   if (purpose === 'upgrade' && version !== undefined) {
     const moved =
       outcome.stateVersion === switching.plan.object.version &&
-      switching.plan.object.version !== codeOf(state, state.running)
+      switching.plan.object.version !== codeVersionAt(state, state.running)
     // If the stored state is already at the new version, the upgrade has happened and can no longer be cancelled (R13).
-    const walk = walkTo(state, version)
-    if (moved) assumeInterruption(turn, progressOf(state, version))
+    const walk = activeMultiVersionUpgrade(state, version)
+    if (moved) assumeFirstStartInterrupted(turn, progressOf(state, version))
     if (moved) recordUpgradeTo(turn, version)
-    else if (walk !== undefined && switching.isCancelled) abortWalk(turn, walk)
-    else if (walk !== undefined) walkFailed(turn, walk, outcome.step)
+    else if (walk !== undefined && switching.isCancelled) abortMultiVersionUpgrade(turn, walk)
+    else if (walk !== undefined) failMultiVersionUpgrade(turn, walk, outcome.step)
     else if (switching.isCancelled) setPhase(turn, version, 'introduced')
-    else if (failsWithOld(state, switching.plan)) {
+    else if (isOldVersionDownToo(state, switching.plan)) {
       if (outcome.transient !== true) host.downSince = version
-      upgradeFailed(turn, version, excused(outcome))
-    } else upgradeFailed(turn, version, outcome)
+      handleUpgradeFailure(turn, version, toTransientFailure(outcome))
+    } else handleUpgradeFailure(turn, version, outcome)
   } else if (switching.isCancelled) {
     // The phase needs no update here: the halt or failure that cancelled the switch has already set it.
-  } else if (purpose === 'introduce' && version !== undefined && isComplete(turn, switching.plan)) {
+  } else if (purpose === 'introduce' && version !== undefined && hasAllBundles(turn, switching.plan)) {
     if (isFinalFailure(timing, ++progressOf(state, version).attempt, outcome))
       failIntroduction(turn, version, outcome.cause)
   }
   // If the stored state is already at the old version, the rollback has succeeded. Only the host still needs to start.
   const isStuck = purpose === 'rollBack' && outcome.stateVersion !== switching.plan.object.version
   if (isStuck && !(outcome.programFailed === true && maybeReturnToTrial(turn)))
-    rollbackFailed(turn, outcome.cause, isResourceShortage && outcome.restoreFailed !== true)
+    handleRollbackFailure(turn, outcome.cause, isResourceShortage && outcome.restoreFailed !== true)
   // The database is already restored to the old version, and that cannot be undone. Only the old version can run on it, so the rollback starts again.
   const left = state.versions.get(state.running)
   if (purpose === 'start' && outcome.restoreFailed === true && left?.phase === 'rollingBack') left.attempt = 0
@@ -290,56 +303,60 @@ function switchFailed(turn: Turn, switching: NonNullable<HostState['switching']>
     if (isResourceShortage && host.startingMonoMs !== undefined) host.startingMonoMs = now.monoMs
     const isExcused = isResourceShortage || isStillStarting(turn, switching.plan, outcome)
     // If the service is down for an external cause, retry often, so that it starts soon after the missing resource or server is back.
-    const pauseMsMax = isExcused && host.status === 'down' ? excusedPauseMsMax : Infinity
-    host.retryMonoMs = now.monoMs + Math.min(pauseMsMax, backoffMs(timing, host.failures))
-    if (purpose === 'start' && !isExcused) startFailed(turn, switching.plan, outcome)
+    const delayMsMax = isExcused && host.status === 'down' ? externalFaultRetryMsMax : Infinity
+    host.retryMonoMs = now.monoMs + Math.min(delayMsMax, computeBackoffMs(timing, host.failures))
+    if (purpose === 'start' && !isExcused) handleStartFailure(turn, switching.plan, outcome)
   }
 }
 
-const excusedPauseMsMax = 10_000
+const externalFaultRetryMsMax = 10_000
 
 /**
  * Whether a program is still within its start timeout after a start of the peer. It may fail any number of times in that period, because it
  * may need a server that starts later.
  */
-function isStillStarting({ state: { host }, now }: Turn, { object }: HostPlan, outcome: SwitchFailure): boolean {
+function isStillStarting({ state: { host }, now }: StepContext, { object }: HostPlan, outcome: SwitchFailure): boolean {
   if (outcome.programFailed !== true || host.startingMonoMs === undefined) return false
-  return now.monoMs < host.startingMonoMs + traitsOf(object).readyMs
+  return now.monoMs < host.startingMonoMs + serviceTraitsOf(object).readyMs
 }
 
 /**
  * Whether the old version is down too after a failed upgrade. This is false for a replicated program: it has no snapshot, so the new
  * version may have broken the old one's data.
  */
-function failsWithOld({ host }: PeerState, { object }: HostPlan): boolean {
-  return host.status === 'down' && traitsOf(object).takesSnapshot
+function isOldVersionDownToo({ host }: PeerState, { object }: HostPlan): boolean {
+  return host.status === 'down' && serviceTraitsOf(object).takesSnapshot
 }
 
-function excused(outcome: SwitchFailure): SwitchFailure {
-  const cause = inSentence(outcome.cause, clause => `${clause}; the old version does not start either`)
-  return { ...outcome, transient: true, cause: { ...cause, withOutput: `${wholeWords(cause)}.` } }
+function toTransientFailure(outcome: SwitchFailure): SwitchFailure {
+  const cause = embedReasonInSentence(outcome.cause, clause => `${clause}; the old version does not start either`)
+  return { ...outcome, transient: true, cause: { ...cause, withOutput: `${fullTextOf(cause)}.` } }
 }
 
 /**
  * Handles a failed start of the host. After two failed starts, the newest uncommitted code in the host counts as failed, even if its health
  * checks are off.
  */
-function startFailed(turn: Turn, plan: HostPlan, outcome: SwitchFailure): void {
+function handleStartFailure(turn: StepContext, plan: HostPlan, outcome: SwitchFailure): void {
   const { cause } = outcome
   const { host, versions, running, config } = turn.state
   // A simulation object cannot keep a program from starting.
   const future = outcome.programFailed === true ? undefined : plan.future.at(-1)?.revision
-  if (future === undefined) countHostCrash(turn, cause)
+  if (future === undefined) recordHostCrash(turn, cause)
   // Base the retry delay only on the counted crashes, and not on the ignored early attempts. A repair waits until the crash loop is
   // confirmed, so longer delays would postpone it.
   if (outcome.programFailed === true && host.loopCrashes > 0)
-    host.retryMonoMs = Math.min(host.retryMonoMs, turn.now.monoMs + backoffMs(config.timing, host.loopCrashes))
+    host.retryMonoMs = Math.min(host.retryMonoMs, turn.now.monoMs + computeBackoffMs(config.timing, host.loopCrashes))
   const progress = versions.get(future ?? running)
-  if (progress === undefined || host.failures < crashesMax || !isFinalFailure(config.timing, host.failures, outcome))
+  if (
+    progress === undefined ||
+    host.failures < trialCrashesMax ||
+    !isFinalFailure(config.timing, host.failures, outcome)
+  )
     return
   if (future === undefined) {
-    const withOutput = `it does not start: ${wholeWords(cause)}`
-    const reason = cause.code === 'failed' ? toReason('notStarted', withOutput) : { ...cause, withOutput }
+    const withOutput = `it does not start: ${fullTextOf(cause)}`
+    const reason = cause.code === 'failed' ? createFailureReason('notStarted', withOutput) : { ...cause, withOutput }
     // After an exact rollback, the old program may fail on the files of the new one.
     return failTrial(turn, progress, reason, outcome.programFailed === true && plan.rollback?.by !== 'exact')
   }
@@ -348,33 +365,33 @@ function startFailed(turn: Turn, plan: HostPlan, outcome: SwitchFailure): void {
 }
 
 /** Whether all bundles of a plan are on the disk. If one is missing, a failed start must not be blamed on the version. */
-function isComplete(turn: Turn, plan: HostPlan): boolean {
-  return bundlesOf(plan).every(bundle => turn.state.bundles.get(bundle)?.status === 'ready')
+function hasAllBundles(turn: StepContext, plan: HostPlan): boolean {
+  return listPlanBundles(plan).every(bundle => turn.state.bundles.get(bundle)?.status === 'ready')
 }
 
-function codeOf(state: PeerState, version: number): number {
-  return state.lineage === undefined ? 0 : classAt(state.log, state.lineage, version).codeVersion
+function codeVersionAt(state: PeerState, version: number): number {
+  return state.lineage === undefined ? 0 : classAtVersion(state.log, state.lineage, version).codeVersion
 }
 
 /** Marks the version as `failed`, or retries the upgrade after a delay if the machine was at fault. */
-function upgradeFailed(turn: Turn, version: number, outcome: SwitchFailure): void {
+function handleUpgradeFailure(turn: StepContext, version: number, outcome: SwitchFailure): void {
   const { cause } = outcome
   const { timing } = turn.state.config
   const progress = progressOf(turn.state, version)
   // Each attempt stops the service for a complete database dump. So use a long backoff, and let the rehearsal check the database again first.
   if (outcome.databaseFailed === true) {
-    const retryMonoMs = turn.now.monoMs + backoffMs({ ...timing, retryMaxMs: 3_600_000 }, progress.attempt + 1)
+    const retryMonoMs = turn.now.monoMs + computeBackoffMs({ ...timing, retryMaxMs: 3_600_000 }, progress.attempt + 1)
     Object.assign(progress.rehearsal, { passed: undefined, cause, retryMonoMs })
   }
   if (isFinalFailure(timing, ++progress.attempt, outcome))
     return setPhase(turn, version, 'failed', { cause, reason: cause })
-  const pauseMs = backoffMs(timing, progress.attempt)
-  progress.retryMonoMs = turn.now.monoMs + pauseMs
+  const delayMs = computeBackoffMs(timing, progress.attempt)
+  progress.retryMonoMs = turn.now.monoMs + delayMs
   setPhase(turn, version, 'introduced', { cause })
-  setPhase(turn, version, 'waiting', { reason: retryReason(timing, progress.attempt, cause) })
+  setPhase(turn, version, 'waiting', { reason: describeUpgradeRetry(timing, progress.attempt, cause) })
 }
 
-export function retryReason(timing: Timing, attempt: number, cause: Words): Words {
-  const pause = durationWords(backoffMs(timing, attempt))
-  return inSentence(cause, clause => `attempt ${attempt} failed: ${clause}; it is retried after ${pause}`)
+export function describeUpgradeRetry(timing: Timing, attempt: number, cause: ReasonOrText): ReasonOrText {
+  const pause = formatDuration(computeBackoffMs(timing, attempt))
+  return embedReasonInSentence(cause, clause => `attempt ${attempt} failed: ${clause}; it is retried after ${pause}`)
 }

@@ -1,11 +1,11 @@
 // The parts of the page that both versions share: the login, the form for a new task, and the messages.
 import { CallError, type ClientOf } from '@instar/client/fetch'
-import type { BoardContract, Row } from '../contract.ts'
+import type { BoardContract, TaskRow } from '../contract.ts'
 import './style.css'
 
 interface Layout<Task> {
   readonly createTask: (text: string) => Task
-  readonly render: (rows: Array<Row<Task>>) => HTMLElement
+  readonly render: (rows: Array<TaskRow<Task>>) => HTMLElement
 }
 
 const find = (id: string) => document.getElementById(id) as HTMLElement
@@ -15,7 +15,7 @@ const field = (id: string) => (find(id) as HTMLInputElement).value
 export async function runPage<Task>(board: ClientOf<BoardContract<Task>>, layout: Layout<Task>): Promise<void> {
   onSubmit('login', button => board[button === 'sign-up' ? 'signUp' : 'logIn'](field('name'), field('password')))
   onSubmit('add', () => board.add(layout.createTask(field('text'))))
-  find('log-out').onclick = () => attempt(board.logOut())
+  find('log-out').onclick = () => awaitCallAndShowError(board.logOut())
   try {
     for await (const { value } of board.view.watch()) show(value.user, layout.render(value.rows))
   } catch (error) {
@@ -25,14 +25,14 @@ export async function runPage<Task>(board: ClientOf<BoardContract<Task>>, layout
 }
 
 /** Shows a notice while the client reconnects. */
-export function showConnection(error: CallError | undefined): void {
+export function showConnectionStatus(error: CallError | undefined): void {
   if (error === undefined) find('connection').replaceChildren()
   else if (error.code === 'NotYet') offerReload('This version is not available right now.')
   else find('connection').replaceChildren('Reconnecting…')
 }
 
 /** Waits for a call, and shows its error. Returns whether the call has succeeded. */
-export async function attempt(call: Promise<unknown>): Promise<boolean> {
+export async function awaitCallAndShowError(call: Promise<unknown>): Promise<boolean> {
   find('error').textContent = ''
   try {
     await call
@@ -47,7 +47,7 @@ export async function attempt(call: Promise<unknown>): Promise<boolean> {
 }
 
 /** Creates an element. A child that is a string becomes text, and never HTML. */
-export function element<Tag extends keyof HTMLElementTagNameMap>(
+export function createElement<Tag extends keyof HTMLElementTagNameMap>(
   tag: Tag,
   properties: Partial<HTMLElementTagNameMap[Tag]>,
   ...children: Array<Node | string>
@@ -70,7 +70,7 @@ function show(user: string | null, tasks: HTMLElement): void {
 function offerReload(reason: string): void {
   // This runs after each failed attempt to reconnect. Do not replace the same notice again, because its link would lose the focus.
   if (find('connection').textContent.startsWith(reason)) return
-  find('connection').replaceChildren(`${reason} `, element('a', { href: '/' }, 'Open the current version'))
+  find('connection').replaceChildren(`${reason} `, createElement('a', { href: '/' }, 'Open the current version'))
 }
 
 /** Handles a form's submissions, one call at a time. The form is cleared only if the call succeeds and the user has typed nothing since. */
@@ -82,7 +82,7 @@ function onSubmit(id: string, send: (button: string | undefined) => Promise<unkn
     form.ariaBusy = 'true'
     const getText = () => Array.from(form.querySelectorAll('input'), input => input.value).join()
     const sent = getText()
-    if ((await attempt(send(event.submitter?.id))) && getText() === sent) form.reset()
+    if ((await awaitCallAndShowError(send(event.submitter?.id))) && getText() === sent) form.reset()
     form.ariaBusy = 'false'
   }
 }

@@ -1,68 +1,83 @@
 import { hash } from 'node:crypto'
-import { CallError, isHttpCaller, toCallError, toProvisional } from '@instar/core'
-import type { HostCallHeader, Served } from '@instar/driver'
-import { fromEnvelope, toEnvelope } from '@instar/host'
+import { CallError, isHttpCaller, toCallError, toProvisionalError } from '@instar/core'
+import type { HostCallHeader, ServedPlan } from '@instar/driver'
+import { fromResultEnvelope, toRequestEnvelope } from '@instar/host'
 import type { Cancellation } from '@instar/rpc'
-import { contractMethod, decodeValue, encodeValue } from '@instar/simulator-runtime/codec'
-import type { WatchedRun } from '@instar/simulator-runtime/host'
-import { checkWatchScope } from '../../access/scope.js'
-import { routeCall, type RouterInit, type Routing } from '../router.js'
-import type { Run } from './subscriber.js'
+import { contractMethodName, decodeValue, encodeValue } from '@instar/simulator-runtime/codec'
+import type { WatchedQueryResult } from '@instar/simulator-runtime/host'
+import { validateWatchScope } from '../../access/scope.js'
+import { routeCall, type RouterInit, type RoutingDecision } from '../router.js'
+import type { FinishedQueryRun } from './subscriber.js'
 import type { WatchRequest } from './subscription.js'
 
 export interface QueryRunnerInit extends Pick<RouterInit, 'routes' | 'host' | 'record'> {
   /** Returns the plan that the service runs, or has run last. */
-  readonly plan?: () => Served['plan'] | undefined
+  readonly plan?: () => ServedPlan['plan'] | undefined
   /** The machine's boot id. It changes whenever the machine may have lost writes that were not synced. */
   readonly bootId?: string
 }
 
-const rerunMs = 30_000
+const rerunTimeoutMs = 30_000
 const notYetRetryAfterMs = 200
 /**
  * After a switch, this many reruns of each method count towards the version's health. More would outweigh the real calls of users. The
  * number of errors is enough to fail the version, even if the only clients are idle pages.
  */
-const judgedRerunsMax = { success: 10, error: 20 }
-const never = new AbortController().signal
+const healthRerunsMax = { success: 10, error: 20 }
+const neverAborted = new AbortController().signal
 
 /** Runs watched queries in the host. A subscription's first run counts as an ordinary call. A run after a reconnection counts as a rerun. */
 export class QueryRunner {
   readonly #init: QueryRunnerInit
   readonly #bootMark: string
-  readonly #judgedReruns = new Map<string, number>()
+  readonly #healthRerunCounts = new Map<string, number>()
 
   constructor(init: QueryRunnerInit) {
     this.#init = init
     this.#bootMark = hash('sha256', init.bootId ?? '', 'base64url').slice(0, 8)
   }
 
-  route({ header }: WatchRequest): Routing {
+  route({ header }: WatchRequest): RoutingDecision {
     return routeCall(header, this.#init.routes(), notYetRetryAfterMs)
   }
 
   /** Returns an error if the caller may not call the query now. */
   checkAccess(request: WatchRequest): CallError | undefined {
     const token = request.authorize()
-    return token === undefined || token instanceof CallError ? token : checkWatchScope(token, request.header)
+    return token === undefined || token instanceof CallError ? token : validateWatchScope(token, request.header)
   }
 
   /** Resets the counts after a switch, so that the next reruns count towards the health of the new code. */
   noteSwitch(): void {
-    this.#judgedReruns.clear()
+    this.#healthRerunCounts.clear()
   }
 
   /** Resolves when the host has responded to a trivial call, even with an error. */
   async pingHost(): Promise<void> {
-    const header = { version: 1, revision: 1, className: '', method: contractMethod, caller: '', seq: 0, doneBelow: 0 }
-    await Promise.allSettled([this.#init.host.call({ ...header, remainingMs: rerunMs }, encodeValue([]), never)])
+    const header = {
+      version: 1,
+      revision: 1,
+      className: '',
+      method: contractMethodName,
+      caller: '',
+      seq: 0,
+      doneBelow: 0
+    }
+    await Promise.allSettled([
+      this.#init.host.call({ ...header, remainingMs: rerunTimeoutMs }, encodeValue([]), neverAborted)
+    ])
   }
 
   /**
    * Runs a query once, and returns its result or its error. Never rejects. The error of a rerun has `retryAfterMs` if a rollback or an
    * upgrade may resolve it.
    */
-  async run(number: number, request: WatchRequest, isRerun: boolean, signal: Cancellation): Promise<Run | CallError> {
+  async run(
+    number: number,
+    request: WatchRequest,
+    isRerun: boolean,
+    signal: Cancellation
+  ): Promise<FinishedQueryRun | CallError> {
     const before = this.route(request)
     const outcome =
       'refusal' in before
@@ -72,7 +87,7 @@ export class QueryRunner {
             const after = this.route(request)
             if ('refusal' in after) return after.refusal
             const error = toCallError(thrown, 'the host failed: ')
-            return (before.isProvisional ?? after.isProvisional) && isRerun ? toProvisional(error) : error
+            return (before.isProvisional ?? after.isProvisional) && isRerun ? toProvisionalError(error) : error
           })
     if (!isRerun)
       this.#init.record.add(request.caller, request.header, outcome instanceof CallError ? outcome.code : 'ok')
@@ -83,7 +98,7 @@ export class QueryRunner {
     { number, revision, isRerun }: { number: number; revision: number; isRerun: boolean },
     { caller, header: { version, className, method, remainingMs }, headers = [], args }: WatchRequest,
     signal: Cancellation
-  ): Promise<Run> {
+  ): Promise<FinishedQueryRun> {
     const { host, plan } = this.#init
     if (plan?.()?.object.program !== undefined)
       throw new CallError('Disallowed', { message: `${className} is a program, and only a class can be watched` })
@@ -96,11 +111,11 @@ export class QueryRunner {
       seq: 0,
       doneBelow: 0,
       watchId: number,
-      remainingMs: isRerun ? rerunMs : remainingMs,
-      takeJudged: isRerun ? outcome => this.#takeJudged(`${method}/${revision}`, outcome) : undefined
+      remainingMs: isRerun ? rerunTimeoutMs : remainingMs,
+      takeJudged: isRerun ? outcome => this.#shouldCountForHealth(`${method}/${revision}`, outcome) : undefined
     }
     const response = isHttpCaller(caller)
-      ? fromEnvelope(await host.call(header, toEnvelope('GET', headers, args), signal))[2]
+      ? fromResultEnvelope(await host.call(header, toRequestEnvelope('GET', headers, args), signal))[2]
       : await host.call(header, args, signal)
     const { history, ...run } = toWatchedRun(response)
     // A power cut can revert a state that is not synced to disk. So the id of such a state changes with each boot.
@@ -108,17 +123,17 @@ export class QueryRunner {
     return { ...run, number, id, digest: id + hash('sha256', run.bytes, 'base64') }
   }
 
-  #takeJudged(route: string, outcome: 'success' | 'error'): boolean {
+  #shouldCountForHealth(route: string, outcome: 'success' | 'error'): boolean {
     const key = `${outcome} ${route}`
-    const count = this.#judgedReruns.get(key) ?? 0
-    this.#judgedReruns.set(key, count + 1)
-    return count < judgedRerunsMax[outcome]
+    const count = this.#healthRerunCounts.get(key) ?? 0
+    this.#healthRerunCounts.set(key, count + 1)
+    return count < healthRerunsMax[outcome]
   }
 }
 
 /** Validates the host's response. It cannot be trusted, because the author's code runs in the host. */
-function toWatchedRun(response: Uint8Array): WatchedRun {
-  const { bytes, history, headers, inputs } = decodeValue(response) as WatchedRun
+function toWatchedRun(response: Uint8Array): WatchedQueryResult {
+  const { bytes, history, headers, inputs } = decodeValue(response) as WatchedQueryResult
   const areTexts = (list: unknown): boolean => Array.isArray(list) && list.every(each => typeof each === 'string')
   if (bytes instanceof Uint8Array && [headers, inputs, [history]].every(areTexts) && /^[\w-]{1,32}$/.test(history))
     return { bytes, history, headers, inputs }

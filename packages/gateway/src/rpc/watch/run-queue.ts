@@ -3,19 +3,19 @@ import { setTimeout as sleep } from 'node:timers/promises'
 /** The target duration of one round of queries. It is short, because commands wait behind the round's queries. */
 const roundMs = 50
 const roundSizeMax = 64
-const restMsMax = 250
+const roundDelayMsMax = 250
 /** After this time, the next round may start without waiting for slow runs, provided that they do not block the host. */
-const patienceMs = 200
+const slowRunTimeoutMs = 200
 /** The maximum number of slow runs that a lane leaves running. At this limit, it waits for each round to finish. */
 const slowRunsMax = 16
 
 /** A query that waits for its run. */
-interface Queued {
+interface QueuedQuery {
   readonly method: string
   readonly account: string
 }
 
-interface RunQueueInit<T> {
+interface QueryRunQueueInit<T> {
   /** Runs one query. Must not reject. */
   readonly run: (item: T) => Promise<void>
   /** Resolves when the host has responded to a trivial call. */
@@ -31,11 +31,11 @@ type Lane<T> = Map<string, Set<T>>
  * Rate-limits the runs of watched queries, so that they never starve commands. Runs go to the host in batches, called rounds, and each
  * round is followed by a delay of the same length. Each method has its own queue, called a lane, which serves the accounts round-robin.
  */
-export class RunQueue<T extends Queued> {
-  readonly #init: RunQueueInit<T>
+export class QueryRunQueue<T extends QueuedQuery> {
+  readonly #init: QueryRunQueueInit<T>
   readonly #lanes = new Map<string, Lane<T>>()
 
-  constructor(init: RunQueueInit<T>) {
+  constructor(init: QueryRunQueueInit<T>) {
     this.#init = init
   }
 
@@ -62,14 +62,14 @@ export class RunQueue<T extends Queued> {
     await Promise.resolve()
     for (let size = 1; lane.size > 0;) {
       const begunMs = now()
-      const isPatient = runningCount >= slowRunsMax
-      const items = takeTurns(lane, size)
+      const mustAwaitRound = runningCount >= slowRunsMax
+      const items = takeRoundRobin(lane, size)
       runningCount += items.length
       const round = Promise.all(items.map(item => run(item).finally(() => runningCount--)))
-      await (isPatient ? round : this.#awaitWhileBusy(round))
+      await (mustAwaitRound ? round : this.#awaitWhileBusy(round))
       const elapsedMs = Math.max(now() - begunMs, 1)
       size = Math.max(1, Math.min(Math.floor((items.length * roundMs) / elapsedMs), 2 * items.length, roundSizeMax))
-      await sleep(Math.min(elapsedMs, restMsMax))
+      await sleep(Math.min(elapsedMs, roundDelayMsMax))
     }
     this.#lanes.delete(method)
   }
@@ -80,13 +80,13 @@ export class RunQueue<T extends Queued> {
    */
   async #awaitWhileBusy(round: Promise<unknown>): Promise<void> {
     let timer: NodeJS.Timeout | undefined
-    const idle = new Promise(resolve => (timer = setTimeout(() => resolve(this.#init.pingHost()), patienceMs)))
+    const idle = new Promise(resolve => (timer = setTimeout(() => resolve(this.#init.pingHost()), slowRunTimeoutMs)))
     await Promise.race([round, idle])
     clearTimeout(timer)
   }
 }
 
-function takeTurns<T>(lane: Lane<T>, count: number): T[] {
+function takeRoundRobin<T>(lane: Lane<T>, count: number): T[] {
   const taken: T[] = []
   // An account with more items is moved to the end of the map, where this loop visits it again.
   for (const [account, items] of lane) {

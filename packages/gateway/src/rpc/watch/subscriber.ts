@@ -1,11 +1,11 @@
 import { hash, randomUUID } from 'node:crypto'
-import { CallError, shownCaller } from '@instar/core'
-import type { WatchedRun } from '@instar/simulator-runtime/host'
-import type { Quota } from '../../access/quota.js'
-import type { Delivery, Subscription, WatchRequest, WatchResult } from './subscription.js'
+import { CallError, toVisibleCallerName } from '@instar/core'
+import type { WatchedQueryResult } from '@instar/simulator-runtime/host'
+import type { CallerQuota } from '../../access/quota.js'
+import type { Subscription, SubscriptionDelivery, WatchRequest, WatchResult } from './subscription.js'
 
 /** A finished run of a watched query. */
-export interface Run extends WatchResult, Pick<WatchedRun, 'headers' | 'inputs'> {
+export interface FinishedQueryRun extends WatchResult, Pick<WatchedQueryResult, 'headers' | 'inputs'> {
   /** The run's sequence number. A later run has a higher number, and has seen a state that is at least as new. */
   readonly number: number
   /** A hash of the result's value and history id. Runs with the same digest have the same result. */
@@ -14,8 +14,8 @@ export interface Run extends WatchResult, Pick<WatchedRun, 'headers' | 'inputs'>
 
 /** The quotas and callbacks that all subscribers of a peer share. */
 export interface SubscriberInit {
-  readonly count: Quota
-  readonly memory: Quota
+  readonly count: CallerQuota
+  readonly memory: CallerQuota
   /** Returns an error if the caller may not call the query now. */
   readonly checkAccess: (request: WatchRequest) => CallError | undefined
   readonly onEnd: (subscriber: Subscriber) => void
@@ -31,8 +31,8 @@ export class Subscriber implements Subscription {
   readonly #init: SubscriberInit
   readonly #onReady: () => void
   readonly #firstRun: number
-  #next: Run | CallError | undefined
-  #offered: Pick<Run, 'number' | 'digest'> | undefined
+  #next: FinishedQueryRun | CallError | undefined
+  #offered: Pick<FinishedQueryRun, 'number' | 'digest'> | undefined
   #takenId: string | undefined
   #takenDigest: string | undefined
   #heldBytes = 0
@@ -63,48 +63,48 @@ export class Subscriber implements Subscription {
   reserve(): CallError | undefined {
     const { count, checkAccess } = this.#init
     count.add(this.request.account, 1)
-    return checkAccess(this.request) ?? count.refusal(this.request.account) ?? this.#hold(0)
+    return checkAccess(this.request) ?? count.errorIfExceeded(this.request.account) ?? this.#chargeMemory(0)
   }
 
   /**
    * Returns a key made of the query and the inputs that this run has read, such as headers. Subscribers with the same key can share the
    * run's result.
    */
-  toSharingKey({ headers, inputs }: Run): string {
+  toSharingKey({ headers, inputs }: FinishedQueryRun): string {
     if (inputs.includes('random')) return this.ownKey
     const { caller, headers: list = [] } = this.request
     const values = headers.map(name => list.filter((_, at) => at % 2 === 1 && list[at - 1]?.toLowerCase() === name))
-    return this.query + JSON.stringify([inputs.includes('caller') && shownCaller(caller), headers, values])
+    return this.query + JSON.stringify([inputs.includes('caller') && toVisibleCallerName(caller), headers, values])
   }
 
   /** Replaces the next delivery, unless the subscriber has this result or a newer one. */
-  offer(run: Run): void {
+  offer(run: FinishedQueryRun): void {
     const before = this.#offered
     if (this.#isEnded || run.number < (before?.number ?? this.#firstRun)) return
     this.#offered = { number: run.number, digest: run.digest }
     if (run.digest === before?.digest) return
-    const refusal = this.#hold(run.bytes.byteLength)
-    if (refusal === undefined) this.#setNext(run)
-    else this.fail(refusal)
+    const rejection = this.#chargeMemory(run.bytes.byteLength)
+    if (rejection === undefined) this.#setNext(run)
+    else this.fail(rejection)
   }
 
   fail(error: CallError): void {
     if (this.#isEnded) return
     this.#end()
     // The request stays in memory until the caller takes the error, so it still counts towards the memory quota.
-    this.#hold(0)
+    this.#chargeMemory(0)
     this.#setNext(error)
   }
 
-  take(): Delivery | CallError | undefined {
+  take(): SubscriptionDelivery | CallError | undefined {
     const next = this.#next
     this.#next = undefined
     if (next instanceof CallError) this.close()
     if (next === undefined || next instanceof CallError) return next
-    const refusal = this.#init.checkAccess(this.request)
-    if (refusal !== undefined) {
+    const rejection = this.#init.checkAccess(this.request)
+    if (rejection !== undefined) {
       this.close()
-      return refusal
+      return rejection
     }
     // The value has changed and changed back while the subscriber was busy.
     if (next.digest === this.#takenDigest) return undefined
@@ -123,7 +123,7 @@ export class Subscriber implements Subscription {
     this.#init.memory.add(this.request.account, -this.#heldBytes)
   }
 
-  #setNext(next: Run | CallError): void {
+  #setNext(next: FinishedQueryRun | CallError): void {
     const isNotified = this.#next !== undefined
     this.#next = next
     if (!isNotified) this.#onReady()
@@ -133,12 +133,12 @@ export class Subscriber implements Subscription {
    * Charges the arguments and the newest result to the memory quota. A result is charged until the next one arrives, because it can stay in
    * the send buffer that long.
    */
-  #hold(resultBytes: number): CallError | undefined {
+  #chargeMemory(resultBytes: number): CallError | undefined {
     const { account, args } = this.request
     const bytes = args.byteLength + resultBytes
     this.#init.memory.add(account, bytes - this.#heldBytes)
     this.#heldBytes = bytes
-    return this.#init.memory.refusal(account)
+    return this.#init.memory.errorIfExceeded(account)
   }
 
   #end(): void {

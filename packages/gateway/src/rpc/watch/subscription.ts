@@ -32,13 +32,13 @@ export interface WatchRequest {
 /** An open subscription. It keeps only its newest result, so a slow subscriber needs no queue. */
 export interface Subscription {
   /** Removes and returns the newest delivery. Call it only when the caller can receive more. An error is the last delivery. */
-  take(): Delivery | CallError | undefined
+  take(): SubscriptionDelivery | CallError | undefined
   /** Ends the subscription. Idempotent. */
   close(): void
 }
 
 /** A result for one subscriber. */
-export interface Delivery {
+export interface SubscriptionDelivery {
   /** Subscribers that share a rerun get the same object, so a protocol can cache its encoding in a `WeakMap`. */
   readonly result: WatchResult
   /** Whether the state has reverted to an earlier one, as in a rollback, since this subscriber's previous result. */

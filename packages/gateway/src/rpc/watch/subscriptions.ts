@@ -5,11 +5,11 @@
 // reads, and whether it reads the caller. Before any delivery, members that differ in these inputs move to other groups. New subscribers of
 // one query begin as one group. A group's query runs again when the host reports that its result is stale.
 
-import { backoffMs, CallError, defined, isRetryable } from '@instar/core'
-import { Quota } from '../../access/quota.js'
+import { CallError, computeBackoffMs, isRetryable, omitUndefined } from '@instar/core'
+import { CallerQuota } from '../../access/quota.js'
 import { QueryRunner, type QueryRunnerInit } from './query-runner.js'
-import { RunQueue } from './run-queue.js'
-import { Subscriber, type Run, type SubscriberInit } from './subscriber.js'
+import { QueryRunQueue } from './run-queue.js'
+import { Subscriber, type FinishedQueryRun, type SubscriberInit } from './subscriber.js'
 import type { Subscribe } from './subscription.js'
 
 export interface SubscriptionsInit extends QueryRunnerInit {
@@ -38,14 +38,14 @@ const backoff = { retryMinMs: 100, retryMaxMs: 2000 }
 /** After this many retries, the subscribers get the error, so that their clients can show it. */
 const retriesMax = 20
 
-interface Group {
+interface SubscriberGroup {
   readonly key: string
   readonly method: string
   readonly account: string
   readonly members: Set<Subscriber>
   /** The number of the newest run, until its result is stale. */
   current?: number | undefined
-  delivered?: Pick<Run, 'number' | 'digest'>
+  delivered?: Pick<FinishedQueryRun, 'number' | 'digest'>
   running?: AbortController | undefined
   failures: number
   retry?: NodeJS.Timeout
@@ -55,16 +55,16 @@ interface Group {
 export class Subscriptions {
   readonly #init: SubscriptionsInit
   readonly #runner: QueryRunner
-  readonly #queue: RunQueue<Group>
+  readonly #queue: QueryRunQueue<SubscriberGroup>
   readonly #shared: SubscriberInit
-  readonly #groups = new Map<string, Group>()
-  readonly #bySubscriber = new Map<Subscriber, Group>()
+  readonly #groups = new Map<string, SubscriberGroup>()
+  readonly #bySubscriber = new Map<Subscriber, SubscriberGroup>()
   /** The group of each query's new subscribers, until its first run begins. */
-  readonly #newcomers = new Map<string, Group>()
-  readonly #byRun = new Map<number, Group>()
+  readonly #newcomers = new Map<string, SubscriberGroup>()
+  readonly #byRun = new Map<number, SubscriberGroup>()
   /** The groups whose query reads the time, with the oldest result first. */
-  readonly #timed = new Set<Group>()
-  readonly #forgotten: number[] = []
+  readonly #timed = new Set<SubscriberGroup>()
+  readonly #releasedRuns: number[] = []
   #runCount = 0
   #timer: NodeJS.Timeout | undefined
 
@@ -72,14 +72,14 @@ export class Subscriptions {
     const limits = { ...defaultWatchLimits, ...init.watchLimits }
     this.#init = init
     this.#runner = new QueryRunner(init)
-    this.#queue = new RunQueue({
+    this.#queue = new QueryRunQueue({
       run: group => this.#run(group),
       pingHost: () => this.#runner.pingHost(),
       now: init.now
     })
     this.#shared = {
-      count: new Quota('subscriptions', limits.subscriptionsMax),
-      memory: new Quota('results of subscriptions in memory', limits.memoryBytesMax),
+      count: new CallerQuota('subscriptions', limits.subscriptionsMax),
+      memory: new CallerQuota('results of subscriptions in memory', limits.memoryBytesMax),
       checkAccess: request => this.#runner.checkAccess(request),
       onEnd: subscriber => this.#leave(subscriber)
     }
@@ -87,9 +87,9 @@ export class Subscriptions {
 
   readonly subscribe: Subscribe = (request, onReady) => {
     const subscriber = new Subscriber(request, onReady, this.#runCount + 1, this.#shared)
-    const refusal = subscriber.reserve()
+    const rejection = subscriber.reserve()
     queueMicrotask(() => {
-      if (refusal !== undefined) subscriber.fail(refusal)
+      if (rejection !== undefined) subscriber.fail(rejection)
       if (subscriber.isEnded) return
       this.#timer ??= setInterval(() => this.#tick(), tickMs).unref()
       const group = this.#join(subscriber, this.#newcomers.get(subscriber.query)?.key ?? `new ${subscriber.ownKey}`)
@@ -125,13 +125,13 @@ export class Subscriptions {
     for (const subscriber of this.#bySubscriber.keys()) subscriber.fail(error)
   }
 
-  #rerun(group: Group): void {
+  #rerun(group: SubscriberGroup): void {
     this.#expire(group)
     // Do not queue a group whose run is in flight. When that run ends, it detects that it is stale, and reruns.
     if (group.running === undefined && group.members.size > 0) this.#queue.add(group)
   }
 
-  async #run(group: Group): Promise<void> {
+  async #run(group: SubscriberGroup): Promise<void> {
     const [first] = group.members
     if (first === undefined) return
     const number = ++this.#runCount
@@ -148,11 +148,11 @@ export class Subscriptions {
     const isStale = group.current !== number
     if (outcome instanceof CallError) this.#handleError(group, first, outcome)
     else if (first.toSharingKey(outcome) === group.key) this.#deliver(group, outcome, isStale)
-    else this.#divide(group, first, outcome, isStale)
-    if (!this.#byRun.has(number)) this.#forget(number)
+    else this.#splitGroup(group, first, outcome, isStale)
+    if (!this.#byRun.has(number)) this.#releaseRun(number)
   }
 
-  #deliver(group: Group, run: Run, isStale: boolean): void {
+  #deliver(group: SubscriberGroup, run: FinishedQueryRun, isStale: boolean): void {
     group.failures = 0
     group.delivered = { number: run.number, digest: run.digest }
     if (isStale) this.#rerun(group)
@@ -161,7 +161,7 @@ export class Subscriptions {
   }
 
   /** Regroups the members by the inputs that this run has read. Only members with the same inputs as `first` get the run's result. */
-  #divide(old: Group, first: Subscriber, run: Run, isStale: boolean): void {
+  #splitGroup(old: SubscriberGroup, first: Subscriber, run: FinishedQueryRun, isStale: boolean): void {
     const key = first.toSharingKey(run)
     const isNew = !this.#groups.has(key)
     this.#byRun.delete(run.number)
@@ -183,12 +183,12 @@ export class Subscriptions {
    * Handles a failed run. An error does not show which inputs the query has read. So it may apply only to `first`, and may quote that
    * subscriber's request.
    */
-  #handleError(group: Group, first: Subscriber, error: CallError): void {
+  #handleError(group: SubscriberGroup, first: Subscriber, error: CallError): void {
     this.#expire(group)
     if (first.hasResult && isTransient(error) && group.failures < retriesMax) {
       // The retry uses the request of the next member.
       if (group.members.delete(first)) group.members.add(first)
-      group.retry = setTimeout(() => this.#rerun(group), backoffMs(backoff, ++group.failures)).unref()
+      group.retry = setTimeout(() => this.#rerun(group), computeBackoffMs(backoff, ++group.failures)).unref()
       return
     }
     first.fail(error)
@@ -202,7 +202,7 @@ export class Subscriptions {
   /** Ends the subscriptions that wait for a run of this method, because each of them could crash the host again. */
   #endAfterCrash(method: string, { code, detail }: CallError): void {
     const message = `${method} has crashed the service: the peer's operator finds the cause with instar why`
-    const error = new CallError(code, { message, ...defined({ retryAfterMs: detail.retryAfterMs }) })
+    const error = new CallError(code, { message, ...omitUndefined({ retryAfterMs: detail.retryAfterMs }) })
     for (const [subscriber, group] of this.#bySubscriber)
       if (group.method === method && group.current === undefined) subscriber.fail(error)
   }
@@ -210,8 +210,8 @@ export class Subscriptions {
   /** Polls for changes that no write triggers: lost access, changed routes and the passing of time. */
   #tick(): void {
     for (const subscriber of this.#bySubscriber.keys()) {
-      const refusal = this.#runner.checkAccess(subscriber.request)
-      if (refusal !== undefined) subscriber.fail(refusal)
+      const rejection = this.#runner.checkAccess(subscriber.request)
+      if (rejection !== undefined) subscriber.fail(rejection)
     }
     for (const group of this.#groups.values()) {
       const [first] = group.members
@@ -227,7 +227,7 @@ export class Subscriptions {
     this.#timer = undefined
   }
 
-  #join(subscriber: Subscriber, key: string): Group {
+  #join(subscriber: Subscriber, key: string): SubscriberGroup {
     this.#leave(subscriber)
     const { account, header } = subscriber.request
     const group = this.#groups.get(key) ?? { key, method: header.method, account, members: new Set(), failures: 0 }
@@ -249,26 +249,26 @@ export class Subscriptions {
     group.running?.abort()
   }
 
-  #closeToNewcomers(group: Group, { query }: Subscriber): void {
+  #closeToNewcomers(group: SubscriberGroup, { query }: Subscriber): void {
     if (this.#newcomers.get(query) === group) this.#newcomers.delete(query)
   }
 
-  #setCurrent(group: Group, number: number): void {
+  #setCurrent(group: SubscriberGroup, number: number): void {
     group.current = number
     this.#byRun.set(number, group)
   }
 
   /** Marks the group's result as no longer current, and cancels all triggers of a rerun: the retry timer, the tick and the host's tracking. */
-  #expire(group: Group): void {
+  #expire(group: SubscriberGroup): void {
     const { current, retry } = group
     group.current = undefined
     clearTimeout(retry)
     this.#timed.delete(group)
-    if (current !== undefined && this.#byRun.delete(current)) this.#forget(current)
+    if (current !== undefined && this.#byRun.delete(current)) this.#releaseRun(current)
   }
 
-  #forget(number: number): void {
-    if (this.#forgotten.push(number) === 1) setImmediate(() => this.#init.forgetRuns?.(this.#forgotten.splice(0)))
+  #releaseRun(number: number): void {
+    if (this.#releasedRuns.push(number) === 1) setImmediate(() => this.#init.forgetRuns?.(this.#releasedRuns.splice(0)))
   }
 }
 

@@ -1,11 +1,11 @@
 import { expect, test } from 'vitest'
-import { RunQueue } from '../../../src/rpc/watch/run-queue.js'
+import { QueryRunQueue } from '../../../src/rpc/watch/run-queue.js'
 
 /** Runs one item for each account. Returns the accounts of each round. */
 async function runRounds(accounts: string, costMs: number): Promise<string[]> {
   const rounds = new Map<number, string>()
   let nowMs = 0
-  const queue = new RunQueue({
+  const queue = new QueryRunQueue({
     now: () => nowMs,
     pingHost: () => Promise.resolve(),
     async run({ account }) {
@@ -29,7 +29,7 @@ test('an expensive query runs alone', async () => {
 
 test('a run that never ends delays the next one only until the host responds', async () => {
   const events: string[] = []
-  const queue = new RunQueue({
+  const queue = new QueryRunQueue({
     now: () => 0,
     pingHost: async () => void events.push('ping'),
     run: ({ account }) => (events.push(account) === 1 ? new Promise(() => undefined) : Promise.resolve())

@@ -1,7 +1,7 @@
 import { CallError, type VersionRoute } from '@instar/core'
 import { decodeValue, encodeValue } from '@instar/simulator-runtime/codec'
 import { onTestFinished, vi } from 'vitest'
-import { CallRecord } from '../../../src/rpc/call-record.js'
+import { CallStatistics } from '../../../src/rpc/call-record.js'
 import type { WatchRequest } from '../../../src/rpc/watch/subscription.js'
 import { Subscriptions, type SubscriptionsInit } from '../../../src/rpc/watch/subscriptions.js'
 
@@ -19,7 +19,7 @@ export function createSubscriptions(init: Pick<SubscriptionsInit, 'host'> & Part
   }))
   const used: number[] = []
   let monoMs = 0
-  const record = new CallRecord({
+  const record = new CallStatistics({
     newest: () => 3,
     onUse: version => used.push(version),
     monoMs: () => monoMs,

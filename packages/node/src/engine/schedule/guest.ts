@@ -1,11 +1,11 @@
 /** The file name of the author's module in the sandbox. Stack traces contain it. */
-export const authorModule = 'schedule'
+export const authorModuleName = 'schedule'
 
 /**
  * The wrapper module that calls the author's function inside the sandbox. It exchanges only strings with the peer. The author's code can
  * tamper with the wrapper, so the peer validates every result.
  */
-export const guestSource = `
+export const sandboxWrapperSource = `
 import { factsOf } from '@instar/scheduler'
 
 const { hostTimeIn } = globalThis

@@ -1,13 +1,13 @@
 import { readFileSync } from 'node:fs'
-import { timeIn } from '@instar/core/for-schedules'
+import { toLocalTime } from '@instar/core/for-schedules'
 import { EvalFlags, JSException, QuickJS, type JSValueHandle, type QuickJSOptions, type Snapshot } from 'quickjs-wasi'
-import { authorModule, guestSource } from './guest.js'
+import { authorModuleName, sandboxWrapperSource } from './guest.js'
 
 // Runs scheduling functions in QuickJS, a JavaScript engine in WebAssembly (R15). It loads `@instar/scheduler` once and takes a snapshot of
 // the engine's memory. Each run begins with a copy of that snapshot, so a function keeps nothing from one run to the next.
 
 /** A request to run an author's scheduling function once in the sandbox. */
-export interface Run {
+export interface ScheduleRun {
   readonly code: string
   /** The wall-clock time that the scheduling function sees. It does not advance during the run. */
   readonly nowMs: number
@@ -18,7 +18,7 @@ export interface Run {
 }
 
 /** The unvalidated return value of the scheduling function as JSON, or the reason why the run failed. */
-export type RunResult = { readonly answer: string } | { readonly failure: string }
+export type ScheduleRunResult = { readonly answer: string } | { readonly failure: string }
 
 /** TypeScript declares this global only together with the DOM. */
 declare const WebAssembly: { compile(bytes: Uint8Array): Promise<object> }
@@ -36,22 +36,22 @@ const charactersMax = 100_000
 const libraryEntries = ['@instar/scheduler', '@instar/core/for-schedules']
 
 /** Prepares the engine, and returns the function that runs a module in it. */
-export async function startQuickJs(): Promise<(run: Run) => Promise<RunResult>> {
+export async function startQuickJs(): Promise<(run: ScheduleRun) => Promise<ScheduleRunResult>> {
   const wasm = await WebAssembly.compile(readFileSync(new URL(import.meta.resolve('quickjs-wasi/quickjs.wasm'))))
   const snapshot = await loadLibrary(wasm)
 
   return async ({ code, nowMs, inputs, scale }) => {
     let steps = 0
     const vm = await QuickJS.restore(snapshot, {
-      ...optionsAt(wasm, nowMs),
+      ...createVmOptions(wasm, nowMs),
       memoryLimit: scale * memoryMiB * 1024 * 1024,
       interruptHandler: () => (steps += stepsPerInterrupt) > scale * stepsMax,
       // Refuse to load modules, so that the author's code cannot read files. The scheduler library is already in the snapshot.
-      moduleLoader: { load: refuse }
+      moduleLoader: { load: rejectImport }
     })
     try {
       vm.registerHostCallback('hostTimeIn', zone => vm.newString(localTimeJson(zone.toString(), nowMs)))
-      const schedule = (await importModule(vm, code, authorModule)).getProp('default')
+      const schedule = (await importModule(vm, code, authorModuleName)).getProp('default')
       if (vm.typeof(schedule) !== 'function')
         return { failure: 'its default export is not a function: write export default defineSchedule(…)' }
       if (inputs === undefined) return { answer: '' }
@@ -59,7 +59,8 @@ export async function startQuickJs(): Promise<(run: Run) => Promise<RunResult>> 
       return { answer: answer.toString().slice(0, charactersMax) }
     } catch (thrown) {
       return {
-        failure: steps > scale * stepsMax ? `it did not end within ${scale * stepsMax} steps` : failureOf(thrown, scale)
+        failure:
+          steps > scale * stepsMax ? `it did not end within ${scale * stepsMax} steps` : describeFailure(thrown, scale)
       }
     } finally {
       // Disposing of the VM also frees all handles to its values.
@@ -69,15 +70,15 @@ export async function startQuickJs(): Promise<(run: Run) => Promise<RunResult>> 
 }
 
 async function loadLibrary(wasm: object): Promise<Snapshot> {
-  const vm = await QuickJS.create({ ...optionsAt(wasm, 0), moduleLoader: createLibraryLoader() })
+  const vm = await QuickJS.create({ ...createVmOptions(wasm, 0), moduleLoader: createLibraryLoader() })
   // Register a placeholder. A snapshot stores only the name of a host function, so each run supplies the real implementation.
   vm.global.setProp(
     'hostTimeIn',
     vm.newFunction('hostTimeIn', () => vm.undefined)
   )
-  await importModule(vm, guestSource, 'guest').catch((cause: unknown) => {
+  await importModule(vm, sandboxWrapperSource, 'guest').catch((cause: unknown) => {
     // Rethrow as a plain `Error`, because a QuickJS error loses its message when sent to the main thread.
-    throw new Error(`the sandbox cannot load its library: ${failureOf(cause)}`)
+    throw new Error(`the sandbox cannot load its library: ${describeFailure(cause)}`)
   })
   const snapshot = vm.snapshot()
   vm.dispose()
@@ -95,12 +96,12 @@ function createLibraryLoader(): NonNullable<QuickJSOptions['moduleLoader']> {
       urls.set(name, href)
       return name
     },
-    load: name => readFileSync(new URL(urls.get(name) ?? refuse(name)), 'utf8')
+    load: name => readFileSync(new URL(urls.get(name) ?? rejectImport(name)), 'utf8')
   }
 }
 
 /** Returns QuickJS options that hide the machine's real clock and time zone from sandboxed code. */
-function optionsAt(wasm: object, nowMs: number): QuickJSOptions {
+function createVmOptions(wasm: object, nowMs: number): QuickJSOptions {
   return {
     wasm,
     memoryLimit: memoryMiB * 1024 * 1024,
@@ -124,14 +125,14 @@ async function importModule(vm: QuickJS, code: string, name: string): Promise<JS
   return result.value
 }
 
-function refuse(name: string): never {
+function rejectImport(name: string): never {
   // Clear the stack trace, which would reveal local file paths to sandboxed code.
   throw Object.assign(new Error(`a scheduling function cannot import ${name}`), { stack: '' })
 }
 
 function localTimeJson(zone: string, nowMs: number): string {
   try {
-    return JSON.stringify(timeIn(zone, nowMs))
+    return JSON.stringify(toLocalTime(zone, nowMs))
   } catch {
     // Return an empty string for an unknown time zone. The sandbox then throws the error, so that it points to the right line of the
     // author's code.
@@ -139,11 +140,11 @@ function localTimeJson(zone: string, nowMs: number): string {
   }
 }
 
-function failureOf(thrown: unknown, scale = 1): string {
+function describeFailure(thrown: unknown, scale = 1): string {
   if (thrown instanceof JSException && (thrown.handle.isNull || thrown.handle.isUndefined))
     return `it threw ${thrown.handle.toString()}`
   const { name, message, stack = '' } = thrown instanceof Error ? thrown : new Error(String(thrown))
   if (message === 'out of memory') return `it needs more than ${scale * memoryMiB} MiB of memory`
-  const line = new RegExp(`[( ]${authorModule}:(\\d{1,7}):`).exec(stack)?.[1]
+  const line = new RegExp(`[( ]${authorModuleName}:(\\d{1,7}):`).exec(stack)?.[1]
   return `${name}: ${message}`.slice(0, 200) + (line === undefined ? '' : ` (line ${line})`)
 }

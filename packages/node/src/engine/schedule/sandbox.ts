@@ -1,12 +1,18 @@
 import { once } from 'node:events'
 import { createRequire } from 'node:module'
 import { Worker } from 'node:worker_threads'
-import { admittedMax, parseScheduleDecision, toOneLine, type ScheduleDecision, type ScheduleInputs } from '@instar/core'
+import {
+  admittedPeersMax,
+  parseScheduleDecision,
+  toOneLine,
+  type ScheduleDecision,
+  type ScheduleInputs
+} from '@instar/core'
 import pLimit from 'p-limit'
-import type { Run, RunResult } from './quickjs.js'
+import type { ScheduleRun, ScheduleRunResult } from './quickjs.js'
 
 /** How long an idle thread is kept. This exceeds the longest retry delay, so retries of a failing function reuse the thread. */
-const idleMs = 10 * 60_000
+const idleTimeoutMs = 10 * 60_000
 const startTimeoutMs = 60_000
 /** A function's limits of memory, steps and time grow by their base value for every 5,000 peers, because its inputs grow with the network. */
 const peersPerScale = 5000
@@ -19,7 +25,7 @@ export class ScheduleSandbox {
   readonly #timeoutMs: number
   #worker: Worker | undefined
   #idle: NodeJS.Timeout | undefined
-  readonly #inTurn = pLimit(1)
+  readonly #serialize = pLimit(1)
 
   /**
    * @param init.timeoutMs - the time limit for one run, after which the thread is terminated. Default 1 s. It catches slow built-in
@@ -32,9 +38,9 @@ export class ScheduleSandbox {
   /** Returns the decision of a function. Rejects with the cause if the function throws, exceeds a limit or returns no decision. */
   async decide(code: string, inputs: ScheduleInputs): Promise<ScheduleDecision> {
     const peersCount = inputs.counts.reduce((sum, { count }) => sum + count, inputs.members.length)
-    const scale = Math.max(1, Math.ceil(Math.min(peersCount, admittedMax) / peersPerScale))
-    const answer = await this.#run({ code, nowMs: inputs.nowMs, inputs: JSON.stringify(inputs), scale })
-    const parsed = parseScheduleDecision(Buffer.from(answer))
+    const scale = Math.max(1, Math.ceil(Math.min(peersCount, admittedPeersMax) / peersPerScale))
+    const result = await this.#run({ code, nowMs: inputs.nowMs, inputs: JSON.stringify(inputs), scale })
+    const parsed = parseScheduleDecision(Buffer.from(result))
     if (parsed.verdict !== 'accept') throw new Error(`its answer is not valid: ${toOneLine(parsed.detail)}`)
     return parsed.value
   }
@@ -44,12 +50,12 @@ export class ScheduleSandbox {
     await this.#run({ code, nowMs, scale: 1 })
   }
 
-  #endWorker(): void {
+  #terminateWorker(): void {
     void this.#worker?.terminate()
     this.#worker = undefined
   }
 
-  async #ask(request: Run): Promise<RunResult> {
+  async #sendToWorker(request: ScheduleRun): Promise<ScheduleRunResult> {
     clearTimeout(this.#idle)
     try {
       if (this.#worker === undefined) {
@@ -57,17 +63,17 @@ export class ScheduleSandbox {
         await nextMessage(this.#worker, startTimeoutMs, 'the sandbox did not start')
       }
       this.#worker.postMessage(request)
-      return (await nextMessage(this.#worker, request.scale * this.#timeoutMs, 'it did not end')) as RunResult
+      return (await nextMessage(this.#worker, request.scale * this.#timeoutMs, 'it did not end')) as ScheduleRunResult
     } catch (thrown) {
-      this.#endWorker()
+      this.#terminateWorker()
       throw thrown
     } finally {
-      this.#idle = setTimeout(() => this.#endWorker(), idleMs).unref()
+      this.#idle = setTimeout(() => this.#terminateWorker(), idleTimeoutMs).unref()
     }
   }
 
-  async #run(request: Run): Promise<string> {
-    const result = await this.#inTurn(() => this.#ask(request))
+  async #run(request: ScheduleRun): Promise<string> {
+    const result = await this.#serialize(() => this.#sendToWorker(request))
     if ('failure' in result) throw new Error(toOneLine(result.failure))
     return result.answer
   }
@@ -81,13 +87,13 @@ function startWorker(): Worker {
   return worker
 }
 
-async function nextMessage(worker: Worker, timeoutMs: number, lateWords: string): Promise<unknown> {
+async function nextMessage(worker: Worker, timeoutMs: number, timeoutMessage: string): Promise<unknown> {
   const late = new AbortController()
   const timer = setTimeout(() => late.abort(), timeoutMs)
   try {
     return (await once(worker, 'message', { signal: late.signal }))[0]
   } catch (thrown) {
-    throw late.signal.aborted ? new Error(`${lateWords} within ${timeoutMs} ms`) : thrown
+    throw late.signal.aborted ? new Error(`${timeoutMessage} within ${timeoutMs} ms`) : thrown
   } finally {
     clearTimeout(timer)
   }

@@ -1,11 +1,17 @@
-import { chunkBytes, InstarError } from '@instar/core'
-import { chunksOf, sha256, type BundleStore, type ChunkRef, type PartialBundle } from '@instar/network/store'
-import { maybeCollectBuffers } from '@instar/rpc'
-import type { BundleState } from '../schema/control-types.js'
+import { bundleChunkBytes, InstarError } from '@instar/core'
+import {
+  hashBundleBytes,
+  listFileChunks,
+  type BundleStore,
+  type ChunkRef,
+  type PartialBundle
+} from '@instar/network/store'
+import { maybeRunBufferGc } from '@instar/rpc'
+import type { BundleUploadStatus } from '../schema/control-types.js'
 
 const uploadsMax = 16
 /** The response to each file upload lists at most this many missing files, because a program can have tens of thousands of files. */
-const namedPerFileMax = 10
+const listedMissingFilesMax = 10
 
 /** The operations of {@link PeerControl} for uploading bundles. Each part of a file is verified before it is stored. */
 export class BundleUpload {
@@ -17,13 +23,14 @@ export class BundleUpload {
   }
 
   /** Verifies a stored bundle first. Otherwise a command would skip the upload or the download that repairs it. */
-  async bundle(id: string): Promise<BundleState> {
+  async bundle(id: string): Promise<BundleUploadStatus> {
     await this.#store.setAsideIfDamaged(id)
     return this.#stateOf(id)
   }
 
-  async putManifest(id: string, manifest: Uint8Array): Promise<BundleState> {
-    if (sha256(manifest) !== id) throw new InstarError('BundleInvalid', `This is not the manifest of the bundle ${id}.`)
+  async putManifest(id: string, manifest: Uint8Array): Promise<BundleUploadStatus> {
+    if (hashBundleBytes(manifest) !== id)
+      throw new InstarError('BundleInvalid', `This is not the manifest of the bundle ${id}.`)
     if (this.#store.has(id)) return this.#stateOf(id)
     // The cleaner may have removed an interrupted upload, or a download may have completed it.
     for (const each of this.#uploads.keys()) if (!this.#store.isOpen(each)) this.#uploads.delete(each)
@@ -31,19 +38,19 @@ export class BundleUpload {
       throw new InstarError('BundleInvalid', `${uploadsMax} bundles are being uploaded; finish one of them first.`)
     const upload = await this.#store.openPartial(manifest)
     this.#uploads.set(id, upload)
-    await this.#finishWhenWhole(id, upload)
+    await this.#finishIfComplete(id, upload)
     return this.#stateOf(id)
   }
 
-  putFile(id: string, path: string, bytes: AsyncIterable<Uint8Array>): Promise<BundleState> {
+  putFile(id: string, path: string, bytes: AsyncIterable<Uint8Array>): Promise<BundleUploadStatus> {
     return this.#put(id, bytes, upload => {
       const file = upload.file(path)
-      if (file !== undefined) return chunksOf(file)
+      if (file !== undefined) return listFileChunks(file)
       throw new InstarError('BundleInvalid', `The manifest names no file ${path}.`)
     })
   }
 
-  putFiles(id: string, bytes: AsyncIterable<Uint8Array>): Promise<BundleState> {
+  putFiles(id: string, bytes: AsyncIterable<Uint8Array>): Promise<BundleUploadStatus> {
     return this.#put(id, bytes, upload => upload.chunks)
   }
 
@@ -51,21 +58,21 @@ export class BundleUpload {
     id: string,
     bytes: AsyncIterable<Uint8Array>,
     refsOf: (upload: PartialBundle) => readonly ChunkRef[]
-  ): Promise<BundleState> {
+  ): Promise<BundleUploadStatus> {
     if (this.#store.has(id)) return this.#stateOf(id)
     const upload = this.#uploads.get(id)
     if (upload === undefined)
       throw new InstarError('BundleInvalid', `Upload the manifest of bundle ${id} before its files.`)
     await writeChunks(upload, refsOf(upload), bytes)
-    await this.#finishWhenWhole(id, upload)
-    return this.#stateOf(id, namedPerFileMax)
+    await this.#finishIfComplete(id, upload)
+    return this.#stateOf(id, listedMissingFilesMax)
   }
 
-  #stateOf(id: string, namedMax = Infinity): BundleState {
-    return { id, complete: this.#store.has(id), missing: this.#uploads.get(id)?.missingFiles(namedMax) ?? [] }
+  #stateOf(id: string, namedMax = Infinity): BundleUploadStatus {
+    return { id, complete: this.#store.has(id), missing: this.#uploads.get(id)?.listMissingFiles(namedMax) ?? [] }
   }
 
-  async #finishWhenWhole(id: string, upload: PartialBundle): Promise<void> {
+  async #finishIfComplete(id: string, upload: PartialBundle): Promise<void> {
     if (upload.missingBytes() > 0 || this.#uploads.get(id) !== upload) return
     this.#uploads.delete(id)
     await upload.finish()
@@ -78,28 +85,29 @@ async function writeChunks(
   refs: readonly ChunkRef[],
   bytes: AsyncIterable<Uint8Array>
 ): Promise<void> {
-  const chunk = Buffer.alloc(chunkBytes)
+  const chunk = Buffer.alloc(bundleChunkBytes)
   let [index, filled] = [0, 0]
   for await (let part of bytes) {
-    maybeCollectBuffers(part.byteLength, 'memory')
+    maybeRunBufferGc(part.byteLength, 'memory')
     while (part.byteLength > 0) {
       const ref = refs[index]
       const taken = Math.min(part.byteLength, (ref?.bytes ?? 0) - filled)
       if (ref === undefined || (index === refs.length - 1 && taken < part.byteLength))
-        throw wrongFile(refs.at(-1), 'it is longer than in the manifest')
+        throw createFileMismatchError(refs.at(-1), 'it is longer than in the manifest')
       chunk.set(part.subarray(0, taken), filled)
       filled += taken
       part = part.subarray(taken)
       if (filled < ref.bytes) continue
-      if (!(await upload.write(ref, chunk.subarray(0, filled)))) throw wrongFile(ref, `chunk ${ref.chunk} differs`)
+      if (!(await upload.write(ref, chunk.subarray(0, filled))))
+        throw createFileMismatchError(ref, `chunk ${ref.chunk} differs`)
       filled = 0
       index++
     }
   }
-  if (index < refs.length) throw wrongFile(refs[index], 'it is shorter than in the manifest')
+  if (index < refs.length) throw createFileMismatchError(refs[index], 'it is shorter than in the manifest')
 }
 
-function wrongFile(ref: ChunkRef | undefined, flaw: string): InstarError {
+function createFileMismatchError(ref: ChunkRef | undefined, problem: string): InstarError {
   const file = ref === undefined ? 'An empty file' : `The file ${ref.path}`
-  return new InstarError('BundleInvalid', `${file} does not match the manifest: ${flaw}.`)
+  return new InstarError('BundleInvalid', `${file} does not match the manifest: ${problem}.`)
 }

@@ -1,32 +1,39 @@
 import { relative } from 'node:path'
 import {
-  bundlesOfUpgrade,
-  durationWords,
+  type CoreEvent,
   effectivePolicy,
+  findCleanUpBlocker,
+  formatCount,
+  formatDuration,
   InstarError,
-  previewCleanUp,
-  toIsoTime,
-  unlessAborted,
-  whyNotCleaned,
-  type Fact,
+  listPublishedUpdates,
+  listUpgradeBundles,
   type PeerState,
-  type Staying,
-  plural,
-  publishedUpdates
+  previewCleanUp,
+  type RetainedData,
+  toIsoTime,
+  unlessAborted
 } from '@instar/core'
 import type { DataPaths, ScratchFolder } from '@instar/disk'
 import type { Driver } from '@instar/driver'
 import type { BundleStore } from '@instar/network/store'
-import { storeOf, type FolderVolumes } from '@instar/program'
-import { listSetAside } from '@instar/simulator-runtime/host'
-import type { Garbage, GarbageReport } from '../schema/control-types.js'
-import { bytesAt, pathsIn, toFound, type Cleaner, type Cleaning, type LeftOver } from '../../storage/cleaner.js'
+import { snapshotStoreOf, type FolderVolumes } from '@instar/program'
+import { listSetAsideData } from '@instar/simulator-runtime/host'
+import type { GarbageItem, GarbageReport } from '../schema/control-types.js'
+import {
+  listMatchingPaths,
+  measurePathBytes,
+  oldStateToDiskItem,
+  type Cleaner,
+  type CleanupResult,
+  type UnneededDiskItem
+} from '../../storage/cleaner.js'
 
 export interface GarbageCollectionInit {
   readonly state: () => Readonly<PeerState>
-  readonly input: (fact: Fact) => void
-  readonly cleaner: Pick<Cleaner, 'preview' | 'nextAsked'>
-  readonly bundles: Pick<BundleStore, 'onDisk' | 'folderOf'>
+  readonly input: (fact: CoreEvent) => void
+  readonly cleaner: Pick<Cleaner, 'preview' | 'waitForManualCleanup'>
+  readonly bundles: Pick<BundleStore, 'listIncludingPartial' | 'folderOf'>
   readonly driver: Pick<Driver, 'keepStates'>
   readonly paths: Pick<DataPaths, 'root' | 'aside' | 'databases' | 'state'>
   readonly volumes: Pick<FolderVolumes, 'listSetAside'>
@@ -49,44 +56,48 @@ export class GarbageCollection {
    */
   async collect({ dryRun }: { readonly dryRun: boolean }, signal: AbortSignal): Promise<GarbageReport> {
     const { state, wallMs, monoMs, cleaner, input } = this.#init
-    const obstacle = whyNotCleaned(state())
-    if (obstacle !== undefined)
-      throw new InstarError('BadInput', `Cleanup is not possible now: ${obstacle}. Try again when that has ended.`)
-    const stays = previewCleanUp(state(), { wallMs: wallMs(), monoMs: monoMs() })
-    const { bundles } = stays.bundles
-    const keep = { bundles: bundles === 'all' ? bundles : [...bundles], states: stays.states, isAsked: true }
-    if (dryRun) return report(this.#init, stays, true, await cleaner.preview(keep))
-    const cleaned = cleaner.nextAsked()
+    const blocker = findCleanUpBlocker(state())
+    if (blocker !== undefined)
+      throw new InstarError('BadInput', `Cleanup is not possible now: ${blocker}. Try again when that has ended.`)
+    const retained = previewCleanUp(state(), { wallMs: wallMs(), monoMs: monoMs() })
+    const { bundles } = retained.bundles
+    const keep = { bundles: bundles === 'all' ? bundles : [...bundles], states: retained.states, isAsked: true }
+    if (dryRun) return buildGarbageReport(this.#init, retained, true, await cleaner.preview(keep))
+    const cleaned = cleaner.waitForManualCleanup()
     input({ fact: 'clean' })
     const cancelled = () => new InstarError('Stopped', 'The request was cancelled; the cleanup itself continues.')
-    return report(this.#init, stays, false, await unlessAborted(cleaned, signal, cancelled))
+    return buildGarbageReport(this.#init, retained, false, await unlessAborted(cleaned, signal, cancelled))
   }
 }
 
-async function report(
+async function buildGarbageReport(
   init: GarbageCollectionInit,
-  stays: Staying,
+  retained: RetainedData,
   dryRun: boolean,
-  { removed, later, failed }: Cleaning
+  { removed, later, failed }: CleanupResult
 ): Promise<GarbageReport> {
   const state = init.state()
-  const why = (each: LeftOver): Garbage => ({
+  const why = (each: UnneededDiskItem): GarbageItem => ({
     kind: each.kind,
     name: each.name,
     bytes: each.bytes,
-    because: whyUnneeded(state, each)
+    because: explainUnneeded(state, each)
   })
-  const going = new Set([...removed, ...later, ...failed].map(each => each.name))
+  const garbageNames = new Set([...removed, ...later, ...failed].map(each => each.name))
   return {
     dryRun,
     removed: removed.map(why),
-    later: later.map(each => toLater(why(each), each.fromMs)),
+    later: later.map(each => toDeferredGarbage(why(each), each.fromMs)),
     failed: failed.map(each => ({ ...why(each), because: each.cause })),
-    kept: [...(await keptBundles(init, stays, going)), ...(await keptStates(init, going)), ...(await keptFiles(init))]
+    kept: [
+      ...(await listRetainedBundles(init, retained, garbageNames)),
+      ...(await listRetainedStates(init, garbageNames)),
+      ...(await listRetainedFiles(init))
+    ]
   }
 }
 
-function toLater(garbage: Garbage, fromMs = 0): GarbageReport['later'][number] {
+function toDeferredGarbage(garbage: GarbageItem, fromMs = 0): GarbageReport['later'][number] {
   const young =
     garbage.kind === 'bundle'
       ? 'but it arrived less than an hour ago, and a version that is being published may need it'
@@ -94,36 +105,39 @@ function toLater(garbage: Garbage, fromMs = 0): GarbageReport['later'][number] {
   return { ...garbage, because: `${garbage.because}, ${young}`, from: new Date(fromMs).toISOString() }
 }
 
-function whyUnneeded(state: Readonly<PeerState>, { kind, name, isSetAside }: LeftOver): string {
+function explainUnneeded(state: Readonly<PeerState>, { kind, name, isSetAside }: UnneededDiskItem): string {
   if (isSetAside === true)
     return 'it can no longer be restored, but its data is set aside, because a restore has undone its writes'
   if (kind === 'file') return 'it is left over from a process that has ended'
   if (kind === 'state')
-    return `the policy keeps old states for ${durationWords(effectivePolicy(state).oldStates.keepMs)}, up to its size limit`
+    return `the policy keeps old states for ${formatDuration(effectivePolicy(state).oldStates.keepMs)}, up to its size limit`
   const named = [...state.log, ...state.trusted].flatMap(({ version, descriptor }) =>
     descriptor.classes
-      .filter(each => bundlesOfUpgrade(each).includes(name))
+      .filter(each => listUpgradeBundles(each).includes(name))
       .map(({ newClass }) => `the ${newClass} of version ${version}`)
   )
-  const update = publishedUpdates(state.log).find(({ files }) => Object.values(files).includes(name))
+  const update = listPublishedUpdates(state.log).find(({ files }) => Object.values(files).includes(name))
   const [first = update && `Instar ${update.release}`] = named
   return first === undefined ? 'no version known to this peer uses it' : `no admitted peer needs ${first} any more`
 }
 
-async function keptBundles(
+async function listRetainedBundles(
   init: GarbageCollectionInit,
-  { bundles }: Staying,
-  going: ReadonlySet<string>
-): Promise<Garbage[]> {
-  const kept = (await init.bundles.onDisk()).filter(each => !going.has(each))
+  { bundles }: RetainedData,
+  garbageNames: ReadonlySet<string>
+): Promise<GarbageItem[]> {
+  const kept = (await init.bundles.listIncludingPartial()).filter(each => !garbageNames.has(each))
   if (kept.length === 0) return []
   let bytes = 0
-  for (const each of kept) bytes += await bytesAt(init.bundles.folderOf(each))
-  const name = plural(kept.length, 'bundle')
+  for (const each of kept) bytes += await measurePathBytes(init.bundles.folderOf(each))
+  const name = formatCount(kept.length, 'bundle')
   return [{ kind: 'bundle', name, bytes, because: bundles.because }]
 }
 
-async function keptStates({ driver, state }: GarbageCollectionInit, going: ReadonlySet<string>): Promise<Garbage[]> {
+async function listRetainedStates(
+  { driver, state }: GarbageCollectionInit,
+  garbageNames: ReadonlySet<string>
+): Promise<GarbageItem[]> {
   const states = await driver.keepStates('all')
   if (states === undefined)
     return [
@@ -131,26 +145,29 @@ async function keptStates({ driver, state }: GarbageCollectionInit, going: Reado
     ]
   const { keepMs } = effectivePolicy(state()).oldStates
   return states
-    .map(each => ({ ...toFound(each), because: `the policy keeps it until ${toIsoTime(each.sinceMs + keepMs)}` }))
-    .filter(({ name }) => !going.has(name))
+    .map(each => ({
+      ...oldStateToDiskItem(each),
+      because: `the policy keeps it until ${toIsoTime(each.sinceMs + keepMs)}`
+    }))
+    .filter(({ name }) => !garbageNames.has(name))
 }
 
-async function keptFiles({ paths, volumes, scratch }: GarbageCollectionInit): Promise<Garbage[]> {
-  const kept: Garbage[] = []
+async function listRetainedFiles({ paths, volumes, scratch }: GarbageCollectionInit): Promise<GarbageItem[]> {
+  const kept: GarbageItem[] = []
   const add = async (path: string, because: string): Promise<void> =>
-    void kept.push({ kind: 'file', name: relative(paths.root, path), bytes: await bytesAt(path), because })
-  for (const path of await pathsIn(paths.aside, () => true))
+    void kept.push({ kind: 'file', name: relative(paths.root, path), bytes: await measurePathBytes(path), because })
+  for (const path of await listMatchingPaths(paths.aside, () => true))
     await add(
       path,
       '`instar peer reset` or a restore has moved it aside; delete it by hand if you do not need it any more'
     )
-  const setAside = [paths.state, paths.databases].flatMap(each => listSetAside(storeOf(each)))
+  const setAside = [paths.state, paths.databases].flatMap(each => listSetAsideData(snapshotStoreOf(each)))
   for (const { path, version } of [...setAside, ...volumes.listSetAside()])
     await add(
       path,
       `it has writes of version ${version} that were set aside; delete it by hand if you do not need it any more`
     )
-  for (const path of await pathsIn(scratch.directory, name => scratch.isInUse(name)))
+  for (const path of await listMatchingPaths(scratch.directory, name => scratch.isInUse(name)))
     await add(path, 'a rehearsal uses it')
   return kept
 }

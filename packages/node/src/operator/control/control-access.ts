@@ -1,8 +1,8 @@
 import { randomBytes } from 'node:crypto'
 import { constants, readFile, rm } from 'node:fs/promises'
 import { join } from 'node:path'
-import { InstarError, canRun, errorCodeOf, seriesOf, skipsSeries } from '@instar/core'
-import { onDisk, replaceFile } from '@instar/disk'
+import { errorCodeOf, InstarError, satisfiesRuntime, skipsReleaseSeries, toReleaseSeries } from '@instar/core'
+import { replaceFileAtomically, withDiskErrors } from '@instar/disk'
 import { findControlSocket } from './control-socket.js'
 
 /** The address and the secret of a peer's control API. */
@@ -16,7 +16,7 @@ export interface ControlAccess {
  * The file contains the whole header line, so that `curl --header @control.auth` can send the secret without exposing it on the command
  * line.
  */
-const secretName = 'control.auth'
+const secretFileName = 'control.auth'
 const headerName = 'Authorization: '
 
 /**
@@ -25,7 +25,7 @@ const headerName = 'Authorization: '
  * @throws Error `ENOENT` if the directory has no secret because no peer runs there, `EACCES` if the peer belongs to another user
  */
 export async function readControlAccess(dataDirectory: string): Promise<ControlAccess> {
-  const path = join(dataDirectory, secretName)
+  const path = join(dataDirectory, secretFileName)
   // Do not follow symbolic links. Otherwise the peer's user could link to any file, and a command that root runs would send that file's
   // content to the peer.
   const flag = constants.O_RDONLY | constants.O_NOFOLLOW
@@ -40,32 +40,35 @@ export async function readControlAccess(dataDirectory: string): Promise<ControlA
 }
 
 /** Creates a new secret, in the form of an `Authorization` header. */
-export function createAuthorization(): string {
+export function createControlSecret(): string {
   return `Bearer ${randomBytes(32).toString('base64url')}`
 }
 
 /** Writes the secret into the data directory. @throws InstarError `DiskFull` */
-export async function writeAuthorization(dataDirectory: string, authorization: string): Promise<void> {
-  const path = join(dataDirectory, secretName)
-  await onDisk(path, () => replaceFile(path, Buffer.from(`${headerName}${authorization}\n`), 0o600))
+export async function writeControlSecret(dataDirectory: string, authorization: string): Promise<void> {
+  const path = join(dataDirectory, secretFileName)
+  await withDiskErrors(path, () => replaceFileAtomically(path, Buffer.from(`${headerName}${authorization}\n`), 0o600))
 }
 
-export async function removeAuthorization(dataDirectory: string): Promise<void> {
-  await rm(join(dataDirectory, secretName), { force: true })
+export async function removeControlSecret(dataDirectory: string): Promise<void> {
+  await rm(join(dataDirectory, secretFileName), { force: true })
 }
 
 /** The HTTP header in which the `instar` command and the peer each send their release of Instar. */
-export const releaseHeader = 'instar-release'
+export const instarReleaseHeader = 'instar-release'
 
 /**
  * Returns an error if the `instar` command and the peer belong to incompatible releases of Instar. A peer updates itself while the
  * installed command stays the same, so a peer accepts every older command from 0.2.0 on. The request to stop a peer works between any two
  * releases (§16).
  */
-export function releaseMismatch(path: string, command: string, peer: string): InstarError | undefined {
-  const isPromised = [command, peer].every(each => canRun('>=0.2.0', each)) && !skipsSeries(command, peer)
-  if (path === '/v1/stop' || isPromised) return undefined
-  const remedy = canRun(`>=${seriesOf(peer)}`, command) ? 'restart this peer with the new Instar' : 'update Instar'
+export function validateCliRelease(path: string, command: string, peer: string): InstarError | undefined {
+  const isCompatible =
+    [command, peer].every(each => satisfiesRuntime('>=0.2.0', each)) && !skipsReleaseSeries(command, peer)
+  if (path === '/v1/stop' || isCompatible) return undefined
+  const remedy = satisfiesRuntime(`>=${toReleaseSeries(peer)}`, command)
+    ? 'restart this peer with the new Instar'
+    : 'update Instar'
   const message = `The peer runs Instar ${peer}, but this command belongs to Instar ${command}: ${remedy}.`
   return new InstarError('OtherRelease', message, { detail: { peer, command } })
 }

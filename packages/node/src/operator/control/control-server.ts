@@ -3,14 +3,14 @@ import type { ServerResponse } from 'node:http'
 import type { Socket } from 'node:net'
 import { InstarError, messageOf } from '@instar/core'
 import type { FastifyInstance } from 'fastify'
-import { createAuthorization, removeAuthorization, writeAuthorization } from './control-access.js'
+import { createControlSecret, removeControlSecret, writeControlSecret } from './control-access.js'
 import { createControlApp, type ControlAppInit } from './control-app.js'
 import { prepareControlSocket, removeControlSocket } from './control-socket.js'
-import type { EventStream } from './event-stream.js'
-import { guardRequests } from './guard-requests.js'
+import type { ControlEventStream } from './event-stream.js'
+import { guardControlRequests } from './guard-requests.js'
 
 /** When the server stops, it waits this long for unfinished responses. */
-const flushMs = 1000
+const drainTimeoutMs = 1000
 
 export interface ControlServerInit extends ControlAppInit {
   /** The data directory of the peer. The caller must have locked it. */
@@ -26,11 +26,11 @@ export interface ControlServerInit extends ControlAppInit {
  */
 export class ControlServer {
   readonly #init: ControlServerInit
-  readonly #streams = new Set<EventStream>()
+  readonly #streams = new Set<ControlEventStream>()
   readonly #untilEnded = new Set<ServerResponse>()
   readonly #app
   readonly #connections = new Set<Socket>()
-  readonly #authorization = createAuthorization()
+  readonly #authorization = createControlSecret()
   #path: string | undefined
   #ready: Promise<void> | undefined
 
@@ -41,7 +41,7 @@ export class ControlServer {
       this.#connections.add(socket)
       socket.once('close', () => this.#connections.delete(socket))
     })
-    guardRequests(this.#app, this.#authorization)
+    guardControlRequests(this.#app, this.#authorization)
     this.#app.addHook('onRequest', async () => this.#ready)
   }
 
@@ -57,7 +57,7 @@ export class ControlServer {
   async start(ready?: Promise<void>): Promise<void> {
     this.#ready = ready
     this.#path = await prepareControlSocket(this.#init.dataDirectory)
-    await writeAuthorization(this.#init.dataDirectory, this.#authorization)
+    await writeControlSecret(this.#init.dataDirectory, this.#authorization)
     await this.#app.ready()
     await listen(this.#app, this.#path)
   }
@@ -73,12 +73,12 @@ export class ControlServer {
     if (this.#app.server.listening) {
       this.#app.server.close()
       this.#app.server.closeIdleConnections()
-      await endAll([...this.#connections].filter(socket => !waiting.has(socket)))
+      await drainConnections([...this.#connections].filter(socket => !waiting.has(socket)))
     }
     // Do not wait for `close`, because some connections stay open until the process ends.
     void this.#app.close()
     await removeControlSocket(this.#init.dataDirectory)
-    await removeAuthorization(this.#init.dataDirectory)
+    await removeControlSecret(this.#init.dataDirectory)
   }
 
   /** Completes the responses of clients that are waiting for the peer to exit. Call it if the process outlives the peer. */
@@ -88,10 +88,10 @@ export class ControlServer {
 }
 
 /** Waits until the connections have ended. Closes those that are still open after a second. */
-async function endAll(connections: readonly Socket[]): Promise<void> {
+async function drainConnections(connections: readonly Socket[]): Promise<void> {
   const cut = setTimeout(() => {
     for (const socket of connections) socket.destroy()
-  }, flushMs)
+  }, drainTimeoutMs)
   await Promise.all(connections.map(socket => new Promise(resolve => socket.once('close', resolve))))
   clearTimeout(cut)
 }

@@ -3,18 +3,18 @@ import { tmpdir } from 'node:os'
 import { dirname, join, resolve } from 'node:path'
 
 /** The longest path for a socket. Operating systems allow 104 to 108 bytes (`sun_path`). */
-const pathBytesMax = 100
+const socketPathBytesMax = 100
 
 /**
  * The socket normally lives in the data directory. If that path would be too long, the socket goes in another folder, and the file
- * `addressName` records its location.
+ * `addressFileName` records its location.
  */
 const socketName = 'control.sock'
-const addressName = 'control.address'
+const addressFileName = 'control.address'
 
 /** Returns the path of the control socket for a data directory, even if the peer is not running. */
 export async function findControlSocket(dataDirectory: string): Promise<string> {
-  const address = await readFile(join(dataDirectory, addressName), 'utf8').catch(() => undefined)
+  const address = await readFile(join(dataDirectory, addressFileName), 'utf8').catch(() => undefined)
   return address?.trim() ?? join(resolve(dataDirectory), socketName)
 }
 
@@ -25,11 +25,11 @@ export async function findControlSocket(dataDirectory: string): Promise<string> 
 export async function prepareControlSocket(dataDirectory: string): Promise<string> {
   await removeControlSocket(dataDirectory)
   const near = join(resolve(dataDirectory), socketName)
-  if (Buffer.byteLength(near) <= pathBytesMax) return near
+  if (Buffer.byteLength(near) <= socketPathBytesMax) return near
   // Use a folder with a random name that only this user can access. In a shared folder, other users could guess the name and create the
   // file first.
   const path = join(await mkdtemp(join(tmpdir(), 'instar-')), socketName)
-  await writeFile(join(dataDirectory, addressName), path, { mode: 0o600 })
+  await writeFile(join(dataDirectory, addressFileName), path, { mode: 0o600 })
   return path
 }
 
@@ -40,6 +40,6 @@ export async function removeControlSocket(dataDirectory: string): Promise<void> 
   const found = await lstat(path).catch(() => undefined)
   if (found?.isSocket() === true) await rm(path, { force: true })
   if (dirname(path) === resolve(dataDirectory)) return
-  await rm(join(dataDirectory, addressName), { force: true })
+  await rm(join(dataDirectory, addressFileName), { force: true })
   await rm(dirname(path), { recursive: true, force: true })
 }

@@ -1,12 +1,12 @@
 import { CallError, InstarError, messageOf, type CallErrorCode, type ErrorCode } from '@instar/core'
 
-export interface ErrorAnswer {
+export interface ControlErrorResponse {
   readonly status: number
   readonly body: { readonly error: { readonly code: string; readonly message: string; readonly detail: object } }
 }
 
 /** The HTTP status for each error code. All other codes are failures of the peer itself and get 500. */
-const instarStatus: Partial<Record<ErrorCode, number>> = {
+const statusByInstarError: Partial<Record<ErrorCode, number>> = {
   BadConfig: 400,
   BadInput: 400,
   BadTicket: 400,
@@ -28,7 +28,7 @@ const instarStatus: Partial<Record<ErrorCode, number>> = {
   DiskFull: 507
 }
 
-const callStatus: Record<CallErrorCode, number> = {
+const statusByCallError: Record<CallErrorCode, number> = {
   InvalidInput: 400,
   OutgoingCallInCommand: 400,
   NotAdmitted: 403,
@@ -54,27 +54,38 @@ const callStatus: Record<CallErrorCode, number> = {
 }
 
 /** Converts any thrown error into an HTTP response. Stack traces are left out, because they belong only in the log. */
-export function toErrorAnswer(thrown: unknown): ErrorAnswer {
+export function toControlErrorResponse(thrown: unknown): ControlErrorResponse {
   if (thrown instanceof InstarError) {
-    return answer(instarStatus[thrown.code] ?? 500, thrown.code, thrown.message, thrown.detail)
+    return createControlErrorResponse(
+      statusByInstarError[thrown.code] ?? 500,
+      thrown.code,
+      thrown.message,
+      thrown.detail
+    )
   }
-  if (thrown instanceof CallError) return answer(callStatus[thrown.code], thrown.code, thrown.message, thrown.detail)
-  const status = refusalStatus(thrown)
-  if (status !== undefined) return answer(status, 'BadInput', sentence(messageOf(thrown)))
-  return answer(500, 'Internal', `The peer failed unexpectedly: ${messageOf(thrown)}`)
+  if (thrown instanceof CallError)
+    return createControlErrorResponse(statusByCallError[thrown.code], thrown.code, thrown.message, thrown.detail)
+  const status = findFastifyRejectionStatus(thrown)
+  if (status !== undefined) return createControlErrorResponse(status, 'BadInput', withFullStop(messageOf(thrown)))
+  return createControlErrorResponse(500, 'Internal', `The peer failed unexpectedly: ${messageOf(thrown)}`)
 }
 
-export function answer(status: number, code: string, message: string, detail: object = {}): ErrorAnswer {
+export function createControlErrorResponse(
+  status: number,
+  code: string,
+  message: string,
+  detail: object = {}
+): ControlErrorResponse {
   return { status, body: { error: { code, message, detail } } }
 }
 
 /** Returns the HTTP status if fastify itself refused the request, for example because of invalid JSON. */
-function refusalStatus(thrown: unknown): number | undefined {
+function findFastifyRejectionStatus(thrown: unknown): number | undefined {
   if (typeof thrown !== 'object' || thrown === null || !('statusCode' in thrown)) return undefined
   const status = thrown.statusCode
   return typeof status === 'number' && status >= 400 && status < 500 ? status : undefined
 }
 
-function sentence(text: string): string {
+function withFullStop(text: string): string {
   return text.endsWith('.') ? text : `${text}.`
 }

@@ -5,7 +5,7 @@ import type { ControlEvent } from '../schema/events.js'
 /** The interval between keep-alive lines, which stop proxies and clients from closing an idle connection. */
 const keepAliveMs = 15_000
 
-export interface EventStream {
+export interface ControlEventStream {
   readonly end: () => void
 }
 
@@ -13,7 +13,11 @@ export interface EventStream {
  * Streams events to one client until it disconnects or `end` is called. The first event is the status. A client that reads too slowly
  * misses events, and receives the newest status once it catches up.
  */
-export function streamEvents(control: PeerControl, response: ServerResponse, now: () => number): EventStream {
+export function streamControlEvents(
+  control: PeerControl,
+  response: ServerResponse,
+  now: () => number
+): ControlEventStream {
   let isBehind = false
   let missedStatus: ControlEvent | undefined
 

@@ -7,17 +7,17 @@ import { PassThrough, type Readable } from 'node:stream'
 import { pipeline } from 'node:stream/promises'
 import { setTimeout as delay } from 'node:timers/promises'
 import { InstarError, maybeParseJson } from '@instar/core'
-import { withoutErrorMarks } from '@instar/sandbox'
+import { stripCrunErrorFormatting } from '@instar/sandbox'
 import * as z from 'zod'
 import type { PeerControl } from './peer-control.js'
 
-const size = z.object({ columns: z.int().min(0).max(9999), rows: z.int().min(0).max(9999) })
+const terminalSizeSchema = z.object({ columns: z.int().min(0).max(9999), rows: z.int().min(0).max(9999) })
 const requestSchema = z.object({
   process: z.string().optional(),
   command: z.array(z.string()).min(1),
-  terminal: size.optional()
+  terminal: terminalSizeSchema.optional()
 })
-const inputSchema = z.object({ stdin: z.string().optional(), terminal: size.optional() })
+const inputSchema = z.object({ stdin: z.string().optional(), terminal: terminalSizeSchema.optional() })
 
 /** One JSON line of the response to `instar exec`. The output is in base64, and the last line has the exit code. */
 export interface ExecOutput {
@@ -45,25 +45,25 @@ export async function streamExec(control: PeerControl, body: Readable, signal: A
   }
   // Ignore write errors, because the command may exit without reading its input.
   if (streams.stdin) pipeline(input, streams.stdin).catch(() => undefined)
-  const answer = new PassThrough()
+  const response = new PassThrough()
   // The first line says that the command has started.
-  answer.write('{}\n')
+  response.write('{}\n')
   // Send a heartbeat every second. While unread input blocks the connection, only a write can detect that the client has disconnected.
-  const beat = setInterval(() => answer.writableLength > 0 || answer.write('{}\n'), 1000)
+  const heartbeat = setInterval(() => response.writableLength > 0 || response.write('{}\n'), 1000)
   void exited.then(async () => {
-    clearInterval(beat)
+    clearInterval(heartbeat)
     // A background child of the command can keep the output open forever. So close the output after two seconds in which the client had no
     // unread data.
-    for (let seconds = 0; seconds < 2 && !signal.aborted; seconds += Number(answer.writableLength === 0))
+    for (let seconds = 0; seconds < 2 && !signal.aborted; seconds += Number(response.writableLength === 0))
       await delay(1000, undefined, { ref: false })
     for (const each of [streams.stdout, streams.stderr]) each?.destroy()
   })
-  const clean = (chunk: Buffer): Buffer => (request.terminal ? withoutErrorMarks(chunk) : chunk)
+  const clean = (chunk: Buffer): Buffer => (request.terminal ? stripCrunErrorFormatting(chunk) : chunk)
   const outputs = (['stdout', 'stderr'] as const).map(async name => {
     for await (const chunk of (streams[name] ?? []) as AsyncIterable<Buffer>)
-      if (!answer.write(`${JSON.stringify({ [name]: clean(chunk).toString('base64') })}\n`))
-        await once(answer, 'drain', { signal })
+      if (!response.write(`${JSON.stringify({ [name]: clean(chunk).toString('base64') })}\n`))
+        await once(response, 'drain', { signal })
   })
-  void Promise.allSettled(outputs).then(async () => answer.end(`${JSON.stringify(await exited)}\n`))
-  return answer
+  void Promise.allSettled(outputs).then(async () => response.end(`${JSON.stringify(await exited)}\n`))
+  return response
 }

@@ -1,12 +1,12 @@
 import type { IncomingMessage } from 'node:http'
 import { timingSafeEqual } from 'node:crypto'
 import { instarVersion } from '@instar/core'
-import { boundConnections, crossSiteReason } from '@instar/gateway'
+import { detectCrossSiteRequest, limitConnections } from '@instar/gateway'
 import type { FastifyInstance } from 'fastify'
-import { releaseHeader, releaseMismatch } from './control-access.js'
-import { answer } from './error-answer.js'
+import { instarReleaseHeader, validateCliRelease } from './control-access.js'
+import { createControlErrorResponse } from './error-answer.js'
 
-const unauthorizedMax = 64
+const unauthorizedConnectionsMax = 64
 
 /**
  * Allows only the operator to use the control API. Three kinds of requests are refused before their body is read:
@@ -15,8 +15,8 @@ const unauthorizedMax = 64
  * - Requests from web pages of other sites. These are refused even with the secret, because a proxy may have added the secret.
  * - Requests from an `instar` command whose release is incompatible with this peer's.
  */
-export function guardRequests(app: FastifyInstance, authorization: string): void {
-  const unauthorized = boundConnections(app.server, unauthorizedMax)
+export function guardControlRequests(app: FastifyInstance, authorization: string): void {
+  const unauthorized = limitConnections(app.server, unauthorizedConnectionsMax)
   const expected = Buffer.from(authorization)
   const isOperator = (given = ''): boolean => {
     const bytes = Buffer.from(given)
@@ -24,27 +24,27 @@ export function guardRequests(app: FastifyInstance, authorization: string): void
   }
 
   app.addHook('onRequest', async ({ raw }, reply) => {
-    const foreign = crossSiteReason(raw.headers)
+    const foreign = detectCrossSiteRequest(raw.headers)
     if (foreign === undefined && isOperator(raw.headers.authorization)) {
       unauthorized.delete(raw.socket)
-      reply.raw.setHeader(releaseHeader, instarVersion)
-      const mismatch = releaseMismatch(raw.url ?? '', releaseOf(raw), instarVersion)
+      reply.raw.setHeader(instarReleaseHeader, instarVersion)
+      const mismatch = validateCliRelease(raw.url ?? '', extractCliRelease(raw), instarVersion)
       if (mismatch !== undefined) throw mismatch
       return undefined
     }
     const { status, body } =
       foreign === undefined
-        ? answer(
+        ? createControlErrorResponse(
             401,
             'AccessDenied',
             'The control API is for the operator of this peer: send the header from the file control.auth in its data directory.'
           )
-        : answer(403, 'AccessDenied', `The control API refuses this request: ${foreign}.`)
+        : createControlErrorResponse(403, 'AccessDenied', `The control API refuses this request: ${foreign}.`)
     return reply.status(status).header('connection', 'close').send(body)
   })
 }
 
 /** Returns the release of the `instar` command that has sent a request. For other clients, such as curl, it returns this peer's own release. */
-export function releaseOf({ headers }: IncomingMessage): string {
-  return String(headers[releaseHeader] ?? instarVersion)
+export function extractCliRelease({ headers }: IncomingMessage): string {
+  return String(headers[instarReleaseHeader] ?? instarVersion)
 }

@@ -1,7 +1,7 @@
 import { closeSync, fstatSync, mkdirSync, openSync, renameSync, writeSync } from 'node:fs'
 import { open } from 'node:fs/promises'
 import { dirname } from 'node:path'
-import { closing, toPrintableJson, unlessMissing } from '@instar/core'
+import { ignoreMissingFile, toPrintableJson, useAndClose } from '@instar/core'
 import { pino, type Logger } from 'pino'
 
 /** When the log is larger than this, it is renamed to `log.1`. An older `log.1` is deleted. */
@@ -21,7 +21,7 @@ export function openLog(path: string, bytesMax = bytesMaxDefault, onLine?: (line
   return pino({ level, base: null, timestamp: pino.stdTimeFunctions.isoTime }, { write })
 }
 
-function beforeLog(path: string): string {
+function rotatedLogPath(path: string): string {
   return `${path}.1`
 }
 
@@ -59,7 +59,7 @@ class LogFile {
   }
 
   #rotate(): void {
-    renameSync(this.#path, beforeLog(this.#path))
+    renameSync(this.#path, rotatedLogPath(this.#path))
     const next = openSync(this.#path, 'a')
     closeSync(this.#file)
     this.#file = next
@@ -83,7 +83,7 @@ export interface LogQuery {
  * Returns the last lines of a log, oldest first, and the cursor `next` for fetching later lines. A missing log has no lines.
  * @param isMain whether `process` is the main process. If so, output lines without a process name match too
  */
-export async function tailOf(
+export async function tailLog(
   path: string,
   { lines: linesMax, after, since, process }: LogQuery,
   isMain = false
@@ -95,10 +95,10 @@ export async function tailOf(
       (isMain && /^(?!.*"process":).*"stream":/.test(line)))
   const [inode, offset] = after?.split('.').map(Number) ?? []
   const found = { lines: new Array<string>(), next: '' }
-  for (const each of [path, beforeLog(path)]) {
-    const file = await open(each, 'r').catch(unlessMissing)
+  for (const each of [path, rotatedLogPath(path)]) {
+    const file = await open(each, 'r').catch(ignoreMissingFile)
     if (file === undefined) continue
-    const isLast = await closing(file, async () => {
+    const isLast = await useAndClose(file, async () => {
       const { size, ino } = await file.stat()
       found.next ||= `${ino}.${size}`
       const start = ino === inode ? (offset ?? 0) : (after ?? since ?? process) ? 0 : Math.max(0, size - tailBytesMax)

@@ -1,14 +1,14 @@
-import { defined } from '@instar/core'
+import { omitUndefined } from '@instar/core'
 import * as z from 'zod'
 import type { ControlRoute } from './route.js'
-import { components, type ComponentName } from '../schema/components.js'
+import { controlApiSchemas, type ControlSchemaName } from '../schema/components.js'
 
 /** Creates the OpenAPI 3.1 document of the control API from its routes. */
-export function toOpenApi(routes: readonly ControlRoute[], release: string): object {
+export function buildControlOpenApi(routes: readonly ControlRoute[], release: string): object {
   const paths: Record<string, Record<string, object>> = {}
   for (const route of routes) {
     const operations = (paths[route.path] ??= {})
-    operations[route.method.toLowerCase()] = operationOf(route)
+    operations[route.method.toLowerCase()] = toOperation(route)
   }
   paths['/v1/events'] = { get: eventsOperation }
   paths['/v1/watch'] = { post: watchOperation }
@@ -24,22 +24,22 @@ export function toOpenApi(routes: readonly ControlRoute[], release: string): obj
     },
     security: [{ operator: [] }],
     paths,
-    components: { securitySchemes: { operator: { type: 'http', scheme: 'bearer' } }, schemas: schemasOf() }
+    components: { securitySchemes: { operator: { type: 'http', scheme: 'bearer' } }, schemas: buildComponentSchemas() }
   }
 }
 
-function operationOf(route: ControlRoute): object {
-  const parameters = [...parametersOf('path', route.params), ...parametersOf('query', route.query)]
+function toOperation(route: ControlRoute): object {
+  const parameters = [...toParameters('path', route.params), ...toParameters('query', route.query)]
   return {
     operationId: route.name,
     summary: route.summary,
-    ...defined({
+    ...omitUndefined({
       parameters: parameters.length > 0 ? parameters : undefined,
-      requestBody: route.body === undefined ? undefined : { required: true, content: contentOf(route.body) }
+      requestBody: route.body === undefined ? undefined : { required: true, content: toContent(route.body) }
     }),
     responses: {
-      200: { description: 'Done.', content: contentOf(route.answer) },
-      default: { description: 'The request failed; see `error.code`.', content: contentOf('Error') }
+      200: { description: 'Done.', content: toContent(route.answer) },
+      default: { description: 'The request failed; see `error.code`.', content: toContent('Error') }
     }
   }
 }
@@ -51,7 +51,7 @@ const eventsOperation = {
   responses: {
     200: {
       description: 'A stream that ends when the peer stops; the `data` of each event is one ControlEvent.',
-      content: { 'text/event-stream': { schema: reference('ControlEvent') } }
+      content: { 'text/event-stream': { schema: toSchemaReference('ControlEvent') } }
     }
   }
 }
@@ -60,11 +60,13 @@ const watchOperation = {
   operationId: 'watch',
   summary:
     'Watches a query of the service, with one server-sent event for each new result. A slow reader gets only the newest result.',
-  requestBody: { required: true, content: contentOf('WatchQuery') },
+  requestBody: { required: true, content: toContent('WatchQuery') },
   responses: {
     200: {
       description: 'A stream that ends after an error, or when the peer stops.',
-      content: { 'text/event-stream': { schema: { oneOf: [reference('WatchedResult'), reference('Error')] } } }
+      content: {
+        'text/event-stream': { schema: { oneOf: [toSchemaReference('WatchedResult'), toSchemaReference('Error')] } }
+      }
     }
   }
 }
@@ -81,30 +83,30 @@ const documentOperation = {
   responses: { 200: { description: 'Done.', content: { 'application/json': { schema: { type: 'object' } } } } }
 }
 
-function contentOf(body: ComponentName | 'bytes'): object {
+function toContent(body: ControlSchemaName | 'bytes'): object {
   return body === 'bytes'
     ? { 'application/octet-stream': { schema: { type: 'string', format: 'binary' } } }
-    : { 'application/json': { schema: reference(body) } }
+    : { 'application/json': { schema: toSchemaReference(body) } }
 }
 
-function reference(name: ComponentName): object {
+function toSchemaReference(name: ControlSchemaName): object {
   return { $ref: `#/components/schemas/${name}` }
 }
 
-function parametersOf(place: 'path' | 'query', schema: z.ZodObject | undefined): object[] {
+function toParameters(location: 'path' | 'query', schema: z.ZodObject | undefined): object[] {
   if (schema === undefined) return []
   const { properties = {}, required = [] } = z.toJSONSchema(schema, { io: 'input' })
   return Object.entries(properties).map(([name, property]) => ({
     name,
-    in: place,
+    in: location,
     required: required.includes(name),
     schema: property
   }))
 }
 
-function schemasOf(): Record<string, object> {
+function buildComponentSchemas(): Record<string, object> {
   const registry = z.registry<{ id: string }>()
-  for (const [id, schema] of Object.entries(components)) registry.add(schema, { id })
+  for (const [id, schema] of Object.entries(controlApiSchemas)) registry.add(schema, { id })
   const { schemas } = z.toJSONSchema(registry, {
     io: 'input',
     uri: id => `#/components/schemas/${id}`,

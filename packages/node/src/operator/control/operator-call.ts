@@ -1,18 +1,18 @@
-import { CallError, InstarError, isAdmitted, noClass, type Json } from '@instar/core'
+import { CallError, InstarError, isAdmitted, noServiceClassName, type Json } from '@instar/core'
 import type { Rpc } from '@instar/gateway'
 import { toJsonText } from '@instar/gateway/control'
 import type { Overlay } from '@instar/network'
-import { callWithValues, contractMethod, parseServedContract, watchWithValues } from '@instar/simulator-runtime/codec'
+import { callWithCodec, contractMethodName, parseServedContract, watchWithCodec } from '@instar/simulator-runtime/codec'
 import type {
-  CallAnswer,
-  CallRequest,
+  ContractAtPeer,
   ContractRequest,
-  DescribedContract,
+  OperatorCallRequest,
+  OperatorCallResponse,
   WatchedResult,
   WatchQuery
 } from '../schema/control-types.js'
 import type { Engine } from '../../engine/engine.js'
-import { monoMs, readNow } from '../../clock.js'
+import { monoMs, sampleClocks } from '../../clock.js'
 
 export interface OperatorCallInit {
   readonly engine: Engine
@@ -23,10 +23,10 @@ export interface OperatorCallInit {
 /** Calls a service method on the operator's behalf, with the usual retry rules (§12). @throws CallError, InstarError BadInput */
 export async function callForOperator(
   init: OperatorCallInit,
-  request: CallRequest,
+  request: OperatorCallRequest,
   signal: AbortSignal
-): Promise<CallAnswer> {
-  const { value, ...answer } = await ask(init, request, signal)
+): Promise<OperatorCallResponse> {
+  const { value, ...answer } = await callMethod(init, request, signal)
   return { ...answer, result: JSON.parse(toJsonText(value)) as Json }
 }
 
@@ -38,7 +38,7 @@ export async function* watchForOperator(
 ): AsyncGenerator<WatchedResult> {
   const { peer, className, version } = await chooseTarget(init, query, signal)
   const { method, args, lastEventId, timeoutMs: remainingMs } = query
-  const events = watchWithValues(`${className}.${method}`, args, { signal, lastEventId }, encoded =>
+  const events = watchWithCodec(`${className}.${method}`, args, { signal, lastEventId }, encoded =>
     init.rpc.watch({ ...encoded, peers: () => [peer], at: () => ({ className, version }), method, remainingMs })
   )
   for await (const { value, ...event } of events)
@@ -46,26 +46,26 @@ export async function* watchForOperator(
 }
 
 /** Requests the contract (the methods) of a version from a peer. @throws CallError, InstarError BadInput */
-export async function describeForOperator(
+export async function fetchContractForOperator(
   init: OperatorCallInit,
   request: ContractRequest,
   signal: AbortSignal
-): Promise<DescribedContract> {
-  const { value, peer } = await ask(init, { ...request, method: contractMethod, args: [] }, signal)
+): Promise<ContractAtPeer> {
+  const { value, peer } = await callMethod(init, { ...request, method: contractMethodName, args: [] }, signal)
   const contract = parseServedContract(value)
   if (contract !== undefined) return { ...contract, peer }
   throw new CallError('OutOfContract', { message: `${peer} returned a contract that is not valid` })
 }
 
-async function ask(
+async function callMethod(
   init: OperatorCallInit,
-  request: CallRequest,
+  request: OperatorCallRequest,
   signal: AbortSignal
-): Promise<Omit<CallAnswer, 'result'> & { readonly value: unknown }> {
+): Promise<Omit<OperatorCallResponse, 'result'> & { readonly value: unknown }> {
   const { peer, className, version } = await chooseTarget(init, request, signal)
   const startedMs = monoMs()
   const { method, timeoutMs: remainingMs } = request
-  const value = await callWithValues(`${className}.${method}`, request.args, args =>
+  const value = await callWithCodec(`${className}.${method}`, request.args, args =>
     init.rpc.call({ peer, className, version, method, args, remainingMs, hops: 0, trail: '', signal })
   )
   return { value, peer, version, durationMs: monoMs() - startedMs }
@@ -73,13 +73,14 @@ async function ask(
 
 async function chooseTarget(
   { engine, overlay, rpc }: OperatorCallInit,
-  request: CallRequest,
+  request: OperatorCallRequest,
   signal: AbortSignal
 ): Promise<{ peer: string; className: string; version: number }> {
   const peer =
-    request.peer ?? (request.class === undefined ? overlay.peerId : anyPeerOf(engine, overlay.peerId, request.class))
+    request.peer ??
+    (request.class === undefined ? overlay.peerId : findPeerOfClass(engine, overlay.peerId, request.class))
   const { isWithoutService, roster, running } = engine.state
-  if (isWithoutService && peer === overlay.peerId) throw withoutService(peer)
+  if (isWithoutService && peer === overlay.peerId) throw createNoServiceError(peer)
   const version =
     request.version ?? (isWithoutService ? (roster.get(peer)?.announcement.running.version ?? 1) : running)
   if (version === 0)
@@ -87,21 +88,21 @@ async function chooseTarget(
       message: 'This peer has not joined the network yet, so it runs no version: wait, or name a version to call',
       retryAfterMs: 1000
     })
-  const className = request.class ?? (await classOf({ engine, rpc }, peer, version, signal))
+  const className = request.class ?? (await resolveClassName({ engine, rpc }, peer, version, signal))
   return { peer, className, version }
 }
 
 /** Returns the id of a peer that runs this class. Prefers this peer. @throws InstarError BadInput */
-function anyPeerOf(engine: Engine, self: string, className: string): string {
+function findPeerOfClass(engine: Engine, self: string, className: string): string {
   if (engine.routes().entries.some(entry => entry.state === 'served' && entry.className === className)) return self
   for (const entry of engine.state.roster.values()) {
-    if (isAdmitted(engine.state, entry, readNow()) && entry.announcement.class === className)
+    if (isAdmitted(engine.state, entry, sampleClocks()) && entry.announcement.class === className)
       return entry.announcement.peer
   }
   throw new InstarError('BadInput', `No known peer runs the class ${className}.`)
 }
 
-async function classOf(
+async function resolveClassName(
   { engine, rpc }: Pick<OperatorCallInit, 'engine' | 'rpc'>,
   peer: string,
   version: number,
@@ -109,12 +110,12 @@ async function classOf(
 ): Promise<string> {
   const here = engine.routes().entries.find(entry => entry.version === version)
   if (here !== undefined) return here.className
-  const hello = await rpc.helloOf(peer, { signal })
-  if (hello.class === noClass) throw withoutService(peer)
+  const hello = await rpc.fetchHello(peer, { signal })
+  if (hello.class === noServiceClassName) throw createNoServiceError(peer)
   if (hello.class !== undefined) return hello.class
   throw new CallError('NotYet', { message: `${peer} has not joined the network yet`, retryAfterMs: 1000 })
 }
 
-function withoutService(peer: string): InstarError {
+function createNoServiceError(peer: string): InstarError {
   return new InstarError('BadInput', `${peer} has no service: choose another peer with --class or --peer.`)
 }

@@ -1,82 +1,87 @@
-import { findRunningCoverage, defined, downloadWords, encodeTicket } from '@instar/core'
+import { describeDownload, encodeTicket, findRunningVersionCoverage, omitUndefined } from '@instar/core'
 import type { Rpc } from '@instar/gateway'
 import type { ClassDriver, FaultRecord } from '@instar/host'
-import type { Exec, ExecRequest, ProgramOutput } from '@instar/program'
+import type { ExecRequest, ProgramOutput, RunningExec } from '@instar/program'
 import {
-  type BundleExchange,
   type AdmissionService,
-  toAdmission,
   type Announcements,
+  type BundleExchange,
   type Overlay,
-  type Sync,
-  type TrustService,
-  catchUp,
-  type Credentials
+  pullFromAllNeighbours,
+  type SyncCredentials,
+  type SyncService,
+  toAdmission,
+  type TrustService
 } from '@instar/network'
 import type { BundleStore } from '@instar/network/store'
-import { certificateStatus } from '../status/admission-status.js'
+import { toCertificateStatus } from '../status/admission-status.js'
 import type { GarbageCollection } from './collect-garbage.js'
 import type { PeerCopy } from '../../backup/copy-peer.js'
-import { readNow } from '../../clock.js'
+import { sampleClocks } from '../../clock.js'
 import type { PeerMetrics } from '../metrics/peer-metrics.js'
-import { tailOf, type LogQuery } from './log.js'
-import { type PeerConfiguration, fixedChannelError } from '../settings/options.js'
+import { tailLog, type LogQuery } from './log.js'
+import { createFixedChannelError, type PeerConfiguration } from '../settings/options.js'
 import { rehearseForOperator, type StateRehearsals, type RehearsalReport } from '../../engine/state-rehearsals.js'
-import { shownPolicy, type ShownRule } from '../settings/shown-policy.js'
-import { ConfigControl, type ConfigControlInit } from '../settings/config-control.js'
-import { pageOfPeers, withNames } from '../status/known-peers.js'
-import { ShownNames } from '../status/shown-names.js'
+import { listPolicyRules, type PolicyRuleStatus } from '../settings/shown-policy.js'
+import { ServiceConfigControl, type ServiceConfigControlInit } from '../settings/config-control.js'
+import { buildPeerPage, withMemberNames } from '../status/known-peers.js'
+import { PeerDisplayNames } from '../status/shown-names.js'
 import type { StatusReporter } from '../status/status-reporter.js'
-import { whyOf } from '../status/why.js'
-import type { Exceptions } from '../status/exceptions.js'
-import { toShownCall } from '../status/outbox-status.js'
-import { toShownTimer } from '../status/timer-status.js'
+import { buildWhyReport } from '../status/why.js'
+import type { ServiceExceptionLog } from '../status/exceptions.js'
+import { toCallSummary } from '../status/outbox-status.js'
+import { toTimerSummary } from '../status/timer-status.js'
 import { BundleUpload } from './bundle-upload.js'
-import { announcementsToCarry, submitAnnouncements } from './carried-announcements.js'
+import { selectAnnouncementsToExport, submitAnnouncements } from './carried-announcements.js'
 import type {
   BundleCopy,
-  BundleState,
-  CallAnswer,
-  CallRequest,
-  CarriedAnnouncement,
-  CertificateAnswer,
+  BundleUploadStatus,
+  CertificateResponse,
+  ContractAtPeer,
   ContractRequest,
-  DescribedContract,
   DocumentVerdict,
+  ExportedAnnouncement,
   GarbageReport,
   HoldTarget,
   NeighbourHeads,
-  PeerQuery,
-  Submission,
+  OperatorCallRequest,
+  OperatorCallResponse,
+  PeerPageQuery,
   TrustDocuments,
+  TrustDocumentSubmission,
   WatchedResult,
   WatchQuery
 } from '../schema/control-types.js'
-import { callForOperator, describeForOperator, watchForOperator } from './operator-call.js'
-import { assertKnown, operate, retireVersion } from '../../engine/operator-commands.js'
+import { callForOperator, fetchContractForOperator, watchForOperator } from './operator-call.js'
+import { assertVersionKnown, retireVersion, submitOperatorCommand } from '../../engine/operator-commands.js'
 import type { ControlEvent } from '../schema/events.js'
-import { assertKnownToPrevious } from '../settings/stored-config.js'
+import { assertPreviousKnowsSettings } from '../settings/stored-config.js'
 import type { PolicyChange } from '../schema/policy.js'
 import type { ConfigChange, ConfigReport } from '../schema/service-config.js'
 import type { PeerPage, PeerStatus } from '../schema/status.js'
 import type {
-  DeadLettersRetried,
+  DeadLetterRetryResponse,
+  DeadLetterSummary,
   DeadLetterTarget,
-  QueuedCallTarget,
-  ShownDeadLetter,
-  ShownQueuedCall
+  QueuedCallSummary,
+  QueuedCallTarget
 } from '../schema/outbox.js'
-import type { ShownTimer, TimerTarget } from '../schema/timers.js'
+import type { TimerSummary, TimerTarget } from '../schema/timers.js'
 import type { HistoryRecorder } from '../roll-out/history.js'
-import { overviewOf, pausedVersions, rollOutOf, type Knowledge } from '../roll-out/roll-out.js'
-import type { Overview, RollOut, RollOutHistory } from '../schema/roll-out.js'
+import {
+  buildNetworkOverview,
+  buildRollOutReport,
+  listPausedVersions,
+  type PeerStateSnapshot
+} from '../roll-out/roll-out.js'
+import type { NetworkOverview, RollOut, RollOutHistory } from '../schema/roll-out.js'
 import type { MemberDetails } from '../status/member-details.js'
 import { withSharedOutput } from '../status/shared-output.js'
-import type { Why } from '../schema/why.js'
-import { submitAll, trustDocumentsOf } from './trust-documents.js'
-import { assertStillAwaited } from '../status/approval-shown.js'
+import type { WhyReport } from '../schema/why.js'
+import { collectTrustDocuments, submitTrustDocuments } from './trust-documents.js'
+import { assertApprovalIsCurrent } from '../status/approval-shown.js'
 
-export interface PeerControllerInit extends ConfigControlInit {
+export interface PeerControllerInit extends ServiceConfigControlInit {
   readonly config: PeerConfiguration
   readonly logPath: string
   readonly host: Pick<ClassDriver, 'serving' | 'timers' | 'outbox' | 'deadLetters'>
@@ -85,10 +90,10 @@ export interface PeerControllerInit extends ConfigControlInit {
   readonly history: HistoryRecorder
   readonly trust: TrustService
   readonly admission: AdmissionService
-  readonly credentials: Credentials
+  readonly credentials: SyncCredentials
   readonly overlay: Overlay
   readonly announcements: Announcements
-  readonly sync: Sync
+  readonly sync: SyncService
   readonly details: MemberDetails
   readonly rpc: Rpc
   readonly bundles: BundleStore
@@ -97,7 +102,7 @@ export interface PeerControllerInit extends ConfigControlInit {
   readonly copyPeer: (signal: AbortSignal) => Promise<PeerCopy>
   readonly garbage: GarbageCollection
   readonly faultRecord: FaultRecord
-  readonly exceptions: Exceptions
+  readonly exceptions: ServiceExceptionLog
   readonly metrics: PeerMetrics
 }
 
@@ -113,14 +118,14 @@ export type PeerControl = Pick<PeerController, keyof PeerController>
  */
 export class PeerController {
   readonly #init: PeerControllerInit
-  readonly #serviceConfig: ConfigControl
+  readonly #serviceConfig: ServiceConfigControl
   readonly #upload: BundleUpload
-  readonly #names = new ShownNames()
+  readonly #names = new PeerDisplayNames()
   #execsCount = 0
 
   constructor(init: PeerControllerInit) {
     this.#init = init
-    this.#serviceConfig = new ConfigControl(init)
+    this.#serviceConfig = new ServiceConfigControl(init)
     this.#upload = new BundleUpload(init.bundles)
   }
 
@@ -129,43 +134,43 @@ export class PeerController {
     return this.#init.reporter.status()
   }
 
-  peers(query: PeerQuery): PeerPage {
+  peers(query: PeerPageQuery): PeerPage {
     const { engine, overlay, details } = this.#init
-    return withNames(pageOfPeers(engine.state, overlay.contacts(), readNow(), query), details)
+    return withMemberNames(buildPeerPage(engine.state, overlay.connectivity(), sampleClocks(), query), details)
   }
 
   /** Sums up the state of the network, and lists its releases. */
-  overview(): Overview {
-    return overviewOf(this.#knowledge())
+  overview(): NetworkOverview {
+    return buildNetworkOverview(this.#snapshot())
   }
 
   /** Describes the roll-out of a version, by default the newest. @throws InstarError `UnknownVersion` */
   rollOut(version = Math.max(1, this.#init.engine.state.log.length), peersMax = Infinity): RollOut {
     const { engine, history, reporter } = this.#init
-    assertKnown(engine, version)
+    assertVersionKnown(engine, version)
     const status = { versions: reporter.ownVersions() }
-    return rollOutOf({ state: engine.state, now: readNow(), status, history }, version, peersMax)
+    return buildRollOutReport({ state: engine.state, now: sampleClocks(), status, history }, version, peersMax)
   }
 
   /** Returns the recorded history of a version's roll-out, with the timeline of each of the given peers. */
   history(version: number, peers: readonly string[]): RollOutHistory {
-    return this.#init.history.of(version, peers)
+    return this.#init.history.describeHistory(version, peers)
   }
 
-  #knowledge(): Knowledge {
+  #snapshot(): PeerStateSnapshot {
     const { engine, history } = this.#init
-    return { state: engine.state, now: readNow(), status: this.status(), history }
+    return { state: engine.state, now: sampleClocks(), status: this.status(), history }
   }
 
   /** Explains what this peer or another one is waiting for. @throws InstarError `BadInput` for an unknown peer */
-  why(peer: string | undefined, limit: number): Why | Promise<Why> {
+  why(peer: string | undefined, limit: number): WhyReport | Promise<WhyReport> {
     const { engine, faultRecord, admission } = this.#init
-    const now = readNow()
-    const why = whyOf(engine.state, now, faultRecord.list(), admission.ownAdmission(), { peer, limit })
+    const now = sampleClocks()
+    const why = buildWhyReport(engine.state, now, faultRecord.list(), admission.ownAdmission(), { peer, limit })
     if (!why.self) return withSharedOutput(why, engine.state, this.#init.details)
     for (const each of this.#init.exchange.progress().values())
-      why.summary += ` It is ${downloadWords(each)}${each.reason === undefined ? '' : `, but ${each.reason}`}.`
-    why.coverage = findRunningCoverage(engine.state)
+      why.summary += ` It is ${describeDownload(each)}${each.reason === undefined ? '' : `, but ${each.reason}`}.`
+    why.coverage = findRunningVersionCoverage(engine.state)
     why.exceptions = this.#init.exceptions.list()
     const { output } = this.#init.failed
     return output !== undefined && output.version >= engine.state.running ? { ...why, output } : why
@@ -181,13 +186,13 @@ export class PeerController {
     version: number,
     { now = false, chainId }: { readonly now?: boolean; readonly chainId?: string } = {}
   ): Promise<void> {
-    assertStillAwaited(this.#init.engine.state, version, chainId)
-    await operate(this.#init.engine, now ? 'goNow' : 'approve', version)
+    assertApprovalIsCurrent(this.#init.engine.state, version, chainId)
+    await submitOperatorCommand(this.#init.engine, now ? 'goNow' : 'approve', version)
   }
 
   /** Blocks this peer's upgrade to one version or to all versions, even after the deadline. Resolves when the hold is stored. */
   hold(target: HoldTarget): Promise<void> {
-    return operate(this.#init.engine, 'hold', target === 'all' ? undefined : target)
+    return submitOperatorCommand(this.#init.engine, 'hold', target === 'all' ? undefined : target)
   }
 
   /**
@@ -198,21 +203,21 @@ export class PeerController {
   async resume(target: HoldTarget): Promise<void> {
     const { engine, announcements } = this.#init
     if (target === 'all') await announcements.chooseThisCopy()
-    await operate(engine, 'resume', target === 'all' ? undefined : target)
+    await submitOperatorCommand(engine, 'resume', target === 'all' ? undefined : target)
   }
 
-  policy(): readonly ShownRule[] {
-    return shownPolicy(this.#init.engine.state, this.#init.config.policy)
+  policy(): readonly PolicyRuleStatus[] {
+    return listPolicyRules(this.#init.engine.state, this.#init.config.policy)
   }
 
   /** Changes rules of the operator's policy. Resolves when the change is stored. */
-  async changePolicy({ set = {}, unset = [] }: PolicyChange): Promise<readonly ShownRule[]> {
-    assertKnownToPrevious(this.#init.engine.state.update.launch.trial?.previous, { policy: set })
+  async changePolicy({ set = {}, unset = [] }: PolicyChange): Promise<readonly PolicyRuleStatus[]> {
+    assertPreviousKnowsSettings(this.#init.engine.state.update.launch.trial?.previous, { policy: set })
     const { fixedChannel } = this.#init.engine.state.config
     if (fixedChannel !== undefined && (set.channel !== undefined || unset.includes('channel')))
-      throw fixedChannelError(fixedChannel)
-    this.#init.engine.input({ fact: 'policy', set: defined(set), unset })
-    await this.#init.engine.kept()
+      throw createFixedChannelError(fixedChannel)
+    this.#init.engine.input({ fact: 'policy', set: omitUndefined(set), unset })
+    await this.#init.engine.waitUntilPersisted()
     return this.policy()
   }
 
@@ -236,8 +241,8 @@ export class PeerController {
   }
 
   /** Lists the next timers of the object. @throws InstarError `Stopped` if no host is running */
-  async timers(countMax: number): Promise<ShownTimer[]> {
-    return this.#needsNoHost() ? [] : (await this.#init.host.timers().list(countMax)).map(toShownTimer)
+  async timers(countMax: number): Promise<TimerSummary[]> {
+    return this.#needsNoHost() ? [] : (await this.#init.host.timers().list(countMax)).map(toTimerSummary)
   }
 
   /** Removes timers, and returns their number. @throws InstarError `Stopped` if no host is running */
@@ -251,42 +256,42 @@ export class PeerController {
   }
 
   /** Lists the oldest calls in the outbox, optionally those to one receiver. @throws InstarError `Stopped` if no host is running */
-  async queuedCalls(countMax: number, peer?: string): Promise<ShownQueuedCall[]> {
-    return this.#needsNoHost() ? [] : (await this.#init.host.outbox().list({ countMax, peer })).map(toShownCall)
+  async queuedCalls(countMax: number, peer?: string): Promise<QueuedCallSummary[]> {
+    return this.#needsNoHost() ? [] : (await this.#init.host.outbox().list({ countMax, peer })).map(toCallSummary)
   }
 
   /** Removes calls from the outbox, and returns them. @throws InstarError `Stopped` if no host is running */
-  async clearQueuedCalls(target: QueuedCallTarget): Promise<ShownQueuedCall[]> {
+  async clearQueuedCalls(target: QueuedCallTarget): Promise<QueuedCallSummary[]> {
     if (this.#needsNoHost()) return []
     const cleared = await this.#init.host.outbox().clear(target)
     this.#init.reporter.refreshHostStats()
-    return cleared.map(toShownCall)
+    return cleared.map(toCallSummary)
   }
 
   /** Lists dead letters, optionally those to one receiver. @throws InstarError `Stopped` if no host is running */
-  async deadLetters(countMax: number, peer?: string): Promise<ShownDeadLetter[]> {
-    return this.#needsNoHost() ? [] : (await this.#init.host.deadLetters().list({ countMax, peer })).map(toShownCall)
+  async deadLetters(countMax: number, peer?: string): Promise<DeadLetterSummary[]> {
+    return this.#needsNoHost() ? [] : (await this.#init.host.deadLetters().list({ countMax, peer })).map(toCallSummary)
   }
 
   /** Moves dead letters back to the outbox. @throws InstarError `Stopped` if no host is running */
-  async retryDeadLetters(target: DeadLetterTarget, evenIfRun: boolean): Promise<DeadLettersRetried> {
+  async retryDeadLetters(target: DeadLetterTarget, evenIfRun: boolean): Promise<DeadLetterRetryResponse> {
     if (this.#needsNoHost()) return { retried: [], skipped: [] }
     const { retried, skipped } = await this.#init.host.deadLetters().retry({ target, evenIfRun })
     this.#init.reporter.refreshHostStats()
-    return { retried: retried.map(toShownCall), skipped: [...skipped] }
+    return { retried: retried.map(toCallSummary), skipped: [...skipped] }
   }
 
   /** Deletes dead letters, and returns them. @throws InstarError `Stopped` if no host is running */
-  async dropDeadLetters(target: DeadLetterTarget): Promise<ShownDeadLetter[]> {
+  async dropDeadLetters(target: DeadLetterTarget): Promise<DeadLetterSummary[]> {
     if (this.#needsNoHost()) return []
     const dropped = await this.#init.host.deadLetters().drop(target)
     this.#init.reporter.refreshHostStats()
-    return dropped.map(toShownCall)
+    return dropped.map(toCallSummary)
   }
 
   /** Rolls back a version that is on trial, and holds it. @throws InstarError `BadInput` if it is not on trial at this peer or cannot be rolled back */
   async rollBack(version: number): Promise<void> {
-    await operate(this.#init.engine, 'rollBack', version)
+    await submitOperatorCommand(this.#init.engine, 'rollBack', version)
   }
 
   /** Stops serving a version and all older ones permanently. @throws InstarError `BadInput` if the peer runs it or can roll back to it */
@@ -322,8 +327,8 @@ export class PeerController {
    * Verifies trust documents as if a neighbour had sent them. Valid documents are stored and relayed (R19). Invalid documents are reported
    * in the result instead of causing an exception.
    */
-  submit(submission: Submission): Promise<readonly DocumentVerdict[]> {
-    return submitAll(this.#init.trust, submission)
+  submit(submission: TrustDocumentSubmission): Promise<readonly DocumentVerdict[]> {
+    return submitTrustDocuments(this.#init.trust, submission)
   }
 
   /**
@@ -331,7 +336,7 @@ export class PeerController {
    * a proposal. Otherwise the proposal could conflict with documents that this peer has missed.
    */
   catchUp(signal: AbortSignal): Promise<readonly NeighbourHeads[]> {
-    return catchUp(this.#init, signal)
+    return pullFromAllNeighbours(this.#init, signal)
   }
 
   /**
@@ -340,42 +345,42 @@ export class PeerController {
    *
    * @throws InstarError `BadInput`, or `NotTrusted` for an invalid certificate
    */
-  async submitCertificate(bytes: Uint8Array): Promise<CertificateAnswer> {
-    const { certificate, outcome } = await this.#init.admission.submit(bytes)
-    return { peer: certificate.peer, certificate: certificateStatus(toAdmission(certificate)), outcome }
+  async submitCertificate(bytes: Uint8Array): Promise<CertificateResponse> {
+    const { certificate, outcome } = await this.#init.admission.submitCertificate(bytes)
+    return { peer: certificate.peer, certificate: toCertificateStatus(toAdmission(certificate)), outcome }
   }
 
   /** Returns the trust documents of this peer. Tools create proposals from them. */
   async trustDocuments(): Promise<TrustDocuments> {
-    return trustDocumentsOf(this.#init.trust.state())
+    return collectTrustDocuments(this.#init.trust.state())
   }
 
   /**
    * Returns the announcements of this peer and of other admitted peers, newest first. They can be copied to a peer that has no network
    * connection.
    */
-  async announcements(): Promise<readonly CarriedAnnouncement[]> {
+  async announcements(): Promise<readonly ExportedAnnouncement[]> {
     const { announcements } = this.#init
-    return announcementsToCarry(announcements.passedOn(), announcements.own())
+    return selectAnnouncementsToExport(announcements.passedOn(), announcements.ownEnvelope())
   }
 
   /**
    * Handles announcements as if a neighbour had sent them (§13). Invalid announcements are reported in the result instead of causing an
    * exception.
    */
-  hear(announcements: readonly CarriedAnnouncement[]): Promise<readonly DocumentVerdict[]> {
+  hear(announcements: readonly ExportedAnnouncement[]): Promise<readonly DocumentVerdict[]> {
     return submitAnnouncements(
       (envelope, ageMs) => this.#init.announcements.submit(envelope, 'operator', ageMs),
       announcements
     )
   }
 
-  bundle(id: string): Promise<BundleState> {
+  bundle(id: string): Promise<BundleUploadStatus> {
     return this.#upload.bundle(id)
   }
 
   /** Starts or continues the upload of a bundle. @throws InstarError `BundleInvalid` if the manifest does not match `id` */
-  putManifest(id: string, manifest: Uint8Array): Promise<BundleState> {
+  putManifest(id: string, manifest: Uint8Array): Promise<BundleUploadStatus> {
     return this.#upload.putManifest(id, manifest)
   }
 
@@ -385,18 +390,18 @@ export class PeerController {
    *
    * @throws InstarError `BundleInvalid` if the file does not match the manifest
    */
-  putFile(id: string, path: string, bytes: AsyncIterable<Uint8Array>): Promise<BundleState> {
+  putFile(id: string, path: string, bytes: AsyncIterable<Uint8Array>): Promise<BundleUploadStatus> {
     return this.#upload.putFile(id, path, bytes)
   }
 
   /** Like {@link putFile}, for all files in the order of the manifest. */
-  putFiles(id: string, bytes: AsyncIterable<Uint8Array>): Promise<BundleState> {
+  putFiles(id: string, bytes: AsyncIterable<Uint8Array>): Promise<BundleUploadStatus> {
     return this.#upload.putFiles(id, bytes)
   }
 
   /** Computes the deltas from the bundle `base` to the bundle `id`, if this peer has both. Returns their size in bytes. */
   makeDeltas(id: string, base: string, signal: AbortSignal): Promise<number> {
-    return this.#init.bundles.makeDeltas(id, base, signal)
+    return this.#init.bundles.createDeltas(id, base, signal)
   }
 
   /**
@@ -406,11 +411,11 @@ export class PeerController {
   async copies(id: string, keeper: string | undefined): Promise<BundleCopy[]> {
     const { overlay, exchange } = this.#init
     const members = overlay.admittedNeighbours()
-    if (keeper === overlay.peerId) return [{ peer: keeper, ...exchange.keep(id, members) }]
+    if (keeper === overlay.peerId) return [{ peer: keeper, ...exchange.replicate(id, members) }]
     const copies: BundleCopy[] = []
     const found = Promise.withResolvers<undefined>()
     const asked = members.map(async peer => {
-      const copy = await exchange.copyAt(peer, id, peer === keeper)
+      const copy = await exchange.requestCopyStatus(peer, id, peer === keeper)
       if (copy !== undefined) copies.push({ peer, ...copy })
       if (copy?.complete === true) found.resolve(undefined)
     })
@@ -420,7 +425,7 @@ export class PeerController {
 
   /** Returns the display name of each known peer, by peer id. */
   names(): Record<string, string> {
-    return this.#names.list(this.#init.engine.state, readNow(), this.#init.details)
+    return this.#names.list(this.#init.engine.state, sampleClocks(), this.#init.details)
   }
 
   /** Creates a ticket, with which another peer can join. It contains the network id, the hash of the trust root, and addresses. */
@@ -429,7 +434,7 @@ export class PeerController {
   }
 
   /** Calls a service method at any peer on the operator's behalf. Follows the same retry rules as the client library (§12). */
-  call(request: CallRequest, signal: AbortSignal): Promise<CallAnswer> {
+  call(request: OperatorCallRequest, signal: AbortSignal): Promise<OperatorCallResponse> {
     return callForOperator(this.#init, request, signal)
   }
 
@@ -439,21 +444,21 @@ export class PeerController {
   }
 
   /** Lists the methods of a version at a peer, and marks those that the peer refuses to run (R8). @throws CallError */
-  contract(request: ContractRequest, signal: AbortSignal): Promise<DescribedContract> {
-    return describeForOperator(this.#init, request, signal)
+  contract(request: ContractRequest, signal: AbortSignal): Promise<ContractAtPeer> {
+    return fetchContractForOperator(this.#init, request, signal)
   }
 
   metrics(): Promise<string> {
-    const knowledge = this.#knowledge()
+    const snapshot = this.#snapshot()
     // In a private network, failures at other members must not raise an alert at an ordinary member. A failure at this peer still appears
     // in its list of problems.
-    const paused = this.#init.credentials.mindsOnlyItself() ? [] : pausedVersions(knowledge)
-    return this.#init.metrics.text({ ...knowledge.status, pausedVersions: paused })
+    const paused = this.#init.credentials.hidesOthersProblems() ? [] : listPausedVersions(snapshot)
+    return this.#init.metrics.text({ ...snapshot.status, pausedVersions: paused })
   }
 
   /** Returns the last lines of the peer's log, oldest first. */
-  log(query: LogQuery): ReturnType<typeof tailOf> {
-    return tailOf(this.#init.logPath, query, this.#init.programs.processes(query.process)[0]?.isMain)
+  log(query: LogQuery): ReturnType<typeof tailLog> {
+    return tailLog(this.#init.logPath, query, this.#init.programs.processes(query.process)[0]?.isMain)
   }
 
   /** Begins the restart of one process, or of the whole service. @throws InstarError `BadInput` */
@@ -462,7 +467,7 @@ export class PeerController {
   }
 
   /** Runs an operator's command in the program's environment (`instar exec`). Upgrades wait until the command has exited. */
-  exec(request: ExecRequest, signal: AbortSignal): Promise<Exec> {
+  exec(request: ExecRequest, signal: AbortSignal): Promise<RunningExec> {
     const { programs, engine, log } = this.#init
     const count = (step: number): void => {
       if (!this.#init.signal.aborted) engine.input({ fact: 'exec', isRunning: (this.#execsCount += step) > 0 })

@@ -1,7 +1,7 @@
 import type { Readable } from 'node:stream'
 import type { z } from 'zod'
 import type { PeerControl } from './peer-control.js'
-import type { Component, ComponentName } from '../schema/components.js'
+import type { ControlApiBody, ControlSchemaName } from '../schema/components.js'
 
 /** One operation of the control API. The server and the OpenAPI document are both created from these routes, so they always agree. */
 export interface ControlRoute {
@@ -12,8 +12,8 @@ export interface ControlRoute {
   readonly params?: z.ZodObject | undefined
   readonly query?: z.ZodObject | undefined
   /** `bytes` means binary data, which the handler reads as a stream. */
-  readonly body?: ComponentName | 'bytes' | undefined
-  readonly answer: ComponentName
+  readonly body?: ControlSchemaName | 'bytes' | undefined
+  readonly answer: ControlSchemaName
   /** If true, the response is sent immediately but the connection stays open, so that the caller can wait for the peer to exit. */
   readonly untilEnded?: true
   readonly handle: (control: PeerControl, input: RouteInput<unknown, unknown, unknown>) => unknown
@@ -29,17 +29,17 @@ interface RouteInput<Params, Query, Body> {
 }
 
 /** A response type whose arrays may be read-only. That is safe, because the server only serializes the response. */
-type Answered<Answer> = {
+type ReadonlyResponse<Answer> = {
   readonly [Field in keyof Answer]: Answer[Field] extends Array<infer Each> ? readonly Each[] : Answer[Field]
 }
 
-type BodyOf<Body> = Body extends 'bytes' ? Readable : Body extends ComponentName ? Component<Body> : undefined
+type BodyOf<Body> = Body extends 'bytes' ? Readable : Body extends ControlSchemaName ? ControlApiBody<Body> : undefined
 
 interface TypedRoute<
-  Answer extends ComponentName,
+  Answer extends ControlSchemaName,
   Params extends z.ZodObject,
   Query extends z.ZodObject,
-  Body extends ComponentName | 'bytes' | undefined
+  Body extends ControlSchemaName | 'bytes' | undefined
 > extends Omit<ControlRoute, 'handle'> {
   readonly params?: Params
   readonly query?: Query
@@ -49,15 +49,15 @@ interface TypedRoute<
   readonly handle: (
     control: PeerControl,
     input: RouteInput<z.output<Params>, z.output<Query>, BodyOf<Body>>
-  ) => Buffer | Answered<Component<Answer>> | Promise<Answered<Component<Answer>>>
+  ) => Buffer | ReadonlyResponse<ControlApiBody<Answer>> | Promise<ReadonlyResponse<ControlApiBody<Answer>>>
 }
 
 /** Defines a route. The compiler checks that the handler fits the schemas. The handler gets only valid input. */
-export function defineRoute<
-  Answer extends ComponentName,
+export function defineControlRoute<
+  Answer extends ControlSchemaName,
   Params extends z.ZodObject,
   Query extends z.ZodObject,
-  Body extends ComponentName | 'bytes' | undefined = undefined
+  Body extends ControlSchemaName | 'bytes' | undefined = undefined
 >(route: TypedRoute<Answer, Params, Query, Body>): ControlRoute {
   return route as unknown as ControlRoute
 }

@@ -1,11 +1,11 @@
 import { InstarError, type Verdict } from '@instar/core'
 import type { TrustService } from '@instar/network'
-import { documentsOf, type DocumentInfo, type TrustState } from '@instar/signer'
-import type { DocumentVerdict, Submission, TrustDocuments } from '../schema/control-types.js'
+import { listDocumentsToStore, type DocumentInfo, type TrustState } from '@instar/signer'
+import type { DocumentVerdict, TrustDocuments, TrustDocumentSubmission } from '../schema/control-types.js'
 
 /** Returns all trusted documents. Tools copy them to other peers, or create the next documents from them. */
-export function trustDocumentsOf(state: TrustState): TrustDocuments {
-  const documents = documentsOf(state)
+export function collectTrustDocuments(state: TrustState): TrustDocuments {
+  const documents = listDocumentsToStore(state)
   return {
     documents: documents.filter(({ info }) => info.role !== 'descriptor').map(({ bytes }) => bytes),
     descriptors: documents
@@ -16,13 +16,13 @@ export function trustDocumentsOf(state: TrustState): TrustDocuments {
 }
 
 /** Submits documents. They are verified like documents from neighbours, and stored together. @throws InstarError OtherRelease */
-export async function submitAll(
-  trust: Pick<TrustService, 'submitTogether' | 'awaitsCommit'>,
-  { documents, descriptor }: Submission
+export async function submitTrustDocuments(
+  trust: Pick<TrustService, 'submitTogether' | 'mustAwaitUpdateCommit'>,
+  { documents, descriptor }: TrustDocumentSubmission
 ): Promise<readonly DocumentVerdict[]> {
   // This peer cannot accept the descriptor yet, so reject the whole submission. Otherwise the other documents would publish a version whose
   // descriptor no peer has.
-  if (descriptor !== undefined && trust.awaitsCommit(descriptor))
+  if (descriptor !== undefined && trust.mustAwaitUpdateCommit(descriptor))
     throw new InstarError(
       'OtherRelease',
       'This version needs the Instar that is still on trial at this peer: try again when the peer has committed that update, or publish at another peer.'

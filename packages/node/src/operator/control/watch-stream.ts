@@ -1,7 +1,7 @@
 import { once } from 'node:events'
 import type { ServerResponse } from 'node:http'
 import type { WatchedResult } from '../schema/control-types.js'
-import { toErrorAnswer } from './error-answer.js'
+import { toControlErrorResponse } from './error-answer.js'
 
 /**
  * Sends the results of a watched query as server-sent events. An error is sent as the last event. The next result is pulled only when the
@@ -9,7 +9,7 @@ import { toErrorAnswer } from './error-answer.js'
  *
  * @param signal aborts when the client disconnects
  */
-export async function streamResults(
+export async function streamWatchedResults(
   results: AsyncIterable<WatchedResult>,
   response: ServerResponse,
   signal: AbortSignal
@@ -19,7 +19,7 @@ export async function streamResults(
   try {
     for await (const result of results) if (!send(result)) await once(response, 'drain', { signal })
   } catch (thrown) {
-    if (!signal.aborted) send(toErrorAnswer(thrown).body)
+    if (!signal.aborted) send(toControlErrorResponse(thrown).body)
   }
   response.end()
 }

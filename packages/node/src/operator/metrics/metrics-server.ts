@@ -1,13 +1,13 @@
 import { once } from 'node:events'
 import { createServer, type IncomingMessage, type Server, type ServerResponse } from 'node:http'
 import type { AddressInfo } from 'node:net'
-import { defined, messageOf } from '@instar/core'
-import { boundConnections, crossSiteReason } from '@instar/gateway'
-import { isLoopback, listenAt, type ListenAddress } from '@instar/gateway/control'
+import { messageOf, omitUndefined } from '@instar/core'
+import { detectCrossSiteRequest, limitConnections } from '@instar/gateway'
+import { isLoopback, startListening, type ListenAddress } from '@instar/gateway/control'
 import type { Logger } from 'pino'
 
 /** The HTTP content type of Prometheus's text format. */
-export const metricsType = 'text/plain; version=0.0.4; charset=utf-8'
+export const metricsContentType = 'text/plain; version=0.0.4; charset=utf-8'
 
 const connectionsMax = 64
 
@@ -29,36 +29,37 @@ export interface MetricsServerInit {
 export class MetricsServer {
   readonly #init: MetricsServerInit
   /** The metrics response in progress. Concurrent requests share it, so frequent requests stay cheap. */
-  #reading: Promise<string> | undefined
+  #pendingMetrics: Promise<string> | undefined
   readonly #server: Server
 
   constructor(init: MetricsServerInit) {
     this.#init = init
     this.#server = createServer((request, response) => {
-      const refusal = refusalOf(request, isLoopback(this.#addressNow()?.address)) ?? tokenRefusalOf(request, init)
-      if (refusal !== undefined) return end(response, ...refusal)
-      this.#reading ??= init.metrics().finally(() => (this.#reading = undefined))
-      this.#reading.then(
-        text => end(response, 200, text, metricsType),
+      const rejection =
+        validateRequest(request, isLoopback(this.#boundAddress()?.address)) ?? validateBearerToken(request, init)
+      if (rejection !== undefined) return sendResponse(response, ...rejection)
+      this.#pendingMetrics ??= init.metrics().finally(() => (this.#pendingMetrics = undefined))
+      this.#pendingMetrics.then(
+        text => sendResponse(response, 200, text, metricsContentType),
         (thrown: unknown) => {
           init.log.error({ err: thrown }, 'the metrics could not be read')
-          end(response, 500, `The metrics could not be read: ${messageOf(thrown)}.\n`)
+          sendResponse(response, 500, `The metrics could not be read: ${messageOf(thrown)}.\n`)
         }
       )
     })
-    boundConnections(this.#server, connectionsMax)
+    limitConnections(this.#server, connectionsMax)
   }
 
   /** The address for Prometheus. Undefined if the server is not running. */
   get url(): string | undefined {
-    const bound = this.#addressNow()
+    const bound = this.#boundAddress()
     if (bound === null) return undefined
     return `http://${bound.family === 'IPv6' ? `[${bound.address}]` : bound.address}:${bound.port}/metrics`
   }
 
   /** Starts listening at the configured address. @throws InstarError PortInUse, BadConfig */
   async start(): Promise<void> {
-    await listenAt(this.#server, this.#init.address, 'metrics')
+    await startListening(this.#server, this.#init.address, 'metrics')
   }
 
   async stop(): Promise<void> {
@@ -69,22 +70,25 @@ export class MetricsServer {
     await closed
   }
 
-  #addressNow(): AddressInfo | null {
+  #boundAddress(): AddressInfo | null {
     return this.#server.address() as AddressInfo | null
   }
 }
 
-type Refusal = readonly [status: number, sentence: string]
+type Rejection = readonly [status: number, sentence: string]
 
-function refusalOf({ method = '', url = '', headers }: IncomingMessage, onLoopback: boolean): Refusal | undefined {
-  const foreign = onLoopback ? crossSiteReason(headers) : undefined
+function validateRequest(
+  { method = '', url = '', headers }: IncomingMessage,
+  onLoopback: boolean
+): Rejection | undefined {
+  const foreign = onLoopback ? detectCrossSiteRequest(headers) : undefined
   if (foreign !== undefined) return [403, `The metrics are refused: ${foreign}.\n`]
   const only = 'This address serves GET /metrics and nothing else.\n'
   if (url.split('?')[0] !== '/metrics') return [404, only]
   return method === 'GET' ? undefined : [405, only]
 }
 
-function tokenRefusalOf({ socket, headers }: IncomingMessage, init: MetricsServerInit): Refusal | undefined {
+function validateBearerToken({ socket, headers }: IncomingMessage, init: MetricsServerInit): Rejection | undefined {
   const secret = /^Bearer (.+)$/i.exec(headers.authorization ?? '')?.[1] ?? ''
   if (isLoopback(socket.remoteAddress) || init.admitsRemote?.(secret) !== false) return undefined
   return [
@@ -93,8 +97,13 @@ function tokenRefusalOf({ socket, headers }: IncomingMessage, init: MetricsServe
   ]
 }
 
-function end(response: ServerResponse, status: number, text: string, type = 'text/plain; charset=utf-8'): void {
+function sendResponse(
+  response: ServerResponse,
+  status: number,
+  text: string,
+  type = 'text/plain; charset=utf-8'
+): void {
   response
-    .writeHead(status, { 'content-type': type, ...defined({ allow: status === 405 ? 'GET' : undefined }) })
+    .writeHead(status, { 'content-type': type, ...omitUndefined({ allow: status === 405 ? 'GET' : undefined }) })
     .end(text)
 }

@@ -1,20 +1,26 @@
-import { divergedAt, isOfOtherChannel, servedRange, type PeerState, type Routes } from '@instar/core'
-import type { CallRecord } from '@instar/gateway'
-import type { Fault, HostStats } from '@instar/host'
-import type { Refusal } from '@instar/network'
+import {
+  findDivergedVersion,
+  isVersionOfOtherChannel,
+  servedVersionRange,
+  type PeerState,
+  type RoutingTable
+} from '@instar/core'
+import type { CallStatistics } from '@instar/gateway'
+import type { HostProcessStats, MethodFault } from '@instar/host'
+import type { RejectionCount } from '@instar/network'
 import type { RetryCounters } from '@instar/rpc'
-import { committedMethod, contractMethod, openSessionMethod } from '@instar/simulator-runtime/codec'
+import { committedMethodName, contractMethodName, openSessionMethodName } from '@instar/simulator-runtime/codec'
 import type { FacadeDescription } from '@instar/simulator-runtime/host'
 import type * as Prometheus from '@prometheus-io/client'
 import type { ExpiryStatus, PeerStatus } from '../schema/status.js'
 
 export interface MetricsInit {
   readonly state: () => Readonly<PeerState>
-  readonly routes: () => Routes
-  readonly hostStats: () => Promise<HostStats>
-  readonly calls: CallRecord
+  readonly routes: () => RoutingTable
+  readonly hostStats: () => Promise<HostProcessStats>
+  readonly calls: CallStatistics
   readonly subscriptions: () => { readonly open: number; readonly runs: number }
-  readonly refusals: () => readonly Refusal[]
+  readonly refusals: () => readonly RejectionCount[]
   readonly outgoing: () => Readonly<RetryCounters>
 }
 
@@ -22,20 +28,20 @@ export interface MetricsInit {
  * The parts of the peer's status that describe its health. They are exported as metrics, so that Prometheus alert rules need not duplicate
  * the peer's logic.
  */
-export interface Condition extends Pick<PeerStatus, 'expiries' | 'problems' | 'peerCounts'> {
+export interface PeerHealthSummary extends Pick<PeerStatus, 'expiries' | 'problems' | 'peerCounts'> {
   readonly host: Pick<PeerStatus['host'], 'crashLoop' | 'unready'>
   readonly pausedVersions: readonly number[]
 }
 
 /** The built-in methods that every service has, each with the `kind` that the metrics show for it. */
-const ownKinds: ReadonlyMap<string, string> = new Map([
-  [contractMethod, 'describe'],
-  [committedMethod, 'describe'],
-  [openSessionMethod, 'session']
+const builtInMethodKinds: ReadonlyMap<string, string> = new Map([
+  [contractMethodName, 'describe'],
+  [committedMethodName, 'describe'],
+  [openSessionMethodName, 'session']
 ])
 
 /** The maximum number of failure counters (one per class, version, method and kind). Further methods are counted as `others`. */
-const faultsMax = 1000
+const faultCountersMax = 1000
 
 interface FaultCount {
   readonly labels: { class: string; version: number; method: string; kind: string }
@@ -46,34 +52,39 @@ interface FaultCount {
 export class PeerMetrics {
   readonly #init: MetricsInit
   readonly #faults = new Map<string, FaultCount>()
-  #reader: Promise<(condition?: Condition) => Promise<string>> | undefined
+  #renderer: Promise<(health?: PeerHealthSummary) => Promise<string>> | undefined
 
   constructor(init: MetricsInit) {
     this.#init = init
   }
 
-  fault({ className, version, method, kind }: Pick<Fault, 'className' | 'version' | 'method' | 'kind'>): void {
+  recordFault({
+    className,
+    version,
+    method,
+    kind
+  }: Pick<MethodFault, 'className' | 'version' | 'method' | 'kind'>): void {
     const labels = { class: className, version, method, kind }
-    if (this.#faults.size >= faultsMax && !this.#faults.has(JSON.stringify(labels))) labels.method = 'others'
+    if (this.#faults.size >= faultCountersMax && !this.#faults.has(JSON.stringify(labels))) labels.method = 'others'
     const key = JSON.stringify(labels)
     this.#faults.set(key, { labels, count: (this.#faults.get(key)?.count ?? 0) + 1 })
   }
 
-  async text(condition?: Condition): Promise<string> {
+  async text(health?: PeerHealthSummary): Promise<string> {
     // Load the library at the first request, because many peers never get a request for metrics.
-    this.#reader ??= import('@prometheus-io/client').then(library =>
-      createReader(library.default, this.#init, this.#faults)
+    this.#renderer ??= import('@prometheus-io/client').then(library =>
+      createMetricsRenderer(library.default, this.#init, this.#faults)
     )
-    return (await this.#reader)(condition)
+    return (await this.#renderer)(health)
   }
 }
 
 /** Defines all metrics, and returns a function that prints their current values. */
-function createReader(
+function createMetricsRenderer(
   { Counter, Gauge, Registry }: Pick<typeof Prometheus, 'Counter' | 'Gauge' | 'Registry'>,
   init: MetricsInit,
   faultCounts: ReadonlyMap<string, FaultCount>
-): (condition?: Condition) => Promise<string> {
+): (health?: PeerHealthSummary) => Promise<string> {
   const registry = new Registry()
   const registers = [registry]
   const faults = counter(
@@ -158,7 +169,7 @@ function createReader(
     return new Gauge({ name, help, labelNames, registers })
   }
 
-  function readCalls(facades: readonly FacadeDescription[]): void {
+  function updateCallMetrics(facades: readonly FacadeDescription[]): void {
     const routes = new Map(init.routes().entries.map(entry => [entry.version, entry]))
     calls.reset()
     disallowed.reset()
@@ -169,16 +180,16 @@ function createReader(
         .find(({ revision }) => revision === route?.revision)
         ?.methods.find(({ name }) => name === each.method)
       const labels = { class: route?.className ?? 'unknown', version: route === undefined ? 'unknown' : each.version }
-      const kind = ownKinds.get(each.method) ?? found?.kind ?? 'unknown'
+      const kind = builtInMethodKinds.get(each.method) ?? found?.kind ?? 'unknown'
       calls.inc({ ...labels, kind, outcome: each.outcome }, each.count)
       if (each.outcome === 'Disallowed') disallowed.inc({ ...labels, method: found?.name ?? 'unknown' }, each.count)
     }
   }
 
-  function readState(state: Readonly<PeerState>): void {
-    const served = servedRange(state)
+  function updateStateMetrics(state: Readonly<PeerState>): void {
+    const served = servedVersionRange(state)
     version.set({ is: 'running' }, state.isWithoutService ? state.log.length : state.running)
-    version.set({ is: 'newest' }, state.log.findLastIndex((_, i) => !isOfOtherChannel(state, i + 1)) + 1)
+    version.set({ is: 'newest' }, state.log.findLastIndex((_, i) => !isVersionOfOtherChannel(state, i + 1)) + 1)
     version.set({ is: 'lowest_served' }, served?.[0] ?? 0)
     version.set({ is: 'highest_served' }, served?.[1] ?? 0)
     phases.reset()
@@ -189,56 +200,56 @@ function createReader(
     stopped.reset()
     for (const each of state.halted.keys()) stopped.set({ version: each, by: 'halt' }, 1)
     for (const each of state.forked) stopped.set({ version: each, by: 'fork' }, 1)
-    diverged.set(divergedAt(state) ?? 0)
-    set(restarts, state.host.crashes)
+    diverged.set(findDivergedVersion(state) ?? 0)
+    setCounter(restarts, state.host.crashes)
   }
 
-  function readExpiries(expiries: readonly ExpiryStatus[]): void {
+  function updateExpiryMetrics(expiries: readonly ExpiryStatus[]): void {
     expiry.reset()
     for (const { kind, name, expires } of expiries) expiry.set({ kind, name }, Date.parse(expires) / 1000)
     due.set(expiries.filter(each => each.isDue).length)
   }
 
-  function readHost(stats: HostStats): void {
-    set(resent, stats.calls.resent)
-    set(held, stats.held.total)
+  function updateHostMetrics(stats: HostProcessStats): void {
+    setCounter(resent, stats.calls.resent)
+    setCounter(held, stats.held.total)
     queue.set(stats.held.calls)
     running.set(stats.calls.running)
     subscriptions.set(init.subscriptions().open)
-    set(watchedRuns, init.subscriptions().runs)
+    setCounter(watchedRuns, init.subscriptions().runs)
     memory.set(stats.memory?.used ?? 0)
   }
 
-  function readCondition(condition: Condition, { serving }: HostStats): void {
-    problems.set(condition.problems.length)
-    const { withoutService: _, inOtherChannels: _others, ...counts } = condition.peerCounts
+  function updateHealthMetrics(health: PeerHealthSummary, { serving }: HostProcessStats): void {
+    problems.set(health.problems.length)
+    const { withoutService: _, inOtherChannels: _others, ...counts } = health.peerCounts
     for (const [is, count] of Object.entries(counts)) peers.set({ is }, count)
     // Omit this metric at a peer without a service, so that it raises no "service down" alert.
     if (init.state().isWithoutService) up.remove()
-    else up.set(Number(serving && (condition.host.crashLoop ?? condition.host.unready) === undefined))
+    else up.set(Number(serving && (health.host.crashLoop ?? health.host.unready) === undefined))
     paused.reset()
-    for (const version of condition.pausedVersions) paused.set({ version }, 1)
+    for (const version of health.pausedVersions) paused.set({ version }, 1)
   }
 
-  return async condition => {
+  return async health => {
     const stats = await init.hostStats()
     const { calls, retries: again } = init.outgoing()
-    readCalls(stats.facades)
-    readState(init.state())
-    readHost(stats)
-    if (condition !== undefined) readCondition(condition, stats)
-    readExpiries(condition?.expiries ?? [])
+    updateCallMetrics(stats.facades)
+    updateStateMetrics(init.state())
+    updateHostMetrics(stats)
+    if (health !== undefined) updateHealthMetrics(health, stats)
+    updateExpiryMetrics(health?.expiries ?? [])
     faults.reset()
     for (const { labels, count } of faultCounts.values()) faults.inc(labels, count)
     refusals.reset()
     for (const { kind, reason, count } of init.refusals()) refusals.inc({ kind, reason }, count)
-    set(outgoing, calls)
-    set(retries, again)
+    setCounter(outgoing, calls)
+    setCounter(retries, again)
     return registry.metrics()
   }
 }
 
-function set(counter: Prometheus.Counter, count: number): void {
+function setCounter(counter: Prometheus.Counter, count: number): void {
   counter.reset()
   counter.inc(count)
 }

@@ -3,21 +3,27 @@ import { randomUUID } from 'node:crypto'
 import { readFile } from 'node:fs/promises'
 import { setTimeout as pause } from 'node:timers/promises'
 import {
-  backoffMs,
-  durationWords,
-  explainingLine,
+  computeBackoffMs,
+  extractErrorLine,
+  formatDuration,
   maybeParseJson,
   messageOf,
-  toClause,
+  stripFullStop,
   toOneLine,
   toPrintableJson,
   type PeerState
 } from '@instar/core'
-import { replaceFile } from '@instar/disk'
+import { replaceFileAtomically } from '@instar/disk'
 import type { Logger } from 'pino'
 import * as z from 'zod'
 import { monoMs, wallMs } from '../../clock.js'
-import { newsSchema, ProblemNews, releaseNews, reportedSchema, type News } from './news.js'
+import {
+  collectReleaseNotifications,
+  operatorNotificationSchema,
+  ProblemDebouncer,
+  reportedEventsSchema,
+  type OperatorNotification
+} from './news.js'
 import type { ProblemRecord } from '../schema/problem.js'
 
 export interface NotifierInit {
@@ -35,16 +41,16 @@ export interface NotifierInit {
 
 /** The maximum number of attempts to deliver one event. With the default backoff, they take about an hour. */
 const attemptsMax = 20
-const queuedMax = 100
+const queuedEventsMax = 100
 /**
  * A problem is reported only after it has lasted this long. Some problems last only a moment, for example between the arrival of a release
  * and that of its timestamp.
  */
-const problemBeginsMs = 3000
+const problemDebounceMs = 3000
 
 const fileSchema = z.object({
-  reported: reportedSchema,
-  queue: z.array(newsSchema.extend({ id: z.string(), at: z.string() })),
+  reported: reportedEventsSchema,
+  queue: z.array(operatorNotificationSchema.extend({ id: z.string(), at: z.string() })),
   /** The failed attempts for the first event of the queue. */
   attempts: z.int(),
   /** How many events were dropped since the last one that was delivered. */
@@ -65,7 +71,7 @@ export class Notifier {
     missed: 0
   }
   #savedText = ''
-  #problemNews: ProblemNews | undefined
+  #problemDebouncer: ProblemDebouncer | undefined
   #timer: NodeJS.Timeout | undefined
   #saving = Promise.resolve()
   #delivering: Promise<void> | undefined
@@ -85,44 +91,48 @@ export class Notifier {
     if (data !== undefined) this.#file = data
     else if (this.#savedText !== '') log.warn(`${path} is damaged, so events for the command notify may be lost`)
     // After a start, a problem with other peers takes some time to be detected again. `endMs` keeps it from being reported as ended meanwhile.
-    this.#problemNews = new ProblemNews({ beginMs: problemBeginsMs, endMs: 2 * state().config.timing.lookEveryMs })
+    this.#problemDebouncer = new ProblemDebouncer({
+      beginMs: problemDebounceMs,
+      endMs: 2 * state().config.timing.lookEveryMs
+    })
     this.changed()
-    this.#lookAtProblems(this.#problemNews)
+    this.#pollProblems(this.#problemDebouncer)
   }
 
   /** Call this after each change of the core's state. */
   changed(): void {
-    if (this.#problemNews !== undefined) this.#add(releaseNews(this.#init.state(), this.#file.reported))
+    if (this.#problemDebouncer !== undefined)
+      this.#enqueue(collectReleaseNotifications(this.#init.state(), this.#file.reported))
   }
 
   /** Stops the notifier, and kills a running `notify` command. That command's event is delivered again after the next start. */
   async stop(): Promise<void> {
-    this.#problemNews = undefined
+    this.#problemDebouncer = undefined
     clearTimeout(this.#timer)
     this.#stopping.abort()
     await this.#delivering
     await this.#saving
   }
 
-  #lookAtProblems(news: ProblemNews): void {
+  #pollProblems(notifications: ProblemDebouncer): void {
     const { problems, state } = this.#init
     const others = problems().filter(each => each.code !== 'notify')
-    this.#add(news.of(others, this.#file.reported, monoMs()))
+    this.#enqueue(notifications.collectNotifications(others, this.#file.reported, monoMs()))
     // Poll less often in a large network, where the status takes longer to build.
-    this.#timer = setTimeout(() => this.#lookAtProblems(news), 1000 + state().roster.size).unref()
+    this.#timer = setTimeout(() => this.#pollProblems(notifications), 1000 + state().roster.size).unref()
   }
 
-  #add(news: readonly News[]): void {
+  #enqueue(notifications: readonly OperatorNotification[]): void {
     const { queue } = this.#file
     const at = new Date(wallMs()).toISOString()
-    queue.push(...news.map(each => ({ ...each, id: randomUUID(), at })))
+    queue.push(...notifications.map(each => ({ ...each, id: randomUUID(), at })))
     // If the queue is full, drop its second event, because the first one may be in delivery.
-    while (queue.length > queuedMax) this.#giveUp(1)
+    while (queue.length > queuedEventsMax) this.#dropEvent(1)
     this.#save()
     if (queue.length > 0) this.#delivering ??= this.#deliver()
   }
 
-  #giveUp(index: number): void {
+  #dropEvent(index: number): void {
     const [event] = this.#file.queue.splice(index, 1)
     this.#file.missed++
     this.#init.log.warn({ event }, 'an event was dropped, because the command notify keeps failing')
@@ -147,15 +157,16 @@ export class Notifier {
       else log.warn({ event, failure }, 'the command notify has failed')
       if (failure === undefined || file.attempts > 0)
         this.problem =
-          failure && `The command of the setting notify fails, so events wait or get lost: ${toClause(failure)}.`
+          failure && `The command of the setting notify fails, so events wait or get lost: ${stripFullStop(failure)}.`
       if (failure !== undefined && ++file.attempts >= attemptsMax) {
-        this.#giveUp(0)
+        this.#dropEvent(0)
         file.attempts = 0
       }
       this.#save()
       onChange()
       // The retry delay rejects only if the peer stops.
-      if (file.attempts > 0) await pause(backoffMs(timing, file.attempts), undefined, { signal }).catch(() => undefined)
+      if (file.attempts > 0)
+        await pause(computeBackoffMs(timing, file.attempts), undefined, { signal }).catch(() => undefined)
     }
     this.#delivering = undefined
   }
@@ -167,7 +178,7 @@ export class Notifier {
     if (text === this.#savedText) return
     this.#savedText = text
     this.#saving = this.#saving
-      .then(() => replaceFile(path, text, 0o600))
+      .then(() => replaceFileAtomically(path, text, 0o600))
       .catch((err: unknown) => log.warn({ err }, 'could not store the events for the command notify'))
   }
 }
@@ -199,7 +210,7 @@ function runCommand(command: string, input: string, limitMs: number, signal: Abo
       } catch {
         // The kill fails if the command has just exited.
       }
-      end(`it has not ended within ${durationWords(limitMs)} (timing.loadMs)`)
+      end(`it has not ended within ${formatDuration(limitMs)} (timing.loadMs)`)
     }
     const timer = setTimeout(kill, limitMs)
     signal.addEventListener('abort', kill)
@@ -207,7 +218,7 @@ function runCommand(command: string, input: string, limitMs: number, signal: Abo
     // Wait only 100 ms for the last error output, because a process that the command leaves behind can keep the pipe open.
     child.on('exit', (code, how) => {
       if (code === 0) end(undefined)
-      else setTimeout(() => end(explainingLine(printed) || `it ended with ${how ?? `code ${code}`}`), 100)
+      else setTimeout(() => end(extractErrorLine(printed) || `it ended with ${how ?? `code ${code}`}`), 100)
     })
     child.stderr.on('data', (chunk: Buffer) => (printed = (printed + chunk.toString()).slice(-2000)))
     // Ignore write errors, because the command may exit without reading its input.

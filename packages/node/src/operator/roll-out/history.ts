@@ -6,26 +6,26 @@
 // In a large network, the history records only some members. The timeline of any other member comes from its current announcement.
 import { readFile, rename, writeFile } from 'node:fs/promises'
 import {
-  announcedProgress,
-  entryOf,
-  errorCodeOf,
-  isAdmitted,
-  reportsFailure,
-  stateOf,
-  hasJoined,
   type AnnouncementContent,
+  channelOf,
   type Descriptor,
+  errorCodeOf,
+  findAnnouncedProgress,
+  hasJoined,
+  isAdmitted,
   type Now,
   type PeerState,
+  reportsFailure,
   type RosterEntry,
+  toVersionState,
+  versionEntryOf,
   type VersionLog,
-  type VersionState,
-  channelOf
+  type VersionState
 } from '@instar/core'
 import type { Logger } from 'pino'
-import { stepKindSchema, type RollOutHistory, type StepKind } from '../schema/roll-out.js'
-import { detailOf, supersededWords, phaseForUsers } from '../status/status-words.js'
-import { withUpdate, takesPart } from '../status/updates-shown.js'
+import { timelineStepKindSchema, type RollOutHistory, type TimelineStepKind } from '../schema/roll-out.js'
+import { describeStateDetail, describeSuperseded, toDisplayPhase } from '../status/status-words.js'
+import { isRollOutParticipant, narrowAnnouncementToUpdate } from '../status/updates-shown.js'
 import pLimit from 'p-limit'
 import * as z from 'zod'
 
@@ -33,16 +33,16 @@ const releasesMax = 20
 /** The maximum total number of recorded steps. Above it, the oldest releases are dropped, but never the newest one. */
 const stepsMax = 40_000
 /** The maximum number of members that are recorded for a release. The limit is doubled for members that report a problem with the release. */
-const peersOfReleaseMax = 1000
+const peersPerReleaseMax = 1000
 /** The maximum number of steps per peer and release. Above it, the oldest steps are dropped, except the first. */
-const stepsOfPeerMax = 12
-const sharesMax = 300
+const stepsPerPeerMax = 12
+const shareSamplesMax = 300
 /** How long changes are collected before the roster is read. Each known peer adds a millisecond. */
-const readAfterMs = 20
+const rosterDebounceMs = 20
 /** How long changes are collected before the file is written. Each stored step adds a millisecond. */
-const saveAfterMs = 2000
+const saveDebounceMs = 2000
 
-const stepSchema = z.tuple([z.int().min(0).max(1e14), stepKindSchema, z.int(), z.string()])
+const stepSchema = z.tuple([z.int().min(0).max(1e14), timelineStepKindSchema, z.int(), z.string()])
 const fileSchema = z.array(
   z.object({
     version: z.int().min(1),
@@ -52,35 +52,41 @@ const fileSchema = z.array(
   })
 )
 
-type Step = [atMs: number, kind: StepKind, running: number, detail: string]
+type TimelineStep = [atMs: number, kind: TimelineStepKind, running: number, detail: string]
 
-type Release = Readonly<Omit<z.infer<typeof fileSchema>[number], 'peers'> & { peers: Map<string, Step[]> }>
+type ReleaseHistory = Readonly<
+  Omit<z.infer<typeof fileSchema>[number], 'peers'> & { peers: Map<string, TimelineStep[]> }
+>
 
 /** The status of one version at one peer. */
-export interface VersionAtPeer {
+export interface VersionStatusAtPeer {
   readonly state: VersionState
-  readonly kind: StepKind
+  readonly kind: TimelineStepKind
   /** A text that explains the state. Undefined if the version has failed, and the peer no longer announces why. */
   readonly detail: string | undefined
 }
 
 /** Returns the status of a version at a peer, from that peer's announcement. */
-export function standingIn(log: VersionLog, announced: AnnouncementContent, version: number): VersionAtPeer {
+export function readVersionStatus(
+  log: VersionLog,
+  announced: AnnouncementContent,
+  version: number
+): VersionStatusAtPeer {
   const { floor, running, versions } = announced
-  const progress = announcedProgress(announced, version)
+  const progress = findAnnouncedProgress(announced, version)
   const listed = versions.find(each => each.version === version)
   if (progress !== undefined && reportsFailure(progress))
-    return { state: 'failed', kind: 'failed', detail: listed === progress ? detailOf(listed) : undefined }
+    return { state: 'failed', kind: 'failed', detail: listed === progress ? describeStateDetail(listed) : undefined }
   const phase =
-    (listed && phaseForUsers(listed)) ?? (version <= Math.max(floor, running.version) ? 'committed' : 'known')
-  const superseded = supersededWords(log, version, channelOf(announced))
+    (listed && toDisplayPhase(listed)) ?? (version <= Math.max(floor, running.version) ? 'committed' : 'known')
+  const superseded = describeSuperseded(log, version, channelOf(announced))
   if (superseded !== undefined) {
     const detail = running.version === version ? `${superseded}, but still running` : superseded
     return { state: 'stopped', kind: 'stopped', detail }
   }
-  const state = stateOf(phase)
+  const state = toVersionState(phase)
   const kind = phase === 'known' || phase === 'fetching' ? 'downloading' : state
-  return { state, kind, detail: detailOf({ phase, reason: listed?.reason }) ?? '' }
+  return { state, kind, detail: describeStateDetail({ phase, reason: listed?.reason }) ?? '' }
 }
 
 export interface HistoryInit {
@@ -95,14 +101,14 @@ export interface HistoryInit {
 /** Records when this peer and the other members reach each state in the roll-outs of the newest releases. The record survives restarts. */
 export class HistoryRecorder {
   readonly #init: HistoryInit
-  #releases: Release[] = []
+  #releases: ReleaseHistory[] = []
   #log: VersionLog = []
   /** The roster entries whose announcements are already recorded for the releases of `#log`. */
   #recorded = new WeakSet<RosterEntry>()
   #isRunning = false
   #readTimer: NodeJS.Timeout | undefined
   #saveTimer: NodeJS.Timeout | undefined
-  readonly #inTurn = pLimit(1)
+  readonly #writeQueue = pLimit(1)
 
   constructor(init: HistoryInit) {
     this.#init = init
@@ -124,7 +130,7 @@ export class HistoryRecorder {
     this.#readRoster()
     this.#isRunning = false
     if (this.#releases.length > 0) this.#save()
-    await this.#inTurn(() => undefined)
+    await this.#writeQueue(() => undefined)
   }
 
   /** Call this after each change of the peer's state. */
@@ -133,7 +139,7 @@ export class HistoryRecorder {
     if (!this.#isRunning || !hasJoined(this.#init.state())) return
     if (log !== this.#log) this.#followLog(log)
     if (this.#releases.length > 0)
-      this.#readTimer ??= setTimeout(() => this.#readRoster(), readAfterMs + roster.size).unref()
+      this.#readTimer ??= setTimeout(() => this.#readRoster(), rosterDebounceMs + roster.size).unref()
   }
 
   /**
@@ -144,8 +150,8 @@ export class HistoryRecorder {
     const { peer } = this.#init.state().config
     this.changed()
     this.#record(this.#releases, peer, this.#init.state().announcedWithOutput ?? content)
-    const movedMs = ({ version }: Release): number => this.movedMs(peer, version) ?? 0
-    const latest = this.#releases.toSorted((a, b) => movedMs(a) - movedMs(b)).at(-1)
+    const lastStepAtMs = ({ version }: ReleaseHistory): number => this.lastStepAtMs(peer, version) ?? 0
+    const latest = this.#releases.toSorted((a, b) => lastStepAtMs(a) - lastStepAtMs(b)).at(-1)
     const steps = latest?.peers.get(peer) ?? []
     const words = steps.map(([atMs, kind], i) => `${kind[0]}${Math.max(0, atMs - (steps[i - 1]?.[0] ?? 0))}`)
     return words.length === 0 ? content : { ...content, steps: [latest?.version, ...words].join(' ') }
@@ -157,7 +163,7 @@ export class HistoryRecorder {
   }
 
   /** Returns the time of a peer's last recorded step in the roll-out of a version. */
-  movedMs(peer: string, version: number): number | undefined {
+  lastStepAtMs(peer: string, version: number): number | undefined {
     return this.#releaseOf(version)?.peers.get(peer)?.at(-1)?.[0]
   }
 
@@ -171,9 +177,9 @@ export class HistoryRecorder {
    * Returns how many peers ran each version over the course of a roll-out, and the timelines of the given peers. Both are empty if nothing
    * is recorded.
    */
-  of(version: number, peers: readonly string[]): RollOutHistory {
+  describeHistory(version: number, peers: readonly string[]): RollOutHistory {
     this.#readRoster()
-    const all = this.#releaseOf(version)?.peers ?? new Map<string, Step[]>()
+    const all = this.#releaseOf(version)?.peers ?? new Map<string, TimelineStep[]>()
     const stepsOf = (peer: string) =>
       (all.get(peer) ?? this.#announcedSteps(peer, version)).map(([atMs, kind, , detail]) => ({
         at: new Date(atMs).toISOString(),
@@ -181,19 +187,24 @@ export class HistoryRecorder {
         detail
       }))
     return {
-      shares: sharesOf([...all.values()].slice(0, peersOfReleaseMax)),
+      shares: computeVersionShares([...all.values()].slice(0, peersPerReleaseMax)),
       steps: Object.fromEntries(peers.map(peer => [peer, stepsOf(peer)]))
     }
   }
 
-  #announcedSteps(peer: string, version: number): Step[] {
+  #announcedSteps(peer: string, version: number): TimelineStep[] {
     const [state, now] = [this.#init.state(), this.#init.now()]
     const entry = state.roster.get(peer)
     if (entry === undefined || version > state.log.length || !isAdmitted(state, entry, now)) return []
-    return withAnnouncedSteps([], entry.announcement, entryOf(state.log, version).descriptor, Math.round(now.wallMs))
+    return mergeAnnouncedSteps(
+      [],
+      entry.announcement,
+      versionEntryOf(state.log, version).descriptor,
+      Math.round(now.wallMs)
+    )
   }
 
-  #releaseOf(version: number): Release | undefined {
+  #releaseOf(version: number): ReleaseHistory | undefined {
     return this.#releases.find(each => each.version === version)
   }
 
@@ -217,32 +228,32 @@ export class HistoryRecorder {
     const [state, now] = [this.#init.state(), this.#init.now()]
     for (const entry of state.roster.values()) {
       if (this.#recorded.has(entry)) continue
-      const releases = this.#releases.filter(each => hasRoomFor(each, entry))
+      const releases = this.#releases.filter(each => hasCapacityFor(each, entry))
       if (releases.length === 0 || !isAdmitted(state, entry, now)) continue
       this.#recorded.add(entry)
       this.#record(releases, entry.announcement.peer, entry.announcement)
     }
   }
 
-  #record(releases: readonly Release[], peer: string, announced: AnnouncementContent): void {
+  #record(releases: readonly ReleaseHistory[], peer: string, announced: AnnouncementContent): void {
     const [log, running, nowMs] = [this.#log, announced.running.version, Math.round(this.#init.now().wallMs)]
     if (!this.#isRunning || running > log.length) return
     for (const { version, peers } of releases.filter(each => each.version <= log.length)) {
-      if (!takesPart(log, announced, version)) continue
+      if (!isRollOutParticipant(log, announced, version)) continue
       const before = peers.get(peer) ?? []
       if (before.length === 0 && running > version) continue
-      const steps = withAnnouncedSteps(before, announced, entryOf(log, version).descriptor, nowMs)
-      const shown = withUpdate(log, announced, version)
-      const { kind, detail: reason = '' } = standingIn(log, shown, version)
+      const steps = mergeAnnouncedSteps(before, announced, versionEntryOf(log, version).descriptor, nowMs)
+      const shown = narrowAnnouncementToUpdate(log, announced, version)
+      const { kind, detail: reason = '' } = readVersionStatus(log, shown, version)
       // Ignore the reason "evaluating". Almost every wait ends with it, so it would overwrite the real reason for the wait.
       const detail = shown.versions.some(each => each.version === version && each.code === 'evaluating') ? '' : reason
       const last = steps.at(-1)
       if (last?.[1] === kind)
         steps[steps.length - 1] = [last[0], kind, running > version ? last[2] : running, detail || last[3]]
       else steps.push([Math.max(nowMs, last?.[0] ?? 0), kind, running, detail])
-      peers.set(peer, steps.toSpliced(1, steps.length - stepsOfPeerMax))
+      peers.set(peer, steps.toSpliced(1, steps.length - stepsPerPeerMax))
       if (steps.length !== before.length || kind !== before.at(-1)?.[1])
-        this.#saveTimer ??= setTimeout(() => this.#save(), saveAfterMs + this.#stepCount()).unref()
+        this.#saveTimer ??= setTimeout(() => this.#save(), saveDebounceMs + this.#stepCount()).unref()
     }
   }
 
@@ -258,33 +269,33 @@ export class HistoryRecorder {
     while (this.#releases.length > 1 && this.#stepCount() > stepsMax) this.#releases.shift()
     const { path, log } = this.#init
     const text = JSON.stringify(this.#releases.map(each => ({ ...each, peers: [...each.peers] })))
-    this.#inTurn(async () => {
+    this.#writeQueue(async () => {
       await writeFile(`${path}.new`, text, { mode: 0o600 })
       await rename(`${path}.new`, path)
     }).catch((err: unknown) => log.warn({ err }, 'could not write the history of roll-outs'))
   }
 }
 
-function hasRoomFor({ version, peers }: Release, { announcement, troubleMonoMs }: RosterEntry): boolean {
-  return peers.size < (troubleMonoMs.has(version) ? 2 : 1) * peersOfReleaseMax || peers.has(announcement.peer)
+function hasCapacityFor({ version, peers }: ReleaseHistory, { announcement, troubleMonoMs }: RosterEntry): boolean {
+  return peers.size < (troubleMonoMs.has(version) ? 2 : 1) * peersPerReleaseMax || peers.has(announcement.peer)
 }
 
 /**
  * Returns the steps that a peer announces for a release, with the details from the recorded steps in `known`. Returns `known` instead if it
  * has more steps.
  */
-function withAnnouncedSteps(
-  known: readonly Step[],
+function mergeAnnouncedSteps(
+  known: readonly TimelineStep[],
   announced: AnnouncementContent,
   { version, createdAt }: Descriptor,
   nowMs: number
-): Step[] {
+): TimelineStep[] {
   const [of, ...words] = announced.steps?.split(' ') ?? []
   if (Number(of) !== version || words.length < known.length) return [...known]
   const old = Math.min(known[0]?.[2] ?? announced.floor, version - 1)
   let [claimedMs, atMs] = [0, Math.min(Date.parse(createdAt), nowMs)]
-  return words.map((word, i): Step => {
-    const kind = stepKindSchema.options.find(each => each[0] === word[0]) ?? 'waiting'
+  return words.map((word, i): TimelineStep => {
+    const kind = timelineStepKindSchema.options.find(each => each[0] === word[0]) ?? 'waiting'
     const same = known[i]?.[1] === kind ? known[i] : undefined
     claimedMs += Number(word.slice(1))
     // The peer's clock can be wrong, so keep each step's time between the creation of the release and now.
@@ -294,14 +305,14 @@ function withAnnouncedSteps(
 }
 
 /** Computes a time series of how many peers run each version. Steps that are close in time produce only one sample, at the last of them. */
-function sharesOf(peers: ReadonlyArray<readonly Step[]>): RollOutHistory['shares'] {
+function computeVersionShares(peers: ReadonlyArray<readonly TimelineStep[]>): RollOutHistory['shares'] {
   // Skip peers that joined the network with this version, perhaps months later, because they took no part in the roll-out.
   const changes = peers
     .filter(steps => steps.length > 1 || steps[0]?.[1] !== 'committed')
     .flatMap(steps => steps.map(([atMs, , to], i) => ({ atMs, from: steps[i - 1]?.[2], to })))
     .sort((a, b) => a.atMs - b.atMs)
   const firstMs = changes[0]?.atMs ?? 0
-  const slotMs = ((changes.at(-1)?.atMs ?? 0) - firstMs + 1) / sharesMax
+  const slotMs = ((changes.at(-1)?.atMs ?? 0) - firstMs + 1) / shareSamplesMax
   const slotOf = (atMs = Infinity): number => Math.ceil((atMs - firstMs) / slotMs)
   const counts: Record<string, number> = {}
   return changes.flatMap(({ atMs, from, to }, i) => {

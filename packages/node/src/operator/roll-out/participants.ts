@@ -9,8 +9,8 @@ import {
   type VersionState
 } from '@instar/core'
 import { splitIntoCohorts } from '../status/cohorts.js'
-import { takesPart, withUpdate } from '../status/updates-shown.js'
-import { standingIn } from './history.js'
+import { isRollOutParticipant, narrowAnnouncementToUpdate } from '../status/updates-shown.js'
+import { readVersionStatus } from './history.js'
 
 /** A member's announcement and cached wave position. It is the roster entry for another member, and a stand-in for this peer. */
 export interface MemberEntry extends Pick<RosterEntry, 'placed'> {
@@ -18,7 +18,7 @@ export interface MemberEntry extends Pick<RosterEntry, 'placed'> {
 }
 
 /** A group of members that announce the same versions and progress, so that they can be evaluated together. */
-export interface Members {
+export interface MemberCohort {
   /** The announcement of the cohort's first member, which stands for all its members. */
   readonly announced: AnnouncementContent
   readonly reachable: boolean
@@ -26,7 +26,7 @@ export interface Members {
 }
 
 /** A cohort of members that take part in a version's roll-out, with the state of that version at those members. */
-export interface Participants extends Members {
+export interface ParticipantCohort extends MemberCohort {
   /** What the first member announces about the version. */
   readonly listed: AnnouncementContent['versions'][number] | undefined
   readonly state: VersionState
@@ -38,7 +38,7 @@ export interface Participants extends Members {
  * Returns a cohort with only this peer, followed by the cohorts of the other members. Announcements of peers that are not admitted are
  * ignored (R21).
  */
-export function listMembers(state: Readonly<PeerState>, now: Now): Members[] {
+export function listMemberCohorts(state: Readonly<PeerState>, now: Now): MemberCohort[] {
   const others = splitIntoCohorts(state, now)
     .filter(each => each.isAdmitted)
     .map(({ announcement, isLive, entries }) => ({ announced: announcement, reachable: isLive, entries }))
@@ -48,16 +48,20 @@ export function listMembers(state: Readonly<PeerState>, now: Now): Members[] {
 }
 
 /** Selects the members that get a version or that it leaves behind, and adds its state. */
-export function toParticipants(log: VersionLog, members: readonly Members[], version: number): Participants[] {
-  return members.flatMap(({ announced: content, reachable, entries }): Participants | [] => {
+export function toParticipantCohorts(
+  log: VersionLog,
+  members: readonly MemberCohort[],
+  version: number
+): ParticipantCohort[] {
+  return members.flatMap(({ announced: content, reachable, entries }): ParticipantCohort | [] => {
     if (
       hasService(content) &&
       missesVersion(log, { channel: content.channel, running: content.running.version }, version)
     )
       return { announced: content, reachable, entries, listed: undefined, state: 'stopped', missesVersion: true }
-    if (!takesPart(log, content, version)) return []
-    const announced = withUpdate(log, content, version)
+    if (!isRollOutParticipant(log, content, version)) return []
+    const announced = narrowAnnouncementToUpdate(log, content, version)
     const listed = announced.versions.find(each => each.version === version)
-    return { announced, reachable, entries, listed, state: standingIn(log, announced, version).state }
+    return { announced, reachable, entries, listed, state: readVersionStatus(log, announced, version).state }
   })
 }

@@ -1,154 +1,161 @@
 import {
-  reportsTrouble,
-  defined,
-  entryOf,
-  haltOrForkOf,
-  plural,
-  shortPeer,
-  sourceVersionOf,
-  durationWords,
-  upgradeWords,
-  versionStates,
-  updateAt,
-  updateWords,
-  versionInUse,
-  hasService,
-  type Descriptor,
-  type Now,
-  type PeerState,
-  type VersionState,
-  type Schedule,
-  type UpgradeWords,
   channelsOf,
-  isOfOtherChannel,
+  describeClassUpgrade,
+  describeInstarUpdate,
+  describePhase,
+  type Descriptor,
+  findHaltOrFork,
+  findInstarUpdate,
+  followsSameChannel,
+  formatCount,
+  formatDuration,
+  hasService,
+  isFailedOrInconclusive,
+  isVersionOfOtherChannel,
+  type Now,
+  omitUndefined,
+  type PeerState,
+  type Schedule,
+  shortenPeerId,
+  sourceVersionOf,
+  type UpgradeDescription,
   usesChannels,
-  isOfOwnChannel,
-  phaseWords
+  versionEntryOf,
+  versionInUse,
+  type VersionState,
+  versionStates
 } from '@instar/core'
-import { strategyWords } from '@instar/signer'
-import type { Overview, RollOut, RollOutPeer } from '../schema/roll-out.js'
+import { describeStrategy } from '@instar/signer'
+import type { NetworkOverview, RollOut, RollOutPeer } from '../schema/roll-out.js'
 import type { PeerStatus } from '../schema/status.js'
 import {
-  reachWords,
-  supersededWords,
-  untestedWords,
-  versionWords,
-  detailOf,
-  phaseForUsers,
-  currentReason,
-  isWaitOutdated
+  describeReachability,
+  describeStateDetail,
+  describeSuperseded,
+  describeVersionProgress,
+  isWaitOutdated,
+  resolveAnnouncedReason,
+  toDisplayPhase,
+  untestedVersionText
 } from '../status/status-words.js'
-import { countEntries } from '../status/cohorts.js'
-import { selectFirst } from '../status/select-first.js'
-import { withUpdate } from '../status/updates-shown.js'
-import { standingIn, type HistoryRecorder } from './history.js'
-import { actionsFor, commandsFor } from './next-steps.js'
-import { listMembers, toParticipants, type MemberEntry, type Members, type Participants } from './participants.js'
-import { forecastWaves, type WavePart } from './waves.js'
+import { countCohortPeers } from '../status/cohorts.js'
+import { selectFirstSorted } from '../status/select-first.js'
+import { narrowAnnouncementToUpdate } from '../status/updates-shown.js'
+import { readVersionStatus, type HistoryRecorder } from './history.js'
+import { listOperatorActions, suggestRollOutCommands } from './next-steps.js'
+import {
+  listMemberCohorts,
+  toParticipantCohorts,
+  type MemberCohort,
+  type MemberEntry,
+  type ParticipantCohort
+} from './participants.js'
+import { type CohortInWave, forecastWaves } from './waves.js'
 
 /** The peer's state, status and roll-out history at one moment. The reports on roll-outs are built from it. */
-export interface Knowledge {
+export interface PeerStateSnapshot {
   readonly state: Readonly<PeerState>
   readonly now: Now
   readonly status: PeerStatus
   readonly history: HistoryRecorder
 }
 
-type OwnKnowledge = Omit<Knowledge, 'status'> & { readonly status: Pick<PeerStatus, 'versions'> }
+type RollOutSnapshot = Omit<PeerStateSnapshot, 'status'> & { readonly status: Pick<PeerStatus, 'versions'> }
 
 /** A roll-out's expected end is not shown if it is further away than this, because any peer can announce a wait of centuries. */
-const foreseenMsMax = 400 * 86_400_000
+const forecastHorizonMs = 400 * 86_400_000
 
-const byUrgency: readonly VersionState[] = ['failed', 'upgrading', 'trial', 'waiting', 'stopped', 'committed']
+const statesByUrgency: readonly VersionState[] = ['failed', 'upgrading', 'trial', 'waiting', 'stopped', 'committed']
 
 /**
  * Describes a known version and the progress of its roll-out. It counts all members, but lists only this peer and the `peersMax` members
  * that most need attention.
  */
-export function rollOutOf(knowledge: OwnKnowledge, version: number, peersMax = Infinity): RollOut {
-  const { state, now, history } = knowledge
-  const { descriptor } = entryOf(state.log, version)
-  const rows = toParticipants(state.log, listMembers(state, now), version)
-  const { outcome, summary } = outcomeOf(state, rows, version)
-  const { parts, endMs } = forecastWaves(state, version, rows, now.wallMs, peer => history.movedMs(peer, version))
-  const counts = versionStates.map(each => [each, countEntries(rows.filter(row => row.state === each))])
+export function buildRollOutReport(snapshot: RollOutSnapshot, version: number, peersMax = Infinity): RollOut {
+  const { state, now, history } = snapshot
+  const { descriptor } = versionEntryOf(state.log, version)
+  const rows = toParticipantCohorts(state.log, listMemberCohorts(state, now), version)
+  const { outcome, summary } = summariseRollOut(state, rows, version)
+  const { parts, endMs } = forecastWaves(state, version, rows, now.wallMs, peer => history.lastStepAtMs(peer, version))
+  const counts = versionStates.map(each => [each, countCohortPeers(rows.filter(row => row.state === each))])
   return {
     version,
     title: descriptor.title,
     notes: descriptor.notes,
     createdAt: descriptor.createdAt,
-    ...channelsShown(descriptor),
+    ...toChannelsField(descriptor),
     signedBy: history.signersOf(version),
-    upgrades: termsOf(descriptor),
+    upgrades: describeUpgradeTerms(descriptor),
     outcome,
     summary,
-    ...(outcome === 'underWay' && endMs < now.wallMs + foreseenMsMax && { expectedEnd: new Date(endMs).toISOString() }),
+    ...(outcome === 'underWay' &&
+      endMs < now.wallMs + forecastHorizonMs && { expectedEnd: new Date(endMs).toISOString() }),
     states: Object.fromEntries(counts) as RollOut['states'],
     waves: countByWave(parts),
-    peers: selectUrgent(parts, state.config.peer, peersMax).map(each => describeMember(knowledge, each, version)),
-    actions: actionsFor(state, version, now),
-    commands: commandsFor(state, version, outcome)
+    peers: selectUrgentMembers(parts, state.config.peer, peersMax).map(each => describeMember(snapshot, each, version)),
+    actions: listOperatorActions(state, version, now),
+    commands: suggestRollOutCommands(state, version, outcome)
   }
 }
 
 /** Sums up the state of the network, and lists its releases. */
-export function overviewOf(knowledge: Knowledge): Overview {
-  const { state, status } = knowledge
-  const members = listMembers(knowledge.state, knowledge.now)
+export function buildNetworkOverview(snapshot: PeerStateSnapshot): NetworkOverview {
+  const { state, status } = snapshot
+  const members = listMemberCohorts(snapshot.state, snapshot.now)
   const runners = Map.groupBy(
     members.filter(each => hasService(each.announced)),
     ({ announced }) => announced.running.version
   )
   const releases = state.log.toReversed().map(({ version, descriptor, descriptor: { title, createdAt, instar } }) => ({
-    ...channelsShown(descriptor),
+    ...toChannelsField(descriptor),
     version,
     title,
     createdAt,
-    runBy: countEntries(
+    runBy: countCohortPeers(
       instar ? members.filter(each => each.announced.instar === instar.release) : (runners.get(version) ?? [])
     ),
-    ...defined({ stop: stopWords(state, version) })
+    ...omitUndefined({ stop: describeStop(state, version) })
   }))
   const isOwn = ({ version }: { version: number }): boolean =>
-    updateAt(state.log, version) !== undefined || !isOfOtherChannel(state, version)
+    findInstarUpdate(state.log, version) !== undefined || !isVersionOfOtherChannel(state, version)
   const newest = usesChannels(state) ? releases.find(isOwn)?.version : undefined
-  const rest = { releases, reached: reachWords(status.reach), ...defined({ newest }) }
+  const rest = { releases, reached: describeReachability(status.reach), ...omitUndefined({ newest }) }
   if (!status.joined) return { summary: 'This peer has not joined the network yet.', level: 'bad', ...rest }
   const version = newest ?? status.newest
-  const { outcome, summary } = outcomeInOwnChannel(knowledge, members, version)
+  const { outcome, summary } = summariseOwnChannel(snapshot, members, version)
   if (outcome === 'paused' || outcome === 'stopped') return { summary, level: 'bad', ...rest }
   const { length } = status.problems
   if (length === 0) return { summary, level: outcome === 'complete' ? 'good' : 'busy', ...rest }
-  const ending = `, but this peer reports ${plural(length, 'problem')}.`
-  return { summary: summary.replace(/\.$/, ending), level: 'bad', ...rest }
+  const suffix = `, but this peer reports ${formatCount(length, 'problem')}.`
+  return { summary: summary.replace(/\.$/, suffix), level: 'bad', ...rest }
 }
 
 /** Returns the versions whose roll-out is paused because of failures or inconclusive results. */
-export function pausedVersions(knowledge: Knowledge): number[] {
-  const members = listMembers(knowledge.state, knowledge.now)
-  const { state, status } = knowledge
+export function listPausedVersions(snapshot: PeerStateSnapshot): number[] {
+  const members = listMemberCohorts(snapshot.state, snapshot.now)
+  const { state, status } = snapshot
   const floor = hasService(status)
     ? status.floor
     : members.reduce((low, each) => Math.min(low, each.announced.floor), status.floor)
   return state.log
     .slice(Math.max(1, floor - 1))
     .map(({ version }) => version)
-    .filter(version => outcomeInOwnChannel(knowledge, members, version).outcome === 'paused')
+    .filter(version => summariseOwnChannel(snapshot, members, version).outcome === 'paused')
 }
 
-function channelsShown(descriptor: Descriptor): { channels?: string[] } {
+function toChannelsField(descriptor: Descriptor): { channels?: string[] } {
   return descriptor.channels === undefined ? {} : { channels: [...channelsOf(descriptor)] }
 }
 
 /** Summarises a roll-out among the members of this peer's channel. Failures in another channel must not alarm this peer's operator. */
-function outcomeInOwnChannel(knowledge: Knowledge, members: readonly Members[], version: number) {
-  const { state } = knowledge
-  const isUpdate = updateAt(state.log, version) !== undefined
-  const own = members.filter(({ announced }) => isUpdate || isOfOwnChannel(state, announced))
-  return outcomeOf(state, toParticipants(state.log, own, version), version)
+function summariseOwnChannel(snapshot: PeerStateSnapshot, members: readonly MemberCohort[], version: number) {
+  const { state } = snapshot
+  const isUpdate = findInstarUpdate(state.log, version) !== undefined
+  const own = members.filter(({ announced }) => isUpdate || followsSameChannel(state, announced))
+  return summariseRollOut(state, toParticipantCohorts(state.log, own, version), version)
 }
 
-function countByWave(parts: readonly WavePart[]): NonNullable<RollOut['waves']> {
+function countByWave(parts: readonly CohortInWave[]): NonNullable<RollOut['waves']> {
   const waves: RollOut['waves'] = []
   for (const { wave, cohort, entries } of parts) {
     const counts = (waves[wave] ??= {})
@@ -157,8 +164,8 @@ function countByWave(parts: readonly WavePart[]): NonNullable<RollOut['waves']> 
   return waves
 }
 
-interface Selected {
-  readonly part: WavePart
+interface SelectedMember {
+  readonly part: CohortInWave
   readonly entry: MemberEntry
 }
 
@@ -166,16 +173,18 @@ interface Selected {
  * Selects the first `countMax` members, sorted by the urgency of their state, then by wave and id. This peer comes first within its state
  * and wave, and is always included.
  */
-function selectUrgent(parts: readonly WavePart[], self: string, countMax: number): Selected[] {
-  const select = (part: WavePart): Selected[] => part.entries.map(entry => ({ part, entry }))
-  const sortKey = ({ entry: { announcement } }: Selected): string =>
+function selectUrgentMembers(parts: readonly CohortInWave[], self: string, countMax: number): SelectedMember[] {
+  const select = (part: CohortInWave): SelectedMember[] => part.entries.map(entry => ({ part, entry }))
+  const sortKey = ({ entry: { announcement } }: SelectedMember): string =>
     announcement.peer === self ? '' : announcement.peer
-  const byRank = Map.groupBy(parts, ({ cohort, wave }) => byUrgency.indexOf(cohort.state) * parts.length + wave)
-  const selected: Selected[] = []
+  const byRank = Map.groupBy(parts, ({ cohort, wave }) => statesByUrgency.indexOf(cohort.state) * parts.length + wave)
+  const selected: SelectedMember[] = []
   for (const [, equals] of [...byRank].sort(([a], [b]) => a - b)) {
-    const room = countMax - selected.length
-    if (room <= 0) break
-    for (const each of selectFirst(equals.flatMap(select), room, (a, b) => (sortKey(a) < sortKey(b) ? -1 : 1)))
+    const remaining = countMax - selected.length
+    if (remaining <= 0) break
+    for (const each of selectFirstSorted(equals.flatMap(select), remaining, (a, b) =>
+      sortKey(a) < sortKey(b) ? -1 : 1
+    ))
       selected.push(each)
   }
   const own = parts.find(each => each.entries[0]?.announcement.peer === self)
@@ -183,23 +192,26 @@ function selectUrgent(parts: readonly WavePart[], self: string, countMax: number
 }
 
 function describeMember(
-  { state: peerState, status, history }: OwnKnowledge,
-  { entry, part }: Selected,
+  { state: peerState, status, history }: RollOutSnapshot,
+  { entry, part }: SelectedMember,
   version: number
 ): RollOutPeer {
   const { log, config } = peerState
-  const announced = withUpdate(log, entry.announcement, version)
+  const announced = narrowAnnouncementToUpdate(log, entry.announcement, version)
   const { peer } = announced
   const { state, detail = history.failureAt(peer, version) ?? '' } = part.cohort.missesVersion
     ? { state: part.cohort.state, detail: `it has no upgrade path from version ${announced.running.version}` }
-    : standingIn(log, announced, version)
+    : readVersionStatus(log, announced, version)
   const listed = announced.versions.find(each => each.version === version)
   // For this peer, use its own status, which has more detail than its announcement, such as the progress of a download.
-  const knowsMore = peer === config.peer && state !== 'committed' && supersededWords(log, version) === undefined
+  const knowsMore = peer === config.peer && state !== 'committed' && describeSuperseded(log, version) === undefined
   const here = knowsMore && status.versions.find(each => each.version === version)
-  const reason = (here && versionWords(here)) || (state === 'waiting' && listed && currentReason(peerState, listed))
-  const first = state === 'waiting' ? versionInFront(announced, version) : undefined
-  const behind = first && `version ${first.version} comes first (${detailOf(first) ?? phaseWords(first.phase)})`
+  const reason =
+    (here && describeVersionProgress(here)) ||
+    (state === 'waiting' && listed && resolveAnnouncedReason(peerState, listed))
+  const first = state === 'waiting' ? findBlockingVersion(announced, version) : undefined
+  const behind =
+    first && `version ${first.version} comes first (${describeStateDetail(first) ?? describePhase(first.phase)})`
   return {
     peer,
     class: announced.class,
@@ -207,29 +219,37 @@ function describeMember(
     state,
     reachable: part.cohort.reachable,
     wave: part.wave,
-    ...defined({
+    ...omitUndefined({
       channel: announced.channel,
-      detail: behind || reason || detail || (state === 'committed' ? committedWords(announced, version) : undefined),
-      waitsFor: first ? `version ${first.version}` : state === 'waiting' ? waitWords(peerState, listed) : undefined
+      detail:
+        behind || reason || detail || (state === 'committed' ? describeCommitCaveat(announced, version) : undefined),
+      waitsFor: first
+        ? `version ${first.version}`
+        : state === 'waiting'
+          ? describeWaitTarget(peerState, listed)
+          : undefined
     })
   }
 }
 
 /** Returns the earlier version that a peer must finish before it continues with this one, if there is any (R4). */
-function versionInFront({ versions, running }: Participants['announced'], version: number) {
+function findBlockingVersion({ versions, running }: ParticipantCohort['announced'], version: number) {
   const { phase, reason } = versions.find(each => each.version === version) ?? {}
   if (phase === undefined || (phase !== 'known' && reason !== undefined)) return undefined
   return versions.find(
-    each => each.version > running.version && each.version < version && phaseForUsers(each) !== 'superseded'
+    each => each.version > running.version && each.version < version && toDisplayPhase(each) !== 'superseded'
   )
 }
 
-function committedWords({ differences, untested }: Participants['announced'], version: number): string | undefined {
+function describeCommitCaveat(
+  { differences, untested }: ParticipantCohort['announced'],
+  version: number
+): string | undefined {
   if (differences?.version === version) return differences.text
-  return untested === version ? untestedWords : undefined
+  return untested === version ? untestedVersionText : undefined
 }
 
-const awaited = {
+const waitTargetLabels = {
   time: 'its time',
   peers: 'other peers',
   failures: 'a decision',
@@ -238,32 +258,35 @@ const awaited = {
   condition: undefined
 }
 
-function waitWords(state: Readonly<PeerState>, listed: Participants['listed']): string | undefined {
+function describeWaitTarget(state: Readonly<PeerState>, listed: ParticipantCohort['listed']): string | undefined {
   if (listed !== undefined && isWaitOutdated(state, listed)) return 'its wave'
   const { phase = 'known', wait, code } = listed ?? {}
-  if (code === 'approval') return awaited.approval
+  if (code === 'approval') return waitTargetLabels.approval
   if (wait === undefined) return phase === 'known' || phase === 'fetching' ? 'the download' : undefined
   const [first, second] = wait.kind === 'peers' ? (wait.for ?? []) : []
-  return first === undefined ? awaited[wait.kind] : `${shortPeer(first)}${second === undefined ? '' : ' and others'}`
+  return first === undefined
+    ? waitTargetLabels[wait.kind]
+    : `${shortenPeerId(first)}${second === undefined ? '' : ' and others'}`
 }
 
-function stopWords(state: Readonly<PeerState>, version: number): string | undefined {
-  return supersededWords(state.log, version) ?? haltOrForkOf(state, version, state.halted.get(version))?.phase
+function describeStop(state: Readonly<PeerState>, version: number): string | undefined {
+  return describeSuperseded(state.log, version) ?? findHaltOrFork(state, version, state.halted.get(version))?.phase
 }
 
-function outcomeOf(
+function summariseRollOut(
   state: Readonly<PeerState>,
-  rows: readonly Participants[],
+  rows: readonly ParticipantCohort[],
   version: number
 ): Pick<RollOut, 'outcome' | 'summary'> {
-  const update = updateAt(state.log, version)
-  const { channels } = channelsShown(entryOf(state.log, version).descriptor)
+  const update = findInstarUpdate(state.log, version)
+  const { channels } = toChannelsField(versionEntryOf(state.log, version).descriptor)
   const name = update
     ? `Instar ${update.release} (version ${version})`
     : `Version ${version}${channels === undefined ? '' : ` (${channels.join(', ')})`}`
-  const total = countEntries(rows)
-  const of = (some: readonly Participants[]): string => `${countEntries(some)} of ${plural(total, 'peer')}`
-  const stop = stopWords(state, version)
+  const total = countCohortPeers(rows)
+  const of = (some: readonly ParticipantCohort[]): string =>
+    `${countCohortPeers(some)} of ${formatCount(total, 'peer')}`
+  const stop = describeStop(state, version)
   if (stop !== undefined) {
     const running = rows.filter(({ announced: { instar, running } }) =>
       update ? instar === update.release : versionInUse(state.log, running.version, instar) === version
@@ -275,14 +298,14 @@ function outcomeOf(
     return { outcome: 'complete', summary: `${name} is published, and no member has a service yet.` }
   const committed = rows.filter(each => each.state === 'committed')
   const failed = rows.filter(each => each.state === 'failed')
-  const failedAt = namesOf(failed)
+  const failedAt = formatPeerNames(failed)
   // For an update of Instar, skip the peers that have not opted in, which count as stopped. Still count a silent peer that is past waiting,
   // because it may be restarting.
-  const isCounted = (row: Participants): boolean =>
+  const isCounted = (row: ParticipantCohort): boolean =>
     update ? row.state !== 'stopped' && (row.reachable || row.state !== 'waiting') : row.reachable && !row.missesVersion
   const isOver = rows.every(each => !isCounted(each) || each.state === 'committed' || each.state === 'failed')
   // Report a pause only if one peer has failed and another peer waits because of failures. A single lying peer then cannot raise the alarm.
-  const waitsForFailures = ({ announced, reachable, state }: Participants): boolean =>
+  const waitsForFailures = ({ announced, reachable, state }: ParticipantCohort): boolean =>
     reachable &&
     state !== 'failed' &&
     announced.versions.some(each => each.version === version && each.wait?.kind === 'failures')
@@ -290,7 +313,8 @@ function outcomeOf(
     return { outcome: 'paused', summary: `${name} has failed at ${failedAt}, so its roll-out is paused.` }
   const inconclusive = rows.filter(
     each =>
-      each.state !== 'failed' && each.announced.versions.some(one => one.version === version && reportsTrouble(one))
+      each.state !== 'failed' &&
+      each.announced.versions.some(one => one.version === version && isFailedOrInconclusive(one))
   )
   const waiting = rows.filter(each => each.state === 'waiting')
   // If the rehearsals of all waiting peers have caught the version, none of them announces a wait for the others. The roll-out is still paused.
@@ -299,54 +323,60 @@ function outcomeOf(
   if (areAllCaught || (inconclusive.length > 0 && waiting.some(waitsForFailures)))
     return {
       outcome: 'paused',
-      summary: `${name} is inconclusive at ${namesOf(inconclusive)}, so its roll-out is paused.`
+      summary: `${name} is inconclusive at ${formatPeerNames(inconclusive)}, so its roll-out is paused.`
     }
   const failures = failed.length === 0 ? '' : `, and has failed at ${failedAt}`
   const left = rows.filter(each => each.missesVersion)
-  const missed = left.length === 0 ? '' : `, and does not reach ${namesOf(left)}`
+  const missed = left.length === 0 ? '' : `, and does not reach ${formatPeerNames(left)}`
   const asking = waiting.filter(
     ({ announced, listed }) =>
-      announced.asks && !versionInFront(announced, version) && waitWords(state, listed) === awaited.approval
+      announced.asks &&
+      !findBlockingVersion(announced, version) &&
+      describeWaitTarget(state, listed) === waitTargetLabels.approval
   )
-  const approvals = asking.length === 0 ? '' : `, and waits for an approval at ${namesOf(asking)}`
+  const approvals = asking.length === 0 ? '' : `, and waits for an approval at ${formatPeerNames(asking)}`
   const undecided = rows.filter(({ announced }) =>
     announced.versions.some(each => each.version === version && each.doubt !== undefined)
   )
-  const standing = undecided.length === 0 ? 'rolling out' : `inconclusive at ${namesOf(undecided)}`
+  const statusText = undecided.length === 0 ? 'rolling out' : `inconclusive at ${formatPeerNames(undecided)}`
   if (!isOver)
     return {
       outcome: 'underWay',
-      summary: `${name} is ${standing}: it is committed at ${of(committed)}${failures}${approvals}${missed}.`
+      summary: `${name} is ${statusText}: it is committed at ${of(committed)}${failures}${approvals}${missed}.`
     }
-  if (countEntries(failed) > countEntries(committed))
+  if (countCohortPeers(failed) > countCohortPeers(committed))
     return { outcome: 'paused', summary: `${name} has failed at ${failedAt}.` }
   const where = committed.length === rows.length && total > 1 ? `all ${total} peers` : of(committed)
   return { outcome: 'complete', summary: `${name} is committed at ${where}${failures}${missed}.` }
 }
 
-function namesOf(rows: readonly Participants[]): string {
-  const count = countEntries(rows)
-  if (count > 2) return plural(count, 'peer')
+function formatPeerNames(rows: readonly ParticipantCohort[]): string {
+  const count = countCohortPeers(rows)
+  if (count > 2) return formatCount(count, 'peer')
   return rows
     .flatMap(row => row.entries.map(each => each.announcement.peer))
     .sort()
-    .map(shortPeer)
+    .map(shortenPeerId)
     .join(' and ')
 }
 
-function termsOf({ classes, version, createdAt, instar }: Descriptor): RollOut['upgrades'] {
-  const row = (name: string, { strategy, deadline }: Schedule, words: Pick<UpgradeWords, 'health' | 'back'>) => ({
+function describeUpgradeTerms({ classes, version, createdAt, instar }: Descriptor): RollOut['upgrades'] {
+  const row = (
+    name: string,
+    { strategy, deadline }: Schedule,
+    description: Pick<UpgradeDescription, 'health' | 'back'>
+  ) => ({
     class: name,
-    schedule: strategyWords(strategy),
-    deadline: `${durationWords(Math.max(0, Date.parse(deadline) - Date.parse(createdAt)))} after a peer is ready`,
-    trial: words.health,
-    back: words.back
+    schedule: describeStrategy(strategy),
+    deadline: `${formatDuration(Math.max(0, Date.parse(deadline) - Date.parse(createdAt)))} after a peer is ready`,
+    trial: description.health,
+    back: description.back
   })
-  if (instar !== undefined) return [row('Instar', instar.schedule, updateWords(instar))]
+  if (instar !== undefined) return [row('Instar', instar.schedule, describeInstarUpdate(instar))]
   return classes
     .filter(each => each.oldClass !== undefined)
     .map(upgrade => {
       const names = { old: `version ${sourceVersionOf(upgrade, version)}`, new: `version ${version}` }
-      return row(upgrade.newClass, upgrade.schedule, upgradeWords(upgrade, names))
+      return row(upgrade.newClass, upgrade.schedule, describeClassUpgrade(upgrade, names))
     })
 }

@@ -1,36 +1,36 @@
 import {
-  defined,
-  caughtUpMsOf,
-  comparePhases,
-  entryOf,
-  findLineage,
-  introductionMs,
-  limitedGroups,
-  toPlaced,
-  sortIntoWaves,
-  upgradeAt,
-  upgradeOrderOf,
-  waveOverheadMs,
+  buildUpgradeWaveOrder,
+  channelOf,
   type ClassUpgrade,
-  type Group,
-  type WavePeer,
+  comparePhases,
+  estimateIntroductionMs,
+  findClassUpgrade,
+  findInstarUpdate,
+  findLineage,
+  type LimitedGroup,
+  listLimitedGroups,
+  omitUndefined,
   type PeerState,
-  updateAt,
-  traitsOf,
-  channelOf
+  requiredCaughtUpMs,
+  serviceTraitsOf,
+  sortIntoWaves,
+  toPositionedPeer,
+  versionEntryOf,
+  waveOverheadMs,
+  type WavePeer
 } from '@instar/core'
-import { countEntries } from '../status/cohorts.js'
-import type { MemberEntry, Participants } from './participants.js'
+import { countCohortPeers } from '../status/cohorts.js'
+import type { MemberEntry, ParticipantCohort } from './participants.js'
 
 /** A roll-out's end is not estimated if more than this share of a class's peers waits for something other than a time or other peers. */
-const openEndedShare = 0.1
+const openEndedShareMax = 0.1
 
 /** Returns when a peer has entered its state, if that is known. */
-type SinceMs = (peer: string) => number | undefined
+type StateSinceLookup = (peer: string) => number | undefined
 
 /** The members of one cohort in one wave. */
-export interface WavePart {
-  readonly cohort: Participants
+export interface CohortInWave {
+  readonly cohort: ParticipantCohort
   /** The index of the wave within its class. It is 0 for members that are in no wave. */
   readonly wave: number
   readonly entries: readonly MemberEntry[]
@@ -43,31 +43,31 @@ export interface WavePart {
 export function forecastWaves(
   { log, slots }: Readonly<PeerState>,
   version: number,
-  participants: readonly Participants[],
+  participants: readonly ParticipantCohort[],
   nowMs: number,
-  sinceMs: SinceMs
-): { parts: WavePart[]; endMs: number } {
-  const { chainId } = entryOf(log, version)
-  const divided = new Map<Participants, WavePart[]>()
-  const divide = (cohorts: readonly Participants[], { strategy }: ClassUpgrade['schedule']) => {
-    const peers: ShownPeer[] = []
-    for (const cohort of cohorts) addShownPeers(peers, cohort, chainId, version === log.length)
-    const waves = sortIntoWaves(upgradeOrderOf(strategy), peers).map(toParts)
+  sinceMs: StateSinceLookup
+): { parts: CohortInWave[]; endMs: number } {
+  const { chainId } = versionEntryOf(log, version)
+  const divided = new Map<ParticipantCohort, CohortInWave[]>()
+  const divide = (cohorts: readonly ParticipantCohort[], { strategy }: ClassUpgrade['schedule']) => {
+    const peers: ForecastPeer[] = []
+    for (const cohort of cohorts) addForecastPeers(peers, cohort, chainId, version === log.length)
+    const waves = sortIntoWaves(buildUpgradeWaveOrder(strategy), peers).map(splitByCohort)
     for (const [cohort, parts] of Map.groupBy(waves.flat(), each => each.cohort)) divided.set(cohort, parts)
     return { peers, waves }
   }
   const listParts = () =>
     participants.flatMap(cohort => divided.get(cohort) ?? { cohort, wave: 0, entries: cohort.entries })
-  const update = updateAt(log, version)
+  const update = findInstarUpdate(log, version)
   if (update !== undefined) {
     const cohorts = participants.filter(each => each.state !== 'stopped')
     const { waves } = divide(cohorts, update.schedule)
-    return { parts: listParts(), endMs: endOf(waves, update, slots.signed, nowMs, sinceMs) }
+    return { parts: listParts(), endMs: estimateEndMs(waves, update, slots.signed, nowMs, sinceMs) }
   }
   const reached = participants.filter(each => each.missesVersion === undefined)
   const byUpgrade = Map.groupBy(reached, ({ announced }) => {
     const lineage = findLineage(log, announced.class, announced.running.version)
-    return lineage && upgradeAt(log, { ...lineage, ...defined({ channel: announced.channel }) }, version)
+    return lineage && findClassUpgrade(log, { ...lineage, ...omitUndefined({ channel: announced.channel }) }, version)
   })
   // Each channel has its own waves.
   const rollOuts = [...byUpgrade].flatMap(([upgrade, all]) =>
@@ -77,47 +77,50 @@ export function forecastWaves(
   for (const { upgrade, members } of rollOuts) {
     if (upgrade?.oldClass === undefined) continue
     const { peers, waves } = divide(members, upgrade.schedule)
-    const groups = limitedGroups(slots.signed, traitsOf(upgrade).isReplicated ? listIds(members) : [])
+    const groups = listLimitedGroups(slots.signed, serviceTraitsOf(upgrade).isReplicated ? listIds(members) : [])
     const isIntroduced = members.every(each => toWaveStatus(each) !== 'waiting')
     const punctual = isIntroduced ? [] : peers.filter(each => each.status !== 'late')
-    endMs = Math.max(endMs, endOf(waves, upgrade, groups, nowMs + introductionMs(upgrade, punctual), sinceMs))
+    endMs = Math.max(
+      endMs,
+      estimateEndMs(waves, upgrade, groups, nowMs + estimateIntroductionMs(upgrade, punctual), sinceMs)
+    )
   }
   return { parts: listParts(), endMs }
 }
 
-interface ShownPeer extends WavePeer {
-  readonly cohort: Participants
+interface ForecastPeer extends WavePeer {
+  readonly cohort: ParticipantCohort
   readonly entry: MemberEntry
 }
 
-function addShownPeers(peers: ShownPeer[], cohort: Participants, chainId: string, isNewest: boolean): void {
+function addForecastPeers(peers: ForecastPeer[], cohort: ParticipantCohort, chainId: string, isNewest: boolean): void {
   const status = toWaveStatus(cohort)
   cohort.entries.forEach(entry => {
     const { peer, labels = {}, groups } = entry.announcement
-    const placed = toPlaced(peer, chainId, entry.placed)
+    const placed = toPositionedPeer(peer, chainId, entry.placed)
     // Cache the position only for the newest version. A report on an old release must not overwrite the cached positions that the upgrade rules use.
     if (isNewest && placed !== entry.placed) entry.placed = placed
     peers.push({ peer, place: placed.place, labels, groups, status, cohort, entry })
   })
 }
 
-function toWaveStatus({ state, listed, reachable }: Participants): WavePeer['status'] {
+function toWaveStatus({ state, listed, reachable }: ParticipantCohort): WavePeer['status'] {
   if (state !== 'waiting') return 'passed'
   if (listed?.isBlocked || !reachable) return 'late'
   return comparePhases(listed?.phase ?? 'known', 'introduced') >= 0 ? 'passed' : 'waiting'
 }
 
-function toParts(peers: readonly ShownPeer[], wave: number): WavePart[] {
+function splitByCohort(peers: readonly ForecastPeer[], wave: number): CohortInWave[] {
   const byCohort = Map.groupBy(peers, each => each.cohort)
   return [...byCohort].map(([cohort, some]) => ({ cohort, wave, entries: some.map(each => each.entry) }))
 }
 
-function listIds(parts: ReadonlyArray<Pick<WavePart, 'entries'>>): string[] {
+function listIds(parts: ReadonlyArray<Pick<CohortInWave, 'entries'>>): string[] {
   return parts.flatMap(part => part.entries.map(each => each.announcement.peer))
 }
 
 /** Returns when a waiting member can start at the earliest, or Infinity if that is unknown. */
-function earliestStartMs({ listed }: Participants): number {
+function earliestStartMs({ listed }: ParticipantCohort): number {
   const { wait, isBlocked = false, phase = 'known' } = listed ?? {}
   const isInLine = !isBlocked && comparePhases(phase, 'rehearsing') >= 0 && (wait?.kind ?? 'peers') === 'peers'
   return wait?.untilMs ?? (isInLine ? 0 : Infinity)
@@ -127,21 +130,21 @@ function earliestStartMs({ listed }: Participants): number {
  * Estimates when the last wave ends. Each remaining wave takes the time of one trial, or of several if a group's limit lets only some of
  * its peers upgrade together.
  */
-function endOf(
-  waves: readonly WavePart[][],
+function estimateEndMs(
+  waves: readonly CohortInWave[][],
   { stableMs, program, schedule }: Pick<ClassUpgrade, 'stableMs' | 'program' | 'schedule'>,
-  groups: readonly Group[],
+  groups: readonly LimitedGroup[],
   fromMs: number,
-  sinceMs: SinceMs
+  sinceMs: StateSinceLookup
 ): number {
-  const trialMs = Math.max(stableMs, caughtUpMsOf({ program })) + waveOverheadMs
+  const trialMs = Math.max(stableMs, requiredCaughtUpMs({ program })) + waveOverheadMs
   const parts = waves.flat()
-  const isLeft = ({ cohort }: WavePart): boolean => cohort.reachable && cohort.state === 'waiting'
+  const isLeft = ({ cohort }: CohortInWave): boolean => cohort.reachable && cohort.state === 'waiting'
   const left = parts.filter(isLeft)
   const openEnded = left.filter(each => earliestStartMs(each.cohort) === Infinity)
-  if (countEntries(openEnded) > openEndedShare * countEntries(parts)) return Infinity
+  if (countCohortPeers(openEnded) > openEndedShareMax * countCohortPeers(parts)) return Infinity
   // Peer ids are needed only to apply the limits of groups, so do not collect them if there are no groups.
-  const toIds = (some: readonly WavePart[]) => new Set(groups.length === 0 ? [] : listIds(some))
+  const toIds = (some: readonly CohortInWave[]) => new Set(groups.length === 0 ? [] : listIds(some))
   const silent = toIds(parts.filter(each => !each.cohort.reachable))
   let endMs = fromMs
   for (const wave of waves) {

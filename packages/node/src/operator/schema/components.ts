@@ -3,74 +3,74 @@ import { controlEventSchema } from './events.js'
 import * as requests from './requests.js'
 import {
   deadLetterListSchema,
+  deadLetterRetryResponseSchema,
   deadLetterRetrySchema,
-  deadLettersRetriedSchema,
   deadLetterTargetSchema,
   queuedCallListSchema,
   queuedCallTargetSchema
 } from './outbox.js'
 import { policyChangeSchema, policySchema } from './policy.js'
-import { historySchema, overviewSchema, rollOutSchema } from './roll-out.js'
-import { configChangeSchema, configReportSchema, restartSchema } from './service-config.js'
-import { neighbourStatusSchema, peerPageSchema, peerStatusSchema, namesSchema } from './status.js'
-import { timerListSchema, timersClearedSchema, timerTargetSchema } from './timers.js'
-import { whySchema } from './why.js'
+import { networkOverviewSchema, rollOutHistorySchema, rollOutSchema } from './roll-out.js'
+import { configChangeSchema, configReportSchema, restartRequestSchema } from './service-config.js'
+import { neighbourStatusSchema, peerNamesSchema, peerPageSchema, peerStatusSchema } from './status.js'
+import { clearTimersResponseSchema, timerListSchema, timerTargetSchema } from './timers.js'
+import { whyReportSchema } from './why.js'
 
 /** The schemas of all requests and responses of the control API, by their names in the OpenAPI document. */
-export const components = {
+export const controlApiSchemas = {
   PeerStatus: peerStatusSchema,
   NeighbourStatus: neighbourStatusSchema,
   PeerPage: peerPageSchema,
-  Overview: overviewSchema,
+  Overview: networkOverviewSchema,
   RollOut: rollOutSchema,
-  History: historySchema,
-  Why: whySchema,
+  History: rollOutHistorySchema,
+  Why: whyReportSchema,
   ControlEvent: controlEventSchema,
-  Approval: requests.approvalSchema,
+  Approval: requests.approveRequestSchema,
   HoldTarget: requests.holdTargetSchema,
   Policy: policySchema,
   PolicyChange: policyChangeSchema,
   ConfigChange: configChangeSchema,
   ConfigReport: configReportSchema,
-  Restart: restartSchema,
+  Restart: restartRequestSchema,
   TimerList: timerListSchema,
   TimerTarget: timerTargetSchema,
-  TimersCleared: timersClearedSchema,
+  TimersCleared: clearTimersResponseSchema,
   QueuedCallList: queuedCallListSchema,
   QueuedCallTarget: queuedCallTargetSchema,
   DeadLetterList: deadLetterListSchema,
   DeadLetterTarget: deadLetterTargetSchema,
   DeadLetterRetry: deadLetterRetrySchema,
-  DeadLettersRetried: deadLettersRetriedSchema,
-  Trial: requests.trialSchema,
-  Retirement: requests.retirementSchema,
+  DeadLettersRetried: deadLetterRetryResponseSchema,
+  Trial: requests.rollBackRequestSchema,
+  Retirement: requests.retireRequestSchema,
   RehearsalRequest: requests.rehearsalRequestSchema,
-  Rehearsal: requests.rehearsalSchema,
+  Rehearsal: requests.rehearsalResponseSchema,
   GarbageRequest: requests.garbageRequestSchema,
-  Garbage: requests.garbageSchema,
+  Garbage: requests.garbageReportSchema,
   PeerCopy: requests.peerCopySchema,
-  Submission: requests.submissionSchema,
+  Submission: requests.trustDocumentSubmissionSchema,
   Announcements: requests.announcementsSchema,
-  Verdicts: requests.verdictsSchema,
-  Certificate: requests.certificateSchema,
-  CertificateAnswer: requests.certificateAnswerSchema,
+  Verdicts: requests.documentVerdictsSchema,
+  Certificate: requests.certificateRequestSchema,
+  CertificateAnswer: requests.certificateResponseSchema,
   TrustDocuments: requests.trustDocumentsSchema,
-  CaughtUp: requests.caughtUpSchema,
+  CaughtUp: requests.catchUpResponseSchema,
   BundleCopies: requests.bundleCopiesSchema,
-  Deltas: requests.deltasSchema,
-  BundleState: requests.bundleStateSchema,
-  CallRequest: requests.callRequestSchema,
-  CallAnswer: requests.callAnswerSchema,
+  Deltas: requests.deltasResponseSchema,
+  BundleState: requests.bundleUploadStatusSchema,
+  CallRequest: requests.operatorCallRequestSchema,
+  CallAnswer: requests.operatorCallResponseSchema,
   WatchQuery: requests.watchQuerySchema,
   WatchedResult: requests.watchedResultSchema,
-  Contract: requests.contractSchema,
-  Names: namesSchema,
-  Ticket: requests.ticketSchema,
-  Log: requests.logSchema,
-  Done: requests.doneSchema,
-  Error: requests.errorSchema,
+  Contract: requests.contractResponseSchema,
+  Names: peerNamesSchema,
+  Ticket: requests.ticketResponseSchema,
+  Log: requests.logResponseSchema,
+  Done: requests.doneResponseSchema,
+  Error: requests.errorResponseSchema,
   Json: requests.jsonSchema
 } as const satisfies Record<string, z.ZodType>
 
-export type ComponentName = keyof typeof components
-export type Component<Name extends ComponentName> = z.output<(typeof components)[Name]>
+export type ControlSchemaName = keyof typeof controlApiSchemas
+export type ControlApiBody<Name extends ControlSchemaName> = z.output<(typeof controlApiSchemas)[Name]>

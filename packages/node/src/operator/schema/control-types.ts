@@ -1,36 +1,36 @@
 import type { Json } from '@instar/core'
 import type { ServedContract } from '@instar/simulator-runtime/codec'
-import type { Component } from './components.js'
+import type { ControlApiBody } from './components.js'
 
-export interface PeerQuery {
+export interface PeerPageQuery {
   /** Returns only peers whose id comes after this text in alphabetical order. */
   readonly after?: string | undefined
   readonly limit: number
 }
 
 /** The result of a cleanup. `later` lists data that will be removed automatically once it is old enough. */
-export type GarbageReport = Component<'Garbage'>
+export type GarbageReport = ControlApiBody<'Garbage'>
 
-export type Garbage = GarbageReport['removed'][number]
+export type GarbageItem = GarbageReport['removed'][number]
 
 export type HoldTarget = number | 'all'
 
-export interface Submission {
+export interface TrustDocumentSubmission {
   readonly documents: readonly Uint8Array[]
   readonly descriptor?: Uint8Array
 }
 
 /** A signed announcement. `ageMs` says how long ago its peer was last known to be up, and is 0 for a live peer (§13). */
-export interface CarriedAnnouncement {
+export interface ExportedAnnouncement {
   readonly envelope: Uint8Array
   readonly ageMs: number
 }
 
 /** Whether a submitted document or announcement was accepted. Results are listed in submission order, but descriptors come last. */
-export type DocumentVerdict = Component<'Verdicts'>['verdicts'][number]
+export type DocumentVerdict = ControlApiBody<'Verdicts'>['verdicts'][number]
 
 /** The versions and hashes of a connected peer's newest trust documents. */
-export type NeighbourHeads = Component<'CaughtUp'>['peers'][number]
+export type NeighbourHeads = ControlApiBody<'CaughtUp'>['peers'][number]
 
 export interface TrustDocuments {
   /** All documents except descriptors, in verification order, starting with the root documents. */
@@ -39,13 +39,13 @@ export interface TrustDocuments {
   readonly descriptors: readonly Uint8Array[]
 }
 
-export type CertificateAnswer = Component<'CertificateAnswer'>
+export type CertificateResponse = ControlApiBody<'CertificateAnswer'>
 
-export type BundleState = Component<'BundleState'>
+export type BundleUploadStatus = ControlApiBody<'BundleState'>
 /** How much of a bundle one peer has. */
-export type BundleCopy = Component<'BundleCopies'>['copies'][number]
+export type BundleCopy = ControlApiBody<'BundleCopies'>['copies'][number]
 
-export interface CallRequest {
+export interface OperatorCallRequest {
   /** The peer to call. Default: any reachable peer that runs `class`. If `class` is omitted too, this peer is called. */
   readonly peer?: string | undefined
   /** The class to call. Defaults to the class that the called peer runs. */
@@ -57,19 +57,19 @@ export interface CallRequest {
   readonly timeoutMs: number
 }
 
-export type ContractRequest = Omit<CallRequest, 'method' | 'args'>
+export type ContractRequest = Omit<OperatorCallRequest, 'method' | 'args'>
 
-export interface DescribedContract extends ServedContract {
+export interface ContractAtPeer extends ServedContract {
   readonly peer: string
 }
 
-export type CallAnswer = Component<'CallAnswer'>
+export type OperatorCallResponse = ControlApiBody<'CallAnswer'>
 
 /** A query to watch. `timeoutMs` limits the wait for the first result. */
-export interface WatchQuery extends CallRequest {
+export interface WatchQuery extends OperatorCallRequest {
   /** The `id` of the last result of an earlier subscription. */
   readonly lastEventId?: string | undefined
 }
 
 /** One result of a watched query. */
-export type WatchedResult = Component<'WatchedResult'>
+export type WatchedResult = ControlApiBody<'WatchedResult'>

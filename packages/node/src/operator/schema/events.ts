@@ -1,4 +1,4 @@
-import { phases } from '@instar/core'
+import { versionPhases } from '@instar/core'
 import * as z from 'zod'
 import { neighbourStatusSchema, peerStatusSchema } from './status.js'
 
@@ -11,7 +11,7 @@ export const controlEventSchema = z.discriminatedUnion('type', [
     type: z.literal('phase'),
     at,
     version,
-    phase: z.enum(phases),
+    phase: z.enum(versionPhases),
     reason: z.string().optional()
   }),
   /** Progress within a phase, for example transformed entries, or a stage of the switch to another host process. */

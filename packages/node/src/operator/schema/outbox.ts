@@ -36,7 +36,7 @@ export const deadLetterRetrySchema = z.strictObject({
   target: deadLetterTargetSchema,
   evenIfRun: z.boolean().optional().describe('Also sends the calls that may have run. They can then run twice.')
 })
-export const deadLettersRetriedSchema = z.object({
+export const deadLetterRetryResponseSchema = z.object({
   retried: z.array(deadLetterSchema),
   skipped: z
     .array(z.object({ id: z.string(), why: z.enum(['deliberate', 'mayHaveRun', 'noRoom', 'unreadable']) }))
@@ -44,12 +44,12 @@ export const deadLettersRetriedSchema = z.object({
 })
 
 /** A queued call that the outbox has given up. */
-export type ShownDeadLetter = z.infer<typeof deadLetterSchema>
+export type DeadLetterSummary = z.infer<typeof deadLetterSchema>
 /** Selects dead letters by their ids, by their receiver, or all of them. */
 export type DeadLetterTarget = z.infer<typeof deadLetterTargetSchema>
 /** The dead letters that a retry has moved to the outbox, and those that it has skipped. */
-export type DeadLettersRetried = z.infer<typeof deadLettersRetriedSchema>
+export type DeadLetterRetryResponse = z.infer<typeof deadLetterRetryResponseSchema>
 /** A call that the object has queued with `ctx.after`, and that is not delivered yet. */
-export type ShownQueuedCall = z.infer<typeof queuedCallSchema>
+export type QueuedCallSummary = z.infer<typeof queuedCallSchema>
 /** Selects queued calls by their ids, or all calls to one receiver. */
 export type QueuedCallTarget = z.infer<typeof queuedCallTargetSchema>

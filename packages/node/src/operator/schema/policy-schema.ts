@@ -1,4 +1,4 @@
-import { defined, defaultPolicy, weekdays, type LocalPolicy, channelName } from '@instar/core'
+import { channelNameSchema, defaultPolicy, type LocalPolicy, omitUndefined, weekdays } from '@instar/core'
 import * as z from 'zod'
 
 const timeOfDay = /^([01]\d|2[0-3]):[0-5]\d$/
@@ -21,14 +21,14 @@ const windowSchema = z.strictObject({
     .describe('A name of the IANA time zone database, or UTC.')
 })
 
-const fields = {
+const policyFields = {
   hold: z
     .literal([true, false, 'unload'])
     .describe('The peer upgrades to no new version. With `unload`, it runs none of their code.'),
   ask: z.boolean().describe('The peer loads and installs only versions that its operator has approved.'),
   approve: z.boolean().describe('Every version counts as approved, for schedules that wait for an approval.'),
   goNow: z.boolean().describe('The peer does not wait for the schedule of a version.'),
-  channel: channelName.describe('The channel whose releases the peer installs. Default: `stable`.'),
+  channel: channelNameSchema.describe('The channel whose releases the peer installs. Default: `stable`.'),
   highestVersion: z.int().min(1).describe('The peer upgrades to no version above this one.'),
   keepOut: z.boolean().describe('The peer loads no code of a version that `hold` or `highestVersion` stops.'),
   windows: z
@@ -42,29 +42,29 @@ const fields = {
 }
 
 /** The field `policy` of `config.json`. */
-export const policyFileSchema = z.strictObject(fields).partial()
+export const policyFileSchema = z.strictObject(policyFields).partial()
 
 /** Policy changes made while the peer is running. `null` unsets a rule, even if the configuration file sets it. */
 export const policyOverridesSchema = z
   .strictObject({
-    hold: fields.hold.nullable(),
-    ask: fields.ask.nullable(),
-    approve: fields.approve.nullable(),
-    goNow: fields.goNow.nullable(),
-    channel: fields.channel.nullable(),
-    highestVersion: fields.highestVersion.nullable(),
-    keepOut: fields.keepOut.nullable(),
-    windows: fields.windows.nullable(),
-    oldStates: fields.oldStates.nullable()
+    hold: policyFields.hold.nullable(),
+    ask: policyFields.ask.nullable(),
+    approve: policyFields.approve.nullable(),
+    goNow: policyFields.goNow.nullable(),
+    channel: policyFields.channel.nullable(),
+    highestVersion: policyFields.highestVersion.nullable(),
+    keepOut: policyFields.keepOut.nullable(),
+    windows: policyFields.windows.nullable(),
+    oldStates: policyFields.oldStates.nullable()
   })
   .partial()
 
 /** The names of all policy rules. */
-export const policyFieldSchema = z.enum(Object.keys(fields) as Array<keyof typeof fields>)
+export const policyFieldSchema = z.enum(Object.keys(policyFields) as Array<keyof typeof policyFields>)
 
 /** Returns the policy of a configuration file, with the defaults for missing rules. */
-export function filePolicy(file: z.output<typeof policyFileSchema>): LocalPolicy {
-  return Object.freeze({ ...defaultPolicy, ...defined(file) })
+export function withPolicyDefaults(file: z.output<typeof policyFileSchema>): LocalPolicy {
+  return Object.freeze({ ...defaultPolicy, ...omitUndefined(file) })
 }
 
 export function isTimeZone(name: string): boolean {

@@ -27,6 +27,6 @@ export const problemSchema = z.object({
 export type ProblemRecord = z.output<typeof problemSchema>
 
 /** Converts messages to problem records, one per message. The key in `texts` becomes the record's code. */
-export function toProblems(texts: Record<string, string | readonly string[] | undefined>): ProblemRecord[] {
+export function toProblemRecords(texts: Record<string, string | readonly string[] | undefined>): ProblemRecord[] {
   return Object.entries(texts).flatMap(([code, some = []]) => [some].flat().map(text => ({ code, text })))
 }

@@ -1,14 +1,14 @@
-import { inconclusiveRehearsals, differenceKinds, leftOutCauses, lossKinds } from '@instar/core'
+import { dataLossKinds, inconclusiveRehearsalKinds, replayDifferenceKinds, routeOmissionCauses } from '@instar/core'
 import * as z from 'zod'
 
 const differenceSchema = z.object({
-  kind: z.enum(differenceKinds),
+  kind: z.enum(replayDifferenceKinds),
   route: z.string().describe('A pattern such as `GET /invoices/<n>`, or the name of a declared method.'),
   words: z.string().describe('Continues a sentence that begins with the route.'),
   isCaught: z.boolean().describe('Whether the difference stops the release.')
 })
 
-export const replaySchema = z
+export const rehearsalReplaySchema = z
   .object({
     isOfEntries: z
       .literal(true)
@@ -19,7 +19,9 @@ export const replaySchema = z
     routes: z.array(z.string()).readonly().optional().describe('Their routes. Absent in the status.'),
     sampled: z.int().min(0).optional().describe('The number of reads in the sample.'),
     leftOut: z
-      .array(z.object({ cause: z.enum(leftOutCauses), count: z.int().min(1), routes: z.array(z.string()).readonly() }))
+      .array(
+        z.object({ cause: z.enum(routeOmissionCauses), count: z.int().min(1), routes: z.array(z.string()).readonly() })
+      )
       .readonly()
       .optional()
       .describe('The sampled routes of which no read was compared. Each cause lists its first ten routes.'),
@@ -32,7 +34,7 @@ export const replaySchema = z
 const amount = z.int().min(0)
 
 const lossSchema = z.object({
-  kind: z.enum(lossKinds),
+  kind: z.enum(dataLossKinds),
   name: z
     .string()
     .describe('The name under which the authors can declare the loss, such as `comments` or `data/uploads`.'),
@@ -41,7 +43,7 @@ const lossSchema = z.object({
   acceptedBy: z.enum(['authors', 'operator']).optional().describe('Set if the loss does not stop the release.')
 })
 
-export const countSchema = z
+export const rehearsalCountSchema = z
   .object({
     counted: z.object({ tables: amount, rows: amount, files: amount, entries: amount }).partial(),
     gaps: z.array(z.string()).readonly().describe('The parts of the data that were not counted, with the causes.'),
@@ -62,7 +64,7 @@ const roundTripSchema = z
 /** The fields of a rehearsal's result that say how thoroughly it could test a program. */
 export const programTestFields = {
   doubt: z
-    .enum(inconclusiveRehearsals)
+    .enum(inconclusiveRehearsalKinds)
     .optional()
     .describe('Set if the new program did not become ready in isolation.'),
   skipped: z

@@ -1,14 +1,14 @@
 import type { Json } from '@instar/core'
 import * as z from 'zod'
 import { certificateStatusSchema } from './status.js'
-import { countSchema, overlapFields, programTestFields, replaySchema } from './rehearsal.js'
+import { overlapFields, programTestFields, rehearsalCountSchema, rehearsalReplaySchema } from './rehearsal.js'
 
 const version = z.int().min(1)
 const count = z.int().min(0)
 export const jsonSchema = z.json() as z.ZodType<Json>
 const bytes = z.base64().describe('base64')
 
-export const approvalSchema = z.object({
+export const approveRequestSchema = z.object({
   version,
   now: z.boolean().optional().describe('Do not wait for the schedule.'),
   chainId: z
@@ -19,9 +19,9 @@ export const approvalSchema = z.object({
     )
 })
 
-export const trialSchema = z.object({ version })
+export const rollBackRequestSchema = z.object({ version })
 
-export const retirementSchema = z.object({
+export const retireRequestSchema = z.object({
   version,
   dryRun: z.boolean().optional().describe('Only check that the version can be retired.')
 })
@@ -34,7 +34,7 @@ export const rehearsalRequestSchema = z.object({
   version: version.optional().describe('Absent: the next version.')
 })
 
-export const rehearsalSchema = z.object({
+export const rehearsalResponseSchema = z.object({
   version,
   stateVersion: version.describe('The version whose state was copied.'),
   entries: count.describe('Entries of the copied state.'),
@@ -58,8 +58,8 @@ export const rehearsalSchema = z.object({
     .optional()
     .describe('The rollback by a reverse transform, which was tried right after the upgrade.'),
   ...programTestFields,
-  replay: replaySchema.optional(),
-  count: countSchema.optional(),
+  replay: rehearsalReplaySchema.optional(),
+  count: rehearsalCountSchema.optional(),
   ...overlapFields,
   unread: z
     .array(z.string())
@@ -72,7 +72,7 @@ export const garbageRequestSchema = z.object({
   dryRun: z.boolean().optional().describe('List what would be removed, but remove nothing.')
 })
 
-const garbage = z.object({
+const garbageItemSchema = z.object({
   kind: z.enum(['bundle', 'state', 'file']),
   name: z
     .string()
@@ -83,17 +83,17 @@ const garbage = z.object({
   because: z.string()
 })
 
-export const garbageSchema = z.object({
+export const garbageReportSchema = z.object({
   dryRun: z.boolean(),
-  removed: z.array(garbage).describe('What was removed, or would be removed.'),
+  removed: z.array(garbageItemSchema).describe('What was removed, or would be removed.'),
   later: z
-    .array(garbage.extend({ from: z.iso.datetime() }))
+    .array(garbageItemSchema.extend({ from: z.iso.datetime() }))
     .describe('Unused, but too new. It can be removed after `from`.'),
-  kept: z.array(garbage),
-  failed: z.array(garbage).describe('What could not be removed.')
+  kept: z.array(garbageItemSchema),
+  failed: z.array(garbageItemSchema).describe('What could not be removed.')
 })
 
-export const submissionSchema = z.object({
+export const trustDocumentSubmissionSchema = z.object({
   documents: z.array(bytes).max(200).describe('TUF metadata, in any order.'),
   descriptor: bytes.optional()
 })
@@ -104,11 +104,11 @@ export const announcementsSchema = z.object({
   )
 })
 
-export const certificateSchema = z.object({
+export const certificateRequestSchema = z.object({
   certificate: bytes
 })
 
-export const certificateAnswerSchema = z.object({
+export const certificateResponseSchema = z.object({
   peer: z.string().describe('The peer that the certificate admits.'),
   certificate: certificateStatusSchema,
   outcome: z
@@ -118,7 +118,7 @@ export const certificateAnswerSchema = z.object({
     )
 })
 
-export const verdictsSchema = z.object({
+export const documentVerdictsSchema = z.object({
   verdicts: z
     .array(
       z.object({
@@ -133,7 +133,7 @@ export const verdictsSchema = z.object({
     )
 })
 
-export const caughtUpSchema = z.object({
+export const catchUpResponseSchema = z.object({
   peers: z.array(
     z.object({
       peer: z.string(),
@@ -153,7 +153,7 @@ export const trustDocumentsSchema = z.object({
   descriptors: z.array(bytes).describe('The descriptors of all versions, ascending from 1.')
 })
 
-export const bundleStateSchema = z.object({
+export const bundleUploadStatusSchema = z.object({
   id: z.string(),
   complete: z.boolean(),
   missing: z
@@ -161,7 +161,7 @@ export const bundleStateSchema = z.object({
     .describe('Paths of missing files. If this is empty and `complete` is false, the manifest is missing.')
 })
 
-export const deltasSchema = z.object({ bytes: z.number().describe('The size of all deltas of the bundle.') })
+export const deltasResponseSchema = z.object({ bytes: z.number().describe('The size of all deltas of the bundle.') })
 
 export const bundleCopiesSchema = z.object({
   copies: z.array(
@@ -177,7 +177,7 @@ export const bundleCopiesSchema = z.object({
   )
 })
 
-export const callRequestSchema = z.object({
+export const operatorCallRequestSchema = z.object({
   peer: z.string().min(1).optional(),
   class: z.string().min(1).optional(),
   version: version.optional(),
@@ -186,14 +186,14 @@ export const callRequestSchema = z.object({
   timeoutMs: z.int().min(1).max(3_600_000).default(10_000)
 })
 
-export const callAnswerSchema = z.object({
+export const operatorCallResponseSchema = z.object({
   result: jsonSchema,
   peer: z.string(),
   version,
   durationMs: z.number()
 })
 
-export const watchQuerySchema = callRequestSchema.extend({ lastEventId: z.string().max(64).optional() })
+export const watchQuerySchema = operatorCallRequestSchema.extend({ lastEventId: z.string().max(64).optional() })
 
 export const watchedResultSchema = z.object({
   result: jsonSchema,
@@ -211,7 +211,7 @@ export const contractQuerySchema = z.object({
   timeoutMs: z.coerce.number().int().min(1).max(3_600_000).default(10_000)
 })
 
-export const contractSchema = z.object({
+export const contractResponseSchema = z.object({
   peer: z.string(),
   className: z.string(),
   version,
@@ -230,12 +230,12 @@ export const contractSchema = z.object({
   )
 })
 
-export const ticketSchema = z.object({ ticket: z.string() })
-export const logSchema = z.object({ next: z.string(), lines: z.array(z.string()) })
-export const doneSchema = z.object({ done: z.literal(true) })
+export const ticketResponseSchema = z.object({ ticket: z.string() })
+export const logResponseSchema = z.object({ next: z.string(), lines: z.array(z.string()) })
+export const doneResponseSchema = z.object({ done: z.literal(true) })
 
 /** The response to a request that failed. `code` is `Internal` or one of the codes in docs/reference/errors.md. */
-export const errorSchema = z.object({
+export const errorResponseSchema = z.object({
   error: z.object({
     code: z.string(),
     message: z.string().describe('One human-readable sentence.'),

@@ -6,7 +6,7 @@ const count = z.int().min(0)
 const isoTime = z.iso.datetime()
 
 /** The kinds of steps in a peer's timeline: the version states that users see, plus `downloading`, which is shown separately from other waits. */
-export const stepKindSchema = z.enum(['downloading', ...versionStates])
+export const timelineStepKindSchema = z.enum(['downloading', ...versionStates])
 
 const suggestedCommandSchema = z.object({ purpose: z.string(), command: z.string() })
 
@@ -15,7 +15,7 @@ const channels = z
   .optional()
   .describe('The channels that get the version. Absent in a network without channels.')
 
-export const overviewSchema = z.object({
+export const networkOverviewSchema = z.object({
   summary: z.string().describe('One sentence on the state of the network.'),
   level: z
     .enum(['good', 'busy', 'bad'])
@@ -91,9 +91,9 @@ export const rollOutSchema = z.object({
     .describe('What the holders of keys can do now. Contains no text from other peers.')
 })
 
-const stepSchema = z.object({ at: isoTime, kind: stepKindSchema, detail: z.string() })
+const stepSchema = z.object({ at: isoTime, kind: timelineStepKindSchema, detail: z.string() })
 
-export const historySchema = z.object({
+export const rollOutHistorySchema = z.object({
   shares: z
     .array(z.object({ at: isoTime, peers: z.record(z.string(), count) }))
     .describe(
@@ -104,10 +104,10 @@ export const historySchema = z.object({
     .describe('The steps of the requested peers, by their ids. Each peer reports its own times.')
 })
 
-export type StepKind = z.infer<typeof stepKindSchema>
-export type Overview = z.infer<typeof overviewSchema>
+export type TimelineStepKind = z.infer<typeof timelineStepKindSchema>
+export type NetworkOverview = z.infer<typeof networkOverviewSchema>
 export type RollOut = z.infer<typeof rollOutSchema>
 export type RollOutPeer = z.infer<typeof rollOutPeerSchema>
 export type OperatorAction = z.infer<typeof actionSchema>
 export type SuggestedCommand = z.infer<typeof suggestedCommandSchema>
-export type RollOutHistory = z.infer<typeof historySchema>
+export type RollOutHistory = z.infer<typeof rollOutHistorySchema>

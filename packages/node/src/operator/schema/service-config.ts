@@ -1,4 +1,4 @@
-import { grantPattern } from '@instar/core'
+import { grantNamePattern } from '@instar/core'
 import * as z from 'zod'
 
 /**
@@ -6,7 +6,7 @@ import * as z from 'zod'
  * setting of a program.
  */
 export const configNamePattern = new RegExp(
-  String.raw`^(?:(?:folder|database|endpoint|port|kept|mount)\.|(?:env|mount)\.[\w.-]{1,64}\.)?[A-Za-z]\w{0,63}$|${grantPattern.source}`
+  String.raw`^(?:(?:folder|database|endpoint|port|kept|mount)\.|(?:env|mount)\.[\w.-]{1,64}\.)?[A-Za-z]\w{0,63}$|${grantNamePattern.source}`
 )
 /** The maximum length of a configuration value, large enough for a certificate chain. */
 export const configCharactersMax = 64 * 1024
@@ -38,7 +38,9 @@ export const configReportSchema = z.object({
   pending: z.string().optional().describe('Why the service does not use the stored values yet. Absent if it does.')
 })
 
-export const restartSchema = z.strictObject({ process: z.string().optional().describe('Absent: the whole service.') })
+export const restartRequestSchema = z.strictObject({
+  process: z.string().optional().describe('Absent: the whole service.')
+})
 
 /** A change of the service's configuration. All its parts take effect together. */
 export type ConfigChange = z.infer<typeof configChangeSchema>

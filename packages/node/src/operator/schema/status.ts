@@ -1,6 +1,6 @@
-import { phases } from '@instar/core'
+import { versionPhases } from '@instar/core'
 import { trialReportSchema } from './trial.js'
-import { countSchema, overlapFields, programTestFields, replaySchema } from './rehearsal.js'
+import { overlapFields, programTestFields, rehearsalCountSchema, rehearsalReplaySchema } from './rehearsal.js'
 import { awaitedApprovalSchema } from './approval.js'
 import * as z from 'zod'
 import { programLimitsSchema } from './program-limits.js'
@@ -54,7 +54,7 @@ const doubt = z
   .describe('The evidence, if the rehearsal or trial is inconclusive and the peer asks its operator.')
 
 /** The flags that a peer announces about a version, in addition to its phase and reason. */
-const marks = {
+const versionFlagFields = {
   hasFailed: z
     .literal(true)
     .optional()
@@ -79,10 +79,10 @@ const marks = {
 }
 
 const versionStatusSchema = z.object({
-  ...marks,
+  ...versionFlagFields,
   version,
   title: z.string(),
-  phase: z.enum(phases),
+  phase: z.enum(versionPhases),
   reason: z.string().optional().describe('Why the version waits or has failed.'),
   code: z.string().optional().describe('The kind of `reason`, such as `migration`. Most waits have none.'),
   doubt,
@@ -335,7 +335,7 @@ export const neighbourStatusSchema = z.object({
   versions: z.array(
     z.object({
       version,
-      phase: z.enum(phases),
+      phase: z.enum(versionPhases),
       reason: z.string().optional(),
       code: z.string().optional(),
       doubt,
@@ -343,7 +343,7 @@ export const neighbourStatusSchema = z.object({
         .literal(true)
         .optional()
         .describe('Set if the version was found unhealthy after its commit, because of its calls.'),
-      ...marks
+      ...versionFlagFields
     })
   ),
   lastHeardMs: z.number().describe('How long the peer has been silent, in milliseconds. 0 while it is up.'),
@@ -446,8 +446,8 @@ export const peerStatusSchema = z.object({
   extraSteps,
   differences,
   coverage,
-  replay: replaySchema.extend({ version }).optional(),
-  count: countSchema.extend({ version }).optional(),
+  replay: rehearsalReplaySchema.extend({ version }).optional(),
+  count: rehearsalCountSchema.extend({ version }).optional(),
   failsCalls: z
     .object({ version, cause: z.string() })
     .optional()
@@ -528,7 +528,7 @@ export const peerPageSchema = z.object({
 
 export type TrustStatus = z.infer<typeof trustStatusSchema>
 export type VersionStatus = z.infer<typeof versionStatusSchema>
-export type NeededVersion = z.infer<typeof neededVersionSchema>
+export type NeededOldVersion = z.infer<typeof neededVersionSchema>
 export type HostStatus = z.infer<typeof hostStatusSchema>
 export type PeerCounts = z.infer<typeof peerCountsSchema>
 export type NeighbourStatus = z.infer<typeof neighbourStatusSchema>
@@ -538,4 +538,4 @@ export type CertificateStatus = z.infer<typeof certificateStatusSchema>
 export type PeerStatus = z.infer<typeof peerStatusSchema>
 
 /** The display name of each known peer, by peer id. */
-export const namesSchema = z.object({ names: z.record(z.string(), z.string()) })
+export const peerNamesSchema = z.object({ names: z.record(z.string(), z.string()) })

@@ -17,9 +17,9 @@ export const timerTargetSchema = z.union([
   z.strictObject({ name: z.string() }),
   z.strictObject({ version: z.int().min(1) })
 ])
-export const timersClearedSchema = z.object({ cleared: z.int() })
+export const clearTimersResponseSchema = z.object({ cleared: z.int() })
 
 /** A timer as the control API lists it: a command that the object will run later. */
-export type ShownTimer = z.infer<typeof timerSchema>
+export type TimerSummary = z.infer<typeof timerSchema>
 /** Selects one timer by its name, or all timers of a version. */
 export type TimerTarget = z.infer<typeof timerTargetSchema>

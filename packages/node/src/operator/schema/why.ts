@@ -1,9 +1,16 @@
-import { coverageSchema, gates, phases, simulationModels, stateKinds, waitKinds } from '@instar/core'
+import {
+  gateNames,
+  rehearsalCoverageSchema,
+  simulationModels,
+  stateKinds,
+  versionPhases,
+  waitKinds
+} from '@instar/core'
 import * as z from 'zod'
 import { trialReportSchema } from './trial.js'
 
-const gateReasonSchema = z.object({
-  gate: z.enum(gates),
+const gateExplanationSchema = z.object({
+  gate: z.enum(gateNames),
   open: z.boolean(),
   reason: z.string().describe('One sentence.'),
   waitsForCount: z.int().min(0).describe('How many peers the gate waits for.'),
@@ -17,7 +24,7 @@ const gateReasonSchema = z.object({
     .array(
       z.object({
         peer: z.string(),
-        phase: z.enum(phases),
+        phase: z.enum(versionPhases),
         reason: z.string(),
         kind: z.enum(waitKinds).optional(),
         until: z.iso.datetime().optional()
@@ -36,12 +43,12 @@ const gateReasonSchema = z.object({
   lookAgainAt: z.iso.datetime().optional()
 })
 
-const versionReasonSchema = z.object({
+const versionExplanationSchema = z.object({
   version: z.int().min(1),
   title: z.string(),
-  phase: z.enum(phases),
+  phase: z.enum(versionPhases),
   summary: z.string().describe('One sentence: the state of the version at this peer, and what has to happen next.'),
-  gates: z.array(gateReasonSchema).describe('Empty for versions that wait for no gate, and for other peers.'),
+  gates: z.array(gateExplanationSchema).describe('Empty for versions that wait for no gate, and for other peers.'),
   deadline: z
     .object({
       at: z.iso.datetime(),
@@ -63,7 +70,7 @@ const versionReasonSchema = z.object({
 })
 
 /** Describes a façade: the part of a peer that serves one version. It is either the running object or a simulation object. */
-const facadeReasonSchema = z.object({
+const facadeSummarySchema = z.object({
   version: z
     .int()
     .min(1)
@@ -73,7 +80,7 @@ const facadeReasonSchema = z.object({
   model: z.enum(simulationModels).optional().describe('The model of a simulation object. Absent for the object.')
 })
 
-const faultReasonSchema = z.object({
+const faultSummarySchema = z.object({
   class: z.string(),
   version: z
     .int()
@@ -114,25 +121,25 @@ const programOutputSchema = z.object({
  * The report of `instar why`, which explains the state of a peer and its versions (R18). An explanation of another peer is based on what
  * that peer announces or shares.
  */
-export const whySchema = z.object({
+export const whyReportSchema = z.object({
   peer: z.string(),
   sharesOutput: z.boolean().optional().describe('True if another peer has sent the full text of its failures.'),
   noOutput: z.string().optional().describe('Why a failed peer has sent no such text, and where to read it.'),
   differences: z.string().optional().describe('What the last replay of another peer has found, if it shares that.'),
-  coverage: coverageSchema
+  coverage: rehearsalCoverageSchema
     .optional()
     .describe('What the peer has tested before its switch to the running version. Another peer may withhold it.'),
   self: z.boolean(),
   lastHeardMs: z.number().optional().describe('How long the peer has been silent, or 0. Absent for this peer itself.'),
   summary: z.string(),
   facades: z
-    .array(facadeReasonSchema)
+    .array(facadeSummarySchema)
     .describe(
       'The contracts that the host serves, lowest version first. Empty for other peers, and while no host runs.'
     ),
-  versions: z.array(versionReasonSchema),
+  versions: z.array(versionExplanationSchema),
   faults: z
-    .array(faultReasonSchema)
+    .array(faultSummarySchema)
     .describe('Failures of methods at this peer, the newest first. Empty for other peers.'),
   exceptions: z
     .array(exceptionSchema)
@@ -143,8 +150,8 @@ export const whySchema = z.object({
     .describe('The last lines of the program or migration that failed last. Another peer may withhold them.')
 })
 
-export type GateReason = z.infer<typeof gateReasonSchema>
-export type VersionReason = z.infer<typeof versionReasonSchema>
-export type FacadeReason = z.infer<typeof facadeReasonSchema>
-export type FaultReason = z.infer<typeof faultReasonSchema>
-export type Why = z.infer<typeof whySchema>
+export type GateExplanation = z.infer<typeof gateExplanationSchema>
+export type VersionExplanation = z.infer<typeof versionExplanationSchema>
+export type FacadeSummary = z.infer<typeof facadeSummarySchema>
+export type FaultSummary = z.infer<typeof faultSummarySchema>
+export type WhyReport = z.infer<typeof whyReportSchema>

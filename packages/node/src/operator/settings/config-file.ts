@@ -1,14 +1,14 @@
 import { readFile } from 'node:fs/promises'
-import { importRecordPrefix, InstarError, toDatabaseBinding } from '@instar/core'
-import { onDisk, replaceFile, isThere } from '@instar/disk'
-import { choicesFor, endpointBoundBy } from '@instar/program'
+import { envImportSourcePrefix, InstarError, toDatabaseBinding } from '@instar/core'
+import { pathExists, replaceFileAtomically, withDiskErrors } from '@instar/disk'
+import { extractEndpointName, resolveEndpointSettings } from '@instar/program'
 import type { ConfigValues } from '@instar/simulator-runtime'
 import { configValuesSchema, type ConfigChange } from '../schema/service-config.js'
 
 const valuesMax = 256
 
 /** The stored configuration values of the service. */
-export class ConfigFile {
+export class ServiceConfigFile {
   readonly #path: string
   #values: ConfigValues
 
@@ -18,10 +18,12 @@ export class ConfigFile {
   }
 
   /** Reads the file. A missing file contains no values. @throws InstarError BadConfig */
-  static async open(path: string): Promise<ConfigFile> {
-    const values = (await isThere(path)) ? toValues(await onDisk(path, () => readFile(path, 'utf8')), path) : {}
-    bindingsIn(values)
-    return new ConfigFile(path, values)
+  static async open(path: string): Promise<ServiceConfigFile> {
+    const values = (await pathExists(path))
+      ? parseValues(await withDiskErrors(path, () => readFile(path, 'utf8')), path)
+      : {}
+    parseEndpointBindings(values)
+    return new ServiceConfigFile(path, values)
   }
 
   get values(): ConfigValues {
@@ -34,19 +36,19 @@ export class ConfigFile {
   }
 
   /** Returns the addresses that the operator has bound endpoints to, each with the name of its configuration value. */
-  endpointBindings(): ReturnType<typeof bindingsIn> {
-    return bindingsIn(this.#values)
+  endpointBindings(): ReturnType<typeof parseEndpointBindings> {
+    return parseEndpointBindings(this.#values)
   }
 
   /** Returns the values after a change, without storing them. @throws InstarError BadInput */
-  after({ set = {}, unset = [], envFile }: ConfigChange): ConfigValues {
+  previewChange({ set = {}, unset = [], envFile }: ConfigChange): ConfigValues {
     const unknown = unset.find(name => !Object.hasOwn(this.#values, name))
     if (unknown !== undefined)
       throw new InstarError(
         'BadInput',
         `${unknown} is not set at this peer: \`instar service config\` shows the names.`
       )
-    bindingsIn(set)
+    parseEndpointBindings(set)
     if ('kept.data' in set) throw new InstarError('BadInput', 'The data folder cannot be kept: name another volume.')
     const grant = Object.keys(set).find(name => /^(grant|kept)\./.test(name) && set[name] !== 'yes')
     if (grant !== undefined) {
@@ -59,7 +61,7 @@ export class ConfigFile {
           'BadInput',
           `${name} must be own:<URL> if only this peer's program uses the database, or else shared:<URL>. An example is own:postgresql://user:password@host/name. Encode special characters in the password, such as %40 for @.`
         )
-    const removed = unset.flatMap(name => [name, importRecordPrefix + name])
+    const removed = unset.flatMap(name => [name, envImportSourcePrefix + name])
     const entries = Object.entries(withValues(this.#values, set, envFile)).filter(([name]) => !removed.includes(name))
     const values = Object.fromEntries(entries)
     if (listNames(values).length > valuesMax)
@@ -73,14 +75,14 @@ export class ConfigFile {
   /** Replaces all values in one atomic step. The caller must hold the lock of the data directory. */
   async write(values: ConfigValues): Promise<void> {
     const bytes = Buffer.from(`${JSON.stringify(values, undefined, 2)}\n`)
-    await onDisk(this.#path, () => replaceFile(this.#path, bytes, 0o600))
+    await withDiskErrors(this.#path, () => replaceFileAtomically(this.#path, bytes, 0o600))
     this.#values = values
   }
 }
 
 function listNames(values: ConfigValues): string[] {
   return Object.keys(values)
-    .filter(name => !name.startsWith(importRecordPrefix))
+    .filter(name => !name.startsWith(envImportSourcePrefix))
     .sort()
 }
 
@@ -91,7 +93,7 @@ function listNames(values: ConfigValues): string[] {
 function withValues(stored: ConfigValues, set: ConfigValues, envFile: string | undefined): ConfigValues {
   const values = new Map(Object.entries({ ...stored, ...set }))
   for (const name of Object.keys(set).filter(each => !each.includes('.'))) {
-    const record = importRecordPrefix + name
+    const record = envImportSourcePrefix + name
     if (envFile === undefined) values.delete(record)
     else if (!Object.hasOwn(stored, name) || values.has(record)) values.set(record, envFile)
   }
@@ -99,14 +101,14 @@ function withValues(stored: ConfigValues, set: ConfigValues, envFile: string | u
 }
 
 /** Returns the endpoint bindings among these values. @throws InstarError BadInput if a value for an endpoint is malformed */
-function bindingsIn(values: ConfigValues) {
-  return [...new Set(Object.keys(values).flatMap(name => endpointBoundBy(name) ?? []))].flatMap(endpoint => {
-    const { binding } = choicesFor(endpoint, values)
+function parseEndpointBindings(values: ConfigValues) {
+  return [...new Set(Object.keys(values).flatMap(name => extractEndpointName(name) ?? []))].flatMap(endpoint => {
+    const { binding } = resolveEndpointSettings(endpoint, values)
     return binding === undefined ? [] : { ...binding, name: `endpoint.${endpoint}` }
   })
 }
 
-function toValues(text: string, path: string): ConfigValues {
+function parseValues(text: string, path: string): ConfigValues {
   try {
     return configValuesSchema.parse(JSON.parse(text))
   } catch {

@@ -3,26 +3,38 @@ import { basename } from 'node:path'
 import { isDeepStrictEqual } from 'node:util'
 import {
   defaultTiming,
-  defined,
-  flawOfLabels,
   InstarError,
-  parseTicket,
-  flawOfPeerName,
-  toPeerName,
-  noClass,
   type Labels,
+  noServiceClassName,
+  omitUndefined,
+  parseTicket,
   type Ticket,
   type TicketInvitation,
-  type Timing
+  type Timing,
+  toPeerName,
+  validateLabels,
+  validatePeerName
 } from '@instar/core'
 import { dataPaths } from '@instar/disk'
-import { assertHttp, assertTcp, parseListenAddress, type HttpSettings, type TcpSettings } from '@instar/gateway/control'
-import { defaultHoldLimits, type HoldLimits } from '@instar/host'
-import { assertAddresses, isBootstrapAddress, type OnlineKeysOptions } from '@instar/network'
+import {
+  assertValidHttpSettings,
+  assertValidTcpSettings,
+  parseListenAddress,
+  type HttpSettings,
+  type TcpSettings
+} from '@instar/gateway/control'
+import { type CallQueueLimits, defaultCallQueueLimits } from '@instar/host'
+import { assertUsableAddresses, isValidBootstrapAddress, type OnlineKeysOptions } from '@instar/network'
 import { parseInvitation } from '@instar/signer'
 import type { Logger } from 'pino'
-import { deliveredIn } from '../../storage/launcher-files.js'
-import { assertKnownToPrevious, readConfig, withSettings, writeConfig, type StoredConfig } from './stored-config.js'
+import { loadDeliveredRelease } from '../../storage/launcher-files.js'
+import {
+  applyPeerSettings,
+  assertPreviousKnowsSettings,
+  readStoredConfig,
+  writeStoredConfig,
+  type StoredConfig
+} from './stored-config.js'
 
 /**
  * The options for starting a peer. Most are saved in `config.json`. An omitted option keeps its saved value, if any, or uses its default.
@@ -79,9 +91,9 @@ export interface PeerOptions {
 }
 
 /** The complete configuration of a peer. It combines the options, `config.json` and the defaults. */
-export type PeerConfiguration = Readonly<Awaited<ReturnType<typeof settleConfig>>>
+export type PeerConfiguration = Readonly<Awaited<ReturnType<typeof resolvePeerConfig>>>
 
-const listenDefault = ['/ip4/0.0.0.0/tcp/0']
+const defaultListenAddresses = ['/ip4/0.0.0.0/tcp/0']
 
 /**
  * Combines the options of this start with `config.json`. Writes nothing, so that a start with invalid options changes no files.
@@ -90,11 +102,11 @@ const listenDefault = ['/ip4/0.0.0.0/tcp/0']
  * @throws InstarError BadConfig for an invalid `config.json`, BadTicket, WrongNetwork if the directory belongs to another network, BadInput
  * for an invalid setting or if the network is unknown
  */
-export async function settleConfig(options: PeerOptions, seed: string | undefined) {
+export async function resolvePeerConfig(options: PeerOptions, seed: string | undefined) {
   const { config: path, candidate } = dataPaths(options.dataDirectory)
   const warnings = new Set<string>()
   const warn = (warning: string): void => void warnings.add(warning)
-  const stored = await readConfig(path, warn)
+  const stored = await readStoredConfig(path, warn)
   const ticket = options.ticket === undefined ? undefined : parseTicket(options.ticket)
   const known = stored?.network ?? seed
   if (known !== undefined && ticket !== undefined && known !== ticket.network) {
@@ -119,10 +131,10 @@ export async function settleConfig(options: PeerOptions, seed: string | undefine
       `The invitation is for class ${invitedTo}, not for ${options.className}: ask for another invitation (instar invite --class ${options.className}).`
     )
   const className = options.className ?? stored?.className ?? invitedTo
-  const { name, labels } = settleNames(options, stored)
-  const invitedBy = addressesOf(ticket)
-  const previous = options.runsAs === 'candidate' ? (await deliveredIn(candidate))?.previous : undefined
-  const given = defined({
+  const { name, labels } = resolveNameAndLabels(options, stored)
+  const invitedBy = selectBootstrapAddresses(ticket)
+  const previous = options.runsAs === 'candidate' ? (await loadDeliveredRelease(candidate))?.previous : undefined
+  const given = omitUndefined({
     ...withOptions(stored ?? {}, options),
     ...({ format: 1, network, className } as const),
     channel: ticket?.channel ?? stored?.channel,
@@ -130,22 +142,22 @@ export async function settleConfig(options: PeerOptions, seed: string | undefine
     labels: Object.keys(labels).length === 0 ? undefined : labels,
     bootstrap: invitedBy.length > 0 ? [] : stored?.bootstrap
   })
-  const set = withSettings(given, options.settings ?? [], warn)
+  const set = applyPeerSettings(given, options.settings ?? [], warn)
   const next = { ...set, bootstrap: [...(set.bootstrap ?? []), ...invitedBy] }
   const chosen = next.policy?.channel
   if (next.channel !== undefined && chosen !== stored?.policy?.channel && (chosen ?? next.channel) !== next.channel)
-    throw fixedChannelError(next.channel)
-  const { listen = listenDefault, announce = [], bootstrap } = next
-  for (const use of ['listen', 'announce', 'bootstrap'] as const) assertAddresses(use, next[use] ?? [])
-  if (next.http !== undefined) assertHttp(next.http)
-  if (next.tcp !== undefined) assertTcp(next.tcp)
-  if (className === noClass) assertNoService(next)
-  assertKnownToPrevious(previous, next)
+    throw createFixedChannelError(next.channel)
+  const { listen = defaultListenAddresses, announce = [], bootstrap } = next
+  for (const use of ['listen', 'announce', 'bootstrap'] as const) assertUsableAddresses(use, next[use] ?? [])
+  if (next.http !== undefined) assertValidHttpSettings(next.http)
+  if (next.tcp !== undefined) assertValidTcpSettings(next.tcp)
+  if (className === noServiceClassName) assertNoServiceOptions(next)
+  assertPreviousKnowsSettings(previous, next)
   return {
     /** Stores the configuration for the next start. */
     async save() {
       // The file may be read-only. So write it only if something has changed.
-      if (!isDeepStrictEqual(next, stored)) await writeConfig(path, next)
+      if (!isDeepStrictEqual(next, stored)) await writeStoredConfig(path, next)
     },
     /** One warning for each obsolete setting in the options or in `config.json`. */
     warnings: [...warnings],
@@ -185,20 +197,23 @@ export async function settleConfig(options: PeerOptions, seed: string | undefine
         ? { ...next.http, public: true }
         : next.http,
     tcp: next.tcp,
-    queue: Object.freeze({ ...defaultHoldLimits, ...(next.queue as Partial<HoldLimits>) }),
+    queue: Object.freeze({ ...defaultCallQueueLimits, ...(next.queue as Partial<CallQueueLimits>) }),
     timing: Object.freeze({ ...defaultTiming, ...(next.timing as Partial<Timing>), ...options.timing })
   }
 }
 
 /** Throws if a peer without a service has options that only a service can use. @throws InstarError BadInput */
-function assertNoService({ http, tcp, groups = [] }: StoredConfig): void {
-  const [option] = Object.keys(defined({ '--http': http, '--tcp': tcp, '--group': groups[0] }))
+function assertNoServiceOptions({ http, tcp, groups = [] }: StoredConfig): void {
+  const [option] = Object.keys(omitUndefined({ '--http': http, '--tcp': tcp, '--group': groups[0] }))
   if (option !== undefined)
-    throw new InstarError('BadInput', `A peer with --class ${noClass} has no service, so leave out ${option}.`)
+    throw new InstarError(
+      'BadInput',
+      `A peer with --class ${noServiceClassName} has no service, so leave out ${option}.`
+    )
 }
 
 /** Creates the error for an operator who chooses a channel, although the peer's ticket prescribes one. */
-export function fixedChannelError(channel: string): InstarError {
+export function createFixedChannelError(channel: string): InstarError {
   return new InstarError(
     'BadInput',
     `This peer has joined with an invitation or ticket that fixes its channel to ${channel}: ask for one with another channel, and run instar join with it.`
@@ -209,37 +224,37 @@ export function fixedChannelError(channel: string): InstarError {
  * Removes the saved options that allow calls without a token, and returns their command-line flags, such as `--public`.
  * @throws InstarError BadConfig
  */
-export async function closePublicAccess(path: string): Promise<string[]> {
-  const { public: isPublic, http, tcp, ...others } = (await readConfig(path)) ?? {}
+export async function disablePublicAccess(path: string): Promise<string[]> {
+  const { public: isPublic, http, tcp, ...others } = (await readStoredConfig(path)) ?? {}
   const options = { '--public': isPublic, '--http-public': http?.public, '--tcp-public': tcp?.public }
   const closed = Object.entries(options).flatMap(([name, isOn]) => (isOn === true ? name : []))
   if (closed.length > 0)
-    await writeConfig(path, {
+    await writeStoredConfig(path, {
       ...others,
       // A TCP listener cannot require a token, so a public one is removed entirely.
-      ...defined({ http: http && { ...http, public: undefined }, tcp: tcp?.public === true ? undefined : tcp })
+      ...omitUndefined({ http: http && { ...http, public: undefined }, tcp: tcp?.public === true ? undefined : tcp })
     })
   return closed
 }
 
 /** Applies the options that simply replace a field to the stored configuration. A listener that is switched off becomes undefined. */
 function withOptions(stored: StoredConfig, options: PeerOptions): StoredConfig {
-  const { listen = stored.listen ?? listenDefault, announce = stored.announce ?? [] } = options
+  const { listen = stored.listen ?? defaultListenAddresses, announce = stored.announce ?? [] } = options
   const { http = stored.http ?? false, tcp = stored.tcp ?? false } = options
   return {
     ...stored,
-    ...defined({ name: options.name, allowPrograms: options.allowPrograms, public: options.public }),
+    ...omitUndefined({ name: options.name, allowPrograms: options.allowPrograms, public: options.public }),
     listen: [...listen],
     announce: announce.length === 0 ? undefined : [...announce],
     // When the HTTP address changes, the listener keeps its other settings. It stays public only if the operator passes that option again.
-    http: http === false ? undefined : { ...defined({ ...stored.http, public: undefined }), ...http },
+    http: http === false ? undefined : { ...omitUndefined({ ...stored.http, public: undefined }), ...http },
     tcp: tcp === false ? undefined : tcp
   }
 }
 
 /** Returns the addresses of a ticket that this release can connect to. @throws InstarError BadTicket */
-function addressesOf(ticket: Ticket | undefined): readonly string[] {
-  const invitedBy = ticket?.addresses.filter(isBootstrapAddress) ?? []
+function selectBootstrapAddresses(ticket: Ticket | undefined): readonly string[] {
+  const invitedBy = ticket?.addresses.filter(isValidBootstrapAddress) ?? []
   if (ticket !== undefined && ticket.addresses.length > 0 && invitedBy.length === 0)
     throw new InstarError(
       'BadTicket',
@@ -256,17 +271,21 @@ function readInvitation({ document, secret }: TicketInvitation, network: string)
   throw new InstarError('BadTicket', `The invitation is not valid: ${terms.detail}. Ask for a new one (instar invite).`)
 }
 
-function settleNames(options: PeerOptions, stored: StoredConfig | undefined): { name: string; labels: Labels } {
+function resolveNameAndLabels(
+  options: PeerOptions,
+  stored: StoredConfig | undefined
+): { name: string; labels: Labels } {
   const folder = toPeerName(basename(options.dataDirectory))
   // The folder names `instar` and `data` are the same on most machines, so use the host name instead.
   const standard = folder === 'instar' || folder === 'data' ? toPeerName(hostname().replace(/\..*/, '')) : folder
   const { name = stored?.name ?? standard, labels = stored?.labels ?? {} } = options
-  const nameFlaw = flawOfPeerName(name)
-  if (nameFlaw !== undefined) throw new InstarError(options.name === undefined ? 'BadConfig' : 'BadInput', nameFlaw)
-  const flaw = flawOfLabels(labels)
-  if (flaw === undefined) return { name, labels }
+  const nameProblem = validatePeerName(name)
+  if (nameProblem !== undefined)
+    throw new InstarError(options.name === undefined ? 'BadConfig' : 'BadInput', nameProblem)
+  const problem = validateLabels(labels)
+  if (problem === undefined) return { name, labels }
   throw new InstarError(
     options.labels === undefined ? 'BadConfig' : 'BadInput',
-    `The labels of the peer are wrong: ${flaw}`
+    `The labels of the peer are wrong: ${problem}`
   )
 }

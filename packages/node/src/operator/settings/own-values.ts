@@ -1,30 +1,36 @@
 // Compares the variables and mounts that the operator has set with those that the releases declare.
 
 import {
-  classAt,
+  classAtVersion,
   currentAndPendingUpgrades,
-  foldersOf,
   InstarError,
-  processesOf,
+  listFolderVolumes,
+  listProgramProcesses,
   sourceVersionOf,
   type PeerState,
   type ProgramPlan
 } from '@instar/core'
-import { flawOfMount, ownMountsOf, ownVariablesOf, processNamedBy, type FolderVolumes } from '@instar/program'
+import {
+  collectOperatorVariables,
+  extractProcessName,
+  listOperatorMounts,
+  validateOperatorMount,
+  type FolderVolumes
+} from '@instar/program'
 import type { ConfigValues } from '@instar/simulator-runtime'
 
 /** Lists the names of the configuration values that any version declares. */
-export function declaredNamesOf({ log }: Readonly<PeerState>): string[] {
+export function listDeclaredConfigNames({ log }: Readonly<PeerState>): string[] {
   return log
     .flatMap(each => each.descriptor.classes)
     .flatMap(({ needs, program }) => [...(needs?.config ?? []), ...(program?.config ?? [])])
 }
 
 /** Whether a program has the process, volume or environment variable that a configuration value's name refers to. */
-export function isMentioned(name: string, program: ProgramPlan | undefined): boolean {
-  const [last, wanted] = [name.replace(/.*\./, ''), processNamedBy(name)]
-  if (/^(folder|kept)\./.test(name)) return foldersOf(program).includes(last)
-  const processes = (program ? processesOf(program) : []).filter(each => each.name === (wanted ?? each.name))
+export function isConfigUsedByProgram(name: string, program: ProgramPlan | undefined): boolean {
+  const [last, wanted] = [name.replace(/.*\./, ''), extractProcessName(name)]
+  if (/^(folder|kept)\./.test(name)) return listFolderVolumes(program).includes(last)
+  const processes = (program ? listProgramProcesses(program) : []).filter(each => each.name === (wanted ?? each.name))
   return processes.some(each => name.startsWith('mount.') || each.env?.[last] !== undefined)
 }
 
@@ -32,26 +38,28 @@ export function isMentioned(name: string, program: ProgramPlan | undefined): boo
 export function assertPathsUsable(
   set: ConfigValues,
   values: ConfigValues,
-  volumes: Pick<FolderVolumes, 'assertBindable' | 'closedFolders'>
+  volumes: Pick<FolderVolumes, 'assertBindable' | 'listPrivateFolders'>
 ): void {
   volumes.assertBindable(values)
-  for (const mount of ownMountsOf(set).length > 0 ? ownMountsOf(values) : []) {
-    const flaw = flawOfMount(mount, values, volumes.closedFolders())
-    if (flaw !== undefined)
-      throw new InstarError('BadInput', `The mount at ${mount.to} is not possible, because ${flaw}.`)
+  for (const mount of listOperatorMounts(set).length > 0 ? listOperatorMounts(values) : []) {
+    const problem = validateOperatorMount(mount, values, volumes.listPrivateFolders())
+    if (problem !== undefined)
+      throw new InstarError('BadInput', `The mount at ${mount.to} is not possible, because ${problem}.`)
   }
 }
 
 /** Returns a warning for each environment variable that the running or a pending release changes, but that the operator's own value overrides. */
-export function overrideWarnings(state: Readonly<PeerState>, values: ConfigValues): string[] {
+export function listEnvOverrideWarnings(state: Readonly<PeerState>, values: ConfigValues): string[] {
   const { log, lineage } = state
   return [...currentAndPendingUpgrades(state)].flatMap(({ version, upgrade }) => {
     const { program } = upgrade
     if (lineage === undefined || program === undefined || !upgrade.oldClass) return []
-    const before = classAt(log, lineage, sourceVersionOf(upgrade, version)).upgrade.program ?? program
-    return processesOf(program).flatMap(process => {
-      const old = processesOf(before).find(each => each.name === process.name)
-      return Object.keys(ownVariablesOf({ program, process, values, declaredNames: () => declaredNamesOf(state) }))
+    const before = classAtVersion(log, lineage, sourceVersionOf(upgrade, version)).upgrade.program ?? program
+    return listProgramProcesses(program).flatMap(process => {
+      const old = listProgramProcesses(before).find(each => each.name === process.name)
+      return Object.keys(
+        collectOperatorVariables({ program, process, values, declaredNames: () => listDeclaredConfigNames(state) })
+      )
         .filter(name => old?.env?.[name] !== process.env?.[name])
         .map(
           name =>

@@ -1,37 +1,37 @@
 import { mkdir } from 'node:fs/promises'
-import { grantPattern, InstarError, maybeParseJson, messageOf } from '@instar/core'
-import { dataPaths, isThere, realPathOf } from '@instar/disk'
+import { grantNamePattern, InstarError, maybeParseJson, messageOf } from '@instar/core'
+import { dataPaths, pathExists, resolveRealPath } from '@instar/disk'
 import { openDataDirectory } from '@instar/network/store'
 import {
   adoptDirectory,
-  assertUnused,
-  boundFolders,
-  ContainerFiles,
+  assertFolderUnused,
+  ContainerFileOwnership,
+  extractProcessName,
   FolderVolumes,
-  isShifted,
-  ownMountsOf,
-  processNamedBy
+  hasShiftedOwnerIds,
+  listBoundFolders,
+  listOperatorMounts
 } from '@instar/program'
-import { textOf } from '../../storage/launcher-files.js'
+import { loadTextOrEmpty } from '../../storage/launcher-files.js'
 import type { ConfigChange, ConfigReport } from '../schema/service-config.js'
-import { ConfigFile } from './config-file.js'
-import { keyFoldersOf } from './key-folders.js'
+import { ServiceConfigFile } from './config-file.js'
+import { listSigningKeyFolders } from './key-folders.js'
 import { assertPathsUsable } from './own-values.js'
-import { withSettings, type StoredConfig } from './stored-config.js'
+import { applyPeerSettings, type StoredConfig } from './stored-config.js'
 
 /**
  * Applies an optional change to a stopped peer's configuration, and then lists the values. The peer validates them at its next start.
  *
  * @throws InstarError BadInput, BadConfig, DataDirectoryInUse, DiskFull, AccessDenied
  */
-export async function stoppedPeerConfig(dataDirectory: string, change?: ConfigChange): Promise<ConfigReport> {
-  await assertHoldsPeer(dataDirectory)
-  return configBeforeStart(dataDirectory, change)
+export async function configureStoppedPeer(dataDirectory: string, change?: ConfigChange): Promise<ConfigReport> {
+  await assertDirectoryHasPeer(dataDirectory)
+  return configureBeforeStart(dataDirectory, change)
 }
 
 /** Throws unless a data directory contains a peer's identity key. @throws InstarError BadInput if the directory has no peer */
-export async function assertHoldsPeer(dataDirectory: string): Promise<void> {
-  if (!(await isThere(dataPaths(dataDirectory).identityKey)))
+export async function assertDirectoryHasPeer(dataDirectory: string): Promise<void> {
+  if (!(await pathExists(dataPaths(dataDirectory).identityKey)))
     throw new InstarError(
       'BadInput',
       `${dataDirectory} holds no peer: create or join a network first, or choose another directory with --data.`
@@ -50,41 +50,41 @@ export interface StoredMount {
 }
 
 /** The operator's settings for a program. These are the configuration values that are not secret. */
-export interface ProgramSettings {
+export interface StoredProgramSettings {
   /** The grants, the flags that mark volumes as kept (never copied), and the bindings of folders and endpoints. */
   readonly values: Readonly<Record<string, string>>
   readonly mounts: readonly StoredMount[]
 }
 
 /** Reads a peer's settings for its program. The peer may be running, because it replaces the file atomically. @throws InstarError BadInput, BadConfig */
-export async function loadProgramSettings(dataDirectory: string): Promise<ProgramSettings> {
-  await assertHoldsPeer(dataDirectory)
-  const { values } = await ConfigFile.open(dataPaths(dataDirectory).serviceConfig)
+export async function loadProgramSettings(dataDirectory: string): Promise<StoredProgramSettings> {
+  await assertDirectoryHasPeer(dataDirectory)
+  const { values } = await ServiceConfigFile.open(dataPaths(dataDirectory).serviceConfig)
   return {
     values: Object.fromEntries(
       Object.entries(values).filter(([name]) => /^(grant|kept|folder|endpoint|port)\./.test(name))
     ),
-    mounts: ownMountsOf(values).map(({ name, from, to, isWritable }) => ({
+    mounts: listOperatorMounts(values).map(({ name, from, to, isWritable }) => ({
       name,
       source: from,
       target: to,
-      process: processNamedBy(name),
+      process: extractProcessName(name),
       isWritable
     }))
   }
 }
 
-/** Like {@link stoppedPeerConfig}, but also for a directory in which no peer has run yet. */
-export async function configBeforeStart(dataDirectory: string, change?: ConfigChange): Promise<ConfigReport> {
+/** Like {@link configureStoppedPeer}, but also for a directory in which no peer has run yet. */
+export async function configureBeforeStart(dataDirectory: string, change?: ConfigChange): Promise<ConfigReport> {
   const paths = dataPaths(dataDirectory)
   const locked = change === undefined || change.dryRun === true ? undefined : await openDataDirectory(dataDirectory)
   try {
-    const file = await ConfigFile.open(paths.serviceConfig)
-    const values = file.after(change ?? {})
+    const file = await ServiceConfigFile.open(paths.serviceConfig)
+    const values = file.previewChange(change ?? {})
     assertPathsUsable(
       change?.set ?? {},
       values,
-      new FolderVolumes({ ...paths, keys: keyFoldersOf(paths.root) }, () => file.values)
+      new FolderVolumes({ ...paths, keys: listSigningKeyFolders(paths.root) }, () => file.values)
     )
     if (locked !== undefined) await file.write(values)
     return { names: file.names(), pending: 'The peer is not running. It checks the values when it starts.' }
@@ -105,54 +105,57 @@ export async function adoptFolders(
   how: { readonly version: number; readonly copies: boolean; readonly volumes: Readonly<Record<string, string>> }
 ): Promise<void> {
   const paths = dataPaths(dataDirectory)
-  const file = await ConfigFile.open(paths.serviceConfig)
+  const file = await ServiceConfigFile.open(paths.serviceConfig)
   const named = Object.entries(how.volumes).map(([name, folder]) => [`folder.${name}`, folder] as const)
-  const values = file.after({ set: Object.fromEntries(named) })
-  const present = new FolderVolumes({ ...paths, keys: keyFoldersOf(paths.root) }, () => file.values)
+  const values = file.previewChange({ set: Object.fromEntries(named) })
+  const present = new FolderVolumes({ ...paths, keys: listSigningKeyFolders(paths.root) }, () => file.values)
   present.assertBindable(values)
   for (const folder of Object.values(how.volumes))
-    await assertUnused(realPathOf(folder)).catch((cause: unknown) => {
+    await assertFolderUnused(resolveRealPath(folder)).catch((cause: unknown) => {
       throw new InstarError('BadInput', `The folder ${folder} cannot be adopted: ${messageOf(cause)}.`, { cause })
     })
-  const hasOwners = [data ?? [], Object.values(how.volumes)].flat().map(realPathOf).some(isShifted)
+  const hasOwners = [data ?? [], Object.values(how.volumes)].flat().map(resolveRealPath).some(hasShiftedOwnerIds)
   if (hasOwners || data === undefined)
     await mkdir(hasOwners ? paths.images : paths.root, { recursive: true, mode: 0o700 })
-  await new ContainerFiles(paths).open()
+  await new ContainerFileOwnership(paths).open()
   if (data !== undefined)
-    await adoptDirectory(data, paths.state, { ...how, volumes: new FolderVolumes(paths, () => values).boundFolders() })
+    await adoptDirectory(data, paths.state, {
+      ...how,
+      volumes: new FolderVolumes(paths, () => values).listWritableFolders()
+    })
   // Check again, because a volume that overlaps the data folder can be detected only after that folder is adopted.
   present.assertBindable(values)
   if (named.length > 0) await file.write(values)
 }
 
 /** Lists the folders in which a peer keeps data, beginning with its own directory. @throws InstarError BadConfig, StateDamaged */
-export async function writableFolders(dataDirectory: string): Promise<string[]> {
+export async function listWritableFolders(dataDirectory: string): Promise<string[]> {
   const paths = dataPaths(dataDirectory)
-  const { values } = await ConfigFile.open(paths.serviceConfig)
-  return [paths.root, ...boundFolders(paths.state), ...new FolderVolumes(paths, () => values).boundFolders()]
+  const { values } = await ServiceConfigFile.open(paths.serviceConfig)
+  return [paths.root, ...listBoundFolders(paths.state), ...new FolderVolumes(paths, () => values).listWritableFolders()]
 }
 
 /**
  * Returns the paths and devices that the service may access, with the `--set` arguments in `settings` applied. It parses only the sandbox
  * fields of `config.json`, because a later release may have written that file.
  */
-export async function grantedPaths(
+export async function loadGrantedPaths(
   dataDirectory: string,
   settings: readonly string[] = []
 ): Promise<Record<'read' | 'write' | 'devices', readonly string[]>> {
-  const stored = maybeParseJson(await textOf(dataPaths(dataDirectory).config)) as StoredConfig | undefined
+  const stored = maybeParseJson(await loadTextOrEmpty(dataPaths(dataDirectory).config)) as StoredConfig | undefined
   const { read, write } = stored?.sandbox || {}
-  const { sandbox } = withSettings(
+  const { sandbox } = applyPeerSettings(
     { sandbox: { read, write } },
     settings.filter(each => /^sandbox[.=]/.test(each))
   )
   const granted = sandbox || {}
-  const { values } = await ConfigFile.open(dataPaths(dataDirectory).serviceConfig)
+  const { values } = await ServiceConfigFile.open(dataPaths(dataDirectory).serviceConfig)
   const mounted = (isWritable: boolean) =>
-    ownMountsOf(values).flatMap(each => (each.isWritable === isWritable ? each.from : []))
+    listOperatorMounts(values).flatMap(each => (each.isWritable === isWritable ? each.from : []))
   return {
     read: [...(granted.read ?? []), ...mounted(false)],
     write: [...(granted.write ?? []), ...mounted(true)],
-    devices: Object.keys(values).flatMap(name => grantPattern.exec(name)?.[2]?.match(/^\/.*/) ?? [])
+    devices: Object.keys(values).flatMap(name => grantNamePattern.exec(name)?.[2]?.match(/^\/.*/) ?? [])
   }
 }

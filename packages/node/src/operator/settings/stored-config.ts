@@ -1,20 +1,20 @@
 import { readFile } from 'node:fs/promises'
 import {
+  channelNameSchema,
   defaultTiming,
-  defined,
   errorCodeOf,
+  type FormatFeature,
   InstarError,
   isLaterRelease,
+  listUsedFeatures,
   maybeParseJson,
   messageOf,
-  usedFeatures,
-  type Feature,
-  type Timing,
-  channelName
+  omitUndefined,
+  type Timing
 } from '@instar/core'
-import { onDisk, replaceFile, toPathError } from '@instar/disk'
+import { replaceFileAtomically, toPathError, withDiskErrors } from '@instar/disk'
 import { httpSettingsSchema, tcpSettingsSchema } from '@instar/gateway/control'
-import { limitsSchema, sandboxSchema } from '@instar/sandbox'
+import { cgroupLimitsSchema, sandboxSchema } from '@instar/sandbox'
 import * as z from 'zod'
 import { policyFileSchema } from '../schema/policy-schema.js'
 
@@ -26,9 +26,9 @@ const removedSettings = new Map([['timing.hostIdleMs', 'a program needs no host 
 
 /**
  * The settings that were added to `config.json` since 0.3.0, each with its first release. `test/releases/formats.test.ts` fails if one is
- * missing. Never remove a policy rule from this list, because `rulesFor` uses it to hide the rule from older `instar` commands.
+ * missing. Never remove a policy rule from this list, because `filterRulesForRelease` uses it to hide the rule from older `instar` commands.
  */
-export const addedSettings: readonly Feature[] = [
+export const addedSettings: readonly FormatFeature[] = [
   { field: 'policy.ask', since: '0.3.0' },
   { field: 'policy.channel', since: '0.3.0' },
   { field: 'replay', since: '0.4.0' },
@@ -56,7 +56,7 @@ const settingsSchema = z.strictObject({
     .partialRecord(z.enum(Object.keys(defaultTiming) as Array<keyof Timing>), milliseconds)
     .refine(({ limitFactor = 1 }) => limitFactor >= 1 && limitFactor <= 100, 'limitFactor must be between 1 and 100')
     .optional(),
-  /** Overrides for the default limits on queued calls; see `HoldLimits`. */
+  /** Overrides for the default limits on queued calls; see `CallQueueLimits`. */
   queue: z
     .strictObject({
       callsMax: z.int().min(0).max(1_000_000).optional(),
@@ -82,7 +82,7 @@ const settingsSchema = z.strictObject({
   sandbox: sandboxSchema.optional(),
   public: z.boolean().optional(),
   allowPrograms: z.boolean().optional(),
-  programLimits: limitsSchema.optional(),
+  programLimits: cgroupLimitsSchema.optional(),
   http: httpSettingsSchema.optional(),
   tcp: tcpSettingsSchema.optional(),
   /** Marks a peer of `instar dev`, which does not rehearse patches, and can let a debugger attach. */
@@ -93,7 +93,7 @@ const settingsSchema = z.strictObject({
 })
 
 /** The schema of `config.json`. A new field or value needs a line in `addedSettings`. */
-export const configSchema = z.strictObject({
+export const storedConfigSchema = z.strictObject({
   format: z.literal(1).optional(),
   network: z
     .string()
@@ -102,7 +102,7 @@ export const configSchema = z.strictObject({
   name: z.string().optional(),
   className: z.string().optional(),
   /** The channel that the peer's ticket prescribes. The operator cannot choose another one. */
-  channel: channelName.optional(),
+  channel: channelNameSchema.optional(),
   groups: z.array(z.string()).optional(),
   /** Key-value labels, such as a region, that upgrade schedules can read. */
   labels: z.record(z.string(), z.string()).optional(),
@@ -112,10 +112,10 @@ export const configSchema = z.strictObject({
 })
 
 /** The content of `config.json`, where the peer saves its options at each start. All fields are optional. */
-export type StoredConfig = z.infer<typeof configSchema>
+export type StoredConfig = z.infer<typeof storedConfigSchema>
 
 /** Reads `config.json`, or returns undefined if it does not exist. Leaves out removed settings. @throws InstarError BadConfig */
-export async function readConfig(path: string, warn?: Warn): Promise<StoredConfig | undefined> {
+export async function readStoredConfig(path: string, warn?: Warn): Promise<StoredConfig | undefined> {
   let text: string
   try {
     text = await readFile(path, 'utf8')
@@ -127,11 +127,11 @@ export async function readConfig(path: string, warn?: Warn): Promise<StoredConfi
     )
   }
   try {
-    const parsed = configSchema.safeParse(withoutRemoved(JSON.parse(text), '', warn))
+    const parsed = storedConfigSchema.safeParse(omitRemovedSettings(JSON.parse(text), '', warn))
     if (parsed.success) return parsed.data
     throw new InstarError(
       'BadConfig',
-      `${path} is not a peer's configuration: ${flaws(parsed.error)}. Correct the file.`
+      `${path} is not a peer's configuration: ${formatIssues(parsed.error)}. Correct the file.`
     )
   } catch (thrown) {
     if (thrown instanceof InstarError) throw thrown
@@ -140,8 +140,8 @@ export async function readConfig(path: string, warn?: Warn): Promise<StoredConfi
 }
 
 /** Returns the name of a setting in a configuration that an older release does not know, or undefined. */
-export function settingUnknownTo(release: string, config: object): string | undefined {
-  return usedFeatures(config, addedSettings).find(({ since }) => isLaterRelease(since, release))?.field
+export function findUnsupportedSetting(release: string, config: object): string | undefined {
+  return listUsedFeatures(config, addedSettings).find(({ since }) => isLaterRelease(since, release))?.field
 }
 
 /**
@@ -149,8 +149,8 @@ export function settingUnknownTo(release: string, config: object): string | unde
  * @param previous the release to which the peer may roll back, while an update is on trial
  * @throws InstarError BadInput
  */
-export function assertKnownToPrevious(previous: string | undefined, config: object): void {
-  const name = previous === undefined ? undefined : settingUnknownTo(previous, config)
+export function assertPreviousKnowsSettings(previous: string | undefined, config: object): void {
+  const name = previous === undefined ? undefined : findUnsupportedSetting(previous, config)
   if (name !== undefined)
     throw new InstarError(
       'BadInput',
@@ -159,12 +159,12 @@ export function assertKnownToPrevious(previous: string | undefined, config: obje
 }
 
 /** Replaces `config.json` atomically. */
-export function writeConfig(path: string, config: StoredConfig): Promise<void> {
+export function writeStoredConfig(path: string, config: StoredConfig): Promise<void> {
   const bytes = new TextEncoder().encode(`${JSON.stringify(config, undefined, 2)}\n`)
-  return onDisk(path, () => replaceFile(path, bytes, 0o600))
+  return withDiskErrors(path, () => replaceFileAtomically(path, bytes, 0o600))
 }
 
-function flaws(error: z.ZodError): string {
+function formatIssues(error: z.ZodError): string {
   return error.issues.map(({ path, message }) => `${path.join('.') || 'the file'}: ${message}`).join('; ')
 }
 
@@ -173,11 +173,11 @@ function flaws(error: z.ZodError): string {
  *
  * @throws InstarError BadInput
  */
-export function withSettings(config: StoredConfig, settings: readonly string[], warn?: Warn): StoredConfig {
+export function applyPeerSettings(config: StoredConfig, settings: readonly string[], warn?: Warn): StoredConfig {
   if (settings.length === 0) return config
   let changed: unknown = config
   for (const setting of settings) changed = withField(changed, ...parseSetting(setting, warn))
-  const parsed = configSchema.safeParse(changed)
+  const parsed = storedConfigSchema.safeParse(changed)
   if (parsed.success) return parsed.data
   // Each value has already been validated on its own. So the only possible error is a missing field that one of the values requires.
   const missing = parsed.error.issues[0]?.path.join('.')
@@ -189,26 +189,26 @@ function parseSetting(setting: string, warn?: Warn): [path: string[], value: unk
   if (name === undefined || text === undefined)
     throw new InstarError('BadInput', `--set ${setting} needs a name and a value, as in --set upnp=true.`)
   const path = name.split('.')
-  const json = withoutRemoved(maybeParseJson(text) ?? text, name, warn)
+  const json = omitRemovedSettings(maybeParseJson(text) ?? text, name, warn)
   if (json === undefined) return [path, undefined]
   const schema = schemaAt(path)
   if (text === '') return [path, undefined]
   // Try the value as JSON, as plain text and as a comma-separated list, and take the first form that the field's schema accepts.
-  const readings = [json, text, text.split(',')].map(value => schema.safeParse(value))
-  const valid = readings.find(each => each.success)
+  const interpretations = [json, text, text.split(',')].map(value => schema.safeParse(value))
+  const valid = interpretations.find(each => each.success)
   if (valid !== undefined) return [path, valid.data]
-  const issues = readings.flatMap(each => each.error?.issues ?? [])
+  const issues = interpretations.flatMap(each => each.error?.issues ?? [])
   const { message = '' } = issues.find(each => each.code !== 'invalid_type') ?? issues[0] ?? {}
-  const fields = [...fieldsOf(schema).keys()].map(field => `${name}.${field}`)
-  const flaw = message
+  const fields = [...listSchemaFields(schema).keys()].map(field => `${name}.${field}`)
+  const problem = message
     .replace(/^[A-Z][\w ]+: |, received \w+$/g, '')
     .replace('boolean', 'true or false')
     .replace(/expected (object|record)$/, `set one of ${fields.join(', ')}`)
-  throw new InstarError('BadInput', `--set ${name} cannot be "${text}": ${flaw}.`)
+  throw new InstarError('BadInput', `--set ${name} cannot be "${text}": ${problem}.`)
 }
 
 /** Returns the value of the field `name` without the removed settings in it, or undefined if the field itself is removed. */
-function withoutRemoved(value: unknown, name: string, warn?: Warn): unknown {
+function omitRemovedSettings(value: unknown, name: string, warn?: Warn): unknown {
   const why = removedSettings.get(name)
   if (why !== undefined) {
     warn?.(`The setting ${name} is ignored, because ${why}. Remove it from config.json and from --set.`)
@@ -217,14 +217,16 @@ function withoutRemoved(value: unknown, name: string, warn?: Warn): unknown {
   const prefix = name === '' ? '' : `${name}.`
   const isParent = [...removedSettings.keys()].some(each => each.startsWith(prefix))
   if (!isParent || typeof value !== 'object' || value === null || Array.isArray(value)) return value
-  const fields = Object.entries(value).map(([key, each]) => [key, withoutRemoved(each, prefix + key, warn)] as const)
+  const fields = Object.entries(value).map(
+    ([key, each]) => [key, omitRemovedSettings(each, prefix + key, warn)] as const
+  )
   return Object.fromEntries(fields.filter(([, each]) => each !== undefined))
 }
 
 function schemaAt(path: readonly string[]): z.ZodType {
   let schema: z.ZodType = settingsSchema
   for (const [depth, name] of path.entries()) {
-    const fields = fieldsOf(schema, name)
+    const fields = listSchemaFields(schema, name)
     const field = fields.get(name)
     if (field === undefined) {
       const parent = path.slice(0, depth)
@@ -241,9 +243,9 @@ function schemaAt(path: readonly string[]): z.ZodType {
  * Returns the fields of a schema by name.
  * @param wanted the field to return if the schema is a record that accepts any name of a certain form
  */
-function fieldsOf(schema: unknown, wanted = ''): ReadonlyMap<string, z.ZodType> {
-  if (schema instanceof z.ZodOptional) return fieldsOf(schema.unwrap(), wanted)
-  if (schema instanceof z.ZodUnion) return new Map(schema.options.flatMap(each => [...fieldsOf(each)]))
+function listSchemaFields(schema: unknown, wanted = ''): ReadonlyMap<string, z.ZodType> {
+  if (schema instanceof z.ZodOptional) return listSchemaFields(schema.unwrap(), wanted)
+  if (schema instanceof z.ZodUnion) return new Map(schema.options.flatMap(each => [...listSchemaFields(each)]))
   if (schema instanceof z.ZodRecord && schema.keyType instanceof z.ZodEnum)
     return new Map(schema.keyType.options.map(name => [String(name), schema.valueType as z.ZodType]))
   // The only record whose keys are not an enum has version numbers as its keys.
@@ -259,6 +261,6 @@ function withField(parent: unknown, [name, ...rest]: readonly string[], value: u
   if (name === undefined) return value
   if (typeof parent !== 'object' && value === undefined) return parent
   const fields: Record<string, unknown> = typeof parent === 'object' ? { ...parent } : {}
-  const changed = defined({ ...fields, [name]: withField(fields[name], rest, value) })
+  const changed = omitUndefined({ ...fields, [name]: withField(fields[name], rest, value) })
   return Object.keys(changed).length === 0 ? undefined : changed
 }

@@ -1,41 +1,47 @@
 import {
-  classAt,
-  defined,
-  flawOfCertificate,
-  isAlone,
-  toIsoEnd,
-  toIsoTime,
+  classAtVersion,
   hasJoined,
-  type Admission,
   type Now,
-  type PeerState
+  omitUndefined,
+  type PeerAdmission,
+  type PeerState,
+  runsStandalone,
+  toIsoExpiry,
+  toIsoTime,
+  validateCertificateForPeer
 } from '@instar/core'
 import { toAdmission, type AdmissionService } from '@instar/network'
-import { admissionOf, lacksRevocations, missingPages, type Exclusion, type TrustState } from '@instar/signer'
+import {
+  effectiveAdmissionRules,
+  mayBeMissingRevocations,
+  missingAdmissionPages,
+  type PeerExclusion,
+  type TrustState
+} from '@instar/signer'
 import type { AdmissionStatus, CertificateStatus } from '../schema/status.js'
 
 const membersShownMax = 20
 /** The maximum number of excluded peers that the status lists in full. An admission document that is not split into pages always has fewer. */
 const excludedShownMax = 1000
 
-type OwnAdmission = Pick<AdmissionService, 'own' | 'ownAdmission'>
-type ByCertificate = Extract<Admission, { by: 'certificate' }>
+type OwnAdmission = Pick<AdmissionService, 'ownCertificate' | 'ownAdmission'>
+type ByCertificate = Extract<PeerAdmission, { by: 'certificate' }>
 
 /** Builds the admission section of the status: whether this peer is admitted, its certificate, and the network's admission rules. */
-export function admissionStatus(
+export function buildAdmissionStatus(
   admission: OwnAdmission,
   trusted: TrustState,
   state: Readonly<PeerState>,
   wallMs: number
 ): AdmissionStatus {
-  const { revoked, excluded, groups, support } = admissionOf(trusted)
-  const own = admission.own()
-  const reason = isNewcomer(state)
+  const { revoked, excluded, groups, support } = effectiveAdmissionRules(trusted)
+  const own = admission.ownCertificate()
+  const reason = isUnsyncedNewcomer(state)
     ? 'it does not know yet which peers this network admits'
-    : reasonOf(admission.ownAdmission(), state, wallMs)
+    : explainNotAdmitted(admission.ownAdmission(), state, wallMs)
   return {
     admitted: reason === undefined,
-    ...defined({ reason, certificate: own && certificateStatus(toAdmission(own.certificate)) }),
+    ...omitUndefined({ reason, certificate: own && toCertificateStatus(toAdmission(own.certificate)) }),
     ...(support.has(state.config.peer) && { isMarked: true }),
     revoked: revoked.size,
     ...listExcluded([...excluded.values()], state),
@@ -52,7 +58,7 @@ export function admissionStatus(
 }
 
 function listExcluded(
-  all: readonly Exclusion[],
+  all: readonly PeerExclusion[],
   state: Readonly<PeerState>
 ): Pick<AdmissionStatus, 'excluded' | 'excludedCounts'> {
   const excluded = all.filter(each => !hasReturned(each, state))
@@ -70,39 +76,43 @@ function listExcluded(
 }
 
 /** Reports a missing page of the admission document, with its effect and the remedies. */
-export function missingPageProblem(trusted: TrustState): string | undefined {
-  const [hash] = missingPages(trusted)
+export function findMissingPageProblem(trusted: TrustState): string | undefined {
+  const [hash] = missingAdmissionPages(trusted)
   if (hash === undefined) return undefined
-  const effect = lacksRevocations(trusted)
+  const effect = mayBeMissingRevocations(trusted)
     ? 'may accept revoked peers, and starts no upgrade'
     : 'may wait for gone members'
   return `This peer lacks a page of the admission document, so it ${effect}. Connect it to a member with Instar 0.5.0 or later. If no member has the page, run \`instar member revoke --undo ${hash} --keys <dir>\` at a long-standing member, which has stored the earlier removals.`
 }
 
 /** Whether this peer is new and has not synced with a neighbour yet. Such a peer may lack the document that lists the admission rules. */
-export function isNewcomer(state: Readonly<PeerState>): boolean {
+export function isUnsyncedNewcomer(state: Readonly<PeerState>): boolean {
   const { log, synced } = state
-  return log.length === 0 || (!hasJoined(state) && !synced && !isAlone(state))
+  return log.length === 0 || (!hasJoined(state) && !synced && !runsStandalone(state))
 }
 
 /** Whether a peer has restarted after the network declared it permanently gone. */
 function hasReturned(
-  { peer, upToEpoch = Infinity }: Exclusion,
+  { peer, upToEpoch = Infinity }: PeerExclusion,
   { config, epoch, roster }: Readonly<PeerState>
 ): boolean {
   return (peer === config.peer ? epoch : (roster.get(peer)?.announcement.epoch ?? 0)) > upToEpoch
 }
 
-function reasonOf(admission: Admission, state: Readonly<PeerState>, wallMs: number): string | undefined {
+function explainNotAdmitted(admission: PeerAdmission, state: Readonly<PeerState>, wallMs: number): string | undefined {
   if (admission.by === 'nothing') return admission.reason
   const { log, running } = state
   const runs = { class: className(state) ?? admission.class, running: { version: running } }
-  return flawOfCertificate(log, runs, admission, wallMs)
+  return validateCertificateForPeer(log, runs, admission, wallMs)
 }
 
 /** Says why this peer is not admitted, or not in one of its groups, and what the operator can do (R18). */
-export function admissionProblems(status: AdmissionStatus, state: Readonly<PeerState>, now: Now): readonly string[] {
-  if (isNewcomer(state)) return []
+export function listAdmissionProblems(
+  status: AdmissionStatus,
+  state: Readonly<PeerState>,
+  now: Now
+): readonly string[] {
+  if (isUnsyncedNewcomer(state)) return []
   const { admitted, certificate, reason = 'NotAdmitted' } = status
   if (!admitted && certificate !== undefined && now.wallMs < Date.parse(certificate.notBefore))
     return [
@@ -110,43 +120,43 @@ export function admissionProblems(status: AdmissionStatus, state: Readonly<PeerS
     ]
   if (!admitted)
     return [
-      `This peer is not admitted (${reason}): other peers send it no code, refuse its calls and ignore its announcements until ${remedyOf(status, state)}.`
+      `This peer is not admitted (${reason}): other peers send it no code, refuse its calls and ignore its announcements until ${describeRemedy(status, state)}.`
     ]
   const missing = state.config.groups.filter(group => certificate?.groups.includes(group) === false)
   return missing.length === 0
     ? []
     : [
-        `This peer is configured for the groups ${missing.join(', ')}, but its certificate does not name them. It is not a member of them until ${admitCommand(status, state)}.`
+        `This peer is configured for the groups ${missing.join(', ')}, but its certificate does not name them. It is not a member of them until ${formatAdmitCommand(status, state)}.`
       ]
 }
 
-function remedyOf(status: AdmissionStatus, state: Readonly<PeerState>): string {
+function describeRemedy(status: AdmissionStatus, state: Readonly<PeerState>): string {
   const { peer } = state.config
   const exclusion = status.excluded.find(each => each.peer === peer)
-  if (exclusion === undefined) return admitCommand(status, state)
+  if (exclusion === undefined) return formatAdmitCommand(status, state)
   return exclusion.upToEpoch === undefined
     ? `a holder of an admission key runs \`instar member revoke --undo ${peer} --keys <dir>\``
     : 'it starts again'
 }
 
-function admitCommand({ certificate }: AdmissionStatus, state: Readonly<PeerState>): string {
+function formatAdmitCommand({ certificate }: AdmissionStatus, state: Readonly<PeerState>): string {
   const { peer, groups } = state.config
   const all = [...new Set([...(certificate?.groups ?? []), ...groups])].map(group => ` --group ${group}`)
   return `a holder of an admission key runs \`instar member admit ${peer} --class ${className(state) ?? '<name>'}${all.join('')} --keys <dir>\``
 }
 
 function className({ config, lineage, log, running }: Readonly<PeerState>): string | undefined {
-  return lineage === undefined ? config.className : classAt(log, lineage, running).className
+  return lineage === undefined ? config.className : classAtVersion(log, lineage, running).className
 }
 
 /** Converts a certificate to the form in which the status shows it. */
-export function certificateStatus(certificate: ByCertificate): CertificateStatus {
+export function toCertificateStatus(certificate: ByCertificate): CertificateStatus {
   const { serial, class: name, groups, fromMs, untilMs, invitation, witness, memberMs } = certificate
   return {
     serial,
     class: name,
     groups: [...groups],
     notBefore: toIsoTime(fromMs),
-    ...defined({ expires: toIsoEnd(untilMs), memberMs, invitation, witness })
+    ...omitUndefined({ expires: toIsoExpiry(untilMs), memberMs, invitation, witness })
   }
 }

@@ -23,9 +23,9 @@ export interface Cohort {
 }
 
 /** A peer is compared only with this many of the newest cohorts, so that the time stays linear if all peers differ. */
-const comparedMax = 32
+const comparedCohortsMax = 32
 
-interface Split {
+interface CachedCohorts {
   /** The reference is weak, because the cached cohorts would otherwise keep outdated announcements in memory. */
   readonly cohorts: WeakRef<readonly Cohort[]>
   readonly revision: number
@@ -38,7 +38,7 @@ interface Split {
  * Caches the last cohorts of each roster, so that several reports can share them. They are valid until a roster entry changes, or a
  * certificate becomes valid or expires.
  */
-const lastSplits = new WeakMap<PeerState['roster'], Split>()
+const cohortCache = new WeakMap<PeerState['roster'], CachedCohorts>()
 
 /**
  * Groups the known peers into cohorts with equivalent announcements. Each peer is in exactly one cohort, but equivalent peers may end up in
@@ -47,25 +47,25 @@ const lastSplits = new WeakMap<PeerState['roster'], Split>()
 export function splitIntoCohorts(state: Readonly<PeerState>, now: Now): readonly Cohort[] {
   const { roster, log } = state
   const { revision, certificatesChangeAtMs: untilMs } = roster
-  const last = lastSplits.get(roster)
+  const last = cohortCache.get(roster)
   const isCurrent =
     last?.revision === revision && last.log === log && last.fromMs <= now.wallMs && now.wallMs < last.untilMs
-  const kept = isCurrent ? last.cohorts.deref() : undefined
-  if (kept !== undefined) return kept
+  const cached = isCurrent ? last.cohorts.deref() : undefined
+  if (cached !== undefined) return cached
   const cohorts: Cohort[] = []
   for (const entry of state.roster.values()) addEntry(cohorts, entry, isAdmitted(state, entry, now))
-  lastSplits.set(roster, { cohorts: new WeakRef(cohorts), revision, log, fromMs: now.wallMs, untilMs })
+  cohortCache.set(roster, { cohorts: new WeakRef(cohorts), revision, log, fromMs: now.wallMs, untilMs })
   return cohorts
 }
 
 /** Counts the peers of these cohorts. */
-export function countEntries(cohorts: ReadonlyArray<{ readonly entries: readonly unknown[] }>): number {
+export function countCohortPeers(cohorts: ReadonlyArray<{ readonly entries: readonly unknown[] }>): number {
   return cohorts.reduce((sum, { entries }) => sum + entries.length, 0)
 }
 
 function addEntry(cohorts: Cohort[], entry: RosterEntry, isMember: boolean): void {
   const { announcement } = entry
-  for (let i = Math.max(0, cohorts.length - comparedMax); i < cohorts.length; i++) {
+  for (let i = Math.max(0, cohorts.length - comparedCohortsMax); i < cohorts.length; i++) {
     const cohort = cohorts[i]
     if (
       cohort?.isAdmitted === isMember &&
@@ -98,13 +98,14 @@ function isAlike(a: Announcement, b: Announcement): boolean {
 
 function areVersionsAlike(a: Announcement['versions'], b: Announcement['versions']): boolean {
   if (a.length !== b.length) return false
-  for (let i = 0; i < a.length; i++) if (!isVersionAlike(a[i] as Listed, b[i] as Listed)) return false
+  for (let i = 0; i < a.length; i++)
+    if (!isVersionAlike(a[i] as AnnouncedVersion, b[i] as AnnouncedVersion)) return false
   return true
 }
 
-type Listed = Announcement['versions'][number]
+type AnnouncedVersion = Announcement['versions'][number]
 
-function isVersionAlike(a: Listed, b: Listed): boolean {
+function isVersionAlike(a: AnnouncedVersion, b: AnnouncedVersion): boolean {
   return (
     a.version === b.version &&
     a.phase === b.phase &&

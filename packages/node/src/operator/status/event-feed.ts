@@ -1,8 +1,8 @@
-import { defined, setNewest, wholeWords, reasonCodeOf, type PeerState, type Phase } from '@instar/core'
+import { fullTextOf, omitUndefined, type PeerState, type Phase, reasonCodeOf, setAndEvictOldest } from '@instar/core'
 import type { ControlEvent } from '../schema/events.js'
 import type { NeighbourStatus, PeerStatus } from '../schema/status.js'
-import { shownVersions } from './updates-shown.js'
-import { phaseForUsers } from './status-words.js'
+import { listDisplayedVersions } from './updates-shown.js'
+import { toDisplayPhase } from './status-words.js'
 
 /** All changes within this interval are combined into one status event. */
 const statusEveryMs = 100
@@ -11,9 +11,9 @@ const statusEveryMs = 100
  */
 const reasonsEveryMs = 5000
 /** To suppress duplicates, the feed remembers the last event about each peer, for at most this many peers. */
-const rememberedMax = 1000
+const trackedPeersMax = 1000
 
-export interface EventFeedInit {
+export interface ControlEventFeedInit {
   readonly state: () => Readonly<PeerState>
   readonly status: () => PeerStatus
   readonly wallMs: () => number
@@ -24,24 +24,24 @@ export interface EventFeedInit {
  * Sends events to the clients of the control API. Instead of reacting to each announcement, the feed builds one shared status at a limited
  * rate and compares it with the previous status. This keeps the cost low even in a large network.
  */
-export class EventFeed {
-  readonly #init: EventFeedInit
+export class ControlEventFeed {
+  readonly #init: ControlEventFeedInit
   readonly #listeners = new Set<(event: ControlEvent) => void>()
   readonly #phases = new Map<number, { readonly phase: Phase; readonly reason: string | undefined }>()
   readonly #peers = new Map<string, string>()
-  #shape = ''
+  #statusFingerprint = ''
   #dueMs = 0
   #reasonsDueMs = 0
   #timer: NodeJS.Timeout | undefined
 
-  constructor(init: EventFeedInit) {
+  constructor(init: ControlEventFeedInit) {
     this.#init = init
   }
 
   subscribe(listener: (event: ControlEvent) => void): () => void {
     this.#listeners.add(listener)
     // Send a new status soon. The client may have read the status before it subscribed, and that status may be outdated.
-    this.#shape = ''
+    this.#statusFingerprint = ''
     return () => this.#listeners.delete(listener)
   }
 
@@ -76,21 +76,21 @@ export class EventFeed {
   }
 
   #reportPhases(areReasonsDue: boolean): void {
-    for (const { version, phase: own, reason: why } of shownVersions(this.#init.state())) {
-      const phase = phaseForUsers({ phase: own, code: reasonCodeOf(why) })
-      const reason = wholeWords(why)
+    for (const { version, phase: own, reason: why } of listDisplayedVersions(this.#init.state())) {
+      const phase = toDisplayPhase({ phase: own, code: reasonCodeOf(why) })
+      const reason = fullTextOf(why)
       const reported = this.#phases.get(version)
       if (reported?.phase === phase && (reported.reason === reason || !areReasonsDue)) continue
       if (reported?.phase === phase) this.#reasonsDueMs = this.#init.monoMs() + reasonsEveryMs
       this.#phases.set(version, { phase, reason })
-      this.#send({ type: 'phase', at: this.#now(), version, phase, ...defined({ reason }) })
+      this.#send({ type: 'phase', at: this.#now(), version, phase, ...omitUndefined({ reason }) })
     }
   }
 
   readonly #reportPeer = (peer: NeighbourStatus): void => {
-    const shown = newsOf(peer)
+    const shown = computePeerFingerprint(peer)
     if (this.#peers.get(peer.peer) === shown) return
-    setNewest(this.#peers, peer.peer, shown, rememberedMax)
+    setAndEvictOldest(this.#peers, peer.peer, shown, trackedPeersMax)
     this.#send({ type: 'peer', at: this.#now(), peer })
   }
 
@@ -100,9 +100,9 @@ export class EventFeed {
     this.#reportPhases(this.#init.monoMs() >= this.#reasonsDueMs)
     const seen = this.#init.status()
     seen.peers.forEach(this.#reportPeer)
-    const seenShape = shapeOf(seen)
-    if (seenShape === this.#shape) return
-    this.#shape = seenShape
+    const fingerprint = computeStatusFingerprint(seen)
+    if (fingerprint === this.#statusFingerprint) return
+    this.#statusFingerprint = fingerprint
     this.#send({ type: 'status', at: this.#now(), status: seen })
   }
 }
@@ -116,12 +116,19 @@ function statusIntervalMs(knownPeers: number): number {
 }
 
 /** Serializes another peer's fields for change detection. Explanatory texts are left out, because they change too often. */
-function newsOf({ running, versions, reachable, admitted }: NeighbourStatus): string {
+function computePeerFingerprint({ running, versions, reachable, admitted }: NeighbourStatus): string {
   return JSON.stringify([running, versions.map(({ version, phase }) => [version, phase]), reachable, admitted])
 }
 
 /** Serializes the status for change detection, without constantly changing values such as the uptime. */
-function shapeOf({ host, peers, callsPerVersion: _, audit: _audit, clock: _clock, ...rest }: PeerStatus): string {
+function computeStatusFingerprint({
+  host,
+  peers,
+  callsPerVersion: _,
+  audit: _audit,
+  clock: _clock,
+  ...rest
+}: PeerStatus): string {
   const { uptimeMs: _uptime, heldCalls: _held, stateBytes: _bytes, ...steady } = host
   return JSON.stringify([rest, steady, peers.map(({ lastHeardMs: _heard, ...peer }) => peer)])
 }

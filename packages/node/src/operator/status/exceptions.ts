@@ -1,9 +1,9 @@
-import { codeOfUpgrade, createThrottle, setNewest, type HostPlan, type PeerState } from '@instar/core'
+import { createThrottle, listUpgradeModules, setAndEvictOldest, type HostPlan, type PeerState } from '@instar/core'
 import type { Logger } from 'pino'
 import * as z from 'zod'
-import type { Why } from '../schema/why.js'
+import type { WhyReport } from '../schema/why.js'
 
-type Exception = NonNullable<Why['exceptions']>[number]
+type Exception = NonNullable<WhyReport['exceptions']>[number]
 
 /** The schema of a host's exception report. The service's own code can forge such a report, so the peer validates its shape and limits its size. */
 const reportSchema = z.object({
@@ -12,17 +12,17 @@ const reportSchema = z.object({
   stack: z.array(z.string().transform(text => text.slice(0, 300))).transform(frames => frames.slice(0, 10))
 })
 
-const placesMax = 5
+const locationsMax = 5
 
 /**
  * Logs the unexpected errors of the authors' code, and keeps the last ones for `instar why`. Other peers can read them only if the setting
  * `shareOutput` is on.
  */
-export class Exceptions {
+export class ServiceExceptionLog {
   readonly #log: Pick<Logger, 'error'>
   readonly #wallMs: () => number
-  readonly #isDue: (place: string) => boolean
-  readonly #byPlace = new Map<string, Exception>()
+  readonly #isDue: (location: string) => boolean
+  readonly #byLocation = new Map<string, Exception>()
 
   constructor(log: Pick<Logger, 'error'>, wallMs: () => number) {
     this.#log = log
@@ -37,17 +37,17 @@ export class Exceptions {
     const { bundle = object.bundle, message, stack } = parsed.data
     // Attribute the error to the version that delivered the code. A past simulation object serves an old version, but its code came with a later one.
     const brought = versions.findLast(({ descriptor }) =>
-      descriptor.classes.flatMap(codeOfUpgrade).some(code => code.bundle === bundle)
+      descriptor.classes.flatMap(listUpgradeModules).some(code => code.bundle === bundle)
     )
     const { version } = bundle === object.bundle || brought === undefined ? object : brought
-    const place = `${version} ${stack[0] ?? ''}`
+    const location = `${version} ${stack[0] ?? ''}`
     const at = new Date(this.#wallMs()).toISOString()
-    setNewest(this.#byPlace, place, { version, message, stack, at }, placesMax)
-    if (this.#isDue(place)) this.#log.error({ version, stack }, `${className} version ${version} threw ${message}`)
+    setAndEvictOldest(this.#byLocation, location, { version, message, stack, at }, locationsMax)
+    if (this.#isDue(location)) this.#log.error({ version, stack }, `${className} version ${version} threw ${message}`)
   }
 
   /** Returns the last error at each source location, the newest first. */
   list(): Exception[] {
-    return [...this.#byPlace.values()].reverse()
+    return [...this.#byLocation.values()].reverse()
   }
 }

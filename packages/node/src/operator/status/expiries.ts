@@ -1,80 +1,91 @@
 import {
+  defaultTokenLifetimeMs,
   isFailurePhase,
-  isStopped,
-  shortPeer,
+  isStoppedPhase,
+  shortenPeerId,
   toIsoTime,
-  tokenLifeMs,
-  type Admission,
+  type PeerAdmission,
   type PeerState
 } from '@instar/core'
-import { admissionOf, freshUntilMs, lacksRevocations, rolesToSign, type TrustState } from '@instar/signer'
+import {
+  effectiveAdmissionRules,
+  listRolesNeedingRenewal,
+  mayBeMissingRevocations,
+  trustFreshUntilMs,
+  type TrustState
+} from '@instar/signer'
 import type { ExpiryStatus } from '../schema/status.js'
 import type { ProblemRecord } from '../schema/problem.js'
-import { selectFirst } from './select-first.js'
+import { selectFirstSorted } from './select-first.js'
 
 // Lists the trust documents, tokens and memberships that expire. An entry is due for renewal a month before it expires, and stays due until
 // a person renews or removes it. The timestamp is an exception, because each release renews it. It is due only during a roll-out.
 
 const dayMs = 86_400_000
-const leadMs = 31 * dayMs
+const renewalLeadMs = 31 * dayMs
 /** How long before its expiry the timestamp is due for renewal. Peers with online keys renew it earlier than that. */
 const timestampLeadMs = 2 * dayMs
 const membersListedMax = 20
-const renewAll = 'instar network renew --keys <dir>'
+const renewCommand = 'instar network renew --keys <dir>'
 
 /** Lists everything that expires, soonest first. @param own the admission of this peer */
-export function expiriesOf(
+export function listExpiries(
   trusted: TrustState,
   state: Readonly<PeerState>,
-  own: Admission,
+  own: PeerAdmission,
   wallMs: number
 ): ExpiryStatus[] {
   const timed = (atMs: number, aheadMs: number) => ({
     expires: toIsoTime(atMs),
     isDue: atMs - wallMs <= aheadMs,
-    renew: renewAll
+    renew: renewCommand
   })
   const { roots, targets, halt, admission, timestamp } = trusted
   const all: ExpiryStatus[] = []
   for (const [name, held] of Object.entries({ root: roots.at(-1), targets, halt, admission }))
     if (held !== undefined)
-      all.push({ kind: 'document', name, what: `the ${name} document`, ...timed(held.expiresMs, leadMs) })
+      all.push({ kind: 'document', name, what: `the ${name} document`, ...timed(held.expiresMs, renewalLeadMs) })
   if (timestamp !== undefined) {
     const times = timed(timestamp.expiresMs, isRollingOut(state) ? timestampLeadMs : -Infinity)
     all.push({ kind: 'timestamp', name: 'timestamp', what: 'the timestamp', ...times })
   }
-  for (const { name, expires, lifeMs = tokenLifeMs } of admissionOf(trusted).tokens.values()) {
-    const times = timed(Date.parse(expires), leadMsOf(lifeMs))
+  for (const { name, expires, lifeMs = defaultTokenLifetimeMs } of effectiveAdmissionRules(trusted).tokens.values()) {
+    const times = timed(Date.parse(expires), computeLeadMs(lifeMs))
     // A short-lived or expired token may be meant to end. So `instar network renew` skips it, and it must be renewed by name.
-    if (lifeMs < tokenLifeMs || Date.parse(expires) <= wallMs)
+    if (lifeMs < defaultTokenLifetimeMs || Date.parse(expires) <= wallMs)
       times.renew = `instar service token renew ${name} --keys <dir>`
     all.push({ kind: 'token', name, what: `the token ${name}`, ...times })
   }
-  for (const { peer, untilMs, aheadMs } of limitedMembers(state, own))
-    all.push({ kind: 'member', name: peer, what: `the membership of ${shortPeer(peer)}`, ...timed(untilMs, aheadMs) })
+  for (const { peer, untilMs, aheadMs } of listExpiringMembers(state, own))
+    all.push({
+      kind: 'member',
+      name: peer,
+      what: `the membership of ${shortenPeerId(peer)}`,
+      ...timed(untilMs, aheadMs)
+    })
   return all.sort((a, b) => Date.parse(a.expires) - Date.parse(b.expires))
 }
 
 /** Returns how long before its expiry an entry is due for renewal: a month, or half its lifetime if that is shorter. */
-function leadMsOf(lifeMs: number): number {
-  return Math.min(leadMs, lifeMs / 2)
+function computeLeadMs(lifeMs: number): number {
+  return Math.min(renewalLeadMs, lifeMs / 2)
 }
 
 function isRollingOut({ versions, running }: Readonly<PeerState>): boolean {
   return [...versions.values()].some(({ version, phase }) =>
-    version > running ? !isFailurePhase(phase) && !isStopped(phase) : phase === 'trial'
+    version > running ? !isFailurePhase(phase) && !isStoppedPhase(phase) : phase === 'trial'
   )
 }
 
 /** Returns the members whose certificates are due for renewal soonest. */
-function limitedMembers({ roster, config }: Readonly<PeerState>, own: Admission) {
+function listExpiringMembers({ roster, config }: Readonly<PeerState>, own: PeerAdmission) {
   const limited = []
   for (const { announcement, admission } of [{ announcement: config, admission: own }, ...roster.values()]) {
     if (admission.by === 'nothing' || admission.untilMs === Infinity) continue
     const { fromMs, untilMs } = admission
-    limited.push({ peer: announcement.peer, untilMs, aheadMs: leadMsOf(untilMs - fromMs) })
+    limited.push({ peer: announcement.peer, untilMs, aheadMs: computeLeadMs(untilMs - fromMs) })
   }
-  return selectFirst(limited, membersListedMax, (a, b) => a.untilMs - a.aheadMs - (b.untilMs - b.aheadMs))
+  return selectFirstSorted(limited, membersListedMax, (a, b) => a.untilMs - a.aheadMs - (b.untilMs - b.aheadMs))
 }
 
 const consequences: Readonly<Record<ExpiryStatus['kind'], string>> = {
@@ -85,7 +96,7 @@ const consequences: Readonly<Record<ExpiryStatus['kind'], string>> = {
 }
 
 /** Returns problems for the entries that are due for renewal. Entries with the same consequence and remedy share one problem. */
-export function expiryProblems(expiries: readonly ExpiryStatus[], wallMs: number): ProblemRecord[] {
+export function listExpiryProblems(expiries: readonly ExpiryStatus[], wallMs: number): ProblemRecord[] {
   const due = expiries.filter(each => each.isDue)
   const isPast = ({ expires }: ExpiryStatus): boolean => Date.parse(expires) <= wallMs
   const groups = Map.groupBy(due, each => `${each.kind} ${isPast(each)} ${each.renew}`)
@@ -99,13 +110,13 @@ export function expiryProblems(expiries: readonly ExpiryStatus[], wallMs: number
   })
 }
 
-/** Reports trust documents that are missing, or invalid after a key rotation. These have no expiry date, so `expiriesOf` does not list them. */
-export function unsignedProblems(trusted: TrustState, { log }: Readonly<PeerState>): string[] {
-  if (log.length === 0 || freshUntilMs(trusted) > 0 || lacksRevocations(trusted)) return []
-  const roles = rolesToSign(trusted, 0)
+/** Reports trust documents that are missing, or invalid after a key rotation. These have no expiry date, so `listExpiries` does not list them. */
+export function listUnsignedDocumentProblems(trusted: TrustState, { log }: Readonly<PeerState>): string[] {
+  if (log.length === 0 || trustFreshUntilMs(trusted) > 0 || mayBeMissingRevocations(trusted)) return []
+  const roles = listRolesNeedingRenewal(trusted, 0)
   const remedy =
     roles.length === 0
-      ? `a holder of the timestamp key signs a new timestamp (\`${renewAll}\`)`
+      ? `a holder of the timestamp key signs a new timestamp (\`${renewCommand}\`)`
       : `the holders of the keys for ${roles.join(' and ')} sign the next document (\`instar network renew --role <role>\`)`
   return [`The trust metadata are stale: no upgrade starts until ${remedy}.`]
 }

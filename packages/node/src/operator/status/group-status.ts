@@ -1,27 +1,27 @@
 import {
-  defined,
-  groupWords,
-  leftOutWords,
-  namePeers,
-  shortPeer,
-  slotViewOf,
-  toClause,
-  type Group,
+  buildSlotView,
+  describeUngroupedReplicas,
+  formatGroupName,
+  formatShortPeerIds,
+  fullTextOf,
+  type LimitedGroup,
   type Now,
+  omitUndefined,
   type PeerState,
-  wholeWords
+  shortenPeerId,
+  stripFullStop
 } from '@instar/core'
 import type { PeerStatus } from '../schema/status.js'
-import { admissionCommand, isLost } from './silent-peers.js'
+import { formatExcludeCommand, isPeerLost } from './silent-peers.js'
 
 /** Lists the groups whose limits apply to this peer, with the members that count as down. Undefined if there are none. */
-export function limitsOf(state: Readonly<PeerState>, now: Now): PeerStatus['limits'] {
-  const view = slotViewOf(state, now)
+export function listGroupLimits(state: Readonly<PeerState>, now: Now): PeerStatus['limits'] {
+  const view = buildSlotView(state, now)
   return view?.groups.map(group => {
-    const lost = lostMembers(state, group, now)
+    const lost = listLostMembers(state, group, now)
     const isUp = (peer: string) => (peer === view.self.peer ? view.self : view.others.get(peer))?.slot.standing === 'up'
     const down = group.members.filter(peer => lost.includes(peer) || !isUp(peer))
-    return { ...defined({ group: group.group }), limit: group.limit, membersCount: group.members.length, down }
+    return { ...omitUndefined({ group: group.group }), limit: group.limit, membersCount: group.members.length, down }
   })
 }
 
@@ -29,35 +29,35 @@ export function limitsOf(state: Readonly<PeerState>, now: Now): PeerStatus['limi
  * Reports each group in which so many members are unreachable that no member may upgrade. Also reports if this peer's program does not
  * catch up with its cluster (R18).
  */
-export function groupProblems(state: Readonly<PeerState>, now: Now, { isOwnOnly = false } = {}): string[] {
-  const view = slotViewOf(state, now)
+export function listGroupProblems(state: Readonly<PeerState>, now: Now, { isOwnOnly = false } = {}): string[] {
+  const view = buildSlotView(state, now)
   if (view === undefined) return []
   const problems = view.groups.flatMap(group => {
-    if (group.limit === 0) return `This peer cannot upgrade, because ${leftOutWords(group)}.`
-    const lost = lostMembers(state, group, now)
+    if (group.limit === 0) return `This peer cannot upgrade, because ${describeUngroupedReplicas(group)}.`
+    const lost = listLostMembers(state, group, now)
     if (isOwnOnly || lost.length < group.limit) return []
-    const stopped = `Upgrades of ${groupWords(group)} are stopped, because at most ${group.limit} of its members may be down, and this peer gets no response from ${namePeers(lost)}.`
+    const stopped = `Upgrades of ${formatGroupName(group)} are stopped, because at most ${group.limit} of its members may be down, and this peer gets no response from ${formatShortPeerIds(lost)}.`
     // If most members seem lost, this peer is probably the one that is cut off.
     if (lost.length > group.members.length / 2) return stopped
-    return `${stopped} If they are permanently lost, ${leaveCommand(group, lost)} lets the other members continue.`
+    return `${stopped} If they are permanently lost, ${formatLeaveGroupCommand(group, lost)} lets the other members continue.`
   })
   if (view.self.slot.standing !== 'behind') return problems
-  const cause = toClause(
-    wholeWords(state.slots.check.last?.cause) ?? 'its checks alternate between passing and failing'
+  const cause = stripFullStop(
+    fullTextOf(state.slots.check.last?.cause) ?? 'its checks alternate between passing and failing'
   )
   return [...problems, `The program does not catch up with its cluster, so this member counts as down: ${cause}.`]
 }
 
 /** Formats the command line that takes these members out of a group. */
-export function leaveCommand({ group }: Group, peers: readonly string[]): string {
-  if (group === undefined) return admissionCommand('gone', peers)
-  return `\`instar member group ${group} ${peers.map(peer => `--remove ${shortPeer(peer)}`).join(' ')} --keys <dir>\``
+export function formatLeaveGroupCommand({ group }: LimitedGroup, peers: readonly string[]): string {
+  if (group === undefined) return formatExcludeCommand('gone', peers)
+  return `\`instar member group ${group} ${peers.map(peer => `--remove ${shortenPeerId(peer)}`).join(' ')} --keys <dir>\``
 }
 
-function lostMembers(state: Readonly<PeerState>, { members }: Group, now: Now): string[] {
+function listLostMembers(state: Readonly<PeerState>, { members }: LimitedGroup, now: Now): string[] {
   return members.filter(peer => {
     if (peer === state.config.peer) return false
     const entry = state.roster.get(peer)
-    return entry?.admission.by !== 'certificate' || isLost(state, entry, now)
+    return entry?.admission.by !== 'certificate' || isPeerLost(state, entry, now)
   })
 }

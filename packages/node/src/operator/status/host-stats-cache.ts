@@ -1,8 +1,8 @@
-import type { HostStats } from '@instar/host'
+import type { HostProcessStats } from '@instar/host'
 import type { Logger } from 'pino'
 
 interface HostStatsCacheInit {
-  readonly host: { stats(): Promise<HostStats>; callCount(): number }
+  readonly host: { stats(): Promise<HostProcessStats>; callCount(): number }
   readonly onUpdate: () => void
   /** Returns monotonic milliseconds. */
   readonly now: () => number
@@ -18,7 +18,7 @@ const idleAfterMs = 3000
 export class HostStatsCache {
   readonly #init: HostStatsCacheInit
   readonly #timer = setInterval(() => this.#maybePoll(), busyEveryMs).unref()
-  #stats: HostStats | undefined
+  #stats: HostProcessStats | undefined
   #updatedAtMs = 0
   #busyAtMs = 0
 
@@ -27,7 +27,7 @@ export class HostStatsCache {
   }
 
   /** The most recent statistics, with the current uptime. Undefined before the first poll. */
-  get stats(): HostStats | undefined {
+  get stats(): HostProcessStats | undefined {
     const stats = this.#stats
     if (stats?.uptimeMs === undefined) return stats
     return { ...stats, uptimeMs: stats.uptimeMs + this.#init.now() - this.#updatedAtMs }
@@ -57,6 +57,6 @@ export class HostStatsCache {
   }
 }
 
-function hasWork({ serving, switching, calls, outbox, building = [] }: HostStats): boolean {
+function hasWork({ serving, switching, calls, outbox, building = [] }: HostProcessStats): boolean {
   return !serving || switching || calls.running > 0 || (outbox?.waiting ?? 0) > 0 || building.length > 0
 }

@@ -1,5 +1,5 @@
 import {
-  backoffMs,
+  computeBackoffMs,
   isAdmitted,
   isLive,
   maybeParseJson,
@@ -7,17 +7,17 @@ import {
   type Announcement,
   type PeerState
 } from '@instar/core'
-import type { Credentials, Details, Sync } from '@instar/network'
+import type { PeerSupportDetails, SyncCredentials, SyncService } from '@instar/network'
 import type { Logger } from 'pino'
 import * as z from 'zod'
-import { type Store } from '@instar/network/store'
-import { monoMs, readNow } from '../../clock.js'
+import { type PeerDatabase } from '@instar/network/store'
+import { monoMs, sampleClocks } from '../../clock.js'
 
 export interface MemberDetailsInit {
   readonly engine: { readonly state: Readonly<PeerState> }
-  readonly sync: Pick<Sync, 'askForDetails'>
-  readonly credentials: Pick<Credentials, 'isPrivate' | 'mayReadDetails'>
-  readonly store: Pick<Store, 'readValue' | 'writeValue'>
+  readonly sync: Pick<SyncService, 'requestDetails'>
+  readonly credentials: Pick<SyncCredentials, 'isPrivate' | 'mayReadDetails'>
+  readonly store: Pick<PeerDatabase, 'readValue' | 'writeValue'>
   readonly onName: () => void
   readonly log: Logger
 }
@@ -26,12 +26,12 @@ const storeKey = 'names-of-members'
 /** The stored names of members, each with the epoch in which it is valid. A name can change only when its peer restarts, which begins a new epoch. */
 const storedSchema = z.array(z.tuple([z.string(), z.object({ name: z.string(), epoch: z.int() })]))
 const retry = { retryMinMs: 500, retryMaxMs: 300_000 }
-const askedAtOnce = 8
+const concurrentRequestsMax = 8
 /**
  * How long a response without program output is cached, because the dashboard polls. The time is short, because the output may become
  * available soon.
  */
-const reuseMs = 2000
+const responseTtlMs = 2000
 
 /**
  * Requests the details that only support members and authors may read from other members: their failure output and, in a private network,
@@ -40,7 +40,7 @@ const reuseMs = 2000
 export class MemberDetails {
   readonly #init: MemberDetailsInit
   #names = new Map<string, { readonly name: string; readonly epoch: number }>()
-  readonly #answers = new WeakMap<Announcement, { readonly details: Details; readonly atMs: number }>()
+  readonly #responses = new WeakMap<Announcement, { readonly details: PeerSupportDetails; readonly atMs: number }>()
   /** The failed attempts to fetch a member's name, for the backoff. Each new announcement of the member resets them. */
   readonly #attempts = new WeakMap<Announcement, { readonly count: number; readonly nextMs: number }>()
   #isSaved = true
@@ -77,13 +77,13 @@ export class MemberDetails {
   }
 
   /** Returns the details of the peer that has made an announcement, or undefined if that peer does not respond. */
-  async ask(announcement: Announcement, { isUp = true } = {}): Promise<Details | undefined> {
-    const known = this.#answers.get(announcement)
+  async requestDetails(announcement: Announcement, { isUp = true } = {}): Promise<PeerSupportDetails | undefined> {
+    const known = this.#responses.get(announcement)
     const isComplete = known?.details.shared?.output !== undefined
-    if (!isUp || isComplete || monoMs() - (known?.atMs ?? -Infinity) < reuseMs) return known?.details
+    if (!isUp || isComplete || monoMs() - (known?.atMs ?? -Infinity) < responseTtlMs) return known?.details
     const details = await this.#fetch(announcement)
     if (details === undefined) return known?.details
-    this.#answers.set(announcement, { details, atMs: monoMs() })
+    this.#responses.set(announcement, { details, atMs: monoMs() })
     return details
   }
 
@@ -91,48 +91,48 @@ export class MemberDetails {
    * Schedules a refresh of the names. Call it when the roster or the support members may have changed. The delay grows with the size of the
    * roster.
    */
-  changed(pauseMs = 50): void {
+  changed(delayMs = 50): void {
     const { credentials, engine } = this.#init
     if (this.#timer !== undefined || !this.#isRunning || !credentials.isPrivate()) return
     if (this.mayRead() || this.#names.size > 0)
       this.#timer = setTimeout(
-        () => void (this.#round = this.#learnNames()),
-        pauseMs + engine.state.roster.size
+        () => void (this.#round = this.#refreshNames()),
+        delayMs + engine.state.roster.size
       ).unref()
   }
 
-  async #learnNames(): Promise<void> {
+  async #refreshNames(): Promise<void> {
     const { roster } = this.#init.engine.state
     for (const peer of this.#names.keys())
       if (!this.mayRead() || roster.get(peer) === undefined) this.#isSaved = !this.#names.delete(peer)
-    const due = this.#nameless().filter(each => (this.#attempts.get(each)?.nextMs ?? 0) <= monoMs())
-    for (let i = 0; i < due.length && this.#isRunning; i += askedAtOnce)
-      await Promise.all(due.slice(i, i + askedAtOnce).map(each => this.#askForName(each)))
+    const due = this.#listUnnamed().filter(each => (this.#attempts.get(each)?.nextMs ?? 0) <= monoMs())
+    for (let i = 0; i < due.length && this.#isRunning; i += concurrentRequestsMax)
+      await Promise.all(due.slice(i, i + concurrentRequestsMax).map(each => this.#requestName(each)))
     await this.#save()
     this.#timer = undefined
-    if (this.#nameless().length > 0) this.changed(retry.retryMinMs)
+    if (this.#listUnnamed().length > 0) this.changed(retry.retryMinMs)
   }
 
   /** Returns the announcements of the live members whose current names are unknown. */
-  #nameless(): Announcement[] {
+  #listUnnamed(): Announcement[] {
     const { state } = this.#init.engine
-    const now = readNow()
+    const now = sampleClocks()
     return [...(this.mayRead() ? state.roster.values() : [])]
       .filter(({ announcement: { peer, epoch } }) => this.#names.get(peer)?.epoch !== epoch)
       .filter(entry => isLive(entry) && isAdmitted(state, entry, now))
       .map(entry => entry.announcement)
   }
 
-  async #askForName(announcement: Announcement): Promise<void> {
+  async #requestName(announcement: Announcement): Promise<void> {
     await this.#fetch(announcement)
     const count = (this.#attempts.get(announcement)?.count ?? 0) + 1
-    this.#attempts.set(announcement, { count, nextMs: monoMs() + backoffMs(retry, count) })
+    this.#attempts.set(announcement, { count, nextMs: monoMs() + computeBackoffMs(retry, count) })
   }
 
-  async #fetch({ peer, epoch }: Announcement): Promise<Details | undefined> {
+  async #fetch({ peer, epoch }: Announcement): Promise<PeerSupportDetails | undefined> {
     const { sync, credentials, onName, log } = this.#init
     try {
-      const details = await sync.askForDetails(peer)
+      const details = await sync.requestDetails(peer)
       if (details.name !== undefined && credentials.isPrivate() && this.#names.get(peer)?.epoch !== epoch) {
         this.#names.set(peer, { name: details.name, epoch })
         this.#isSaved = false

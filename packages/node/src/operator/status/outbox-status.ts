@@ -1,5 +1,5 @@
-import { plural, shortPeer, toClause } from '@instar/core'
-import type { DeadLetterStats, OutboxStats, StalledCall } from '@instar/simulator-runtime/host'
+import { formatCount, shortenPeerId, stripFullStop } from '@instar/core'
+import type { DeadLetterStats, OutboxStats, StalledOutboxCall } from '@instar/simulator-runtime/host'
 
 /**
  * A stalled call is a warning until it has waited this long, and a problem afterwards. Shorter stalls are normal, for example while the
@@ -8,7 +8,7 @@ import type { DeadLetterStats, OutboxStats, StalledCall } from '@instar/simulato
 const stalledMsMax = 3_600_000
 
 /** Converts a queued call or a dead letter to the form that the control API returns. */
-export function toShownCall<Call extends { readonly queuedMs: number }>({
+export function toCallSummary<Call extends { readonly queuedMs: number }>({
   queuedMs,
   ...call
 }: Call): Omit<Call, 'queuedMs'> & { queued: string } {
@@ -16,7 +16,7 @@ export function toShownCall<Call extends { readonly queuedMs: number }>({
 }
 
 /** Returns a warning if the outbox is almost full, and a warning if a ban holds up queued calls. */
-export function outboxProblems(outbox: OutboxStats | undefined): string[] {
+export function listOutboxProblems(outbox: OutboxStats | undefined): string[] {
   if (outbox === undefined) return []
   const { waiting, fullest, bannedBy } = outbox
   const problems: string[] = []
@@ -41,26 +41,26 @@ export function describeStalledCalls(
   const { warnings = [], problems = [] } = Object.groupBy(outbox?.stalled ?? [], ({ queuedMs }) =>
     nowMs - queuedMs < stalledMsMax ? 'warnings' : 'problems'
   )
-  return { warnings: warnings.map(stalledWords), problems: problems.map(stalledWords) }
+  return { warnings: warnings.map(describeStalledCall), problems: problems.map(describeStalledCall) }
 }
 
-function stalledWords({ id, peer, method, lastError, reason, waiting }: StalledCall): string {
+function describeStalledCall({ id, peer, method, lastError, reason, waiting }: StalledOutboxCall): string {
   const next =
     lastError === 'Disallowed'
       ? 'Delivery continues when that peer upgrades, or ends its trial. `instar why` there shows what it waits for.'
       : 'This peer keeps trying. Check that the receiver is running and has finished its upgrade.'
-  return `The outbox holds ${plural(waiting, 'call')} for peer ${shortPeer(peer)}, because a call of ${method} gets \`${lastError}\`: ${toClause(reason)}. ${next} \`instar service outbox --remove ${id}\` makes that call a dead letter.`
+  return `The outbox holds ${formatCount(waiting, 'call')} for peer ${shortenPeerId(peer)}, because a call of ${method} gets \`${lastError}\`: ${stripFullStop(reason)}. ${next} \`instar service outbox --remove ${id}\` makes that call a dead letter.`
 }
 
 /** Returns the problems of the dead-letter queue by their codes. Calls that a receiver has declined or the operator has removed are not a problem. */
-export function deadLetterProblems(stats: DeadLetterStats | undefined): Record<string, string> {
+export function listDeadLetterProblems(stats: DeadLetterStats | undefined): Record<string, string> {
   const { undelivered = 0, discarded = 0 } = stats ?? {}
   return {
     ...(undelivered > 0 && {
-      deadLetters: `The dead-letter queue has ${plural(undelivered, 'call')} that the outbox no longer tries to deliver. \`instar service dead-letters\` shows why. Remove the cause and add \`--retry --all\`, or delete the calls with \`--drop --all\`.`
+      deadLetters: `The dead-letter queue has ${formatCount(undelivered, 'call')} that the outbox no longer tries to deliver. \`instar service dead-letters\` shows why. Remove the cause and add \`--retry --all\`, or delete the calls with \`--drop --all\`.`
     }),
     ...(discarded > 0 && {
-      discardedCalls: `This peer has lost ${plural(discarded, 'undelivered call')}, because the dead-letter queue was full. \`instar log\` names their receivers and methods. Retry the dead letters that you need. \`instar service dead-letters --drop --all\` then clears this problem.`
+      discardedCalls: `This peer has lost ${formatCount(discarded, 'undelivered call')}, because the dead-letter queue was full. \`instar log\` names their receivers and methods. Retry the dead letters that you need. \`instar service dead-letters --drop --all\` then clears this problem.`
     })
   }
 }

@@ -1,6 +1,6 @@
-import { defined, findRunningCoverage, isLive, reportsFailure, type PeerState } from '@instar/core'
-import type { Details, SharedOutput } from '@instar/network'
-import type { Why } from '../schema/why.js'
+import { findRunningVersionCoverage, isLive, omitUndefined, reportsFailure, type PeerState } from '@instar/core'
+import type { PeerSupportDetails, SharedFailureOutput } from '@instar/network'
+import type { WhyReport } from '../schema/why.js'
 import type { MemberDetails } from './member-details.js'
 
 /** The maximum number of reasons in one response to a support member. */
@@ -10,11 +10,11 @@ const reasonsMax = 16
  * Builds what this peer shares with a support member: the full texts of its reasons, the last lines of its failed program, and the errors
  * of its class.
  */
-export function sharedOutputOf(
+export function buildSharedOutput(
   state: Readonly<PeerState>,
-  output: Why['output'],
-  exceptions: Why['exceptions']
-): SharedOutput {
+  output: WhyReport['output'],
+  exceptions: WhyReport['exceptions']
+): SharedFailureOutput {
   const { announcedWithOutput, running } = state
   const { versions = [], updates, differences } = announcedWithOutput ?? {}
   const reasons = [...(updates?.versions ?? []), ...versions].flatMap(({ version, reason, doubt }) => {
@@ -23,7 +23,7 @@ export function sharedOutputOf(
   })
   return {
     reasons: reasons.slice(0, reasonsMax),
-    ...defined({ differences: differences?.text, coverage: findRunningCoverage(state) }),
+    ...omitUndefined({ differences: differences?.text, coverage: findRunningVersionCoverage(state) }),
     exceptions,
     ...(output !== undefined && output.version >= running && { output })
   }
@@ -34,21 +34,21 @@ export function sharedOutputOf(
  * unavailable, the report says why.
  */
 export async function withSharedOutput(
-  why: Why,
+  why: WhyReport,
   { roster }: Readonly<PeerState>,
-  members: Pick<MemberDetails, 'mayRead' | 'ask'>
-): Promise<Why> {
+  members: Pick<MemberDetails, 'mayRead' | 'requestDetails'>
+): Promise<WhyReport> {
   const entry = roster.get(why.peer)
   if (entry === undefined) return why
   const { announcement } = entry
   const listed = [...announcement.versions, ...(announcement.updates?.versions ?? [])]
-  const hasTrouble = listed.some(each => reportsFailure(each) || each.doubt !== undefined)
-  if (!hasTrouble && (announcement.differences ?? announcement.coverage) === undefined) return why
-  const details = members.mayRead() ? await members.ask(announcement, { isUp: isLive(entry) }) : undefined
+  const hasProblem = listed.some(each => reportsFailure(each) || each.doubt !== undefined)
+  if (!hasProblem && (announcement.differences ?? announcement.coverage) === undefined) return why
+  const details = members.mayRead() ? await members.requestDetails(announcement, { isUp: isLive(entry) }) : undefined
   const shared = details?.shared
   if (shared === undefined) {
-    if (!hasTrouble) return why
-    const noOutput = noOutputWords(members.mayRead(), details)
+    if (!hasProblem) return why
+    const noOutput = explainMissingOutput(members.mayRead(), details)
     return { ...why, summary: `${why.summary} ${noOutput}`, noOutput }
   }
   const versions = why.versions.map(each => ({
@@ -56,10 +56,10 @@ export async function withSharedOutput(
     summary: shared.reasons.find(({ version }) => version === each.version)?.text ?? each.summary
   }))
   const { output, exceptions, differences, coverage } = shared
-  return { ...why, versions, sharesOutput: true, ...defined({ output, exceptions, differences, coverage }) }
+  return { ...why, versions, sharesOutput: true, ...omitUndefined({ output, exceptions, differences, coverage }) }
 }
 
-function noOutputWords(mayRead: boolean, details: Details | undefined): string {
+function explainMissingOutput(mayRead: boolean, details: PeerSupportDetails | undefined): string {
   const where = 'For the full error, run `instar why` at that peer'
   if (!mayRead) return `Only support members may read the output of other peers. ${where}.`
   if (details === undefined) return `That peer does not respond now. ${where}, or try again here when it is back.`

@@ -1,7 +1,7 @@
-import { isAdmitted, shortPeer, type Now, type PeerState } from '@instar/core'
+import { isAdmitted, shortenPeerId, type Now, type PeerState } from '@instar/core'
 import type { MemberDetails } from './member-details.js'
 
-interface Claim {
+interface NameClaim {
   readonly peer: string
   readonly name: string
   readonly isMember: boolean
@@ -11,9 +11,9 @@ interface Claim {
  * Computes the display name of each known peer. The last result is cached, because every `instar` command requests all names, and they
  * seldom change.
  */
-export class ShownNames {
-  readonly #claims: Claim[] = []
-  #shown: Readonly<Record<string, string>> | undefined
+export class PeerDisplayNames {
+  readonly #claims: NameClaim[] = []
+  #displayNames: Readonly<Record<string, string>> | undefined
 
   /** Returns the display names by peer id. The result is the same object until a peer, a name or an admission changes. */
   list(state: Readonly<PeerState>, now: Now, details: Pick<MemberDetails, 'nameOf'>): Readonly<Record<string, string>> {
@@ -25,14 +25,14 @@ export class ShownNames {
     // Compare this peer last. If the roster has shrunk, this peer then moves to another index, which invalidates the cache.
     this.#compare(count++, state.config.peer, true, state.config.name)
     this.#claims.length = count
-    return (this.#shown ??= toShownNames(this.#claims))
+    return (this.#displayNames ??= toDisplayNames(this.#claims))
   }
 
   #compare(index: number, peer: string, isMember: boolean, name = ''): void {
     const last = this.#claims[index]
     if (last?.peer === peer && last.name === name && last.isMember === isMember) return
     this.#claims[index] = { peer, name, isMember }
-    this.#shown = undefined
+    this.#displayNames = undefined
   }
 }
 
@@ -40,11 +40,11 @@ export class ShownNames {
  * Builds the display names. Any peer can announce any name, so the end of its id is appended, unless it is admitted and the only peer with
  * that name.
  */
-function toShownNames(claims: readonly Claim[]): Record<string, string> {
+function toDisplayNames(claims: readonly NameClaim[]): Record<string, string> {
   const isShared = new Map([['', true]])
   for (const { name } of claims) isShared.set(name, isShared.has(name))
   const shown: Record<string, string> = {}
   for (const { peer, name, isMember } of claims)
-    shown[peer] = isMember && !isShared.get(name) ? name : `${name}${shortPeer(peer)}`
+    shown[peer] = isMember && !isShared.get(name) ? name : `${name}${shortenPeerId(peer)}`
   return shown
 }

@@ -1,13 +1,13 @@
 // Formats parts of a peer's status as text. The command line prints these texts, and the dashboard gets them through the control API.
 import {
-  downloadWords,
-  durationWords,
-  entryOf,
-  phaseWords,
-  shortPeer,
-  sizeWords,
-  stateOf,
-  supersederOf,
+  describeDownload,
+  describePhase,
+  findSupersedingVersion,
+  formatDuration,
+  formatSize,
+  shortenPeerId,
+  toVersionState,
+  versionEntryOf,
   type Announcement,
   type PeerState,
   type Phase,
@@ -16,11 +16,15 @@ import {
 import type { PeerStatus, VersionStatus } from '../schema/status.js'
 
 /** The text for a committed version that has had too few calls for a verdict, so that the peer still monitors it. */
-export const untestedWords = 'no call has tested it yet, or too few for a verdict'
+export const untestedVersionText = 'no call has tested it yet, or too few for a verdict'
 
 /** Describes the progress of a version at this peer, and why it waits. Empty if there is nothing to add to the name of its state. */
-export function versionWords({ phase, reason, code, progress, trial }: VersionStatus): string {
-  const parts = [progressWords(progress), trial && trialSummary(trial), detailOf({ phase, reason, code })]
+export function describeVersionProgress({ phase, reason, code, progress, trial }: VersionStatus): string {
+  const parts = [
+    formatProgress(progress),
+    trial && formatTrialCounts(trial),
+    describeStateDetail({ phase, reason, code })
+  ]
   return parts.filter(text => text !== undefined).join(': ')
 }
 
@@ -28,7 +32,7 @@ export function versionWords({ phase, reason, code, progress, trial }: VersionSt
  * Returns the phase to show to users. The core uses `halted` also for a version that is skipped or awaits approval; users see `superseded`
  * or `waiting` instead.
  */
-export function phaseForUsers({ phase, code }: { readonly phase: Phase; readonly code?: string | undefined }): Phase {
+export function toDisplayPhase({ phase, code }: { readonly phase: Phase; readonly code?: string | undefined }): Phase {
   if (phase === 'halted' && code === 'skipped') return 'superseded'
   return phase === 'halted' && code === 'approval' ? 'waiting' : phase
 }
@@ -50,59 +54,64 @@ export function isWaitOutdated(
 }
 
 /** Returns the reason that a member has announced, or a generic text if that reason is outdated. */
-export function currentReason(state: Readonly<PeerState>, announced: AnnouncedWait): string | undefined {
+export function resolveAnnouncedReason(state: Readonly<PeerState>, announced: AnnouncedWait): string | undefined {
   return isWaitOutdated(state, announced) ? 'it waits for its wave' : announced.reason
 }
 
 /** Returns the detail that is shown next to a version's state, such as the reason for a wait. Undefined if there is nothing to add. */
-export function detailOf({
+export function describeStateDetail({
   phase,
   reason,
   code
 }: Pick<VersionStatus, 'phase' | 'reason' | 'code'>): string | undefined {
   if (phase === 'rollingBack' && code === 'rollbackFailed') return `not rolled back: ${reason}`
-  const state = stateOf(phase)
-  if (reason !== undefined) return state === 'failed' ? `${phaseWords(phase)}: ${reason}` : reason
-  return state === 'upgrading' || phase === 'trial' || phase === 'committed' ? undefined : phaseWords(phase)
+  const state = toVersionState(phase)
+  if (reason !== undefined) return state === 'failed' ? `${describePhase(phase)}: ${reason}` : reason
+  return state === 'upgrading' || phase === 'trial' || phase === 'committed' ? undefined : describePhase(phase)
 }
 
 /** Completes the sentence "The version is …" for a version that a later one has replaced. Undefined for all other versions. */
-export function supersededWords(log: VersionLog, version: number, channel?: string): string | undefined {
-  const by = supersederOf(log, version, channel)
+export function describeSuperseded(log: VersionLog, version: number, channel?: string): string | undefined {
+  const by = findSupersedingVersion(log, version, channel)
   if (by === undefined) return undefined
-  return `${entryOf(log, by).descriptor.reverts === undefined ? 'superseded' : 'reverted'} by version ${by}`
+  return `${versionEntryOf(log, by).descriptor.reverts === undefined ? 'superseded' : 'reverted'} by version ${by}`
 }
 
-function progressWords(progress: VersionStatus['progress']): string | undefined {
+function formatProgress(progress: VersionStatus['progress']): string | undefined {
   // Show a stage of a switch or a rehearsal only together with a count, because its internal name alone means nothing to users.
   if (progress?.done === undefined) return progress?.stage === 'downloading' ? progress.stage : undefined
   const { stage, done, total, bytes, share, leftMs } = progress
-  if (stage === 'downloading') return downloadWords(progress)
-  if (stage === 'copying') return `${stage}, ${sizeWords(done)} so far`
+  if (stage === 'downloading') return describeDownload(progress)
+  if (stage === 'copying') return `${stage}, ${formatSize(done)} so far`
   if (total !== undefined) return `${stage} ${done}/${total}`
   return [
     `${stage} ${done} entries`,
-    ...(bytes === undefined ? [] : [sizeWords(bytes)]),
+    ...(bytes === undefined ? [] : [formatSize(bytes)]),
     ...(share === undefined ? [] : [`${Math.floor(share * 100)} %`]),
-    ...(leftMs === undefined || share === 1 ? [] : [`about ${durationWords(leftMs)} left`])
+    ...(leftMs === undefined || share === 1 ? [] : [`about ${formatDuration(leftMs)} left`])
   ].join(', ')
 }
 
 /** Formats the numbers of calls and errors in a trial. */
-export function trialSummary({ calls, errors, answered, answeredMin }: NonNullable<VersionStatus['trial']>): string {
+export function formatTrialCounts({
+  calls,
+  errors,
+  answered,
+  answeredMin
+}: NonNullable<VersionStatus['trial']>): string {
   if (calls === 0) return 'no calls yet'
   const enough = answered >= answeredMin ? '' : ` (${answered} of ${answeredMin} required successes)`
   return `${errors} errors in ${calls} calls${enough}`
 }
 
 /** Completes the sentence "This peer is reached …". */
-export function reachWords(reach: PeerStatus['reach']): string {
+export function describeReachability(reach: PeerStatus['reach']): string {
   if (reach === undefined) return 'only from its own machine'
   const { direct, isConfirmed, relays } = reach
   const places = direct.map(address => address.replace(/\/p2p\/.*/, '')).join(', ')
   const ways = []
   if (direct.length > 0) ways.push(`directly at ${places}${isConfirmed ? '' : ' (no other network has connected yet)'}`)
   if (relays.length > 0)
-    ways.push(`through the relay${relays.length === 1 ? '' : 's'} ${relays.map(shortPeer).join(' and ')}`)
+    ways.push(`through the relay${relays.length === 1 ? '' : 's'} ${relays.map(shortenPeerId).join(' and ')}`)
   return ways.join(', or ') || 'only from its local network: it has no public address and no relay'
 }

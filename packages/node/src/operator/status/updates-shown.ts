@@ -2,55 +2,60 @@
 // progress of installing that release of Instar.
 
 import {
-  committedRelease,
-  entryOf,
-  firstTooNew,
-  isFailurePhase,
-  isStopped,
-  newProgress,
-  pendingUpdates,
-  publishedUpdates,
-  updateAt,
-  updateProgressIn,
-  updateStopOf,
-  versionInUse,
+  type AnnouncementContent,
+  committedInstarRelease,
+  createVersionProgress,
+  extractUpdateProgress,
+  findFirstUnsupportedVersion,
+  findInstarUpdate,
+  findInstarUpdateStop,
+  findSupersedingVersion,
+  followedChannel,
   hasJoined,
   hasService,
-  type AnnouncementContent,
+  isFailurePhase,
+  isStoppedPhase,
+  isVersionOfOtherChannel,
+  listPendingUpdates,
+  listPublishedUpdates,
   type PeerState,
+  selectChannelToJoin,
+  takesPartInRollOut,
+  versionEntryOf,
+  versionInUse,
   type VersionLog,
-  type VersionProgress,
-  isOfOtherChannel,
-  channelToJoin,
-  ownChannel,
-  supersederOf,
-  getsVersion
+  type VersionProgress
 } from '@instar/core'
 import type { ProblemRecord } from '../schema/problem.js'
 
 /** Returns the progress of all versions at this peer, in ascending order. Retired versions are included. */
-export function shownVersions(state: Readonly<PeerState>): VersionProgress[] {
+export function listDisplayedVersions(state: Readonly<PeerState>): VersionProgress[] {
   const shown = new Map(
-    [...state.versions].filter(([version, { phase }]) => phase !== 'superseded' || !isOfOtherChannel(state, version))
+    [...state.versions].filter(
+      ([version, { phase }]) => phase !== 'superseded' || !isVersionOfOtherChannel(state, version)
+    )
   )
-  const pending = pendingUpdates(state)
-  for (const update of publishedUpdates(state.log)) {
+  const pending = listPendingUpdates(state)
+  for (const update of listPublishedUpdates(state.log)) {
     const { announced = { instar: state.config.instar } } = state
     const { version } = update
     const passed = shown.get(version)
-    const createdMs = Date.parse(entryOf(state.log, version).descriptor.createdAt)
+    const createdMs = Date.parse(versionEntryOf(state.log, version).descriptor.createdAt)
     if (!pending.includes(update)) {
       // This release of Instar is installed, so show its version as committed. That holds even if an earlier version of the service keeps
       // the peer from advancing to it.
       // It also holds if a multi-version upgrade includes the version, and would commit it only at the end of its trial.
-      const isWalkedOver = passed !== undefined && ['known', 'introduced', 'waiting'].includes(passed.phase)
-      if ((version > state.running || isWalkedOver) && supersederOf(state.log, version) === undefined)
-        shown.set(version, newProgress(version, 'committed', passed?.sinceWallMs ?? createdMs))
+      const isInMultiVersionUpgrade = passed !== undefined && ['known', 'introduced', 'waiting'].includes(passed.phase)
+      if (
+        (version > state.running || isInMultiVersionUpgrade) &&
+        findSupersedingVersion(state.log, version) === undefined
+      )
+        shown.set(version, createVersionProgress(version, 'committed', passed?.sinceWallMs ?? createdMs))
       continue
     }
     const own = state.config.updates && state.update.versions.get(version)
-    const { phase, reason } = updateStopOf(state, version) ?? updateProgressIn(announced, update)
-    shown.set(version, own ?? { ...newProgress(version, phase, passed?.sinceWallMs ?? createdMs), reason })
+    const { phase, reason } = findInstarUpdateStop(state, version) ?? extractUpdateProgress(announced, update)
+    shown.set(version, own ?? { ...createVersionProgress(version, phase, passed?.sinceWallMs ?? createdMs), reason })
   }
   return [...shown.values()].sort((a, b) => a.version - b.version)
 }
@@ -59,23 +64,26 @@ export function shownVersions(state: Readonly<PeerState>): VersionProgress[] {
  * Returns the versions that another peer announces. For an update of Instar, the entry shows the progress of the installation, unless that
  * has finished.
  */
-export function announcedVersions(log: VersionLog, announced: AnnouncementContent): AnnouncementContent['versions'] {
+export function listVersionsWithUpdates(
+  log: VersionLog,
+  announced: AnnouncementContent
+): AnnouncementContent['versions'] {
   const { versions, updates } = announced
   // Keep committed entries even for an update, because a peer announces a committed version only to report a problem of its service.
-  const ofService = versions.filter(({ version, phase }) => phase === 'committed' || !updateAt(log, version))
+  const ofService = versions.filter(({ version, phase }) => phase === 'committed' || !findInstarUpdate(log, version))
   return [...ofService, ...(updates?.versions ?? [])]
 }
 
 /** Whether a member takes part in the roll-out of a version. A member without a service takes part only in updates of Instar. */
-export function takesPart(log: VersionLog, announced: AnnouncementContent, version: number): boolean {
+export function isRollOutParticipant(log: VersionLog, announced: AnnouncementContent, version: number): boolean {
   return (
-    (hasService(announced) || updateAt(log, version) !== undefined) &&
-    getsVersion(log, { channel: announced.channel, running: announced.running.version }, version)
+    (hasService(announced) || findInstarUpdate(log, version) !== undefined) &&
+    takesPartInRollOut(log, { channel: announced.channel, running: announced.running.version }, version)
   )
 }
 
 /** Returns the status field `runs`, the version whose code serves calls. It is omitted if it equals `running`. */
-export function runsShown(log: VersionLog, running: number, instar: string): { runs?: number } {
+export function toVersionInUseField(log: VersionLog, running: number, instar: string): { runs?: number } {
   const runs = versionInUse(log, running, instar)
   return runs === running ? {} : { runs }
 }
@@ -84,28 +92,28 @@ export function runsShown(log: VersionLog, running: number, instar: string): { r
  * If the version is an update of Instar, returns a copy of the announcement that lists only the progress of that update. Otherwise it
  * returns the announcement unchanged.
  */
-export function withUpdate<Content extends AnnouncementContent>(
+export function narrowAnnouncementToUpdate<Content extends AnnouncementContent>(
   log: VersionLog,
   announced: Content,
   version: number
 ): Content {
-  const update = updateAt(log, version)
-  return update ? { ...announced, versions: [updateProgressIn(announced, { ...update, version })] } : announced
+  const update = findInstarUpdate(log, version)
+  return update ? { ...announced, versions: [extractUpdateProgress(announced, { ...update, version })] } : announced
 }
 
 /** Whether a version is an update of Instar that a newer update has followed. Its failures and its halt then need no attention from a person. */
-export function isOutdatedUpdate(log: VersionLog, version: number): boolean {
-  return updateAt(log, version) !== undefined && publishedUpdates(log).at(-1)?.version !== version
+export function isOutdatedInstarUpdate(log: VersionLog, version: number): boolean {
+  return findInstarUpdate(log, version) !== undefined && listPublishedUpdates(log).at(-1)?.version !== version
 }
 
 /** Reports a version that needs a newer Instar, unless the peer is about to install an update. */
-export function tooOldProblem(state: Readonly<PeerState>): ProblemRecord | undefined {
-  const release = committedRelease(state)
+export function findInstarTooOldProblem(state: Readonly<PeerState>): ProblemRecord | undefined {
+  const release = committedInstarRelease(state)
   const [running, channel] =
-    state.lineage === undefined ? [0, channelToJoin(state)] : [state.running, ownChannel(state)]
-  const needed = firstTooNew(state.log, running, release, channel)?.descriptor
+    state.lineage === undefined ? [0, selectChannelToJoin(state)] : [state.running, followedChannel(state)]
+  const needed = findFirstUnsupportedVersion(state.log, running, release, channel)?.descriptor
   if (needed === undefined || state.halted.has(needed.version)) return undefined
-  if ([...state.update.versions.values()].some(({ phase }) => !isStopped(phase) && !isFailurePhase(phase)))
+  if ([...state.update.versions.values()].some(({ phase }) => !isStoppedPhase(phase) && !isFailurePhase(phase)))
     return undefined
   const updatesItself = state.config.updates !== undefined && hasJoined(state)
   const remedy = updatesItself ? ', or ask the authors to publish it with `instar release --instar <archive>`' : ''

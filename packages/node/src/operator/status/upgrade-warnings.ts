@@ -2,7 +2,7 @@ import { toDatabaseBinding, type PeerState, type StateMeta } from '@instar/core'
 import type { ConfigValues } from '@instar/simulator-runtime'
 
 /** Returns a warning about the risks of running without a sandbox, with the remedy. The list is empty if the peer has a sandbox. */
-export function sandboxWarnings(whyNoSandbox: string | undefined): string[] {
+export function listSandboxWarnings(whyNoSandbox: string | undefined): string[] {
   if (whyNoSandbox === undefined) return []
   return [
     `This peer has no sandbox, because ${whyNoSandbox}. Until then, the service can read and change all files of this user, including keys and its own release. Its processes can outlive it, and programs are not rehearsed.`
@@ -10,17 +10,17 @@ export function sandboxWarnings(whyNoSandbox: string | undefined): string[] {
 }
 
 /** Describes the risks of the next upgrade at this peer, one per entry. */
-export function upgradeWarnings(state: Readonly<PeerState>, traces: StateMeta['traces']): string[] {
+export function listUpgradeWarnings(state: Readonly<PeerState>, traces: StateMeta['traces']): string[] {
   const warnings = [...state.versions.values()].flatMap(({ version, phase, rehearsal: { passed } }) =>
     passed?.skipped === undefined || (phase !== 'waiting' && phase !== 'trial')
       ? []
       : `The rehearsal of version ${version} skipped the program and its migration, because ${passed.skipped}.`
   )
-  return traces === undefined ? warnings : [...warnings, ...tracesWarning(state, traces)]
+  return traces === undefined ? warnings : [...warnings, ...listRollbackTraceWarnings(state, traces)]
 }
 
 /** Warns of each database that the operator has bound as shared. */
-export function sharedDatabaseWarnings(values: ConfigValues): string[] {
+export function listSharedDatabaseWarnings(values: ConfigValues): string[] {
   return Object.keys(values)
     .filter(name => name.startsWith('database.') && toDatabaseBinding(values[name])?.isOwn === false)
     .map(
@@ -33,7 +33,7 @@ export function sharedDatabaseWarnings(values: ConfigValues): string[] {
  * Warns that an exact rollback has left the newer version's changes in the data, until a later attempt is committed. On a second attempt,
  * some software trusts the outdated files from the first one.
  */
-function tracesWarning(
+function listRollbackTraceWarnings(
   { host, oldStates = [] }: Readonly<PeerState>,
   { from, to, added }: NonNullable<StateMeta['traces']>
 ): string[] {

@@ -1,23 +1,23 @@
 import { mkdtemp, readFile, rm, writeFile } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
-import { bundleId, chunkBytes, encodeManifest, sha256Hex, type Manifest } from '@instar/core'
+import { bundleChunkBytes, computeBundleId, encodeBundleManifest, sha256Hex, type BundleManifest } from '@instar/core'
 import { BundleStore } from '@instar/network/store'
 import { describe, expect, it, onTestFinished } from 'vitest'
 import { BundleUpload } from '../../../src/operator/control/bundle-upload.js'
 
-const large = new Uint8Array(chunkBytes + 10).map((_, i) => i % 251)
+const large = new Uint8Array(bundleChunkBytes + 10).map((_, i) => i % 251)
 const small = new Uint8Array([1, 2, 3])
 const fileOf = (path: string, bytes: Uint8Array) => ({
   path,
   bytes: bytes.byteLength,
   sha256: sha256Hex(bytes),
-  chunks: [bytes.subarray(0, chunkBytes), bytes.subarray(chunkBytes)]
+  chunks: [bytes.subarray(0, bundleChunkBytes), bytes.subarray(bundleChunkBytes)]
     .filter(each => each.byteLength > 0)
     .map(each => sha256Hex(each))
 })
-const manifest: Manifest = { format: 1, files: [fileOf('large.bin', large), fileOf('small.bin', small)] }
-const id = bundleId(manifest)
+const manifest: BundleManifest = { format: 1, files: [fileOf('large.bin', large), fileOf('small.bin', small)] }
+const id = computeBundleId(manifest)
 
 async function emptyStore(): Promise<BundleStore> {
   const directory = await mkdtemp(join(tmpdir(), 'instar-upload-'))
@@ -36,7 +36,7 @@ describe('uploading a bundle', () => {
     const store = await emptyStore()
     const upload = new BundleUpload(store)
     expect(await upload.bundle(id)).toEqual({ id, complete: false, missing: [] })
-    expect((await upload.putManifest(id, encodeManifest(manifest))).missing).toEqual(['large.bin', 'small.bin'])
+    expect((await upload.putManifest(id, encodeBundleManifest(manifest))).missing).toEqual(['large.bin', 'small.bin'])
     expect((await upload.putFile(id, 'large.bin', inParts(large, 100_001))).missing).toEqual(['small.bin'])
     expect(await upload.putFile(id, 'small.bin', inParts(small, 1))).toEqual({
       id,
@@ -44,27 +44,27 @@ describe('uploading a bundle', () => {
       missing: []
     })
     expect((await readFile(await store.modulePath({ bundle: id, entry: 'large.bin' }))).equals(large)).toBe(true)
-    expect((await upload.putManifest(id, encodeManifest(manifest))).complete).toBe(true)
+    expect((await upload.putManifest(id, encodeBundleManifest(manifest))).complete).toBe(true)
   })
 
   it('asks for the damaged file of a stored bundle, so that an upload repairs it', async () => {
     const store = await emptyStore()
     const upload = new BundleUpload(store)
-    await upload.putManifest(id, encodeManifest(manifest))
+    await upload.putManifest(id, encodeBundleManifest(manifest))
     await upload.putFiles(id, inParts(Buffer.concat([large, small]), 100_001))
     await writeFile(await store.modulePath({ bundle: id, entry: 'small.bin' }), 'bad')
     expect((await upload.bundle(id)).complete).toBe(false)
-    expect((await upload.putManifest(id, encodeManifest(manifest))).missing).toEqual(['small.bin'])
+    expect((await upload.putManifest(id, encodeBundleManifest(manifest))).missing).toEqual(['small.bin'])
     expect((await upload.putFile(id, 'small.bin', inParts(small, 3))).complete).toBe(true)
   })
 
   it('begins anew if the cleaner has removed an interrupted upload', async () => {
     const store = await emptyStore()
     const upload = new BundleUpload(store)
-    await upload.putManifest(id, encodeManifest(manifest))
+    await upload.putManifest(id, encodeBundleManifest(manifest))
     await upload.putFile(id, 'small.bin', inParts(small, 3))
     await store.remove(id)
-    expect((await upload.putManifest(id, encodeManifest(manifest))).missing).toEqual(['large.bin', 'small.bin'])
+    expect((await upload.putManifest(id, encodeBundleManifest(manifest))).missing).toEqual(['large.bin', 'small.bin'])
     expect((await upload.putFiles(id, inParts(Buffer.concat([large, small]), 100_001))).complete).toBe(true)
   })
 
@@ -75,7 +75,7 @@ describe('uploading a bundle', () => {
   ])('refuses a file that is %s', async (_name, bytes, flaw) => {
     const store = await emptyStore()
     const upload = new BundleUpload(store)
-    await upload.putManifest(id, encodeManifest(manifest))
+    await upload.putManifest(id, encodeBundleManifest(manifest))
     const refused = upload.putFile(id, 'small.bin', inParts(bytes, 100))
     await expect(refused).rejects.toMatchObject({
       code: 'BundleInvalid',
@@ -85,12 +85,15 @@ describe('uploading a bundle', () => {
   })
 
   it.each([
-    ['another manifest', async (upload: BundleUpload) => upload.putManifest('0'.repeat(64), encodeManifest(manifest))],
+    [
+      'another manifest',
+      async (upload: BundleUpload) => upload.putManifest('0'.repeat(64), encodeBundleManifest(manifest))
+    ],
     ['a file before its manifest', async (upload: BundleUpload) => upload.putFile(id, 'small.bin', inParts(small, 3))],
     [
       'a file that the manifest does not name',
       async (upload: BundleUpload) => {
-        await upload.putManifest(id, encodeManifest(manifest))
+        await upload.putManifest(id, encodeBundleManifest(manifest))
         return upload.putFile(id, '../small.bin', inParts(small, 3))
       }
     ]

@@ -1,17 +1,17 @@
 import { mkdir, mkdtemp, rm, writeFile } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
-import { createPeerState, defaultPolicy, defaultTiming, type Fact, type PeerState } from '@instar/core'
+import { type CoreEvent, createPeerState, defaultPolicy, defaultTiming, type PeerState } from '@instar/core'
 import { ScratchFolder } from '@instar/disk'
 import { afterEach, beforeEach, expect, test } from 'vitest'
-import type { Cleaning, Keep } from '../../../src/storage/cleaner.js'
+import type { CleanupKeepList, CleanupResult } from '../../../src/storage/cleaner.js'
 import { GarbageCollection } from '../../../src/operator/control/collect-garbage.js'
 
 let root: string
 let state: PeerState
-let facts: Fact[]
-let kept: Keep | undefined
-let end: (cleaning: Cleaning) => void
+let facts: CoreEvent[]
+let kept: CleanupKeepList | undefined
+let end: (cleaning: CleanupResult) => void
 
 beforeEach(async () => {
   root = await mkdtemp(join(tmpdir(), 'instar-gc-'))
@@ -38,7 +38,7 @@ const bundle = 'a'.repeat(64)
 const oldState = { generation: 3, version: 1, chainId: '', sinceMs: 0, bytes: 7 }
 
 function collection() {
-  const cleaned = new Promise<Cleaning>(resolve => (end = resolve))
+  const cleaned = new Promise<CleanupResult>(resolve => (end = resolve))
   return new GarbageCollection({
     state: () => state,
     input: fact => facts.push(fact),
@@ -47,9 +47,9 @@ function collection() {
         kept = keep
         return { removed: [{ kind: 'bundle', name: 'b'.repeat(64), bytes: 5 }], later: [], failed: [] }
       },
-      nextAsked: () => cleaned
+      waitForManualCleanup: () => cleaned
     },
-    bundles: { onDisk: async () => [bundle], folderOf: id => join(root, id) },
+    bundles: { listIncludingPartial: async () => [bundle], folderOf: id => join(root, id) },
     driver: { keepStates: async () => [oldState] },
     paths: { root, aside: join(root, 'aside'), state: join(root, 'state'), databases: join(root, 'databases') },
     volumes: { listSetAside: () => [] },

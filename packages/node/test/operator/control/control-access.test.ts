@@ -1,5 +1,5 @@
 import { expect, it } from 'vitest'
-import { releaseMismatch } from '../../../src/operator/control/control-access.js'
+import { validateCliRelease } from '../../../src/operator/control/control-access.js'
 
 it.each([
   ['0.2.0', '0.7.1', true],
@@ -7,5 +7,5 @@ it.each([
   ['0.4.0', '0.2.0', false],
   ['0.1.0', '0.2.0', false]
 ])('the command of Instar %s works with a peer of %s: %s', (command, peer, works) => {
-  expect(releaseMismatch('/v1/status', command, peer) === undefined).toBe(works)
+  expect(validateCliRelease('/v1/status', command, peer) === undefined).toBe(works)
 })

@@ -8,13 +8,13 @@ import { text } from 'node:stream/consumers'
 import { CallError, InstarError, manifestBytesMax } from '@instar/core'
 import { pino } from 'pino'
 import { afterEach, beforeEach, describe, expect, it } from 'vitest'
-import { ask, open } from './control-client.js'
-import { createFakePeerControl, someBundle, someStatus } from './fake-peer-control.js'
-import { readControlAccess, releaseHeader } from '../../../src/operator/control/control-access.js'
+import { requestJson, sendRequest } from './control-client.js'
+import { createFakePeerControl, sampleBundleId, sampleStatus } from './fake-peer-control.js'
+import { instarReleaseHeader, readControlAccess } from '../../../src/operator/control/control-access.js'
 import { ControlServer } from '../../../src/operator/control/control-server.js'
 import { findControlSocket } from '../../../src/operator/control/control-socket.js'
-import { routes } from '../../../src/operator/control/routes/table.js'
-import { components } from '../../../src/operator/schema/components.js'
+import { controlRoutes } from '../../../src/operator/control/routes/table.js'
+import { controlApiSchemas } from '../../../src/operator/schema/components.js'
 import type { ControlEvent } from '../../../src/operator/schema/events.js'
 
 let directory: string
@@ -36,7 +36,7 @@ afterEach(async () => {
 const serverIn = (dataDirectory: string) =>
   new ControlServer({ control: fake, dataDirectory, instar: '0.1.0', log: pino({ enabled: false }), now: () => 0 })
 const send = async (method: string, path: string, body?: unknown) =>
-  ask(await readControlAccess(directory), method, path, body)
+  requestJson(await readControlAccess(directory), method, path, body)
 
 /** A valid request for each route: its path, its body, and the `PeerControl` call that it must cause. */
 const good: Record<string, [path: string, body: unknown, asked: string]> = {
@@ -82,12 +82,16 @@ const good: Record<string, [path: string, body: unknown, asked: string]> = {
   announcements: ['/v1/announcements', undefined, 'announcements'],
   hear: ['/v1/announcements', { announcements: [{ envelope: 'AQI=', ageMs: 9 }] }, 'hear 2 bytes 9 ms'],
   submitCertificate: ['/v1/certificates', { certificate: 'AQID' }, 'submitCertificate 3'],
-  bundle: [`/v1/bundles/${someBundle}`, undefined, 'bundle bbbb'],
-  putManifest: [`/v1/bundles/${someBundle}/manifest`, new Uint8Array(7), 'putManifest 7 bytes'],
-  putFiles: [`/v1/bundles/${someBundle}/files`, new Uint8Array(600_000), 'putFiles 600000 bytes'],
-  makeDeltas: [`/v1/bundles/${someBundle}/deltas?base=${someBundle}`, undefined, 'makeDeltas bbbb'],
-  copies: [`/v1/bundles/${someBundle}/copies?keeper=two`, undefined, 'copies two'],
-  putFile: [`/v1/bundles/${someBundle}/file?path=lib/a.js`, new Uint8Array(600_000), 'putFile lib/a.js 600000 bytes']
+  bundle: [`/v1/bundles/${sampleBundleId}`, undefined, 'bundle bbbb'],
+  putManifest: [`/v1/bundles/${sampleBundleId}/manifest`, new Uint8Array(7), 'putManifest 7 bytes'],
+  putFiles: [`/v1/bundles/${sampleBundleId}/files`, new Uint8Array(600_000), 'putFiles 600000 bytes'],
+  makeDeltas: [`/v1/bundles/${sampleBundleId}/deltas?base=${sampleBundleId}`, undefined, 'makeDeltas bbbb'],
+  copies: [`/v1/bundles/${sampleBundleId}/copies?keeper=two`, undefined, 'copies two'],
+  putFile: [
+    `/v1/bundles/${sampleBundleId}/file?path=lib/a.js`,
+    new Uint8Array(600_000),
+    'putFile lib/a.js 600000 bytes'
+  ]
 }
 
 /** Simulates the exit of the process by calling `release` after the first request. */
@@ -97,14 +101,14 @@ function releaseWhenAsked(): void {
 }
 
 describe('every route', () => {
-  it.each(routes.map(route => [route.name, route] as const))(
+  it.each(controlRoutes.map(route => [route.name, route] as const))(
     '%s calls the peer, and its answer matches the schema',
     async (name, route) => {
       const [path, body, asked] = good[name]!
       if (route.untilEnded === true) setImmediate(releaseWhenAsked)
       const answer = await send(route.method, path, body)
       expect(answer.status).toBe(200)
-      expect(components[route.answer].parse(answer.body)).toEqual(answer.body)
+      expect(controlApiSchemas[route.answer].parse(answer.body)).toEqual(answer.body)
       expect(fake.asked).toEqual([asked])
     }
   )
@@ -113,7 +117,7 @@ describe('every route', () => {
     const { body } = await send('GET', '/openapi.json')
     const document = body as { openapi: string; paths: Record<string, Record<string, unknown>> }
     expect(document.openapi).toBe('3.1.0')
-    for (const route of routes) expect(document.paths[route.path]).toHaveProperty(route.method.toLowerCase())
+    for (const route of controlRoutes) expect(document.paths[route.path]).toHaveProperty(route.method.toLowerCase())
     expect(document.paths).toHaveProperty(['/v1/events', 'get'])
     expect(document.paths).toHaveProperty(['/metrics', 'get'])
     expect(document.paths).toHaveProperty(['/openapi.json', 'get'])
@@ -129,19 +133,22 @@ describe('a caller', () => {
     ...headers
   })
   const statusOf = async (method: string, path: string, headers: Record<string, string>) => {
-    const response = await open({ socketPath: server.path!, method, path, headers })
+    const response = await sendRequest({ socketPath: server.path!, method, path, headers })
     response.resume()
     return response.statusCode
   }
 
   it('gets all members of a roll-out if it is the command of 0.4.0', async () => {
-    await statusOf('GET', '/v1/roll-out?version=2', await headersOf({ [releaseHeader]: '0.4.0' }))
+    await statusOf('GET', '/v1/roll-out?version=2', await headersOf({ [instarReleaseHeader]: '0.4.0' }))
     expect(fake.asked).toEqual(['rollOut 2 Infinity'])
   })
 
   it('without the secret is refused by all routes', async () => {
     const others = ['/v1/events', '/metrics', '/openapi.json', '/nowhere'].map(path => ['GET', path] as const)
-    for (const [method, path] of [...routes.map(({ method, name }) => [method, good[name]![0]] as const), ...others]) {
+    for (const [method, path] of [
+      ...controlRoutes.map(({ method, name }) => [method, good[name]![0]] as const),
+      ...others
+    ]) {
       expect(await statusOf(method, path, {}), path).toBe(401)
       expect(await statusOf(method, path, { authorization: 'Bearer guessed' }), path).toBe(401)
     }
@@ -185,7 +192,7 @@ describe('a caller', () => {
 
 it('the response to `stop` stays open until the peer has ended, even after the server stops', async () => {
   const { socketPath, authorization } = await readControlAccess(directory)
-  const response = await open({ socketPath, method: 'POST', path: '/v1/stop', headers: { authorization } })
+  const response = await sendRequest({ socketPath, method: 'POST', path: '/v1/stop', headers: { authorization } })
   const answer = text(response)
   await server.stop()
   await expect(stat(socketPath)).rejects.toThrow('ENOENT')
@@ -211,11 +218,11 @@ describe('bad input', () => {
     ['GET', '/v1/why?peer=', undefined, 'query.peer'],
     ['GET', '/v1/peers?limit=501', undefined, 'query.limit'],
     ['GET', '/v1/bundles/short', undefined, '64 hexadecimal digits'],
-    ['PUT', `/v1/bundles/${someBundle}/manifest`, { not: 'bytes' }, 'application/octet-stream'],
-    ['PUT', `/v1/bundles/${someBundle}/file`, new Uint8Array(1), 'query.path']
+    ['PUT', `/v1/bundles/${sampleBundleId}/manifest`, { not: 'bytes' }, 'application/octet-stream'],
+    ['PUT', `/v1/bundles/${sampleBundleId}/file`, new Uint8Array(1), 'query.path']
   ])('%s %s %j is refused with one sentence', async (method, path, body, named) => {
     const answer = await send(method, path, body)
-    const { error } = components.Error.parse(answer.body)
+    const { error } = controlApiSchemas.Error.parse(answer.body)
     expect(answer.status).toBe(400)
     expect(error.code).toBe('BadInput')
     expect(error.message).toContain(named)
@@ -232,7 +239,7 @@ describe('bad input', () => {
   })
 
   it('refuses a manifest above the maximum size', async () => {
-    const answer = await send('PUT', `/v1/bundles/${someBundle}/manifest`, new Uint8Array(manifestBytesMax + 1))
+    const answer = await send('PUT', `/v1/bundles/${sampleBundleId}/manifest`, new Uint8Array(manifestBytesMax + 1))
     expect(answer).toMatchObject({ status: 422, body: { error: { code: 'BundleInvalid' } } })
   })
 })
@@ -267,11 +274,11 @@ describe('events', () => {
   /** Reads events until there are `count` of them. */
   async function readEvents(count: number, then: (event: ControlEvent) => void): Promise<ControlEvent[]> {
     const { socketPath, authorization } = await readControlAccess(directory)
-    const response = await open({ socketPath, path: '/v1/events', headers: { authorization } })
+    const response = await sendRequest({ socketPath, path: '/v1/events', headers: { authorization } })
     const events: ControlEvent[] = []
     for await (const line of createInterface({ input: response })) {
       if (!line.startsWith('data: ')) continue
-      const event = components.ControlEvent.parse(JSON.parse(line.slice('data: '.length)))
+      const event = controlApiSchemas.ControlEvent.parse(JSON.parse(line.slice('data: '.length)))
       events.push(event)
       if (events.length === count) break
       then(event)
@@ -287,14 +294,14 @@ describe('events', () => {
       hasEmitted = true
       fake.emit({ type: 'phase', at: '2026-01-01T00:00:00.000Z', version: 2, phase: 'draining' })
       fake.emit({ type: 'stage', at: '2026-01-01T00:00:00.000Z', version: 2, stage: 'drained' })
-      fake.emit({ type: 'status', at: '2026-01-01T00:00:00.000Z', status: someStatus })
+      fake.emit({ type: 'status', at: '2026-01-01T00:00:00.000Z', status: sampleStatus })
     })
     expect(events.map(event => event.type)).toEqual(['status', 'phase', 'stage', 'status'])
-    expect(events[0]).toMatchObject({ status: someStatus })
+    expect(events[0]).toMatchObject({ status: sampleStatus })
   })
 
   it('contain a large status only once, even if it fills the buffer', async () => {
-    const status = { ...someStatus, problems: ['x'.repeat(1_000_000)] }
+    const status = { ...sampleStatus, problems: ['x'.repeat(1_000_000)] }
     fake.status = () => status
     const events = await readEvents(2, () =>
       fake.emit({ type: 'problem', at: '2026-01-01T00:00:00.000Z', problem: 'new' })
@@ -303,10 +310,10 @@ describe('events', () => {
   })
 
   it('contain only the newest status for a reader that was too slow', async () => {
-    const status = { ...someStatus, problems: ['x'.repeat(1_000_000)] }
+    const status = { ...sampleStatus, problems: ['x'.repeat(1_000_000)] }
     fake.status = () => status
     const { socketPath, authorization } = await readControlAccess(directory)
-    const response = await open({ socketPath, path: '/v1/events', headers: { authorization } })
+    const response = await sendRequest({ socketPath, path: '/v1/events', headers: { authorization } })
     for (let newest = 3; newest <= 100; newest++)
       fake.emit({ type: 'status', at: '2026-01-01T00:00:00.000Z', status: { ...status, newest } })
     const seen: number[] = []
@@ -344,7 +351,7 @@ describe('the socket', () => {
     const access = await readControlAccess(deep)
     expect(access.socketPath).toBe(far.path)
     expect(access.socketPath).not.toContain(deep)
-    expect((await ask(access, 'GET', '/v1/ticket')).status).toBe(200)
+    expect((await requestJson(access, 'GET', '/v1/ticket')).status).toBe(200)
     await far.stop()
     await expect(stat(join(access.socketPath, '..'))).rejects.toThrow('ENOENT')
     expect(await findControlSocket(deep)).toBe(join(deep, 'control.sock'))

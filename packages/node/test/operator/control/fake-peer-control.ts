@@ -1,15 +1,15 @@
 import { buffer } from 'node:stream/consumers'
 import { setImmediate } from 'node:timers/promises'
-import type { BundleState } from '../../../src/operator/schema/control-types.js'
+import type { BundleUploadStatus } from '../../../src/operator/schema/control-types.js'
 import type { RehearsalReport } from '../../../src/engine/state-rehearsals.js'
 import type { PeerControl } from '../../../src/operator/control/peer-control.js'
 import type { ControlEvent } from '../../../src/operator/schema/events.js'
-import type { Overview, RollOut } from '../../../src/operator/schema/roll-out.js'
+import type { NetworkOverview, RollOut } from '../../../src/operator/schema/roll-out.js'
 import type { PeerStatus } from '../../../src/operator/schema/status.js'
 
-export const someBundle = 'b'.repeat(64)
+export const sampleBundleId = 'b'.repeat(64)
 
-export const someStatus: PeerStatus = {
+export const sampleStatus: PeerStatus = {
   peer: '12D3KooWself',
   network: 'a'.repeat(64),
   class: 'int-set',
@@ -87,7 +87,7 @@ export const someStatus: PeerStatus = {
   callsPerVersion: { 1: { calls: 10, disallowed: 0, errors: 0 }, 2: { calls: 4, disallowed: 1, errors: 0 } }
 }
 
-const someRehearsal: RehearsalReport = {
+const sampleRehearsal: RehearsalReport = {
   version: 2,
   stateVersion: 1,
   entries: 1000,
@@ -103,9 +103,14 @@ const someRehearsal: RehearsalReport = {
   unread: []
 }
 
-export const someOverview: Overview = { summary: 'Version 2 is rolling out.', level: 'busy', reached: '', releases: [] }
+export const sampleOverview: NetworkOverview = {
+  summary: 'Version 2 is rolling out.',
+  level: 'busy',
+  reached: '',
+  releases: []
+}
 
-export const someRollOut: RollOut = {
+export const sampleRollOut: RollOut = {
   version: 2,
   title: 'Colours',
   notes: '',
@@ -113,7 +118,7 @@ export const someRollOut: RollOut = {
   signedBy: [],
   upgrades: [],
   outcome: 'underWay',
-  summary: someOverview.summary,
+  summary: sampleOverview.summary,
   actions: [],
   commands: [],
   states: { waiting: 0, upgrading: 1, trial: 0, committed: 0, failed: 0, stopped: 0 },
@@ -142,7 +147,11 @@ export function createFakePeerControl(): FakePeerControl {
     // oxlint-disable-next-line typescript/only-throw-error -- a test may throw anything
     if (thrown !== undefined) throw thrown
   }
-  const state = (missing: string[]): BundleState => ({ id: someBundle, complete: missing.length === 0, missing })
+  const state = (missing: string[]): BundleUploadStatus => ({
+    id: sampleBundleId,
+    complete: missing.length === 0,
+    missing
+  })
 
   const fake: FakePeerControl = {
     asked: [],
@@ -153,19 +162,19 @@ export function createFakePeerControl(): FakePeerControl {
     },
     status() {
       note('status')
-      return someStatus
+      return sampleStatus
     },
     peers(query) {
       note(`peers ${JSON.stringify(query)}`)
-      return { peers: someStatus.peers, next: '12D3KooWother' }
+      return { peers: sampleStatus.peers, next: '12D3KooWother' }
     },
     overview() {
       note('overview')
-      return someOverview
+      return sampleOverview
     },
     rollOut(version, limit) {
       note(`rollOut ${version} ${limit}`)
-      return someRollOut
+      return sampleRollOut
     },
     history(version, peers) {
       note(`history ${version} ${peers.join(' ')}`)
@@ -174,7 +183,7 @@ export function createFakePeerControl(): FakePeerControl {
     why(peer) {
       note(`why ${peer ?? 'self'}`)
       return {
-        peer: peer ?? someStatus.peer,
+        peer: peer ?? sampleStatus.peer,
         self: peer === undefined,
         summary: 'Version 2 waits.',
         facades: [],
@@ -203,7 +212,7 @@ export function createFakePeerControl(): FakePeerControl {
     resume: async target => note(`resume ${target}`),
     async rehearse(version) {
       note(`rehearse ${version ?? 'next'}`)
-      return someRehearsal
+      return sampleRehearsal
     },
     async copyForBackup() {
       note('backup')

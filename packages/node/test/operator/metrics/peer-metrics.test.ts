@@ -1,11 +1,11 @@
-import { createPeerState, defaultPolicy, defaultTiming, type Routes } from '@instar/core'
-import { CallRecord } from '@instar/gateway'
-import type { HostStats } from '@instar/host'
+import { createPeerState, defaultPolicy, defaultTiming, type RoutingTable } from '@instar/core'
+import { CallStatistics } from '@instar/gateway'
+import type { HostProcessStats } from '@instar/host'
 import { createRetryCounters, type CallHeader } from '@instar/rpc'
 import { describe, expect, it } from 'vitest'
 import { PeerMetrics } from '../../../src/operator/metrics/peer-metrics.js'
 
-const routes: Routes = {
+const routes: RoutingTable = {
   entries: [{ version: 1, chainId: 'c'.repeat(16), className: 'Set', state: 'served', revision: 1 }],
   served: [1, 1],
   newest: 1
@@ -25,7 +25,7 @@ const stats = {
   memory: { used: 1000, heapUsed: 1 },
   calls: { running: 2, total: 9, cut: 1, resent: 3 },
   held: { calls: 4, bytes: 5, total: 6, refused: 7 }
-} as unknown as HostStats
+} as unknown as HostProcessStats
 const header = (version: number, method: string): CallHeader => ({
   version,
   method,
@@ -36,7 +36,7 @@ const header = (version: number, method: string): CallHeader => ({
 })
 
 function setUp() {
-  const calls = new CallRecord({ newest: () => 1, monoMs: () => 0, wallMs: () => 0 })
+  const calls = new CallStatistics({ newest: () => 1, monoMs: () => 0, wallMs: () => 0 })
   const state = createPeerState({
     peer: 'me',
     className: 'Set',
@@ -82,7 +82,7 @@ describe('the metrics of a peer', () => {
     calls.add('alice', header(1, 'size'), 'ok')
     calls.add('alice', header(1, 'size'), 'Disallowed')
     calls.add('alice', header(1, 'size'), 'Disallowed')
-    metrics.fault({ className: 'Set', version: 1, method: 'size', kind: 'HostStalled' })
+    metrics.recordFault({ className: 'Set', version: 1, method: 'size', kind: 'HostStalled' })
     for (let look = 0; look < 2; look++) {
       const text = await metrics.text()
       for (const line of [
@@ -109,7 +109,7 @@ describe('the metrics of a peer', () => {
 
   it('keep a label with quotes and line ends on one line', async () => {
     const { metrics } = setUp()
-    metrics.fault({ className: 'Set', version: 1, method: 'a"} 1\ninstar_forged 1\\', kind: 'HostStalled' })
+    metrics.recordFault({ className: 'Set', version: 1, method: 'a"} 1\ninstar_forged 1\\', kind: 'HostStalled' })
     expect((await metrics.text()).split('\n')).toContain(
       'instar_faults_total{class="Set",version="1",method="a\\"} 1\\ninstar_forged 1\\\\",kind="HostStalled"} 1'
     )

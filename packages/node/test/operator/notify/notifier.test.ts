@@ -3,10 +3,10 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { createPeerState, defaultPolicy, defaultTiming, type Timing } from '@instar/core'
 import { expect, it, onTestFinished } from 'vitest'
-import { ProblemNews, type Reported } from '../../../src/operator/notify/news.js'
+import { ProblemDebouncer, type ReportedEvents } from '../../../src/operator/notify/news.js'
 import { Notifier } from '../../../src/operator/notify/notifier.js'
 
-const nothingReported = (): Reported => ({ committed: {}, versions: {}, problems: {} })
+const nothingReported = (): ReportedEvents => ({ committed: {}, versions: {}, problems: {} })
 
 /** Returns a folder whose file has the events `a` and `b` in its queue. */
 function withQueue() {
@@ -67,7 +67,7 @@ it('gives up an event that always fails, and counts it in the next one', async (
 })
 
 it('reports a problem once, although its figures change and it has a short gap', () => {
-  const [news, reported] = [new ProblemNews({ beginMs: 2, endMs: 3 }), nothingReported()]
+  const [news, reported] = [new ProblemDebouncer({ beginMs: 2, endMs: 3 }), nothingReported()]
   const clock = (words: string) => [{ code: 'clock', text: `The clock is ${words} ahead: set it.` }]
   const lists = [
     [{ code: 'other', text: 'A moment.' }],
@@ -81,6 +81,8 @@ it('reports a problem once, although its figures change and it has a short gap',
     [],
     []
   ]
-  const events = lists.flatMap((problems, ms) => news.of(problems, reported, ms).map(({ event }) => `${ms} ${event}`))
+  const events = lists.flatMap((problems, ms) =>
+    news.collectNotifications(problems, reported, ms).map(({ event }) => `${ms} ${event}`)
+  )
   expect(events).toEqual(['3 problemBegan', '9 problemEnded'])
 })

@@ -3,11 +3,11 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { createPeerState, defaultPolicy, defaultTiming, findLineage, type Phase } from '@instar/core'
 import { expect, onTestFinished, test } from 'vitest'
-import { certificate, claim, stranger } from '../../../../core/test/claims.js'
-import { versions } from '../../../../core/test/descriptors.js'
+import { certifiedAdmission, createAnnouncement, strangerAdmission } from '../../../../core/test/claims.js'
+import { createVersionLog } from '../../../../core/test/descriptors.js'
 import { HistoryRecorder } from '../../../src/operator/roll-out/history.js'
 
-const releasedMs = Date.parse(versions(2)[1]!.descriptor.createdAt)
+const releasedMs = Date.parse(createVersionLog(2)[1]!.descriptor.createdAt)
 
 /** Creates the history of a peer that runs version 1. Times count from the release. */
 async function observer(newest = 2) {
@@ -24,7 +24,7 @@ async function observer(newest = 2) {
     policy: defaultPolicy,
     namedPeers: new Set<string>()
   })
-  const log = versions(newest)
+  const log = createVersionLog(newest)
   Object.assign(state, { log, running: 1, lineage: findLineage(log, 'Counter1', 1) })
   const now = { wallMs: releasedMs, monoMs: 0 }
   const init = {
@@ -40,13 +40,15 @@ async function observer(newest = 2) {
   onTestFinished(() => history.stop().then(() => rm(folder, { recursive: true })))
   const announcementAt = (atMs: number, phase: Phase) => {
     now.wallMs = releasedMs + atMs
-    return { ...claim({ state } as never, 'other', 2, phase), peer: 'other', class: 'Counter1' }
+    return { ...createAnnouncement({ state } as never, 'other', 2, phase), peer: 'other', class: 'Counter1' }
   }
   /** Returns the steps of the other peer afterwards. */
-  const hear = (atMs: number, phase: Phase, steps?: string, admission = certificate): string[] => {
+  const hear = (atMs: number, phase: Phase, steps?: string, admission = certifiedAdmission): string[] => {
     const announcement = { ...announcementAt(atMs, phase), steps }
     state.roster.set('other', { announcement, admission, heardMonoMs: 0, troubleMonoMs: new Map() })
-    return history.of(2, ['other']).steps['other']!.map(({ at, kind }) => `${Date.parse(at) - releasedMs} ${kind}`)
+    return history
+      .describeHistory(2, ['other'])
+      .steps['other']!.map(({ at, kind }) => `${Date.parse(at) - releasedMs} ${kind}`)
   }
   return { init, history, announcementAt, hear }
 }
@@ -62,7 +64,7 @@ test('one announcement gives the steps that its peer has never announced', async
     '400 trial',
     '500 committed'
   ])
-  expect(history.of(2, []).shares.map(({ peers }) => peers[2] ?? 0)).toEqual([0, 0, 0, 1, 1])
+  expect(history.describeHistory(2, []).shares.map(({ peers }) => peers[2] ?? 0)).toEqual([0, 0, 0, 1, 1])
 })
 
 test('a wrong clock puts no step before the release or into the future', async () => {
@@ -73,7 +75,7 @@ test('a wrong clock puts no step before the release or into the future', async (
 
 test('keeps 12 steps of a peer that keeps changing, and none of a stranger', async () => {
   const { hear } = await observer()
-  expect(hear(0, 'waiting', undefined, stranger)).toEqual([])
+  expect(hear(0, 'waiting', undefined, strangerAdmission)).toEqual([])
   for (let atMs = 0; atMs < 100; atMs++) hear(atMs, atMs % 2 === 0 ? 'waiting' : 'failed')
   const steps = hear(100, 'trial')
   expect([steps.length, steps[0], steps.at(-1)]).toEqual([12, '0 waiting', '100 trial'])
@@ -82,7 +84,7 @@ test('keeps 12 steps of a peer that keeps changing, and none of a stranger', asy
 test('keeps the newest 20 releases', async () => {
   const { hear, history } = await observer(30)
   hear(0, 'waiting')
-  expect([10, 11, 30].map(version => history.of(version, []).shares.length)).toEqual([0, 1, 1])
+  expect([10, 11, 30].map(version => history.describeHistory(version, []).shares.length)).toEqual([0, 1, 1])
 })
 
 test('survives a restart, and starts empty after its file was damaged', async () => {
@@ -90,7 +92,7 @@ test('survives a restart, and starts empty after its file was damaged', async ()
   const afterRestart = async () => {
     const next = new HistoryRecorder(init)
     await next.start()
-    return next.of(2, ['other']).steps['other']
+    return next.describeHistory(2, ['other']).steps['other']
   }
   hear(10, 'waiting')
   hear(20, 'failed')
@@ -104,14 +106,14 @@ test('a large network has a record of 1,000 members and of later failures, and t
   const { init, history, announcementAt } = await observer()
   const add = (peer: string, phase: Phase, steps: string) => {
     const announcement = { ...announcementAt(900, phase), peer, steps: `2 w${releasedMs} ${steps}` }
-    init.state().roster.observe({ announcement, admission: certificate, heardMonoMs: 0 }, false, 0)
+    init.state().roster.storeAnnouncement({ announcement, admission: certifiedAdmission, heardMonoMs: 0 }, false, 0)
   }
   for (let i = 0; i < 1100; i++) add(`m${i}`, 'committed', 'c100')
   add('last', 'failed', 'f100')
-  const { shares, steps } = history.of(2, ['m0', 'm1099'])
+  const { shares, steps } = history.describeHistory(2, ['m0', 'm1099'])
   expect(shares.at(-1)?.peers).toEqual({ 1: 0, 2: 1000 })
   expect(steps['m1099']).toEqual(steps['m0'])
-  expect(history.movedMs('m1099', 2)).toBeUndefined()
+  expect(history.lastStepAtMs('m1099', 2)).toBeUndefined()
   expect(history.failureAt('last', 2)).toBe('not installed')
   expect(history.withSteps(announcementAt(900, 'waiting')).steps).toBe(`2 w${releasedMs + 900}`)
 })

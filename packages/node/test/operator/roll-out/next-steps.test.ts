@@ -1,9 +1,9 @@
 import { sha256Hex, type ClassUpgrade, type Descriptor, type PeerConfig, type PeerState } from '@instar/core'
 import { describe, expect, it } from 'vitest'
-import { classUpgrade, descriptor, repair } from '../../../../core/test/descriptors.js'
+import { classUpgrade, descriptor, repairDescriptor } from '../../../../core/test/descriptors.js'
 import { Simulation } from '../../../../core/test/simulation.js'
-import { actionsFor, commandsFor } from '../../../src/operator/roll-out/next-steps.js'
-import { assertStillAwaited } from '../../../src/operator/status/approval-shown.js'
+import { listOperatorActions, suggestRollOutCommands } from '../../../src/operator/roll-out/next-steps.js'
+import { assertApprovalIsCurrent } from '../../../src/operator/status/approval-shown.js'
 
 const { schedule } = classUpgrade(2)
 const manual = { schedule: { ...schedule, strategy: { type: 'manual' } } } as const
@@ -25,7 +25,7 @@ function start(upgrades: Array<Partial<ClassUpgrade>>, config: Partial<PeerConfi
   peer.boot()
   for (const [i, each] of upgrades.entries()) release({ classes: [classUpgrade(i + 1, each)] })
   const state = () => peer.state as unknown as PeerState
-  const actions = () => actionsFor(state(), peer.state.log.length, peer.now)
+  const actions = () => listOperatorActions(state(), peer.state.log.length, peer.now)
   /** As on the page, dots mark a button that asks first. */
   const buttons = () => actions().map(({ label, isRisky }) => (isRisky ? `${label}…` : label))
   return { peer, state, release, actions, buttons }
@@ -82,8 +82,8 @@ describe('the dashboard', () => {
     const outdated = [undefined, look(), lose('comments')]
     const current = lose('users')
     expect(buttons()).toEqual(['Upgrade anyway…', 'Hold'])
-    for (const each of outdated) expect(() => assertStillAwaited(state(), 2, each)).toThrow('has not shown')
-    expect(() => assertStillAwaited(state(), 2, current)).not.toThrow()
+    for (const each of outdated) expect(() => assertApprovalIsCurrent(state(), 2, each)).toThrow('has not shown')
+    expect(() => assertApprovalIsCurrent(state(), 2, current)).not.toThrow()
   })
 
   it('asks before a rollback, and names the loss', () => {
@@ -111,7 +111,7 @@ describe('the dashboard', () => {
       programs: { platform }
     })
     peer.input({ fact: 'oldStates', states: peer.disk.old })
-    const whole = repair(peer.state.log, 1, () => program('old'))
+    const whole = repairDescriptor(peer.state.log, 1, () => program('old'))
     release({ ...whole, classes: whole.classes.slice(1), withoutUpgradeFrom: [2], reverts: 'snapshot' })
     expect(buttons()[0]).toBe('Approve…')
   })
@@ -122,6 +122,8 @@ describe('the dashboard', () => {
     [2, 'underWay', ['instar halt 2 --reason <text>', 'instar revert']],
     [2, 'paused', ['instar revert', 'instar release <code>', 'instar resume 2 --reason <text>']]
   ] as const)('suggests for version %i that is %s: %j', (version, outcome, expected) => {
-    expect(commandsFor(start([{}, {}]).state(), version, outcome).map(each => each.command)).toEqual(expected)
+    expect(suggestRollOutCommands(start([{}, {}]).state(), version, outcome).map(each => each.command)).toEqual(
+      expected
+    )
   })
 })

@@ -1,25 +1,25 @@
 import {
   createPeerState,
+  createVersionProgress,
   defaultPolicy,
   defaultTiming,
   findLineage,
-  newProgress,
-  phases,
+  versionPhases,
   type Announcement,
   type Phase,
   type RosterEntry
 } from '@instar/core'
 import fc from 'fast-check'
 import { expect, test } from 'vitest'
-import { certificate, claim, stranger } from '../../../../core/test/claims.js'
-import { versions } from '../../../../core/test/descriptors.js'
-import { overviewOf, rollOutOf } from '../../../src/operator/roll-out/roll-out.js'
+import { certifiedAdmission, createAnnouncement, strangerAdmission } from '../../../../core/test/claims.js'
+import { createVersionLog } from '../../../../core/test/descriptors.js'
+import { buildNetworkOverview, buildRollOutReport } from '../../../src/operator/roll-out/roll-out.js'
 import { splitIntoCohorts } from '../../../src/operator/status/cohorts.js'
-import { stuckPeerProblems } from '../../../src/operator/status/held-back.js'
-import { pageOfPeers, surveyPeers } from '../../../src/operator/status/known-peers.js'
-import { someStatus } from '../control/fake-peer-control.js'
+import { listStuckPeerProblems } from '../../../src/operator/status/held-back.js'
+import { buildPeerPage, surveyPeers } from '../../../src/operator/status/known-peers.js'
+import { sampleStatus } from '../control/fake-peer-control.js'
 
-const log = structuredClone(versions(2))
+const log = structuredClone(createVersionLog(2))
 Object.assign(log[1]!.descriptor.classes[0]!.schedule, { strategy: { type: 'waves' } })
 const now = { wallMs: Date.parse(log[1]!.descriptor.createdAt), monoMs: 0 }
 const contacts = { connected: new Set<string>() }
@@ -45,28 +45,28 @@ function know(members: ReadonlyArray<readonly [Phase, Variant?]>) {
     namedPeers: new Set<string>()
   })
   Object.assign(state, { log, running: 1, lineage: findLineage(log, 'Counter1', 1) })
-  state.versions.set(2, newProgress(2, 'waiting', now.wallMs))
-  state.announcedWithOutput = claim({ state } as never, '', 2, 'waiting')
+  state.versions.set(2, createVersionProgress(2, 'waiting', now.wallMs))
+  state.announcedWithOutput = createAnnouncement({ state } as never, '', 2, 'waiting')
   for (const [i, [phase, { listed, announced, entry } = {}]] of members.entries()) {
-    const announcement = { ...claim({ state } as never, '', 2, phase), peer: `m${i}`, ...announced }
+    const announcement = { ...createAnnouncement({ state } as never, '', 2, phase), peer: `m${i}`, ...announced }
     Object.assign(announcement.versions[0] ?? {}, listed)
     state.roster.set(`m${i}`, {
       announcement,
-      admission: certificate,
+      admission: certifiedAdmission,
       heardMonoMs: 0,
       troubleMonoMs: new Map(),
       ...entry
     })
   }
   const history = { signersOf: () => [], failureAt() {}, movedMs() {} } as never
-  return { state, now, status: someStatus, history }
+  return { state, now, status: sampleStatus, history }
 }
 
 const many = (length: number, phase: Phase) => Array.from({ length }, () => [phase] as const)
 
 test('a short list has the most urgent members and this peer, and its counts cover all members', () => {
   const knowledge = know([...many(300, 'committed'), ...many(600, 'waiting'), ...many(98, 'preparing'), ['failed']])
-  const [whole, short] = [rollOutOf(knowledge, 2), rollOutOf(knowledge, 2, 10)]
+  const [whole, short] = [buildRollOutReport(knowledge, 2), buildRollOutReport(knowledge, 2, 10)]
   expect(splitIntoCohorts(knowledge.state, now)).toHaveLength(4)
   expect(short.states).toMatchObject({ committed: 300, waiting: 601, upgrading: 98, failed: 1 })
   expect(short.peers[0]).toMatchObject({ peer: 'm998', state: 'failed' })
@@ -82,8 +82,8 @@ test.each([
   ['committed', '…m0 is down', '…m0 is down']
 ] as const)('if the awaited member is in the phase %s, "%s" is shown as "%s"', (phase, reason, shown) => {
   const knowledge = know([[phase], ['waiting', { listed: { reason, wait: { kind: 'peers', for: ['m0'] } } }]])
-  expect(rollOutOf(knowledge, 2).peers.find(each => each.peer === 'm1')?.detail).toBe(shown)
-  expect(pageOfPeers(knowledge.state, contacts, now, { limit: 2 }).peers[1]?.versions[0]?.reason).toBe(shown)
+  expect(buildRollOutReport(knowledge, 2).peers.find(each => each.peer === 'm1')?.detail).toBe(shown)
+  expect(buildPeerPage(knowledge.state, contacts, now, { limit: 2 }).peers[1]?.versions[0]?.reason).toBe(shown)
 })
 
 const listedVariants: Array<NonNullable<Variant['listed']>> = [
@@ -106,21 +106,25 @@ const variants: Variant[] = [
   { announced: { asks: true }, listed: { code: 'approval' } },
   { announced: { pastFailures: [{ version: 2, phase: 'failed' }] } },
   { entry: { silentMonoMs: 0 } },
-  { entry: { admission: stranger } }
+  { entry: { admission: strangerAdmission } }
 ]
 
 test('cohorts give the same views as members that are judged one by one', () => {
   const view = (knowledge: ReturnType<typeof know>) => {
     const { peers, ...counts } = surveyPeers(knowledge.state, now, contacts, new Set())
     return [
-      rollOutOf(knowledge, 2),
-      overviewOf(knowledge),
+      buildRollOutReport(knowledge, 2),
+      buildNetworkOverview(knowledge),
       counts,
       peers.map(each => each.peer),
-      stuckPeerProblems(knowledge.state, now, [])
+      listStuckPeerProblems(knowledge.state, now, [])
     ]
   }
-  const phase = fc.oneof(fc.constantFrom(...phases), fc.constant('waiting'), fc.constantFrom('trial', 'committed'))
+  const phase = fc.oneof(
+    fc.constantFrom(...versionPhases),
+    fc.constant('waiting'),
+    fc.constantFrom('trial', 'committed')
+  )
   fc.assert(
     fc.property(fc.array(fc.tuple(phase, fc.constantFrom(...variants)), { maxLength: 40, size: 'max' }), members => {
       // No view above shows the release of Instar, but it separates cohorts.

@@ -3,7 +3,7 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { inspect } from 'node:util'
 import { expect, it, onTestFinished } from 'vitest'
-import { ConfigFile } from '../../../src/operator/settings/config-file.js'
+import { ServiceConfigFile } from '../../../src/operator/settings/config-file.js'
 
 it.each(['{"KEY": sesame}', '{"KEY": ["sesame"]}', ''])(
   'refuses the damaged file %j without quoting it',
@@ -11,7 +11,7 @@ it.each(['{"KEY": sesame}', '{"KEY": ["sesame"]}', ''])(
     const directory = await mkdtemp(join(tmpdir(), 'instar-config-'))
     onTestFinished(() => rm(directory, { recursive: true }))
     await writeFile(join(directory, 'values'), text)
-    const error = await ConfigFile.open(join(directory, 'values')).catch((thrown: unknown) => thrown)
+    const error = await ServiceConfigFile.open(join(directory, 'values')).catch((thrown: unknown) => thrown)
     expect(error).toMatchObject({ code: 'BadConfig' })
     expect(inspect(error)).not.toContain('sesame')
   }

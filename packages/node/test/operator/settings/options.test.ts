@@ -3,7 +3,7 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { defaultTiming, encodeTicket } from '@instar/core'
 import { afterEach, beforeEach, expect, test } from 'vitest'
-import { settleConfig, type PeerOptions } from '../../../src/operator/settings/options.js'
+import { resolvePeerConfig, type PeerOptions } from '../../../src/operator/settings/options.js'
 
 const network = 'a'.repeat(64)
 let directory: string
@@ -14,11 +14,11 @@ afterEach(() => rm(directory, { recursive: true, force: true }))
 
 const settled = async (config: object) => {
   await writeFile(join(directory, 'config.json'), JSON.stringify({ network, ...config }))
-  return settleConfig({ dataDirectory: directory }, undefined)
+  return resolvePeerConfig({ dataDirectory: directory }, undefined)
 }
 
 async function startWith(options: Partial<PeerOptions>) {
-  const config = await settleConfig({ dataDirectory: directory, ...options }, network)
+  const config = await resolvePeerConfig({ dataDirectory: directory, ...options }, network)
   await config.save()
   return config
 }
@@ -74,7 +74,7 @@ test.each([
 test('announced addresses are stored until they are removed', async () => {
   const start = async (announce?: readonly string[]) => {
     const given = announce === undefined ? {} : { announce }
-    const config = await settleConfig({ dataDirectory: directory, ...given }, network)
+    const config = await resolvePeerConfig({ dataDirectory: directory, ...given }, network)
     await config.save()
     return config.announce
   }
@@ -86,7 +86,7 @@ test('announced addresses are stored until they are removed', async () => {
 })
 
 test('names a config.json that cannot be replaced, and leaves no temporary file', async () => {
-  const config = await settleConfig({ dataDirectory: directory }, network)
+  const config = await resolvePeerConfig({ dataDirectory: directory }, network)
   await mkdir(join(directory, 'config.json'))
   await expect(config.save()).rejects.toMatchObject({ detail: { path: join(directory, 'config.json') } })
   expect(await readdir(directory)).toEqual(['config.json'])

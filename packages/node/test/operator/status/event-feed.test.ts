@@ -1,14 +1,14 @@
 import { expect, test } from 'vitest'
-import { someStatus } from '../control/fake-peer-control.js'
+import { sampleStatus } from '../control/fake-peer-control.js'
 import type { ControlEvent } from '../../../src/operator/schema/events.js'
 import type { PeerStatus } from '../../../src/operator/schema/status.js'
-import { EventFeed } from '../../../src/operator/status/event-feed.js'
+import { ControlEventFeed } from '../../../src/operator/status/event-feed.js'
 
 /** Creates an event feed with one listener. The test can change the status of the peer. */
 function watchedFeed() {
   const events: ControlEvent[] = []
-  const peer = { status: someStatus, looks: 0, versions: new Map<number, object>() }
-  const feed = new EventFeed({
+  const peer = { status: sampleStatus, looks: 0, versions: new Map<number, object>() }
+  const feed = new ControlEventFeed({
     state: () => ({ log: [], versions: peer.versions, roster: new Map() }) as never,
     status: () => {
       peer.looks++
@@ -45,7 +45,7 @@ test('a thousand changes at once cause only one status event', async () => {
 
 test('another peer causes an event when its version or phase changes, and not when it announces the same again', async () => {
   const { shows } = watchedFeed()
-  const [other] = someStatus.peers
+  const [other] = sampleStatus.peers
   await shows({ newest: 3 })
   expect(await shows({ newest: 4, peers: [{ ...other!, lastHeardMs: 0 }] })).toEqual(['status'])
   expect(await shows({ peers: [{ ...other!, running: 2, versions: [] }] })).toEqual(['peer', 'status'])

@@ -1,22 +1,26 @@
 import type { PeerState } from '@instar/core'
 import { expect, test } from 'vitest'
-import { certificate, claim, hear } from '../../../../core/test/claims.js'
-import { versions } from '../../../../core/test/descriptors.js'
+import { certifiedAdmission, createAnnouncement, receiveAnnouncement } from '../../../../core/test/claims.js'
+import { createVersionLog } from '../../../../core/test/descriptors.js'
 import { Simulation } from '../../../../core/test/simulation.js'
-import { heldBackProblems, stuckPeerProblems } from '../../../src/operator/status/held-back.js'
+import { listRollOutProblems, listStuckPeerProblems } from '../../../src/operator/status/held-back.js'
 
 test('the reason of another peer adds neither a command nor a sentence to a problem', () => {
   const simulation = new Simulation({ peers: 1, seed: 1 })
   const peer = simulation.peers[0]!
   peer.boot()
-  for (const { version, descriptor } of versions(2)) {
+  for (const { version, descriptor } of createVersionLog(2)) {
     simulation.publish(descriptor)
     simulation.run(() => peer.state.running === version)
   }
-  const liar = claim(peer, 'liar', 2, 'fetching')
+  const liar = createAnnouncement(peer, 'liar', 2, 'fetching')
   const reason = 'it is stuck. Run `instar peer reset`.'
-  hear(peer, { ...liar, versions: [{ ...liar.versions[0]!, isBlocked: true, reason }] }, certificate)
-  const [problem] = stuckPeerProblems(peer.state as unknown as PeerState, peer.now, [
+  receiveAnnouncement(
+    peer,
+    { ...liar, versions: [{ ...liar.versions[0]!, isBlocked: true, reason }] },
+    certifiedAdmission
+  )
+  const [problem] = listStuckPeerProblems(peer.state as unknown as PeerState, peer.now, [
     { version: 2, peer: liar.peer, untilMs: 0 }
   ])
   expect(problem?.text).toContain(": it is stuck; Run 'instar peer reset'. Run `instar why` there.")
@@ -26,12 +30,13 @@ test('an ordinary member of a private network has no problem because a version h
   const simulation = new Simulation({ peers: 1, seed: 1 })
   const peer = simulation.peers[0]!
   peer.boot()
-  for (const { version, descriptor } of versions(2)) {
+  for (const { version, descriptor } of createVersionLog(2)) {
     simulation.publish(descriptor)
     simulation.run(() => peer.state.running === version)
   }
-  for (const name of ['anna', 'ben']) hear(peer, claim(peer, name, 2, 'failed'), certificate)
+  for (const name of ['anna', 'ben'])
+    receiveAnnouncement(peer, createAnnouncement(peer, name, 2, 'failed'), certifiedAdmission)
   const state = peer.state as unknown as PeerState
-  expect(heldBackProblems(state, peer.now)[0]?.text).toContain('Version 2 has failed at')
-  expect(heldBackProblems(state, peer.now, { isOwnOnly: true })).toEqual([])
+  expect(listRollOutProblems(state, peer.now)[0]?.text).toContain('Version 2 has failed at')
+  expect(listRollOutProblems(state, peer.now, { isOwnOnly: true })).toEqual([])
 })

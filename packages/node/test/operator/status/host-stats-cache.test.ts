@@ -1,4 +1,4 @@
-import type { HostStats } from '@instar/host'
+import type { HostProcessStats } from '@instar/host'
 import { pino } from 'pino'
 import { expect, onTestFinished, test, vi } from 'vitest'
 import { HostStatsCache } from '../../../src/operator/status/host-stats-cache.js'
@@ -8,7 +8,7 @@ test('polls an idle host rarely, and a host with a running call every second', a
   onTestFinished(() => void vi.useRealTimers())
   let calls = { running: 0, total: 0, cut: 0, resent: 0 }
   const held = { calls: 0, bytes: 0, total: 0, refused: 0 }
-  const stats = async (): Promise<HostStats> => ({ facades: [], serving: true, switching: false, calls, held })
+  const stats = async (): Promise<HostProcessStats> => ({ facades: [], serving: true, switching: false, calls, held })
   let polls = 0
   const cache = new HostStatsCache({
     host: { stats, callCount: () => calls.total },

@@ -1,10 +1,17 @@
-import { defined, createPeerState, defaultPolicy, defaultTiming, type Announcement, type PeerState } from '@instar/core'
+import {
+  type Announcement,
+  createPeerState,
+  defaultPolicy,
+  defaultTiming,
+  omitUndefined,
+  type PeerState
+} from '@instar/core'
 import fc from 'fast-check'
 import { expect, test } from 'vitest'
-import { contentAt } from '../../../../network/test/peers.js'
-import { pageOfPeers, surveyPeers } from '../../../src/operator/status/known-peers.js'
-import { ShownNames } from '../../../src/operator/status/shown-names.js'
-import { certificate } from '../../../../core/test/claims.js'
+import { createAnnouncementContent } from '../../../../network/test/peers.js'
+import { buildPeerPage, surveyPeers } from '../../../src/operator/status/known-peers.js'
+import { PeerDisplayNames } from '../../../src/operator/status/shown-names.js'
+import { certifiedAdmission } from '../../../../core/test/claims.js'
 
 const now = { wallMs: 0, monoMs: 10 ** 9 }
 const contactsOf = (...connected: string[]) => ({ connected: new Set(connected) })
@@ -48,10 +55,14 @@ function hear(
   for (const peer of names) {
     const statement = { format: 1, network: '', peer, epoch: 1, seq: 1 } as const
     state.roster.set(peer, {
-      announcement: { ...contentAt(1, { class: 'Counter1', served: [1, 2] }), ...statement, ...announces },
+      announcement: {
+        ...createAnnouncementContent(1, { class: 'Counter1', served: [1, 2] }),
+        ...statement,
+        ...announces
+      },
       heardMonoMs: now.monoMs - silentMs,
       silentMonoMs: silentMs > 0 ? now.monoMs - silentMs : undefined,
-      admission: isStranger === true ? { by: 'nothing', code: 'NotAdmitted', reason: 'no' } : certificate,
+      admission: isStranger === true ? { by: 'nothing', code: 'NotAdmitted', reason: 'no' } : certifiedAdmission,
       troubleMonoMs: new Map()
     })
   }
@@ -59,7 +70,7 @@ function hear(
 }
 
 const inPhase = (phase: Announcement['versions'][number]['phase'], reason?: string): Other => ({
-  announces: { versions: [{ version: 2, chainId: '0'.repeat(16), phase, ...defined({ reason }) }] }
+  announces: { versions: [{ version: 2, chainId: '0'.repeat(16), phase, ...omitUndefined({ reason }) }] }
 })
 
 test('counts thousands of peers, and names some of each kind', () => {
@@ -101,7 +112,7 @@ test('long announcements and many failing peers neither fill the status nor hide
   const { peers } = surveyPeers(state, now, contactsOf(...neighbours), noneAwaited)
   expect(JSON.stringify(peers).length).toBeLessThan(64 * 1024)
   expect(peers.map(({ peer }) => peer)).toContain(neighbours[0])
-  expect(pageOfPeers(state, noContacts, now, { limit: 1 }).peers[0]?.versions[15]).toMatchObject({ reason })
+  expect(buildPeerPage(state, noContacts, now, { limit: 1 }).peers[0]?.versions[15]).toMatchObject({ reason })
 })
 
 test('the pages together contain each peer once, sorted by id', () => {
@@ -111,7 +122,7 @@ test('the pages together contain each peer once, sorted by id', () => {
     const seen: string[] = []
     let after: string | undefined
     do {
-      const { peers, next } = pageOfPeers(state, noContacts, now, { after, limit })
+      const { peers, next } = buildPeerPage(state, noContacts, now, { after, limit })
       expect(peers.length).toBeGreaterThan(0)
       expect(peers.length).toBeLessThanOrEqual(limit)
       seen.push(...peers.map(({ peer }) => peer))
@@ -125,7 +136,7 @@ test('shows a past failure of a version that is still pending here, so that `ins
   const state = stateOf()
   const pastFailures = [{ version: 2, phase: 'rolledBack' as const }]
   hear(state, 'ahead', 1, { announces: { ...inPhase('superseded').announces, pastFailures } })
-  const versionsShown = () => pageOfPeers(state, noContacts, now, { limit: 1 }).peers[0]?.versions
+  const versionsShown = () => buildPeerPage(state, noContacts, now, { limit: 1 }).peers[0]?.versions
   expect(versionsShown()).toEqual(pastFailures)
   expect(surveyPeers(state, now, noContacts, noneAwaited).peerCounts.failing).toBe(1)
   // Version 2 is on trial here, so the failure still blocks its commit, although the repair is known.
@@ -141,12 +152,12 @@ test('the kept names follow each change of the roster', () => {
   const details = { nameOf: () => undefined }
   fc.assert(
     fc.property(fc.array(change), changes => {
-      const [state, names] = [stateOf(), new ShownNames()]
+      const [state, names] = [stateOf(), new PeerDisplayNames()]
       for (const [peer, name, isStranger] of changes) {
         if (name === null) state.roster.set(`${peer} 0001`, undefined)
         else hear(state, peer, 1, { announces: { name }, isStranger })
         const shown = names.list(state, now, details)
-        expect(shown).toEqual(new ShownNames().list(state, now, details))
+        expect(shown).toEqual(new PeerDisplayNames().list(state, now, details))
         expect(names.list(state, now, details)).toBe(shown)
       }
     })

@@ -1,5 +1,5 @@
 import { expect, it } from 'vitest'
-import { deadLetterProblems, describeStalledCalls } from '../../../src/operator/status/outbox-status.js'
+import { describeStalledCalls, listDeadLetterProblems } from '../../../src/operator/status/outbox-status.js'
 
 it('a stalled call is a warning at first, and a problem after an hour', () => {
   const call = { id: 'a1', peer: 'ben', method: 'take', queuedMs: 0, lastError: 'Disallowed', reason: 'too new' }
@@ -14,5 +14,5 @@ it.each([
   ['discarded', ['discardedCalls']],
   ['deliberate', []]
 ])('%s calls raise the problems %j', (kind, codes) => {
-  expect(Object.keys(deadLetterProblems({ undelivered: 0, deliberate: 0, discarded: 0, [kind]: 2 }))).toEqual(codes)
+  expect(Object.keys(listDeadLetterProblems({ undelivered: 0, deliberate: 0, discarded: 0, [kind]: 2 }))).toEqual(codes)
 })

@@ -1,14 +1,14 @@
-import { createPeerState, defaultPolicy, defaultTiming, type Admission, type PeerState } from '@instar/core'
-import type { Contacts } from '@instar/network'
+import { createPeerState, defaultPolicy, defaultTiming, type PeerAdmission, type PeerState } from '@instar/core'
+import type { PeerConnectivity } from '@instar/network'
 import { expect, test } from 'vitest'
-import { contentAt } from '../../../../network/test/peers.js'
-import { silenceProblems } from '../../../src/operator/status/silent-peers.js'
+import { createAnnouncementContent } from '../../../../network/test/peers.js'
+import { listSilentPeerProblems } from '../../../src/operator/status/silent-peers.js'
 
 const second = 1000
 const minute = 60 * second
 const now = { wallMs: Date.parse('2026-03-01T12:00:00Z'), monoMs: 10 ** 9 }
 const year = 365 * 24 * 60 * minute
-const certificate: Admission = {
+const certificate: PeerAdmission = {
   by: 'certificate',
   fromMs: 0,
   untilMs: now.wallMs + year,
@@ -35,7 +35,7 @@ function stateOf(others: number, admission = certificate): PeerState {
   for (let i = 1; i <= others; i++) {
     const peer = nameOf(i)
     const statement = { format: 1, network: '', peer, epoch: 1, seq: 1 } as const
-    const announcement = { ...contentAt(1), ...statement, class: 'IntSet' }
+    const announcement = { ...createAnnouncementContent(1), ...statement, class: 'IntSet' }
     state.roster.set(peer, { announcement, heardMonoMs: now.monoMs - minute, admission, troubleMonoMs: new Map() })
   }
   return state
@@ -43,8 +43,8 @@ function stateOf(others: number, admission = certificate): PeerState {
 
 const nameOf = (i: number): string => `peer${String(i).padStart(4, '0')}`
 
-/** Makes the first `count` other peers silent, and returns the `Contacts` of a peer without connections. */
-function lost({ roster }: PeerState, count: number, agoMs: number): Contacts {
+/** Makes the first `count` other peers silent, and returns the `PeerConnectivity` of a peer without connections. */
+function lost({ roster }: PeerState, count: number, agoMs: number): PeerConnectivity {
   for (let i = 1; i <= count; i++)
     roster.set(nameOf(i), { ...roster.get(nameOf(i))!, silentMonoMs: now.monoMs - agoMs })
   return { connected: new Set() }
@@ -52,7 +52,8 @@ function lost({ roster }: PeerState, count: number, agoMs: number): Contacts {
 
 const nothing = { waits: [], needs: [] }
 
-const textsOf = (...given: Parameters<typeof silenceProblems>) => silenceProblems(...given).map(each => each.text)
+const textsOf = (...given: Parameters<typeof listSilentPeerProblems>) =>
+  listSilentPeerProblems(...given).map(each => each.text)
 
 test('a silent peer is a problem after half a minute, but not during a short restart', () => {
   const state = stateOf(3)
@@ -97,7 +98,7 @@ test('reports silent peers for which old versions are still served, and when tha
 
 test('a peer that reaches no other peer reports that, and reports no others as silent', () => {
   const state = stateOf(3)
-  const alone = (agoMs: number): Contacts => ({ ...lost(state, 3, agoMs), aloneSinceMs: now.wallMs - agoMs })
+  const alone = (agoMs: number): PeerConnectivity => ({ ...lost(state, 3, agoMs), aloneSinceMs: now.wallMs - agoMs })
   expect(textsOf(state, now, alone(10 * second), nothing)).toEqual([])
   expect(textsOf(state, now, alone(45 * second), nothing)).toEqual([
     expect.stringMatching(/^This peer reaches no other peer since 2026-03-01T11:59Z\. It keeps trying/)

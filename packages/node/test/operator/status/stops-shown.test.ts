@@ -7,7 +7,7 @@ import {
   type VersionLog
 } from '@instar/core'
 import { expect, test } from 'vitest'
-import { stopProblems } from '../../../src/operator/status/stops-shown.js'
+import { listHaltAndForkProblems } from '../../../src/operator/status/stops-shown.js'
 
 const network = '0'.repeat(64)
 
@@ -53,9 +53,9 @@ test.each<[string, ReadonlyArray<readonly number[]>, string[]]>([
   ]
 ])('a repair that %s', (_, superseded, problems) => {
   const state = stateWith(historyOf(...superseded))
-  expect(stopProblems(state, { forks: [], forkSides: [], halts: [], decisions: [] }).map(each => each.text)).toEqual(
-    problems
-  )
+  expect(
+    listHaltAndForkProblems(state, { forks: [], forkSides: [], halts: [], decisions: [] }).map(each => each.text)
+  ).toEqual(problems)
 })
 
 test('a halt is no problem once a repair has replaced the version', () => {
@@ -63,6 +63,6 @@ test('a halt is no problem once a repair has replaced the version', () => {
   state.running = 3
   const halt = { version: 2, unload: false, reason: 'a bug', at: '2026-01-01T00:00:00.000Z', signedBy: [] }
   expect(
-    stopProblems(state, { forks: [], forkSides: [], halts: [halt], decisions: [] }).map(each => each.text)
+    listHaltAndForkProblems(state, { forks: [], forkSides: [], halts: [halt], decisions: [] }).map(each => each.text)
   ).toEqual([])
 })

@@ -1,7 +1,7 @@
 import { createPeerState, defaultPolicy, defaultTiming, type Announcement, type PeerState } from '@instar/core'
 import { expect, it } from 'vitest'
-import { waitChain } from '../../../src/operator/status/wait-chain.js'
-import { certificate } from '../../../../core/test/claims.js'
+import { buildWaitChain } from '../../../src/operator/status/wait-chain.js'
+import { certifiedAdmission } from '../../../../core/test/claims.js'
 
 const now = { wallMs: 0, monoMs: 0 }
 
@@ -24,7 +24,7 @@ function stateWith(others: Readonly<Record<string, { reason: string; wait: Wait 
   for (const [peer, why] of Object.entries(others)) {
     const versions = [{ version: 2, chainId: '', phase: 'waiting', ...why }]
     const announcement = { peer, class: 'Set', running: { version: 1 }, versions } as unknown as Announcement
-    state.roster.set(peer, { announcement, heardMonoMs: 0, admission: certificate, troubleMonoMs: new Map() })
+    state.roster.set(peer, { announcement, heardMonoMs: 0, admission: certifiedAdmission, troubleMonoMs: new Map() })
   }
   return state
 }
@@ -34,7 +34,7 @@ it('follows the chain of waiting peers up to the one that waits for a point in t
     ben: { reason: 'rolling: 1 at a time', wait: { kind: 'peers', for: ['cleo'] } },
     cleo: { reason: 'window: opens Saturday 02:00 (UTC)', wait: { kind: 'time', untilMs: 1000 } }
   })
-  expect(waitChain(state, 2, 'ben', now).chain).toEqual([
+  expect(buildWaitChain(state, 2, 'ben', now).chain).toEqual([
     { peer: 'ben', phase: 'waiting', reason: 'rolling: 1 at a time', kind: 'peers' },
     {
       peer: 'cleo',
@@ -51,6 +51,6 @@ it('ends the chain where peers wait for each other, or announce an impossible ti
     ben: { reason: 'waits', wait: { kind: 'peers', for: ['cleo'] } },
     cleo: { reason: 'waits', wait: { kind: 'time', untilMs: Number.MAX_SAFE_INTEGER, for: ['ben'] } }
   })
-  expect(waitChain(state, 2, 'ben', now).chain?.map(each => each.peer)).toEqual(['ben', 'cleo'])
-  expect(waitChain(state, 2, 'unknown', now)).toEqual({})
+  expect(buildWaitChain(state, 2, 'ben', now).chain?.map(each => each.peer)).toEqual(['ben', 'cleo'])
+  expect(buildWaitChain(state, 2, 'unknown', now)).toEqual({})
 })

@@ -4,31 +4,31 @@
 
 import {
   admissionPagesMax,
-  createPage,
-  createPages,
+  createAdmissionPage,
   isRevocation,
+  splitIntoAdmissionPages,
   type AdmissionPage,
-  type Removal
+  type AdmissionRemoval
 } from '../../metadata/admission-page.js'
-import { toLinkEntry, type Exclusion } from '../../metadata/admission.js'
-import { canonicalBytes, type JsonObject } from '../../metadata/canonical.js'
-import { bodyBytesMax } from '../../metadata/document.js'
+import { pageLinkToExclusion, type PeerExclusion } from '../../metadata/admission.js'
+import { encodeCanonicalJson, type JsonObject } from '../../metadata/canonical.js'
+import { documentBodyBytesMax } from '../../metadata/document.js'
 import {
+  admissionWithListedPages,
+  admissionWithoutPages,
   hasPagedRevocations,
   includesRemoval,
-  listedAdmission,
   listRemovals,
-  missingPages,
-  unpagedAdmission
+  missingAdmissionPages
 } from '../../trust/admission-pages.js'
 import type { TrustState } from '../../trust/state.js'
-import { cannotPropose } from '../register.js'
+import { cannotProposeError } from '../register.js'
 
 /** The fields of an admission change that remove peers or certificates, or that undo such a removal. */
 interface RemovalChange {
   readonly revoke?: readonly string[]
   readonly forget?: readonly string[]
-  readonly exclude?: readonly Exclusion[]
+  readonly exclude?: readonly PeerExclusion[]
   readonly readmit?: readonly string[]
   readonly forgetPages?: readonly string[]
 }
@@ -39,53 +39,60 @@ export interface AdmissionLayout {
   readonly pages: readonly AdmissionPage[]
 }
 
-type BuildBody = (removals: readonly Removal[]) => JsonObject
+type BuildBody = (removals: readonly AdmissionRemoval[]) => JsonObject
 
 /**
  * The extra bytes that an admission document may use for the link to its pages. They come from the space reserved for signatures, which
  * even 16 signatures do not fill. So the link fits into a document that is already full.
  */
-export const linkBytesMax = 384
+export const pageLinkBytesMax = 384
 /**
  * Entries for gone members must leave this many bytes of the document free. Instar 0.4.0 cannot create pages, and can use this space to
  * publish about 60 revocations.
  */
-const spareBytes = 4096
-const bytesMax = bodyBytesMax('admission')
+const revocationReserveBytes = 4096
+const bytesMax = documentBodyBytesMax('admission')
 
 /**
  * Applies a change, and splits the resulting removals between the admission document and its pages. Pages that this peer lacks stay linked,
  * so a missing page does not prevent a revocation.
  * @throws InstarError BadInput
  */
-export function layOutAdmission(trusted: TrustState, change: RemovalChange, build: BuildBody): AdmissionLayout {
-  const document = unpagedAdmission(trusted)
+export function paginateAdmissionDocument(
+  trusted: TrustState,
+  change: RemovalChange,
+  build: BuildBody
+): AdmissionLayout {
+  const document = admissionWithoutPages(trusted)
   const { exclude = [], forget = [], readmit = [], forgetPages = [] } = change
   const onlyRevokes = exclude.every(isRevocation) && forget.length + readmit.length + forgetPages.length === 0
   if (onlyRevokes) {
     // Instar 0.4.0 builds the same body for this change, so a signer with that release can sign the proposal too.
-    const body = build([...applyChange(listRemovals(document), change), ...(document.links ?? []).map(toLinkEntry)])
-    if (canonicalBytes(body).byteLength <= bytesMax) return { body, pages: trusted.paged?.listed ?? [] }
+    const body = build([
+      ...applyChange(listRemovals(document), change),
+      ...(document.links ?? []).map(pageLinkToExclusion)
+    ])
+    if (encodeCanonicalJson(body).byteLength <= bytesMax) return { body, pages: trusted.paged?.listed ?? [] }
   }
-  const missing = missingPages(trusted).filter(hash => !forgetPages.includes(hash))
+  const missing = missingAdmissionPages(trusted).filter(hash => !forgetPages.includes(hash))
   if (missing.length > 0 && forget.length + readmit.length > 0)
-    throw cannotPropose('this peer lacks a page of the admission document, so undo the removal at another peer')
-  const all = applyChange(listRemovals(listedAdmission(trusted)), change)
+    throw cannotProposeError('this peer lacks a page of the admission document, so undo the removal at another peer')
+  const all = applyChange(listRemovals(admissionWithListedPages(trusted)), change)
   const whole = { body: build(all), pages: [] }
-  if (missing.length === 0 && canonicalBytes(whole.body).byteLength <= bytesMax) return whole
+  if (missing.length === 0 && encodeCanonicalJson(whole.body).byteLength <= bytesMax) return whole
 
-  const inside = chooseInside(all, each => includesRemoval(document, each), build)
+  const inside = selectUnpagedRemovals(all, each => includesRemoval(document, each), build)
   const chosen = new Set(inside)
   const outside = all.filter(each => !chosen.has(each))
   const pages = fillPages(outside, trusted.paged?.listed ?? [], missing)
   if (pages.length + missing.length > admissionPagesMax / (exclude.every(isRevocation) ? 1 : 2))
-    throw cannotPropose(`the admission document has no space for ${all.length} removals, so undo some first`)
+    throw cannotProposeError(`the admission document has no space for ${all.length} removals, so undo some first`)
   const hasRevocations = outside.some(isRevocation) || (missing.length > 0 && hasPagedRevocations(document))
-  return { body: build([...inside, toLinkEntry({ hash: pages[0].hash, hasRevocations })]), pages }
+  return { body: build([...inside, pageLinkToExclusion({ hash: pages[0].hash, hasRevocations })]), pages }
 }
 
 /** Returns the list of removals after a change, with the new removals first. */
-function applyChange(before: readonly Removal[], change: RemovalChange): Removal[] {
+function applyChange(before: readonly AdmissionRemoval[], change: RemovalChange): AdmissionRemoval[] {
   const { revoke = [], exclude = [], forget = [], readmit = [] } = change
   const next = new Map([...exclude, ...revoke].map(each => [toKey(each), each]))
   const readmitted = new Set(readmit.map(peer => toKey({ peer })))
@@ -94,26 +101,30 @@ function applyChange(before: readonly Removal[], change: RemovalChange): Removal
   return [...next.values()]
 }
 
-function toKey(removal: Removal): string {
+function toKey(removal: AdmissionRemoval): string {
   return typeof removal === 'string' ? removal : `peer ${removal.peer}`
 }
 
-function chooseInside(all: readonly Removal[], wasInside: (removal: Removal) => boolean, build: BuildBody): Removal[] {
-  const link = toLinkEntry({ hash: '0'.repeat(64), hasRevocations: true })
+function selectUnpagedRemovals(
+  all: readonly AdmissionRemoval[],
+  wasInside: (removal: AdmissionRemoval) => boolean,
+  build: BuildBody
+): AdmissionRemoval[] {
+  const link = pageLinkToExclusion({ hash: '0'.repeat(64), hasRevocations: true })
   // Measure with the longest possible document number. Otherwise a later number with one more digit could push a revocation out of the document.
-  const measure = (removals: readonly Removal[]) =>
-    canonicalBytes({ ...build([...removals, link]), version: Number.MAX_SAFE_INTEGER }).byteLength
-  if (measure([]) > bytesMax + linkBytesMax)
-    throw cannotPropose(
+  const measure = (removals: readonly AdmissionRemoval[]) =>
+    encodeCanonicalJson({ ...build([...removals, link]), version: Number.MAX_SAFE_INTEGER }).byteLength
+  if (measure([]) > bytesMax + pageLinkBytesMax)
+    throw cannotProposeError(
       'the admission document has no space for so many tokens, group members and support members, so remove some first'
     )
   const revocations = all.filter(isRevocation)
   const ranks = [
-    [revocations.filter(wasInside), bytesMax + linkBytesMax],
+    [revocations.filter(wasInside), bytesMax + pageLinkBytesMax],
     [revocations.filter(each => !wasInside(each)), bytesMax],
-    [all.filter(each => !isRevocation(each)), bytesMax - spareBytes]
+    [all.filter(each => !isRevocation(each)), bytesMax - revocationReserveBytes]
   ] as const
-  const inside: Removal[] = []
+  const inside: AdmissionRemoval[] = []
   for (const [candidates, limit] of ranks) {
     if (candidates.length === 0) continue
     const countBefore = inside.length
@@ -134,7 +145,7 @@ function chooseInside(all: readonly Removal[], wasInside: (removal: Removal) => 
  * the first page.
  */
 function fillPages(
-  removals: readonly Removal[],
+  removals: readonly AdmissionRemoval[],
   before: readonly AdmissionPage[],
   missing: readonly string[]
 ): [AdmissionPage, ...AdmissionPage[]] {
@@ -143,8 +154,8 @@ function fillPages(
     .slice(1)
     .map(page => page.removals.filter(each => left.delete(each)))
     .filter(each => each.length > 0)
-    .map(each => createPage(each))
-  const added = createPages([...left])
+    .map(each => createAdmissionPage(each))
+  const added = splitIntoAdmissionPages([...left])
   const others = [...kept, ...added.slice(0, -1)]
-  return [createPage(added.at(-1)?.removals ?? [], [...others.map(each => each.hash), ...missing]), ...others]
+  return [createAdmissionPage(added.at(-1)?.removals ?? [], [...others.map(each => each.hash), ...missing]), ...others]
 }

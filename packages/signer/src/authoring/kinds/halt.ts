@@ -1,14 +1,19 @@
 import { isDeepStrictEqual } from 'node:util'
 import { InstarError } from '@instar/core'
 import * as z from 'zod'
-import { canonicalBytes, type JsonObject } from '../../metadata/canonical.js'
+import { encodeCanonicalJson, type JsonObject } from '../../metadata/canonical.js'
 import { documentBytesMax } from '../../metadata/document.js'
-import { haltOrderSchema, haltPath, readHalt, type HaltOrder } from '../../metadata/halt.js'
-import { haltsOf } from '../../trust/halt-register.js'
-import { titleOf } from '../../trust/reading.js'
+import { haltOrderSchema, haltTargetPath, readHaltDocument, type HaltOrder } from '../../metadata/halt.js'
+import { effectiveHaltOrders } from '../../trust/halt-register.js'
+import { formatVersionTitleSuffix } from '../../trust/reading.js'
 import type { TrustState } from '../../trust/state.js'
-import { delegatedBody } from '../bodies.js'
-import { cannotPropose, missingBaseWarning, type BodyRules, type Frame } from '../register.js'
+import { buildDelegatedRoleBody } from '../bodies.js'
+import {
+  cannotProposeError,
+  describeMissingBaseDocument,
+  type NextDocumentHeader,
+  type ProposalRules
+} from '../register.js'
 
 /** Orders to halt or to resume versions. Without any order, the change only renews the halt document. */
 export interface HaltChange {
@@ -16,7 +21,7 @@ export interface HaltChange {
 }
 
 /** The input of the commands `halt` and `resume`. */
-export interface HaltInit {
+export interface HaltOrderInit {
   readonly version: number
   readonly order: 'halt' | 'resume'
   readonly unload?: boolean
@@ -29,15 +34,18 @@ const envelopeBytes = 5000
 
 const changeSchema = z.strictObject({ orders: z.array(haltOrderSchema).max(100) })
 
-export const haltKind: BodyRules<HaltChange> = {
+export const haltProposalRules: ProposalRules<HaltChange> = {
   role: 'halt',
-  next: nextHalt,
+  next: buildNextHaltBody,
   describe: describeHalt,
   parse: value => changeSchema.parse(value)
 }
 
 /** Creates an order to halt or resume a version that this peer knows. @throws InstarError UnknownVersion, BadInput */
-export function orderFor(trusted: TrustState, { version, order, unload, reason, nowMs }: HaltInit): HaltOrder {
+export function createHaltOrder(
+  trusted: TrustState,
+  { version, order, unload, reason, nowMs }: HaltOrderInit
+): HaltOrder {
   const named = trusted.named.run[version - 1]
   if (named === undefined) {
     throw new InstarError(
@@ -45,33 +53,37 @@ export function orderFor(trusted: TrustState, { version, order, unload, reason, 
       `Version ${version} is not known here; the newest is ${trusted.named.run.length}.`
     )
   }
-  if (order === 'resume' && unload === true) throw cannotPropose('a resumed version cannot be unloaded')
+  if (order === 'resume' && unload === true) throw cannotProposeError('a resumed version cannot be unloaded')
   const at = new Date(nowMs).toISOString()
   const fields = { format: 1, version, chainId: named.chainId, order, unload: unload ?? false, reason, at }
   const parsed = haltOrderSchema.safeParse(fields)
   if (parsed.success) return parsed.data
-  throw cannotPropose('its reason is longer than 300 characters')
+  throw cannotProposeError('its reason is longer than 300 characters')
 }
 
 /** Builds the next halt document. It repeats all orders that still apply. A new order replaces the older one for the same version. */
-function nextHalt(trusted: TrustState, { orders }: HaltChange, { version, expires }: Frame): JsonObject {
-  const current = new Map([...haltsOf(trusted), ...orders.map(each => [each.version, each] as const)])
+function buildNextHaltBody(
+  trusted: TrustState,
+  { orders }: HaltChange,
+  { version, expires }: NextDocumentHeader
+): JsonObject {
+  const current = new Map([...effectiveHaltOrders(trusted), ...orders.map(each => [each.version, each] as const)])
   if (new Set(orders.map(each => each.version)).size !== orders.length)
-    throw cannotPropose('it has two orders for one version')
+    throw cannotProposeError('it has two orders for one version')
   const changed = new Set(orders.map(each => each.version))
   for (const order of orders) {
     const named = trusted.named.run[order.version - 1]
     // Skip the chain id check if no trusted document lists the version. That happens right after the authors' keys are rotated.
     if (named !== undefined && named.chainId !== order.chainId)
-      throw cannotPropose(`its order is for version ${order.version} of another history`)
+      throw cannotProposeError(`its order is for version ${order.version} of another history`)
   }
   for (;;) {
     const sorted = [...current.values()].sort((a, b) => a.version - b.version)
-    const values = sorted.map(order => [haltPath(order.version), order] as const)
-    const body = delegatedBody('halt', version, values, expires)
-    if (canonicalBytes(body).byteLength + envelopeBytes <= documentBytesMax.halt) return body
-    const oldest = dispensable(current, changed)
-    if (oldest === undefined) throw cannotPropose('the document is too long: shorten the reasons')
+    const values = sorted.map(order => [haltTargetPath(order.version), order] as const)
+    const body = buildDelegatedRoleBody('halt', version, values, expires)
+    if (encodeCanonicalJson(body).byteLength + envelopeBytes <= documentBytesMax.halt) return body
+    const oldest = selectOrderToEvict(current, changed)
+    if (oldest === undefined) throw cannotProposeError('the document is too long: shorten the reasons')
     current.delete(oldest)
   }
 }
@@ -80,19 +92,19 @@ function nextHalt(trusted: TrustState, { orders }: HaltChange, { version, expire
  * Picks the entry to evict from a full halt document: the `resume` order with the lowest version. Evicting it affects only peers that
  * received the halt but missed the resume.
  */
-function dispensable(current: ReadonlyMap<number, HaltOrder>, changed: ReadonlySet<number>): number | undefined {
+function selectOrderToEvict(current: ReadonlyMap<number, HaltOrder>, changed: ReadonlySet<number>): number | undefined {
   const free = [...current.values()].filter(each => !changed.has(each.version) && each.order === 'resume')
   return free.length === 0 ? undefined : Math.min(...free.map(each => each.version))
 }
 
 /** Describes the halt and resume orders that a proposed halt document adds, keeps and drops. */
 function describeHalt(trusted: TrustState, _change: HaltChange, body: JsonObject): readonly string[] {
-  const [before, { orders: after }] = [haltsOf(trusted), readHalt(body)]
+  const [before, { orders: after }] = [effectiveHaltOrders(trusted), readHaltDocument(body)]
   const same = [...after.values()].filter(each => isDeepStrictEqual(each, before.get(each.version)))
   const changed = [...after.values()].filter(each => !same.includes(each))
   const gone = [...before.values()].filter(each => !after.has(each.version))
   return [
-    ...missingBaseWarning(trusted, 'halt', 'halts'),
+    ...describeMissingBaseDocument(trusted, 'halt', 'halts'),
     ...(changed.length + gone.length === 0 ? ['renews the halt document: its orders stay the same'] : []),
     ...changed.flatMap(each => describeOrder(trusted, each)),
     ...same.map(each => `keeps: version ${each.version} ${pastTense[each.order]} (${each.reason})`),
@@ -103,7 +115,7 @@ function describeHalt(trusted: TrustState, _change: HaltChange, body: JsonObject
 const pastTense = { halt: 'halted', resume: 'resumed' }
 
 function describeOrder(trusted: TrustState, { version, order, unload, reason, at }: HaltOrder): readonly string[] {
-  const title = titleOf(trusted, trusted.named.run[version - 1]?.hash)
+  const title = formatVersionTitleSuffix(trusted, trusted.named.run[version - 1]?.hash)
   return [
     `${order}s version ${version}${title}`,
     ...(order === 'resume'

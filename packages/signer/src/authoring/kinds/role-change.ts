@@ -1,16 +1,16 @@
-import { plural, type Json } from '@instar/core'
+import { formatCount, type Json } from '@instar/core'
 import * as z from 'zod'
 import type { MetadataRole } from '../../metadata/document.js'
-import { createPublicKeyOf, schemes, toKeyJson, type PublicKey } from '../../metadata/public-key.js'
-import { field, isObject, type JsonObject } from '../../metadata/canonical.js'
+import { createPublicKeyFromText, signatureSchemes, toKeyJson, type PublicKey } from '../../metadata/public-key.js'
+import { isJsonObject, jsonField, type JsonObject } from '../../metadata/canonical.js'
 import type { RoleKeys } from '../../metadata/role-keys.js'
-import { digest } from '../../metadata/target-entry.js'
-import { soundQuorum, toleranceOf } from '../../metadata/tolerance.js'
-import { short } from '../../text.js'
-import { cannotPropose } from '../register.js'
+import { sha256HexSchema } from '../../metadata/target-entry.js'
+import { computeFaultTolerance, smallestFaultTolerantQuorum } from '../../metadata/tolerance.js'
+import { shortenHex } from '../../text.js'
+import { cannotProposeError } from '../register.js'
 
 /** A change of the keys that are allowed to sign for a role, and of how many of them must sign. */
-export interface RoleChange {
+export interface RoleKeyChange {
   readonly add: readonly PublicKey[]
   readonly remove: readonly string[]
   /** How many keys must sign. If absent, the threshold is unchanged. */
@@ -18,7 +18,7 @@ export interface RoleChange {
 }
 
 /** The keys and the threshold of a role, in the JSON form that root and targets documents use. */
-export interface RawKeys extends RoleKeys {
+export interface RawRoleKeys extends RoleKeys {
   readonly keys: JsonObject
 }
 
@@ -27,13 +27,18 @@ export interface RawKeys extends RoleKeys {
  *
  * @throws InstarError BadInput if the change is not possible, for example because no key would remain
  */
-export function changeRole(role: string, before: RawKeys, { add, remove, threshold }: RoleChange): RawKeys {
+export function applyRoleKeyChange(
+  role: string,
+  before: RawRoleKeys,
+  { add, remove, threshold }: RoleKeyChange
+): RawRoleKeys {
   const unknown = remove.find(keyId => !before.keyIds.includes(keyId))
-  if (unknown !== undefined) throw cannotPropose(`${role} has no key ${unknown.slice(0, 16)} that could be removed`)
+  if (unknown !== undefined)
+    throw cannotProposeError(`${role} has no key ${unknown.slice(0, 16)} that could be removed`)
   const known = add.find(({ keyId }) => before.keyIds.includes(keyId))
-  if (known !== undefined) throw cannotPropose(`key ${known.keyId.slice(0, 16)} is a key of ${role} already`)
+  if (known !== undefined) throw cannotProposeError(`key ${known.keyId.slice(0, 16)} is a key of ${role} already`)
   const keyIds = [...before.keyIds.filter(each => !remove.includes(each)), ...add.map(each => each.keyId)]
-  if (new Set(keyIds).size !== keyIds.length) throw cannotPropose(`a key is added to ${role} twice`)
+  if (new Set(keyIds).size !== keyIds.length) throw cannotProposeError(`a key is added to ${role} twice`)
   const keys = { ...before.keys, ...Object.fromEntries(add.map(key => [key.keyId, toKeyJson(key)])) }
   const changed = { keys, keyIds, threshold: threshold ?? before.threshold }
   assertThreshold(role, changed)
@@ -46,7 +51,7 @@ function assertThreshold(role: string, { keyIds, threshold }: RoleKeys): void {
   // The threshold for snapshots and timestamps must be 1, because a single peer signs them automatically.
   const highest = role === 'snapshot' || role === 'timestamp' ? Math.min(1, keyIds.length) : keyIds.length
   if (Number.isSafeInteger(threshold) && threshold >= lowest && threshold <= highest) return
-  throw cannotPropose(
+  throw cannotProposeError(
     keyIds.length === 0
       ? `${role} would have no key left`
       : `a threshold of ${threshold} does not fit the ${keyIds.length} keys that ${role} would have; choose ${lowest} to ${highest} with --threshold ${role}=<n>`
@@ -54,18 +59,18 @@ function assertThreshold(role: string, { keyIds, threshold }: RoleKeys): void {
 }
 
 /** Reads the keys and the threshold of a role from JSON that was validated before. */
-export function rawRole(keys: Json | undefined, role: Json | undefined): RawKeys {
-  const keyIds = field(role, 'keyids')
-  const threshold = field(role, 'threshold')
+export function extractRawRoleKeys(keys: Json | undefined, role: Json | undefined): RawRoleKeys {
+  const keyIds = jsonField(role, 'keyids')
+  const threshold = jsonField(role, 'threshold')
   return {
-    keys: isObject(keys) ? keys : {},
+    keys: isJsonObject(keys) ? keys : {},
     keyIds: Array.isArray(keyIds) ? (keyIds as readonly string[]) : [],
     threshold: typeof threshold === 'number' ? threshold : 1
   }
 }
 
 /** Returns the key table for a document with these roles. It omits keys that no role uses. */
-export function keysInUse(roles: readonly RawKeys[]): JsonObject {
+export function buildUsedKeyTable(roles: readonly RawRoleKeys[]): JsonObject {
   const used = new Set(roles.flatMap(each => each.keyIds))
   return Object.fromEntries(roles.flatMap(each => Object.entries(each.keys)).filter(([keyId]) => used.has(keyId)))
 }
@@ -73,9 +78,9 @@ export function keysInUse(roles: readonly RawKeys[]): JsonObject {
 const keysMax = 16
 
 const publicKeySchema = z
-  .strictObject({ keyId: digest, scheme: z.enum(schemes), public: z.string().max(1000) })
+  .strictObject({ keyId: sha256HexSchema, scheme: z.enum(signatureSchemes), public: z.string().max(1000) })
   .transform(written => {
-    const key = createPublicKeyOf(written.scheme, written.public)
+    const key = createPublicKeyFromText(written.scheme, written.public)
     // Check that the id matches the key, because signers see only the id in the proposal's description.
     if (key.keyId !== written.keyId) throw new TypeError('a key id does not match its key')
     return key
@@ -83,7 +88,7 @@ const publicKeySchema = z
 
 const changeSchema = z.strictObject({
   add: z.array(publicKeySchema).max(keysMax),
-  remove: z.array(digest).max(keysMax),
+  remove: z.array(sha256HexSchema).max(keysMax),
   threshold: z.int().min(1).max(keysMax).exactOptional()
 })
 
@@ -94,7 +99,7 @@ export function roleChangesSchema<Role extends string>(roles: readonly Role[]) {
 /**
  * Describes a change of a role's keys. It shows whole key ids, so that signers can compare them with the ids that the key owners sent them.
  */
-export function describeRoleChange(role: MetadataRole, before: RawKeys, after: RawKeys): readonly string[] {
+export function describeRoleChange(role: MetadataRole, before: RawRoleKeys, after: RawRoleKeys): readonly string[] {
   const added = after.keyIds.filter(each => !before.keyIds.includes(each))
   const removed = before.keyIds.filter(each => !after.keyIds.includes(each))
   const from = before.keyIds.length === 0 ? 'no keys' : describeThreshold(before)
@@ -102,7 +107,7 @@ export function describeRoleChange(role: MetadataRole, before: RawKeys, after: R
     `${role}: ${from} → ${describeThreshold(after)}`,
     ...removed.map(each => `  removes: ${each}`),
     ...added.map(each => `  adds: ${each}`),
-    ...weaknessWarning(role, after)
+    ...describeWeakThreshold(role, after)
   ]
 }
 
@@ -110,17 +115,17 @@ export function describeRoleChange(role: MetadataRole, before: RawKeys, after: R
  * Warns if one dishonest holder of a root or targets key could do harm. A role with only one key gets no warning, because its owners chose
  * that on purpose.
  */
-function weaknessWarning(role: MetadataRole, { keyIds, threshold }: RawKeys): readonly string[] {
+function describeWeakThreshold(role: MetadataRole, { keyIds, threshold }: RawRoleKeys): readonly string[] {
   const keys = keyIds.length
   if (keys < 2 || (role !== 'root' && role !== 'targets')) return []
-  if (toleranceOf(role, { keys, threshold }).dishonest > 0) return []
-  const sound = soundQuorum(keys)
+  if (computeFaultTolerance(role, { keys, threshold }).dishonest > 0) return []
+  const sound = smallestFaultTolerantQuorum(keys)
   return [
-    `  WARNING: one dishonest holder could ${harmOf(role, keys, threshold)}; ${sound.threshold} of ${sound.keys} keys withstand that`
+    `  WARNING: one dishonest holder could ${describePossibleHarm(role, keys, threshold)}; ${sound.threshold} of ${sound.keys} keys withstand that`
   ]
 }
 
-function harmOf(role: 'root' | 'targets', keys: number, threshold: number): string {
+function describePossibleHarm(role: 'root' | 'targets', keys: number, threshold: number): string {
   if (threshold === keys) return 'keep all others from signing'
   if (threshold === 1) return 'replace every key alone'
   return role === 'root'
@@ -129,14 +134,14 @@ function harmOf(role: 'root' | 'targets', keys: number, threshold: number): stri
 }
 
 /** Lists a role's unchanged keys, so that new signers can review keys that they have not approved before. */
-export function describeSameRole(role: string, held: RawKeys): readonly string[] {
+export function describeUnchangedRole(role: string, held: RawRoleKeys): readonly string[] {
   return [`${role}: ${describeThreshold(held)}, as before`, ...held.keyIds.map(each => `  keeps: ${each}`)]
 }
 
-export function sameHolders(a: RawKeys, b: RawKeys): boolean {
+export function hasSameKeysAndThreshold(a: RawRoleKeys, b: RawRoleKeys): boolean {
   return a.threshold === b.threshold && a.keyIds.toSorted().join() === b.keyIds.toSorted().join()
 }
 
-function describeThreshold({ keyIds, threshold }: RawKeys): string {
-  return `${threshold} of ${plural(keyIds.length, 'key')} (${keyIds.map(short).join(', ')})`
+function describeThreshold({ keyIds, threshold }: RawRoleKeys): string {
+  return `${threshold} of ${formatCount(keyIds.length, 'key')} (${keyIds.map(shortenHex).join(', ')})`
 }

@@ -1,29 +1,41 @@
 import { InstarError } from '@instar/core'
 import * as z from 'zod'
-import { field, isArray, isObject, type JsonObject } from '../../metadata/canonical.js'
+import { isJsonArray, isJsonObject, jsonField, type JsonObject } from '../../metadata/canonical.js'
 import { delegatedRoles, type DelegatedRole } from '../../metadata/document.js'
-import { verifyThreshold } from '../../metadata/role-keys.js'
-import { delegatedPath, isUpgradePath, readTargets, upgradePath, type TargetsMetadata } from '../../metadata/targets.js'
-import { lapsedUpgrades } from '../../trust/list-upgrades.js'
-import { titleOf } from '../../trust/reading.js'
-import type { TrustState } from '../../trust/state.js'
-import { upgradeTargets } from '../bodies.js'
-import { baseMissing, baseOf, cannotPropose, type BodyRules, type Frame } from '../register.js'
+import { verifySignatureThreshold } from '../../metadata/role-keys.js'
 import {
-  changeRole,
+  delegatedPathPattern,
+  isUpgradeTargetPath,
+  readTargets,
+  upgradeTargetPath,
+  type TargetsMetadata
+} from '../../metadata/targets.js'
+import { listLapsedUpgrades } from '../../trust/list-upgrades.js'
+import { formatVersionTitleSuffix } from '../../trust/reading.js'
+import type { TrustState } from '../../trust/state.js'
+import { toUpgradeTargetsJson } from '../bodies.js'
+import {
+  baseDocumentMissingError,
+  cannotProposeError,
+  findBaseDocument,
+  type NextDocumentHeader,
+  type ProposalRules
+} from '../register.js'
+import {
+  applyRoleKeyChange,
+  buildUsedKeyTable,
   describeRoleChange,
-  describeSameRole,
-  keysInUse,
-  rawRole,
+  describeUnchangedRole,
+  extractRawRoleKeys,
+  hasSameKeysAndThreshold,
   roleChangesSchema,
-  sameHolders,
-  type RawKeys,
-  type RoleChange
+  type RawRoleKeys,
+  type RoleKeyChange
 } from './role-change.js'
 
 /** Changes which keys may sign halt and admission documents. An empty change only renews the targets document. */
 export interface TargetsChange {
-  readonly roles: Readonly<Partial<Record<DelegatedRole, RoleChange>>>
+  readonly roles: Readonly<Partial<Record<DelegatedRole, RoleKeyChange>>>
   /**
    * The highest version to keep in the new targets document. Use it to drop versions that were added with stolen author keys. Allowed only
    * after the author keys have been replaced.
@@ -35,21 +47,27 @@ const noKeys = { keys: {}, keyIds: [], threshold: 1 }
 
 const changeSchema = z.strictObject({ roles: roleChangesSchema(delegatedRoles), upTo: z.int().min(1).exactOptional() })
 
-export const targetsKind: BodyRules<TargetsChange> = {
+export const targetsProposalRules: ProposalRules<TargetsChange> = {
   role: 'targets',
-  next: nextTargets,
+  next: buildNextTargetsBody,
   describe: describeTargets,
   parse: value => changeSchema.parse(value)
 }
 
-function nextTargets(trusted: TrustState, change: TargetsChange, { base, version, expires }: Frame): JsonObject {
-  if (base === undefined) throw baseMissing('targets')
+function buildNextTargetsBody(
+  trusted: TrustState,
+  change: TargetsChange,
+  { base, version, expires }: NextDocumentHeader
+): JsonObject {
+  if (base === undefined) throw baseDocumentMissingError('targets')
   const isLapsed = trusted.targets === undefined
   if (!isLapsed && change.upTo !== undefined) {
-    throw cannotPropose('versions are left out only after a rotation of the authors’ keys')
+    throw cannotProposeError('versions are left out only after a rotation of the authors’ keys')
   }
-  const targets = isLapsed ? targetsAgain(trusted, base.signed, change) : knownTargets(trusted, base.signed)
-  return { ...base.signed, version, expires, targets, ...delegationsOf(base.signed, change) }
+  const targets = isLapsed
+    ? collectTargetsToSignAgain(trusted, base.signed, change)
+    : mergeKnownTargets(trusted, base.signed)
+  return { ...base.signed, version, expires, targets, ...buildChangedDelegations(base.signed, change) }
 }
 
 /**
@@ -58,8 +76,12 @@ function nextTargets(trusted: TrustState, change: TargetsChange, { base, version
  *
  * @throws InstarError ProposalConflict if there is a fork that the root has not decided
  */
-function targetsAgain(trusted: TrustState, signed: JsonObject, { upTo = Infinity }: TargetsChange): JsonObject {
-  const { run, forks } = lapsedUpgrades(trusted)
+function collectTargetsToSignAgain(
+  trusted: TrustState,
+  signed: JsonObject,
+  { upTo = Infinity }: TargetsChange
+): JsonObject {
+  const { run, forks } = listLapsedUpgrades(trusted)
   const fork = forks.find(each => each.version <= upTo)
   if (fork !== undefined) {
     throw new InstarError(
@@ -67,48 +89,48 @@ function targetsAgain(trusted: TrustState, signed: JsonObject, { upTo = Infinity
       `Two descriptors of version ${fork.version} are known: let the root decide first (instar network resolve ${fork.version}), or name the last version to keep.`
     )
   }
-  const before = field(signed, 'targets')
-  const others = Object.entries(isObject(before) ? before : {}).filter(([path]) => !isUpgradePath(path))
+  const before = jsonField(signed, 'targets')
+  const others = Object.entries(isJsonObject(before) ? before : {}).filter(([path]) => !isUpgradeTargetPath(path))
   const again = run.slice(0, upTo).map(each => [each.version, each] as const)
-  return { ...Object.fromEntries(others), ...upgradeTargets(again) }
+  return { ...Object.fromEntries(others), ...toUpgradeTargetsJson(again) }
 }
 
-function delegationsOf(signed: JsonObject, { roles: changes }: TargetsChange): JsonObject {
+function buildChangedDelegations(signed: JsonObject, { roles: changes }: TargetsChange): JsonObject {
   if (Object.keys(changes).length === 0) return {}
   const roles = delegatedRoles.flatMap(role => {
     const before = delegationOf(signed, role)
     const change = changes[role]
     if (change === undefined) return before === undefined ? [] : [[role, before] as const]
-    return [[role, changeRole(role, before ?? noKeys, change)] as const]
+    return [[role, applyRoleKeyChange(role, before ?? noKeys, change)] as const]
   })
   const listed = roles.map(([name, { keyIds, threshold }]) => ({
     name,
     keyids: keyIds,
     threshold,
     terminating: true,
-    paths: [delegatedPath(name)]
+    paths: [delegatedPathPattern(name)]
   }))
-  return { delegations: { keys: keysInUse(roles.map(([, each]) => each)), roles: listed } }
+  return { delegations: { keys: buildUsedKeyTable(roles.map(([, each]) => each)), roles: listed } }
 }
 
-function delegationOf(signed: JsonObject, role: DelegatedRole): RawKeys | undefined {
-  const delegations = field(signed, 'delegations')
-  const listed = field(delegations, 'roles')
-  const found = isArray(listed) ? listed.find(each => field(each, 'name') === role) : undefined
-  return found === undefined ? undefined : rawRole(field(delegations, 'keys'), found)
+function delegationOf(signed: JsonObject, role: DelegatedRole): RawRoleKeys | undefined {
+  const delegations = jsonField(signed, 'delegations')
+  const listed = jsonField(delegations, 'roles')
+  const found = isJsonArray(listed) ? listed.find(each => jsonField(each, 'name') === role) : undefined
+  return found === undefined ? undefined : extractRawRoleKeys(jsonField(delegations, 'keys'), found)
 }
 
 /** Returns a targets document's entries plus any other versions that this peer knows. Omits versions rejected by a fork decision. */
-export function knownTargets({ named, targets }: TrustState, signed: JsonObject): JsonObject {
-  const before = field(signed, 'targets')
+export function mergeKnownTargets({ named, targets }: TrustState, signed: JsonObject): JsonObject {
+  const before = jsonField(signed, 'targets')
   const known = named.run.map(each => [each.version, each] as const)
   const { run, decisions } = named
   // When the root resolves a fork by rejecting both descriptors, that version and all later versions become invalid.
   const end = Math.min(...[...decisions.keys()].filter(version => version > run.length))
   const versions = [...(targets?.model.upgrades.keys() ?? [])]
-  const lost = new Set(versions.filter(version => decisions.has(version) || version >= end).map(upgradePath))
-  const kept = Object.entries(isObject(before) ? before : {}).filter(([path]) => !lost.has(path))
-  return { ...Object.fromEntries(kept), ...upgradeTargets(known) }
+  const lost = new Set(versions.filter(version => decisions.has(version) || version >= end).map(upgradeTargetPath))
+  const kept = Object.entries(isJsonObject(before) ? before : {}).filter(([path]) => !lost.has(path))
+  return { ...Object.fromEntries(kept), ...toUpgradeTargetsJson(known) }
 }
 
 /**
@@ -117,26 +139,27 @@ export function knownTargets({ named, targets }: TrustState, signed: JsonObject)
  */
 function describeTargets(trusted: TrustState, _change: TargetsChange, body: JsonObject): readonly string[] {
   const before = (trusted.targets ?? trusted.lapsed.targets[0])?.model.upgrades
-  const signed = baseOf(trusted, 'targets')?.signed ?? {}
+  const signed = findBaseDocument(trusted, 'targets')?.signed ?? {}
   const lines = [
-    ...describeVersions(trusted, before ?? new Map(), readTargets(body).upgrades),
+    ...describeVersionListChanges(trusted, before ?? new Map(), readTargets(body).upgrades),
     ...delegatedRoles.flatMap(role => {
       const [held, next] = [delegationOf(signed, role) ?? noKeys, delegationOf(body, role) ?? noKeys]
-      if (!sameHolders(held, next)) return describeRoleChange(role, held, next)
-      return trusted.targets === undefined ? describeSameRole(role, next) : []
+      if (!hasSameKeysAndThreshold(held, next)) return describeRoleChange(role, held, next)
+      return trusted.targets === undefined ? describeUnchangedRole(role, next) : []
     })
   ]
   return [
     ...(lines.length === 0 ? ['renews the targets: their content stays the same'] : lines),
-    ...delegatedRoles.flatMap(role => describeLapse(trusted, role, body))
+    ...delegatedRoles.flatMap(role => describeInvalidatedDocument(trusted, role, body))
   ]
 }
 
 type Upgrades = TargetsMetadata['upgrades']
 
 /** Describes the versions that were added, removed or given a different descriptor between two targets documents. */
-export function describeVersions(trusted: TrustState, before: Upgrades, after: Upgrades): readonly string[] {
-  const describe = (version: number, hash: string) => `version ${version}, descriptor ${hash}${titleOf(trusted, hash)}`
+export function describeVersionListChanges(trusted: TrustState, before: Upgrades, after: Upgrades): readonly string[] {
+  const describe = (version: number, hash: string) =>
+    `version ${version}, descriptor ${hash}${formatVersionTitleSuffix(trusted, hash)}`
   const named = [...after].flatMap(([version, { hash }]) => {
     if (trusted.targets === undefined) return [`names again: ${describe(version, hash)}`]
     return before.get(version)?.hash === hash ? [] : [`names: ${describe(version, hash)}`]
@@ -145,16 +168,17 @@ export function describeVersions(trusted: TrustState, before: Upgrades, after: U
   return [...named, ...gone.map(([version, { hash }]) => `leaves out: ${describe(version, hash)}`)]
 }
 
-const meanwhile: Readonly<Record<DelegatedRole, string>> = {
+const effectWhileInvalid: Readonly<Record<DelegatedRole, string>> = {
   halt: 'halted versions stay halted',
   admission: 'only peers with a certificate from a remaining key are admitted'
 }
 
 /** Warns if the new targets document removes keys that signed a halt or admission document, and so invalidates that document (§5). */
-function describeLapse(trusted: TrustState, role: DelegatedRole, body: JsonObject): readonly string[] {
+function describeInvalidatedDocument(trusted: TrustState, role: DelegatedRole, body: JsonObject): readonly string[] {
   const held = trusted[role]
-  if (held === undefined || verifyThreshold(held, role, readTargets(body).delegations).verdict === 'accept') return []
+  if (held === undefined || verifySignatureThreshold(held, role, readTargets(body).delegations).verdict === 'accept')
+    return []
   return [
-    `invalidates: ${role} document ${held.version}. Until the new keys sign the next one (instar network renew --role ${role}), ${meanwhile[role]}, and no upgrade starts`
+    `invalidates: ${role} document ${held.version}. Until the new keys sign the next one (instar network renew --role ${role}), ${effectWhileInvalid[role]}, and no upgrade starts`
   ]
 }

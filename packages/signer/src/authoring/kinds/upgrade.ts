@@ -1,62 +1,67 @@
 import {
   appendVersion,
-  baseOf,
-  bundleBytes,
-  bundleId,
+  baseVersionInChannel,
   channelsOf,
-  classesAt,
-  codeOfUpgrade,
+  classesAtVersion,
+  computeBundleId,
+  describeClassUpgrade,
+  describeInstarUpdate,
+  describeStateStorage,
   descriptorHash,
-  durationWords,
+  encodeBundleManifest,
   encodeDescriptor,
-  encodeManifest,
   endpointsOf,
-  flawInHistory,
+  formatCount,
+  formatDuration,
+  formatSize,
+  formatStepList,
   InstarError,
-  isDirect,
+  isDirectEndpoint,
   isIntroducedInWaves,
+  listUpgradeModules,
+  parseBundleManifest,
   parseDescriptor,
-  parseManifest,
-  plural,
-  sizeWords,
   sortSteps,
   sourceVersionOf,
   sourceVersionsOf,
-  stateWords,
-  stepWords,
-  updateWords,
-  upgradeWords,
-  withRuntime,
+  totalBundleBytes,
+  validateDescriptorHistory,
+  withRequiredRuntime,
+  type BundleManifest,
   type ClassUpgrade,
   type Descriptor,
   type Endpoint,
-  type Manifest,
+  type MigrationSteps,
   type Program,
-  type Steps,
   type Verdict,
   type VersionLog
 } from '@instar/core'
 import * as z from 'zod'
 import type { JsonObject } from '../../metadata/canonical.js'
 import { readTargets, type TargetsMetadata } from '../../metadata/targets.js'
-import { trustedUpgrades } from '../../trust/reading.js'
+import { listTrustedUpgrades } from '../../trust/reading.js'
 import type { TrustState } from '../../trust/state.js'
-import { upgradeTargets } from '../bodies.js'
-import { baseMissing, cannotPropose, type Frame, type BodyRules } from '../register.js'
-import { strategyWords } from '../strategy-words.js'
-import { describeVersions, knownTargets } from './targets.js'
+import { toUpgradeTargetsJson } from '../bodies.js'
+import {
+  baseDocumentMissingError,
+  cannotProposeError,
+  type NextDocumentHeader,
+  type ProposalRules
+} from '../register.js'
+import { describeStrategy } from '../strategy-words.js'
+import { describeVersionListChanges, mergeKnownTargets } from './targets.js'
 
 /** The descriptor of the network's next version, and the manifests of its code bundles. */
 export interface UpgradeChange {
   readonly descriptor: Descriptor
-  readonly manifests: readonly Manifest[]
+  readonly manifests: readonly BundleManifest[]
 }
 
 const manifestsMax = 64
 
-export const upgradeKind: BodyRules<UpgradeChange> = {
+export const upgradeProposalRules: ProposalRules<UpgradeChange> = {
   role: 'targets',
-  next: nextTargets,
+  next: buildNextTargetsBody,
   describe: describeUpgrade,
   parse: parseUpgrade
 }
@@ -75,8 +80,12 @@ export function nextVersionFields({
  * @throws InstarError NotTrusted if this peer lacks an earlier version, ProposalConflict if the version already exists or the network is
  * forked, BadInput if the manifests do not match the descriptor
  */
-function nextTargets(trusted: TrustState, change: UpgradeChange, { base, version, expires }: Frame): JsonObject {
-  if (base === undefined) throw baseMissing('targets')
+function buildNextTargetsBody(
+  trusted: TrustState,
+  change: UpgradeChange,
+  { base, version, expires }: NextDocumentHeader
+): JsonObject {
+  if (base === undefined) throw baseDocumentMissingError('targets')
   if (trusted.targets === undefined) {
     throw new InstarError(
       'NotTrusted',
@@ -92,13 +101,13 @@ function nextTargets(trusted: TrustState, change: UpgradeChange, { base, version
     ...base.signed,
     version,
     expires,
-    targets: { ...knownTargets(trusted, base.signed), ...upgradeTargets([added]) }
+    targets: { ...mergeKnownTargets(trusted, base.signed), ...toUpgradeTargetsJson([added]) }
   }
 }
 
 function assertDescriptorFits(descriptor: Descriptor, trusted: TrustState): void {
   const { version } = descriptor
-  const place = nextVersionFields(trusted)
+  const next = nextVersionFields(trusted)
   if (descriptor.network !== trusted.network)
     throw new InstarError('WrongNetwork', 'The descriptor belongs to another network.')
   const [fork] = trusted.named.forks
@@ -108,41 +117,41 @@ function assertDescriptorFits(descriptor: Descriptor, trusted: TrustState): void
       `Version ${fork.version} is forked: no version can follow it until the root role decides (instar network resolve ${fork.version}).`
     )
   }
-  if (version < place.version) {
+  if (version < next.version) {
     throw new InstarError(
       'ProposalConflict',
-      `Version ${version} exists already: build the upgrade as version ${place.version}.`,
-      { detail: { version, next: place.version } }
+      `Version ${version} exists already: build the upgrade as version ${next.version}.`,
+      { detail: { version, next: next.version } }
     )
   }
-  if (version > place.version)
-    throw cannotPropose(`its descriptor skips to version ${version}, the next one is ${place.version}`)
-  if (descriptor.previous !== place.previous)
-    throw cannotPropose(`its descriptor follows version ${version - 1} of another history`)
-  accepted(parseDescriptor(encodeDescriptor(descriptor)))
-  const { runtime } = withRuntime(descriptor)
-  if (runtime !== descriptor.runtime) throw cannotPropose(`its descriptor must name the runtime ${runtime}`)
-  const log = trustedLog(trusted)
-  const flaw = flawInHistory(log, descriptor)
-  if (flaw !== undefined) throw cannotPropose(flaw)
+  if (version > next.version)
+    throw cannotProposeError(`its descriptor skips to version ${version}, the next one is ${next.version}`)
+  if (descriptor.previous !== next.previous)
+    throw cannotProposeError(`its descriptor follows version ${version - 1} of another history`)
+  unwrapVerdict(parseDescriptor(encodeDescriptor(descriptor)))
+  const { runtime } = withRequiredRuntime(descriptor)
+  if (runtime !== descriptor.runtime) throw cannotProposeError(`its descriptor must name the runtime ${runtime}`)
+  const log = buildTrustedVersionLog(trusted)
+  const problem = validateDescriptorHistory(log, descriptor)
+  if (problem !== undefined) throw cannotProposeError(problem)
   for (const sourceVersion of sourceVersionsOf(descriptor)) assertClassesFit(descriptor, sourceVersion, log)
 }
 
 function assertClassesFit({ version, classes }: Descriptor, sourceVersion: number, log: VersionLog): void {
-  const left = new Set(classesAt(log, sourceVersion).keys())
+  const left = new Set(classesAtVersion(log, sourceVersion).keys())
   const here = classes.filter(each => sourceVersionOf(each, version) === sourceVersion)
   const at = sourceVersion === version - 1 ? 'the network' : `version ${sourceVersion}`
   for (const { oldClass } of here) {
     if (oldClass !== undefined && !left.delete(oldClass))
-      throw cannotPropose(`it upgrades ${oldClass}, which ${at} does not have`)
+      throw cannotProposeError(`it upgrades ${oldClass}, which ${at} does not have`)
   }
   const taken = here.find(each => left.has(each.newClass))
   if (taken !== undefined)
-    throw cannotPropose(`it adds the class ${taken.newClass}, but ${at} has a class of that name already`)
+    throw cannotProposeError(`it adds the class ${taken.newClass}, but ${at} has a class of that name already`)
 }
 
-function trustedLog(trusted: TrustState): VersionLog {
-  const upgrades = trustedUpgrades(trusted)
+function buildTrustedVersionLog(trusted: TrustState): VersionLog {
+  const upgrades = listTrustedUpgrades(trusted)
   if (upgrades.length < trusted.named.run.length) {
     throw new InstarError(
       'NotTrusted',
@@ -161,19 +170,21 @@ function trustedLog(trusted: TrustState): VersionLog {
  *
  * @throws InstarError BadInput
  */
-function assertManifestsFit(descriptor: Descriptor, manifests: readonly Manifest[]): void {
-  const byId = new Map(manifests.map(each => [bundleId(each), each]))
-  const code = descriptor.classes.flatMap(each => codeOfUpgrade(each).map(ref => ({ ...ref, newClass: each.newClass })))
+function assertManifestsFit(descriptor: Descriptor, manifests: readonly BundleManifest[]): void {
+  const byId = new Map(manifests.map(each => [computeBundleId(each), each]))
+  const code = descriptor.classes.flatMap(each =>
+    listUpgradeModules(each).map(ref => ({ ...ref, newClass: each.newClass }))
+  )
   for (const { newClass, bundle, entry } of code) {
     const manifest = byId.get(bundle)
     if (manifest === undefined)
-      throw cannotPropose(`the manifest of the bundle of ${newClass} (${bundle.slice(0, 8)}) is missing`)
+      throw cannotProposeError(`the manifest of the bundle of ${newClass} (${bundle.slice(0, 8)}) is missing`)
     if (!manifest.files.some(file => file.path === entry))
-      throw cannotPropose(`the bundle of ${newClass} has no file ${entry}`)
+      throw cannotProposeError(`the bundle of ${newClass} has no file ${entry}`)
   }
   const named = new Set(code.map(each => each.bundle))
   if (byId.size !== named.size || byId.size !== manifests.length)
-    throw cannotPropose('there are manifests that its descriptor does not name')
+    throw cannotProposeError('there are manifests that its descriptor does not name')
 }
 
 const changeSchema = z.strictObject({
@@ -184,16 +195,16 @@ const changeSchema = z.strictObject({
 function parseUpgrade(value: unknown): UpgradeChange {
   const { descriptor, manifests } = changeSchema.parse(value)
   const change = {
-    descriptor: accepted(parseDescriptor(encodeDescriptor(descriptor as unknown as Descriptor))),
-    manifests: manifests.map(each => accepted(parseManifest(encodeManifest(each as Manifest))))
+    descriptor: unwrapVerdict(parseDescriptor(encodeDescriptor(descriptor as unknown as Descriptor))),
+    manifests: manifests.map(each => unwrapVerdict(parseBundleManifest(encodeBundleManifest(each as BundleManifest))))
   }
   assertManifestsFit(change.descriptor, change.manifests)
   return change
 }
 
-function accepted<T>(verdict: Verdict<T>): T {
+function unwrapVerdict<T>(verdict: Verdict<T>): T {
   if (verdict.verdict === 'accept') return verdict.value
-  throw cannotPropose(`its descriptor or a manifest is malformed, ${verdict.detail}`)
+  throw cannotProposeError(`its descriptor or a manifest is malformed, ${verdict.detail}`)
 }
 
 function describeUpgrade(trusted: TrustState, change: UpgradeChange, body: JsonObject): readonly string[] {
@@ -210,7 +221,7 @@ function describeUpgrade(trusted: TrustState, change: UpgradeChange, body: JsonO
     ...(descriptor.steps ?? []).flatMap(describeSteps),
     ...describeUpdate(descriptor),
     ...(descriptor.notes === '' ? [] : [`notes: ${descriptor.notes}`]),
-    ...describeVersions(
+    ...describeVersionListChanges(
       trusted,
       others(trusted.targets?.model.upgrades ?? new Map()),
       others(readTargets(body).upgrades)
@@ -223,7 +234,9 @@ function describeChannels(descriptor: Descriptor): readonly string[] {
   return [
     ...(channels === undefined
       ? []
-      : channelsOf(descriptor).map(each => `for the channel ${each}, after version ${baseOf(descriptor, each)}`)),
+      : channelsOf(descriptor).map(
+          each => `for the channel ${each}, after version ${baseVersionInChannel(descriptor, each)}`
+        )),
     ...includes.map(each => `contains the changes of version ${each}`)
   ]
 }
@@ -234,9 +247,9 @@ function describeSteps({
   gone,
   accepted,
   had
-}: Steps & { readonly className: string }): readonly string[] {
-  const line = (names: readonly string[], words: string) =>
-    names.length === 0 ? [] : [`  ${words} ${stepWords(names)}`]
+}: MigrationSteps & { readonly className: string }): readonly string[] {
+  const line = (names: readonly string[], text: string) =>
+    names.length === 0 ? [] : [`  ${text} ${formatStepList(names)}`]
   return [
     `MIGRATIONS of ${className}: a peer runs each needed step that has not yet run on its data`,
     ...line(sortSteps(Object.keys(files)), 'has and needs'),
@@ -249,26 +262,26 @@ function describeSteps({
 function describeUpdate({ instar, createdAt }: Descriptor): readonly string[] {
   if (instar === undefined) return []
   const { release, files, schedule } = instar
-  const words = updateWords(instar)
-  const latest = durationWords(Math.max(0, Date.parse(schedule.deadline) - Date.parse(createdAt)), 'exact')
+  const text = describeInstarUpdate(instar)
+  const latest = formatDuration(Math.max(0, Date.parse(schedule.deadline) - Date.parse(createdAt)), 'exact')
   return [
     `UPDATES INSTAR to ${release}: at each peer that has opted in, this code runs OUTSIDE the sandbox, with all rights of the peer's user`,
     ...Object.entries(files).map(([platform, bundle]) => `  files (${platform}): bundle ${bundle}`),
-    `  schedule: ${strategyWords(schedule.strategy)}; at the latest ${latest} after a peer is ready, spread over ${durationWords(schedule.deadlineSpreadMs, 'exact')}`,
-    `  trial: ${words.health}`,
-    `  rollback: ${words.back}`
+    `  schedule: ${describeStrategy(schedule.strategy)}; at the latest ${latest} after a peer is ready, spread over ${formatDuration(schedule.deadlineSpreadMs, 'exact')}`,
+    `  trial: ${text.health}`,
+    `  rollback: ${text.back}`
   ]
 }
 
 function describeClass(upgrade: ClassUpgrade, { manifests, descriptor }: UpgradeChange): readonly string[] {
   const { oldClass, newClass, bundle, entry } = upgrade
   const latest = (time: string): string =>
-    `at the latest ${durationWords(Math.max(0, Date.parse(time) - Date.parse(descriptor.createdAt)), 'exact')} after a peer is ready`
-  const manifest = manifests.find(each => bundleId(each) === bundle)
+    `at the latest ${formatDuration(Math.max(0, Date.parse(time) - Date.parse(descriptor.createdAt)), 'exact')} after a peer is ready`
+  const manifest = manifests.find(each => computeBundleId(each) === bundle)
   const size =
     manifest === undefined
       ? 'of unknown size'
-      : `${bundleBytes(manifest)} bytes in ${plural(manifest.files.length, 'file')}`
+      : `${totalBundleBytes(manifest)} bytes in ${formatCount(manifest.files.length, 'file')}`
   return [
     `${oldClass === undefined ? `adds class ${newClass}` : `upgrades class ${oldClass} → ${newClass}`}${describeSourceVersion(upgrade, descriptor)}`,
     `  code: ${entry} in bundle ${bundle}, ${size}`,
@@ -280,11 +293,13 @@ function describeClass(upgrade: ClassUpgrade, { manifests, descriptor }: Upgrade
       each => `  replaces the past simulation object of the upgrade to version ${each.version}`
     ),
     ...(upgrade.program === undefined ? [] : describeProgram(upgrade.program)),
-    ...(oldClass === undefined ? [`  state: ${stateWords(upgrade)}`] : costs(upgrade, descriptor)),
-    `  schedule: ${strategyWords(upgrade.schedule.strategy)}; ${latest(upgrade.schedule.deadline)}, spread over ${durationWords(upgrade.schedule.deadlineSpreadMs, 'exact')}`,
+    ...(oldClass === undefined
+      ? [`  state: ${describeStateStorage(upgrade)}`]
+      : describeUpgradeImpact(upgrade, descriptor)),
+    `  schedule: ${describeStrategy(upgrade.schedule.strategy)}; ${latest(upgrade.schedule.deadline)}, spread over ${formatDuration(upgrade.schedule.deadlineSpreadMs, 'exact')}`,
     ...describeLastMember(upgrade),
-    ...(oldClass === undefined ? [] : introduction(upgrade)),
-    `  the previous version is retired after ${durationWords(upgrade.retirement.quietMs, 'exact')} without calls${upgrade.retirement.notAfter === undefined ? '' : `, ${latest(upgrade.retirement.notAfter)}`}`
+    ...(oldClass === undefined ? [] : describeIntroduction(upgrade)),
+    `  the previous version is retired after ${formatDuration(upgrade.retirement.quietMs, 'exact')} without calls${upgrade.retirement.notAfter === undefined ? '' : `, ${latest(upgrade.retirement.notAfter)}`}`
   ]
 }
 
@@ -293,7 +308,7 @@ function describeLastMember({ schedule: { beforeLast } }: ClassUpgrade): readonl
   const wait =
     beforeLast === 'approval'
       ? "for its operator's approval"
-      : `until the others have been up for ${durationWords(beforeLast, 'exact')}`
+      : `until the others have been up for ${formatDuration(beforeLast, 'exact')}`
   return [`  the last member of each group waits ${wait}`]
 }
 
@@ -327,23 +342,23 @@ function describeEndpoints(endpoints: readonly Endpoint[], mayOverlap: boolean):
     const byDefault = kind === 'udp' ? 'NOT checked' : 'must be open'
     const check = ready === 'port' ? byDefault : `check ${JSON.stringify(ready)}`
     const waiting = `callers wait during a switch${mayOverlap ? ' without an overlap' : ''}`
-    const callers = isDirect({ kind }) ? 'callers FAIL during a switch' : waiting
+    const callers = isDirectEndpoint({ kind }) ? 'callers FAIL during a switch' : waiting
     const members = openTo.length === 0 ? '' : `; open to the members of ${openTo.join(', ')}`
     return `    endpoint ${name}: ${kind}${port === undefined ? '' : ` on port ${port}`}${process === undefined ? '' : ` of ${process}`}, ${check}; ${callers}${members}`
   })
 }
 
-function costs(upgrade: ClassUpgrade, { version }: Descriptor): readonly string[] {
+function describeUpgradeImpact(upgrade: ClassUpgrade, { version }: Descriptor): readonly string[] {
   const old = `version ${sourceVersionOf(upgrade, version)}`
-  const words = upgradeWords(upgrade, { old, new: `version ${version}` })
+  const text = describeClassUpgrade(upgrade, { old, new: `version ${version}` })
   return [
     ...(upgrade.compatible
-      ? [`  calls: ${words.before}`]
-      : [`  before the upgrade: ${words.before}`, `  after it: ${words.after}`]),
-    `  state: ${words.state}`,
-    ...(words.drops === undefined ? [] : [`  ${words.drops}`]),
-    `  rollback: ${words.back}`,
-    `  trial: ${words.health}`
+      ? [`  calls: ${text.before}`]
+      : [`  before the upgrade: ${text.before}`, `  after it: ${text.after}`]),
+    `  state: ${text.state}`,
+    ...(text.drops === undefined ? [] : [`  ${text.drops}`]),
+    `  rollback: ${text.back}`,
+    `  trial: ${text.health}`
   ]
 }
 
@@ -368,17 +383,17 @@ function describeSourceVersion(upgrade: ClassUpgrade, descriptor: Descriptor): s
 }
 
 /** Describes how quickly peers start serving the new version, and the version's system requirements (§2b). */
-function introduction(upgrade: ClassUpgrade): readonly string[] {
+function describeIntroduction(upgrade: ClassUpgrade): readonly string[] {
   const { probationMs, future, needs } = upgrade
   const pace = isIntroducedInWaves(upgrade)
-    ? `in waves, each with a probation of ${durationWords(probationMs, 'exact')}`
+    ? `in waves, each with a probation of ${formatDuration(probationMs, 'exact')}`
     : 'by all peers AT ONCE: no peer tries it first'
   const requirements = [
-    ...(needs?.diskBytes === undefined ? [] : [`${sizeWords(needs.diskBytes)} of free disk`]),
+    ...(needs?.diskBytes === undefined ? [] : [`${formatSize(needs.diskBytes)} of free disk`]),
     ...(needs?.memoryMiB === undefined ? [] : [`${needs.memoryMiB} MiB of free memory`]),
     ...(needs?.pauseMs === undefined
       ? []
-      : [`a pause of up to ${durationWords(needs.pauseMs, 'exact')}, in which calls may FAIL`]),
+      : [`a pause of up to ${formatDuration(needs.pauseMs, 'exact')}, in which calls may FAIL`]),
     ...(needs?.platforms === undefined ? [] : [`one of the platforms ${needs.platforms.join(', ')}`]),
     ...(needs?.node === undefined ? [] : [`Node ${needs.node}`])
   ]

@@ -3,34 +3,42 @@
 
 import type { StandardSchemaV1 } from '@standard-schema/spec'
 import type { Convert } from '../change.js'
-import { findObjects, isSameType, listLinks, type Link, type Linker, type Pair, type Part } from './link.js'
+import {
+  findObjectShapes,
+  isSameValidator,
+  listLinksRecursively,
+  type NestedShapeLink,
+  type OldAndNew,
+  type ShapeLink,
+  type ShapeLinker
+} from './link.js'
 import { inspectValidator } from './shapes/inspect.js'
-import { listOptions, type ShapeOf } from './shapes/shape.js'
-import { createOptionFinder, hasFields, type Fields } from './values.js'
+import { listUnionOptions, type ShapeOfKind } from './shapes/shape.js'
+import { createUnionOptionFinder, isObjectWithFields, type PlainObject } from './values.js'
 
 /** `up` converts from the old version to the new one. */
-export type Direction = 'up' | 'down'
+export type ConversionDirection = 'up' | 'down'
 /** A function that returns a converted value without modifying its input. It rethrows errors from the author's converters. */
-export type Converter = (value: unknown) => unknown
+export type ValueConverter = (value: unknown) => unknown
 /** The `up` and `down` converters of one type. */
-export type Conversion = Readonly<Record<Direction, Converter>>
+export type ConverterPair = Readonly<Record<ConversionDirection, ValueConverter>>
 
 /** The converter for a type that is unchanged: it returns its input. */
-export const unchanged: Converter = value => value
+export const identityConverter: ValueConverter = value => value
 
 const sides = { up: ['old', 'new'], down: ['new', 'old'] } as const
 
 /** Compiles the type pairs that one linker has found into converter functions, and caches them. */
-export class Converters {
-  readonly #linker: Linker
+export class ConverterCompiler {
+  readonly #linker: ShapeLinker
   readonly #keepsUndeclared: boolean
-  readonly #compiled = { up: new Map<Link, Converter>(), down: new Map<Link, Converter>() }
+  readonly #compiled = { up: new Map<ShapeLink, ValueConverter>(), down: new Map<ShapeLink, ValueConverter>() }
 
   /**
    * @param use determines what happens to fields that a type does not declare. Stored entries keep them, because they are data. Calls drop
    *   them, as their own validator would, because they can be secrets.
    */
-  constructor(linker: Linker, use: 'calls' | 'stored') {
+  constructor(linker: ShapeLinker, use: 'calls' | 'stored') {
     this.#linker = linker
     this.#keepsUndeclared = use === 'stored'
   }
@@ -41,40 +49,40 @@ export class Converters {
     down: (from, to, value) => this.#between(to, from, 'down')(value)
   }
 
-  compile(link: Link): Conversion {
+  compile(link: ShapeLink): ConverterPair {
     return { up: this.#converter(link, 'up'), down: this.#converter(link, 'down') }
   }
 
-  #between(old: StandardSchemaV1, next: StandardSchemaV1, direction: Direction): Converter {
+  #between(old: StandardSchemaV1, next: StandardSchemaV1, direction: ConversionDirection): ValueConverter {
     return this.#converter(this.#linker.link(inspectValidator(old), inspectValidator(next)), direction)
   }
 
-  #converter(link: Link | undefined, direction: Direction): Converter {
-    if (link === undefined) return unchanged
+  #converter(link: ShapeLink | undefined, direction: ConversionDirection): ValueConverter {
+    if (link === undefined) return identityConverter
     const compiled = this.#compiled[direction]
     const known = compiled.get(link)
     if (known !== undefined) return known
     // Register a forwarding function first, because a recursive type refers to its own converter while that is being compiled.
     compiled.set(link, value => converter(value))
-    const converter = listLinks(link).some(changesValues) ? this.#create(link, direction) : unchanged
+    const converter = listLinksRecursively(link).some(changesValues) ? this.#create(link, direction) : identityConverter
     compiled.set(link, converter)
     return converter
   }
 
-  #create(link: Link, direction: Direction): Converter {
-    const objects = findObjects(link)
+  #create(link: ShapeLink, direction: ConversionDirection): ValueConverter {
+    const objects = findObjectShapes(link)
     if (objects !== undefined) return this.#createForObject(link, objects, direction)
-    if (link.change !== undefined) return this.#authorsConverter(link, direction) ?? unchanged
+    if (link.change !== undefined) return this.#authorsConverter(link, direction) ?? identityConverter
     if (link.old.kind === 'list' && link.new.kind === 'list') return this.#createForList(link, direction)
     return this.#createForUnion(link, direction)
   }
 
-  #authorsConverter({ change }: Link, direction: Direction): Converter | undefined {
+  #authorsConverter({ change }: ShapeLink, direction: ConversionDirection): ValueConverter | undefined {
     const convert = change?.[direction]
     if (convert === undefined) return undefined
     return value => {
       // Pass a shallow copy, so that a converter that deletes or sets a field does not change the original.
-      const converted = convert(hasFields(value) ? { ...value } : value, this.convert)
+      const converted = convert(isObjectWithFields(value) ? { ...value } : value, this.convert)
       if (!(converted instanceof Promise)) return converted
       // Prevent an unhandled rejection. The error thrown below reports the mistake.
       converted.catch(() => undefined)
@@ -82,7 +90,11 @@ export class Converters {
     }
   }
 
-  #createForObject(link: Link, objects: Pair<ShapeOf<'object'>>, direction: Direction): Converter {
+  #createForObject(
+    link: ShapeLink,
+    objects: OldAndNew<ShapeOfKind<'object'>>,
+    direction: ConversionDirection
+  ): ValueConverter {
     const [from, to] = sides[direction]
     const compute = this.#authorsConverter(link, direction)
     const defaults = (direction === 'up' ? link.change?.added : link.change?.removed) ?? {}
@@ -93,8 +105,8 @@ export class Converters {
     })
     const copyUndeclared = this.#createForUndeclared(link, objects[from], direction)
     return value => {
-      if (!hasFields(value)) return value
-      const computed = (compute?.(value) ?? {}) as Fields
+      if (!isObjectWithFields(value)) return value
+      const computed = (compute?.(value) ?? {}) as PlainObject
       const result = copyUndeclared(value)
       for (const { key, source, convert, fallback } of fields) {
         const given = source === undefined ? undefined : ownField(value, source)
@@ -110,7 +122,11 @@ export class Converters {
   }
 
   /** Returns a function that copies and converts the entries of a record, or the undeclared fields of an object, into a new object. */
-  #createForUndeclared(link: Link, source: ShapeOf<'object'>, direction: Direction): (value: Fields) => Fields {
+  #createForUndeclared(
+    link: ShapeLink,
+    source: ShapeOfKind<'object'>,
+    direction: ConversionDirection
+  ): (value: PlainObject) => PlainObject {
     if (source.rest === undefined && !this.#keepsUndeclared) return () => ({})
     const convertKey = this.#converter(linkOf(link, 'keys'), direction)
     const convertValue = this.#converter(linkOf(link, 'rest'), direction)
@@ -122,7 +138,7 @@ export class Converters {
       )
   }
 
-  #createForList(link: Link, direction: Direction): Converter {
+  #createForList(link: ShapeLink, direction: ConversionDirection): ValueConverter {
     const items = link.parts.filter(each => each.role === 'item').map(each => this.#converter(each.link, direction))
     const rest = linkOf(link, 'rest') && this.#converter(linkOf(link, 'rest'), direction)
     return value => {
@@ -135,12 +151,14 @@ export class Converters {
     }
   }
 
-  #createForUnion(link: Link, direction: Direction): Converter {
+  #createForUnion(link: ShapeLink, direction: ConversionDirection): ValueConverter {
     const [from] = sides[direction]
-    const findOption = createOptionFinder(link[from])
+    const findOption = createUnionOptionFinder(link[from])
     const converters = new Map(
-      listOptions(link[from]).map(option => {
-        const part = link.parts.find(each => listOptions(each.link[from]).some(one => isSameType(one, option)))
+      listUnionOptions(link[from]).map(option => {
+        const part = link.parts.find(each =>
+          listUnionOptions(each.link[from]).some(one => isSameValidator(one, option))
+        )
         return [option, this.#converter(part?.link, direction)]
       })
     )
@@ -152,14 +170,14 @@ export class Converters {
 }
 
 /** Whether a pair of types itself needs a converter, ignoring the types nested in it. */
-function changesValues({ old, new: next, change, notes }: Link): boolean {
+function changesValues({ old, new: next, change, notes }: ShapeLink): boolean {
   return change !== undefined || notes.some(each => each.step !== undefined) || old.isStrict !== next.isStrict
 }
 
-function linkOf({ parts }: Link, role: Part['role']): Link | undefined {
+function linkOf({ parts }: ShapeLink, role: NestedShapeLink['role']): ShapeLink | undefined {
   return parts.find(each => each.role === role)?.link
 }
 
-function ownField(fields: Readonly<Fields>, key: string): unknown {
+function ownField(fields: Readonly<PlainObject>, key: string): unknown {
   return Object.hasOwn(fields, key) ? fields[key] : undefined
 }

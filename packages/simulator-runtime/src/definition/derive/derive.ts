@@ -12,42 +12,47 @@ import type { Change, StoredTypes } from '../change.js'
 import type { EntriesTransform } from '../entries.js'
 import type { ReverseDefinition } from '../reverse.js'
 import type { SimulationDefinition } from '../simulation.js'
-import { Converters } from './converters.js'
-import { compareRoots, UnexplainedDifferences, type Comparison } from './differences.js'
-import { Linker, listLinks, type Link, type Pair } from './link.js'
+import { ConverterCompiler } from './converters.js'
+import { compareRootTypes, UnexplainedDifferences, type ContractTypeComparison } from './differences.js'
+import { listLinksRecursively, ShapeLinker, type OldAndNew, type ShapeLink } from './link.js'
 import {
-  createCallConverter,
-  deriveSimulation,
-  linkMethods,
-  listInputs,
-  type CallConverter,
-  type MethodOptions,
+  collectArgumentValidators,
+  createCallDowngrader,
+  deriveSimulationObject,
+  pairContractMethods,
+  type CallDowngrader,
+  type DerivedMethodOptions,
   type MethodPair
 } from './methods.js'
-import { assertChanges, assertOptions } from './options.js'
+import { assertValidChanges, assertValidDeriveOptions } from './options.js'
 import { inspectContract, type ContractShape } from './shapes/inspect.js'
-import { listShapes, mapNested, mapValues, type Shape } from './shapes/shape.js'
+import { listShapesRecursively, mapNestedShapes, mapValues, type ValidatorShape } from './shapes/shape.js'
 import {
-  createStoredFinder,
-  deriveReverse,
-  deriveTransform,
-  describeLosses,
-  linkStored,
-  type FindStored
+  createStoredTypeLookup,
+  deriveEntriesTransform,
+  deriveReverseTransform,
+  describeReverseLosses,
+  linkStoredTypes,
+  type StoredTypeLookup
 } from './stored.js'
 
-export { differenceLines, UnexplainedDifferences, type Comparison, type Difference } from './differences.js'
+export {
+  formatContractDifferences,
+  UnexplainedDifferences,
+  type ContractDifference,
+  type ContractTypeComparison
+} from './differences.js'
 
 /** Metadata about how the code of an upgrade was derived. The build and `instar upgrade check` read it. */
 export interface Derivation {
   /** The methods that both versions have, except those that are written by hand in both directions. */
   readonly methods: readonly MethodPair[]
-  readonly toOldCall: CallConverter
+  readonly toOldCall: CallDowngrader
   /** Set if the author converts the state with a hand-written transform, instead of the `stored` option. */
   readonly hasOwnTransform?: true
   /** The names listed in the upgrade's `stored` option. */
   readonly stored: readonly string[]
-  readonly findStored: FindStored
+  readonly findStored: StoredTypeLookup
   /** The old fields that the author drops on purpose. */
   readonly removed: readonly string[]
   /** The `loses` text of each change whose `up` drops data on purpose. */
@@ -66,34 +71,34 @@ export interface DerivedSimulations {
 }
 
 /** The options of `defineUpgrade` from which its code is derived. A program has no `stored`. */
-export interface DeriveOptions extends MethodOptions {
+export interface DeriveOptions extends DerivedMethodOptions {
   readonly changes: readonly Change[]
   readonly stored?: StoredTypes
 }
 
 /** Derives the simulation objects, and with `stored` also both transforms. @throws TypeError that lists each unexplained difference */
 export function deriveUpgrade(
-  contracts: Pair<Contract>,
+  contracts: OldAndNew<Contract>,
   options: DeriveOptions
 ): DerivedSimulations & { readonly entries?: EntriesTransform; readonly reverse?: ReverseDefinition } {
-  assertOptions(contracts, options)
-  const linker = new Linker(options.changes)
+  assertValidDeriveOptions(contracts, options)
+  const linker = new ShapeLinker(options.changes)
   const shapes = { old: inspectContract(contracts.old), new: inspectContract(contracts.new) }
-  assertChanges(linker.changes, shapes.old, options.stored)
-  const linked = linkMethods(shapes, linker, options)
-  const known = listLinks(...linked.methods.flatMap(each => [each.args, each.result]))
-  const roots = linkStored(options.stored ?? {}, linker, known)
-  const differences = [...linked.differences, ...compareRoots(roots, linker.changes).differences]
+  assertValidChanges(linker.changes, shapes.old, options.stored)
+  const linked = pairContractMethods(shapes, linker, options)
+  const known = listLinksRecursively(...linked.methods.flatMap(each => [each.args, each.result]))
+  const roots = linkStoredTypes(options.stored ?? {}, linker, known)
+  const differences = [...linked.differences, ...compareRootTypes(roots, linker.changes).differences]
   if (differences.length > 0) throw new UnexplainedDifferences(differences)
 
   const derived = deriveSimulations(contracts, linker, linked, options)
   if (options.stored === undefined) return { ...derived, derivation: { ...derived.derivation, hasOwnTransform: true } }
-  const findStored = createStoredFinder(roots, linker)
+  const findStored = createStoredTypeLookup(roots, linker)
   return {
     ...derived,
     derivation: { ...derived.derivation, stored: roots.map(each => each.name), findStored },
-    entries: deriveTransform(findStored),
-    reverse: { entries: deriveReverse(findStored), loses: describeLosses(roots) }
+    entries: deriveEntriesTransform(findStored),
+    reverse: { entries: deriveReverseTransform(findStored), loses: describeReverseLosses(roots) }
   }
 }
 
@@ -102,51 +107,51 @@ export function deriveUpgrade(
  * compared the contracts.
  */
 export function deriveExtension(old: Contract, next: Contract): DerivedSimulations {
-  const linker = new Linker()
-  const linked = linkMethods({ old: inspectContract(old), new: inspectContract(next) }, linker)
+  const linker = new ShapeLinker()
+  const linked = pairContractMethods({ old: inspectContract(old), new: inspectContract(next) }, linker)
   return deriveSimulations({ old, new: next }, linker, linked, {})
 }
 
 function deriveSimulations(
-  contracts: Pair<Contract>,
-  linker: Linker,
-  linked: ReturnType<typeof linkMethods>,
-  options: MethodOptions
+  contracts: OldAndNew<Contract>,
+  linker: ShapeLinker,
+  linked: ReturnType<typeof pairContractMethods>,
+  options: DerivedMethodOptions
 ): DerivedSimulations {
-  const converters = new Converters(linker, 'calls')
+  const converters = new ConverterCompiler(linker, 'calls')
   const methods = linked.methods.map(each => ({
     ...each,
     args: converters.compile(each.args),
     result: converters.compile(each.result)
   }))
-  const inputs = { old: listInputs(contracts.old), new: listInputs(contracts.new) }
+  const inputs = { old: collectArgumentValidators(contracts.old), new: collectArgumentValidators(contracts.new) }
   const simulate = (role: 'past' | 'future') =>
-    deriveSimulation(role, methods, inputs, { ...options, convert: converters.convert })
+    deriveSimulationObject(role, methods, inputs, { ...options, convert: converters.convert })
   const derivation = {
     methods,
-    toOldCall: createCallConverter(methods, inputs),
+    toOldCall: createCallDowngrader(methods, inputs),
     stored: [],
     findStored: () => undefined,
     removed: linker.changes.flatMap(each => Object.keys(each.removed ?? {})),
     loses: linker.changes.flatMap(each => each.loses ?? []),
     additions: linked.additions,
-    refusable: listRefusable(contracts.new.methods, linked.methods, options)
+    refusable: listRefusableCommands(contracts.new.methods, linked.methods, options)
   }
   return { future: simulate('future'), past: simulate('past'), derivation }
 }
 
-function listRefusable(
+function listRefusableCommands(
   next: Readonly<Record<string, { readonly kind: string }>>,
-  methods: ReadonlyArray<MethodPair<Link>>,
-  { future = {} }: MethodOptions = {}
+  methods: ReadonlyArray<MethodPair<ShapeLink>>,
+  { future = {} }: DerivedMethodOptions = {}
 ): string[] {
-  const canLose = ({ change, notes }: Link): boolean =>
+  const canLose = ({ change, notes }: ShapeLink): boolean =>
     notes.length > 0 || (change?.down ?? change?.added) !== undefined
   return Object.keys(next).filter(name => {
     if (next[name]?.kind !== 'command') return false
     if (Object.hasOwn(future, name)) return typeof future[name] === 'string'
     const pair = methods.find(each => each.new === name)
-    return pair === undefined || listLinks(pair.args).some(canLose)
+    return pair === undefined || listLinksRecursively(pair.args).some(canLose)
   })
 }
 
@@ -157,14 +162,14 @@ export interface ContractTypes {
 }
 
 /** Returns the types of a contract in a form that can be sent as JSON. Never throws. */
-export function describeContract(contract: Contract): ContractTypes {
+export function serialiseContractTypes(contract: Contract): ContractTypes {
   const methods = inspectContract(contract)
-  const shapes = listShapes(...Object.values(methods).flatMap(each => [each.input, each.output]))
+  const shapes = listShapesRecursively(...Object.values(methods).flatMap(each => [each.input, each.output]))
   const numbers = new Map(shapes.map((shape, i) => [shape, i]))
-  const toNumber = (shape: Shape) => numbers.get(shape) as number & Shape
+  const toNumber = (shape: ValidatorShape) => numbers.get(shape) as number & ValidatorShape
   return {
     methods: mapValues(methods, each => ({ ...each, input: toNumber(each.input), output: toNumber(each.output) })),
-    shapes: shapes.map(shape => mapNested(shape, toNumber))
+    shapes: shapes.map(shape => mapNestedShapes(shape, toNumber))
   }
 }
 
@@ -172,9 +177,9 @@ export function describeContract(contract: Contract): ContractTypes {
 export function compareContractTypes(
   old: ContractTypes,
   next: ContractTypes
-): Comparison & Pick<Derivation, 'refusable'> {
+): ContractTypeComparison & Pick<Derivation, 'refusable'> {
   const shapes = { old: toContractShape(old), new: toContractShape(next) }
-  const { methods, additions, differences } = linkMethods(shapes, new Linker())
+  const { methods, additions, differences } = pairContractMethods(shapes, new ShapeLinker())
   const moved = methods.filter(each => old.methods[each.old]?.route !== next.methods[each.new]?.route)
   return {
     additions,
@@ -187,13 +192,14 @@ export function compareContractTypes(
         isUncertain: false
       }))
     ],
-    refusable: listRefusable(next.methods, methods)
+    refusable: listRefusableCommands(next.methods, methods)
   }
 }
 
 function toContractShape({ methods, shapes }: ContractTypes): ContractShape {
-  const made = shapes.map(() => ({}) as Shape)
-  const toShape = (number: unknown) => made[number as number] as Shape
-  for (const [i, shape] of shapes.entries()) Object.assign(toShape(i), mapNested(shape as Shape, toShape))
+  const made = shapes.map(() => ({}) as ValidatorShape)
+  const toShape = (number: unknown) => made[number as number] as ValidatorShape
+  for (const [i, shape] of shapes.entries())
+    Object.assign(toShape(i), mapNestedShapes(shape as ValidatorShape, toShape))
   return mapValues(methods, each => ({ ...each, input: toShape(each.input), output: toShape(each.output) }))
 }

@@ -1,22 +1,22 @@
 // Finds the differences between two contracts that no `change(…)` covers, and writes a code stub of the missing change for each.
 
 import type { Convert } from '../change.js'
-import type { Direction } from './converters.js'
+import type { ConversionDirection } from './converters.js'
 import {
-  findInUnion,
-  findObjects,
-  Linker,
-  listLinks,
-  type Link,
-  type Note,
-  type Pair,
+  findObjectShapes,
+  findTypeInUnion,
+  listLinksRecursively,
+  ShapeLinker,
+  type OldAndNew,
+  type ShapeDifference,
+  type ShapeLink,
   type TypeChange
 } from './link.js'
-import { isNullish, listOptions, shapeWords, sharesFields } from './shapes/shape.js'
-import { hasFields, sampleValue, type Fields } from './values.js'
+import { formatShape, isNullishShape, listUnionOptions, sharesFieldValidators } from './shapes/shape.js'
+import { createSampleValue, isObjectWithFields, type PlainObject } from './values.js'
 
 /** A difference between two contracts that needs the author's code. */
-export interface Difference {
+export interface ContractDifference {
   /** The location of the difference. For example, `open(0).title` is a field of the first argument, and `get().title` is a field of the result. */
   readonly path: string
   /** The description of the difference, as text that follows the path, such as "is gone". */
@@ -28,45 +28,50 @@ export interface Difference {
 }
 
 /** How two contracts differ. Additions need no code. */
-export interface Comparison {
+export interface ContractTypeComparison {
   /** Descriptions of the additions, such as "the method get". */
   readonly additions: string[]
-  readonly differences: Difference[]
+  readonly differences: ContractDifference[]
 }
 
 /**
  * A top-level type to compare: the arguments or the result of a method, or a stored type. Only arguments may accept more values without a
  * change, because a peer can refuse those values.
  */
-export interface Root {
-  readonly link: Link
+export interface RootTypeLink {
+  readonly link: ShapeLink
   readonly name: string
   readonly role: 'arguments' | 'result' | 'stored'
 }
 
 interface Finding {
-  readonly note: Note
+  readonly note: ShapeDifference
   readonly path: string
   readonly owner: Owner
 }
 
 /** The type for which a `change(…)` could cover a difference: the nearest enclosing object, or else the top-level type. */
 interface Owner {
-  readonly link: Link
+  readonly link: ShapeLink
   readonly path: string
-  readonly field?: Partial<Pair<string>> | undefined
+  readonly field?: Partial<OldAndNew<string>> | undefined
 }
 
 /** Lists the additions within these top-level types, and the differences that no change covers. */
-export function compareRoots(roots: readonly Root[], changes: readonly TypeChange[]): Comparison {
-  const invisible = changes.filter(each => listLinks(new Linker().link(each.old, each.new)).every(fitsAsItIs))
-  const additions = new Map<Note, string>()
+export function compareRootTypes(
+  roots: readonly RootTypeLink[],
+  changes: readonly TypeChange[]
+): ContractTypeComparison {
+  const sameShapeChanges = changes.filter(each =>
+    listLinksRecursively(new ShapeLinker().link(each.old, each.new)).every(hasNoDifferences)
+  )
+  const additions = new Map<ShapeDifference, string>()
   const unexplained: Finding[] = []
   for (const root of roots)
-    for (const finding of collectFindings(root, invisible)) {
+    for (const finding of collectFindings(root, sameShapeChanges)) {
       const { note, path } = finding
       if (note.kind !== 'added' && (note.kind !== 'wider' || root.role !== 'arguments')) unexplained.push(finding)
-      else if (!additions.has(note)) additions.set(note, `${additionWords(note)} ${path}`)
+      else if (!additions.has(note)) additions.set(note, `${describeAddition(note)} ${path}`)
     }
   const differences = unexplained.map(({ note, path, owner }) => ({
     path,
@@ -82,13 +87,13 @@ export class UnexplainedDifferences extends TypeError {
   /** The build recognises the class by this field, because each bundle contains its own copy of the class. */
   readonly instar = 'differences'
 
-  constructor(differences: readonly Difference[]) {
-    super(['no change explains these differences:', ...differenceLines(differences)].join('\n'))
+  constructor(differences: readonly ContractDifference[]) {
+    super(['no change explains these differences:', ...formatContractDifferences(differences)].join('\n'))
   }
 }
 
 /** Formats differences as the lines of an error message, grouped by their code stub. */
-export function differenceLines(differences: readonly Difference[]): string[] {
+export function formatContractDifferences(differences: readonly ContractDifference[]): string[] {
   return [...Map.groupBy(differences, each => each.stub)].flatMap(([stub, alike]) => [
     '',
     ...[...Map.groupBy(alike, ({ path, what }) => `${path.split('.').at(-1)} ${what}`).values()].map(
@@ -99,11 +104,11 @@ export function differenceLines(differences: readonly Difference[]): string[] {
   ])
 }
 
-function fitsAsItIs({ notes }: Link): boolean {
+function hasNoDifferences({ notes }: ShapeLink): boolean {
   return notes.length === 0
 }
 
-function additionWords({ kind, field }: Note): string {
+function describeAddition({ kind, field }: ShapeDifference): string {
   if (kind === 'wider') return 'more values of'
   return field === undefined ? 'the argument' : 'the field'
 }
@@ -113,9 +118,9 @@ function additionWords({ kind, field }: Note): string {
  *
  * @param sameShapeChanges the changes whose two types have the same shape, such as dollars and cents
  */
-function collectFindings({ link: root, name, role }: Root, invisible: readonly TypeChange[]): Finding[] {
+function collectFindings({ link: root, name, role }: RootTypeLink, sameShapeChanges: readonly TypeChange[]): Finding[] {
   const findings: Finding[] = []
-  const visited = { open: new Set<Link>(), covered: new Set<Link>() }
+  const visited = { open: new Set<ShapeLink>(), covered: new Set<ShapeLink>() }
   const toPath = (steps: string): string => {
     if (role === 'arguments') return name + (steps.replace(/^\[(\d*)\]/, '($1)') || '(…)')
     return role === 'result' ? `${name}()${steps}` : `stored.${name}${steps}`
@@ -125,19 +130,19 @@ function collectFindings({ link: root, name, role }: Root, invisible: readonly T
    * @param isCovered whether the `up` function of an enclosing type may convert these values. A mismatch is still reported unless that
    *   function returns the field
    */
-  function visit(link: Link, steps: string, outer: Owner, isCovered: boolean): void {
-    if (isCovered && listOptions(link.old).filter(each => each.kind !== 'literal').length > 1) return
+  function visit(link: ShapeLink, steps: string, outer: Owner, isCovered: boolean): void {
+    if (isCovered && listUnionOptions(link.old).filter(each => each.kind !== 'literal').length > 1) return
     const isComputed = probeConverters(link)
     const ownerFor = (field: Owner['field']): Owner => (field ? { link, path: toPath(steps), field } : outer)
     const covers = isCovered || link.change?.up !== undefined
-    for (const note of [...link.notes, ...noteHalfChanges(link, invisible)])
+    for (const note of [...link.notes, ...findPartlyAppliedChanges(link, sameShapeChanges)])
       if (!isComputed(note.field) && (!covers || note.kind === 'mismatch' || note.kind === 'added'))
         findings.push({ note, path: toPath(steps + (note.step ?? '')), owner: ownerFor(note.field) })
     const seen = isCovered ? visited.covered : visited.open
     if (seen.has(link)) return
     seen.add(link)
     for (const { link: nested, step, field } of link.parts)
-      if (!isComputed(field) && !isNullish(nested.old)) visit(nested, steps + step, ownerFor(field), covers)
+      if (!isComputed(field) && !isNullishShape(nested.old)) visit(nested, steps + step, ownerFor(field), covers)
   }
   visit(root, '', { link: root, path: toPath('') }, false)
   return findings
@@ -147,14 +152,16 @@ function collectFindings({ link: root, name, role }: Root, invisible: readonly T
  * Finds places where a change between two types of the same shape applies in only one version, such as after copying the new type. The
  * values would stay unconverted, and no validator would notice.
  */
-function noteHalfChanges(link: Link, invisible: readonly TypeChange[]): Note[] {
+function findPartlyAppliedChanges(link: ShapeLink, sameShapeChanges: readonly TypeChange[]): ShapeDifference[] {
   if (link.change !== undefined || link.parts.some(each => each.role === 'option' && each.link.change)) return []
-  const base = invisible.find(each => sharesFields(link.old, each.old) && sharesFields(link.new, each.new))
+  const base = sameShapeChanges.find(
+    each => sharesFieldValidators(link.old, each.old) && sharesFieldValidators(link.new, each.new)
+  )
   if (base !== undefined && link.old !== link.new)
     return [{ kind: 'mismatch', what: `is built from the types of ${base.name}, and needs a change of its own` }]
-  return invisible.flatMap(change =>
+  return sameShapeChanges.flatMap(change =>
     (['old', 'new'] as const)
-      .filter(side => !findInUnion(link.old, change[side]) !== !findInUnion(link.new, change[side]))
+      .filter(side => !findTypeInUnion(link.old, change[side]) !== !findTypeInUnion(link.new, change[side]))
       .map(side => ({ kind: 'mismatch' as const, what: `has the ${side} type of ${change.name} in only one version` }))
   )
 }
@@ -163,16 +170,16 @@ function noteHalfChanges(link: Link, invisible: readonly TypeChange[]): Note[] {
  * Returns a function that tells whether the author's `up` or `down` computes a given field. To find out, it calls both with a sample value
  * and checks which fields they return. A converter that throws is assumed to compute all fields, because the sample may be invalid.
  */
-function probeConverters(link: Link): (field: Partial<Pair<string>> | undefined) => boolean {
+function probeConverters(link: ShapeLink): (field: Partial<OldAndNew<string>> | undefined) => boolean {
   const { change } = link
-  if (change?.up === undefined || findObjects(link) === undefined) return () => false
+  if (change?.up === undefined || findObjectShapes(link) === undefined) return () => false
   const convert: Convert = { up: (_from, to) => ({ to }), down: (_from, to) => ({ to }) }
-  const probe = (direction: Direction, side: 'old' | 'new'): ((key: string) => boolean) => {
+  const probe = (direction: ConversionDirection, side: 'old' | 'new'): ((key: string) => boolean) => {
     try {
-      const sample = sampleValue(link[side]) as Fields
+      const sample = createSampleValue(link[side]) as PlainObject
       const result = change[direction]?.({ ...sample }, convert)
       if (result instanceof Promise) result.catch(() => undefined)
-      return key => hasFields(result) && key in result && !(key in sample && result[key] === sample[key])
+      return key => isObjectWithFields(result) && key in result && !(key in sample && result[key] === sample[key])
     } catch {
       return () => true
     }
@@ -201,10 +208,10 @@ function writeStub(findings: readonly Finding[]): string {
 }
 
 /** Guesses a rename: returns the new field that probably replaces the only old field that is gone. The new field can be optional. */
-function findRenamed(link: Link, [old = '', ...otherOlds]: string[], required: string[]): string | undefined {
+function findRenamed(link: ShapeLink, [old = '', ...otherOlds]: string[], required: string[]): string | undefined {
   const [next = '', ...others] = required.length > 0 ? required : link.notes.flatMap(each => each.field?.new ?? [])
-  const objects = findObjects(link)
+  const objects = findObjectShapes(link)
   const [before, after] = [objects?.old.fields[old], objects?.new.fields[next]]
   if (before === undefined || after === undefined || old === next) return undefined
-  return otherOlds.length + others.length === 0 && shapeWords(before) === shapeWords(after) ? next : undefined
+  return otherOlds.length + others.length === 0 && formatShape(before) === formatShape(after) ? next : undefined
 }

@@ -7,51 +7,51 @@
 import type { Change } from '../change.js'
 import { inspectValidator } from './shapes/inspect.js'
 import {
-  conditionInCode,
+  customConditionRule,
   expandUnion,
-  isNullish,
-  isOptional,
-  listOptions,
+  formatShape,
+  isNullishShape,
+  isOptionalShape,
+  listUnionOptions,
   mergeConstraints,
-  normalization,
-  shapeWords,
-  unwrap,
-  type Constraints,
-  type Shape,
-  type ShapeOf
+  normalisationRule,
+  unwrapShape,
+  type ShapeConstraints,
+  type ShapeOfKind,
+  type ValidatorShape
 } from './shapes/shape.js'
-import { listTags } from './values.js'
+import { listDiscriminatorFields } from './values.js'
 
 /** A pair of values: one for the old version and one for the new version. */
-export interface Pair<T> {
+export interface OldAndNew<T> {
   readonly old: T
   readonly new: T
 }
 
 /** An author's `change(…)`, together with the shapes of its old and new type. */
-export interface TypeChange extends Change, Pair<Shape> {
+export interface TypeChange extends Change, OldAndNew<ValidatorShape> {
   /** The name of the change in error messages. */
   readonly name: string
 }
 
 /** An old type's shape, paired with the new type's shape at the same position. The links of a recursive type form a cycle. */
-export interface Link extends Pair<Shape> {
+export interface ShapeLink extends OldAndNew<ValidatorShape> {
   readonly change: TypeChange | undefined
-  readonly parts: Part[]
-  readonly notes: Note[]
+  readonly parts: NestedShapeLink[]
+  readonly notes: ShapeDifference[]
 }
 
 /** A nested pair of shapes within a link, such as a field or a list item. */
-export interface Part {
+export interface NestedShapeLink {
   readonly role: 'field' | 'item' | 'keys' | 'rest' | 'option'
   /** The segment that this part adds to a path, such as `.title`. */
   readonly step: string
-  readonly link: Link
-  readonly field?: Pair<string>
+  readonly link: ShapeLink
+  readonly field?: OldAndNew<string>
 }
 
 /** A difference between the old and the new shape of a type. */
-export interface Note {
+export interface ShapeDifference {
   /**
    * - `added`: the new shape has a further optional part.
    * - `wider`, `narrower`: the new shape accepts more values, or fewer.
@@ -65,13 +65,13 @@ export interface Note {
   /** Set if the only difference is a rule written as a function, such as `refine`. A patch may change such code. */
   readonly isInCode?: boolean
   /** The field that only one of the shapes has. */
-  readonly field?: Partial<Pair<string>>
+  readonly field?: Partial<OldAndNew<string>>
 }
 
 /** Pairs old and new shapes into links, given the changes of one upgrade. The link of each pair is cached. */
-export class Linker {
+export class ShapeLinker {
   readonly changes: readonly TypeChange[]
-  readonly #links = new Map<Shape, Map<Shape, Link>>()
+  readonly #links = new Map<ValidatorShape, Map<ValidatorShape, ShapeLink>>()
 
   constructor(changes: readonly Change[] = []) {
     this.changes = changes.map((each, i) => ({
@@ -82,26 +82,26 @@ export class Linker {
     }))
   }
 
-  link(old: Shape, next: Shape): Link {
-    const links = this.#links.get(old) ?? new Map<Shape, Link>()
+  link(old: ValidatorShape, next: ValidatorShape): ShapeLink {
+    const links = this.#links.get(old) ?? new Map<ValidatorShape, ShapeLink>()
     const known = links.get(next)
     if (known !== undefined) return known
     const change = old === next ? undefined : this.#findChange(old, next)
-    const link: Link = { old, new: next, change, parts: [], notes: [] }
+    const link: ShapeLink = { old, new: next, change, parts: [], notes: [] }
     this.#links.set(old, links.set(next, link))
     if (old !== next) this.#compare(link)
     return link
   }
 
   /** Finds the change for two shapes. If several match, a change for exactly these types wins over a change for their base types. */
-  #findChange(old: Shape, next: Shape): TypeChange | undefined {
+  #findChange(old: ValidatorShape, next: ValidatorShape): TypeChange | undefined {
     const distance = (each: TypeChange): number => distanceFrom(each.old, old) + distanceFrom(each.new, next)
     return this.changes.filter(each => distance(each) < Infinity).sort((a, b) => distance(a) - distance(b))[0]
   }
 
-  #compare(link: Link): void {
+  #compare(link: ShapeLink): void {
     const { old, new: next, change, notes } = link
-    const objects = findObjects(link)
+    const objects = findObjectShapes(link)
     if (objects !== undefined) this.#compareObjects(link, objects)
     else if (change !== undefined) return
     else if (old.kind === 'union' || next.kind === 'union') this.#compareUnions(link)
@@ -109,12 +109,12 @@ export class Linker {
     else notes.push(...compareLeaves(old, next))
   }
 
-  #compareObjects(link: Link, { old, new: next }: Pair<ShapeOf<'object'>>): void {
+  #compareObjects(link: ShapeLink, { old, new: next }: OldAndNew<ShapeOfKind<'object'>>): void {
     const { renamed = {}, added = {}, removed = {} } = link.change ?? {}
     const unpaired = new Map(Object.entries(next.fields).filter(([key]) => !Object.hasOwn(added, key)))
     for (const [key, shape] of Object.entries(old.fields)) {
       if (Object.hasOwn(removed, key)) continue
-      const newKey = findNewName(renamed, key)
+      const newKey = resolveRenamedName(renamed, key)
       const partner = newKey === undefined ? undefined : unpaired.get(newKey)
       const step = `.${key}`
       if (newKey === undefined || partner === undefined) {
@@ -125,29 +125,29 @@ export class Linker {
       unpaired.delete(newKey)
     }
     for (const [key, shape] of unpaired)
-      link.notes.push({ ...noteNewPart(shape), step: `.${key}`, field: { new: key } })
+      link.notes.push({ ...describeNewPart(shape), step: `.${key}`, field: { new: key } })
     if (old.keys && next.keys) link.parts.push({ role: 'keys', step: '[key]', link: this.link(old.keys, next.keys) })
     if (next.isStrict === true && old.isStrict !== true)
       link.notes.push({ kind: 'narrower', what: 'now refuses undeclared fields' })
     this.#compareRests(link, old, next)
   }
 
-  #compareLists(link: Link, old: ShapeOf<'list'>, next: ShapeOf<'list'>): void {
+  #compareLists(link: ShapeLink, old: ShapeOfKind<'list'>, next: ShapeOfKind<'list'>): void {
     for (let i = 0; i < Math.max(old.items.length, next.items.length); i++) {
       const [before, after, step] = [old.items[i] ?? old.rest, next.items[i] ?? next.rest, `[${i}]`]
       if (after === undefined) link.notes.push({ kind: 'mismatch', step, what: 'is gone' })
-      else if (before === undefined) link.notes.push({ ...noteNewPart(after), step })
+      else if (before === undefined) link.notes.push({ ...describeNewPart(after), step })
       else {
         link.parts.push({ role: 'item', step, link: this.link(before, after) })
         if (i >= next.items.length) link.notes.push({ kind: 'wider', step, what: 'can now be absent' })
-        if (i >= old.items.length && !isOptional(after))
+        if (i >= old.items.length && !isOptionalShape(after))
           link.notes.push({ kind: 'narrower', step, what: 'is now required' })
       }
     }
     this.#compareRests(link, old, next)
   }
 
-  #compareRests(link: Link, old: ShapeOf<'list' | 'object'>, next: ShapeOf<'list' | 'object'>): void {
+  #compareRests(link: ShapeLink, old: ShapeOfKind<'list' | 'object'>, next: ShapeOfKind<'list' | 'object'>): void {
     const parts = old.kind === 'list' ? 'further items' : 'undeclared fields'
     if (old.rest && next.rest) link.parts.push({ role: 'rest', step: '[]', link: this.link(old.rest, next.rest) })
     else if (old.rest) link.notes.push({ kind: 'narrower', what: `no longer has ${parts}` })
@@ -156,19 +156,22 @@ export class Linker {
   }
 
   /** Pairs the options of two unions: first those that a change names, and then the most similar ones. Their order does not matter. */
-  #compareUnions(link: Link): void {
+  #compareUnions(link: ShapeLink): void {
     const { old, new: next, notes } = link
-    const unpaired = { old: listOptions(old), new: listOptions(next) }
-    const pair = (before: Shape, after: Shape): void => {
-      const [olds, news] = [listOptions(before), listOptions(after)]
-      if (!olds.every(each => hasOption(unpaired.old, each)) || !news.every(each => hasOption(unpaired.new, each)))
+    const unpaired = { old: listUnionOptions(old), new: listUnionOptions(next) }
+    const pair = (before: ValidatorShape, after: ValidatorShape): void => {
+      const [oldOptions, newOptions] = [listUnionOptions(before), listUnionOptions(after)]
+      if (
+        !oldOptions.every(each => hasOption(unpaired.old, each)) ||
+        !newOptions.every(each => hasOption(unpaired.new, each))
+      )
         return
-      unpaired.old = unpaired.old.filter(each => !hasOption(olds, each))
-      unpaired.new = unpaired.new.filter(each => !hasOption(news, each))
+      unpaired.old = unpaired.old.filter(each => !hasOption(oldOptions, each))
+      unpaired.new = unpaired.new.filter(each => !hasOption(newOptions, each))
       link.parts.push({ role: 'option', step: '', link: this.link(before, after) })
     }
     for (const change of this.changes) {
-      const [before, after] = [findInUnion(old, change.old), findInUnion(next, change.new)]
+      const [before, after] = [findTypeInUnion(old, change.old), findTypeInUnion(next, change.new)]
       if (before !== undefined && after !== undefined) pair(before, after)
     }
     const candidates = unpaired.old
@@ -176,15 +179,15 @@ export class Linker {
       .filter(({ score }) => score > 0)
     for (const { before, after } of candidates.sort((a, b) => b.score - a.score)) pair(before, after)
 
-    const gone = unpaired.old.filter(each => !listOptions(next).some(option => includesAll(option, each)))
-    const come = unpaired.new.filter(each => !listOptions(old).some(option => includesAll(option, each)))
-    const words = (options: Shape[]): string => options.map(shapeWords).join(' | ')
-    const isReplaced = gone.length > 0 && come.length > 0 && link.parts.every(each => isNullish(each.link.old))
+    const gone = unpaired.old.filter(each => !listUnionOptions(next).some(option => acceptsAllValues(option, each)))
+    const come = unpaired.new.filter(each => !listUnionOptions(old).some(option => acceptsAllValues(option, each)))
+    const words = (options: ValidatorShape[]): string => options.map(formatShape).join(' | ')
+    const isReplaced = gone.length > 0 && come.length > 0 && link.parts.every(each => isNullishShape(each.link.old))
     if (isReplaced) notes.push({ kind: 'mismatch', what: `was ${words(gone)} and is ${words(come)}` })
     if (!isReplaced && gone.length > 0) notes.push({ kind: 'narrower', what: `can no longer be ${words(gone)}` })
     if (!isReplaced && come.length > 0) notes.push({ kind: 'wider', what: `can now be ${words(come)}` })
     const changed = link.parts.flatMap(({ link: each }) => [...expandUnion(each.old), ...expandUnion(each.new)])
-    const ownConstraints = (shape: Shape): Constraints =>
+    const ownConstraints = (shape: ValidatorShape): ShapeConstraints =>
       mergeConstraints(expandUnion(shape).filter(each => each.kind === 'union' && !changed.includes(each)))
     notes.push(...compareConstraints(ownConstraints(old), ownConstraints(next)))
   }
@@ -194,73 +197,75 @@ export class Linker {
  * Returns the old and the new object shape if a link is converted field by field. Returns undefined otherwise, such as for a change of a
  * record, which converts the whole value.
  */
-export function findObjects(link: Pair<Shape> & { readonly change: unknown }): Pair<ShapeOf<'object'>> | undefined {
-  const [old, next] = link.change === undefined ? [link.old, link.new] : [unwrap(link.old), unwrap(link.new)]
+export function findObjectShapes(
+  link: OldAndNew<ValidatorShape> & { readonly change: unknown }
+): OldAndNew<ShapeOfKind<'object'>> | undefined {
+  const [old, next] = link.change === undefined ? [link.old, link.new] : [unwrapShape(link.old), unwrapShape(link.new)]
   if (old.kind !== 'object' || next.kind !== 'object') return undefined
   const isWhole = link.change !== undefined && [old, next].some(each => Object.keys(each.fields).length === 0)
   return isWhole ? undefined : { old, new: next }
 }
 
 /** Returns the name that a field or a method has in the new version, or `undefined` if another one is renamed to its name. */
-export function findNewName(renamed: Readonly<Record<string, string>>, name: string): string | undefined {
+export function resolveRenamedName(renamed: Readonly<Record<string, string>>, name: string): string | undefined {
   if (Object.hasOwn(renamed, name)) return renamed[name]
   return Object.values(renamed).includes(name) ? undefined : name
 }
 
 /** Lists these links and all links nested in them, without duplicates. */
-export function listLinks(...roots: Link[]): Link[] {
+export function listLinksRecursively(...roots: ShapeLink[]): ShapeLink[] {
   const found = new Set(roots)
   for (const { parts } of found) for (const { link } of parts) found.add(link)
   return [...found]
 }
 
 /** Whether a shape is `type`, or was made from it by adding a description or a condition. */
-export function isOfType(shape: Shape, type: Shape): boolean {
+export function isBasedOnType(shape: ValidatorShape, type: ValidatorShape): boolean {
   return distanceFrom(type, shape) < Infinity
 }
 
 /** Whether two shapes come from the same validator. */
-export function isSameType(a: Shape, b: Shape): boolean {
+export function isSameValidator(a: ValidatorShape, b: ValidatorShape): boolean {
   return a === b || distanceFrom(a, b) === 0
 }
 
 /** Finds a type among the options of a union. arktype flattens nested unions, so a union type also counts as found if all its options are present. */
-export function findInUnion(shape: Shape, type: Shape): Shape | undefined {
-  const options = listOptions(shape)
+export function findTypeInUnion(shape: ValidatorShape, type: ValidatorShape): ValidatorShape | undefined {
+  const options = listUnionOptions(shape)
   const isFlattened = type.kind === 'union' && type.options.every(each => hasOption(options, each))
-  return expandUnion(shape).find(each => isOfType(each, type)) ?? (isFlattened ? type : undefined)
+  return expandUnion(shape).find(each => isBasedOnType(each, type)) ?? (isFlattened ? type : undefined)
 }
 
-function distanceFrom(type: Shape, shape: Shape): number {
+function distanceFrom(type: ValidatorShape, shape: ValidatorShape): number {
   const index = shape.source?.identities.indexOf(type.source?.identities[0]) ?? -1
   return index === -1 ? Infinity : index
 }
 
-function hasOption(options: readonly Shape[], option: Shape): boolean {
-  return options.some(each => isSameType(each, option))
+function hasOption(options: readonly ValidatorShape[], option: ValidatorShape): boolean {
+  return options.some(each => isSameValidator(each, option))
 }
 
-function noteNewPart(shape: Shape): Note {
-  return isOptional(shape) ? { kind: 'added', what: 'is new' } : { kind: 'mismatch', what: 'is new and required' }
+function describeNewPart(shape: ValidatorShape): ShapeDifference {
+  return isOptionalShape(shape) ? { kind: 'added', what: 'is new' } : { kind: 'mismatch', what: 'is new and required' }
 }
 
 /** Scores how likely an old and a new option of a union correspond to each other. Returns 0 if they cannot. */
-function scoreSimilarity(old: Shape, next: Shape): number {
-  if (isSameType(old, next)) return 4
-  if (old.kind !== next.kind || ('name' in old && shapeWords(old) !== shapeWords(next))) return 0
+function scoreSimilarity(old: ValidatorShape, next: ValidatorShape): number {
+  if (isSameValidator(old, next)) return 4
+  if (old.kind !== next.kind || ('name' in old && formatShape(old) !== formatShape(next))) return 0
   if (old.kind === 'list' && next.kind === 'list') {
-    const words = ({ items, rest }: typeof old): string => [...items, ...(rest ? [rest] : [])].map(shapeWords).join()
+    const words = ({ items, rest }: typeof old): string => [...items, ...(rest ? [rest] : [])].map(formatShape).join()
     return words(old) === words(next) ? 2 : 1
   }
   if (old.kind !== 'object' || next.kind !== 'object') return compareConstraints(old, next).length === 0 ? 2 : 1
-  const tags = new Map(listTags(next))
-  if (listTags(old).some(([key, { name }]) => (tags.get(key)?.name ?? name) !== name)) return 0
+  const tags = new Map(listDiscriminatorFields(next))
+  if (listDiscriminatorFields(old).some(([key, { name }]) => (tags.get(key)?.name ?? name) !== name)) return 0
   const shared = Object.keys(old.fields).filter(key => Object.hasOwn(next.fields, key))
   return 1 + shared.length / (1 + Object.keys({ ...old.fields, ...next.fields }).length)
 }
 
 /** Whether `outer` certainly accepts all values of `inner`. This is decided only if `inner` is a literal or `outer` accepts anything. */
-function includesAll(outer: Shape, inner: Shape): boolean {
+function acceptsAllValues(outer: ValidatorShape, inner: ValidatorShape): boolean {
   if (outer.kind === 'any') return true
   if (inner.kind !== 'literal') return false
   if (outer.kind !== 'scalar') return outer.kind === 'literal' && outer.name === inner.name
@@ -270,17 +275,17 @@ function includesAll(outer: Shape, inner: Shape): boolean {
   return outer.name === (isText ? 'string' : 'number') && rules === undefined && size >= min && size <= max
 }
 
-function compareLeaves(old: Shape, next: Shape): Note[] {
+function compareLeaves(old: ValidatorShape, next: ValidatorShape): ShapeDifference[] {
   for (const each of [old, next])
     if (each.kind === 'opaque') return [{ kind: 'opaque', what: `cannot be inspected, because ${each.reason}` }]
-  if (old.kind === next.kind && shapeWords(old) === shapeWords(next)) return compareConstraints(old, next)
-  const what = `was ${shapeWords(old)} and is ${shapeWords(next)}`
-  if (includesAll(next, old)) return [{ kind: 'wider', what }]
-  return [{ kind: includesAll(old, next) ? 'narrower' : 'mismatch', what }]
+  if (old.kind === next.kind && formatShape(old) === formatShape(next)) return compareConstraints(old, next)
+  const what = `was ${formatShape(old)} and is ${formatShape(next)}`
+  if (acceptsAllValues(next, old)) return [{ kind: 'wider', what }]
+  return [{ kind: acceptsAllValues(old, next) ? 'narrower' : 'mismatch', what }]
 }
 
-function compareConstraints(old: Constraints, next: Constraints): Note[] {
-  const notes: Note[] = []
+function compareConstraints(old: ShapeConstraints, next: ShapeConstraints): ShapeDifference[] {
+  const notes: ShapeDifference[] = []
   for (const [side, none] of [
     ['min', -Infinity],
     ['max', Infinity]
@@ -290,8 +295,9 @@ function compareConstraints(old: Constraints, next: Constraints): Note[] {
     const what = `has a ${after < before ? 'lower' : 'higher'} ${side}imum`
     notes.push({ kind: after < before === (side === 'min') ? 'wider' : 'narrower', what })
   }
-  const onlyIn = ({ rules = [] }: Constraints, other: Constraints) => rules.filter(each => !other.rules?.includes(each))
-  const isInCode = (rule: string): boolean => rule === conditionInCode || rule === normalization
+  const onlyIn = ({ rules = [] }: ShapeConstraints, other: ShapeConstraints) =>
+    rules.filter(each => !other.rules?.includes(each))
+  const isInCode = (rule: string): boolean => rule === customConditionRule || rule === normalisationRule
   for (const rule of onlyIn(next, old))
     notes.push({ kind: 'narrower', what: `has a new rule (${rule})`, isInCode: isInCode(rule) })
   for (const rule of onlyIn(old, next))

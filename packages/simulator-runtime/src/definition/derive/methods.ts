@@ -6,12 +6,17 @@ import { Disallowed } from '../call-refusal.js'
 import type { Convert, MethodsByHand } from '../change.js'
 import type { SimulationContext } from '../context.js'
 import type { SimulationDefinition } from '../simulation.js'
-import { unchanged, type Conversion } from './converters.js'
-import { compareRoots, type Comparison, type Difference, type Root } from './differences.js'
-import { findNewName, type Link, type Linker, type Pair } from './link.js'
+import { identityConverter, type ConverterPair } from './converters.js'
+import {
+  compareRootTypes,
+  type ContractDifference,
+  type ContractTypeComparison,
+  type RootTypeLink
+} from './differences.js'
+import { type OldAndNew, resolveRenamedName, type ShapeLink, type ShapeLinker } from './link.js'
 import { inspectContract, type ContractShape } from './shapes/inspect.js'
-import type { Shape } from './shapes/shape.js'
-import { andThen, findLostItem, issueWords, withoutTransforms, type MaybePromise } from './values.js'
+import type { ValidatorShape } from './shapes/shape.js'
+import { andThen, findLostItemPath, formatFirstIssue, withoutTransforms, type MaybePromise } from './values.js'
 
 type Role = 'past' | 'future'
 type Validator = StandardSchemaV1['~standard']
@@ -19,29 +24,29 @@ type Inputs = ReadonlyMap<string, Validator>
 type Arguments = readonly unknown[]
 
 /** The author's options for the methods of a derived upgrade: renames, and methods written by hand. */
-export interface MethodOptions extends Partial<Record<Role, MethodsByHand<Contract, Contract>>> {
+export interface DerivedMethodOptions extends Partial<Record<Role, MethodsByHand<Contract, Contract>>> {
   /** The new name of each renamed method, by its old name. */
   readonly renamed?: Readonly<Record<string, string>>
 }
 
 /** The old and the new name of a method, with the links or converters of its types. */
-export interface MethodPair<T = Conversion> extends Pair<string> {
+export interface MethodPair<T = ConverterPair> extends OldAndNew<string> {
   readonly args: T
   readonly result: T
   readonly byHand: Readonly<Record<Role, boolean>>
 }
 
 /** Pairs the methods of two contracts, and compares them. A method that is written by hand for both versions is not compared. */
-export function linkMethods(
-  contracts: Pair<ContractShape>,
-  linker: Linker,
-  { renamed = {}, past = {}, future = {} }: MethodOptions = {}
-): Comparison & { readonly methods: Array<MethodPair<Link>> } {
-  const methods: Array<MethodPair<Link>> = []
-  const differences: Difference[] = []
+export function pairContractMethods(
+  contracts: OldAndNew<ContractShape>,
+  linker: ShapeLinker,
+  { renamed = {}, past = {}, future = {} }: DerivedMethodOptions = {}
+): ContractTypeComparison & { readonly methods: Array<MethodPair<ShapeLink>> } {
+  const methods: Array<MethodPair<ShapeLink>> = []
+  const differences: ContractDifference[] = []
   const unpaired = new Map(Object.entries(contracts.new))
   for (const [name, old] of Object.entries(contracts.old)) {
-    const newName = findNewName(renamed, name) ?? ''
+    const newName = resolveRenamedName(renamed, name) ?? ''
     const next = unpaired.get(newName)
     unpaired.delete(newName)
     const byHand = { past: Object.hasOwn(past, name), future: Object.hasOwn(future, newName) }
@@ -57,11 +62,11 @@ export function linkMethods(
       methods.push({ old: name, new: newName, args, result, byHand })
     }
   }
-  const roots = methods.flatMap(({ old: name, args, result }): Root[] => [
+  const roots = methods.flatMap(({ old: name, args, result }): RootTypeLink[] => [
     { name, link: args, role: 'arguments' },
     { name, link: result, role: 'result' }
   ])
-  const types = compareRoots(roots, linker.changes)
+  const types = compareRootTypes(roots, linker.changes)
   return {
     methods,
     additions: [...[...unpaired.keys()].map(name => `the method ${name}`), ...types.additions],
@@ -78,11 +83,11 @@ const roles = {
  * Builds the past or the future simulation object. It refuses each method that has no counterpart in the other contract and is not written
  * by hand.
  */
-export function deriveSimulation(
+export function deriveSimulationObject(
   role: Role,
   methods: readonly MethodPair[],
-  inputs: Pair<Inputs>,
-  { convert, [role]: given = {} }: MethodOptions & { readonly convert: Convert }
+  inputs: OldAndNew<Inputs>,
+  { convert, [role]: given = {} }: DerivedMethodOptions & { readonly convert: Convert }
 ): SimulationDefinition {
   class Derived {
     constructor(readonly ctx: SimulationContext<Contract>) {}
@@ -92,7 +97,7 @@ export function deriveSimulation(
   for (const name of inputs[served].keys()) {
     const pair = methods.find(each => each[served] === name)
     const method = Object.hasOwn(given, name) ? given[name] : pair && deriveMethod(role, pair, inputs)
-    if (typeof method !== 'function') disallow[name] = method ?? `${refusalStart(role)} lacks this method`
+    if (typeof method !== 'function') disallow[name] = method ?? `${formatRejectionPrefix(role)} lacks this method`
     else
       Object.defineProperty(Derived.prototype, name, {
         writable: true,
@@ -105,36 +110,36 @@ export function deriveSimulation(
 }
 
 /** Returns the argument validator of each method, changed so that it does not apply transforms. */
-export function listInputs(contract: Contract): Inputs {
+export function collectArgumentValidators(contract: Contract): Inputs {
   const shapes = inspectContract(contract)
   return new Map(
     Object.entries(contract.methods).map(([name, { input }]) => [
       name,
-      withoutTransforms(input, shapes[name]?.input as Shape)
+      withoutTransforms(input, shapes[name]?.input as ValidatorShape)
     ])
   )
 }
 
-function refusalStart(role: Role): string {
+function formatRejectionPrefix(role: Role): string {
   return role === 'past' ? 'this peer has upgraded, and the new version' : 'this peer still runs the old version, which'
 }
 
-function deriveMethod(role: Role, pair: MethodPair, inputs: Pair<Inputs>) {
+function deriveMethod(role: Role, pair: MethodPair, inputs: OldAndNew<Inputs>) {
   const { delegate, outward } = roles[role]
   const [name, convertResult] = [pair[delegate], pair.result[outward]]
   const convertArguments = createArgumentConverter(role, pair, inputs)
   return (args: Arguments, ctx: SimulationContext<Contract>): unknown =>
     andThen(convertArguments(args), converted => {
       const result = ctx.delegate[name]?.(...converted)
-      return convertResult === unchanged ? result : result?.then(convertResult)
+      return convertResult === identityConverter ? result : result?.then(convertResult)
     })
 }
 
 /** Converts a call of the new contract to the old one. It returns `undefined` or throws if the old contract cannot express the call. */
-export type CallConverter = (method: string, args: unknown) => Promise<{ method: string; args: Arguments } | undefined>
+export type CallDowngrader = (method: string, args: unknown) => Promise<{ method: string; args: Arguments } | undefined>
 
 /** Returns the function with which a rollback converts pending timers and queued calls to the old contract. */
-export function createCallConverter(methods: readonly MethodPair[], inputs: Pair<Inputs>): CallConverter {
+export function createCallDowngrader(methods: readonly MethodPair[], inputs: OldAndNew<Inputs>): CallDowngrader {
   return async (method, args) => {
     const pair = methods.find(each => each.new === method && !each.byHand.future)
     const valid = await inputs.new.get(method)?.validate(args)
@@ -147,14 +152,14 @@ export function createCallConverter(methods: readonly MethodPair[], inputs: Pair
  * Returns a function that converts valid arguments for the delegate. That function throws `Disallowed` if the conversion would lose part of
  * the arguments (R8).
  */
-function createArgumentConverter(role: Role, pair: MethodPair, inputs: Pair<Inputs>) {
+function createArgumentConverter(role: Role, pair: MethodPair, inputs: OldAndNew<Inputs>) {
   const { served, delegate, inward, outward } = roles[role]
   const [own, other] = [served, delegate].map(side => inputs[side].get(pair[side])) as [Validator, Validator]
 
   // For a caller of the new version, also refuse values that `down` has added. For a caller of the old version, values that `up` adds are
   // fine, because old stored entries get them too.
   const findDifference = (args: Arguments, returned: Arguments): string | undefined =>
-    findLostItem(args, returned) ?? (role === 'future' ? findLostItem(returned, args) : undefined)
+    findLostItemPath(args, returned) ?? (role === 'future' ? findLostItemPath(returned, args) : undefined)
 
   function assertRoundTrip(args: Arguments, converted: Arguments): MaybePromise<void> {
     const returned = pair.args[outward](converted) as Arguments
@@ -162,14 +167,15 @@ function createArgumentConverter(role: Role, pair: MethodPair, inputs: Pair<Inpu
     // The missing part may be a default, which the validator fills in again.
     return andThen(own.validate(returned), valid => {
       const lost = findDifference(args, valid.issues ? returned : (valid.value as Arguments))
-      if (lost !== undefined) throw new Disallowed(`${refusalStart(role)} cannot keep the value of arguments${lost}`)
+      if (lost !== undefined)
+        throw new Disallowed(`${formatRejectionPrefix(role)} cannot keep the value of arguments${lost}`)
     })
   }
 
   return (args: Arguments): MaybePromise<Arguments> =>
     andThen(other.validate(pair.args[inward](args)), valid => {
       if (valid.issues)
-        throw new Disallowed(`${refusalStart(role)} refuses the arguments (${issueWords(valid.issues)})`)
+        throw new Disallowed(`${formatRejectionPrefix(role)} refuses the arguments (${formatFirstIssue(valid.issues)})`)
       const converted = valid.value as Arguments
       return andThen(assertRoundTrip(args, converted), () => converted)
     })

@@ -2,16 +2,16 @@
 
 import type { Contract } from '../../contract/contract.js'
 import type { Change, StoredTypes } from '../change.js'
-import { findInUnion, findObjects, isSameType, type Pair, type TypeChange } from './link.js'
-import type { MethodOptions } from './methods.js'
+import { findObjectShapes, findTypeInUnion, isSameValidator, type OldAndNew, type TypeChange } from './link.js'
+import type { DerivedMethodOptions } from './methods.js'
 import { inspectValidator, type ContractShape } from './shapes/inspect.js'
-import { listShapes, type Shape } from './shapes/shape.js'
-import { findFlaw } from './values.js'
+import { listShapesRecursively, type ValidatorShape } from './shapes/shape.js'
+import { validateAgainstShape } from './values.js'
 
 /** Validates the options of a derived upgrade. @throws TypeError if an option has the wrong form, or names an unknown method */
-export function assertOptions(
-  contracts: Pair<Contract>,
-  options: MethodOptions & { readonly changes: unknown; readonly stored?: StoredTypes }
+export function assertValidDeriveOptions(
+  contracts: OldAndNew<Contract>,
+  options: DerivedMethodOptions & { readonly changes: unknown; readonly stored?: StoredTypes }
 ): void {
   const { changes, stored = {}, renamed = {}, past = {}, future = {} } = options
   if (!Array.isArray(changes) || !changes.every((each?: Partial<Change>) => [each?.from, each?.to].every(isValidator)))
@@ -30,36 +30,37 @@ export function assertOptions(
         `beside \`changes\`, \`${role}\` must have the form { method: (args, ctx) => …, other: 'reason' }`
       )
   const [old, next] = [contracts.old.methods, contracts.new.methods]
-  assertNames('`renamed`', Object.keys(renamed), old, 'method of the old contract')
-  assertNames('`renamed`', Object.values(renamed), next, 'method of the new contract')
-  assertNames('`past`', Object.keys(past), old, 'method of the old contract')
-  assertNames('`future`', Object.keys(future), next, 'method of the new contract')
+  assertKnownNames('`renamed`', Object.keys(renamed), old, 'method of the old contract')
+  assertKnownNames('`renamed`', Object.values(renamed), next, 'method of the new contract')
+  assertKnownNames('`past`', Object.keys(past), old, 'method of the old contract')
+  assertKnownNames('`future`', Object.keys(future), next, 'method of the new contract')
 }
 
 /** Validates each `change(…)` of a derived upgrade. @throws TypeError if a change is incomplete, ambiguous or without effect */
-export function assertChanges(changes: readonly TypeChange[], old: ContractShape, stored: StoredTypes = {}): void {
-  const used = listShapes(
+export function assertValidChanges(changes: readonly TypeChange[], old: ContractShape, stored: StoredTypes = {}): void {
+  const used = listShapesRecursively(
     ...Object.values(old).flatMap(each => [each.input, each.output]),
     ...Object.values(stored).flatMap(types => [types].flat().slice(0, 1).map(inspectValidator))
   )
   const separate = 'give each type its own validator, with arktype by .describe(…)'
   for (const change of changes) {
     const { name } = change
-    if (isSameType(change.old, change.new)) throw new TypeError(`the two types of ${name} are the same: ${separate}`)
-    const first = changes.find(each => isSameType(each.old, change.old) && isSameType(each.new, change.new))
+    if (isSameValidator(change.old, change.new))
+      throw new TypeError(`the two types of ${name} are the same: ${separate}`)
+    const first = changes.find(each => isSameValidator(each.old, change.old) && isSameValidator(each.new, change.new))
     if (first !== change)
       throw new TypeError(`${first?.name} and ${name} have the same types: merge them, or ${separate}`)
-    if (!used.some(each => findInUnion(each, change.old)))
+    if (!used.some(each => findTypeInUnion(each, change.old)))
       throw new TypeError(
         `the first type of ${name} occurs neither in the old contract nor in \`stored\`: pass the old validator first, and not a copy of it`
       )
-    assertConverter(change)
+    assertValidConverter(change)
   }
 }
 
-function assertConverter(change: TypeChange): void {
+function assertValidConverter(change: TypeChange): void {
   const { name, up, down, renamed = {}, added = {}, removed = {} } = change
-  const objects = findObjects({ ...change, change })
+  const objects = findObjectShapes({ ...change, change })
   if (objects === undefined && (change.renamed ?? change.added ?? change.removed) !== undefined) {
     const opaque = [change.old, change.new].find(each => each.kind === 'opaque')
     const cause = opaque?.reason ?? 'they are not two objects'
@@ -69,8 +70,18 @@ function assertConverter(change: TypeChange): void {
   if (needsFunctions && (typeof up !== 'function' || typeof down !== 'function'))
     throw new TypeError(`${name} needs both functions, \`up\` and \`down\``)
   if (objects === undefined) return
-  assertNames(name, [...Object.keys(renamed), ...Object.keys(removed)], objects.old.fields, 'field of its old type')
-  assertNames(name, [...Object.values(renamed), ...Object.keys(added)], objects.new.fields, 'field of its new type')
+  assertKnownNames(
+    name,
+    [...Object.keys(renamed), ...Object.keys(removed)],
+    objects.old.fields,
+    'field of its old type'
+  )
+  assertKnownNames(
+    name,
+    [...Object.values(renamed), ...Object.keys(added)],
+    objects.new.fields,
+    'field of its new type'
+  )
   const kept = Object.keys(added).find(key => key in objects.old.fields && !(key in { ...renamed, ...removed }))
   if (kept !== undefined)
     throw new TypeError(`${name} adds ${kept}, which its old type has too: convert it with \`up\` and \`down\``)
@@ -79,12 +90,12 @@ function assertConverter(change: TypeChange): void {
     [removed, objects.old]
   ] as const)
     for (const [key, value] of Object.entries(defaults)) {
-      const flaw = findFlaw(fields[key] as Shape, value)
-      if (typeof flaw === 'string') throw new TypeError(`${name} has an invalid value for ${key} (${flaw})`)
+      const problem = validateAgainstShape(fields[key] as ValidatorShape, value)
+      if (typeof problem === 'string') throw new TypeError(`${name} has an invalid value for ${key} (${problem})`)
     }
 }
 
-function assertNames(option: string, names: readonly string[], known: object, what: string): void {
+function assertKnownNames(option: string, names: readonly string[], known: object, what: string): void {
   for (const [i, name] of names.entries()) {
     if (!Object.hasOwn(known, name))
       throw new TypeError(`${option} names ${name}, which is no ${what}: use one of ${Object.keys(known).join(', ')}`)

@@ -6,15 +6,22 @@ import type { EntriesTransform } from '../entries.js'
 import type { ReverseEntries } from '../reverse.js'
 import type { ReadOnlyStateView } from '../state-view.js'
 import type { MappedEntry, MappingWrites } from '../twin.js'
-import { Converters, unchanged, type Conversion } from './converters.js'
-import type { Root } from './differences.js'
-import { findInUnion, findObjects, isOfType, listLinks, type Link, type Linker } from './link.js'
+import { ConverterCompiler, identityConverter, type ConverterPair } from './converters.js'
+import type { RootTypeLink } from './differences.js'
+import {
+  findObjectShapes,
+  findTypeInUnion,
+  isBasedOnType,
+  listLinksRecursively,
+  type ShapeLink,
+  type ShapeLinker
+} from './link.js'
 import { inspectValidator } from './shapes/inspect.js'
-import { listShapes, mapNested, sharesFields, type Shape } from './shapes/shape.js'
-import { findFlaw, findLoss, hasFields, type Fields } from './values.js'
+import { listShapesRecursively, mapNestedShapes, sharesFieldValidators, type ValidatorShape } from './shapes/shape.js'
+import { findLostValuePath, isObjectWithFields, validateAgainstShape, type PlainObject } from './values.js'
 
 /** The converters for the entries that match one name in the `stored` option. */
-interface StoredType extends Conversion {
+interface StoredType extends ConverterPair {
   readonly name: string
   /**
    * Compares an old value with its round trip through `up` and `down`. Returns the path of the first part that differs, unless the author
@@ -22,11 +29,11 @@ interface StoredType extends Conversion {
    */
   findLoss(original: unknown, restored: unknown): string | undefined
   /** Validates a value with the old or the new type, and returns the first validation error. */
-  findFlaw(side: 'old' | 'new', value: unknown): Promise<string | undefined>
+  validate(side: 'old' | 'new', value: unknown): Promise<string | undefined>
 }
 
 /** Returns the type of an entry, or `undefined` if `stored` does not name the entry. */
-export type FindStored = (entry: Pick<MappedEntry, 'sublevel' | 'key'>) => StoredType | undefined
+export type StoredTypeLookup = (entry: Pick<MappedEntry, 'sublevel' | 'key'>) => StoredType | undefined
 
 /**
  * Pairs each stored type with its new type.
@@ -34,9 +41,12 @@ export type FindStored = (entry: Pick<MappedEntry, 'sublevel' | 'key'>) => Store
  * @param known the type pairs already found in the contracts, from which the new type is inferred
  * @throws TypeError if the new type cannot be inferred, so that the author must name it
  */
-export function linkStored(stored: StoredTypes, linker: Linker, known: readonly Link[]): Root[] {
+export function linkStoredTypes(stored: StoredTypes, linker: ShapeLinker, known: readonly ShapeLink[]): RootTypeLink[] {
   return Object.entries(stored).map(([name, types]) => {
-    const [old, next] = ([types].flat() as StandardSchemaV1[]).map(inspectValidator) as [Shape, Shape?]
+    const [old, next] = ([types].flat() as StandardSchemaV1[]).map(inspectValidator) as [
+      ValidatorShape,
+      ValidatorShape?
+    ]
     const refuse = (cause: string): never => {
       throw new TypeError(
         `the new type of \`stored.${name}\` is not certain, because ${cause}: name both types, as in stored: { '${name}': [Old, New] }`
@@ -47,50 +57,62 @@ export function linkStored(stored: StoredTypes, linker: Linker, known: readonly 
 }
 
 /** Infers the new shape of a stored type, by replacing each type nested in it with its counterpart in the new version. */
-function inferNewShape(root: Shape, linker: Linker, known: readonly Link[], refuse: (cause: string) => never): Shape {
+function inferNewShape(
+  root: ValidatorShape,
+  linker: ShapeLinker,
+  known: readonly ShapeLink[],
+  refuse: (cause: string) => never
+): ValidatorShape {
   const { changes } = linker
-  const inferred = new Map<Shape, Shape>()
+  const inferred = new Map<ValidatorShape, ValidatorShape>()
 
-  function listSuccessors(shape: Shape): Shape[] {
-    const changed = changes.filter(each => isOfType(shape, each.old)).map(each => each.new)
+  function listSuccessors(shape: ValidatorShape): ValidatorShape[] {
+    const changed = changes.filter(each => isBasedOnType(shape, each.old)).map(each => each.new)
     // Infer a counterpart from the contracts only for objects, because contracts reuse a type such as `z.string()` in unrelated places.
     if (changed.length === 0 && shape.kind !== 'object') return []
     const linked = known.filter(each => each.old === shape).map(each => each.change?.new ?? each.new)
     return [...new Set([...changed, ...linked])]
   }
 
-  function infer(shape: Shape): Shape {
+  function infer(shape: ValidatorShape): ValidatorShape {
     const [successor = inferred.get(shape), ...others] = listSuccessors(shape)
     if (others.length > 0) refuse('one old type in it has become several new ones')
     if (successor !== undefined) return successor
     if (shape.kind === 'opaque') refuse(`it cannot be inspected (${shape.reason})`)
-    const base = changes.find(each => resembles(shape, linker.link(each.old, each.new)))
+    const base = changes.find(each => resemblesChangedType(shape, linker.link(each.old, each.new)))
     if (base !== undefined) refuse(`a type in it resembles the old type of ${base.name}, but is another validator`)
-    const copy = {} as Shape
+    const copy = {} as ValidatorShape
     inferred.set(shape, copy)
-    Object.assign(copy, mapNested(shape, infer))
+    Object.assign(copy, mapNestedShapes(shape, infer))
     // Keep the validator if nothing changes within it.
-    if (listShapes(shape).every(each => listSuccessors(each).every(next => next === each))) inferred.set(shape, shape)
-    return inferred.get(shape) as Shape
+    if (listShapesRecursively(shape).every(each => listSuccessors(each).every(next => next === each)))
+      inferred.set(shape, shape)
+    return inferred.get(shape) as ValidatorShape
   }
 
   if (root.source?.validator['~standard'].vendor !== 'arktype') return infer(root)
-  const isChanged = (shape: Shape): boolean =>
-    changes.some(each => findInUnion(shape, each.old)) || listSuccessors(shape).some(next => next !== shape)
-  return listShapes(root).some(isChanged) ? refuse('arktype makes one type of all types with the same shape') : root
+  const isChanged = (shape: ValidatorShape): boolean =>
+    changes.some(each => findTypeInUnion(shape, each.old)) || listSuccessors(shape).some(next => next !== shape)
+  return listShapesRecursively(root).some(isChanged)
+    ? refuse('arktype makes one type of all types with the same shape')
+    : root
 }
 
 /** Whether an object may be a copy or a variant of a changed type, which the author expects to change too. */
-function resembles(shape: Shape, link: Link): boolean {
-  const objects = findObjects(link)
+function resemblesChangedType(shape: ValidatorShape, link: ShapeLink): boolean {
+  const objects = findObjectShapes(link)
   if (objects === undefined || shape.kind !== 'object') return false
   const isGone = (key: string): boolean => key in objects.old.fields && !(key in objects.new.fields)
-  return Object.keys(shape.fields).some(isGone) || sharesFields(shape, objects.old) || sharesFields(shape, objects.new)
+  return (
+    Object.keys(shape.fields).some(isGone) ||
+    sharesFieldValidators(shape, objects.old) ||
+    sharesFieldValidators(shape, objects.new)
+  )
 }
 
 /** Compiles the converters of the stored types, and returns a function that looks up the type of an entry. */
-export function createStoredFinder(roots: readonly Root[], linker: Linker): FindStored {
-  const converters = new Converters(linker, 'stored')
+export function createStoredTypeLookup(roots: readonly RootTypeLink[], linker: ShapeLinker): StoredTypeLookup {
+  const converters = new ConverterCompiler(linker, 'stored')
   const types = roots
     .toSorted((a, b) => b.name.length - a.name.length)
     .map(({ name, link }) => ({
@@ -98,7 +120,7 @@ export function createStoredFinder(roots: readonly Root[], linker: Linker): Find
       pattern: new RegExp(`^${name.replace(/\/$/, '').split('*').map(escapeRegExp).join('[^/]*')}(/|$)`),
       ...converters.compile(link),
       findLoss: (original: unknown, restored: unknown) => findUndeclaredLoss([link], original, restored),
-      findFlaw: async (side: 'old' | 'new', value: unknown) => findFlaw(link[side], value)
+      validate: async (side: 'old' | 'new', value: unknown) => validateAgainstShape(link[side], value)
     }))
   return entry => {
     const path = entryPath(entry)
@@ -111,11 +133,11 @@ export function createStoredFinder(roots: readonly Root[], linker: Linker): Find
  *
  * @param outer the links that can apply to the value. A union has several
  */
-function findUndeclaredLoss(outer: readonly Link[], original: unknown, restored: unknown): string | undefined {
+function findUndeclaredLoss(outer: readonly ShapeLink[], original: unknown, restored: unknown): string | undefined {
   const links = [...outer]
   for (const { parts } of links)
     links.push(...parts.flatMap(({ role, link }) => (role === 'option' && !links.includes(link) ? link : [])))
-  const lost = findLoss(original, restored)
+  const lost = findLostValuePath(original, restored)
   if (lost === undefined || links.some(each => each.change?.loses !== undefined)) return undefined
   if (lost === '') return lost
   // The old class may already store a field that only the new type declares. `up` keeps its value.
@@ -124,11 +146,11 @@ function findUndeclaredLoss(outer: readonly Link[], original: unknown, restored:
     ...notes.flatMap(({ kind, field }) => (kind === 'added' ? (field?.new ?? []) : []))
   ])
   const parts = links.flatMap(each => each.parts)
-  for (const [key, value] of Object.entries(original as Fields)) {
+  for (const [key, value] of Object.entries(original as PlainObject)) {
     if (declared.includes(key)) continue
-    const step = hasFields(original) ? `.${key}` : `[${key}]`
+    const step = isObjectWithFields(original) ? `.${key}` : `[${key}]`
     const nested = parts.flatMap(each => (each.step === step || each.role === 'rest' ? each.link : []))
-    const below = findUndeclaredLoss(nested, value, (restored as Fields)[key])
+    const below = findUndeclaredLoss(nested, value, (restored as PlainObject)[key])
     if (below !== undefined) return step + below
   }
   return undefined
@@ -140,9 +162,9 @@ function findUndeclaredLoss(outer: readonly Link[], original: unknown, restored:
  *
  * @throws TypeError, so that the rehearsal stops the upgrade
  */
-export async function assertNamesMatch(
+export async function assertNoMisspeltStoredNames(
   names: readonly string[],
-  findStored: FindStored,
+  findStored: StoredTypeLookup,
   state: ReadOnlyStateView
 ): Promise<void> {
   const unmatched = new Set(names)
@@ -159,8 +181,8 @@ export async function assertNamesMatch(
       )
         continue
       const type = findStored({ sublevel: [], key: name }) as StoredType
-      const value = attempt((): unknown => JSON.parse(text))
-      if (type.up !== unchanged && (await type.findFlaw('old', value)) === undefined) suspects.set(name, path)
+      const value = tryOrUndefined((): unknown => JSON.parse(text))
+      if (type.up !== identityConverter && (await type.validate('old', value)) === undefined) suspects.set(name, path)
     }
   }
   for (const [name, path] of suspects)
@@ -174,24 +196,29 @@ export async function assertNamesMatch(
  * Returns the entry-by-entry transform for the stored types. The transform throws if an entry does not survive a round trip through `up`
  * and `down`, so that the rehearsal stops the upgrade.
  */
-export function deriveTransform(findStored: FindStored): EntriesTransform {
+export function deriveEntriesTransform(findStored: StoredTypeLookup): EntriesTransform {
   return {
     startsEmpty: true,
     async entries(entry, { newState }) {
       const type = findStored(entry)
-      if (type === undefined || type.up === unchanged) return putEntry(newState, entry)
+      if (type === undefined || type.up === identityConverter) return putEntry(newState, entry)
       try {
-        const converted = await convertValid(type, 'up', entry.value)
-        const lost = type.findLoss(entry.value, JSON.parse(await convertValid(type, 'down', JSON.parse(converted))))
+        const converted = await convertAndValidate(type, 'up', entry.value)
+        const lost = type.findLoss(
+          entry.value,
+          JSON.parse(await convertAndValidate(type, 'down', JSON.parse(converted)))
+        )
         if (lost !== undefined)
           throw new TypeError(
             `\`down\` does not restore value${lost} (correct the change, or declare this with \`loses\`)`
           )
         await putEntry(newState, entry, converted)
       } catch (cause) {
-        const flaw = await findOldFlaw(type, entry)
+        const problem = await validateAgainstOldType(type, entry)
         const why =
-          flaw === undefined ? errorWords(cause) : `it does not have the type of \`stored.${type.name}\` (${flaw})`
+          problem === undefined
+            ? formatError(cause)
+            : `it does not have the type of \`stored.${type.name}\` (${problem})`
         throw new TypeError(`the entry ${JSON.stringify(entryPath(entry))} cannot be converted: ${why}`, { cause })
       }
     }
@@ -199,17 +226,17 @@ export function deriveTransform(findStored: FindStored): EntriesTransform {
 }
 
 /** Returns the reverse transform. It never throws, because one entry must not block a rollback (R22). */
-export function deriveReverse(findStored: FindStored): ReverseEntries {
+export function deriveReverseTransform(findStored: StoredTypeLookup): ReverseEntries {
   return {
     setsAside: true,
     async entries(entry, { oldState, aside }) {
       const type = findStored(entry)
-      if (type === undefined || type.down === unchanged) return putEntry(oldState, entry)
-      const converted = attempt(() => JSON.stringify(type.down(entry.value)))
+      if (type === undefined || type.down === identityConverter) return putEntry(oldState, entry)
+      const converted = tryOrUndefined(() => JSON.stringify(type.down(entry.value)))
       if (converted !== undefined) await putEntry(oldState, entry, converted)
-      const isRecoverable = attempt(() => {
+      const isRecoverable = tryOrUndefined(() => {
         const [original, restored] = [entry.value, type.up(JSON.parse(converted ?? ''))]
-        return (findLoss(original, restored) ?? findLoss(restored, original)) === undefined
+        return (findLostValuePath(original, restored) ?? findLostValuePath(restored, original)) === undefined
       })
       if (isRecoverable !== true) await putEntry(aside, entry)
     }
@@ -217,10 +244,10 @@ export function deriveReverse(findStored: FindStored): ReverseEntries {
 }
 
 /** Describes the data that the reverse transform can lose, for display in the release plan. */
-export function describeLosses(roots: readonly Root[]): string {
+export function describeReverseLosses(roots: readonly RootTypeLink[]): string {
   const [lost, dropped] = [new Set<string>(), new Set<string>()]
   for (const { name, link: root } of roots)
-    for (const { change, notes } of listLinks(root)) {
+    for (const { change, notes } of listLinksRecursively(root)) {
       const optional = notes.flatMap(({ kind, field, step }) =>
         kind === 'added' ? (field?.new ?? `item ${step}`) : []
       )
@@ -238,16 +265,16 @@ export function describeLosses(roots: readonly Root[]): string {
 }
 
 /** Returns the converted value as JSON. It validates the value as the class will read it. */
-async function convertValid(type: StoredType, direction: 'up' | 'down', value: unknown): Promise<string> {
+async function convertAndValidate(type: StoredType, direction: 'up' | 'down', value: unknown): Promise<string> {
   const json = JSON.stringify(type[direction](value) ?? null)
-  const flaw = await type.findFlaw(direction === 'up' ? 'new' : 'old', JSON.parse(json))
-  if (flaw !== undefined) throw new TypeError(`\`${direction}\` gives an invalid value (${flaw})`)
+  const problem = await type.validate(direction === 'up' ? 'new' : 'old', JSON.parse(json))
+  if (problem !== undefined) throw new TypeError(`\`${direction}\` gives an invalid value (${problem})`)
   return json
 }
 
-async function findOldFlaw(type: StoredType, entry: MappedEntry): Promise<string | undefined> {
-  const value = attempt(() => entry.value)
-  return value === undefined ? 'it is not JSON' : type.findFlaw('old', value)
+async function validateAgainstOldType(type: StoredType, entry: MappedEntry): Promise<string | undefined> {
+  const value = tryOrUndefined(() => entry.value)
+  return value === undefined ? 'it is not JSON' : type.validate('old', value)
 }
 
 /** Writes an entry under its original key bytes. The value is `json` if given, and otherwise the entry's own. */
@@ -267,11 +294,11 @@ function escapeRegExp(text: string): string {
   return text.replace(/[\\^$.+?()[\]{}|]/g, '\\$&')
 }
 
-function errorWords(error: unknown): string {
+function formatError(error: unknown): string {
   return error instanceof Error ? error.message : String(error)
 }
 
-function attempt<T>(run: () => T): T | undefined {
+function tryOrUndefined<T>(run: () => T): T | undefined {
   try {
     return run()
   } catch {

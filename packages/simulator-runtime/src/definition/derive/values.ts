@@ -1,10 +1,17 @@
 // Functions that validate, compare and create values, based on the shapes of their validators.
 
 import type { StandardSchemaV1 } from '@standard-schema/spec'
-import { isNullish, listOptions, listShapes, literalName, unwrap, type Shape } from './shapes/shape.js'
+import {
+  formatLiteral,
+  isNullishShape,
+  listShapesRecursively,
+  listUnionOptions,
+  unwrapShape,
+  type ValidatorShape
+} from './shapes/shape.js'
 
 /** A plain object. */
-export type Fields = Record<string, unknown>
+export type PlainObject = Record<string, unknown>
 
 /** A value, or a promise of it. A promise is used only if a validator or a method is asynchronous, because each promise delays a call. */
 export type MaybePromise<T> = T | Promise<T>
@@ -15,55 +22,58 @@ export function andThen<A, B>(value: MaybePromise<A>, next: (value: A) => MaybeP
 }
 
 /** Whether a value is an object other than an array, a date or a byte array. */
-export function hasFields(value: unknown): value is Fields {
+export function isObjectWithFields(value: unknown): value is PlainObject {
   if (typeof value !== 'object' || value === null) return false
   return !Array.isArray(value) && !ArrayBuffer.isView(value) && !(value instanceof Date)
 }
 
 /** Returns the path of the first part of `given` that `other` lacks or has changed, such as `.author.name`. `other` may have more fields. */
-export function findLoss(given: unknown, other: unknown): string | undefined {
+export function findLostValuePath(given: unknown, other: unknown): string | undefined {
   if (given === undefined || given === other || Object.is(given, other)) return undefined
   if (given instanceof Date) return other instanceof Date && +given === +other ? undefined : ''
   if (given instanceof Uint8Array && other instanceof Uint8Array)
     return given.length === other.length && given.every((byte, i) => byte === other[i]) ? undefined : ''
   if (Array.isArray(given) && Array.isArray(other))
-    return given.length === other.length ? findLostItem(given, other) : ''
-  if (!hasFields(given) || !hasFields(other)) return ''
+    return given.length === other.length ? findLostItemPath(given, other) : ''
+  if (!isObjectWithFields(given) || !isObjectWithFields(other)) return ''
   for (const key in given) {
-    const lost = findLoss(given[key], other[key])
+    const lost = findLostValuePath(given[key], other[key])
     if (lost !== undefined) return `.${key}${lost}`
   }
   return undefined
 }
 
-/** Like {@link findLoss}, but `other` may have more items. */
-export function findLostItem(given: readonly unknown[], other: readonly unknown[]): string | undefined {
+/** Like {@link findLostValuePath}, but `other` may have more items. */
+export function findLostItemPath(given: readonly unknown[], other: readonly unknown[]): string | undefined {
   for (let i = 0; i < given.length; i++) {
-    const lost = findLoss(given[i], other[i])
+    const lost = findLostValuePath(given[i], other[i])
     if (lost !== undefined) return `[${i}]${lost}`
   }
   return undefined
 }
 
 /** Formats the first issue that a validator has reported, with its path. */
-export function issueWords([issue]: readonly StandardSchemaV1.Issue[]): string {
+export function formatFirstIssue([issue]: readonly StandardSchemaV1.Issue[]): string {
   const path = Array.from(issue?.path ?? [], part => String(typeof part === 'object' ? part.key : part)).join('.')
   return `${path === '' ? '' : `${path}: `}${issue?.message ?? 'invalid'}`
 }
 
 /** Validates a value against a shape, and returns the first validation error. A shape without its own validator uses the validators of its parts. */
-export function findFlaw(shape: Shape, value: unknown): MaybePromise<string | undefined> {
+export function validateAgainstShape(shape: ValidatorShape, value: unknown): MaybePromise<string | undefined> {
   if (shape.source !== undefined)
-    return andThen(shape.source.validator['~standard'].validate(value), ({ issues }) => issues && issueWords(issues))
+    return andThen(
+      shape.source.validator['~standard'].validate(value),
+      ({ issues }) => issues && formatFirstIssue(issues)
+    )
   if (shape.kind === 'union')
-    return andThen(settle(shape.options.map(each => findFlaw(each, value))), flaws =>
-      flaws.includes(undefined) ? undefined : flaws[0]
+    return andThen(settle(shape.options.map(each => validateAgainstShape(each, value))), problems =>
+      problems.includes(undefined) ? undefined : problems[0]
     )
   if (!hasKind(shape, value)) return `expected ${'name' in shape ? shape.name : shape.kind}`
-  const flaws = listParts(shape, value).map(([key, part]) =>
-    andThen(findFlaw(part, (value as Fields)[key]), flaw => flaw && `${key}: ${flaw}`)
+  const problems = listParts(shape, value).map(([key, part]) =>
+    andThen(validateAgainstShape(part, (value as PlainObject)[key]), problem => problem && `${key}: ${problem}`)
   )
-  return andThen(settle(flaws), each => each.find(Boolean))
+  return andThen(settle(problems), each => each.find(Boolean))
 }
 
 function settle<T>(values: Array<MaybePromise<T>>): MaybePromise<T[]> {
@@ -71,23 +81,26 @@ function settle<T>(values: Array<MaybePromise<T>>): MaybePromise<T[]> {
 }
 
 /** Returns the key and the shape of each part of an object or a list. */
-function listParts(shape: Shape, value: unknown): Array<[string, Shape]> {
+function listParts(shape: ValidatorShape, value: unknown): Array<[string, ValidatorShape]> {
   if (shape.kind !== 'object' && shape.kind !== 'list') return []
   const [declared, { rest }] = [shape.kind === 'object' ? shape.fields : shape.items, shape]
   const others = Object.keys(value as object).filter(key => !Object.hasOwn(declared, key))
-  return [...Object.entries(declared), ...(rest === undefined ? [] : others.map((key): [string, Shape] => [key, rest]))]
+  return [
+    ...Object.entries(declared),
+    ...(rest === undefined ? [] : others.map((key): [string, ValidatorShape] => [key, rest]))
+  ]
 }
 
-function hasKind(shape: Shape, value: unknown): boolean {
+function hasKind(shape: ValidatorShape, value: unknown): boolean {
   switch (shape.kind) {
     case 'literal':
-      return (typeof value !== 'object' || value === null) && literalName(value) === shape.name
+      return (typeof value !== 'object' || value === null) && formatLiteral(value) === shape.name
     case 'scalar':
       return /^[A-Z]/.test(shape.name)
         ? value instanceof Date || ArrayBuffer.isView(value)
         : typeof value === shape.name
     case 'object':
-      return hasFields(value)
+      return isObjectWithFields(value)
     case 'list':
       return Array.isArray(value)
     case 'any':
@@ -101,32 +114,35 @@ function hasKind(shape: Shape, value: unknown): boolean {
  * Returns a function that finds the option of a union to which a value belongs. It runs the validators only if the value's kind and
  * discriminator fields leave several options.
  */
-export function createOptionFinder(shape: Shape): (value: unknown) => Shape | undefined {
-  const options = listOptions(shape).map(option => ({ option, tags: listTags(option) }))
+export function createUnionOptionFinder(shape: ValidatorShape): (value: unknown) => ValidatorShape | undefined {
+  const options = listUnionOptions(shape).map(option => ({ option, tags: listDiscriminatorFields(option) }))
   return value => {
     const candidates = options.filter(
-      ({ option, tags }) => hasKind(option, value) && tags.every(([key, tag]) => hasKind(tag, (value as Fields)[key]))
+      ({ option, tags }) =>
+        hasKind(option, value) && tags.every(([key, tag]) => hasKind(tag, (value as PlainObject)[key]))
     )
     if (candidates.length <= 1) return candidates[0]?.option
-    return candidates.find(({ option }) => isValidNow(option, value))?.option
+    return candidates.find(({ option }) => isValidSync(option, value))?.option
   }
 }
 
-function isValidNow(shape: Shape, value: unknown): boolean {
-  const flaw = findFlaw(shape, value)
-  if (!(flaw instanceof Promise)) return flaw === undefined
+function isValidSync(shape: ValidatorShape, value: unknown): boolean {
+  const problem = validateAgainstShape(shape, value)
+  if (!(problem instanceof Promise)) return problem === undefined
   // Prevent an unhandled rejection. The error thrown below reports the problem.
-  flaw.catch(() => undefined)
+  problem.catch(() => undefined)
   throw new TypeError(
     'only an asynchronous validator separates the options of a union: give each option a literal field'
   )
 }
 
 /** Lists the fields of an object that have one fixed value. They distinguish the options of a discriminated union. */
-export function listTags(shape: Shape): Array<[key: string, tag: Shape & { readonly name: string }]> {
+export function listDiscriminatorFields(
+  shape: ValidatorShape
+): Array<[key: string, tag: ValidatorShape & { readonly name: string }]> {
   if (shape.kind !== 'object') return []
   return Object.entries(shape.fields).flatMap(([key, field]) => {
-    const tag = unwrap(field)
+    const tag = unwrapShape(field)
     return tag.kind === 'literal' ? [[key, tag]] : []
   })
 }
@@ -135,22 +151,24 @@ export function listTags(shape: Shape): Array<[key: string, tag: Shape & { reado
  * Returns a validator whose output can be validated again. It fills in defaults and trims as `validator` does, but leaves the input of each
  * transform as it is. Otherwise a transform would run once for each version through which a call passes.
  */
-export function withoutTransforms(validator: StandardSchemaV1, shape: Shape): StandardSchemaV1['~standard'] {
+export function withoutTransforms(validator: StandardSchemaV1, shape: ValidatorShape): StandardSchemaV1['~standard'] {
   const standard = validator['~standard']
-  const affected = new Set(listShapes(shape).filter(each => listShapes(each).some(part => part.transforms)))
+  const affected = new Set(
+    listShapesRecursively(shape).filter(each => listShapesRecursively(each).some(part => part.transforms))
+  )
   if (affected.size === 0) return standard
 
-  function restore(part: Shape, output: unknown, input: unknown): unknown {
+  function restore(part: ValidatorShape, output: unknown, input: unknown): unknown {
     if (!affected.has(part)) return output
     if (part.transforms === true || typeof input !== 'object' || input === null) return input
     if (part.kind === 'union') {
-      const [only, ...others] = part.options.filter(each => !isNullish(each))
+      const [only, ...others] = part.options.filter(each => !isNullishShape(each))
       return only === undefined || others.length > 0 ? input : restore(only, output, input)
     }
-    const copy = (Array.isArray(output) ? [...(output as unknown[])] : { ...(output as Fields) }) as Fields
+    const copy = (Array.isArray(output) ? [...(output as unknown[])] : { ...(output as PlainObject) }) as PlainObject
     for (const [key, nested] of listParts(part, copy)) {
       if (!Object.hasOwn(copy, key)) continue
-      copy[key] = restore(nested, copy[key], (input as Fields)[key])
+      copy[key] = restore(nested, copy[key], (input as PlainObject)[key])
       if (copy[key] === undefined) Reflect.deleteProperty(copy, key)
     }
     return copy
@@ -163,9 +181,9 @@ export function withoutTransforms(validator: StandardSchemaV1, shape: Shape): St
 }
 
 /** Creates a sample value with all fields of a shape. The value may violate the shape's constraints. */
-export function sampleValue(shape: Shape, outer: readonly Shape[] = []): unknown {
+export function createSampleValue(shape: ValidatorShape, outer: readonly ValidatorShape[] = []): unknown {
   if (outer.includes(shape)) return undefined
-  const sample = (nested: Shape): unknown => sampleValue(nested, [...outer, shape])
+  const sample = (nested: ValidatorShape): unknown => createSampleValue(nested, [...outer, shape])
   switch (shape.kind) {
     case 'literal':
       return /^(undefined|-?\d+n)$/.test(shape.name) ? undefined : JSON.parse(shape.name)
@@ -176,7 +194,7 @@ export function sampleValue(shape: Shape, outer: readonly Shape[] = []): unknown
     case 'list':
       return shape.items.map(sample)
     case 'union': {
-      const option = listOptions(shape).find(each => !isNullish(each))
+      const option = listUnionOptions(shape).find(each => !isNullishShape(each))
       return option && sample(option)
     }
     case 'any':

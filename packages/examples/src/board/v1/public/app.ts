@@ -1,35 +1,35 @@
 import { createClient } from '@instar/client/fetch'
-import type { Row } from '../../contract.ts'
-import { attempt, element, runPage, showConnection } from '../../page/page.ts'
+import type { TaskRow } from '../../contract.ts'
+import { awaitCallAndShowError, createElement, runPage, showConnectionStatus } from '../../page/page.ts'
 import { contract, type Task } from '../contract.ts'
 
-const board = createClient(contract, { onConnectionChange: showConnection })
+const board = createClient(contract, { onConnectionChange: showConnectionStatus })
 
-function renderItem({ id, task: { text, active, done }, editor }: Row<Task>): HTMLElement {
+function renderItem({ id, task: { text, active, done }, editor }: TaskRow<Task>): HTMLElement {
   const toggleDone = (event: Event) => {
     // Prevent the browser from toggling the checkbox. It changes only when the peer has saved the edit.
     event.preventDefault()
-    return attempt(board.update(id, { text, active: false, done: !done }))
+    return awaitCallAndShowError(board.update(id, { text, active: false, done: !done }))
   }
-  const toggleActive = () => attempt(board.update(id, { text, active: !active, done: false }))
-  const remove = () => attempt(board.remove(id))
+  const toggleActive = () => awaitCallAndShowError(board.update(id, { text, active: !active, done: false }))
+  const remove = () => awaitCallAndShowError(board.remove(id))
   const verb = active ? 'Pause' : 'Start'
-  return element(
+  return createElement(
     'li',
     { className: active ? 'active' : '' },
-    element('input', { id: `done-${id}`, type: 'checkbox', checked: done, onclick: toggleDone }),
-    element('label', { htmlFor: `done-${id}` }, text),
-    element('small', {}, editor),
-    element(
+    createElement('input', { id: `done-${id}`, type: 'checkbox', checked: done, onclick: toggleDone }),
+    createElement('label', { htmlFor: `done-${id}` }, text),
+    createElement('small', {}, editor),
+    createElement(
       'button',
       { id: `active-${id}`, className: 'pill', ariaLabel: `${verb} ${text}`, onclick: toggleActive },
       verb
     ),
-    element('button', { id: `remove-${id}`, ariaLabel: `Remove ${text}`, onclick: remove }, '×')
+    createElement('button', { id: `remove-${id}`, ariaLabel: `Remove ${text}`, onclick: remove }, '×')
   )
 }
 
 await runPage(board, {
   createTask: text => ({ text, active: false, done: false }),
-  render: rows => element('ul', { className: 'checklist' }, ...rows.map(renderItem))
+  render: rows => createElement('ul', { className: 'checklist' }, ...rows.map(renderItem))
 })

@@ -1,13 +1,13 @@
-import { canRun } from '@instar/core'
+import { satisfiesRuntime } from '@instar/core'
 import * as z from 'zod'
-import { defineRoute, type ControlRoute } from '../route.js'
+import { defineControlRoute, type ControlRoute } from '../route.js'
 import { contractQuerySchema } from '../../schema/requests.js'
 
 const version = z.coerce.number().int().min(1)
 
 /** The routes that only read the state of the peer. */
-export const observeRoutes: readonly ControlRoute[] = [
-  defineRoute({
+export const readOnlyRoutes: readonly ControlRoute[] = [
+  defineControlRoute({
     method: 'GET',
     path: '/v1/status',
     name: 'status',
@@ -15,7 +15,7 @@ export const observeRoutes: readonly ControlRoute[] = [
     answer: 'PeerStatus',
     handle: control => control.status()
   }),
-  defineRoute({
+  defineControlRoute({
     method: 'GET',
     path: '/v1/peers',
     name: 'peers',
@@ -31,7 +31,7 @@ export const observeRoutes: readonly ControlRoute[] = [
     answer: 'PeerPage',
     handle: (control, { query }) => control.peers(query)
   }),
-  defineRoute({
+  defineControlRoute({
     method: 'GET',
     path: '/v1/overview',
     name: 'overview',
@@ -39,7 +39,7 @@ export const observeRoutes: readonly ControlRoute[] = [
     answer: 'Overview',
     handle: control => control.overview()
   }),
-  defineRoute({
+  defineControlRoute({
     method: 'GET',
     path: '/v1/roll-out',
     name: 'rollOut',
@@ -57,9 +57,9 @@ export const observeRoutes: readonly ControlRoute[] = [
     answer: 'RollOut',
     // Before 0.5.0, the `instar` command sends no limit and counts the listed members itself, so it needs the complete list.
     handle: (control, { query, release }) =>
-      control.rollOut(query.version, canRun('>=0.5.0', release) ? query.limit : Infinity)
+      control.rollOut(query.version, satisfiesRuntime('>=0.5.0', release) ? query.limit : Infinity)
   }),
-  defineRoute({
+  defineControlRoute({
     method: 'GET',
     path: '/v1/history',
     name: 'history',
@@ -69,7 +69,7 @@ export const observeRoutes: readonly ControlRoute[] = [
     answer: 'History',
     handle: (control, { query }) => control.history(query.version, query.peers?.split(',').filter(Boolean) ?? [])
   }),
-  defineRoute({
+  defineControlRoute({
     method: 'GET',
     path: '/v1/why',
     name: 'why',
@@ -82,7 +82,7 @@ export const observeRoutes: readonly ControlRoute[] = [
     answer: 'Why',
     handle: (control, { query }) => control.why(query.peer, query.limit)
   }),
-  defineRoute({
+  defineControlRoute({
     method: 'GET',
     path: '/v1/contract',
     name: 'contract',
@@ -91,7 +91,7 @@ export const observeRoutes: readonly ControlRoute[] = [
     answer: 'Contract',
     handle: (control, { query, signal }) => control.contract(query, signal)
   }),
-  defineRoute({
+  defineControlRoute({
     method: 'GET',
     path: '/v1/names',
     name: 'names',
@@ -100,7 +100,7 @@ export const observeRoutes: readonly ControlRoute[] = [
     answer: 'Names',
     handle: control => encodeNames(control.names())
   }),
-  defineRoute({
+  defineControlRoute({
     method: 'GET',
     path: '/v1/ticket',
     name: 'ticket',
@@ -108,7 +108,7 @@ export const observeRoutes: readonly ControlRoute[] = [
     answer: 'Ticket',
     handle: control => ({ ticket: control.ticket() })
   }),
-  defineRoute({
+  defineControlRoute({
     method: 'GET',
     path: '/v1/log',
     name: 'log',

@@ -1,8 +1,8 @@
 import * as z from 'zod'
 import { fromBase64 } from '../../schema/base64.js'
-import { defineRoute, type ControlRoute } from '../route.js'
-import { defined } from '@instar/core'
-import { rulesFor } from '../../settings/shown-policy.js'
+import { defineControlRoute, type ControlRoute } from '../route.js'
+import { omitUndefined } from '@instar/core'
+import { filterRulesForRelease } from '../../settings/shown-policy.js'
 
 const done = { done: true } as const
 const callQuery = z.object({
@@ -11,8 +11,8 @@ const callQuery = z.object({
 })
 
 /** The routes for this peer's operator. The operator can override an upgrade's schedule, but not halts or limits. */
-export const operateRoutes: readonly ControlRoute[] = [
-  defineRoute({
+export const operatorRoutes: readonly ControlRoute[] = [
+  defineControlRoute({
     method: 'POST',
     path: '/v1/approve',
     name: 'approve',
@@ -21,9 +21,11 @@ export const operateRoutes: readonly ControlRoute[] = [
     body: 'Approval',
     answer: 'Done',
     handle: (control, { body }) =>
-      control.approve(body.version, { now: body.now ?? false, ...defined({ chainId: body.chainId }) }).then(() => done)
+      control
+        .approve(body.version, { now: body.now ?? false, ...omitUndefined({ chainId: body.chainId }) })
+        .then(() => done)
   }),
-  defineRoute({
+  defineControlRoute({
     method: 'POST',
     path: '/v1/hold',
     name: 'hold',
@@ -32,7 +34,7 @@ export const operateRoutes: readonly ControlRoute[] = [
     answer: 'Done',
     handle: (control, { body }) => control.hold(body.version ?? 'all').then(() => done)
   }),
-  defineRoute({
+  defineControlRoute({
     method: 'POST',
     path: '/v1/resume',
     name: 'resume',
@@ -41,24 +43,26 @@ export const operateRoutes: readonly ControlRoute[] = [
     answer: 'Done',
     handle: (control, { body }) => control.resume(body.version ?? 'all').then(() => done)
   }),
-  defineRoute({
+  defineControlRoute({
     method: 'GET',
     path: '/v1/policy',
     name: 'policy',
     summary: 'The rules of the local policy, and where each comes from.',
     answer: 'Policy',
-    handle: (control, { release }) => ({ rules: rulesFor(release, control.policy()) })
+    handle: (control, { release }) => ({ rules: filterRulesForRelease(release, control.policy()) })
   }),
-  defineRoute({
+  defineControlRoute({
     method: 'POST',
     path: '/v1/policy',
     name: 'changePolicy',
     summary: 'Set rules of the local policy, or unset them. The change survives a restart.',
     body: 'PolicyChange',
     answer: 'Policy',
-    handle: async (control, { body, release }) => ({ rules: rulesFor(release, await control.changePolicy(body)) })
+    handle: async (control, { body, release }) => ({
+      rules: filterRulesForRelease(release, await control.changePolicy(body))
+    })
   }),
-  defineRoute({
+  defineControlRoute({
     method: 'GET',
     path: '/v1/config',
     name: 'config',
@@ -66,7 +70,7 @@ export const operateRoutes: readonly ControlRoute[] = [
     answer: 'ConfigReport',
     handle: control => control.config()
   }),
-  defineRoute({
+  defineControlRoute({
     method: 'POST',
     path: '/v1/config',
     name: 'changeConfig',
@@ -76,7 +80,7 @@ export const operateRoutes: readonly ControlRoute[] = [
     answer: 'ConfigReport',
     handle: (control, { body }) => control.changeConfig(body)
   }),
-  defineRoute({
+  defineControlRoute({
     method: 'POST',
     path: '/v1/restart',
     name: 'restart',
@@ -86,7 +90,7 @@ export const operateRoutes: readonly ControlRoute[] = [
     answer: 'ConfigReport',
     handle: (control, { body }) => control.restart(body.process)
   }),
-  defineRoute({
+  defineControlRoute({
     method: 'GET',
     path: '/v1/timers',
     name: 'timers',
@@ -95,7 +99,7 @@ export const operateRoutes: readonly ControlRoute[] = [
     answer: 'TimerList',
     handle: async (control, { query }) => ({ timers: await control.timers(query.limit) })
   }),
-  defineRoute({
+  defineControlRoute({
     method: 'POST',
     path: '/v1/clear-timers',
     name: 'clearTimers',
@@ -104,7 +108,7 @@ export const operateRoutes: readonly ControlRoute[] = [
     answer: 'TimersCleared',
     handle: async (control, { body }) => ({ cleared: await control.clearTimers(body) })
   }),
-  defineRoute({
+  defineControlRoute({
     method: 'GET',
     path: '/v1/outbox',
     name: 'queuedCalls',
@@ -113,7 +117,7 @@ export const operateRoutes: readonly ControlRoute[] = [
     answer: 'QueuedCallList',
     handle: async (control, { query }) => ({ calls: await control.queuedCalls(query.limit, query.peer) })
   }),
-  defineRoute({
+  defineControlRoute({
     method: 'POST',
     path: '/v1/clear-outbox',
     name: 'clearQueuedCalls',
@@ -123,7 +127,7 @@ export const operateRoutes: readonly ControlRoute[] = [
     answer: 'QueuedCallList',
     handle: async (control, { body }) => ({ calls: await control.clearQueuedCalls(body) })
   }),
-  defineRoute({
+  defineControlRoute({
     method: 'GET',
     path: '/v1/dead-letters',
     name: 'deadLetters',
@@ -133,7 +137,7 @@ export const operateRoutes: readonly ControlRoute[] = [
     answer: 'DeadLetterList',
     handle: async (control, { query }) => ({ letters: await control.deadLetters(query.limit, query.peer) })
   }),
-  defineRoute({
+  defineControlRoute({
     method: 'POST',
     path: '/v1/retry-dead-letters',
     name: 'retryDeadLetters',
@@ -142,7 +146,7 @@ export const operateRoutes: readonly ControlRoute[] = [
     answer: 'DeadLettersRetried',
     handle: (control, { body }) => control.retryDeadLetters(body.target, body.evenIfRun ?? false)
   }),
-  defineRoute({
+  defineControlRoute({
     method: 'POST',
     path: '/v1/drop-dead-letters',
     name: 'dropDeadLetters',
@@ -151,7 +155,7 @@ export const operateRoutes: readonly ControlRoute[] = [
     answer: 'DeadLetterList',
     handle: async (control, { body }) => ({ letters: await control.dropDeadLetters(body) })
   }),
-  defineRoute({
+  defineControlRoute({
     method: 'POST',
     path: '/v1/roll-back',
     name: 'rollBack',
@@ -160,7 +164,7 @@ export const operateRoutes: readonly ControlRoute[] = [
     answer: 'Done',
     handle: (control, { body }) => control.rollBack(body.version).then(() => done)
   }),
-  defineRoute({
+  defineControlRoute({
     method: 'POST',
     path: '/v1/retire',
     name: 'retire',
@@ -169,7 +173,7 @@ export const operateRoutes: readonly ControlRoute[] = [
     answer: 'Done',
     handle: (control, { body }) => control.retire(body.version, body.dryRun).then(() => done)
   }),
-  defineRoute({
+  defineControlRoute({
     method: 'POST',
     path: '/v1/rehearsals',
     name: 'rehearse',
@@ -179,7 +183,7 @@ export const operateRoutes: readonly ControlRoute[] = [
     answer: 'Rehearsal',
     handle: (control, { body, signal }) => control.rehearse(body.version, signal)
   }),
-  defineRoute({
+  defineControlRoute({
     method: 'POST',
     path: '/v1/backups',
     name: 'copyForBackup',
@@ -187,7 +191,7 @@ export const operateRoutes: readonly ControlRoute[] = [
     answer: 'PeerCopy',
     handle: (control, { signal }) => control.copyForBackup(signal)
   }),
-  defineRoute({
+  defineControlRoute({
     method: 'POST',
     path: '/v1/gc',
     name: 'collectGarbage',
@@ -197,7 +201,7 @@ export const operateRoutes: readonly ControlRoute[] = [
     answer: 'Garbage',
     handle: (control, { body, signal }) => control.collectGarbage({ dryRun: body.dryRun ?? false }, signal)
   }),
-  defineRoute({
+  defineControlRoute({
     method: 'POST',
     path: '/v1/certificates',
     name: 'submitCertificate',
@@ -206,7 +210,7 @@ export const operateRoutes: readonly ControlRoute[] = [
     answer: 'CertificateAnswer',
     handle: (control, { body }) => control.submitCertificate(fromBase64(body.certificate))
   }),
-  defineRoute({
+  defineControlRoute({
     method: 'POST',
     path: '/v1/calls',
     name: 'call',
@@ -215,7 +219,7 @@ export const operateRoutes: readonly ControlRoute[] = [
     answer: 'CallAnswer',
     handle: (control, { body, signal }) => control.call(body, signal)
   }),
-  defineRoute({
+  defineControlRoute({
     method: 'POST',
     path: '/v1/stop',
     name: 'stop',

@@ -2,13 +2,13 @@ import type { Readable } from 'node:stream'
 import { bundlePathLengthMax, InstarError, manifestBytesMax } from '@instar/core'
 import * as z from 'zod'
 import { fromBase64, toBase64 } from '../../schema/base64.js'
-import { defineRoute, type ControlRoute } from '../route.js'
+import { defineControlRoute, type ControlRoute } from '../route.js'
 
 const bundleParams = z.object({ id: z.string().regex(/^[0-9a-f]{64}$/, 'a bundle id is 64 hexadecimal digits') })
 
 /** The routes that an author uses to publish an upgrade through this peer. */
 export const publishRoutes: readonly ControlRoute[] = [
-  defineRoute({
+  defineControlRoute({
     method: 'GET',
     path: '/v1/trust',
     name: 'trustDocuments',
@@ -19,7 +19,7 @@ export const publishRoutes: readonly ControlRoute[] = [
       return { documents: trusted.documents.map(toBase64), descriptors: trusted.descriptors.map(toBase64) }
     }
   }),
-  defineRoute({
+  defineControlRoute({
     method: 'POST',
     path: '/v1/catch-up',
     name: 'catchUp',
@@ -27,7 +27,7 @@ export const publishRoutes: readonly ControlRoute[] = [
     answer: 'CaughtUp',
     handle: async (control, { signal }) => ({ peers: await control.catchUp(signal) })
   }),
-  defineRoute({
+  defineControlRoute({
     method: 'POST',
     path: '/v1/documents',
     name: 'submit',
@@ -39,7 +39,7 @@ export const publishRoutes: readonly ControlRoute[] = [
       return { verdicts: await control.submit({ documents: body.documents.map(fromBase64), ...descriptor }) }
     }
   }),
-  defineRoute({
+  defineControlRoute({
     method: 'GET',
     path: '/v1/announcements',
     name: 'announcements',
@@ -51,7 +51,7 @@ export const publishRoutes: readonly ControlRoute[] = [
       return { announcements: announcements.map(({ envelope, ageMs }) => ({ envelope: toBase64(envelope), ageMs })) }
     }
   }),
-  defineRoute({
+  defineControlRoute({
     method: 'POST',
     path: '/v1/announcements',
     name: 'hear',
@@ -63,7 +63,7 @@ export const publishRoutes: readonly ControlRoute[] = [
       return { verdicts: await control.hear(heard) }
     }
   }),
-  defineRoute({
+  defineControlRoute({
     method: 'GET',
     path: '/v1/bundles/{id}',
     name: 'bundle',
@@ -72,7 +72,7 @@ export const publishRoutes: readonly ControlRoute[] = [
     answer: 'BundleState',
     handle: (control, { params }) => control.bundle(params.id)
   }),
-  defineRoute({
+  defineControlRoute({
     method: 'PUT',
     path: '/v1/bundles/{id}/manifest',
     name: 'putManifest',
@@ -80,9 +80,10 @@ export const publishRoutes: readonly ControlRoute[] = [
     params: bundleParams,
     body: 'bytes',
     answer: 'BundleState',
-    handle: async (control, { params, body }) => control.putManifest(params.id, await readAll(body, manifestBytesMax))
+    handle: async (control, { params, body }) =>
+      control.putManifest(params.id, await collectManifestBytes(body, manifestBytesMax))
   }),
-  defineRoute({
+  defineControlRoute({
     method: 'PUT',
     path: '/v1/bundles/{id}/file',
     name: 'putFile',
@@ -94,7 +95,7 @@ export const publishRoutes: readonly ControlRoute[] = [
     answer: 'BundleState',
     handle: (control, { params, query, body }) => control.putFile(params.id, query.path, body)
   }),
-  defineRoute({
+  defineControlRoute({
     method: 'PUT',
     path: '/v1/bundles/{id}/files',
     name: 'putFiles',
@@ -104,7 +105,7 @@ export const publishRoutes: readonly ControlRoute[] = [
     answer: 'BundleState',
     handle: (control, { params, body }) => control.putFiles(params.id, body)
   }),
-  defineRoute({
+  defineControlRoute({
     method: 'POST',
     path: '/v1/bundles/{id}/deltas',
     name: 'makeDeltas',
@@ -116,7 +117,7 @@ export const publishRoutes: readonly ControlRoute[] = [
       bytes: await control.makeDeltas(params.id, query.base, signal)
     })
   }),
-  defineRoute({
+  defineControlRoute({
     method: 'POST',
     path: '/v1/bundles/{id}/copies',
     name: 'copies',
@@ -129,7 +130,7 @@ export const publishRoutes: readonly ControlRoute[] = [
   })
 ]
 
-async function readAll(body: Readable, bytesMax: number): Promise<Uint8Array> {
+async function collectManifestBytes(body: Readable, bytesMax: number): Promise<Uint8Array> {
   const parts: Uint8Array[] = []
   let bytes = 0
   for await (const part of body as AsyncIterable<Uint8Array>) {

@@ -1,13 +1,13 @@
 import {
-  bound,
-  conditionInCode,
-  literal,
+  createBoundConstraint,
+  customConditionRule,
+  literalShape,
   mergeConstraints,
-  optional,
-  union,
-  type Constraints,
-  type Library,
-  type Shape
+  optionalShape,
+  unionShape,
+  type ShapeConstraints,
+  type ShapeReader,
+  type ValidatorShape
 } from './shape.js'
 
 /** A node of arktype 2 (https://arktype.io/docs/internal). Each `kind` has only some of these fields. */
@@ -37,22 +37,25 @@ interface Structure {
   readonly undeclared?: 'ignore' | 'reject' | 'delete'
 }
 
-type Inspect = (nested: ArkNode) => Shape
+type Inspect = (nested: ArkNode) => ValidatorShape
 
 /** Reads the structure of arktype validators. arktype uses a single node for all types with the same structure and description. */
-export const arktype: Library<ArkNode> = {
+export const arktypeShapeReader: ShapeReader<ArkNode> = {
   // A type from another scope is a copy of the node, so only the hash identifies it.
   identities: node => [node.kind === 'alias' ? node : node.hash],
   describe(node, inspect) {
     switch (node.kind) {
       case 'unit':
-        return literal(node.unit)
+        return literalShape(node.unit)
       case 'union':
-        return union(...node.branches.map(inspect))
+        return unionShape(...node.branches.map(inspect))
       case 'alias':
-        return union(inspect(node.resolution))
+        return unionShape(inspect(node.resolution))
       case 'morph':
-        return { ...union(node.inner.in === undefined ? { kind: 'any' } : inspect(node.inner.in)), transforms: true }
+        return {
+          ...unionShape(node.inner.in === undefined ? { kind: 'any' } : inspect(node.inner.in)),
+          transforms: true
+        }
       case 'domain':
       case 'proto':
         return describeBasis(node, { props: [] }, {}, inspect)
@@ -67,16 +70,21 @@ export const arktype: Library<ArkNode> = {
   }
 }
 
-function describeBasis(basis: ArkNode, structure: Structure, constraints: Constraints, inspect: Inspect): Shape {
+function describeBasis(
+  basis: ArkNode,
+  structure: Structure,
+  constraints: ShapeConstraints,
+  inspect: Inspect
+): ValidatorShape {
   const name = basis.kind === 'proto' ? basis.proto.name : basis.domain
   if (name === 'Array') return describeList(structure, constraints, inspect)
   return { ...(name === 'object' ? describeObject(structure, inspect) : { kind: 'scalar', name }), ...constraints }
 }
 
-function describeObject({ props, index = [], undeclared = 'ignore' }: Structure, inspect: Inspect): Shape {
+function describeObject({ props, index = [], undeclared = 'ignore' }: Structure, inspect: Inspect): ValidatorShape {
   if (index.length > 1) return { kind: 'opaque', reason: 'it has several index signatures' }
   const fields = Object.fromEntries(
-    props.map(({ key, kind, value }) => [key, kind === 'optional' ? optional(inspect(value)) : inspect(value)])
+    props.map(({ key, kind, value }) => [key, kind === 'optional' ? optionalShape(inspect(value)) : inspect(value)])
   )
   const [only] = index
   if (only !== undefined) return { kind: 'object', fields, keys: inspect(only.signature), rest: inspect(only.value) }
@@ -84,7 +92,7 @@ function describeObject({ props, index = [], undeclared = 'ignore' }: Structure,
   return { kind: 'object', fields, isStrict: undeclared === 'reject' }
 }
 
-function describeList({ sequence }: Structure, constraints: Constraints, inspect: Inspect): Shape {
+function describeList({ sequence }: Structure, constraints: ShapeConstraints, inspect: Inspect): ValidatorShape {
   if (constraints.max === 0) return { kind: 'list', items: [] }
   if (sequence === undefined) return { kind: 'list', items: [], rest: { kind: 'any' }, ...constraints }
   if (sequence.tuple.some(each => each.kind === 'postfix'))
@@ -92,7 +100,7 @@ function describeList({ sequence }: Structure, constraints: Constraints, inspect
   const rest = sequence.tuple.find(each => each.kind === 'variadic')
   const items = sequence.tuple
     .filter(each => each !== rest)
-    .map(({ kind, node }) => (kind === 'prefix' ? inspect(node) : optional(inspect(node))))
+    .map(({ kind, node }) => (kind === 'prefix' ? inspect(node) : optionalShape(inspect(node))))
   // Drop the length bounds of a tuple, because its items already imply them.
   const { min: _min, max: _max, ...others } = constraints
   return {
@@ -103,20 +111,20 @@ function describeList({ sequence }: Structure, constraints: Constraints, inspect
   }
 }
 
-function describeRefinement({ kind, rule, exclusive }: Refinement): Constraints {
+function describeRefinement({ kind, rule, exclusive }: Refinement): ShapeConstraints {
   switch (kind) {
     case 'min':
     case 'minLength':
     case 'after':
-      return bound('min', rule, exclusive)
+      return createBoundConstraint('min', rule, exclusive)
     case 'max':
     case 'maxLength':
     case 'before':
-      return bound('max', rule, exclusive)
+      return createBoundConstraint('max', rule, exclusive)
     case 'exactLength':
-      return { ...bound('min', rule), ...bound('max', rule) }
+      return { ...createBoundConstraint('min', rule), ...createBoundConstraint('max', rule) }
     case 'predicate':
-      return { rules: [conditionInCode] }
+      return { rules: [customConditionRule] }
     default:
       return rule === undefined ? {} : { rules: [`${kind} ${rule}`] }
   }

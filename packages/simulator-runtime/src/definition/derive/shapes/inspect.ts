@@ -1,14 +1,14 @@
 import type { StandardSchemaV1 } from '@standard-schema/spec'
 import type { Contract, Method, MethodKind } from '../../../contract/contract.js'
-import type { RouteParts } from '../../../contract/route-input.js'
-import { parameterNames } from '../../../contract/route-url.js'
-import { arktype } from './arktype.js'
-import { mapValues, optional, type Library, type Shape } from './shape.js'
-import { valibot } from './valibot.js'
-import { zod } from './zod.js'
+import type { RouteValidators } from '../../../contract/route-input.js'
+import { listPathParameters } from '../../../contract/route-url.js'
+import { arktypeShapeReader } from './arktype.js'
+import { mapValues, optionalShape, type ShapeReader, type ValidatorShape } from './shape.js'
+import { valibotShapeReader } from './valibot.js'
+import { zodShapeReader } from './zod.js'
 
 /** The shapes of a contract's methods, by name. */
-export type ContractShape<S = Shape> = Readonly<Record<string, MethodShape<S>>>
+export type ContractShape<S = ValidatorShape> = Readonly<Record<string, MethodShape<S>>>
 
 interface MethodShape<S> {
   readonly kind: MethodKind
@@ -21,18 +21,22 @@ interface MethodShape<S> {
 /** The maximum nesting depth of validators. Without it, inspecting a recursive type that creates a new validator for each level would never end. */
 const depthMax = 100
 
-const shapes = new WeakMap<object, Shape>()
+const shapeCache = new WeakMap<object, ValidatorShape>()
 
 /** Returns the structure (shape) of a validator. The same validator always has the same shape object. Never throws. */
-export function inspectValidator(validator: StandardSchemaV1): Shape {
+export function inspectValidator(validator: StandardSchemaV1): ValidatorShape {
   const begun: StandardSchemaV1[] = []
   try {
     return inspectNested(validator, 0, begun)
   } catch (error) {
-    for (const each of begun) shapes.delete(each)
+    for (const each of begun) shapeCache.delete(each)
     const source = { validator, identities: [validator] }
-    const shape: Shape = { kind: 'opaque', reason: error instanceof Error ? error.message : String(error), source }
-    shapes.set(validator, shape)
+    const shape: ValidatorShape = {
+      kind: 'opaque',
+      reason: error instanceof Error ? error.message : String(error),
+      source
+    }
+    shapeCache.set(validator, shape)
     return shape
   }
 }
@@ -47,14 +51,14 @@ export function inspectContract({ methods }: Contract): ContractShape {
   }))
 }
 
-function inspectNested(validator: StandardSchemaV1, depth: number, begun: StandardSchemaV1[]): Shape {
-  const known = shapes.get(validator)
+function inspectNested(validator: StandardSchemaV1, depth: number, begun: StandardSchemaV1[]): ValidatorShape {
+  const known = shapeCache.get(validator)
   if (known !== undefined) return known
   if (depth > depthMax) throw new RangeError(`it has more than ${depthMax} levels of different validators`)
-  const library = chooseLibrary(validator) as Library<StandardSchemaV1>
+  const library = selectShapeReader(validator) as ShapeReader<StandardSchemaV1>
   // Register the shape before its parts, so that a recursive type finds it.
-  const shape = { source: { validator, identities: library.identities(validator) } } as Shape
-  shapes.set(validator, shape)
+  const shape = { source: { validator, identities: library.identities(validator) } } as ValidatorShape
+  shapeCache.set(validator, shape)
   begun.push(validator)
   return Object.assign(
     shape,
@@ -62,27 +66,27 @@ function inspectNested(validator: StandardSchemaV1, depth: number, begun: Standa
   )
 }
 
-function chooseLibrary(validator: StandardSchemaV1): object {
-  if ('_zod' in validator) return zod
+function selectShapeReader(validator: StandardSchemaV1): object {
+  if ('_zod' in validator) return zodShapeReader
   const { vendor } = validator['~standard']
-  if (vendor === 'valibot') return valibot
-  if (vendor === 'arktype') return arktype
+  if (vendor === 'valibot') return valibotShapeReader
+  if (vendor === 'arktype') return arktypeShapeReader
   const reason =
     vendor === 'instar'
       ? 'json<T>() and gRPC messages have no validator with a structure'
       : `it comes from ${vendor === 'zod' ? 'zod 3' : vendor}, and Instar reads only zod 4, valibot and arktype`
-  return { identities: node => [node], describe: () => ({ kind: 'opaque', reason }) } satisfies Library<unknown>
+  return { identities: node => [node], describe: () => ({ kind: 'opaque', reason }) } satisfies ShapeReader<unknown>
 }
 
 /** Returns the shape of a method's arguments. An HTTP route has one argument, with its path parameters, its query and its body. */
-function inspectArguments({ input, http }: Method): Shape {
-  const { parts } = input['~standard'] as { readonly parts?: RouteParts }
+function inspectArguments({ input, http }: Method): ValidatorShape {
+  const { parts } = input['~standard'] as { readonly parts?: RouteValidators }
   if (parts === undefined || http === undefined) return inspectValidator(input)
-  const text: Shape = { kind: 'scalar', name: 'string' }
-  const anyQuery = optional({ kind: 'object', fields: {}, rest: { kind: 'any' } })
+  const text: ValidatorShape = { kind: 'scalar', name: 'string' }
+  const anyQuery = optionalShape({ kind: 'object', fields: {}, rest: { kind: 'any' } })
   const fields = {
-    ...Object.fromEntries(parameterNames(http.path).map(name => [name, text])),
-    query: parts.query === undefined ? anyQuery : optional(inspectValidator(parts.query)),
+    ...Object.fromEntries(listPathParameters(http.path).map(name => [name, text])),
+    query: parts.query === undefined ? anyQuery : optionalShape(inspectValidator(parts.query)),
     ...(parts.body && { body: inspectValidator(parts.body) })
   }
   return { kind: 'list', items: [{ kind: 'object', fields }] }

@@ -7,10 +7,10 @@
 import type { StandardSchemaV1 } from '@standard-schema/spec'
 
 /** The structure and constraints of a validator, independent of its library. The shapes of a recursive type form a cycle. */
-export type Shape = Structure & Constraints & { readonly source?: Source }
+export type ValidatorShape = Structure & ShapeConstraints & { readonly source?: Source }
 
 /** A shape of the given kind, such as `object` or `list`. */
-export type ShapeOf<Kind extends Shape['kind']> = Extract<Shape, { readonly kind: Kind }>
+export type ShapeOfKind<Kind extends ValidatorShape['kind']> = Extract<ValidatorShape, { readonly kind: Kind }>
 
 type Structure =
   | { readonly kind: 'any' }
@@ -19,18 +19,18 @@ type Structure =
   /** `name` is a result of `typeof`, or a class such as `Date`. */
   | { readonly kind: 'scalar'; readonly name: string }
   /** An object or a record. It keeps undeclared fields only if it has `rest`. */
-  | { readonly kind: 'object'; readonly fields: Fields; readonly keys?: Shape; readonly rest?: Shape }
+  | { readonly kind: 'object'; readonly fields: Fields; readonly keys?: ValidatorShape; readonly rest?: ValidatorShape }
   /** An array or a tuple. */
-  | { readonly kind: 'list'; readonly items: readonly Shape[]; readonly rest?: Shape }
+  | { readonly kind: 'list'; readonly items: readonly ValidatorShape[]; readonly rest?: ValidatorShape }
   /** An optional value is a union with `undefined`. A wrapper, such as a lazy type, is a union with one option. */
-  | { readonly kind: 'union'; readonly options: readonly Shape[] }
+  | { readonly kind: 'union'; readonly options: readonly ValidatorShape[] }
   /** A validator that cannot be inspected. */
   | { readonly kind: 'opaque'; readonly reason: string }
 
-type Fields = Readonly<Record<string, Shape>>
+type Fields = Readonly<Record<string, ValidatorShape>>
 
 /** The conditions and transformations of a validator, apart from its structure. */
-export interface Constraints {
+export interface ShapeConstraints {
   /** The inclusive bounds of a number, a date or a length. */
   readonly min?: number
   readonly max?: number
@@ -50,45 +50,45 @@ interface Source {
 }
 
 /** Reads the structure of the validators of one library, such as zod. */
-export interface Library<Node> {
+export interface ShapeReader<Node> {
   identities(node: Node): readonly unknown[]
   /**
    * Returns the shape of one validator.
    *
    * @param inspect returns the shape of a nested validator. In a recursive type, that shape is not complete yet
    */
-  describe(node: Node, inspect: (nested: Node) => Shape): Shape
+  describe(node: Node, inspect: (nested: Node) => ValidatorShape): ValidatorShape
 }
 
 /** The rule text for a condition written as a function, such as zod's `refine`. Two such functions cannot be compared. */
-export const conditionInCode = 'a condition in code'
+export const customConditionRule = 'a condition in code'
 
 /** The rule text for an idempotent transformation, such as `trim`. */
-export const normalization = 'a normalization such as trim'
+export const normalisationRule = 'a normalization such as trim'
 
 /** Returns the shape that accepts exactly one value. */
-export function literal(value: unknown): Shape {
-  return { kind: 'literal', name: literalName(value) }
+export function literalShape(value: unknown): ValidatorShape {
+  return { kind: 'literal', name: formatLiteral(value) }
 }
 
 /** Returns a primitive value as source text. */
-export function literalName(value: unknown): string {
+export function formatLiteral(value: unknown): string {
   if (typeof value === 'string') return JSON.stringify(value)
   return typeof value === 'bigint' ? `${value}n` : String(value)
 }
 
 /** Returns the shape that accepts the values of any option. */
-export function union(...options: Shape[]): Shape {
+export function unionShape(...options: ValidatorShape[]): ValidatorShape {
   return { kind: 'union', options }
 }
 
 /** Returns a shape that accepts the values of the given shape, and `undefined`. */
-export function optional(shape: Shape): Shape {
-  return union(shape, literal(undefined))
+export function optionalShape(shape: ValidatorShape): ValidatorShape {
+  return unionShape(shape, literalShape(undefined))
 }
 
 /** Returns the shape of an intersection. Only objects with different fields can be merged. */
-export function intersection(parts: readonly Shape[]): Shape {
+export function intersectionShape(parts: readonly ValidatorShape[]): ValidatorShape {
   const fields = parts.flatMap(each => (each.kind === 'object' ? Object.entries(each.fields) : []))
   const isPlain = parts.every(each => each.kind === 'object' && each.rest === undefined)
   return isPlain && new Map(fields).size === fields.length
@@ -97,14 +97,14 @@ export function intersection(parts: readonly Shape[]): Shape {
 }
 
 /** Returns a minimum or maximum as an inclusive constraint. An exclusive bound becomes the adjacent floating-point number. */
-export function bound(side: 'min' | 'max', limit: unknown, isExclusive = false): Constraints {
+export function createBoundConstraint(side: 'min' | 'max', limit: unknown, isExclusive = false): ShapeConstraints {
   const value = Number(limit)
   const gap = isExclusive ? Math.max(Math.abs(value) * Number.EPSILON, Number.MIN_VALUE) : 0
   return { [side]: side === 'min' ? value + gap : value - gap }
 }
 
 /** Combines several sets of constraints into one that demands all of them. */
-export function mergeConstraints(all: readonly Constraints[]): Constraints {
+export function mergeConstraints(all: readonly ShapeConstraints[]): ShapeConstraints {
   const min = Math.max(...all.map(each => each.min ?? -Infinity))
   const max = Math.min(...all.map(each => each.max ?? Infinity))
   const rules = all.flatMap(each => each.rules ?? [])
@@ -122,7 +122,10 @@ export function mapValues<A, B>(record: Readonly<Record<string, A>>, map: (value
 }
 
 /** Returns a copy of a shape without its source, in which `map` has replaced each directly nested shape. */
-export function mapNested({ source: _source, ...shape }: Shape, map: (nested: Shape) => Shape): Shape {
+export function mapNestedShapes(
+  { source: _source, ...shape }: ValidatorShape,
+  map: (nested: ValidatorShape) => ValidatorShape
+): ValidatorShape {
   return {
     ...shape,
     ...('fields' in shape && { fields: mapValues(shape.fields, map) }),
@@ -134,10 +137,10 @@ export function mapNested({ source: _source, ...shape }: Shape, map: (nested: Sh
 }
 
 /** Lists these shapes and all shapes nested in them, without duplicates. */
-export function listShapes(...roots: Shape[]): Shape[] {
+export function listShapesRecursively(...roots: ValidatorShape[]): ValidatorShape[] {
   const found = new Set(roots)
   for (const shape of found)
-    mapNested(shape, nested => {
+    mapNestedShapes(shape, nested => {
       found.add(nested)
       return nested
     })
@@ -145,55 +148,57 @@ export function listShapes(...roots: Shape[]): Shape[] {
 }
 
 /** Lists a shape and, for a union, its options recursively, in the order in which a validator tries them. */
-export function expandUnion(shape: Shape, outer: readonly Shape[] = []): Shape[] {
+export function expandUnion(shape: ValidatorShape, outer: readonly ValidatorShape[] = []): ValidatorShape[] {
   if (outer.includes(shape)) return []
   if (shape.kind !== 'union') return [shape]
   return [shape, ...shape.options.flatMap(each => expandUnion(each, [...outer, shape]))]
 }
 
 /** Lists the options of a union, with nested unions flattened. For any other shape, returns that shape alone. */
-export function listOptions(shape: Shape): Shape[] {
+export function listUnionOptions(shape: ValidatorShape): ValidatorShape[] {
   return expandUnion(shape).filter(each => each.kind !== 'union')
 }
 
 /** Returns the shape inside any wrappers, which are unions with a single option, such as a lazy type. */
-export function unwrap(shape: Shape): Shape {
-  const [only = shape, ...others] = listOptions(shape)
+export function unwrapShape(shape: ValidatorShape): ValidatorShape {
+  const [only = shape, ...others] = listUnionOptions(shape)
   return others.length === 0 ? only : shape
 }
 
 /** Whether a field or an argument of this shape may be left out. */
-export function isOptional(shape: Shape): boolean {
-  return listOptions(shape).some(each => each.kind === 'any' || (each.kind === 'literal' && each.name === 'undefined'))
+export function isOptionalShape(shape: ValidatorShape): boolean {
+  return listUnionOptions(shape).some(
+    each => each.kind === 'any' || (each.kind === 'literal' && each.name === 'undefined')
+  )
 }
 
 /** Whether a shape is `null` or `undefined`. */
-export function isNullish(shape: Shape): boolean {
+export function isNullishShape(shape: ValidatorShape): boolean {
   return shape.kind === 'literal' && (shape.name === 'null' || shape.name === 'undefined')
 }
 
 /** Whether one object has all the field validators of the other, as after `extend`, `pick` or `omit`. */
-export function sharesFields(a: Shape, b: Shape): boolean {
+export function sharesFieldValidators(a: ValidatorShape, b: ValidatorShape): boolean {
   if (a.kind !== 'object' || b.kind !== 'object') return false
   const shared = Object.keys(a.fields).filter(key => a.fields[key] === b.fields[key])
   return shared.length > 0 && [a, b].some(each => Object.keys(each.fields).length === shared.length)
 }
 
 /** Describes a shape in a few words, for messages. */
-export function shapeWords(shape: Shape): string {
+export function formatShape(shape: ValidatorShape): string {
   switch (shape.kind) {
     case 'literal':
     case 'scalar':
       return shape.name
     case 'object': {
       const fields = Object.entries(shape.fields).map(([key, field]) => {
-        const tag = unwrap(field)
+        const tag = unwrapShape(field)
         return tag.kind === 'literal' ? `${key}: ${tag.name}` : key
       })
       return shape.keys === undefined ? `{ ${fields.join(', ')} }` : 'record'
     }
     case 'union':
-      return listOptions(shape).map(shapeWords).join(' | ')
+      return listUnionOptions(shape).map(formatShape).join(' | ')
     case 'list':
     case 'any':
     case 'opaque':

@@ -1,16 +1,16 @@
 import {
-  bound,
-  conditionInCode,
-  intersection,
-  literal,
+  createBoundConstraint,
+  customConditionRule,
+  intersectionShape,
+  literalShape,
   mapValues,
   mergeConstraints,
-  normalization,
-  optional,
-  union,
-  type Constraints,
-  type Library,
-  type Shape
+  normalisationRule,
+  optionalShape,
+  unionShape,
+  type ShapeConstraints,
+  type ShapeReader,
+  type ValidatorShape
 } from './shape.js'
 
 /** A schema or an action of valibot (https://valibot.dev/guides/internal-architecture/). Each `type` has only some of these fields. */
@@ -34,8 +34,8 @@ const normalizations = new Set(['trim', 'trim_start', 'trim_end', 'to_lower_case
 const annotations = new Set(['brand', 'flavor', 'readonly'])
 
 /** Reads the structure of valibot validators. */
-export const valibot: Library<ValibotNode> = {
-  identities: node => [node, ...(node.pipe === undefined ? [] : valibot.identities(node.pipe[0]))],
+export const valibotShapeReader: ShapeReader<ValibotNode> = {
+  identities: node => [node, ...(node.pipe === undefined ? [] : valibotShapeReader.identities(node.pipe[0]))],
   describe(node, inspect) {
     const constraints = flattenPipe(node).slice(1).map(describeAction)
     // The actions after a transformation do not describe the input.
@@ -51,9 +51,9 @@ function flattenPipe(node: ValibotNode): ValibotNode[] {
   return node.pipe?.flatMap(flattenPipe) ?? [node]
 }
 
-function describeStructure(node: ValibotNode, inspect: (nested: ValibotNode) => Shape): Shape {
+function describeStructure(node: ValibotNode, inspect: (nested: ValibotNode) => ValidatorShape): ValidatorShape {
   const { type } = node
-  const rest: Shape | undefined = type.startsWith('loose_') ? { kind: 'any' } : node.rest && inspect(node.rest)
+  const rest: ValidatorShape | undefined = type.startsWith('loose_') ? { kind: 'any' } : node.rest && inspect(node.rest)
   switch (type) {
     case 'any':
     case 'unknown':
@@ -67,19 +67,19 @@ function describeStructure(node: ValibotNode, inspect: (nested: ValibotNode) => 
     case 'instance':
       return { kind: 'scalar', name: node.class.name }
     case 'boolean':
-      return union(literal(true), literal(false))
+      return unionShape(literalShape(true), literalShape(false))
     case 'null':
-      return literal(null)
+      return literalShape(null)
     case 'undefined':
     case 'void':
-      return literal(undefined)
+      return literalShape(undefined)
     case 'never':
-      return union()
+      return unionShape()
     case 'literal':
-      return literal(node.literal)
+      return literalShape(node.literal)
     case 'picklist':
     case 'enum':
-      return union(...node.options.map(literal))
+      return unionShape(...node.options.map(literalShape))
     case 'strict_object':
       return { kind: 'object', fields: mapValues(node.entries, inspect), isStrict: true }
     case 'object':
@@ -97,46 +97,46 @@ function describeStructure(node: ValibotNode, inspect: (nested: ValibotNode) => 
       return { kind: 'list', items: node.items.map(inspect), ...(rest && { rest }) }
     case 'union':
     case 'variant':
-      return union(...node.options.map(inspect))
+      return unionShape(...node.options.map(inspect))
     case 'intersect':
-      return intersection(node.options.map(inspect))
+      return intersectionShape(node.options.map(inspect))
     case 'optional':
     case 'exact_optional':
     case 'undefinedable':
-      return optional(inspect(node.wrapped))
+      return optionalShape(inspect(node.wrapped))
     case 'non_optional':
-      return union(inspect(node.wrapped.type === 'optional' ? node.wrapped.wrapped : node.wrapped))
+      return unionShape(inspect(node.wrapped.type === 'optional' ? node.wrapped.wrapped : node.wrapped))
     case 'nullable':
-      return union(inspect(node.wrapped), literal(null))
+      return unionShape(inspect(node.wrapped), literalShape(null))
     case 'nullish':
-      return union(inspect(node.wrapped), literal(null), literal(undefined))
+      return unionShape(inspect(node.wrapped), literalShape(null), literalShape(undefined))
     case 'lazy':
       return node.getter.length === 0
-        ? union(inspect(node.getter()))
+        ? unionShape(inspect(node.getter()))
         : { kind: 'opaque', reason: 'its v.lazy() chooses a validator for each value' }
     default:
       return { kind: 'opaque', reason: `valibot's ${type} does not show its structure` }
   }
 }
 
-function describeAction({ kind, type, requirement }: ValibotNode): Constraints {
+function describeAction({ kind, type, requirement }: ValibotNode): ShapeConstraints {
   if (kind === 'metadata' || annotations.has(type)) return {}
-  if (kind !== 'validation') return normalizations.has(type) ? { rules: [normalization] } : { transforms: true }
+  if (kind !== 'validation') return normalizations.has(type) ? { rules: [normalisationRule] } : { transforms: true }
   switch (type) {
     case 'non_empty':
-      return bound('min', 1)
+      return createBoundConstraint('min', 1)
     case 'min_length':
     case 'min_value':
     case 'gt_value':
-      return bound('min', requirement, type === 'gt_value')
+      return createBoundConstraint('min', requirement, type === 'gt_value')
     case 'max_length':
     case 'max_value':
     case 'lt_value':
-      return bound('max', requirement, type === 'lt_value')
+      return createBoundConstraint('max', requirement, type === 'lt_value')
     case 'length':
-      return { ...bound('min', requirement), ...bound('max', requirement) }
+      return { ...createBoundConstraint('min', requirement), ...createBoundConstraint('max', requirement) }
     case 'check':
-      return { rules: [conditionInCode] }
+      return { rules: [customConditionRule] }
     default: {
       const isBuiltIn = typeof requirement === 'function' || (requirement instanceof RegExp && type !== 'regex')
       return { rules: [isBuiltIn || requirement === undefined ? type : `${type} ${String(requirement)}`] }

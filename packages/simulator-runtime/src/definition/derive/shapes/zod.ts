@@ -1,16 +1,16 @@
 import {
-  bound,
-  conditionInCode,
-  intersection,
-  literal,
+  createBoundConstraint,
+  customConditionRule,
+  intersectionShape,
+  literalShape,
   mapValues,
   mergeConstraints,
-  normalization,
-  optional,
-  union,
-  type Constraints,
-  type Library,
-  type Shape
+  normalisationRule,
+  optionalShape,
+  unionShape,
+  type ShapeConstraints,
+  type ShapeReader,
+  type ValidatorShape
 } from './shape.js'
 
 /** The parts of a validator that zod 4 documents for library authors (https://zod.dev/packages/core). */
@@ -50,8 +50,8 @@ interface Check {
 }
 
 /** Reads the structure of zod and zod/mini validators. */
-export const zod: Library<ZodNode> = {
-  identities: node => [node, ...(node._zod.parent === undefined ? [] : zod.identities(node._zod.parent))],
+export const zodShapeReader: ShapeReader<ZodNode> = {
+  identities: node => [node, ...(node._zod.parent === undefined ? [] : zodShapeReader.identities(node._zod.parent))],
   describe(node, inspect) {
     const { def } = node._zod
     const structure = describeStructure(node, inspect)
@@ -61,7 +61,7 @@ export const zod: Library<ZodNode> = {
   }
 }
 
-function describeStructure({ _zod: node }: ZodNode, inspect: (nested: ZodNode) => Shape): Shape {
+function describeStructure({ _zod: node }: ZodNode, inspect: (nested: ZodNode) => ValidatorShape): ValidatorShape {
   const { def } = node
   switch (def.type) {
     case 'any':
@@ -76,17 +76,17 @@ function describeStructure({ _zod: node }: ZodNode, inspect: (nested: ZodNode) =
     case 'date':
       return { kind: 'scalar', name: 'Date' }
     case 'boolean':
-      return union(literal(true), literal(false))
+      return unionShape(literalShape(true), literalShape(false))
     case 'null':
-      return literal(null)
+      return literalShape(null)
     case 'undefined':
     case 'void':
-      return literal(undefined)
+      return literalShape(undefined)
     case 'never':
-      return union()
+      return unionShape()
     case 'literal':
     case 'enum':
-      return union(...[...node.values].map(literal))
+      return unionShape(...[...node.values].map(literalShape))
     case 'object': {
       const [fields, { catchall }] = [mapValues(def.shape, inspect), def]
       if (catchall?._zod.def.type === 'never') return { kind: 'object', fields, isStrict: true }
@@ -99,27 +99,27 @@ function describeStructure({ _zod: node }: ZodNode, inspect: (nested: ZodNode) =
     case 'tuple':
       return { kind: 'list', items: def.items.map(inspect), ...(def.rest && { rest: inspect(def.rest) }) }
     case 'union':
-      return union(...def.options.map(inspect))
+      return unionShape(...def.options.map(inspect))
     case 'intersection':
-      return intersection([inspect(def.left), inspect(def.right)])
+      return intersectionShape([inspect(def.left), inspect(def.right)])
     case 'optional':
     case 'default':
     case 'prefault':
     case 'catch':
-      return optional(inspect(def.innerType))
+      return optionalShape(inspect(def.innerType))
     case 'nonoptional': {
       const inner = def.innerType._zod.def
-      return union(inspect(inner.type === 'optional' ? inner.innerType : def.innerType))
+      return unionShape(inspect(inner.type === 'optional' ? inner.innerType : def.innerType))
     }
     case 'nullable':
-      return union(inspect(def.innerType), literal(null))
+      return unionShape(inspect(def.innerType), literalShape(null))
     case 'readonly':
-      return union(inspect(def.innerType))
+      return unionShape(inspect(def.innerType))
     case 'lazy':
-      return union(inspect(node.innerType))
+      return unionShape(inspect(node.innerType))
     case 'pipe':
       // For `z.preprocess`, use the output type, because its input accepts anything.
-      return { ...union(inspect(def.in._zod.def.type === 'transform' ? def.out : def.in)), transforms: true }
+      return { ...unionShape(inspect(def.in._zod.def.type === 'transform' ? def.out : def.in)), transforms: true }
     default:
       return node.bag.Class === undefined
         ? { kind: 'opaque', reason: `z.${def.type}() does not show its structure` }
@@ -127,7 +127,16 @@ function describeStructure({ _zod: node }: ZodNode, inspect: (nested: ZodNode) =
   }
 }
 
-function describeCheck({ check, format, pattern, inclusive, value, minimum, maximum, length }: Check): Constraints {
+function describeCheck({
+  check,
+  format,
+  pattern,
+  inclusive,
+  value,
+  minimum,
+  maximum,
+  length
+}: Check): ShapeConstraints {
   switch (check) {
     case undefined:
     case 'describe':
@@ -135,16 +144,16 @@ function describeCheck({ check, format, pattern, inclusive, value, minimum, maxi
       return {}
     case 'greater_than':
     case 'min_length':
-      return bound('min', value ?? minimum, inclusive === false)
+      return createBoundConstraint('min', value ?? minimum, inclusive === false)
     case 'less_than':
     case 'max_length':
-      return bound('max', value ?? maximum, inclusive === false)
+      return createBoundConstraint('max', value ?? maximum, inclusive === false)
     case 'length_equals':
-      return { ...bound('min', length), ...bound('max', length) }
+      return { ...createBoundConstraint('min', length), ...createBoundConstraint('max', length) }
     case 'custom':
-      return { rules: [conditionInCode] }
+      return { rules: [customConditionRule] }
     case 'overwrite':
-      return { rules: [normalization] }
+      return { rules: [normalisationRule] }
     default: {
       // The pattern of a built-in format, such as `email`, changes between releases of zod.
       const detail = ['regex', 'starts_with', 'ends_with', 'includes'].includes(format ?? '') ? pattern : value
